@@ -160,6 +160,12 @@ impl ShardCore {
         self.state.repair.fingerprints.fetch_ahead(tokens);
     }
 
+    /// Has the processor fetch the operation that a peer has answered.
+    #[inline]
+    pub fn expect_answer(&self, ticket: Ticket) {
+        self.operations.fetch_ahead(ticket);
+    }
+
     pub(crate) fn state(&self) -> &CoreState {
         &self.state
     }

@@ -51,9 +51,18 @@ impl<T> Slab<T> {
             self.places.push(Place { generation: self.generation_first, thing: None });
             u32::try_from(self.places.len() - 1).expect("admission keeps the count far below 2^32")
         });
+        if let Some(next) = self.vacant.last() {
+            rondo_prefetch::for_write(&self.places[*next as usize]);
+        }
         let place = &mut self.places[index as usize];
         place.thing = Some(thing);
         Ticket { index, generation: place.generation }
+    }
+
+    /// Has the processor fetch the value of `ticket`, which is changed soon.
+    #[inline]
+    pub fn fetch_ahead(&self, ticket: Ticket) {
+        self.places.get(ticket.index as usize).into_iter().for_each(rondo_prefetch::for_write);
     }
 
     /// The value of `ticket`, unless it was removed.

@@ -260,6 +260,11 @@ impl Reactor {
         self.is_inside_core = true;
         let outcome = call(&mut self.driver, self.now, &mut outputs);
         self.is_inside_core = false;
+        for output in &outputs {
+            if let Output::Reply { origin, .. } = output {
+                self.clients.expect_answer(*origin);
+            }
+        }
         outputs.drain(..).for_each(|output| self.perform(output));
         self.outputs = outputs;
         outcome

@@ -79,6 +79,12 @@ impl Durability {
         self.parked.pop_front().map(|(_, waiter)| waiter)
     }
 
+    /// The waiter that leaves after so many others.
+    #[inline]
+    pub(crate) fn waiter_behind(&self, others: usize) -> Option<Waiter> {
+        self.parked.get(others).map(|(_, waiter)| *waiter)
+    }
+
     pub(crate) fn change_disk(&mut self, state: DiskState) {
         self.disk = state;
     }

@@ -194,6 +194,12 @@ impl InFlight {
         ticket
     }
 
+    /// Has the processor fetch the operation of `ticket`, which is resumed soon.
+    #[inline]
+    pub(crate) fn fetch_ahead(&self, ticket: Ticket) {
+        self.operations.fetch_ahead(ticket);
+    }
+
     #[inline]
     pub(crate) fn get_mut(&mut self, ticket: Ticket) -> Option<&mut Operation> {
         self.operations.get_mut(self.named(ticket))

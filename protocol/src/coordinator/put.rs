@@ -285,6 +285,8 @@ impl Put {
             if let PutStage::Storing { object, begun, own_at, .. } =
                 core::mem::replace(&mut self.stage, PutStage::Replied)
             {
+                // The context in the reply is read from it.
+                rondo_prefetch::head_for_read(object.bytes());
                 let stored = DataReply::Stored { receipt, token_low, object };
                 let reply = if is_reached { stored } else { DataReply::Unknown { receipt } };
                 cx.answer_after(begun, own_at, self.requester, reply);

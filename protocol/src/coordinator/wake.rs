@@ -18,9 +18,15 @@ use crate::ring::shard_of;
 use crate::ticket::Ticket;
 use crate::wire::reply::Refusal;
 
+/// Operations that are resumed in the time that the processor needs to fetch one from memory.
+const FETCHED_AHEAD: usize = 4;
+
 /// Resumes all operations whose log records are durable.
 pub(crate) fn release(operations: &mut InFlight, cx: &mut Context<'_>) {
     while let Some(waiter) = cx.state.durability.pop_durable() {
+        if let Some(Waiter::Operation(later)) = cx.state.durability.waiter_behind(FETCHED_AHEAD) {
+            operations.fetch_ahead(later);
+        }
         let ticket = match waiter {
             Waiter::Operation(ticket) => ticket,
             Waiter::Bound(bound) => {

@@ -174,6 +174,9 @@ fn room(arena: &mut BytesMut, bytes: usize) -> BytesMut {
     if arena.capacity() < bytes {
         arena.reserve(ARENA_CHUNK_BYTES);
     }
-    let rest = arena.split_off(bytes);
+    let mut rest = arena.split_off(bytes);
+    // The next object is likely to be as large, and a chunk is seldom in the cache.
+    let next = rest.spare_capacity_mut();
+    rondo_prefetch::for_write(&next[..bytes.min(next.len())]);
     core::mem::replace(arena, rest)
 }

@@ -81,18 +81,15 @@ impl Fingerprints {
         }
     }
 
-    /// Has the processor fetch the leaves of these tokens, which will be written. Their accesses to memory overlap.
+    /// Has the processor fetch the leaves of these tokens, which will be written.
     pub(crate) fn fetch_ahead(&self, tokens: impl Iterator<Item = Token> + Clone) {
-        let mut touched = 0;
         for (_, trees) in &self.trees {
             for token in tokens.clone() {
                 let tree = trees.get(usize::from(self.bits.vnode(token).0 / self.shards));
                 let leaf = tree.and_then(|tree| tree.leaves.get(place_of(token, self.bits, tree.level) as usize));
-                touched ^= leaf.map_or(0, |leaf| leaf.writes);
+                leaf.into_iter().for_each(rondo_prefetch::for_write);
             }
         }
-        // The compiler would leave the accesses out.
-        core::hint::black_box(touched);
     }
 
     /// Marks the leaves of a range within a vnode as unknown, because something was lost there.

@@ -45,7 +45,7 @@ impl Shard {
         Ok(())
     }
 
-    /// Has the processor fetch the objects that these messages are about.
+    /// Has the processor fetch the objects and operations that these messages are about.
     fn fetch_ahead_for(&self, messages: &[(Stamp, PeerMessage)]) {
         let mut read = Expected::new(Purpose::Read);
         let mut merged = Expected::new(Purpose::Merge);
@@ -53,6 +53,9 @@ impl Shard {
             match message {
                 PeerMessage::Fetch { key, .. } => read.add(key.token()),
                 PeerMessage::Replicate { key, .. } => merged.add(key.token()),
+                PeerMessage::Replicated { ticket, .. } | PeerMessage::Fetched { ticket, .. } => {
+                    self.core.expect_answer(*ticket);
+                }
                 _ => {}
             }
         }

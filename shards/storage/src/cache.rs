@@ -42,6 +42,26 @@ impl Equivalent<Key> for HashedKey<'_> {
     }
 }
 
+/// Stands for any key with this token.
+struct AnyKeyOf(u128);
+
+impl Hash for AnyKeyOf {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.0.hash(state);
+    }
+}
+
+impl Equivalent<Key> for AnyKeyOf {
+    fn equivalent(&self, key: &Key) -> bool {
+        let is_same = key.token == self.0;
+        if is_same {
+            // A lookup does not return the key, which the next one compares.
+            rondo_prefetch::for_read(&key.routed[..]);
+        }
+        is_same
+    }
+}
+
 /// The object of a key, or the fact that it has none.
 #[derive(Debug)]
 pub(crate) struct Known {
@@ -98,6 +118,12 @@ impl ObjectCache {
         self.entries.get(key)
     }
 
+    /// The object that a key with this token has, if it is here. That does not count as a read.
+    #[inline]
+    pub(crate) fn guess(&self, token: u128) -> Option<&Bytes> {
+        self.entries.peek(&AnyKeyOf(token))?.object.as_ref()
+    }
+
     /// Takes in an object (or its absence), replacing what the key had. What would take more than an eighth of the cache stays outside.
     pub(crate) fn insert(&mut self, key: &HashedKey<'_>, routed: Arc<[u8]>, object: Option<Bytes>) {
         self.remove(key);
@@ -135,6 +161,14 @@ mod tests {
 
     fn insert(cache: &mut ObjectCache, token: u128, bytes: usize) {
         cache.insert(&key(&token), Arc::from(&b"k"[..]), Some(Bytes::from(vec![0; bytes])));
+    }
+
+    #[test]
+    fn an_object_is_found_by_its_token_alone() {
+        let mut cache = ObjectCache::new(1 << 20);
+        (1..=100).for_each(|token| insert(&mut cache, token, token as usize));
+        assert!((1..=100).all(|token| cache.guess(token).map(Bytes::len) == Some(token as usize)));
+        assert_eq!(cache.guess(101), None);
     }
 
     #[test]

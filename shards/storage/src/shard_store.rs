@@ -10,6 +10,7 @@
 
 mod checkpoint;
 mod deletes;
+mod fetch_ahead;
 mod reads;
 
 use crate::cache::ObjectCache;
@@ -26,7 +27,8 @@ use crate::wounds::{Wound, Wounds};
 use ahash::RandomState;
 use bytes::Bytes;
 use checkpoint::Frozen;
-pub use reads::{Delivery, FETCHED_TOGETHER_MAX, Kept, Present, Purpose};
+pub use fetch_ahead::{FETCHED_TOGETHER_MAX, Purpose};
+pub use reads::{Delivery, Kept, Present};
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -225,6 +227,7 @@ impl ShardStore {
         let behind = self.pending.len() as u64;
         let first_lsn = Lsn(self.last_lsn.0 + 1 - behind);
         let mut batch = Batch::new(first_lsn);
+        batch.reserve(self.pending.len().min(BATCH_BYTES_WANTED / TABLE_BYTES_EACH));
         while batch.payload_bytes() < BATCH_BYTES_WANTED {
             let Some(record) = self.pending.pop_front() else { break };
             self.pending_bytes -= record.encoded_bytes();

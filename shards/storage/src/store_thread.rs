@@ -10,8 +10,8 @@ use crate::limits::STORE_QUEUE_MAX;
 use crate::sorted_store::{FlushTask, SortedStore, SortedStoreError, panic_text};
 use crate::store_worker::{StoreAnswer, StoreRequest, StoreWorker};
 use core::time::Duration;
+use core_affinity::CoreId;
 use flume::{Receiver, Selector, Sender};
-use rustix::thread::{CpuSet, sched_setaffinity};
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Instant;
@@ -34,9 +34,9 @@ impl StoreThread {
         let mut turns = Turns { requests, answers: answer_sender, tasks, done, is_alone: false };
         let body = move || {
             if let Some(core) = core
-                && let Err(error) = pin_to(core)
+                && !core_affinity::set_for_current(CoreId { id: core })
             {
-                tracing::warn!(core, %error, "the store thread could not be pinned; it goes on unpinned");
+                tracing::warn!(core, "the store thread could not be pinned; it goes on unpinned");
             }
             turns.run_guarded(StoreWorker::new(store));
         };
@@ -57,13 +57,6 @@ impl StoreThread {
 
 /// What came of a task.
 type Flushed = Result<(), SortedStoreError>;
-
-/// From now on this thread runs on `core` only.
-fn pin_to(core: usize) -> io::Result<()> {
-    let mut mask = CpuSet::new();
-    mask.set(core);
-    Ok(sched_setaffinity(None, &mask)?)
-}
 
 /// Starts the thread that performs the worker's tasks, until nobody gives it any.
 fn start_flush_thread(name: String) -> io::Result<(Sender<FlushTask>, Receiver<Flushed>)> {

@@ -100,12 +100,6 @@ impl Entry {
         Kept { sum: &self.sum, digest: &self.digest }
     }
 
-    /// Reads a byte at each end of the entry, which has two cache lines.
-    #[inline]
-    pub(crate) fn touch(&self) -> u8 {
-        self.token as u8 ^ u8::from(self.is_checked.load(Ordering::Relaxed)) ^ self.sum.load(Ordering::Relaxed) as u8
-    }
-
     pub(crate) fn was_read(&self) -> bool {
         self.was_read.load(Ordering::Relaxed)
     }

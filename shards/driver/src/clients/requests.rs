@@ -163,6 +163,12 @@ impl Clients {
         Destination { home: self.shard, call, item }.to_origin()
     }
 
+    /// Has the processor fetch what [`Clients::answer`] needs for this origin.
+    #[inline]
+    pub fn expect_answer(&self, origin: Origin) {
+        self.calls.fetch_ahead(Destination::from_origin(origin).call);
+    }
+
     /// Handles the answer to a request, with the times of its stages.
     pub fn answer(&mut self, origin: Origin, reply: DataReply, timings: RequestTimings, now: Instant) {
         let Destination { call: ticket, item, .. } = Destination::from_origin(origin);

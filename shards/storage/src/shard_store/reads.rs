@@ -7,48 +7,11 @@ use crate::record::Lsn;
 use crate::scan::{Scan, Scanned};
 use crate::sorted_store::{SortedStoreError, Stored};
 use crate::store_worker::ColdFound;
-use crate::table::{Entry, HashedKey, Table, TokenHash};
+use crate::table::{Entry, HashedKey, Table};
 use crate::wounds::Wounds;
 use bytes::Bytes;
 use core::sync::atomic::{AtomicU32, AtomicU64};
 use std::sync::Arc;
-
-/// Keys of one call of [`ShardStore::fetch_ahead`]. The processor has as many accesses under way, and the objects fit into its cache.
-pub const FETCHED_TOGETHER_MAX: usize = 32;
-/// Bytes that the processor fetches at once.
-const CACHE_LINE_BYTES: usize = 64;
-/// Bytes of an object that are fetched ahead. The processor notices that the rest follows.
-const FETCHED_BYTES_MAX: usize = 2048;
-
-/// What follows a call of [`ShardStore::fetch_ahead`].
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Purpose {
-    /// The objects are read.
-    Read,
-    /// Others are merged with the objects, whose heads tell which is newer.
-    Merge,
-    /// The objects are replaced: only their places are fetched.
-    Replace,
-}
-
-impl Purpose {
-    /// Bytes of each object that are fetched ahead.
-    fn bytes_max(self) -> usize {
-        match self {
-            Purpose::Read => FETCHED_BYTES_MAX,
-            Purpose::Merge => CACHE_LINE_BYTES,
-            Purpose::Replace => 0,
-        }
-    }
-}
-
-/// Reads a byte of each cache line. The last byte may lie in a line of its own.
-#[inline]
-fn touch(bytes: &[u8], bytes_max: usize) -> u8 {
-    let bytes = &bytes[..bytes.len().min(bytes_max)]; // Empty if nothing is to be read.
-    let last = bytes.last().copied().unwrap_or_default();
-    bytes.iter().step_by(CACHE_LINE_BYTES).fold(last, |sum, byte| sum ^ byte)
-}
 
 /// The result of a read.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -147,29 +110,6 @@ impl ShardStore {
             return Some(Present { found: Delivery::of(None, Lsn(0), self.wounds.doubt(token, Lsn(0))), kept: None });
         }
         None
-    }
-
-    /// Brings the objects of these keys from memory into the processor's cache. The lookups after this call wait for none of them.
-    ///
-    /// A processor looks some hundred instructions ahead. So each step is taken for all keys before the next one, and their accesses to
-    /// memory overlap.
-    pub fn fetch_ahead(&self, tokens: &[u128], purpose: Purpose) {
-        let mut entries = [None; FETCHED_TOGETHER_MAX];
-        for (entry, token) in entries.iter_mut().zip(tokens) {
-            let hash = TokenHash::of(&self.seeds, *token);
-            *entry = self.active.guess(hash).or_else(|| self.frozen.table()?.guess(hash));
-        }
-        let mut pieces: [(&[u8], &[u8]); FETCHED_TOGETHER_MAX] = [(&[], &[]); FETCHED_TOGETHER_MAX];
-        let mut touched = 0;
-        for (piece, entry) in pieces.iter_mut().zip(entries.iter().flatten()) {
-            touched ^= entry.touch();
-            *piece = (&entry.routed, entry.object.as_deref().unwrap_or_default());
-        }
-        touched = pieces.iter().take(tokens.len()).fold(touched, |sum, (routed, object)| {
-            sum ^ touch(routed, CACHE_LINE_BYTES) ^ touch(object, purpose.bytes_max())
-        });
-        // The compiler would leave the accesses out.
-        core::hint::black_box(touched);
     }
 
     /// Takes the result of a read from the sorted store into the cache, and returns what to deliver. Read results and checkpoints must be

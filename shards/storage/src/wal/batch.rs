@@ -44,6 +44,11 @@ impl Batch {
         Batch { first_lsn, records: Vec::new(), payload_bytes: 0 }
     }
 
+    /// Makes room for so many records.
+    pub(crate) fn reserve(&mut self, records: usize) {
+        self.records.reserve(records);
+    }
+
     pub(crate) fn push(&mut self, record: PendingRecord) {
         self.payload_bytes += record.encoded_bytes();
         self.records.push(record);
@@ -78,8 +83,14 @@ impl Batch {
         let (head, bodies) = used.split_at_mut(BATCH_HEADER_BYTES + RECORD_HEAD_BYTES * self.records.len());
         let body_bytes = bodies.len();
         let (mut lsn, mut rest) = (self.first_lsn, bodies);
+        let mut following = self.records.iter().skip(1);
         for (record, place) in self.records.iter().zip(head[BATCH_HEADER_BYTES..].chunks_exact_mut(RECORD_HEAD_BYTES)) {
             let (body, after) = rest.split_at_mut(record.body_bytes());
+            if let Some(next @ PendingRecord::Object { routed, object, .. }) = following.next() {
+                rondo_prefetch::for_read(&routed[..]);
+                rondo_prefetch::for_read(&object[..]);
+                rondo_prefetch::for_write(&after[..next.body_bytes()]);
+            }
             format::encode_record(record, salt, lsn, place, body);
             (lsn, rest) = (lsn.next(), after);
         }
