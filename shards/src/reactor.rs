@@ -241,6 +241,7 @@ impl Reactor {
     /// Sends everything that the turn has gathered.
     pub(crate) fn end_turn(&mut self) {
         self.is_in_turn = false;
+        self.process_postponed();
         (self.received, self.begun) = (0, 0);
         self.drive(|driver, now, out| driver.end_turn(now, out));
         self.flush_mesh();

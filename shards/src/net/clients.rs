@@ -69,9 +69,15 @@ impl Reactor {
         match read {
             Some(Ok(0)) => self.clients.end_of_stream(client),
             Some(Ok(count)) => {
+                let is_first = self.received == 0;
                 self.received += count;
                 self.clients.take_received(client, self.now.instant);
-                self.process_client(client);
+                // The first input of a turn may be its only one.
+                if is_first || !self.clients.postpone(client, self.now.instant) {
+                    self.process_client(client);
+                } else if self.clients.has_many_postponed() {
+                    self.process_postponed();
+                }
             }
             Some(Err(_)) => self.clients.close(client),
             None => {
@@ -111,6 +117,16 @@ impl Reactor {
             }
         }
         self.admit_gathered();
+    }
+
+    /// Processes the connections that were postponed in this turn.
+    pub(crate) fn process_postponed(&mut self) {
+        while let Some(client) = self.clients.next_postponed(self.now.instant, &self.driver) {
+            self.process_client(client);
+            if self.clients.has_much_to_send() {
+                self.flush_clients();
+            }
+        }
     }
 
     /// Passes a request to the core that owns its key.

@@ -199,6 +199,18 @@ impl SimShard {
     /// A turn of a client: he has sent bytes, or goes on.
     pub fn serve_client(&mut self, now: Now, client: Ticket, bytes: &[u8], output: &mut Output) {
         self.clients.receive(client, bytes, now.instant);
+        // A node postpones the gets that are not the first input of a turn.
+        let is_first = now.instant.0.count_ones().is_multiple_of(2);
+        if is_first || !self.clients.postpone(client, now.instant) {
+            self.process_client(now, client, output);
+        }
+        while let Some(client) = self.clients.next_postponed(now.instant, &self.driver) {
+            self.process_client(now, client, output);
+        }
+        self.go_on(now, output);
+    }
+
+    fn process_client(&mut self, now: Now, client: Ticket, output: &mut Output) {
         while let Some(asked) = self.clients.next_request(client, now, &mut self.driver) {
             match asked {
                 Asked::Request(request) => output.requests.push(request),
@@ -211,7 +223,6 @@ impl SimShard {
                 }
             }
         }
-        self.go_on(now, output);
     }
 
     /// The answer to a request of an own client.

@@ -20,6 +20,7 @@ mod connection;
 mod gets;
 mod greeting;
 pub mod limits;
+mod lone_gets;
 mod redis;
 mod requests;
 mod slow;
@@ -52,6 +53,7 @@ use connection::{Connection, ConnectionStage};
 pub use gets::{OwnAnswer, OwnCopies};
 pub use greeting::{ClientGreeting, greet};
 use limits::TURN_REQUESTS_MAX;
+use lone_gets::LoneGets;
 pub use redis::{RedisGreeting, RefusedLogin, ScriptCall};
 use redis::{RedisProgress, Repeated, ScriptTurns};
 pub use requests::busy;
@@ -70,6 +72,7 @@ pub struct Clients {
     connections: Slab<Connection>,
     calls: Slab<Call>,
     received: ReceiveBuffer,
+    lone_gets: LoneGets,
     /// Empty send buffers for reuse.
     spare: Vec<Vec<u8>>,
     /// The connections that [`Clients::next_listed`] returns next.
@@ -167,6 +170,7 @@ impl Clients {
             connections: Slab::default(),
             calls: Slab::default(),
             received: ReceiveBuffer::default(),
+            lone_gets: LoneGets::default(),
             spare: Vec::new(),
             listed: Vec::new(),
             begun: None,

@@ -21,6 +21,8 @@ use rondo_protocol::wire::{BatchKind, ClientReply, DataAnswer, decode_reply, enc
 use super::limits::*;
 use super::*;
 
+mod lone_gets;
+
 /// A shard without copies in memory.
 struct Elsewhere;
 
@@ -73,8 +75,13 @@ impl Harness {
 
     /// A turn of `client`; returns how many requests were begun in it.
     fn turn(&mut self, client: Ticket, fresh: &[u8]) -> usize {
-        let mut begun = 0;
         self.clients.receive(client, fresh, self.now);
+        self.process(client)
+    }
+
+    /// Begins the received requests of `client`, and returns their number.
+    fn process(&mut self, client: Ticket) -> usize {
+        let mut begun = 0;
         while let Some(asked) =
             self.clients.next_request(client, Now { instant: self.now, wall: Hlc(0) }, &mut Elsewhere)
         {

@@ -1,0 +1,62 @@
+//! Gathers the gets of clients that send one request at a time, so that their keys are looked up as a batch, too.
+//!
+//! A lookup waits for memory four times in a row: for index, entry, key and object. The waits of a batch overlap. Only the processing of
+//! a connection's bytes is postponed, within one turn; they then go the usual way.
+
+use std::collections::VecDeque;
+
+use rondo_protocol::now::Instant;
+use rondo_protocol::ring::Token;
+use rondo_protocol::ticket::Ticket;
+use rondo_protocol::wire::GetFrame;
+use rondo_storage::FETCHED_TOGETHER_MAX;
+
+use super::{Clients, OwnCopies};
+
+/// The postponed connections, in the order of their reads.
+#[derive(Debug, Default)]
+pub(super) struct LoneGets {
+    clients: VecDeque<Ticket>,
+    /// Of the keys that are not fetched ahead yet.
+    tokens: Vec<Token>,
+}
+
+impl Clients {
+    /// Ends the turn of `client` if it has received a single get and nothing else. Then true is returned, and
+    /// [`Clients::next_postponed`] must be called before replies are sent.
+    pub fn postpone(&mut self, client: Ticket, now: Instant) -> bool {
+        let Some(connection) = self.connections.get_mut(client) else { return false };
+        if connection.redis.is_some() || connection.rest.is_some() {
+            return false;
+        }
+        let get = GetFrame::read(&connection.incoming).filter(|get| get.bytes == connection.incoming.len());
+        let Some(get) = get else { return false };
+        self.lone_gets.tokens.push(get.key.token());
+        self.lone_gets.clients.push_back(client);
+        // The connection stays open for the reply, even if the client closes its sending side meanwhile.
+        connection.in_flight += 1;
+        self.end_turn(client, now);
+        true
+    }
+
+    /// True if the postponed gets make a full batch.
+    pub fn has_many_postponed(&self) -> bool {
+        FETCHED_TOGETHER_MAX <= self.lone_gets.clients.len()
+    }
+
+    /// Begins a turn of the next postponed connection, as [`Clients::receive`] does.
+    pub fn next_postponed(&mut self, now: Instant, own: &impl OwnCopies) -> Option<Ticket> {
+        let client = self.lone_gets.clients.pop_front()?;
+        if !self.lone_gets.tokens.is_empty() {
+            own.fetch_ahead(&self.lone_gets.tokens);
+            self.lone_gets.tokens.clear();
+        }
+        if let Some(connection) = self.connections.get_mut(client) {
+            connection.in_flight -= 1;
+            // Its task waits for input, and must learn if the connection has to wait for room, or has ended.
+            self.list(client);
+            self.receive(client, &[], now);
+        }
+        Some(client)
+    }
+}
