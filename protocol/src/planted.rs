@@ -6,6 +6,8 @@
 pub enum Planted {
     /// A replica, or the coordinator for its own copy, acknowledges before its record is durable.
     AckBeforeDurable,
+    /// A get or fetch is answered at once from memory with an object that is not durable.
+    CopyServedBeforeDurable,
     /// A put succeeds with W-1 acknowledgements.
     AckOneShort,
     /// The incarnation is not renewed after an unclean restart, and dots repeat.

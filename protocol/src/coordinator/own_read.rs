@@ -8,6 +8,7 @@ use crate::access::{Action, Principal};
 use crate::node::PeerShard;
 use crate::now::Now;
 use crate::object::EncodedObject;
+use crate::planted::{Planted, is_planted};
 use crate::ring::KeyRef;
 use crate::shard_core::ShardCore;
 use crate::ticket::Lsn;
@@ -67,7 +68,8 @@ impl ShardCore {
     /// Can a client see this object as it is stored? It is durable, and it has values that do not expire.
     #[inline]
     pub fn is_served_as_stored(&self, object: &EncodedObject, lsn: Lsn) -> bool {
-        self.state().durability.is_durable(lsn) && object.has_only_lasting_values() && object.check_limits().is_ok()
+        let is_durable = self.state().durability.is_durable(lsn) || is_planted(Planted::CopyServedBeforeDurable);
+        is_durable && object.has_only_lasting_values() && object.check_limits().is_ok()
     }
 
     /// May a fetch of a peer be answered with the copy of this node? The same rules as in [`crate::replica`].

@@ -22,6 +22,8 @@ pub enum Planted {
     SkipStoreSync,
     /// Reading an object from a run looks at no checksum.
     StoredIsTrusted,
+    /// The checksum and the digest beside an object stay when it is replaced.
+    KeptOutlivesObject,
     /// The filter of any run is taken for that of a run with the same name.
     ForeignFilterCounts,
     /// A shard keeps the filter of its start, and denies the keys that were stored later.

@@ -7,6 +7,7 @@
 
 use crate::gone::{Purgeable, gone};
 use crate::limits::TOMBSTONE_BYTES_MAX;
+use crate::planted::{Planted, is_planted};
 use crate::record::Lsn;
 use crate::shard_store::Kept;
 use crate::sorted_store::SortedEntry;
@@ -205,7 +206,9 @@ impl Table {
             self.bytes -= entry.bytes();
             (entry.object, entry.lsn) = (object, lsn);
             *entry.is_checked.get_mut() = false;
-            (*entry.sum.get_mut(), *entry.digest.get_mut()) = (0, 0);
+            if !is_planted(Planted::KeptOutlivesObject) {
+                (*entry.sum.get_mut(), *entry.digest.get_mut()) = (0, 0);
+            }
             self.bytes += entry.bytes();
             return (entry.routed.clone(), false);
         }

@@ -46,8 +46,9 @@ pub enum Hunt {
 }
 
 impl Bug {
-    pub const ALL: [Bug; 52] = [
+    pub const ALL: [Bug; 54] = [
         Bug::Protocol(ProtocolBug::AckBeforeDurable),
+        Bug::Protocol(ProtocolBug::CopyServedBeforeDurable),
         Bug::Protocol(ProtocolBug::AckOneShort),
         Bug::Protocol(ProtocolBug::DotReuseAfterRestart),
         Bug::Protocol(ProtocolBug::HlcBackwards),
@@ -99,6 +100,7 @@ impl Bug {
         Bug::Storage(StorageBug::DropLogEarly),
         Bug::Storage(StorageBug::TornManifestAccepted),
         Bug::Storage(StorageBug::OutdatedFilterKept),
+        Bug::Storage(StorageBug::KeptOutlivesObject),
     ];
 
     pub fn name(self) -> String {
@@ -126,6 +128,11 @@ impl Bug {
                 profile.steps = StepWeights::of([(FaultKind::CrashAll, 1)]);
                 profile.disk.latency = (MILLI, MILLI * 8);
                 profile.disk.kept = Permille(0);
+            }
+            // Only values of some hundred bytes have a checksum beside them.
+            Bug::Storage(StorageBug::KeptOutlivesObject) => {
+                profile.steps = StepWeights::default();
+                (profile.workload.default_level, profile.workload.value_bytes_max) = (Permille(0), 1000);
             }
             Bug::Protocol(ProtocolBug::AckOneShort) => {
                 profile.steps = StepWeights::of([(FaultKind::Partition, 3), (FaultKind::Crash, 1)]);
@@ -299,6 +306,9 @@ impl Bug {
             Bug::Protocol(ProtocolBug::WoundedAnswers | ProtocolBug::HealedAfterOne) => {
                 story!("a_lost_disk_is_filled_by_the_others")
             }
+            Bug::Protocol(ProtocolBug::CopyServedBeforeDurable) => {
+                story!("a_read_shows_nothing_that_a_crash_takes_back")
+            }
             Bug::Protocol(ProtocolBug::HintsGoEarly) => story!("hints_stay_until_the_last_replica_has_them"),
             Bug::Protocol(ProtocolBug::PulledBeforeSync) => {
                 story!("what_was_taken_over_is_on_disk_before_others_forget_it")
@@ -348,6 +358,7 @@ impl Bug {
     /// Was it found by whom it was planted for? Most bugs do harm that several checkers see; who sees it first is chance.
     fn is_for(self, violation: &Violation) -> bool {
         match self {
+            Bug::Protocol(ProtocolBug::CopyServedBeforeDurable) => violation.checker == "shown",
             Bug::Protocol(ProtocolBug::DeadlineIgnored) => violation.checker == "deadlines",
             Bug::Protocol(ProtocolBug::ExpiryNotAgreed) => violation.checker == "linearizable",
             Bug::Protocol(ProtocolBug::MissedChangeForgotten) => violation.checker == "in_sync",

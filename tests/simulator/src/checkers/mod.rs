@@ -15,6 +15,7 @@ pub mod linearizable;
 pub mod liveness;
 pub mod lww;
 pub mod new_ring;
+pub mod shown;
 pub mod siblings;
 #[cfg(test)]
 mod tests;
@@ -107,6 +108,7 @@ impl fmt::Display for Violation {
 /// Every checker of a finished run, in the order in which their findings explain most. Says how many values reads came too late for.
 pub fn check(evidence: &Evidence<'_>) -> Result<u64, Violation> {
     acknowledged::check(evidence)?;
+    shown::check(evidence)?;
     let expired = expiry::check(evidence)?;
     deleted::check(evidence)?;
     siblings::check(evidence)?;
