@@ -17,6 +17,7 @@ mod rest;
 mod rondo;
 mod shards;
 pub mod storage;
+mod tails;
 
 use std::io;
 use std::net::TcpStream;
@@ -78,6 +79,8 @@ enum Part {
     Registers,
     /// Two shards beside one. Not in the table of all.
     Shards,
+    /// The slowest gets beside checkpoints and merges. Not in the table of all.
+    Tails,
     /// What clients feel while a cluster grows and shrinks, with a picture. Takes some minutes, and is not in the table of all.
     Growth,
     /// Ten minutes at full load while nodes are killed: is every acknowledged write there? Not in the table of all.
@@ -103,6 +106,7 @@ pub fn run(options: &BenchOptions) -> Result<(), String> {
         Some(Part::Healing) => measure_healing(options, &mut report)?,
         Some(Part::Registers) => registers::measure(options, &mut report)?,
         Some(Part::Shards) => shards::measure(options, &mut report)?,
+        Some(Part::Tails) => tails::measure(options, &mut report)?,
         Some(Part::Growth) => growth::measure(options, &mut report)?,
         Some(Part::Kills) => kills::measure(options, &mut report)?,
         None if let Some(other) = &options.beside => beside::measure(other, options, &mut report)?,
@@ -156,7 +160,7 @@ fn measure_echo(options: &BenchOptions, report: &mut Report) -> Result<(), Strin
 }
 
 fn measure_redis(options: &BenchOptions, report: &mut Report) -> Result<(), String> {
-    let Some(server) = Server::redis()? else {
+    let Some(server) = Server::redis(None)? else {
         report.note("redis-server is not on this machine; its rows are missing");
         return Ok(());
     };
@@ -205,9 +209,14 @@ fn load(cluster: &Cluster, seconds: u64, arguments: &str) -> Result<Value, Strin
 
 /// Does the same at another target, whose processes are `pids`.
 fn load_at(target: [&str; 2], pids: &[u32], seconds: u64, arguments: &str) -> Result<Value, String> {
+    json(loadgen_watching(target, pids, arguments).args(window(seconds)))
+}
+
+/// A run of the load generator that also measures the CPU of the processes `pids`.
+fn loadgen_watching(target: [&str; 2], pids: &[u32], arguments: &str) -> Command {
     let mut command = loadgen_at(target, "run", arguments);
     command.args(pids.iter().map(|pid| format!("--server-pid={pid}")));
-    json(command.args(window(seconds)))
+    command
 }
 
 /// What the load generator is told for gets or puts, so many in flight on each connection.

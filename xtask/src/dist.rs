@@ -29,14 +29,22 @@ pub fn run() -> Result<(), String> {
     compile(&format!("-Cprofile-use={}", profile.display()))
 }
 
-/// The program that adds up what the others have counted. It has to be of the same LLVM as the compiler.
+/// The program that adds up what the others have counted. It has to be of the same LLVM as the compiler. Toolchains that do not come
+/// from rustup name theirs in `LLVM_PROFDATA`.
 fn llvm_profdata() -> Result<PathBuf, String> {
+    if let Some(named) = env::var_os("LLVM_PROFDATA") {
+        // Tried now, and not after the first build.
+        return output(Command::new(&named).args(["merge", "--version"])).map(|_| named.into());
+    }
     let printed = output(Command::new("rustc").args(["--print", "target-libdir"]))?;
     let libraries = PathBuf::from(String::from_utf8_lossy(&printed).trim());
     let program = libraries.with_file_name("bin").join("llvm-profdata");
     match program.exists() {
         true => Ok(program),
-        false => Err(format!("{} is missing: install it with `rustup component add llvm-tools`", program.display())),
+        false => Err(format!(
+            "{} is missing: install it with `rustup component add llvm-tools`, or name one in LLVM_PROFDATA",
+            program.display()
+        )),
     }
 }
 

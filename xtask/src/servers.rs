@@ -53,14 +53,20 @@ impl Server {
         Ok(Server { child, address })
     }
 
-    /// A redis-server without persistence; `None` where there is none on this machine.
-    pub fn redis() -> Result<Option<Server>, String> {
+    /// A redis-server; `None` where there is none on this machine. With a directory it syncs each write to its log before it answers,
+    /// otherwise it has no persistence.
+    pub fn redis(durable_in: Option<&Path>) -> Result<Option<Server>, String> {
         let address = free_address()?;
         let mut command = Command::new("redis-server");
         command
             .args(["--bind", "127.0.0.1", "--port", &address.port().to_string()])
-            .args(["--save", "", "--appendonly", "no", "--daemonize", "no"])
+            .args(["--save", "", "--daemonize", "no"])
             .stdout(Stdio::null());
+        if let Some(directory) = durable_in {
+            // A rewrite of the log runs in another process, whose CPU would not count.
+            command.args(["--appendonly", "yes", "--appendfsync", "always", "--auto-aof-rewrite-percentage", "0"]);
+            command.arg("--dir").arg(directory);
+        }
         // On the core that the first node has in its cases. A process is pinned as the thread that starts it.
         let start = || {
             core_affinity::set_for_current(CoreId { id: 0 });

@@ -1,20 +1,22 @@
-//! Every case in turns with another version of rondo, and with Redis.
+//! Every case in turns with another version of rondo, and with Redis, in memory and durable.
 //!
 //! Other work on the machine changes even the CPU time of a request. So all servers run at once, the load takes turns between them, and medians
 //! count.
 
 use std::path::Path;
 
+use tempfile::TempDir;
+
 use super::report::{Comparison, Report, Standing};
 use super::rondo::{Case, HOT_KEYS, ONE_NODE, three_nodes};
-use super::{BenchOptions, arguments_of, cluster, load_at, loadgen_at, median, say};
-use crate::proc::output;
+use super::{BenchOptions, arguments_of, cluster, loadgen_at, loadgen_watching, median, say};
+use crate::proc::{json, output};
 use crate::servers::{Cluster, Server};
 
 /// Turns that each server has in each case.
-const ROUNDS: usize = 5;
-/// Seconds of a turn.
-const TURN_SECONDS: u64 = 2;
+const ROUNDS: usize = 15;
+/// A turn is short, so that the machine is as fast for all servers of a round.
+const TURN: [&str; 4] = ["--warmup=200ms", "--duration=600ms", "--json", "-"];
 
 /// A server or cluster that is compared.
 struct Contestant {
@@ -31,9 +33,9 @@ impl Contestant {
         Contestant { name, target: ["--addr".to_owned(), cluster.addresses()], pids, is_redis: false }
     }
 
-    fn of_redis(redis: &Server) -> Contestant {
+    fn of_redis(name: &str, redis: &Server) -> Contestant {
         let target = ["--target".to_owned(), format!("redis://{}", redis.address)];
-        Contestant { name: "Redis".to_owned(), target, pids: vec![redis.pid()], is_redis: true }
+        Contestant { name: name.to_owned(), target, pids: vec![redis.pid()], is_redis: true }
     }
 
     fn target(&self) -> [&str; 2] {
@@ -41,10 +43,10 @@ impl Contestant {
     }
 
     /// CPU of the server for each request of a turn, in microseconds.
-    fn take_turn(&self, case: &Case, seconds: u64) -> Result<f64, String> {
+    fn take_turn(&self, case: &Case) -> Result<f64, String> {
         let levels = if self.is_redis { String::new() } else { case.levels() };
         let arguments = format!("{} {} {levels}", arguments_of(case.kind, case.depth), case.arguments());
-        let result = load_at(self.target(), &self.pids, seconds, &arguments)?;
+        let result = json(loadgen_watching(self.target(), &self.pids, &arguments).args(TURN))?;
         let micros = result["server_cpu_micros_per_operation"].as_f64();
         micros.ok_or_else(|| format!("{} has answered nothing", self.name))
     }
@@ -52,9 +54,13 @@ impl Contestant {
 
 /// Compares this version with the program at `other`.
 pub fn measure(other: &Path, options: &BenchOptions, report: &mut Report) -> Result<(), String> {
-    let redis = Server::redis()?;
-    if redis.is_none() {
-        report.note("redis-server is not on this machine; its column is missing");
+    let directory = TempDir::with_prefix("rondo-bench-").map_err(|error| error.to_string())?;
+    let mut redis = Vec::new();
+    for (name, durable_in) in [("Redis", None), ("Redis, appendfsync always", Some(directory.path()))] {
+        redis.extend(Server::redis(durable_in)?.map(|server| (name, server)));
+    }
+    if redis.is_empty() {
+        report.note("redis-server is not on this machine; its columns are missing");
     }
     for (nodes, cases) in [(1, ONE_NODE.to_vec()), (3, three_nodes().collect::<Vec<_>>())] {
         let (ours, theirs) = (cluster(nodes, &[])?, Cluster::start(other, nodes, &[])?);
@@ -63,7 +69,7 @@ pub fn measure(other: &Path, options: &BenchOptions, report: &mut Report) -> Res
             Contestant::of_cluster(other.display().to_string(), &theirs),
         ];
         // It has no quorums.
-        contestants.extend(redis.iter().filter(|_| nodes == 1).map(Contestant::of_redis));
+        contestants.extend(redis.iter().filter(|_| nodes == 1).map(|(name, redis)| Contestant::of_redis(name, redis)));
         for contestant in &contestants {
             output(&mut loadgen_at(contestant.target(), "load", &format!("--keys {HOT_KEYS}")))?;
         }
@@ -78,7 +84,7 @@ fn compare(contestants: &[Contestant], case: &Case, options: &BenchOptions) -> R
     say(&format!("{}, depth {}", case.name, case.depth));
     // Redis would hold each new key in memory.
     let contestants = || contestants.iter().filter(|contestant| !contestant.is_redis || case.keys_are_few());
-    let (rounds, seconds) = if options.quick { (1, 1) } else { (ROUNDS, TURN_SECONDS) };
+    let rounds = if options.quick { 1 } else { ROUNDS };
     let mut micros: Vec<Vec<f64>> = contestants().map(|_| Vec::new()).collect();
     for round in 0..rounds {
         let mut turns: Vec<_> = contestants().zip(0..).collect();
@@ -86,7 +92,7 @@ fn compare(contestants: &[Contestant], case: &Case, options: &BenchOptions) -> R
             turns.reverse();
         }
         for (contestant, place) in turns {
-            micros[place].push(contestant.take_turn(case, seconds)?);
+            micros[place].push(contestant.take_turn(case)?);
         }
     }
     let standings = contestants().zip(&micros).map(|(contestant, theirs)| Standing {

@@ -14,17 +14,14 @@ use std::time::Duration;
 use clap::Args;
 use serde_json::Value;
 
+use super::rondo::HOT_KEYS;
 use super::{VALUE_BYTES, cargo, cluster, dist, fill, number, say};
 use crate::proc::{cpu_seconds, json, output, written_bytes};
 use crate::servers::Cluster;
 
 const ENGINES: [&str; 2] = ["sled", "lsm"];
-/// Keys that are read while others are written.
-const HOT_KEYS: u64 = 10_000;
 /// So many that every put is of a key of its own.
 const MANY_KEYS: u64 = 1_000_000_000;
-/// New keys a second, written while the hot ones are read: enough for a checkpoint every few seconds.
-const BACKGROUND_PUTS: u64 = 4000;
 
 /// Options of `cargo xtask bench-storage`.
 #[derive(Args)]
@@ -54,9 +51,6 @@ pub fn run(options: &StorageOptions) -> Result<(), String> {
     durable::measure(options)?;
     for engine in ENGINES {
         quiet_puts(options, engine)?;
-    }
-    for engine in ENGINES {
-        reads_beside_checkpoints(options, engine)?;
     }
     for engine in ENGINES {
         recovery::measure(options, engine)?;
@@ -96,31 +90,6 @@ fn idle_share(cluster: &Cluster) -> Result<f64, String> {
     let before = cpu_seconds(pid)?;
     std::thread::sleep(Duration::from_secs(seconds));
     Ok((cpu_seconds(pid)? - before) / seconds as f64)
-}
-
-/// Cached gets on a quiet store, then while new keys are written fast enough for checkpoints (and compactions) all the time.
-fn reads_beside_checkpoints(options: &StorageOptions, engine: &str) -> Result<(), String> {
-    let cluster = cluster_of(engine)?;
-    fill(&cluster, HOT_KEYS, "")?;
-    let reads = format!("--reads 1 --keys {HOT_KEYS} --rate 5000");
-    let idle = load(&cluster, options, &reads, 16)?;
-    let seconds = options.seconds() + 4;
-    let writes = format!("--reads 0 --keys {MANY_KEYS} --prefix new- --rate {BACKGROUND_PUTS} --connections 16 -w one");
-    let busy = std::thread::scope(|scope| {
-        let writer = scope.spawn(|| super::load(&cluster, seconds, &writes));
-        let busy = load(&cluster, options, &reads, 16);
-        writer.join().expect("a load does not panic").and(busy)
-    })?;
-    let tail = |result: &Value| number(&result["get"], "p99.9_micros");
-    println!(
-        "\n{engine}, cached gets at 5,000/s: p99.9 {:.2} ms idle, {:.2} ms beside {BACKGROUND_PUTS} puts/s with {:.0} checkpoints (x {:.1}); turns above 1 ms: {:.0}",
-        tail(&idle) / 1e3,
-        tail(&busy) / 1e3,
-        cluster.metric("rondo_checkpoints_total{shard=\"0\"}"),
-        tail(&busy) / tail(&idle).max(1.0),
-        cluster.metric("rondo_shard_long_turns_total{shard=\"0\"}"),
-    );
-    Ok(())
 }
 
 fn cluster_of(engine: &str) -> Result<Cluster, String> {

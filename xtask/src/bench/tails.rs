@@ -1,0 +1,61 @@
+//! What checkpoints and merges do to the slowest gets.
+//!
+//! Puts delay gets even without a checkpoint: on small machines both load generators share a core, and virtual cores stand still while
+//! their disk is busy. So gets beside new keys are also compared with gets beside as many puts that never leave memory.
+
+use super::report::Report;
+use super::rondo::HOT_KEYS;
+use super::{BenchOptions, cluster, fill, load, median, number, say};
+use crate::servers::Cluster;
+
+/// Turns of each load, of which the median counts.
+const ROUNDS: usize = 5;
+/// Keys that the store has at first, so that there are runs to merge.
+const STORED_KEYS: u64 = 200_000;
+/// Enough for a checkpoint every few seconds, if the keys are new.
+const PUTS_PER_SECOND: u64 = 4000;
+/// How many times as long the slowest gets may take beside checkpoints and merges.
+const RATIO_MAX: f64 = 2.0;
+
+/// What runs beside the gets, and the keys of its puts.
+const LOADS: [(&str, Option<&str>); 3] = [
+    ("alone", None),
+    ("beside puts that stay in memory", Some("--keys 100 --prefix same-")),
+    ("beside puts of new keys, with checkpoints and merges", Some("--keys 1000000000 --prefix new-")),
+];
+
+/// Adds the P99.9 of cached gets under each load.
+pub fn measure(options: &BenchOptions, report: &mut Report) -> Result<(), String> {
+    let cluster = cluster(1, &[])?;
+    fill(&cluster, if options.quick { HOT_KEYS } else { STORED_KEYS }, "--prefix old-")?;
+    fill(&cluster, HOT_KEYS, "")?;
+    let checkpoints = || cluster.metric(r#"rondo_checkpoints_total{shard="0"}"#);
+    let before = checkpoints();
+    let mut tails = LOADS.map(|_| Vec::new());
+    for _ in 0..if options.quick { 1 } else { ROUNDS } {
+        for ((name, keys), tails) in LOADS.into_iter().zip(&mut tails) {
+            say(&format!("the slowest gets, {name}"));
+            tails.push(tail_beside(&cluster, options.seconds(), keys)?);
+        }
+    }
+    for ((name, _), tails) in LOADS.iter().zip(&tails) {
+        report.add_amount(format!("p99.9 of 5,000 cached gets a second, {name}"), median(tails.clone()), "ms", None);
+        report.note(&format!("Each turn {name}, in ms: {tails:.1?}"));
+    }
+    let [alone, in_memory, new_keys] = tails.map(median);
+    report.add_amount("beside new keys x alone", new_keys / alone, "", Some(RATIO_MAX));
+    report.add_amount("beside new keys x beside puts that stay in memory", new_keys / in_memory, "", Some(RATIO_MAX));
+    report.note(&format!("{:.0} checkpoints were made meanwhile.", checkpoints() - before));
+    Ok(())
+}
+
+/// The P99.9 of gets in milliseconds, while these keys are put.
+fn tail_beside(cluster: &Cluster, seconds: u64, put_keys: Option<&str>) -> Result<f64, String> {
+    let run = |what: String| load(cluster, seconds, &format!("{what} --connections 16 -r one -w one --cpus 1"));
+    let gets = std::thread::scope(|scope| {
+        let puts = put_keys.map(|keys| scope.spawn(move || run(format!("--reads 0 --rate {PUTS_PER_SECOND} {keys}"))));
+        let gets = run(format!("--reads 1 --rate 5000 --keys {HOT_KEYS}"));
+        puts.map(|puts| puts.join().expect("a load does not panic")).transpose().and(gets)
+    })?;
+    Ok(number(&gets["get"], "p99.9_micros") / 1e3)
+}
