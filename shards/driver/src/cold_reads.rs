@@ -126,7 +126,8 @@ impl Shard {
         self.cold_reads.unanswered.remove(&read.tag);
         let found = match self.store.loaded(read.token, &read.routed, found) {
             Delivery::Object { is_doubtful: true, .. } | Delivery::Absent { is_doubtful: true }
-                if ObjectKey::from_routed(read.routed.clone()).is_none_or(|key| self.is_only_copy(&key)) =>
+                if self.log.has_unrecorded_loss
+                    || ObjectKey::from_routed(read.routed.clone()).is_none_or(|key| self.is_only_copy(&key)) =>
             {
                 self.unreadable()
             }
@@ -138,7 +139,7 @@ impl Shard {
                 let key = ObjectKey::from_routed(read.routed.clone());
                 self.meet_damage(now, vec![self.lost_object(read.token)], key.into_iter().collect(), out);
                 self.counters.lookup_failures += 1;
-                LoadResult::Lost
+                if self.log.has_unrecorded_loss { LoadResult::Unreadable } else { LoadResult::Lost }
             }
             Delivery::Unreadable => self.unreadable(),
         };

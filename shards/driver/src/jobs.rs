@@ -132,7 +132,7 @@ impl Shard {
     fn note_wounds(&mut self, wounds: Vec<Wound>) {
         tracing::error!(shard = self.index.0, wounds = wounds.len(), "stored objects are damaged and count as lost");
         self.store.add_wounds(wounds);
-        self.log.owes_wounds = true;
+        (self.log.owes_wounds, self.log.has_unrecorded_loss) = (true, true);
     }
 
     /// Handles damage found while reading the store. Known wounds are not recorded again.

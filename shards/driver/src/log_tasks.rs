@@ -34,6 +34,8 @@ pub(crate) struct LogState {
     pub(crate) gives_room: bool,
     /// There are wounds that are not recorded durably.
     pub(crate) owes_wounds: bool,
+    /// Some of them are new. A crash would forget these, so nothing may replace a damaged object: it is the only sign of the loss.
+    pub(crate) has_unrecorded_loss: bool,
     note_not_before: Instant,
     stopping_since: Option<Instant>,
     /// The end of the log is being or has been recorded: the core gets no event that could make it append.
@@ -209,6 +211,8 @@ impl Shard {
                 self.look_at_disk(now, out);
             }
             LogDone::WoundsNoted(Ok(wounds)) => {
+                // Unless more was found meanwhile.
+                self.log.has_unrecorded_loss &= self.log.owes_wounds;
                 out.push(Output::Store(StoreRequest::Run(StoreJob::losses_noted(wounds))));
             }
             LogDone::WoundsNoted(Err(error)) => {

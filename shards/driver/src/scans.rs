@@ -8,7 +8,7 @@ use rondo_protocol::object::{EncodedObject, KeyedObject};
 use rondo_protocol::ring::{ObjectKey, Token, TokenRange};
 use rondo_protocol::ticket::Ticket;
 use rondo_storage::limits::{SCAN_BYTES_MAX, SCAN_ENTRIES_MAX};
-use rondo_storage::{Scan, ScanEntry, Scanned};
+use rondo_storage::{Lsn, Scan, ScanEntry, Scanned};
 
 use crate::output::Outputs;
 use crate::shard::Shard;
@@ -26,7 +26,8 @@ impl Shard {
 
     /// Ingests objects into the sorted store, past the log.
     pub(crate) fn ingest(&mut self, objects: Vec<KeyedObject>) {
-        if self.cold_reads.has_ended {
+        let is_lost = |given: &KeyedObject| self.store.wounds().doubt(given.key.token().0, Lsn(0));
+        if self.cold_reads.has_ended || self.log.has_unrecorded_loss && objects.iter().any(is_lost) {
             return self.follow_ups.push_back(Event::Ingested { is_whole: false });
         }
         let given = objects

@@ -363,7 +363,7 @@ impl Shard {
     pub(crate) fn held(&mut self, key: &ObjectKey, found: Option<Delivery>) -> Option<LoadResult> {
         Some(match found {
             Some(Delivery::Object { is_doubtful: true, .. } | Delivery::Absent { is_doubtful: true })
-                if self.is_only_copy(key) =>
+                if self.log.has_unrecorded_loss || self.is_only_copy(key) =>
             {
                 self.unreadable()
             }
