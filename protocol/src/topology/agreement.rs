@@ -149,6 +149,12 @@ impl Agreement {
         &self.durable_state.topology
     }
 
+    /// True if this node was removed and knows its topology without users and authorities. It must neither pass that on nor build on
+    /// it: the members would lose both.
+    pub fn lacks_secrets(&self) -> bool {
+        self.topology().has_keys() && self.topology().member(self.me).is_none()
+    }
+
     /// Requests a change. Its outcome is reported under `id`.
     pub fn request(&mut self, id: u64, change: Change, now: Instant, actions: &mut Vec<AgreementAction>) {
         // Changes that members decide go first. Those that need the keepers might wait in vain.
@@ -225,7 +231,7 @@ impl Agreement {
         let known = self.durable_state.topology.epoch;
         let is_proposed = |epoch| self.proposal.as_ref().is_some_and(|proposal| proposal.topology.epoch == epoch);
         match word {
-            AgreementMessage::Wanted { epoch } if epoch < known => actions.push(self.tell(from)),
+            AgreementMessage::Wanted { epoch } if epoch < known => actions.extend(self.tell(from)),
             AgreementMessage::Wanted { .. } => {}
             AgreementMessage::Decided { topology } => self.learn(topology, now, actions),
             AgreementMessage::Prepare { epoch, ballot } => {
@@ -288,7 +294,7 @@ impl Agreement {
         }
         let (recovery, is_recovery) = (self.promised_recovery(), is_decided_by_members(epoch, known));
         if epoch <= known {
-            actions.push(self.tell(from));
+            actions.extend(self.tell(from));
         } else if known + 1 < epoch && !is_recovery {
             actions.push(AgreementAction::Send(from, AgreementMessage::Wanted { epoch: known }));
         } else if epoch < recovery {
@@ -310,6 +316,9 @@ impl Agreement {
 
     /// Proposes the first pending change, or asks the voters again.
     fn propose(&mut self, now: Instant, actions: &mut Vec<AgreementAction>) {
+        if self.lacks_secrets() {
+            return self.give_up_wishes(|_| true, actions);
+        }
         let again_at = now + AGREE_AGAIN_AFTER;
         if let Some(proposal) = self.proposal.as_mut().filter(|proposal| proposal.ballot != Ballot::default()) {
             proposal.again_at = again_at;
@@ -459,8 +468,8 @@ impl Agreement {
         });
     }
 
-    fn tell(&self, to: NodeId) -> AgreementAction {
-        tell(to, &self.durable_state.topology)
+    fn tell(&self, to: NodeId) -> Option<AgreementAction> {
+        (!self.lacks_secrets()).then(|| tell(to, &self.durable_state.topology))
     }
 
     /// `durable_state` has changed: `action` is done when that is durable.

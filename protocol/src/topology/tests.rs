@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
-use super::agreement::Undecided;
+use super::agreement::{Ballot, Undecided};
 use super::*;
 use crate::access::{Authority, PasswordHash, Rights, User};
 use crate::limits::{AGREE_ANSWERS_MAX, READMISSION_EPOCHS, RECOVERY_EPOCHS};
@@ -639,4 +639,50 @@ fn a_member_that_moves_before_it_knows_of_keys_keeps_its_own() {
     assert_eq!((&after.members[0].peer_addr, after.members[0].key), (&moved.peer_addr, closed.members[0].key));
     let stranger = Member { name: "n9".to_owned(), disk: 99, ..moved };
     assert!(matches!(closed.amended(&Change::Join(stranger)), Err(ChangeError::NoKey { .. })));
+}
+
+/// Node 4 of a cluster with a user, just after it has heard of its removal, and the topology before that.
+fn removed(pending: Option<Change>) -> (Agreement, Vec<AgreementAction>, Topology) {
+    let mut before = with_keys(&founded(4));
+    before.access.set(User {
+        name: "ops".to_owned(),
+        password: PasswordHash::of(b"secret"),
+        rights: Rights::default(),
+    });
+    let after = Topology { epoch: before.epoch + 1, access: before.access.clone(), ..with_keys(&founded(3)) };
+    let mut node = Agreement::new(member(4).id(), 1, DurableState::new(member(4).disk, "n4", before.clone()));
+    pending.into_iter().for_each(|change| node.request(1, change, Instant(1), &mut Vec::new()));
+    let mut actions = Vec::new();
+    node.hear(
+        member(1).id(),
+        AgreementMessage::Decided { topology: after.without_secrets() },
+        Instant(2),
+        &mut actions,
+    );
+    (node, actions, before)
+}
+
+fn sends(actions: &[AgreementAction]) -> bool {
+    actions.iter().any(|action| matches!(action, AgreementAction::Send(..)))
+}
+
+#[test]
+fn a_removed_member_proposes_nothing_that_builds_on_its_topology_without_users() {
+    let change = || Change::CreateKeyspace(keyspace("new"));
+    let (mut node, mut actions, _) = removed(Some(change()));
+    node.request(2, change(), Instant(3), &mut actions);
+    assert!(!sends(&actions) && !node.is_busy(), "{actions:?}");
+    let is_refused =
+        |id| actions.iter().any(|action| matches!(action, AgreementAction::Tell(told, Err(_)) if *told == id));
+    assert!(is_refused(1) && is_refused(2), "{actions:?}");
+}
+
+#[test]
+fn a_removed_member_tells_no_member_its_topology_without_users() {
+    let (mut node, mut actions, before) = removed(None);
+    let (epoch, ballot) = (before.epoch, Ballot { round: 9, node: member(2).id(), life: 1 });
+    for word in [AgreementMessage::Wanted { epoch }, AgreementMessage::Prepare { epoch: epoch + 1, ballot }] {
+        node.hear(member(2).id(), word, Instant(3), &mut actions);
+    }
+    assert!(!sends(&actions), "{actions:?}");
 }

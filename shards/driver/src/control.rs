@@ -282,6 +282,9 @@ impl Shard {
             let me = topology.member(self.core.view().me).map_or("?", |me| &me.name);
             return reject(RejectReason::NoClusterKey, handshake::lacks_cluster_key(me, &member.name));
         }
+        if control.agreement.lacks_secrets() {
+            return reject(RejectReason::NotYet, "this node has left the cluster; ask another one".to_owned());
+        }
         let is_other = |known: &Member| known.disk != member.disk || topology.has_keys() && known.key != member.key;
         if known.is_some_and(|known| is_other(known) && is_at_work(known.id())) {
             let remedy = "choose another name with --name, or stop that node first";
