@@ -74,6 +74,11 @@ fn admit(
     if !cx.state.view.is_replica(group) {
         return Err(Refusal::BadRequest);
     }
+    if let (Asker::Peer(PeerRequest { peer, .. }), Ask::Prepare(_) | Ask::Accept(_)) = (asker, ask)
+        && !cx.state.view.replicas(group).any(|replica| replica == peer.node)
+    {
+        cx.state.repair.rounds.note_outside_coordinator(peer);
+    }
     asker.check_epoch(cx)?;
     if !cx.state.repair.votes(group, key.token()) {
         return Err(Refusal::Unreadable);

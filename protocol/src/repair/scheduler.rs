@@ -67,6 +67,8 @@ pub(crate) struct RepairScheduler {
     /// The nodes from which hints were taken in this epoch. They may keep them for other replicas, and are asked again if
     /// this one loses data.
     hint_holders: BTreeSet<(ReplicaGroup, NodeId)>,
+    /// Shards of members that have changed registers here of which they keep no copy.
+    outside_coordinators: BTreeSet<PeerShard>,
     tally: Tally,
     round_at: Instant,
     round_place: usize,
@@ -82,7 +84,9 @@ impl RepairScheduler {
         for pair in &self.pairs {
             *was_pulled.entry((pair.group.vnode, pair.source)).or_insert(true) &= pair.is_pulled;
         }
-        *self = RepairScheduler { round_at: now + REPAIR_INTERVAL, ..RepairScheduler::default() };
+        let mut outside_coordinators = core::mem::take(&mut self.outside_coordinators);
+        outside_coordinators.retain(|peer| view.ring.node(peer.node).is_some());
+        *self = RepairScheduler { outside_coordinators, round_at: now + REPAIR_INTERVAL, ..RepairScheduler::default() };
         for vnode in (usize::from(own.0)..view.ring.bits().count()).step_by(usize::from(shards.get())) {
             for copies in view.copies() {
                 let group = ReplicaGroup { vnode: VNode(vnode as u16), copies };

@@ -35,16 +35,22 @@ impl RepairScheduler {
         (0..self.pairs.len()).for_each(|place| self.fall_behind(place, now));
     }
 
+    /// A peer's shard changes a register of which it keeps no copy. It may do so in all groups of its virtual nodes.
+    pub(crate) fn note_outside_coordinator(&mut self, peer: PeerShard) {
+        self.outside_coordinators.insert(peer);
+    }
+
     /// A peer's shard went out of reach. Its last writes may have reached other replicas and not this one, and it may
-    /// never say so. So the group is compared with the other replicas after [`COMPARE_AFTER_LOSS`], when those writes
-    /// have arrived.
+    /// never say so. So the groups that it has coordinated are compared with the other replicas after
+    /// [`COMPARE_AFTER_LOSS`], when those writes have arrived.
     pub(crate) fn lost(&mut self, peer: PeerShard, shards: NonZeroU16, now: Instant) {
-        let is_lost = |pair: &Pair| pair.source == peer.node && shard_of(pair.group.vnode, shards) == peer.shard;
-        let groups: BTreeSet<ReplicaGroup> =
-            self.pairs.iter().filter(|pair| is_lost(pair)).map(|pair| pair.group).collect();
+        let is_outside = self.outside_coordinators.remove(&peer);
+        let is_coordinated =
+            |pair: &&Pair| (is_outside || pair.source == peer.node) && shard_of(pair.group.vnode, shards) == peer.shard;
+        let groups: BTreeSet<ReplicaGroup> = self.pairs.iter().filter(is_coordinated).map(|pair| pair.group).collect();
         for place in 0..self.pairs.len() {
             let pair = &self.pairs[place];
-            if groups.contains(&pair.group) && !is_lost(pair) {
+            if groups.contains(&pair.group) && pair.source != peer.node {
                 self.fall_behind(place, now + COMPARE_AFTER_LOSS);
             }
         }

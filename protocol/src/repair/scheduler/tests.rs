@@ -205,3 +205,13 @@ fn a_wounded_replica_takes_its_hints_again() {
     }
     assert_eq!((sources.len(), sources.last()), (3, Some(&node("n9"))));
 }
+
+#[test]
+fn groups_are_compared_when_a_peer_is_lost_that_has_changed_registers_without_a_copy() {
+    let (mut rounds, outside) = (settled(), PeerShard { node: node("n4"), shard: ShardIndex(0) });
+    rounds.lost(outside, NonZeroU16::MIN, NOW);
+    assert_eq!(rounds.tally().behind, 0, "it shares no group, and has changed nothing");
+    rounds.note_outside_coordinator(outside);
+    rounds.lost(outside, NonZeroU16::MIN, NOW);
+    assert_eq!(rounds.tally().behind, 2 * VNODES);
+}
