@@ -18,6 +18,8 @@ pub struct RegisterCopy {
     pub is_in_sync: bool,
     /// Under which ballot it accepted what it holds.
     pub accepted: Ballot,
+    /// The version of its value.
+    pub written: Ballot,
     /// A sweep may remove it, here sooner than there.
     pub may_be_removed: bool,
 }
@@ -49,6 +51,9 @@ fn check_key(evidence: &Evidence<'_>, key: Key) -> Result<(), Violation> {
 }
 
 /// Holds the copies of one register against what clients were told of it, and against what a majority has accepted.
+///
+/// A late try of a change that was made before is accepted under a new ballot and changes nothing. If it reaches one replica only, repair
+/// may carry it to a majority although it was never acknowledged. So a copy with the version of the majority lacks nothing.
 pub fn check_register(key: usize, history: &[Told], copies: &[RegisterCopy]) -> Result<(), Violation> {
     let Some(latest) = copies.iter().max_by_key(|copy| copy.accepted).filter(|copy| !copy.may_be_removed) else {
         return Ok(());
@@ -58,7 +63,8 @@ pub fn check_register(key: usize, history: &[Told], copies: &[RegisterCopy]) -> 
     let told = history.iter().filter(|told| told.key == key).filter_map(Told::version);
     let agreed = copies.iter().map(|copy| copy.accepted).filter(is_of_majority);
     let Some(known) = told.chain(agreed).filter(|ballot| *ballot <= latest.accepted).max() else { return Ok(()) };
-    match copies.iter().find(|copy| copy.is_in_sync && copy.accepted < known) {
+    let written = copies.iter().find(|copy| copy.accepted == known && is_of_majority(&known)).map(|copy| copy.written);
+    match copies.iter().find(|copy| copy.is_in_sync && copy.accepted < known && Some(copy.written) != written) {
         Some(RegisterCopy { node, accepted, .. }) => Err(broken(format!(
             "{node} says that it is in sync and holds register {key} as of {accepted:?}, and {known:?} was agreed on: {copies:?}"
         ))),
