@@ -73,7 +73,7 @@ impl Shard {
     /// Has the processor fetch what [`Shard::handle`] needs for these requests. There are at most [`FETCHED_TOGETHER_MAX`].
     pub fn expect(&self, requests: &[ClientRequest]) {
         let mut read = Expected::new(Purpose::Read);
-        let mut replaced = Expected::new(Purpose::Replace);
+        let mut replaced = Expected::new(Purpose::Write);
         for ClientRequest { request, .. } in requests.iter().take(FETCHED_TOGETHER_MAX) {
             match request {
                 DataRequest::Put { .. } | DataRequest::Delete { .. } => replaced.add(request.key().token()),
@@ -87,7 +87,7 @@ impl Shard {
     pub(crate) fn expect_all(&self, all: &[Expected]) {
         for Expected { purpose, places, count } in all.iter().filter(|expected| 1 < expected.count) {
             self.store.fetch_ahead(&places[..*count], *purpose);
-            if *purpose != Purpose::Read {
+            if *purpose == Purpose::Write {
                 self.core.fetch_ahead(places[..*count].iter().map(|place| Token(*place)));
             }
         }

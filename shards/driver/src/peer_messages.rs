@@ -48,7 +48,7 @@ impl Shard {
     /// Has the processor fetch the objects and operations that these messages are about.
     fn fetch_ahead_for(&self, messages: &[(Stamp, PeerMessage)]) {
         let mut read = Expected::new(Purpose::Read);
-        let mut merged = Expected::new(Purpose::Merge);
+        let mut merged = Expected::new(Purpose::Write);
         for (_, message) in messages {
             match message {
                 PeerMessage::Fetch { key, .. } => read.add(key.token()),

@@ -9,6 +9,7 @@ use rondo_driver::{DiskLook, LogTask, Output, Outputs, ShardJob};
 use rondo_protocol::access::Principal;
 use rondo_protocol::limits::REQUEST_TIMEOUT_DEFAULT;
 use rondo_protocol::now::Instant;
+use rondo_protocol::object::EncodedObject;
 use rondo_protocol::repair::TreeNode;
 use rondo_protocol::ring::{Copies, ObjectKey, ReplicaGroup, VNode};
 use rondo_protocol::ticket::{Origin, Ticket};
@@ -17,7 +18,7 @@ use rondo_protocol::wire::reply::{DataReply, Refusal};
 use rondo_protocol::wire::request::{DataRequest, RequestOptions};
 use rondo_protocol::{ClientRequest, Event};
 use rondo_storage::{Lsn, StoreAnswer, StoreRequest, run_ready};
-use support::{NOW, end_turn, key, message, open, replicate};
+use support::{NOW, end_turn, key, message, object_of_b, open, replicate};
 
 /// A key that only the sorted store may hold.
 const COLD: &str = "cold";
@@ -137,4 +138,19 @@ fn a_get_that_waits_for_the_disk_keeps_nothing_of_its_request() {
     shard.tick(now, DiskLook::default(), &mut out);
     assert_eq!(shard.core().in_flight(), 1, "the get still waits");
     assert!(received.is_unique(), "the buffer can be used again");
+}
+
+#[test]
+fn a_stored_copy_keeps_no_buffer_of_its_link() {
+    for value_bytes in [1, 1000, 40_000] {
+        let directory = tempfile::tempdir().expect("a directory");
+        let (mut shard, mut log) = open(directory.path(), &["a", "b"], &[]);
+        let (mut out, key) = (Outputs::new(), key("key"));
+        let received = Bytes::copy_from_slice(object_of_b(&vec![7; value_bytes]).bytes());
+        let object = EncodedObject::decode(received.clone()).expect("an object");
+        shard.handle(NOW, message(PeerMessage::Replicate { ticket: Ticket::from_u64(0), key, object }), &mut out);
+        end_turn(&mut shard, &mut log, &mut out);
+        assert!(Lsn(0) < shard.store().committed_lsn(), "the copy is stored");
+        assert!(received.is_unique(), "a value of {value_bytes} bytes");
+    }
 }

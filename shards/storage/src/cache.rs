@@ -3,7 +3,7 @@
 //! Who was read since he came may stay; a crowd of strangers that nobody asks for again passes through without pushing out the
 //! regulars. Bounded in bytes, overhead included. Knows nothing of versions: its owner takes a key out when it is written.
 
-use crate::limits::{CACHED_SLICE_BYTES_MIN, TABLE_BYTES_EACH};
+use crate::limits::TABLE_BYTES_EACH;
 use crate::table::HashedKey;
 use ahash::RandomState;
 use bytes::Bytes;
@@ -75,11 +75,6 @@ pub(crate) struct Known {
 /// What an object costs here.
 fn charge(routed: &[u8], object: Option<&Bytes>) -> usize {
     ENTRY_OVERHEAD_BYTES + routed.len() + object.map_or(0, Bytes::len)
-}
-
-/// A copy of its own, if the bytes may be a small slice that keeps a large arena alive.
-pub(crate) fn unshared(object: Bytes) -> Bytes {
-    if object.len() < CACHED_SLICE_BYTES_MIN { Bytes::copy_from_slice(&object) } else { object }
 }
 
 #[derive(Debug)]
@@ -201,13 +196,5 @@ mod tests {
         insert(&mut cache, 1, 100);
         insert(&mut cache, 1, 60 * 1024);
         assert!(cache.get(&key(&1)).is_none());
-    }
-
-    #[test]
-    fn a_small_slice_does_not_keep_its_arena() {
-        let arena = Bytes::from(vec![7; 64 * 1024]);
-        let slice = unshared(arena.slice(10..20));
-        assert!(arena.is_unique());
-        assert_eq!(&slice[..], &[7; 10]);
     }
 }

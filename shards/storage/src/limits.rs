@@ -22,11 +22,6 @@ pub const SEGMENT_BYTES: u64 = 64 * 1024 * 1024;
 pub const AHEAD_BYTES: u64 = 256 * 1024;
 /// Batches above this size, in bytes, have nothing written ahead of them: they would double the writes and save few syncs.
 pub const AHEAD_BATCH_BYTES_MAX: u64 = AHEAD_BYTES / 8;
-/// Objects below this size are copied when appended: a slice of a few bytes would keep its whole arena alive.
-pub const SHARED_OBJECT_BYTES_MIN: usize = 512;
-/// Objects below this size are copied when they move into the cache, where they may stay for days.
-/// Half an arena of 64 KiB: what the cache counts is then at least half of what it keeps.
-pub const CACHED_SLICE_BYTES_MIN: usize = 32 * 1024;
 /// A first memtable has room for one key in so many bytes that it may grow to: objects of a kilobyte with all their overhead.
 pub const TABLE_BYTES_EACH: usize = 1024;
 /// Keys that a first memtable has room for at most, however large it may grow: twelve megabytes, which are not touched yet.

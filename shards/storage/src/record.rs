@@ -1,6 +1,5 @@
 //! What the log keeps, and how its records are numbered.
 
-use bytes::Bytes;
 use core::fmt;
 use serde::{Deserialize, Serialize};
 
@@ -29,8 +28,8 @@ pub enum LogRecord<'a> {
         token: u128,
         /// The key as it is routed (`u16 keyspace length | keyspace | key`).
         routed: &'a [u8],
-        /// The canonical bytes; shared, not copied, unless they are very small.
-        object: Bytes,
+        /// The canonical bytes. The store copies them: a slice would keep a whole buffer in memory, beyond what the memtable counts.
+        object: &'a [u8],
     },
     /// From now on nothing is stored under the key.
     Removed {

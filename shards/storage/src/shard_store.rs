@@ -16,12 +16,11 @@ mod reads;
 use crate::cache::ObjectCache;
 use crate::filter::{FilterBuilder, KeyFilter, RunFilter};
 use crate::limits::{
-    BATCH_BYTES_WANTED, OBJECT_BYTES_MAX, ROUTED_BYTES_MAX, SHARED_OBJECT_BYTES_MIN, StoreLimits, TABLE_BYTES_EACH,
-    TABLE_KEYS_AHEAD_MAX,
+    BATCH_BYTES_WANTED, OBJECT_BYTES_MAX, ROUTED_BYTES_MAX, StoreLimits, TABLE_BYTES_EACH, TABLE_KEYS_AHEAD_MAX,
 };
 use crate::record::{LogRecord, Lsn};
 use crate::stats::StoreStats;
-use crate::table::{FrozenTable, HashedKey, Table};
+use crate::table::{Entry, FrozenTable, HashedKey, Table};
 use crate::wal::{Batch, PendingRecord};
 use crate::wounds::{Wound, Wounds};
 use ahash::RandomState;
@@ -145,14 +144,13 @@ impl ShardStore {
             LogRecord::Object { token, routed, object } => {
                 assert!(routed.len() <= ROUTED_BYTES_MAX, "a routed key of {} bytes", routed.len());
                 assert!(object.len() <= OBJECT_BYTES_MAX, "an object of {} bytes", object.len());
-                let is_sliver = object.len() < SHARED_OBJECT_BYTES_MIN;
-                let object = if is_sliver { Bytes::copy_from_slice(&object) } else { object };
-                let routed = self.put(token, routed, Some(object.clone()), lsn);
+                let entry = self.put(token, routed, Some(object), lsn);
+                let (routed, object) = (entry.routed.clone(), entry.object.clone().expect("an object was put"));
                 PendingRecord::Object { token, routed, object }
             }
             LogRecord::Removed { token, routed } => {
                 assert!(routed.len() <= ROUTED_BYTES_MAX, "a routed key of {} bytes", routed.len());
-                PendingRecord::Removed { token, routed: self.put(token, routed, None, lsn) }
+                PendingRecord::Removed { token, routed: self.put(token, routed, None, lsn).routed.clone() }
             }
             LogRecord::HlcBound(bound) => {
                 self.hlc_bound = self.hlc_bound.max(bound);
@@ -163,13 +161,13 @@ impl ShardStore {
         pending
     }
 
-    fn put(&mut self, token: u128, routed: &[u8], object: Option<Bytes>, lsn: Lsn) -> Arc<[u8]> {
+    fn put(&mut self, token: u128, routed: &[u8], object: Option<&[u8]>, lsn: Lsn) -> &Entry {
         let key = HashedKey::new(&self.seeds, token, routed);
-        let (routed, is_new) = self.active.put(&key, object, lsn);
+        let (entry, is_new) = self.active.put(&key, object, lsn);
         if is_new {
             self.cache.remove(&key);
         }
-        routed
+        entry
     }
 
     pub fn wounds(&self) -> &Wounds {
@@ -202,7 +200,7 @@ impl ShardStore {
         self.sorted_is_empty = false;
         let mut table = Table::default();
         for (token, routed, object) in objects {
-            table.put(&HashedKey::new(&self.seeds, token, routed), Some(object), Lsn(0));
+            table.put(&HashedKey::new(&self.seeds, token, routed), Some(&object), Lsn(0));
         }
         let table = Arc::new(FrozenTable::new(table, Lsn(0), 0, None));
         // From here on the store may have them, which only it can tell.
@@ -234,6 +232,11 @@ impl ShardStore {
             batch.push(record);
         }
         (batch.records() != 0).then_some(batch)
+    }
+
+    /// True if records wait for a batch.
+    pub fn has_pending(&self) -> bool {
+        !self.pending.is_empty()
     }
 
     /// All records up to `lsn` are durable.

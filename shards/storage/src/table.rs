@@ -12,7 +12,7 @@ use crate::record::Lsn;
 use crate::shard_store::Kept;
 use crate::sorted_store::SortedEntry;
 use ahash::RandomState;
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use core::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use hashbrown::HashTable;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -126,6 +126,20 @@ impl Entry {
     }
 }
 
+/// Copies `object` into an allocation of its size.
+fn copy_of(object: &[u8]) -> Bytes {
+    // The split allocates the count of references once. Without it, each `copy_over` would free the count and each clone allocate it.
+    BytesMut::from(object).split().freeze()
+}
+
+/// Copies `object` into the memory of the one that it replaces, if that has the same size and no reader or batch of the log refers to it.
+fn copy_over(replaced: Option<Bytes>, object: &[u8]) -> Bytes {
+    let fitting = replaced.filter(|replaced| replaced.len() == object.len());
+    let Some(Ok(mut memory)) = fitting.map(Bytes::try_into_mut) else { return copy_of(object) };
+    memory.copy_from_slice(object);
+    memory.freeze()
+}
+
 /// Where the entry of a key stands. With the key's hash, so that entries of other keys are not looked at.
 #[derive(Clone, Copy, Debug)]
 struct Slot {
@@ -194,9 +208,9 @@ impl Table {
         Some(&self.entries[slot.place as usize])
     }
 
-    /// Stores the object of a key (or its removal) and gives back the key to share; true if the key is new here.
-    pub(crate) fn put(&mut self, key: &HashedKey<'_>, object: Option<Bytes>, lsn: Lsn) -> (Arc<[u8]>, bool) {
-        let gone = object.as_deref().map_or(0, gone);
+    /// Stores a copy of the object of a key, or its removal. Returns the entry, and true if the key is new here.
+    pub(crate) fn put(&mut self, key: &HashedKey<'_>, object: Option<&[u8]>, lsn: Lsn) -> (&Entry, bool) {
+        let gone = object.map_or(0, gone);
         self.purgeable.add(gone, 0);
         if object.is_none() || gone != 0 {
             self.last_delete = lsn;
@@ -204,22 +218,22 @@ impl Table {
         if let Some(place) = self.place_of(key) {
             let entry = &mut self.entries[place as usize];
             self.bytes -= entry.bytes();
-            (entry.object, entry.lsn) = (object, lsn);
+            let replaced = entry.object.take();
+            (entry.object, entry.lsn) = (object.map(|object| copy_over(replaced, object)), lsn);
             *entry.is_checked.get_mut() = false;
             if !is_planted(Planted::KeptOutlivesObject) {
                 (*entry.sum.get_mut(), *entry.digest.get_mut()) = (0, 0);
             }
             self.bytes += entry.bytes();
-            return (entry.routed.clone(), false);
+            return (entry, false);
         }
         let place = u32::try_from(self.entries.len()).expect("a table is frozen long before 2^32 keys");
         let next = core::mem::replace(&mut self.stripes[stripe_of(key.token)], place);
-        let routed: Arc<[u8]> = Arc::from(key.routed);
         let entry = Entry {
             token: key.token,
             hash: key.hash,
-            routed: routed.clone(),
-            object,
+            routed: Arc::from(key.routed),
+            object: object.map(copy_of),
             lsn,
             next,
             was_read: AtomicBool::new(false),
@@ -230,7 +244,7 @@ impl Table {
         self.bytes += entry.charge();
         self.entries.push(entry);
         self.index.insert_unique(key.hash.for_index(), Slot { hash: key.hash, place }, |slot| slot.hash.for_index());
-        (routed, true)
+        (&self.entries[place as usize], true)
     }
 
     /// Takes the entry whose key came last.
@@ -350,12 +364,26 @@ mod tests {
     fn put(table: &mut Table, token: u128, routed: &str, object: &'static str, lsn: u64) -> bool {
         // One hash for all: every lookup has to tell the keys apart itself.
         let key = HashedKey { hash: TokenHash(7), token, routed: routed.as_bytes() };
-        table.put(&key, Some(Bytes::from_static(object.as_bytes())), Lsn(lsn)).1
+        table.put(&key, Some(object.as_bytes()), Lsn(lsn)).1
     }
 
     fn get(table: &Table, token: u128, routed: &str) -> Option<Bytes> {
         let key = HashedKey { hash: TokenHash(7), token, routed: routed.as_bytes() };
         table.find(&key)?.object.clone()
+    }
+
+    #[test]
+    fn the_memory_of_an_object_is_reused_unless_a_reader_has_it() {
+        let mut table = Table::default();
+        put(&mut table, 1, "key", "one", 1);
+        let address = get(&table, 1, "key").expect("it was put").as_ptr();
+        put(&mut table, 1, "key", "two", 2);
+        let read = get(&table, 1, "key").expect("it was put");
+        assert_eq!(read.as_ptr(), address);
+        put(&mut table, 1, "key", "six", 3);
+        assert_eq!((read, get(&table, 1, "key")), ("two".into(), Some("six".into())));
+        put(&mut table, 1, "key", "seven", 4);
+        assert_eq!(get(&table, 1, "key"), Some("seven".into()));
     }
 
     #[test]

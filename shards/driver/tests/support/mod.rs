@@ -78,9 +78,13 @@ pub fn message(message: PeerMessage) -> Event {
 
 /// Node b sends its version of a key.
 pub fn replicate(name: &str) -> Event {
+    message(PeerMessage::Replicate { ticket: Ticket::from_u64(0), key: key(name), object: object_of_b(b"v") })
+}
+
+/// A version that node b has written.
+pub fn object_of_b(value: &[u8]) -> EncodedObject {
     let dot = Dot { hlc: NOW.wall, actor: ActorId { node: NodeId::of_name("b"), incarnation: Incarnation(1) } };
-    let (seen, value) = (VersionVector::default(), SiblingKind::Value(b"v"));
+    let (seen, value) = (VersionVector::default(), SiblingKind::Value(value));
     let made = EncodedObject::put(None, ConflictPolicy::Siblings, dot, &seen, value, &mut BytesMut::new());
-    let object = made.expect("it is small").object;
-    message(PeerMessage::Replicate { ticket: Ticket::from_u64(0), key: key(name), object })
+    made.expect("it is small").object
 }

@@ -2,7 +2,6 @@
 //! refused when it cannot keep up, so that memory stays bounded.
 
 use super::ShardStore;
-use crate::cache;
 use crate::limits::SETTLE_ENTRIES;
 use crate::record::Lsn;
 use crate::table::{FrozenTable, Table};
@@ -113,7 +112,7 @@ impl ShardStore {
             };
             let (key, is_doubtful) = (entry.key(), self.wounds.doubt(entry.token, entry.lsn));
             if entry.was_read() && entry.is_valid(self.check) && self.active.find(&key).is_none() && !is_doubtful {
-                self.cache.insert(&key, entry.routed.clone(), entry.object.clone().map(cache::unshared));
+                self.cache.insert(&key, entry.routed.clone(), entry.object.clone());
             }
         }
     }

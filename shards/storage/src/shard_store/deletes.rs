@@ -23,7 +23,7 @@ impl ShardStore {
         let mut deletes = Table::default();
         for table in self.tables() {
             for entry in table.deletes(since, self.committed) {
-                deletes.put(&entry.key(), entry.object.clone(), entry.lsn);
+                deletes.put(&entry.key(), entry.object.as_deref(), entry.lsn);
             }
         }
         let deletes = Arc::new(FrozenTable::new(deletes, Lsn(0), 0, None));

@@ -14,10 +14,8 @@ pub const FETCHED_TOGETHER_MAX: usize = 32;
 pub enum Purpose {
     /// The objects are read.
     Read,
-    /// Others are merged with the objects, whose heads tell which is newer.
-    Merge,
-    /// The objects are replaced: only their places are fetched.
-    Replace,
+    /// Others are merged with the objects, or replace them. The result is written into their memory.
+    Write,
 }
 
 impl ShardStore {
@@ -44,8 +42,7 @@ impl ShardStore {
         core::hint::black_box(objects().filter(|object| object.is_unique()).count());
         match purpose {
             Purpose::Read => objects().for_each(|object| rondo_prefetch::for_read(&object[..])),
-            Purpose::Merge => objects().for_each(|object| rondo_prefetch::head_for_read(object)),
-            Purpose::Replace => {}
+            Purpose::Write => objects().for_each(|object| rondo_prefetch::for_write(&object[..])),
         }
     }
 }

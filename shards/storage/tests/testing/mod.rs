@@ -19,7 +19,7 @@ use std::sync::Arc;
 pub fn table_of<'a>(entries: impl IntoIterator<Item = SortedEntry<'a>>, upto: Lsn) -> Arc<FrozenTable> {
     let (mut table, seeds) = (Table::default(), ahash::RandomState::new());
     for SortedEntry { token, routed, object, lsn } in entries {
-        table.put(&HashedKey::new(&seeds, token, routed), object.cloned(), lsn);
+        table.put(&HashedKey::new(&seeds, token, routed), object.map(|object| &object[..]), lsn);
     }
     Arc::new(FrozenTable::new(table, upto, 0, None))
 }
