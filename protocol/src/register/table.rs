@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use bytes::Bytes;
+
 use super::record::Remembered;
 use super::vote::Vote;
 use super::{OlderOutcomes, RegisterRecord};
@@ -79,10 +81,13 @@ struct Lead {
 impl Leads {
     fn put(&mut self, key: &ObjectKey, record: &RegisterRecord, older: OlderOutcomes) {
         self.take(place(key), |_| true);
-        let lead = Box::new(Lead { key: key.clone(), record: record.clone(), older });
+        let mut lead = Box::new(Lead { key: key.clone(), record: record.clone(), older });
         if REGISTER_LEAD_BYTES_MAX < lead.record_bytes() {
             return;
         }
+        // Slices would keep whole buffers of requests in memory, beyond what is counted here.
+        lead.key = key.borrowed().to_owned();
+        lead.record.value = record.value.as_deref().map(Bytes::copy_from_slice);
         self.bytes += lead.bytes();
         self.places.resize_with(REGISTER_LEADS_MAX, || None);
         self.places[place(key)] = Some(lead);
@@ -137,5 +142,17 @@ mod tests {
             assert_eq!(registers.leads.bytes, registers.leads.places.iter().flatten().map(|lead| lead.bytes()).sum());
         }
         assert!(REGISTER_LEADS_BYTES_MAX / 2 < registers.leads.bytes);
+    }
+
+    #[test]
+    fn a_remembered_record_keeps_no_buffer_of_its_request() {
+        let routed = ObjectKey::new(b"registers", b"key").expect("a short key").routed().clone();
+        let received = Bytes::from([&routed[..], b"value"].concat());
+        let key = ObjectKey::from_routed(received.slice(..routed.len())).expect("the same key");
+        let record = RegisterRecord { value: Some(received.slice(routed.len()..)), ..RegisterRecord::default() };
+        let mut registers = Registers::default();
+        registers.lead(&key, &record, OlderOutcomes::since(Default::default()));
+        drop((key, record));
+        assert!(received.is_unique());
     }
 }
