@@ -74,6 +74,7 @@ impl Reactor {
     pub(crate) fn beat(&mut self) {
         let now = self.now.instant;
         self.watch.tick(now);
+        self.peers.send_delay.expire();
         self.counters.stalls += u64::from(self.beats.is_late(now));
         self.obey(self.watch.ordered());
         let look = DiskLook { room: self.space.room(), looking_for: self.space.looking_for() };
@@ -108,6 +109,7 @@ impl Reactor {
             }
             if let Some(busy_percent) = self.load.look(now) {
                 self.driver.tell_load(busy_percent);
+                self.peers.send_delay.note_load(busy_percent);
             }
             self.report();
         }

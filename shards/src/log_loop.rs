@@ -24,6 +24,7 @@ pub(crate) async fn log_loop(reactor: SharedReactor, mut log: ShardLog<ThreadDis
             if matches!(done, LogDone::Written { .. }) {
                 reactor.counters.commit_latency.record(reactor.now.instant - began);
             }
+            reactor.peers.send_delay.expire();
             reactor.drive(|driver, now, out| driver.log_done(now, done, out));
         });
     }

@@ -90,7 +90,7 @@ pub(crate) struct Reactor {
     /// True during a call into the driver. A panic then is fatal for the shard, not just for the connection.
     pub(crate) is_inside_core: bool,
     outputs: Outputs,
-    /// Sockets with messages for peers, to be flushed at the end of the turn.
+    /// Sockets with messages for peers, to be flushed at the end of a turn: see [`rondo_driver::SendDelay`].
     listed: Vec<Rc<Socket>>,
     refused: Vec<ClientRequest>,
     /// See [`Reactor::gather`].
@@ -245,7 +245,9 @@ impl Reactor {
         (self.received, self.begun) = (0, 0);
         self.drive(|driver, now, out| driver.end_turn(now, out));
         self.flush_mesh();
-        self.listed.drain(..).for_each(|socket| socket.flush());
+        if self.peers.send_delay.take_due(self.driver.store().has_pending()) {
+            self.listed.drain(..).for_each(|socket| socket.flush());
+        }
         self.flush_clients();
         self.measure();
     }
@@ -304,7 +306,7 @@ impl Reactor {
         }
     }
 
-    /// Has `socket` flushed at the end of the turn.
+    /// Has `socket` flushed with the others that have messages for peers.
     pub(crate) fn list(&mut self, socket: &Rc<Socket>) {
         self.listed.push(Rc::clone(socket));
     }

@@ -34,3 +34,7 @@ pub const CONCLUDE_AFTER: Duration = Duration::from_millis(1000);
 /// How long the same members must be seen on copied data directories before a change that returns their votes is proposed. A second node
 /// with the same name is noticed in this time.
 pub const READMIT_AFTER: Duration = Duration::from_secs(5);
+/// Share of its time, in percent, from which a shard that has work lets copies for peers wait for the next batch of its log.
+pub const SEND_DELAY_BUSY_PERCENT_MIN: u8 = 50;
+/// Unsent bytes of one link that end this wait. A little less than TLS seals for one send.
+pub const SEND_DELAY_BYTES_MAX: usize = 56 * 1024;

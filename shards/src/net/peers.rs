@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use ahash::AHashMap;
 use bytes::BytesMut;
-use rondo_driver::{ExpectedKey, ReceiveBuffer};
+use rondo_driver::{ExpectedKey, ReceiveBuffer, SendDelay};
 use rondo_protocol::cluster::{LinkAction, LinkState};
 use rondo_protocol::node::{NodeId, PeerShard};
 use rondo_protocol::now::Instant;
@@ -26,6 +26,7 @@ use crate::watch::PeerReport;
 #[derive(Debug, Default)]
 pub(crate) struct Peers {
     pub(crate) traffic: Rc<Traffic>,
+    pub(crate) send_delay: SendDelay,
     sockets: AHashMap<Ticket, LinkSocket>,
     received: ReceiveBuffer,
     /// Shards to dial; `dial_notify` wakes the task that does it.
@@ -139,6 +140,7 @@ impl Reactor {
         if matches!(message, PeerMessage::Gossip { .. }) {
             self.counters.gossip_bytes += bytes as u64;
         }
+        self.peers.send_delay.note_message(message, socket.unsent());
         if is_first {
             let socket = Rc::clone(socket);
             self.list(&socket);

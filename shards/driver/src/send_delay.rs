@@ -1,0 +1,107 @@
+//! Decides whether messages to peers leave at the end of a turn, or wait for more of them.
+//!
+//! A send costs the kernel as much as ten replicated objects do. A write whose record waits for the next batch of the local log is not
+//! durable here before that batch begins. So a busy shard sends its copies when it begins, together with those of later turns.
+//!
+//! ```text
+//! copies wait ──the log finishes a task | a beat | any other message | many bytes──► all are sent
+//! ```
+//! A shard with time to spare sends at once, because waiting adds up to one commit to a write's latency.
+
+use rondo_protocol::wire::peer::PeerMessage;
+
+use crate::limits::{SEND_DELAY_BUSY_PERCENT_MIN, SEND_DELAY_BYTES_MAX};
+
+/// The state of that decision, for all links of a shard.
+#[derive(Debug, Default)]
+pub struct SendDelay {
+    is_busy: bool,
+    /// Everything is sent at the end of the present turn.
+    is_due: bool,
+}
+
+impl SendDelay {
+    /// Takes for how much of the recent time the shard had work.
+    pub fn note_load(&mut self, busy_percent: u8) {
+        self.is_busy = SEND_DELAY_BUSY_PERCENT_MIN <= busy_percent;
+    }
+
+    /// Notes a message that was appended to a link, which then has `unsent_bytes`.
+    #[inline]
+    pub fn note_message(&mut self, message: &PeerMessage, unsent_bytes: usize) {
+        let is_copy = matches!(message, PeerMessage::Replicate { .. });
+        self.is_due |= !is_copy || SEND_DELAY_BYTES_MAX <= unsent_bytes;
+    }
+
+    /// Ends the wait. Must be called when the log has finished a task, and at each beat, so that a disk that hangs holds back no copies.
+    pub fn expire(&mut self) {
+        self.is_due = true;
+    }
+
+    /// True if the messages must be sent at the end of this turn. `has_backlog`: records wait for the next batch of the log.
+    pub fn take_due(&mut self, has_backlog: bool) -> bool {
+        core::mem::take(&mut self.is_due) || !self.is_busy || !has_backlog
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::BytesMut;
+    use rondo_protocol::causality::{ActorId, Dot, Hlc, Incarnation, VersionVector};
+    use rondo_protocol::node::NodeId;
+    use rondo_protocol::object::{EncodedObject, SiblingKind};
+    use rondo_protocol::ring::ObjectKey;
+    use rondo_protocol::ticket::Ticket;
+    use rondo_protocol::view::ConflictPolicy;
+
+    use super::*;
+
+    fn key() -> ObjectKey {
+        ObjectKey::new(b"default", b"key").expect("a short key")
+    }
+
+    fn copy() -> PeerMessage {
+        let dot = Dot { hlc: Hlc(1), actor: ActorId { node: NodeId::of_name("a"), incarnation: Incarnation(1) } };
+        let (seen, value) = (VersionVector::default(), SiblingKind::Value(b"value"));
+        let made = EncodedObject::put(None, ConflictPolicy::Lww, dot, &seen, value, &mut BytesMut::new());
+        PeerMessage::Replicate { ticket: Ticket::from_u64(0), key: key(), object: made.expect("it is small").object }
+    }
+
+    /// A busy shard with one copy that waits.
+    fn waiting() -> SendDelay {
+        let mut delay = SendDelay::default();
+        delay.note_load(SEND_DELAY_BUSY_PERCENT_MIN);
+        delay.note_message(&copy(), SEND_DELAY_BYTES_MAX - 1);
+        assert!(!delay.take_due(true));
+        delay
+    }
+
+    #[test]
+    fn copies_wait_only_while_the_shard_is_busy_and_its_log_has_a_backlog() {
+        assert!(waiting().take_due(false));
+        let mut delay = waiting();
+        delay.note_load(SEND_DELAY_BUSY_PERCENT_MIN - 1);
+        assert!(delay.take_due(true));
+        assert!(SendDelay::default().take_due(true), "the load is unknown");
+    }
+
+    #[test]
+    fn a_read_waits_for_no_log() {
+        let mut delay = waiting();
+        delay.note_message(&PeerMessage::Fetch { ticket: Ticket::from_u64(1), key: key(), digest_only: true }, 100);
+        delay.note_message(&copy(), 200);
+        assert!(delay.take_due(true));
+    }
+
+    #[test]
+    fn time_or_many_bytes_end_the_wait_once() {
+        let ends: [fn(&mut SendDelay); 2] =
+            [SendDelay::expire, |delay| delay.note_message(&copy(), SEND_DELAY_BYTES_MAX)];
+        for end in ends {
+            let mut delay = waiting();
+            end(&mut delay);
+            assert!(delay.take_due(true));
+            assert!(!delay.take_due(true), "the next copies wait again");
+        }
+    }
+}
