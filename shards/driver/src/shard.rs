@@ -382,7 +382,7 @@ impl Shard {
         match &record {
             Record::Object { key, object } => {
                 self.appends.iter_mut().for_each(|appends| appends.push((key.clone(), object.clone())));
-                let (token, routed, object) = (key.token().0, key.routed(), object.bytes());
+                let (token, routed, object) = (key.token().0, key.routed(), object.bytes().clone());
                 self.store.append(lsn, LogRecord::Object { token, routed, object });
             }
             Record::Removed { key } => {

@@ -1,5 +1,6 @@
 //! What the log keeps, and how its records are numbered.
 
+use bytes::Bytes;
 use core::fmt;
 use serde::{Deserialize, Serialize};
 
@@ -28,8 +29,8 @@ pub enum LogRecord<'a> {
         token: u128,
         /// The key as it is routed (`u16 keyspace length | keyspace | key`).
         routed: &'a [u8],
-        /// The canonical bytes. The store copies them: a slice would keep a whole buffer in memory, beyond what the memtable counts.
-        object: &'a [u8],
+        /// The canonical bytes. They are kept until the log has them. The memtable takes a copy, because a slice would keep its whole buffer.
+        object: Bytes,
     },
     /// From now on nothing is stored under the key.
     Removed {

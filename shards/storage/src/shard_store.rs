@@ -20,7 +20,7 @@ use crate::limits::{
 };
 use crate::record::{LogRecord, Lsn};
 use crate::stats::StoreStats;
-use crate::table::{Entry, FrozenTable, HashedKey, Table};
+use crate::table::{FrozenTable, HashedKey, Table};
 use crate::wal::{Batch, PendingRecord};
 use crate::wounds::{Wound, Wounds};
 use ahash::RandomState;
@@ -144,13 +144,12 @@ impl ShardStore {
             LogRecord::Object { token, routed, object } => {
                 assert!(routed.len() <= ROUTED_BYTES_MAX, "a routed key of {} bytes", routed.len());
                 assert!(object.len() <= OBJECT_BYTES_MAX, "an object of {} bytes", object.len());
-                let entry = self.put(token, routed, Some(object), lsn);
-                let (routed, object) = (entry.routed.clone(), entry.object.clone().expect("an object was put"));
+                let routed = self.put(token, routed, Some(&object), lsn);
                 PendingRecord::Object { token, routed, object }
             }
             LogRecord::Removed { token, routed } => {
                 assert!(routed.len() <= ROUTED_BYTES_MAX, "a routed key of {} bytes", routed.len());
-                PendingRecord::Removed { token, routed: self.put(token, routed, None, lsn).routed.clone() }
+                PendingRecord::Removed { token, routed: self.put(token, routed, None, lsn) }
             }
             LogRecord::HlcBound(bound) => {
                 self.hlc_bound = self.hlc_bound.max(bound);
@@ -161,13 +160,13 @@ impl ShardStore {
         pending
     }
 
-    fn put(&mut self, token: u128, routed: &[u8], object: Option<&[u8]>, lsn: Lsn) -> &Entry {
+    fn put(&mut self, token: u128, routed: &[u8], object: Option<&[u8]>, lsn: Lsn) -> Arc<[u8]> {
         let key = HashedKey::new(&self.seeds, token, routed);
-        let (entry, is_new) = self.active.put(&key, object, lsn);
+        let (routed, is_new) = self.active.put(&key, object, lsn);
         if is_new {
             self.cache.remove(&key);
         }
-        entry
+        routed
     }
 
     pub fn wounds(&self) -> &Wounds {

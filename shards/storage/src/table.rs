@@ -12,7 +12,7 @@ use crate::record::Lsn;
 use crate::shard_store::Kept;
 use crate::sorted_store::SortedEntry;
 use ahash::RandomState;
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use core::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use hashbrown::HashTable;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -126,16 +126,10 @@ impl Entry {
     }
 }
 
-/// Copies `object` into an allocation of its size.
-fn copy_of(object: &[u8]) -> Bytes {
-    // The split allocates the count of references once. Without it, each `copy_over` would free the count and each clone allocate it.
-    BytesMut::from(object).split().freeze()
-}
-
-/// Copies `object` into the memory of the one that it replaces, if that has the same size and no reader or batch of the log refers to it.
+/// Copies `object` into the memory of the one that it replaces, if that has the same size and no reader refers to it.
 fn copy_over(replaced: Option<Bytes>, object: &[u8]) -> Bytes {
     let fitting = replaced.filter(|replaced| replaced.len() == object.len());
-    let Some(Ok(mut memory)) = fitting.map(Bytes::try_into_mut) else { return copy_of(object) };
+    let Some(Ok(mut memory)) = fitting.map(Bytes::try_into_mut) else { return Bytes::copy_from_slice(object) };
     memory.copy_from_slice(object);
     memory.freeze()
 }
@@ -208,8 +202,8 @@ impl Table {
         Some(&self.entries[slot.place as usize])
     }
 
-    /// Stores a copy of the object of a key, or its removal. Returns the entry, and true if the key is new here.
-    pub(crate) fn put(&mut self, key: &HashedKey<'_>, object: Option<&[u8]>, lsn: Lsn) -> (&Entry, bool) {
+    /// Stores a copy of the object of a key, or its removal. Returns the key to share, and true if the key is new here.
+    pub(crate) fn put(&mut self, key: &HashedKey<'_>, object: Option<&[u8]>, lsn: Lsn) -> (Arc<[u8]>, bool) {
         let gone = object.map_or(0, gone);
         self.purgeable.add(gone, 0);
         if object.is_none() || gone != 0 {
@@ -225,15 +219,16 @@ impl Table {
                 (*entry.sum.get_mut(), *entry.digest.get_mut()) = (0, 0);
             }
             self.bytes += entry.bytes();
-            return (entry, false);
+            return (entry.routed.clone(), false);
         }
         let place = u32::try_from(self.entries.len()).expect("a table is frozen long before 2^32 keys");
         let next = core::mem::replace(&mut self.stripes[stripe_of(key.token)], place);
+        let routed: Arc<[u8]> = Arc::from(key.routed);
         let entry = Entry {
             token: key.token,
             hash: key.hash,
-            routed: Arc::from(key.routed),
-            object: object.map(copy_of),
+            routed: routed.clone(),
+            object: object.map(Bytes::copy_from_slice),
             lsn,
             next,
             was_read: AtomicBool::new(false),
@@ -244,7 +239,7 @@ impl Table {
         self.bytes += entry.charge();
         self.entries.push(entry);
         self.index.insert_unique(key.hash.for_index(), Slot { hash: key.hash, place }, |slot| slot.hash.for_index());
-        (&self.entries[place as usize], true)
+        (routed, true)
     }
 
     /// Takes the entry whose key came last.

@@ -2,6 +2,7 @@
 
 mod support;
 
+use bytes::Bytes;
 use core::ops::ControlFlow;
 use rondo_storage::{
     Disk, DiskFile, Engine, LogRecord, NodeDir, NodeDirOptions, RecoverOptions, RelayoutError, RelayoutOptions,
@@ -79,6 +80,7 @@ impl Shards {
     }
 
     fn put(&mut self, key: u64, object: &[u8]) {
+        let object = Bytes::copy_from_slice(object);
         self.of(key).0.append_record(LogRecord::Object { token: token(key), routed: &key.to_be_bytes(), object });
     }
 

@@ -80,7 +80,7 @@ impl Shard {
                 let object = Bytes::from([&number.to_le_bytes()[..], &vec![key; bytes]].concat());
                 let (lsn, object) =
                     (self.store.last_lsn().next(), self.model.entry((token(key), key)).insert_entry(object));
-                let record = LogRecord::Object { token: token(key), routed: &[key], object: object.get() };
+                let record = LogRecord::Object { token: token(key), routed: &[key], object: object.get().clone() };
                 self.store.append(lsn, record);
             }
             Step::Remove(key) => {
@@ -231,8 +231,8 @@ fn a_damaged_object_is_a_wound_until_its_key_is_written_again() {
     };
     let wound = (token(4), token(4), Lsn(9), WoundCause::StoreRot);
     assert_eq!(look(&store), (7, 2, vec![wound, wound]));
-    store.append(Lsn(10), LogRecord::Object { token: token(4), routed: &[4], object: b"again" });
+    store.append(Lsn(10), LogRecord::Object { token: token(4), routed: &[4], object: Bytes::from_static(b"again") });
     assert_eq!(look(&store), (8, 1, vec![wound]));
-    store.append(Lsn(11), LogRecord::Object { token: token(5), routed: &[5], object: b"again" });
+    store.append(Lsn(11), LogRecord::Object { token: token(5), routed: &[5], object: Bytes::from_static(b"again") });
     assert_eq!(look(&store), (9, 0, vec![]));
 }

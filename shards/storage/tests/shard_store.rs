@@ -20,7 +20,7 @@ const LIMITS: StoreLimits = StoreLimits {
 
 fn append(store: &mut ShardStore, key: u8, object: Bytes) -> Lsn {
     let lsn = store.last_lsn().next();
-    store.append(lsn, LogRecord::Object { token: token(key), routed: &[key], object: &object });
+    store.append(lsn, LogRecord::Object { token: token(key), routed: &[key], object });
     lsn
 }
 
@@ -201,7 +201,8 @@ fn answer(store: &mut ShardStore, worker: &mut StoreWorker, request: StoreReques
 /// Puts keys, each where a good hash would have it, and has them written to the sorted store.
 fn put_all(store: &mut ShardStore, worker: &mut StoreWorker, keys: Range<u32>) {
     for key in keys {
-        let record = LogRecord::Object { token: spread(key), routed: &key.to_le_bytes(), object: b"object" };
+        let object = Bytes::from_static(b"object");
+        let record = LogRecord::Object { token: spread(key), routed: &key.to_le_bytes(), object };
         store.append(store.last_lsn().next(), record);
     }
     commit(store);

@@ -23,7 +23,7 @@ fn read(token: u128) -> ColdRead {
 fn frozen(keys: u64) -> Arc<FrozenTable> {
     let mut store = ShardStore::new(StoreLimits::default(), 8, Lsn(0), 0, true);
     for key in 1..=keys {
-        let object = &[key as u8; 100];
+        let object = Bytes::from(vec![key as u8; 100]);
         store.append(Lsn(key), LogRecord::Object { token: u128::from(key), routed: b"k", object });
     }
     store.committed(Lsn(keys));

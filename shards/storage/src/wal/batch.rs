@@ -1,6 +1,6 @@
 //! Batches of records for the log.
 //!
-//! A batch shares its objects with the memtable. Their bytes are copied once, into the disk's buffer, when the batch is written.
+//! A batch shares its objects with the requests that have brought them. Their bytes are copied once, into the disk's buffer, when the batch is written.
 
 use super::format::{self, BATCH_HEADER_BYTES, RECORD_HEAD_BYTES};
 use crate::limits::PAGE_BYTES;

@@ -10,6 +10,7 @@ use crate::bytes_at::{u16_at, u32_at, u64_at, u128_at};
 use crate::checked_json::{CheckedJson, Fault};
 use crate::limits::{BATCH_BYTES_MAX, OBJECT_BYTES_MAX, PAGE_BYTES, ROUTED_BYTES_MAX};
 use crate::record::{LogRecord, Lsn};
+use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 /// The format version of segments with their content.
@@ -236,11 +237,12 @@ impl RecordHead {
         Err(format!("checksums {found:08x?}, expected {expected:08x?}"))
     }
 
+    /// Copies the object, so that it does not keep the whole segment in memory.
     fn open<'a>(&self, body: &'a [u8]) -> Result<LogRecord<'a>, String> {
         match (self.kind, body.len()) {
             (KIND_OBJECT, _) => {
                 let (routed, object) = body.split_at(self.routed_bytes);
-                Ok(LogRecord::Object { token: self.token, routed, object })
+                Ok(LogRecord::Object { token: self.token, routed, object: Bytes::copy_from_slice(object) })
             }
             (KIND_REMOVED, length) if length == self.routed_bytes => {
                 Ok(LogRecord::Removed { token: self.token, routed: body })

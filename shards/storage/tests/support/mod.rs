@@ -83,7 +83,7 @@ impl<D: Disk> Shard<D> {
     /// Appends without writing.
     pub fn append(&mut self, key: u64, object: Vec<u8>) -> Lsn {
         let routed = format!("key-{key}");
-        self.append_record(LogRecord::Object { token: token(key), routed: routed.as_bytes(), object: &object })
+        self.append_record(LogRecord::Object { token: token(key), routed: routed.as_bytes(), object: object.into() })
     }
 
     /// Appends a removal without writing it.
