@@ -99,27 +99,32 @@ pub fn run(options: &BenchOptions) -> Result<(), String> {
         build(&[])?;
     }
     let mut report = Report::default();
+    // The figures of the cases before a failure are printed too.
+    let measured = measure(options, &mut report);
+    measured.and(report.write(options.json.as_deref()))
+}
+
+fn measure(options: &BenchOptions, report: &mut Report) -> Result<(), String> {
     match options.only {
-        Some(Part::Generator) => generator::measure(options, &mut report)?,
-        Some(Part::Metrics) => metrics::measure(options, &mut report)?,
-        Some(Part::Rest) => rest::measure(options, &mut report)?,
-        Some(Part::Healing) => measure_healing(options, &mut report)?,
-        Some(Part::Registers) => registers::measure(options, &mut report)?,
-        Some(Part::Shards) => shards::measure(options, &mut report)?,
-        Some(Part::Tails) => tails::measure(options, &mut report)?,
-        Some(Part::Growth) => growth::measure(options, &mut report)?,
-        Some(Part::Kills) => kills::measure(options, &mut report)?,
-        None if let Some(other) = &options.beside => beside::measure(other, options, &mut report)?,
+        Some(Part::Generator) => generator::measure(options, report),
+        Some(Part::Metrics) => metrics::measure(options, report),
+        Some(Part::Rest) => rest::measure(options, report),
+        Some(Part::Healing) => measure_healing(options, report),
+        Some(Part::Registers) => registers::measure(options, report),
+        Some(Part::Shards) => shards::measure(options, report),
+        Some(Part::Tails) => tails::measure(options, report),
+        Some(Part::Growth) => growth::measure(options, report),
+        Some(Part::Kills) => kills::measure(options, report),
+        None if let Some(other) = &options.beside => beside::measure(other, options, report),
         None => {
-            measure_echo(options, &mut report)?;
-            measure_redis(options, &mut report)?;
-            rondo::measure(options, &mut report)?;
-            rest::measure(options, &mut report)?;
-            memory::measure(&mut report)?;
-            measure_healing(options, &mut report)?;
+            measure_echo(options, report)?;
+            measure_redis(options, report)?;
+            rondo::measure(options, report)?;
+            rest::measure(options, report)?;
+            memory::measure(report)?;
+            measure_healing(options, report)
         }
     }
-    report.write(options.json.as_deref())
 }
 
 fn measure_healing(options: &BenchOptions, report: &mut Report) -> Result<(), String> {

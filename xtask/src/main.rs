@@ -7,6 +7,7 @@ mod dist;
 mod echo;
 mod grpc;
 mod instructions;
+mod ports;
 mod proc;
 mod servers;
 

@@ -1,7 +1,8 @@
 //! Servers that the benchmark starts, waits for, and always ends again.
 
+use std::fs::File;
 use std::io::{BufRead, BufReader, Read, Write};
-use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::net::{SocketAddr, TcpStream};
 use std::num::NonZeroUsize;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -13,12 +14,16 @@ use core_affinity::CoreId;
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
+use crate::ports::free_address;
+
 /// How long a server may take to answer for the first time.
 const READY_WITHIN: Duration = Duration::from_secs(60);
 /// How long a server may take to end.
 const ENDS_WITHIN: Duration = Duration::from_secs(30);
 /// How long keys may move.
 const MOVED_WITHIN: Duration = Duration::from_secs(1800);
+/// The last lines of each node's log that an error quotes.
+const QUOTED_LOG_LINES: usize = 5;
 
 /// A child process that ends with its owner.
 pub struct Server {
@@ -160,7 +165,8 @@ impl Cluster {
         }
         if 1 < count {
             let order = || ask(cluster.admins[0], "POST /admin/cluster/init");
-            wait_for("rondo", || order().is_ok_and(|answer| answer.starts_with("HTTP/1.1 200")))?;
+            wait_for("rondo", || order().is_ok_and(|answer| answer.starts_with("HTTP/1.1 200")))
+                .map_err(|error| cluster.with_logs(error))?;
         }
         cluster.wait_until_ready()?;
         Ok(cluster)
@@ -179,6 +185,7 @@ impl Cluster {
         let (index, client, admin) = (self.nodes.len(), free_address()?, free_address()?);
         // By itself each node would take the first ones.
         let core = index % thread::available_parallelism().map_or(1, NonZeroUsize::get);
+        let log = File::create(self.log_of(index)).map_err(|error| format!("cannot create a log: {error}"))?;
         let mut command = Command::new(program);
         command
             .args(["serve", &format!("--name=n{index}"), &format!("--rack=r{index}")])
@@ -196,7 +203,7 @@ impl Cluster {
             })
             .args(&self.flags)
             .stdout(Stdio::null())
-            .stderr(Stdio::null());
+            .stderr(log);
         self.nodes.push(spawn(&mut command, client)?);
         self.commands.push(command);
         self.admins.push(admin);
@@ -250,7 +257,24 @@ impl Cluster {
 
     fn wait_until_ready(&self) -> Result<(), String> {
         let is_ready = |admin| http_get(admin, "/health/ready").is_ok_and(|answer| answer.ends_with("\r\n\r\nready\n"));
-        self.admins.iter().try_for_each(|admin| wait_for("rondo", || is_ready(*admin)))
+        let all = self.admins.iter().try_for_each(|admin| wait_for("rondo", || is_ready(*admin)));
+        all.map_err(|error| self.with_logs(error))
+    }
+
+    fn log_of(&self, index: usize) -> PathBuf {
+        self.directory.path().join(format!("n{index}.log"))
+    }
+
+    /// Adds to an error what each node has logged last.
+    fn with_logs(&self, error: String) -> String {
+        let mut lines = vec![error];
+        for (index, command) in self.commands.iter().enumerate() {
+            let log = std::fs::read_to_string(self.log_of(index)).unwrap_or_default();
+            let skipped = log.lines().count().saturating_sub(QUOTED_LOG_LINES);
+            lines.push(format!("n{index} ({}):", command.get_program().display()));
+            lines.extend(log.lines().skip(skipped).map(|line| format!("    {line}")));
+        }
+        lines.join("\n")
     }
 
     /// The client addresses, separated by commas.
@@ -284,11 +308,6 @@ fn spawn_if_installed(command: &mut Command, address: SocketAddr) -> Result<Opti
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(format!("cannot start {}: {error}", command.get_program().display())),
     }
-}
-
-pub fn free_address() -> Result<SocketAddr, String> {
-    let listener = TcpListener::bind("127.0.0.1:0").map_err(|error| format!("no free port: {error}"))?;
-    listener.local_addr().map_err(|error| error.to_string())
 }
 
 /// The whole answer of an admin port, head included.

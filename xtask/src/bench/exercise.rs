@@ -2,7 +2,7 @@
 
 use super::report::Report;
 use super::{BenchOptions, CONNECTIONS, DEPTHS, REDIS_KEYS, cluster, load_at, registers, rest, rondo, say, shards};
-use crate::servers::free_address;
+use crate::ports::free_address;
 
 /// Runs the programs as they are built, and ignores the figures.
 pub fn run() -> Result<(), String> {
