@@ -170,8 +170,12 @@ impl Thread {
             if self.serve(lane).is_err() {
                 self.lose(lane);
             }
-            self.send_all();
+            // A closed loop has no time to keep: its requests for one connection leave together.
+            if self.worker.is_open_loop() {
+                self.send_all();
+            }
         }
+        self.send_all();
         Ok(())
     }
 

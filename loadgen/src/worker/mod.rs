@@ -101,6 +101,8 @@ pub(crate) struct Worker {
     pub(crate) to_send: Vec<usize>,
     /// Which of a target's lanes is next in an open loop.
     next_lane: usize,
+    /// For each target, which of its lanes is being filled in a closed loop.
+    filled_lanes: Vec<usize>,
     source: OperationSource,
     pacing: Option<Pacing>,
     /// There was no room for requests that were due; until when.
@@ -157,6 +159,7 @@ impl Worker {
             lanes: Vec::new(),
             to_send: Vec::new(),
             next_lane: 0,
+            filled_lanes: Vec::new(),
             source: OperationSource::new(plan.clone(), thread, changer.is_some()),
             pacing,
             is_held: false,
@@ -190,6 +193,7 @@ impl Worker {
     /// Makes lanes for targets that have none.
     fn add_lanes(&mut self) {
         self.lanes.resize_with(self.targets.len() * self.lanes_per_target, Lane::default);
+        self.filled_lanes.resize(self.targets.len(), 0);
     }
 
     /// The target of a lane.
@@ -225,6 +229,11 @@ impl Worker {
         self.measured.late_answers += open.map(Dialogue::late_answers).sum::<u64>();
         self.measured.unsent = self.backlog(now);
         core::mem::replace(&mut self.measured, Tally::new())
+    }
+
+    /// True if requests begin at planned times, not when others are answered.
+    pub(crate) fn is_open_loop(&self) -> bool {
+        self.pacing.is_some()
     }
 
     /// True as soon as one connection is open.
@@ -355,7 +364,7 @@ impl Worker {
             attempt: 1,
             is_suspect: false,
         };
-        if self.pacing.is_some() {
+        if self.is_open_loop() {
             let lag = Duration::from_nanos(now.saturating_sub(intended.max(self.held_until)));
             self.tally_of(&operation).record_lag(lag);
         }

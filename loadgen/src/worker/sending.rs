@@ -5,7 +5,7 @@ use rondo_protocol::now::Instant;
 use rondo_protocol::ring::{ObjectKey, Token};
 use rondo_protocol::wire::request::{Action, Change, Condition, DataRequest, RequestOptions};
 
-use super::{Operation, Worker};
+use super::{Lane, Operation, Worker};
 use crate::dialogue::Dialogue;
 use crate::keys;
 use crate::limits::BACKOFF_FIRST;
@@ -57,18 +57,21 @@ impl Worker {
     ) -> bool {
         let groups = self.routes.groups(token);
         // An open loop is bounded for each connection, a closed one by how many there are in all.
-        let is_open_loop = self.pacing.is_some();
-        let (room, spread) =
-            if is_open_loop { (self.plan.depth(), self.next_lane) } else { (IN_FLIGHT_MAX, self.begun) };
+        let is_open_loop = self.is_open_loop();
+        let room = if is_open_loop { self.plan.depth() } else { IN_FLIGHT_MAX };
         // A retry goes elsewhere first, and so does each unrouted request.
         let turn = if self.plan.common.unrouted { self.begun } else { operation.attempt - 1 };
         let skipped = if turn == 0 { 0 } else { turn % groups.len().max(1) };
         for group in groups.iter().cycle().skip(skipped).take(groups.len()) {
             let first = group * self.lanes_per_target;
             let members = first..first + self.lanes_per_target;
-            let mut lane = preferred
-                .filter(|lane| !is_open_loop && members.contains(lane) && !self.lanes[*lane].is_full(self.plan.depth()))
-                .unwrap_or_else(|| first + spread % self.lanes_per_target);
+            let mut lane = if is_open_loop {
+                first + self.next_lane % self.lanes_per_target
+            } else {
+                let (lanes, preferred) =
+                    (&self.lanes[members.clone()], preferred.and_then(|lane| lane.checked_sub(first)));
+                first + lane_to_fill(lanes, preferred, &mut self.filled_lanes[*group], self.plan.depth())
+            };
             for _ in members.clone() {
                 let had_nothing_to_send = self.lanes[lane].out.is_empty();
                 if let Some((dialogue, out)) = self.lanes[lane].with_room(room)
@@ -103,4 +106,14 @@ impl Worker {
             Kind::Modify => self.seen.contains_key(&operation.stamp.sequence),
         }
     }
+}
+
+/// The place among the `lanes` of one target for the next request of a closed loop: `preferred` if it has room. Otherwise the lanes are
+/// filled up one after the other, so that requests leave together, as those of a client with a pipeline do.
+fn lane_to_fill(lanes: &[Lane], preferred: Option<usize>, filled: &mut usize, depth: usize) -> usize {
+    let has_room = |place: &usize| lanes.get(*place).is_some_and(|lane| !lane.is_full(depth));
+    preferred.filter(has_room).or(Some(*filled).filter(has_room)).unwrap_or_else(|| {
+        *filled = (*filled + 1) % lanes.len();
+        *filled
+    })
 }
