@@ -75,6 +75,7 @@ impl Reactor {
         let now = self.now.instant;
         self.watch.tick(now);
         self.peers.send_delay.expire();
+        self.clients.release_replies();
         self.counters.stalls += u64::from(self.beats.is_late(now));
         self.obey(self.watch.ordered());
         let look = DiskLook { room: self.space.room(), looking_for: self.space.looking_for() };

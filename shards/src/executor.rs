@@ -3,6 +3,7 @@
 use std::net::TcpListener;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::vec::IntoIter;
 
 use flume::Sender;
 use rondo_driver::{Introduction, ShardLog};
@@ -10,13 +11,13 @@ use rondo_protocol::causality::ActorId;
 use rondo_protocol::node::ShardIndex;
 use rondo_protocol::topology::DurableState;
 use rondo_protocol::view::ClusterView;
-use rondo_storage::WalLimits;
+use rondo_storage::{FETCHED_TOGETHER_MAX, WalLimits};
 
 use crate::beat::beat_loop;
 use crate::boot::OpenShard;
 use crate::limits::INBOX_BATCHES_A_TURN;
 use crate::log_loop::log_loop;
-use crate::mesh::{Inbound, Inbox};
+use crate::mesh::{Inbound, Inbox, MeshReply};
 use crate::net::{Port, Source, accept_loop, dial_loop, read_loop};
 use crate::reactor::{Reactor, ReactorParts, SharedReactor, turn_loop};
 use crate::runtime::{Listener, ThreadDisk, spawn_detached, yield_if_needed};
@@ -114,16 +115,12 @@ async fn work_pump(reactor: SharedReactor, inbox: Inbox) {
 async fn reply_pump(reactor: SharedReactor, inbox: Inbox) {
     while let Ok(first) = inbox.replies.recv_async().await {
         let more = inbox.replies.try_iter().take(INBOX_BATCHES_A_TURN - 1);
-        let mut replies = core::iter::once(first).chain(more).flatten().peekable();
-        while replies.peek().is_some() {
-            reactor.turn(|reactor| {
-                while !reactor.clients.has_much_to_send()
-                    && let Some(answer) = replies.next()
-                {
-                    reactor.reply(answer);
-                }
-            });
-            yield_if_needed().await;
+        for batch in core::iter::once(first).chain(more) {
+            let mut replies = batch.into_iter();
+            while replies.len() != 0 {
+                reactor.turn(|reactor| reactor.take_replies(&mut replies));
+                yield_if_needed().await;
+            }
         }
     }
 }
@@ -140,6 +137,19 @@ fn close_sockets(reactor: &SharedReactor) {
 }
 
 impl Reactor {
+    /// Takes answers of another core, until the turn has much to send. The processor fetches what several of them need at the same time.
+    fn take_replies(&mut self, replies: &mut IntoIter<MeshReply>) {
+        for (origin, reply, _) in replies.as_slice().iter().take(FETCHED_TOGETHER_MAX) {
+            self.clients.expect_remote_answer(*origin, reply);
+        }
+        for answer in replies.take(FETCHED_TOGETHER_MAX) {
+            self.reply(answer);
+            if self.clients.has_much_to_send() {
+                return;
+            }
+        }
+    }
+
     /// Handles a message from another core or thread. Returns the source of a new connection, for which the caller starts a read task.
     fn take_inbound(&mut self, inbound: Inbound) -> Option<Source> {
         match inbound {

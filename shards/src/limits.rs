@@ -27,6 +27,8 @@ pub const INBOX_BATCHES_MAX: usize = 256;
 pub const REPLY_BATCHES_MAX: usize = 256;
 /// How long a thread outside the executors waits for room in an inbox.
 pub const TELL_LIMIT: Duration = Duration::from_secs(1);
+/// Requests or replies for which a batch to another core has room at first: those of some reads.
+pub const MESH_BATCH_ITEMS_FIRST: usize = 64;
 /// Messages taken from an inbox before other tasks run.
 pub const INBOX_BATCHES_A_TURN: usize = 64;
 /// Calls from other nodes that may wait for the admin side; further ones are answered as busy.

@@ -17,7 +17,7 @@ use rondo_protocol::ticket::Origin;
 use rondo_protocol::wire::reply::DataReply;
 
 use crate::anonymous_clients::Connected;
-use crate::limits::{INBOX_BATCHES_MAX, REPLY_BATCHES_MAX, TELL_LIMIT};
+use crate::limits::{INBOX_BATCHES_MAX, MESH_BATCH_ITEMS_FIRST, REPLY_BATCHES_MAX, TELL_LIMIT};
 use crate::net::Channel;
 use crate::reactor::Reactor;
 
@@ -132,13 +132,13 @@ impl Mesh {
 
     /// Queues a request for `owner` until the end of the turn.
     pub(crate) fn forward(&mut self, owner: ShardIndex, request: ClientRequest) {
-        self.routes[usize::from(owner.0)].requests.push(request);
+        push(&mut self.routes[usize::from(owner.0)].requests, request);
     }
 
     /// Queues a reply for `home` until the end of the turn.
     pub(crate) fn reply(&mut self, home: ShardIndex, reply: MeshReply) {
         if let Some(route) = self.routes.get_mut(usize::from(home.0)) {
-            route.replies.push(reply);
+            push(&mut route.replies, reply);
         }
     }
 
@@ -173,6 +173,14 @@ impl Mesh {
             route.flush_requests(refused);
         }
     }
+}
+
+/// Appends to the batch of the present turn. Its memory leaves with it, so a route that is not used has none.
+fn push<T>(batch: &mut Vec<T>, item: T) {
+    if batch.capacity() == 0 {
+        batch.reserve(MESH_BATCH_ITEMS_FIRST);
+    }
+    batch.push(item);
 }
 
 impl Route {

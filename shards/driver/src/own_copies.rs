@@ -3,6 +3,7 @@
 use core::sync::atomic::Ordering;
 
 use rondo_protocol::access::Principal;
+use rondo_protocol::limits::REQUEST_TIMEOUT_DEFAULT;
 use rondo_protocol::node::PeerShard;
 use rondo_protocol::now::Now;
 use rondo_protocol::object::EncodedObject;
@@ -91,6 +92,17 @@ impl Shard {
                 self.core.fetch_ahead(places[..*count].iter().map(|place| Token(*place)));
             }
         }
+    }
+
+    /// Answers a get from memory that another shard has received, or that is an item of a batch. `None`: the core has to serve the request.
+    #[inline]
+    pub(crate) fn answer_request(&mut self, now: Now, request: &ClientRequest) -> Option<DataReply> {
+        let DataRequest::Get { key, options } = &request.request else { return None };
+        // The core refuses a request that has waited for longer than its client does.
+        if request.arrived + REQUEST_TIMEOUT_DEFAULT <= now.instant {
+            return None;
+        }
+        self.answer_get(now, request.principal, key.borrowed(), *options).map(|answer| answer.reply)
     }
 
     /// Answers the fetch of a peer from memory. `None`: the core has to serve it.

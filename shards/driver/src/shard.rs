@@ -11,6 +11,7 @@ use bytes::Bytes;
 use rondo_protocol::causality::{ActorId, Hlc};
 use rondo_protocol::cluster::{LinkAction, Links};
 use rondo_protocol::effect::Record;
+use rondo_protocol::effect::RequestTimings;
 use rondo_protocol::event::LoadResult;
 use rondo_protocol::node::{PeerShard, ShardIndex};
 use rondo_protocol::now::{Instant, Now};
@@ -180,6 +181,10 @@ impl Shard {
 
     /// The same for the request of a client.
     pub fn handle_request(&mut self, now: Now, request: ClientRequest, out: &mut Outputs) {
+        if let Some(reply) = self.answer_request(now, &request) {
+            let timings = RequestTimings::at_once(now.instant);
+            return out.push(Output::Reply { origin: request.origin, reply, timings });
+        }
         self.core.request(now, request, &mut self.effects);
         self.perform_all(now, out);
     }

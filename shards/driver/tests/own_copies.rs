@@ -7,16 +7,16 @@ use core::time::Duration;
 use bytes::{Bytes, BytesMut};
 use rondo_driver::clients::OwnCopies;
 use rondo_driver::{Output, Outputs, Shard, ShardLog};
-use rondo_protocol::ClientRequest;
 use rondo_protocol::access::Principal;
 use rondo_protocol::deadline::Deadline;
-use rondo_protocol::limits::FRAME_BODY_BYTES_MAX;
-use rondo_protocol::now::Instant;
+use rondo_protocol::limits::{FRAME_BODY_BYTES_MAX, REQUEST_TIMEOUT_DEFAULT};
+use rondo_protocol::now::{Instant, Now};
 use rondo_protocol::ring::ObjectKey;
 use rondo_protocol::ticket::Origin;
-use rondo_protocol::wire::reply::DataReply;
+use rondo_protocol::wire::reply::{DataReply, Refusal};
 use rondo_protocol::wire::request::{DataRequest, Level, RequestOptions};
 use rondo_protocol::wire::{encode_own_copy, next_frame};
+use rondo_protocol::{ClientRequest, Event};
 use rondo_storage::StdDisk;
 use support::{NOW, end_turn, key, open, replicate};
 
@@ -46,7 +46,23 @@ fn at_once(shard: &mut Shard, key: &ObjectKey, options: RequestOptions) -> Optio
 /// The answer of an operation.
 fn begun(shard: &mut Shard, key: &ObjectKey, options: RequestOptions) -> Option<DataReply> {
     let mut out = Outputs::new();
-    ask(shard, DataRequest::Get { key: key.clone(), options }, &mut out);
+    shard.handle(NOW, Event::Request(Box::new(get(key, options))), &mut out);
+    reply_in(out)
+}
+
+/// The answer to a get that another shard has received.
+fn passed_on(shard: &mut Shard, now: Now, key: &ObjectKey, options: RequestOptions) -> Option<DataReply> {
+    let mut out = Outputs::new();
+    shard.handle_request(now, get(key, options), &mut out);
+    reply_in(out)
+}
+
+fn get(key: &ObjectKey, options: RequestOptions) -> ClientRequest {
+    let request = DataRequest::Get { key: key.clone(), options };
+    ClientRequest { origin: Origin(1, 0), principal: Principal::Anonymous, arrived: NOW.instant, request }
+}
+
+fn reply_in(out: Outputs) -> Option<DataReply> {
     let reply = |output| if let Output::Reply { reply, .. } = output { Some(reply) } else { None };
     out.into_iter().find_map(reply)
 }
@@ -78,8 +94,12 @@ fn a_get_has_the_same_answer_either_way_and_waits_for_what_is_not_durable() {
             let (at_once, begun) = (at_once(&mut shard, &key, options), begun(&mut shard, &key, options));
             assert_eq!(at_once.is_some(), is_at_once && level != Level::Count(2), "{name} {level:?}");
             assert!(at_once.is_none() || at_once == begun, "{name}: {at_once:?}, {begun:?}");
+            assert_eq!(passed_on(&mut shard, NOW, &key, options), begun, "{name} {level:?}");
         }
     }
+    let timed_out = Now { instant: NOW.instant + REQUEST_TIMEOUT_DEFAULT, ..NOW };
+    let reply = passed_on(&mut shard, timed_out, &key("value"), options);
+    assert!(matches!(reply, Some(DataReply::Refused { refusal: Refusal::DeadlinePassed, .. })), "{reply:?}");
     let late = RequestOptions { deadline: Deadline::at(Instant(1)), ..options };
     assert_eq!(at_once(&mut shard, &key("value"), late), None);
     shard.drain();

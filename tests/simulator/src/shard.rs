@@ -165,6 +165,7 @@ impl SimShard {
     /// Time has passed, or the room on the disk has changed.
     pub fn tick(&mut self, now: Now, output: &mut Output) {
         let look = DiskLook { room: self.disk.room(), looking_for: None };
+        self.clients.release_replies();
         self.turn(now, output, |driver, now, out| driver.tick(now, look, out));
     }
 

@@ -69,6 +69,8 @@ pub(super) struct Connection {
     pub(super) is_behind: bool,
     /// [`Clients::next_listed`](super::Clients::next_listed) will return it.
     pub(super) is_listed: bool,
+    /// [`Clients::release_replies`](super::Clients::release_replies) will look at it.
+    pub(super) is_held: bool,
     pub(super) stage: ConnectionStage,
 }
 
@@ -107,6 +109,7 @@ impl Connection {
             buffered_since: now,
             is_behind: false,
             is_listed: false,
+            is_held: false,
             stage: ConnectionStage::Serving,
         }
     }

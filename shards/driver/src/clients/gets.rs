@@ -49,15 +49,15 @@ pub struct OwnAnswer<'a> {
 }
 
 impl Clients {
-    /// Takes gets from the front of the receive buffer of `client`. Returns their number. The last one may have become the
-    /// request `self.begun`.
+    /// Takes gets from the front of the receive buffer of `client`. Returns their number. Those that have become requests are in
+    /// `self.begun`.
     pub(super) fn take_gets(&mut self, client: Ticket, now: Now, own: &mut impl OwnCopies) -> usize {
         let Some(connection) = self.connections.get_mut(client) else { return 0 };
         let mut incoming = core::mem::take(&mut connection.incoming);
-        let (principal, codec, before) = (connection.principal, connection.codec, connection.outgoing.len());
+        let (principal, codec, had_replies) = (connection.principal, connection.codec, !connection.outgoing.is_empty());
         let (mut gets, mut tokens) = ([None; FETCHED_TOGETHER_MAX], [Token::default(); FETCHED_TOGETHER_MAX]);
         let (mut count, mut end) = (0, 0);
-        // A request that was begun may have a large answer, so the next one waits for it.
+        // A request that this shard has begun may have a large answer at once, so the next one waits for it.
         let together = if self.turn.has_asked { 1 } else { FETCHED_TOGETHER_MAX };
         while count < together.min(TURN_REQUESTS_MAX - self.turn.begun)
             && let Some(get) = GetFrame::read(&incoming[end..])
@@ -69,9 +69,9 @@ impl Clients {
         if 1 < count {
             own.fetch_ahead(&tokens[..count]);
         }
-        let (mut taken, mut taken_bytes, mut answered) = (0, 0, 0);
+        let (mut taken, mut taken_bytes, mut answered, mut encoded) = (0, 0, 0, 0);
         let (mut keyspace, mut place): (&[u8], _) = (&[], KeyspacePlace::default());
-        let is_under_pressure = self.is_under_pressure();
+        let (is_under_pressure, mut awaits_other_shard) = (self.is_under_pressure(), false);
         for get in gets[..count].iter().flatten() {
             let Some(connection) = self.connections.get_mut(client) else { break };
             if !connection.has_room(is_under_pressure) {
@@ -88,14 +88,21 @@ impl Clients {
                 let (request_id, bytes) = (get.request_id, get.bytes - HEADER_BYTES);
                 let received = Received { request_id, bytes, command: Command::Request(request) };
                 let asked = self.handle(client, received, now.instant);
+                let is_passed_on = asked.is_some() && self.is_elsewhere(get.key.token());
+                self.begun.extend(asked);
+                if is_passed_on {
+                    awaits_other_shard = true;
+                    continue;
+                }
                 self.turn.has_asked = true;
-                self.begun = asked;
                 break;
             };
             if connection.outgoing.capacity() == 0 {
                 *connection.outgoing.end() = self.spare.pop().unwrap_or_default();
             }
+            let before = connection.outgoing.len();
             codec.encode(get.request_id, &Reply::OwnCopy(answer), connection.outgoing.end());
+            encoded += connection.outgoing.len() - before;
             if get.key.keyspace() != keyspace {
                 self.note_gets(place, answered, now);
                 (keyspace, place, answered) = (get.key.keyspace(), self.answers.place_of(get.key.keyspace()), 0);
@@ -106,10 +113,13 @@ impl Clients {
         incoming.advance(taken_bytes);
         let Some(connection) = self.connections.get_mut(client) else { return taken };
         connection.incoming = incoming;
-        let encoded = connection.outgoing.len() - before;
         if encoded != 0 {
             self.unflushed += encoded;
-            self.list(client);
+            if awaits_other_shard && !had_replies {
+                self.hold_replies(client);
+            } else {
+                self.list(client);
+            }
             self.count(client, now.instant);
         }
         taken

@@ -19,6 +19,7 @@ mod codec;
 mod connection;
 mod gets;
 mod greeting;
+mod held_replies;
 pub mod limits;
 mod lone_gets;
 mod redis;
@@ -29,6 +30,7 @@ mod tests;
 
 use core::num::NonZeroU16;
 use core::time::Duration;
+use std::collections::VecDeque;
 
 use bytes::BytesMut;
 use rondo_protocol::ClientRequest;
@@ -77,8 +79,10 @@ pub struct Clients {
     spare: Vec<Vec<u8>>,
     /// The connections that [`Clients::next_listed`] returns next.
     listed: Vec<Ticket>,
-    /// The request that [`Clients::next_request`] returns next.
-    begun: Option<Asked>,
+    /// The connections that have had replies held since the last [`Clients::release_replies`], each once.
+    held: Vec<Ticket>,
+    /// The requests that [`Clients::next_request`] returns next: at most one batch of gets.
+    begun: VecDeque<Asked>,
     /// Replies whose latency is not recorded yet.
     answered: Vec<Answered>,
     answers: Answers,
@@ -117,7 +121,7 @@ pub struct Clients {
 #[derive(Clone, Copy, Debug, Default)]
 struct TurnProgress {
     begun: usize,
-    /// A get was left to the caller.
+    /// A get for a key of this shard was left to the caller.
     has_asked: bool,
 }
 
@@ -173,7 +177,8 @@ impl Clients {
             lone_gets: LoneGets::default(),
             spare: Vec::new(),
             listed: Vec::new(),
-            begun: None,
+            held: Vec::new(),
+            begun: VecDeque::new(),
             answered: Vec::new(),
             answers: Answers::default(),
             unflushed: 0,
@@ -262,7 +267,7 @@ impl Clients {
     /// continues.
     pub fn next_request(&mut self, client: Ticket, now: Now, own: &mut impl OwnCopies) -> Option<Asked> {
         loop {
-            if let Some(asked) = self.begun.take() {
+            if let Some(asked) = self.begun.pop_front() {
                 return Some(asked);
             }
             let is_under_pressure = self.is_under_pressure();

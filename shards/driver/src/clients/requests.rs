@@ -169,6 +169,15 @@ impl Clients {
         self.calls.fetch_ahead(Destination::from_origin(origin).call);
     }
 
+    /// The same for an answer of another shard, whose object is in the cache of another core.
+    #[inline]
+    pub fn expect_remote_answer(&self, origin: Origin, reply: &DataReply) {
+        self.expect_answer(origin);
+        if let DataReply::Found { object, .. } = reply {
+            rondo_prefetch::for_read(&object.bytes()[..]);
+        }
+    }
+
     /// Handles the answer to a request, with the times of its stages.
     pub fn answer(&mut self, origin: Origin, reply: DataReply, timings: RequestTimings, now: Instant) {
         let Destination { call: ticket, item, .. } = Destination::from_origin(origin);

@@ -21,6 +21,7 @@ use rondo_protocol::wire::{BatchKind, ClientReply, DataAnswer, decode_reply, enc
 use super::limits::*;
 use super::*;
 
+mod held_replies;
 mod lone_gets;
 
 /// A shard without copies in memory.
@@ -133,6 +134,13 @@ impl Harness {
         let frame = next_frame(&mut taken, FRAME_BODY_BYTES_MAX).expect("a frame").expect("a whole one");
         assert!(taken.is_empty(), "one answer only");
         decode_reply(frame.header, frame.body).expect("a reply")
+    }
+
+    /// The ids of the requests that `client` has replies to.
+    fn answered_ids(&mut self, client: Ticket) -> Vec<u32> {
+        let mut taken = BytesMut::from(&self.read(client, usize::MAX)[..]);
+        let frames = core::iter::from_fn(|| next_frame(&mut taken, FRAME_BODY_BYTES_MAX).expect("a frame"));
+        frames.map(|frame| frame.header.request_id).collect()
     }
 
     /// Closes connections as at the end of a turn.

@@ -38,13 +38,6 @@ impl Harness {
         }
         (begun, batches.0.take())
     }
-
-    /// The ids of the requests that `client` has replies to.
-    fn answered_ids(&mut self, client: Ticket) -> Vec<u32> {
-        let mut taken = BytesMut::from(&self.read(client, usize::MAX)[..]);
-        let frames = core::iter::from_fn(|| next_frame(&mut taken, FRAME_BODY_BYTES_MAX).expect("a frame"));
-        frames.map(|frame| frame.header.request_id).collect()
-    }
 }
 
 #[test]

@@ -1,0 +1,36 @@
+//! Lets the replies to a client's gets leave together when another shard answers some of them.
+//!
+//! A client that does not know the ring sends gets for the keys of all shards on one connection. A second send for the same read costs more
+//! than passing the gets on does. So the replies from this shard's memory wait for the first answer of another shard, or for the next beat.
+
+use rondo_protocol::ring::{Token, shard_of};
+use rondo_protocol::ticket::Ticket;
+
+use super::Clients;
+
+impl Clients {
+    /// True if another shard of this node owns the key.
+    pub(super) fn is_elsewhere(&self, token: Token) -> bool {
+        let (bits, shards) = self.layout;
+        shard_of(bits.vnode(token), shards) != self.shard
+    }
+
+    /// Has the replies of `client` sent with its next one, or after [`Clients::release_replies`].
+    pub(super) fn hold_replies(&mut self, client: Ticket) {
+        let Some(connection) = self.connections.get_mut(client) else { return };
+        if !core::mem::replace(&mut connection.is_held, true) {
+            self.held.push(client);
+        }
+    }
+
+    /// Has all held replies sent. Call it every few milliseconds, so that a slow shard does not delay the replies of this one.
+    pub fn release_replies(&mut self) {
+        while let Some(client) = self.held.pop() {
+            let Some(connection) = self.connections.get_mut(client) else { continue };
+            connection.is_held = false;
+            if !connection.outgoing.is_empty() {
+                self.list(client);
+            }
+        }
+    }
+}
