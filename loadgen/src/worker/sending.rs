@@ -5,7 +5,7 @@ use rondo_protocol::now::Instant;
 use rondo_protocol::ring::{ObjectKey, Token};
 use rondo_protocol::wire::request::{Action, Change, Condition, DataRequest, RequestOptions};
 
-use super::{Lane, Operation, Worker};
+use super::{Operation, Worker};
 use crate::dialogue::Dialogue;
 use crate::keys;
 use crate::limits::BACKOFF_FIRST;
@@ -70,7 +70,10 @@ impl Worker {
             } else {
                 let (lanes, preferred) =
                     (&self.lanes[members.clone()], preferred.and_then(|lane| lane.checked_sub(first)));
-                first + lane_to_fill(lanes, preferred, &mut self.filled_lanes[*group], self.plan.depth())
+                first
+                    + lane_to_fill(lanes, preferred, &mut self.filled_lanes[*group], |lane| {
+                        lane.is_full(self.plan.depth())
+                    })
             };
             for _ in members.clone() {
                 let had_nothing_to_send = self.lanes[lane].out.is_empty();
@@ -110,10 +113,26 @@ impl Worker {
 
 /// The place among the `lanes` of one target for the next request of a closed loop: `preferred` if it has room. Otherwise the lanes are
 /// filled up one after the other, so that requests leave together, as those of a client with a pipeline do.
-fn lane_to_fill(lanes: &[Lane], preferred: Option<usize>, filled: &mut usize, depth: usize) -> usize {
-    let has_room = |place: &usize| lanes.get(*place).is_some_and(|lane| !lane.is_full(depth));
+fn lane_to_fill<L>(lanes: &[L], preferred: Option<usize>, filled: &mut usize, is_full: impl Fn(&L) -> bool) -> usize {
+    let has_room = |place: &usize| lanes.get(*place).is_some_and(|lane| !is_full(lane));
     preferred.filter(has_room).or(Some(*filled).filter(has_room)).unwrap_or_else(|| {
         *filled = (*filled + 1) % lanes.len();
         *filled
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_preferred_lane_is_filled_first_and_then_one_after_the_other() {
+        let (mut in_flight, mut filled) = ([0; 3], 0);
+        let places = [(); 8].map(|()| {
+            let place = lane_to_fill(&in_flight, Some(2), &mut filled, |requests| 2 <= *requests);
+            in_flight[place] += 1;
+            place
+        });
+        assert_eq!(places, [2, 2, 0, 0, 1, 1, 2, 0], "full lanes share the rest");
+    }
 }
