@@ -31,6 +31,14 @@ pub fn cpu_seconds(pid: u32) -> Result<f64, String> {
     Ok(nanos.sum::<u64>() as f64 / 1e9)
 }
 
+/// Seconds so far for which the host has withheld this machine's virtual cores, all added up. 0 on a machine of its own.
+pub fn stolen_seconds() -> Result<f64, String> {
+    let text = fs::read_to_string("/proc/stat").map_err(|error| format!("/proc/stat: {error}"))?;
+    // The eighth number of the first line, in hundredths of a second.
+    let ticks = text.split_whitespace().nth(8).and_then(|ticks| ticks.parse::<f64>().ok());
+    ticks.map(|ticks| ticks / 100.0).ok_or_else(|| "/proc/stat has no stolen time".to_owned())
+}
+
 /// Resident memory of process `pid`, in bytes.
 pub fn resident_bytes(pid: u32) -> Result<u64, String> {
     number(pid, "status", "VmRSS:").map(|kib| kib * 1024)

@@ -1,11 +1,13 @@
 //! What checkpoints and merges do to the slowest gets.
 //!
 //! Puts delay gets even without a checkpoint: on small machines both load generators share a core, and virtual cores stand still while
-//! their disk is busy. So gets beside new keys are also compared with gets beside as many puts that never leave memory.
+//! their disk is busy. So gets beside new keys are also compared with gets beside as many puts that never leave memory. The report
+//! says for how long the cores stood still; with `TMPDIR=/dev/shm` the data is on no disk.
 
 use super::report::Report;
 use super::rondo::HOT_KEYS;
 use super::{BenchOptions, cluster, fill, load, median, number, say};
+use crate::proc::stolen_seconds;
 use crate::servers::Cluster;
 
 /// Turns of each load, of which the median counts.
@@ -31,16 +33,18 @@ pub fn measure(options: &BenchOptions, report: &mut Report) -> Result<(), String
     fill(&cluster, HOT_KEYS, "")?;
     let checkpoints = || cluster.metric(r#"rondo_checkpoints_total{shard="0"}"#);
     let before = checkpoints();
-    let mut tails = LOADS.map(|_| Vec::new());
+    let (mut tails, mut stolen) = (LOADS.map(|_| Vec::new()), LOADS.map(|_| Vec::new()));
     for _ in 0..if options.quick { 1 } else { ROUNDS } {
-        for ((name, keys), tails) in LOADS.into_iter().zip(&mut tails) {
+        for (((name, keys), tails), stolen) in LOADS.into_iter().zip(&mut tails).zip(&mut stolen) {
             say(&format!("the slowest gets, {name}"));
+            let stolen_before = stolen_seconds()?;
             tails.push(tail_beside(&cluster, options.seconds(), keys)?);
+            stolen.push((stolen_seconds()? - stolen_before) * 1e3);
         }
     }
-    for ((name, _), tails) in LOADS.iter().zip(&tails) {
+    for (((name, _), tails), stolen) in LOADS.iter().zip(&tails).zip(&stolen) {
         report.add_amount(format!("p99.9 of 5,000 cached gets a second, {name}"), median(tails.clone()), "ms", None);
-        report.note(&format!("Each turn {name}, in ms: {tails:.1?}"));
+        report.note(&format!("Each turn {name}, in ms: {tails:.1?}; the host withheld a core for {stolen:.0?}"));
     }
     let [alone, in_memory, new_keys] = tails.map(median);
     report.add_amount("beside new keys x alone", new_keys / alone, "", Some(RATIO_MAX));
