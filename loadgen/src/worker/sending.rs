@@ -5,7 +5,7 @@ use rondo_protocol::now::Instant;
 use rondo_protocol::ring::{ObjectKey, Token};
 use rondo_protocol::wire::request::{Action, Change, Condition, DataRequest, RequestOptions};
 
-use super::{Operation, Worker};
+use super::{Lane, Operation, Worker};
 use crate::dialogue::Dialogue;
 use crate::keys;
 use crate::limits::BACKOFF_FIRST;
@@ -68,12 +68,9 @@ impl Worker {
             let mut lane = if is_open_loop {
                 first + self.next_lane % self.lanes_per_target
             } else {
-                let (lanes, preferred) =
-                    (&self.lanes[members.clone()], preferred.and_then(|lane| lane.checked_sub(first)));
-                first
-                    + lane_to_fill(lanes, preferred, &mut self.filled_lanes[*group], |lane| {
-                        lane.is_full(self.plan.depth())
-                    })
+                let preferred = preferred.and_then(|lane| lane.checked_sub(first));
+                let is_full = |lane: &Lane| lane.is_full(self.plan.depth());
+                first + lane_to_fill(&self.lanes[members.clone()], preferred, &mut self.filled_lanes[*group], is_full)
             };
             for _ in members.clone() {
                 let had_nothing_to_send = self.lanes[lane].out.is_empty();
