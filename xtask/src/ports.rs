@@ -29,7 +29,7 @@ mod tests {
 
     #[test]
     fn no_address_is_handed_out_twice() {
-        let addresses: BTreeSet<_> = (0..2000).map(|_| free_address().unwrap()).collect();
+        let addresses: BTreeSet<_> = (0..2000).map(|_| free_address().expect("a free port")).collect();
         assert_eq!(addresses.len(), 2000);
     }
 }
