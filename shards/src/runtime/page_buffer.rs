@@ -1,23 +1,65 @@
 //! Page-aligned buffers for direct I/O.
 //!
-//! The memory of the last buffer is kept for the next one. Otherwise memory of that size would return to the system and be faulted in again
-//! with each batch.
+//! Large buffers lie in huge pages where the kernel grants them. The kernel then pins one page for a write instead of hundreds, and the
+//! disk gets one request: scattered pages exceed what many disks take at once.
+//!
+//! The memory of the last buffer is kept for the next one. Otherwise it would be faulted in again with each batch.
 
-use core::ops::{Deref, DerefMut, Range};
+use core::alloc::Layout;
+use core::ops::{Deref, DerefMut};
+use std::alloc::handle_alloc_error;
 use std::sync::{Arc, Mutex, PoisonError};
 
+use memmap2::{Advice, MmapMut};
 use rondo_storage::limits::{BATCH_BYTES_WANTED, PAGE_BYTES};
 
-/// Largest memory to keep, in bytes: that of a full batch of small objects. Larger ones are freed.
-const SPARE_BYTES_MAX: usize = 2 * BATCH_BYTES_WANTED;
+/// Size and alignment of a huge page in bytes, where pages have 4 KiB.
+const HUGE_PAGE_BYTES: usize = 2 << 20;
+/// Largest buffer in ordinary pages, in bytes. Clearing a huge page takes longer than reading a small file.
+const ORDINARY_BYTES_MAX: usize = 64 << 10;
+/// Largest memory to keep, in bytes. Larger ones are freed.
+const SPARE_BYTES_MAX: usize = HUGE_PAGE_BYTES;
+
+const _: () = assert!(2 * BATCH_BYTES_WANTED <= SPARE_BYTES_MAX, "the memory of a full batch of small objects is kept");
 
 /// The memory of the last buffer.
-pub(super) type Spare = Arc<Mutex<Vec<u8>>>;
+pub(super) type Spare = Arc<Mutex<Option<Pages>>>;
+
+/// Memory with a mapping of its own, so that the advice for it does not affect the heap.
+#[derive(Debug)]
+pub(crate) struct Pages {
+    mapping: MmapMut,
+    /// The offset of the aligned part. The rest is never touched, and takes no memory.
+    start: usize,
+    bytes: usize,
+}
+
+impl Pages {
+    fn with_room_for(bytes: usize) -> Pages {
+        if bytes <= ORDINARY_BYTES_MAX {
+            return Pages { mapping: map(ORDINARY_BYTES_MAX), start: 0, bytes: ORDINARY_BYTES_MAX };
+        }
+        let bytes = bytes.next_multiple_of(HUGE_PAGE_BYTES);
+        let mapping = map(bytes + HUGE_PAGE_BYTES);
+        let address = mapping.as_ptr().addr();
+        let start = address.next_multiple_of(HUGE_PAGE_BYTES) - address;
+        // A kernel without huge pages refuses. Ordinary ones work as well.
+        let _ = mapping.advise_range(Advice::HugePage, start, bytes);
+        Pages { mapping, start, bytes }
+    }
+}
+
+/// Ends the process if the kernel has no memory, as every other allocation does.
+fn map(bytes: usize) -> MmapMut {
+    let layout = || Layout::from_size_align(bytes, PAGE_BYTES).expect("a buffer has some megabytes at most");
+    MmapMut::map_anon(bytes).unwrap_or_else(|_| handle_alloc_error(layout()))
+}
 
 #[derive(Debug)]
 pub(crate) struct PageBuffer {
-    memory: Vec<u8>,
-    used: Range<usize>,
+    /// `None` only while the buffer is dropped.
+    pages: Option<Pages>,
+    bytes: usize,
     home: Spare,
 }
 
@@ -25,26 +67,17 @@ impl PageBuffer {
     /// A buffer of `bytes` bytes, which must be a multiple of the page size. Its content is undefined.
     pub(super) fn new(bytes: usize, home: Spare) -> PageBuffer {
         assert!(bytes.is_multiple_of(PAGE_BYTES), "a buffer of {bytes} bytes is no whole number of pages");
-        let mut memory = take(&home);
-        if memory.len() < bytes + PAGE_BYTES {
-            // The next power of two: otherwise, while batches grow, each would need new memory.
-            memory = vec![0; (bytes + PAGE_BYTES).next_power_of_two()];
-        }
-        let start = memory.as_ptr().addr();
-        let from = start.next_multiple_of(PAGE_BYTES) - start;
-        PageBuffer { memory, used: from..from + bytes, home }
+        let spare = home.lock().unwrap_or_else(PoisonError::into_inner).take_if(|spare| bytes <= spare.bytes);
+        PageBuffer { pages: Some(spare.unwrap_or_else(|| Pages::with_room_for(bytes))), bytes, home }
     }
-}
-
-fn take(spare: &Spare) -> Vec<u8> {
-    core::mem::take(&mut *spare.lock().unwrap_or_else(PoisonError::into_inner))
 }
 
 impl Drop for PageBuffer {
     fn drop(&mut self) {
         let mut spare = self.home.lock().unwrap_or_else(PoisonError::into_inner);
-        if spare.len() < self.memory.len() && self.memory.len() <= SPARE_BYTES_MAX {
-            *spare = core::mem::take(&mut self.memory);
+        let spare_bytes = spare.as_ref().map_or(0, |spare| spare.bytes);
+        if let Some(pages) = self.pages.take_if(|pages| spare_bytes < pages.bytes && pages.bytes <= SPARE_BYTES_MAX) {
+            *spare = Some(pages);
         }
     }
 }
@@ -52,37 +85,63 @@ impl Drop for PageBuffer {
 impl Deref for PageBuffer {
     type Target = [u8];
     fn deref(&self) -> &[u8] {
-        &self.memory[self.used.clone()]
+        self.pages.as_ref().map_or(&[], |pages| &pages.mapping[pages.start..][..self.bytes])
     }
 }
 
 impl DerefMut for PageBuffer {
     fn deref_mut(&mut self) -> &mut [u8] {
-        &mut self.memory[self.used.clone()]
+        self.pages.as_mut().map_or(&mut [], |pages| &mut pages.mapping[pages.start..][..self.bytes])
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::fs::read_to_string;
+
     use super::*;
+
+    /// The address of a new buffer, and whether its memory was used before.
+    fn use_buffer(spare: &Spare, bytes: usize) -> (usize, bool) {
+        let mut buffer = PageBuffer::new(bytes, Arc::clone(spare));
+        assert_eq!((buffer.len(), buffer.as_ptr().addr() % PAGE_BYTES), (bytes, 0));
+        let is_used = buffer[0] != 0;
+        buffer.fill(1);
+        (buffer.as_ptr().addr(), is_used)
+    }
 
     #[test]
     fn the_next_buffer_is_made_of_the_last_one_if_it_fits() {
         let spare = Spare::default();
-        let place = |pages: usize| {
-            let buffer = PageBuffer::new(pages * PAGE_BYTES, Arc::clone(&spare));
-            assert_eq!((buffer.len(), buffer.as_ptr().addr() % PAGE_BYTES), (pages * PAGE_BYTES, 0));
-            buffer.memory.as_ptr().addr()
-        };
-        let first = place(3);
-        assert_eq!((place(3), place(1)), (first, first));
-        assert_eq!(spare.lock().expect("nobody panicked").len(), 4 * PAGE_BYTES);
-        assert_eq!(
-            place(BATCH_BYTES_WANTED / PAGE_BYTES + 1),
-            place(BATCH_BYTES_WANTED / PAGE_BYTES + 3),
-            "a full batch"
-        );
-        place(SPARE_BYTES_MAX / PAGE_BYTES);
-        assert!(spare.lock().expect("nobody panicked").is_empty(), "what is large is not kept");
+        let (small, _) = use_buffer(&spare, 3 * PAGE_BYTES);
+        assert_eq!(use_buffer(&spare, ORDINARY_BYTES_MAX), (small, true));
+        let (large, is_used) = use_buffer(&spare, ORDINARY_BYTES_MAX + PAGE_BYTES);
+        assert!(!is_used);
+        for bytes in [PAGE_BYTES, BATCH_BYTES_WANTED + 3 * PAGE_BYTES, SPARE_BYTES_MAX] {
+            assert_eq!(use_buffer(&spare, bytes), (large, true), "{bytes} bytes");
+        }
+    }
+
+    #[test]
+    fn a_buffer_for_a_large_object_is_not_kept() {
+        let spare = Spare::default();
+        let (kept, _) = use_buffer(&spare, BATCH_BYTES_WANTED);
+        for _ in 0..2 {
+            assert!(!use_buffer(&spare, SPARE_BYTES_MAX + PAGE_BYTES).1);
+        }
+        assert_eq!(use_buffer(&spare, PAGE_BYTES), (kept, true));
+    }
+
+    #[test]
+    fn a_large_buffer_asks_for_huge_pages() -> std::io::Result<()> {
+        let buffer = PageBuffer::new(BATCH_BYTES_WANTED, Spare::default());
+        let address = buffer.as_ptr().addr();
+        assert_eq!(address % HUGE_PAGE_BYTES, 0);
+        let (mappings, head) = (read_to_string("/proc/self/smaps")?, format!("{address:x}-"));
+        let flags =
+            mappings.lines().skip_while(|line| !line.starts_with(&head)).find(|line| line.starts_with("VmFlags"));
+        let has_asked = flags.is_some_and(|flags| flags.split(' ').any(|flag| flag == "hg"));
+        assert_eq!(has_asked, read_to_string("/proc/meminfo")?.contains("AnonHugePages"), "if the kernel has them");
+        Ok(())
     }
 }
