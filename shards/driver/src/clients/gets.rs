@@ -57,9 +57,7 @@ impl Clients {
         let (principal, codec, had_replies) = (connection.principal, connection.codec, !connection.outgoing.is_empty());
         let (mut gets, mut tokens) = ([None; FETCHED_TOGETHER_MAX], [Token::default(); FETCHED_TOGETHER_MAX]);
         let (mut count, mut end) = (0, 0);
-        // A request that this shard has begun may have a large answer at once, so the next one waits for it.
-        let together = if self.turn.has_asked { 1 } else { FETCHED_TOGETHER_MAX };
-        while count < together.min(TURN_REQUESTS_MAX - self.turn.begun)
+        while count < self.turn.lookahead.gets().min(TURN_REQUESTS_MAX - self.turn.begun)
             && let Some(get) = GetFrame::read(&incoming[end..])
         {
             end += get.bytes;
@@ -71,7 +69,7 @@ impl Clients {
         }
         let (mut taken, mut taken_bytes, mut answered, mut encoded) = (0, 0, 0, 0);
         let (mut keyspace, mut place): (&[u8], _) = (&[], KeyspacePlace::default());
-        let (is_under_pressure, mut awaits_other_shard) = (self.is_under_pressure(), false);
+        let (is_under_pressure, mut awaits_other_shard, mut is_cut) = (self.is_under_pressure(), false, false);
         for get in gets[..count].iter().flatten() {
             let Some(connection) = self.connections.get_mut(client) else { break };
             if !connection.has_room(is_under_pressure) {
@@ -94,7 +92,8 @@ impl Clients {
                     awaits_other_shard = true;
                     continue;
                 }
-                self.turn.has_asked = true;
+                // A request that this shard has begun may have a large answer at once, so the next one waits for it.
+                is_cut = true;
                 break;
             };
             if connection.outgoing.capacity() == 0 {
@@ -110,6 +109,7 @@ impl Clients {
             answered += 1;
         }
         self.note_gets(place, answered, now);
+        self.turn.lookahead.note_batch(taken - usize::from(is_cut), is_cut);
         incoming.advance(taken_bytes);
         let Some(connection) = self.connections.get_mut(client) else { return taken };
         connection.incoming = incoming;

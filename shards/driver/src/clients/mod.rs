@@ -22,6 +22,7 @@ mod greeting;
 mod held_replies;
 pub mod limits;
 mod lone_gets;
+mod lookahead;
 mod redis;
 mod requests;
 mod slow;
@@ -56,6 +57,7 @@ pub use gets::{OwnAnswer, OwnCopies};
 pub use greeting::{ClientGreeting, greet};
 use limits::TURN_REQUESTS_MAX;
 use lone_gets::LoneGets;
+use lookahead::Lookahead;
 pub use redis::{RedisGreeting, RefusedLogin, ScriptCall};
 use redis::{RedisProgress, Repeated, ScriptTurns};
 pub use requests::busy;
@@ -121,8 +123,7 @@ pub struct Clients {
 #[derive(Clone, Copy, Debug, Default)]
 struct TurnProgress {
     begun: usize,
-    /// A get for a key of this shard was left to the caller.
-    has_asked: bool,
+    lookahead: Lookahead,
 }
 
 /// Replies to frames of one kind that arrived at the same time.

@@ -23,6 +23,7 @@ use super::*;
 
 mod held_replies;
 mod lone_gets;
+mod lookahead;
 
 /// A shard without copies in memory.
 struct Elsewhere;

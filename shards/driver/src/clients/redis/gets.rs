@@ -47,7 +47,7 @@ impl Clients {
         let (mut places, mut tokens) =
             ([const { (0..0, 0) }; FETCHED_TOGETHER_MAX], [Token::default(); FETCHED_TOGETHER_MAX]);
         let (mut count, mut end) = (0, 0);
-        while count < FETCHED_TOGETHER_MAX.min(TURN_REQUESTS_MAX - self.turn.begun)
+        while count < self.turn.lookahead.gets().min(TURN_REQUESTS_MAX - self.turn.begun)
             && let Some((key, length)) = read_get(&connection.incoming[end..])
             && (1..=KEY_BYTES_MAX).contains(&key.len())
         {
@@ -96,6 +96,7 @@ impl Clients {
         connection.incoming.advance(taken_bytes);
         let encoded = connection.outgoing.len() - before;
         self.turn.begun += taken;
+        self.turn.lookahead.note_batch(taken, taken < count);
         self.note_gets(place, taken as u32, now);
         if encoded != 0 {
             self.unflushed += encoded;

@@ -6,6 +6,7 @@ mod lists;
 mod scripts;
 mod turns;
 
+use core::cell::Cell;
 use core::net::SocketAddr;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -39,6 +40,7 @@ const HERE: SocketAddr = SocketAddr::new(core::net::IpAddr::V4(core::net::Ipv4Ad
 struct Copies {
     view: ClusterView,
     at_once: BTreeMap<Vec<u8>, EncodedObject>,
+    fetched_ahead: Cell<usize>,
 }
 
 impl OwnCopies for Copies {
@@ -46,7 +48,9 @@ impl OwnCopies for Copies {
         &self.view
     }
 
-    fn fetch_ahead(&self, _: &[Token]) {}
+    fn fetch_ahead(&self, tokens: &[Token]) {
+        self.fetched_ahead.set(self.fetched_ahead.get() + tokens.len());
+    }
 
     fn answer_get(&mut self, _: Now, _: Principal, key: KeyRef<'_>, _: RequestOptions) -> Option<OwnAnswer<'_>> {
         let object = self.at_once.get(key.routed())?.clone();
@@ -80,7 +84,7 @@ impl World {
         let now = Now { instant: Instant::from_millis(1), wall: Hlc::from_millis(1_000_000) };
         let greeting = RedisGreeting::new(HERE, HERE, &view.access, false);
         let client = clients.open_redis(&greeting, now);
-        let copies = Copies { view, at_once: BTreeMap::new() };
+        let copies = Copies { view, at_once: BTreeMap::new(), fetched_ahead: Cell::new(0) };
         World {
             clients,
             copies,
@@ -273,6 +277,15 @@ fn gets_are_answered_at_once_between_others() {
     assert_eq!(world.begun.len(), 1, "the copy is old");
     world.copies.at_once.clear();
     assert_eq!(world.finish(), "+OK $1 2");
+}
+
+#[test]
+fn gets_for_the_core_are_not_decoded_again_and_again() {
+    let mut world = World::new();
+    assert_eq!(world.ask("SELECT 1"), "+OK");
+    let gets: String = (10..26).map(|key| format!("*2\r\n$3\r\nGET\r\n$2\r\n{key}\r\n")).collect();
+    world.turn(gets.as_bytes());
+    assert_eq!((world.begun.len(), world.copies.fetched_ahead.get()), (16, 16));
 }
 
 #[test]

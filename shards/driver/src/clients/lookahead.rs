@@ -1,0 +1,29 @@
+//! Decides how many gets of a connection are decoded and fetched ahead together.
+//!
+//! A batch ends at the first get that the core has to serve, because its answer may be large. The gets behind it are decoded again. So
+//! batches are large while most gets are answered from memory, and small while most are not.
+
+use rondo_storage::FETCHED_TOGETHER_MAX;
+
+/// The size of the next batch, from 1 to [`FETCHED_TOGETHER_MAX`]. Each turn begins with the largest.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Lookahead(usize);
+
+impl Default for Lookahead {
+    fn default() -> Lookahead {
+        Lookahead(FETCHED_TOGETHER_MAX)
+    }
+}
+
+impl Lookahead {
+    pub(super) fn gets(self) -> usize {
+        self.0
+    }
+
+    /// Notes a batch of which `answered` gets needed no core. `is_cut`: the next one did.
+    #[inline]
+    pub(super) fn note_batch(&mut self, answered: usize, is_cut: bool) {
+        let wanted = if is_cut { 2 * answered } else { self.0 + answered };
+        self.0 = wanted.clamp(1, FETCHED_TOGETHER_MAX);
+    }
+}
