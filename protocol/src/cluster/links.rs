@@ -33,6 +33,7 @@ use crate::view::ClusterView;
 use crate::wire::peer::{PeerMessage, Stamp};
 use crate::wire::{PeerGreeting, PeerVersion};
 use attention::Attention;
+pub use dial_failure::DialFailure;
 use link::Link;
 use route::Route;
 pub use status::LinkState;
@@ -40,6 +41,7 @@ use waiting::is_notice;
 
 mod attention;
 mod closing;
+mod dial_failure;
 mod link;
 mod opening;
 mod route;
@@ -256,7 +258,7 @@ impl Links {
     }
 
     /// True if a node that was dialled without TLS has refused, so that the next dial uses it. Refusals have other reasons,
-    /// too, so each one changes this.
+    /// too, so each one of this node changes this.
     pub fn has_refused_plain(&self, node: NodeId) -> bool {
         self.nodes.get(&node).is_some_and(|node| node.has_refused)
     }

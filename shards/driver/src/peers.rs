@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use rondo_protocol::Event;
 use rondo_protocol::access::{Entrance, NodeKey, PeerCredentials};
-use rondo_protocol::cluster::links::Caller;
+use rondo_protocol::cluster::links::{Caller, DialFailure};
 use rondo_protocol::cluster::{KnownAddresses, Links, handshake};
 use rondo_protocol::node::PeerShard;
 use rondo_protocol::now::{Instant, Now};
@@ -110,9 +110,9 @@ impl Shard {
         self.links.dial_succeeded(to, answer, now.instant, &mut self.link_actions)
     }
 
-    /// Dialling shard `to` has failed. `is_refused`: a node answered and refused the link.
-    pub fn dial_failed(&mut self, now: Now, to: PeerShard, is_refused: bool) {
-        self.links.dial_failed(to, is_refused, now.instant, &mut self.link_actions);
+    /// Dialling shard `to` has failed.
+    pub fn dial_failed(&mut self, now: Now, to: PeerShard, failure: DialFailure) {
+        self.links.dial_failed(to, failure, now.instant, &mut self.link_actions);
     }
 
     /// The peer has closed its sending side. Pending messages are still sent, then the caller calls [`Shard::link_closed`].

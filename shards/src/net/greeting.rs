@@ -12,7 +12,7 @@ use bytes::BytesMut;
 use futures_lite::future;
 use rondo_driver::ExpectedKey;
 use rondo_protocol::access::PeerCredentials;
-use rondo_protocol::cluster::links::Caller;
+use rondo_protocol::cluster::links::{Caller, DialFailure};
 use rondo_protocol::limits::PEER_BODY_BYTES_MAX;
 use rondo_protocol::node::{PeerShard, ShardIndex};
 use rondo_protocol::wire::{
@@ -37,7 +37,7 @@ enum DialError {
     #[error("no answer within {LINK_DIAL_LIMIT:?}")]
     Silent,
     #[error("refused: {0}")]
-    Rejected(String),
+    Rejected(String, DialFailure),
     #[error("the answer is malformed: {0}")]
     Malformed(#[from] DecodeError),
     #[error("another node answers, or one whose data directory is new, and it does not know the cluster key")]
@@ -120,12 +120,12 @@ async fn greet(
         PeerFrame::Welcome(PeerWelcome { greeting, version }) if greeting.from.node == to.node => {
             Ok((socket, (greeting, version), received))
         }
-        PeerFrame::Reject(PeerReject { message, .. }) => Err(DialError::Rejected(message)),
+        PeerFrame::Reject(PeerReject { message, reason }) => Err(DialError::Rejected(message, reason.into())),
         PeerFrame::Admitted(told) => {
             reactor.turn(|reactor| {
                 reactor.drive(|driver, now, out| driver.hear_topology(now, to.node, told, out));
             });
-            Err(DialError::Rejected("this node is no member of the cluster any more".to_owned()))
+            Err(DialError::Rejected("this node is no member of the cluster any more".to_owned(), DialFailure::Refused))
         }
         PeerFrame::Welcome(_)
         | PeerFrame::Hello(_)
@@ -149,7 +149,8 @@ impl Reactor {
             tracing::info!(node = %to.node, shard = to.shard.0, %address, trouble, "no link; trying again");
             troubles.insert(address, trouble);
         }
-        self.driver.dial_failed(self.now, to, matches!(error, DialError::Rejected(_)));
+        let failure = if let DialError::Rejected(_, failure) = error { *failure } else { DialFailure::Unanswered };
+        self.driver.dial_failed(self.now, to, failure);
     }
 
     /// Checks the first frame of a peer. Returns the shard for its link, or the encoded reply with which the connection ends.

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use super::closing::drain;
 use super::link::Link;
 use super::route::Route;
-use super::{Caller, LinkAction, Links, missed};
+use super::{Caller, DialFailure, LinkAction, Links, missed};
 use crate::deadline::RemoteClock;
 use crate::limits::{LINK_PAUSE_MAX, LINK_PAUSE_MIN};
 use crate::node::{NodeId, PeerShard, ShardIndex};
@@ -37,9 +37,10 @@ impl Links {
         self.open((greeting, version), true, now, actions)
     }
 
-    /// The dial to the shard `to` has failed. `is_refused`: a node has answered, and refused the link.
-    pub fn dial_failed(&mut self, to: PeerShard, is_refused: bool, now: Instant, actions: &mut Vec<LinkAction>) {
-        self.nodes.get_mut(&to.node).into_iter().for_each(|node| node.has_refused ^= is_refused);
+    /// The dial to the shard `to` has failed.
+    pub fn dial_failed(&mut self, to: PeerShard, failure: DialFailure, now: Instant, actions: &mut Vec<LinkAction>) {
+        self.nodes.get_mut(&to.node).into_iter().for_each(|node| node.has_refused ^= failure == DialFailure::Refused);
+        let is_refused = failure != DialFailure::Unanswered;
         let Some(route) = self.routes.get_mut(&to) else { return };
         let address = route.dialling.take();
         let has_moved = address.is_some_and(|address| self.addresses.failed(to.node, &address, is_refused, now));

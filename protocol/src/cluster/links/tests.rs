@@ -6,6 +6,7 @@ use super::*;
 use crate::limits::{LINK_HEAD_START, LINK_IDLE_AFTER, LINK_SILENCE_MAX};
 use crate::ring::{ObjectKey, Ring, RingNode, VNodeBits};
 use crate::view::{ConflictPolicy, Keyspace};
+use crate::wire::RejectReason;
 
 mod world;
 
@@ -135,6 +136,22 @@ fn without_shared_vnodes_a_message_opens_the_link_and_a_quiet_minute_ends_it() {
 }
 
 #[test]
+fn only_refusals_of_the_dialled_node_change_whether_it_is_dialled_with_tls() {
+    let mut desk = Desk::new(true, 1, 1);
+    let refusals = [
+        (RejectReason::WrongTarget, false),
+        (RejectReason::Version, true),
+        (RejectReason::WrongTarget, true),
+        (RejectReason::OtherCluster, true),
+        (RejectReason::Version, false),
+    ];
+    for (reason, uses_tls) in refusals {
+        desk.links.dial_failed(desk.peer(0), reason.into(), desk.now, &mut desk.actions);
+        assert_eq!(desk.links.has_refused_plain(desk.peer), uses_tls, "after {reason:?}");
+    }
+}
+
+#[test]
 fn a_shard_that_is_not_where_it_was_found_is_dialled_at_its_agreed_address_before_it_counts_as_lost() {
     let mut desk = Desk::new(true, 1, 1);
     desk.links.addresses.found(desk.peer, "elsewhere:7601".into());
@@ -142,9 +159,9 @@ fn a_shard_that_is_not_where_it_was_found_is_dialled_at_its_agreed_address_befor
     desk.send(0, 1);
     let former = LinkAction::Dial { to: desk.peer(0), address: "elsewhere:7601".into(), at: desk.now };
     assert_eq!(desk.wanted(), [former]);
-    desk.links.dial_failed(desk.peer(0), true, desk.now, &mut desk.actions);
+    desk.links.dial_failed(desk.peer(0), DialFailure::OtherNode, desk.now, &mut desk.actions);
     assert_eq!(desk.wanted(), [desk.dial(0, desk.now)]);
-    desk.links.dial_failed(desk.peer(0), false, desk.now, &mut desk.actions);
+    desk.links.dial_failed(desk.peer(0), DialFailure::Unanswered, desk.now, &mut desk.actions);
     assert_eq!(desk.wanted(), [desk.changed(0, 1, false)]);
 }
 
@@ -155,7 +172,7 @@ fn the_search_for_one_shard_of_a_node_sends_no_message_for_another_one_elsewhere
     desk.links.addresses = Addresses::new(named);
     desk.links.addresses.adopt(&Arc::clone(&desk.links.view));
     desk.send(0, 1);
-    desk.links.dial_failed(desk.peer(0), false, desk.now, &mut desk.actions);
+    desk.links.dial_failed(desk.peer(0), DialFailure::Unanswered, desk.now, &mut desk.actions);
     desk.wanted();
     desk.send(1, 2);
     assert_eq!(desk.wanted(), [desk.dial(1, desk.now)]);
@@ -206,7 +223,7 @@ fn an_unreachable_shard_is_dialled_at_growing_intervals() {
         desk.links.look(desk.now, &mut desk.actions);
         for _ in desk.wanted().iter().filter(|action| matches!(action, LinkAction::Dial { .. })) {
             dials.push((desk.now.0 - 1_000_000_000) / 1_000_000);
-            desk.links.dial_failed(to, false, desk.now, &mut desk.actions);
+            desk.links.dial_failed(to, DialFailure::Unanswered, desk.now, &mut desk.actions);
         }
     }
     assert_eq!(dials, [50, 100, 200, 400, 800, 1600, 2600, 3600, 4600]);
@@ -389,7 +406,7 @@ fn a_notice_to_a_shard_that_cannot_be_dialled_is_made_up_for_when_it_can() {
     let key = ObjectKey::new(b"default", b"k").expect("a key");
     let notice = PeerMessage::Stale { key, holder: to.node };
     desk.links.send(to, 1, notice, desk.now, &mut desk.actions);
-    desk.links.dial_failed(to, false, desk.now, &mut desk.actions);
+    desk.links.dial_failed(to, DialFailure::Unanswered, desk.now, &mut desk.actions);
     desk.wanted();
     let greeting = desk.greeting(0, 2, 5);
     let link = desk.links.dial_succeeded(to, (greeting, PeerVersion::Two), desk.now, &mut desk.actions);

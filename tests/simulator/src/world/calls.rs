@@ -4,7 +4,7 @@ use core::time::Duration;
 
 use bytes::Bytes;
 use rondo_driver::ExpectedKey;
-use rondo_protocol::cluster::links::Caller;
+use rondo_protocol::cluster::links::{Caller, DialFailure};
 use rondo_protocol::node::{PeerShard, ShardIndex};
 use rondo_protocol::ticket::Ticket;
 use rondo_protocol::wire::PeerHello;
@@ -31,8 +31,7 @@ pub(crate) enum Heard {
     /// The call was in vain, if nobody has answered it.
     Nothing {
         to: PeerShard,
-        /// A node has answered, and refused the link.
-        is_refused: bool,
+        failure: DialFailure,
     },
     Message(Bytes),
     /// The other side says no more.
@@ -92,7 +91,7 @@ impl World {
         // A machine on which nobody listens says so at once.
         let vain_after =
             if serves || found.is_none() || arrival.is_none() { CONNECT_TIME_MAX } else { Duration::from_millis(1) };
-        self.hear_at(now + vain_after, caller, Heard::Nothing { to, is_refused: false });
+        self.hear_at(now + vain_after, caller, Heard::Nothing { to, failure: DialFailure::Unanswered });
         if let Some(arrival) = arrival.filter(|_| serves) {
             self.hear_at(arrival, caller.other(), Heard::Hello(hello, expected));
         }
@@ -128,8 +127,8 @@ impl World {
             (Heard::Welcome(greeting), None) if self.dials.remove(&end.line.to_u64()) => {
                 self.end_dial(of, end, *greeting);
             }
-            (Heard::Nothing { to, is_refused }, None) if self.dials.remove(&end.line.to_u64()) => {
-                self.drive(of, "in vain", |driver, now, _| driver.dial_failed(now, to, is_refused));
+            (Heard::Nothing { to, failure }, None) if self.dials.remove(&end.line.to_u64()) => {
+                self.drive(of, "in vain", |driver, now, _| driver.dial_failed(now, to, failure));
                 self.network.hang_up(end);
             }
             (Heard::Message(bytes), Some(link)) => {
@@ -156,11 +155,13 @@ impl World {
         let (mut answer, mut farewell, to) = (None, None, hello.target);
         let key_of = |seat: Seat| cluster::node_key(self.nodes[seat.0].disk);
         if matches!(expected, ExpectedKey::Known(key) if key != key_of(of.seat)) {
-            return self.signal_at(end.other(), Heard::Nothing { to, is_refused: false });
+            return self.signal_at(end.other(), Heard::Nothing { to, failure: DialFailure::Unanswered });
         }
         let caller = self.network.holder(end.other()).filter(|_| expected != ExpectedKey::NoTls);
         let credentials = cluster::credentials(caller.map(|(caller, _)| key_of(caller.seat)), true);
+        let mut failure = DialFailure::Refused;
         self.act(of, "call", |shard, now, _| {
+            failure = shard.driver.judge(&hello, &credentials).err().map_or(failure, |reject| reject.reason.into());
             farewell = shard.driver.farewell(&hello);
             answer = shard.accept(now, hello, &credentials);
         });
@@ -169,7 +170,7 @@ impl World {
             return self.at_shard(caller, ShardEvent::Told(from, Box::new(told)));
         }
         let Some((link, welcome)) = answer else {
-            return self.signal_at(end.other(), Heard::Nothing { to, is_refused: true });
+            return self.signal_at(end.other(), Heard::Nothing { to, failure });
         };
         if self.network.name(end, link) {
             self.signal_at(end.other(), Heard::Welcome(Box::new(welcome)));

@@ -261,7 +261,8 @@ impl World {
             Happening::Connected { .. } => {}
             Happening::DialEnds { wire } => self.end_dial(wire),
             Happening::Refused { node, life, to, is_refused } if life == self.nodes[node].life => {
-                self.with(node, |links, now, actions| links.dial_failed(to, is_refused, now, actions));
+                let failure = if is_refused { DialFailure::OtherNode } else { DialFailure::Unanswered };
+                self.with(node, |links, now, actions| links.dial_failed(to, failure, now, actions));
             }
             Happening::Refused { .. } => {} // The shard has restarted since.
             Happening::Arrives { end, packet } => self.arrive(end, packet),
@@ -274,7 +275,7 @@ impl World {
         if links[0].is_none() && lives[0] == self.nodes[node].life {
             self.break_off((wire, 0));
             let to = self.shard(target);
-            self.with(node, |links, now, actions| links.dial_failed(to, false, now, actions));
+            self.with(node, |links, now, actions| links.dial_failed(to, DialFailure::Unanswered, now, actions));
         }
     }
 

@@ -1,0 +1,21 @@
+//! Why a dial has failed, as far as the next one depends on it.
+
+use crate::wire::RejectReason;
+
+/// The outcome of a dial that opened no link.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum DialFailure {
+    /// No node has answered.
+    Unanswered,
+    /// Another node has answered at that address. Its refusal says nothing about the dialled one.
+    OtherNode,
+    /// The dialled node has refused the link.
+    Refused,
+}
+
+impl From<RejectReason> for DialFailure {
+    fn from(reason: RejectReason) -> DialFailure {
+        let is_other_node = matches!(reason, RejectReason::WrongTarget | RejectReason::OtherCluster);
+        if is_other_node { DialFailure::OtherNode } else { DialFailure::Refused }
+    }
+}
