@@ -257,8 +257,8 @@ impl Links {
         self.open.get(link).map_or(PeerVersion::LOWEST, |link| link.version)
     }
 
-    /// True if a node that was dialled without TLS has refused, so that the next dial uses it. Refusals have other reasons,
-    /// too, so each one of this node changes this.
+    /// True if a node that was dialled without TLS has refused, so that the next dial uses it. A node may refuse for other
+    /// reasons, so each further refusal by it inverts the answer.
     pub fn has_refused_plain(&self, node: NodeId) -> bool {
         self.nodes.get(&node).is_some_and(|node| node.has_refused)
     }

@@ -36,14 +36,30 @@ enum DialError {
     Io(#[from] io::Error),
     #[error("no answer within {LINK_DIAL_LIMIT:?}")]
     Silent,
-    #[error("refused: {0}")]
-    Rejected(String, DialFailure),
+    #[error("refused: {}", .0.message)]
+    Rejected(PeerReject),
+    #[error("refused: this node is no member of the cluster any more")]
+    Removed,
     #[error("the answer is malformed: {0}")]
     Malformed(#[from] DecodeError),
     #[error("another node answers, or one whose data directory is new, and it does not know the cluster key")]
     Unproved,
     #[error("the answer does not fit PEER_HELLO")]
     Unexpected,
+}
+
+impl DialError {
+    fn failure(&self) -> DialFailure {
+        match self {
+            DialError::Rejected(reject) => reject.reason.into(),
+            DialError::Removed => DialFailure::Refused,
+            DialError::Io(_)
+            | DialError::Silent
+            | DialError::Malformed(_)
+            | DialError::Unproved
+            | DialError::Unexpected => DialFailure::Unanswered,
+        }
+    }
 }
 
 /// Dials the shards that the driver asks for, as long as the executor runs.
@@ -120,12 +136,12 @@ async fn greet(
         PeerFrame::Welcome(PeerWelcome { greeting, version }) if greeting.from.node == to.node => {
             Ok((socket, (greeting, version), received))
         }
-        PeerFrame::Reject(PeerReject { message, reason }) => Err(DialError::Rejected(message, reason.into())),
+        PeerFrame::Reject(reject) => Err(DialError::Rejected(reject)),
         PeerFrame::Admitted(told) => {
             reactor.turn(|reactor| {
                 reactor.drive(|driver, now, out| driver.hear_topology(now, to.node, told, out));
             });
-            Err(DialError::Rejected("this node is no member of the cluster any more".to_owned(), DialFailure::Refused))
+            Err(DialError::Removed)
         }
         PeerFrame::Welcome(_)
         | PeerFrame::Hello(_)
@@ -149,8 +165,7 @@ impl Reactor {
             tracing::info!(node = %to.node, shard = to.shard.0, %address, trouble, "no link; trying again");
             troubles.insert(address, trouble);
         }
-        let failure = if let DialError::Rejected(_, failure) = error { *failure } else { DialFailure::Unanswered };
-        self.driver.dial_failed(self.now, to, failure);
+        self.driver.dial_failed(self.now, to, error.failure());
     }
 
     /// Checks the first frame of a peer. Returns the shard for its link, or the encoded reply with which the connection ends.
