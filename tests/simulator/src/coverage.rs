@@ -36,6 +36,8 @@ pub struct Coverage {
     pub mismatches: u64,
     /// Reads that went with another one.
     pub reads_shared: u64,
+    /// Turns that ended with copies for peers held back.
+    pub sends_delayed: u64,
     /// Values that a read would have shown, had it not come after their time.
     pub expired: u64,
     /// Tombstones that shards took while their disks were full.
@@ -96,6 +98,7 @@ impl Coverage {
         self.forwards += other.forwards;
         self.mismatches += other.mismatches;
         self.reads_shared += other.reads_shared;
+        self.sends_delayed += other.sends_delayed;
         self.expired += other.expired;
         self.deletes_on_full += other.deletes_on_full;
         self.register_operations += other.register_operations;
@@ -129,6 +132,9 @@ impl Coverage {
         if ENABLED_RUNS_MIN <= self.runs && self.reads_shared == 0 {
             return empty(format!("no read went with another in {} runs", self.runs));
         }
+        if ENABLED_RUNS_MIN <= self.runs && self.sends_delayed == 0 {
+            return empty(format!("no shard delayed its copies in {} runs", self.runs));
+        }
         if ENABLED_RUNS_MIN <= self.runs && self.expired == 0 {
             return empty(format!("no read came after the time of a value in {} runs", self.runs));
         }
@@ -147,14 +153,15 @@ impl fmt::Display for Coverage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(
             f,
-            "{} runs: {} writes acknowledged, {} reads answered, {} refused, {} unknown; {} dots, {} peer messages,",
+            "{} runs: {} writes acknowledged, {} reads answered, {} refused, {} unknown; {} dots, {} peer messages, {} delayed sends,",
             self.runs,
             self.writes_acknowledged,
             self.reads_answered,
             self.refused,
             self.unknown,
             self.dots,
-            self.messages
+            self.messages,
+            self.sends_delayed
         )?;
         writeln!(
             f,
@@ -194,6 +201,7 @@ mod tests {
             writes_acknowledged: ANSWERS_MIN * runs,
             reads_answered: ANSWERS_MIN * runs,
             reads_shared: 1,
+            sends_delayed: 1,
             expired: 1,
             sweeps: runs,
             ..Coverage::default()
@@ -219,6 +227,12 @@ mod tests {
     fn runs_in_which_no_read_went_with_another_did_not_test_that() {
         let coverage = Coverage { reads_shared: 0, ..full(ENABLED_RUNS_MIN) };
         assert!(coverage.check().is_err_and(|violation| violation.what.contains("no read went with another")));
+    }
+
+    #[test]
+    fn runs_without_a_delayed_send_are_no_success() {
+        let coverage = Coverage { sends_delayed: 0, ..full(ENABLED_RUNS_MIN) };
+        assert!(coverage.check().is_err_and(|violation| violation.what.contains("no shard delayed")));
     }
 
     #[test]

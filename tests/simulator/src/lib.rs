@@ -26,6 +26,7 @@ pub mod history;
 pub mod nemesis;
 pub mod network;
 pub mod node;
+pub mod outbox;
 pub mod planted;
 pub mod profile;
 pub mod random;

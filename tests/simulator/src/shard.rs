@@ -13,7 +13,7 @@ use rondo_driver::{DiskLook, ExpectedKey, LogDone, LogTask, Outputs, ShardLog, S
 use rondo_protocol::ClientRequest;
 use rondo_protocol::access::PeerCredentials;
 use rondo_protocol::cluster::LinkAction;
-use rondo_protocol::cluster::links::Caller;
+use rondo_protocol::cluster::links::{Caller, DialFailure};
 use rondo_protocol::effect::RequestTimings;
 use rondo_protocol::node::PeerShard;
 use rondo_protocol::now::{Instant, Now};
@@ -31,6 +31,7 @@ use rondo_storage::{DiskCondition, ShardSizes, SortedStore, StoreWorker, WalLimi
 
 use crate::disk::{SimDisk, Work, poll};
 use crate::history::Key;
+use crate::outbox::PeerOutbox;
 use crate::store::SharedStore;
 
 /// Client connections of one shard: more than there are clients.
@@ -41,6 +42,7 @@ pub struct SimShard {
     pub place: PeerShard,
     pub driver: rondo_driver::Shard,
     pub clients: Clients,
+    pub outbox: PeerOutbox,
     /// The log's writer, which travels with its work.
     log: Option<Box<ShardLog<SimDisk>>>,
     log_work: Option<Work<(Box<ShardLog<SimDisk>>, LogDone)>>,
@@ -91,6 +93,8 @@ pub struct Output {
     pub appended: Vec<(ObjectKey, EncodedObject)>,
     /// Deletes that were taken though the disk was full.
     pub deletes_on_full: u64,
+    /// Turns that ended with copies for peers held back.
+    pub sends_delayed: u64,
     /// What must never happen in a simulation, because no fault explains it.
     pub broken: Option<String>,
 }
@@ -110,6 +114,7 @@ impl SimShard {
             place,
             driver,
             clients,
+            outbox: PeerOutbox::default(),
             log: Some(Box::new(log)),
             log_work: None,
             worker: StoreWorker::new(Box::new(sorted.clone())),
@@ -166,14 +171,20 @@ impl SimShard {
     pub fn tick(&mut self, now: Now, output: &mut Output) {
         let look = DiskLook { room: self.disk.room(), looking_for: None };
         self.clients.release_replies();
+        self.outbox.delay.expire();
         self.turn(now, output, |driver, now, out| driver.tick(now, look, out));
     }
 
     /// Somebody has dialled this shard. Gives the name of the link and what is said in answer, if he may. What follows from it
     /// is done by [`SimShard::go_on`].
-    pub fn accept(&mut self, now: Now, hello: PeerHello, credentials: &PeerCredentials) -> Option<(Ticket, Caller)> {
-        let version = self.driver.judge(&hello, credentials).ok()?;
-        Some((self.driver.accept_link(now, (hello.greeting, version)), (self.driver.greeting(now), version)))
+    pub fn accept(
+        &mut self,
+        now: Now,
+        hello: PeerHello,
+        credentials: &PeerCredentials,
+    ) -> Result<(Ticket, Caller), DialFailure> {
+        let version = self.driver.judge(&hello, credentials).map_err(|reject| reject.reason)?;
+        Ok((self.driver.accept_link(now, (hello.greeting, version)), (self.driver.greeting(now), version)))
     }
 
     /// A peer's message has come on a link.
@@ -290,8 +301,10 @@ impl SimShard {
             }
             // The first poll begins the first disk operation; only what asks nothing of the disk is done at once.
             let Some(done) = self.poll_log() else { break };
+            self.outbox.delay.expire();
             self.driver.log_done(now, done, &mut self.outputs);
         }
+        self.outbox.end_turn(self.driver.store().has_pending(), output);
         while let Some(client) = self.clients.next_listed() {
             let bytes = Bytes::copy_from_slice(self.clients.outgoing(client));
             self.clients.sent(client, bytes.len(), now.instant);
@@ -300,8 +313,8 @@ impl SimShard {
         self.note_appends(output);
     }
 
-    fn perform_link(&mut self, now: Now, action: LinkAction, output: &mut Output) {
-        output.words.push(match action {
+    fn perform_link(&mut self, now: Now, action: LinkAction) {
+        let command = match action {
             LinkAction::Dial { to, address, at } => {
                 LinkCommand::Dial(address, Box::new(self.driver.hello(now, to, at)), self.driver.expected_key(to))
             }
@@ -317,7 +330,8 @@ impl SimShard {
             LinkAction::Drain { link } => LinkCommand::Drain(link),
             LinkAction::Break { link } => LinkCommand::Break(link),
             LinkAction::Changed { .. } => return, // The driver has told the core.
-        });
+        };
+        self.outbox.push(command);
     }
 
     fn perform(&mut self, now: Now, effect: rondo_driver::Output, output: &mut Output) {
@@ -325,7 +339,7 @@ impl SimShard {
         match effect {
             Driver::Reply { origin, reply, .. } => output.replies.push((origin, reply)),
             Driver::KeyInspected { .. } => output.broken = Some("a roll call that nobody asked for".to_owned()),
-            Driver::Link(action) => self.perform_link(now, action, output),
+            Driver::Link(action) => self.perform_link(now, action),
             Driver::Log(task) => self.begin_log(task),
             Driver::Store(request) if self.worker.waiting() < STORE_QUEUE_MAX => self.worker.ask(request),
             Driver::Store(request) => self.driver.take_back(request),

@@ -152,16 +152,14 @@ impl World {
     }
 
     fn take_call(&mut self, of: ShardLife, end: End, hello: PeerHello, expected: ExpectedKey) {
-        let (mut answer, mut farewell, to) = (None, None, hello.target);
+        let (mut answer, mut farewell, to) = (Err(DialFailure::Refused), None, hello.target);
         let key_of = |seat: Seat| cluster::node_key(self.nodes[seat.0].disk);
         if matches!(expected, ExpectedKey::Known(key) if key != key_of(of.seat)) {
             return self.signal_at(end.other(), Heard::Nothing { to, failure: DialFailure::Unanswered });
         }
         let caller = self.network.holder(end.other()).filter(|_| expected != ExpectedKey::NoTls);
         let credentials = cluster::credentials(caller.map(|(caller, _)| key_of(caller.seat)), true);
-        let mut failure = DialFailure::Refused;
         self.act(of, "call", |shard, now, _| {
-            failure = shard.driver.judge(&hello, &credentials).err().map_or(failure, |reject| reject.reason.into());
             farewell = shard.driver.farewell(&hello);
             answer = shard.accept(now, hello, &credentials);
         });
@@ -169,8 +167,9 @@ impl World {
             let from = self.cluster.id(of.seat);
             return self.at_shard(caller, ShardEvent::Told(from, Box::new(told)));
         }
-        let Some((link, welcome)) = answer else {
-            return self.signal_at(end.other(), Heard::Nothing { to, failure });
+        let (link, welcome) = match answer {
+            Ok(accepted) => accepted,
+            Err(failure) => return self.signal_at(end.other(), Heard::Nothing { to, failure }),
         };
         if self.network.name(end, link) {
             self.signal_at(end.other(), Heard::Welcome(Box::new(welcome)));

@@ -229,7 +229,10 @@ impl World {
             repair: RepairLimits { sweep_interval: self.profile.sweep_interval, ..Default::default() },
             now: node.now(now).instant,
         };
-        let shard = SimShard::new(parts, node.disks[index].clone(), node.sorted[index].clone(), WAL_LIMITS);
+        let mut shard = SimShard::new(parts, node.disks[index].clone(), node.sorted[index].clone(), WAL_LIMITS);
+        // Half of the shards count as busy and delay their copies. A restart swaps the halves.
+        let is_busy = (node.life + (of.seat.0 + index) as u64).is_multiple_of(2);
+        shard.outbox.delay.note_load(if is_busy { 100 } else { 0 });
         if let NodeState::Recovering { ready, .. } = &mut node.state {
             ready[index] = Some(shard);
         }

@@ -111,6 +111,7 @@ impl World {
             format!("{}/{}: {} sends, {} replies, {} appends", of.seat, of.shard.0, counts[2], counts[3], counts[4])
         });
         self.coverage.deletes_on_full += output.deletes_on_full;
+        self.coverage.sends_delayed += output.sends_delayed;
         self.carry_out(of, before, output);
         self.plan_disk(of);
         self.plan_tick(of);
