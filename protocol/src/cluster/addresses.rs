@@ -45,6 +45,8 @@ struct Search {
     agreed: Arc<str>,
     /// Where it has answered last, unless that has failed since.
     found: Option<Arc<str>>,
+    /// An address that is dialled once more before any other.
+    repeated: Option<Arc<str>>,
     /// The place in `named` that is tried next, counted from 1. 0: the search has not begun.
     next: usize,
     /// The agreed address is tried before that.
@@ -55,7 +57,14 @@ struct Search {
 
 impl Search {
     fn new(agreed: &str) -> Search {
-        Search { agreed: agreed.into(), found: None, next: 0, is_agreed_due: false, refusals: BTreeMap::new() }
+        Search {
+            agreed: agreed.into(),
+            found: None,
+            repeated: None,
+            next: 0,
+            is_agreed_due: false,
+            refusals: BTreeMap::new(),
+        }
     }
 }
 
@@ -79,6 +88,9 @@ impl Addresses {
     /// answered is left out as long as that one `is_linked`.
     pub(super) fn choose(&self, node: NodeId, is_linked: impl Fn(NodeId) -> bool, now: Instant) -> (Arc<str>, bool) {
         let Some(search) = self.members.get(&node) else { return ("".into(), false) };
+        if let Some(repeated) = &search.repeated {
+            return (Arc::clone(repeated), true);
+        }
         if let Some(found) = &search.found {
             return (Arc::clone(found), false);
         }
@@ -106,10 +118,17 @@ impl Addresses {
         }
     }
 
+    /// Has `node` dialled at `address` until [`Addresses::failed`] is called for it, or the search ends.
+    pub(super) fn repeat(&mut self, node: NodeId, address: Arc<str>) {
+        if let Some(search) = self.members.get_mut(&node) {
+            search.repeated = Some(address);
+        }
+    }
+
     /// There is a link to `node`, or none is needed: the next search begins at its agreed address.
     pub(super) fn end_search(&mut self, node: NodeId) {
         if let Some(search) = self.members.get_mut(&node) {
-            (search.next, search.is_agreed_due) = (0, false);
+            (search.next, search.is_agreed_due, search.repeated) = (0, false, None);
         }
     }
 
@@ -117,6 +136,7 @@ impl Addresses {
     /// before, and the agreed address is another one: the node has probably moved there.
     pub(super) fn failed(&mut self, node: NodeId, address: &Arc<str>, is_refused: bool, now: Instant) -> bool {
         let Some(search) = self.members.get_mut(&node) else { return false };
+        search.repeated.take_if(|repeated| repeated == address);
         if search.found.take_if(|found| found == address).is_some() {
             (search.next, search.is_agreed_due) = (0, false);
             return *address != search.agreed;

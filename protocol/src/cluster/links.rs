@@ -258,7 +258,7 @@ impl Links {
     }
 
     /// True if a node that was dialled without TLS has refused, so that the next dial uses it. A node may refuse for other
-    /// reasons, so each further refusal by it inverts the answer.
+    /// reasons, so its refusal of that dial makes this false again.
     pub fn has_refused_plain(&self, node: NodeId) -> bool {
         self.nodes.get(&node).is_some_and(|node| node.has_refused)
     }

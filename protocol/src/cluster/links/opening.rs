@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use super::closing::drain;
 use super::link::Link;
-use super::route::Route;
+use super::route::{PendingDial, Route};
 use super::{Caller, DialFailure, LinkAction, Links, missed};
 use crate::deadline::RemoteClock;
 use crate::limits::{LINK_PAUSE_MAX, LINK_PAUSE_MIN};
@@ -31,19 +31,17 @@ impl Links {
         now: Instant,
         actions: &mut Vec<LinkAction>,
     ) -> Ticket {
-        if let Some(address) = self.routes.get_mut(&to).and_then(|route| route.dialling.take()) {
-            self.addresses.found(to.node, address);
+        if let Some(dial) = self.routes.get_mut(&to).and_then(|route| route.dialling.take()) {
+            self.addresses.found(to.node, dial.address);
         }
         self.open((greeting, version), true, now, actions)
     }
 
     /// The dial to the shard `to` has failed.
     pub fn dial_failed(&mut self, to: PeerShard, failure: DialFailure, now: Instant, actions: &mut Vec<LinkAction>) {
-        self.nodes.get_mut(&to.node).into_iter().for_each(|node| node.has_refused ^= failure == DialFailure::Refused);
-        let is_refused = failure != DialFailure::Unanswered;
+        let dial = self.routes.get_mut(&to).and_then(|route| route.dialling.take());
+        let has_moved = dial.is_some_and(|dial| self.note_failure(to.node, dial, failure, now));
         let Some(route) = self.routes.get_mut(&to) else { return };
-        let address = route.dialling.take();
-        let has_moved = address.is_some_and(|address| self.addresses.failed(to.node, &address, is_refused, now));
         if route.link.is_none() && route.is_reachable() && has_moved {
             // Messages wait for this link: the shard is not given up before the agreed address was tried.
             self.dial(to, now, actions);
@@ -59,6 +57,19 @@ impl Links {
         }
     }
 
+    /// Chooses the address and the encryption of the next dial to `node`. Returns true if the node has probably moved to its agreed address.
+    fn note_failure(&mut self, node: NodeId, dial: PendingDial, failure: DialFailure, now: Instant) -> bool {
+        if failure == DialFailure::Refused {
+            self.nodes.get_mut(&node).into_iter().for_each(|node| node.has_refused = !dial.follows_refusal);
+            if !dial.follows_refusal {
+                // The node is probably there, and wants TLS. A search would come back to this address only after all others.
+                self.addresses.repeat(node, dial.address);
+                return false;
+            }
+        }
+        self.addresses.failed(node, &dial.address, failure != DialFailure::Unanswered, now)
+    }
+
     /// The address at which a node is dialled next, and whether the node is being searched for.
     fn address_of(&self, node: NodeId, now: Instant) -> (Arc<str>, bool) {
         let is_linked = |node| self.states_of(node).any(|state| state.link.is_some());
@@ -72,8 +83,9 @@ impl Links {
             self.addresses.end_search(to.node);
         }
         let (address, _) = self.address_of(to.node, now);
+        let follows_refusal = self.has_refused_plain(to.node);
         if let Some(route) = self.routes.get_mut(&to) {
-            route.dialling = Some(Arc::clone(&address));
+            route.dialling = Some(PendingDial { address: Arc::clone(&address), follows_refusal });
             actions.push(LinkAction::Dial { to, address, at: now });
         }
     }

@@ -20,8 +20,7 @@ pub(super) struct Route {
     pub(super) is_kept: bool,
     /// The link that messages take.
     pub(super) link: Option<Ticket>,
-    /// The address that is being dialled.
-    pub(super) dialling: Option<Arc<str>>,
+    pub(super) dialling: Option<PendingDial>,
     /// Failures in a row. The shard is reachable only if there are none.
     pub(super) failures: u32,
     /// The link has been silent for too long: the shard counts as unreachable, and the link stays.
@@ -37,6 +36,14 @@ pub(super) struct Route {
     pub(super) owes_notice: Option<Instant>,
     /// The state that the shard core was told last: the number of shards of the node, or `None` if this one is unreachable.
     told: Option<NonZeroU16>,
+}
+
+/// A dial whose outcome is not known yet.
+#[derive(Debug)]
+pub(super) struct PendingDial {
+    pub(super) address: Arc<str>,
+    /// [`Links::has_refused_plain`] when the dial began. Dials to other shards of the node may change that meanwhile.
+    pub(super) follows_refusal: bool,
 }
 
 impl Route {

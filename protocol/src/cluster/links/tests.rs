@@ -146,8 +146,42 @@ fn only_refusals_of_the_dialled_node_change_whether_it_is_dialled_with_tls() {
         (RejectReason::Version, false),
     ];
     for (reason, uses_tls) in refusals {
+        desk.links.dial(desk.peer(0), desk.now, &mut desk.actions);
         desk.links.dial_failed(desk.peer(0), reason.into(), desk.now, &mut desk.actions);
         assert_eq!(desk.links.has_refused_plain(desk.peer), uses_tls, "after {reason:?}");
+    }
+}
+
+#[test]
+fn two_shards_that_refuse_plain_dials_at_once_are_both_dialled_with_tls() {
+    let mut desk = Desk::new(true, 2, 1);
+    [0, 1].into_iter().for_each(|shard| desk.send(shard, 1));
+    for shard in [0, 1] {
+        desk.links.dial_failed(desk.peer(shard), DialFailure::Refused, desk.now, &mut desk.actions);
+    }
+    assert!(desk.links.has_refused_plain(desk.peer));
+}
+
+#[test]
+fn an_address_where_the_member_refuses_a_plain_dial_is_dialled_with_tls_before_the_search_goes_on() {
+    let mut desk = Desk::new(true, 1, 1);
+    let named = KnownAddresses { own: None, named: ["first:7601".into(), "second:7601".into()].into() };
+    desk.links.addresses = Addresses::new(named);
+    desk.links.addresses.adopt(&Arc::clone(&desk.links.view));
+    let agreed = desk.links.view.ring.node(desk.peer).expect("a member").peer_addr.clone();
+    let dials = [
+        (&*agreed, false, DialFailure::Unanswered),
+        ("first:7601", false, DialFailure::Refused),
+        ("first:7601", true, DialFailure::Refused),
+        (&*agreed, false, DialFailure::Unanswered),
+        ("second:7601", false, DialFailure::Unanswered),
+    ];
+    for (address, uses_tls, failure) in dials {
+        desk.wanted();
+        desk.links.dial(desk.peer(0), desk.now, &mut desk.actions);
+        assert_eq!(desk.wanted(), [LinkAction::Dial { to: desk.peer(0), address: address.into(), at: desk.now }]);
+        assert_eq!(desk.links.has_refused_plain(desk.peer), uses_tls, "at {address}");
+        desk.links.dial_failed(desk.peer(0), failure, desk.now, &mut desk.actions);
     }
 }
 
