@@ -152,7 +152,7 @@ pub fn conclude(world: &mut World) -> Result<(), Violation> {
 }
 
 /// What the checkers read, of replicas that were healed at that moment.
-fn evidence<'a>(world: &'a World, copies: &'a [Copy], is_swept: bool, healed_at: Instant) -> Evidence<'a> {
+pub(crate) fn evidence<'a>(world: &'a World, copies: &'a [Copy], is_swept: bool, healed_at: Instant) -> Evidence<'a> {
     let (profile, steps) = (&world.profile, &world.profile.steps);
     // After a restart a node's clock goes on from the bound that it had stored, which is ahead.
     let disturbs_clocks = [

@@ -4,7 +4,8 @@ use rondo_simulator::simulation::run_seed;
 
 #[test]
 fn a_few_seeds_keep_every_promise() {
-    for seed in 0..8 {
+    // In 78802 the ring is replaced after a sweep has removed a key from all replicas.
+    for seed in (0..8).chain([78_802]) {
         let report = run_seed(seed, false);
         assert_eq!(
             report.violation, None,

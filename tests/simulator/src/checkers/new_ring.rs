@@ -1,10 +1,11 @@
 //! When the ring is replaced, every write that was acknowledged at a quorum is on a majority of the new replicas.
 //!
-//! Whoever reads in the new ring asks none of those who have left it.
+//! Whoever reads in the new ring asks none of those who have left it. A write whose delete or expiry was swept may be on no replica.
 
 use super::{Violation, acknowledged};
 use crate::fault::Seat;
 use crate::history::{Key, Outcome};
+use crate::simulation::evidence;
 use crate::world::World;
 use rondo_protocol::causality::VersionVector;
 
@@ -19,6 +20,9 @@ pub fn check(world: &mut World) -> Result<(), Violation> {
             let may_be_gone = world.losses.iter().any(|at| write.started <= *at);
             let dot = world.dots.of_write(key, id).map(|(dot, _)| dot).next();
             let Some(dot) = dot.filter(|_| is_of_most && !may_be_gone) else { continue };
+            if evidence(world, &[], false, world.now()).buried_by(key, dot, world.now()).is_some() {
+                continue;
+            }
             let lacking = held.iter().flatten().filter(|seen| !acknowledged::has_seen(key, seen, dot)).count();
             if replicas.len() - lacking <= replicas.len() / 2 {
                 let what =
