@@ -1,6 +1,6 @@
 //! When the ring is replaced, every write that was acknowledged at a quorum is on a majority of the new replicas.
 //!
-//! Whoever reads in the new ring asks none of those who have left it. A write whose delete or expiry was swept may be on no replica.
+//! Reads in the new ring ask no former replica. A write whose delete or expiry was swept may be on no replica.
 
 use super::{Violation, acknowledged};
 use crate::fault::Seat;
