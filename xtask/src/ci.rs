@@ -45,7 +45,7 @@ pub fn run(options: &CiOptions) -> Result<(), String> {
              --test sorted_store_crash -- --skip sled_ --skip lsm_ --skip every_power_cut --skip a_flipped_bit",
         ),
         // Each target over its seeds and some thousand changes of each, on the stable compiler.
-        ("fuzz targets, as plain tests", "cargo test --manifest-path fuzz/Cargo.toml --lib --no-default-features"),
+        ("fuzz targets, as plain tests", "cargo test --manifest-path tests/fuzz/Cargo.toml --lib --no-default-features"),
         ("formatting", "cargo fmt --all --check"),
         ("clippy", "cargo clippy --workspace --all-targets -q -- -D warnings"),
         ("documentation", "cargo doc --workspace --no-deps -q --config build.rustdocflags=[\"-Dwarnings\"]"),

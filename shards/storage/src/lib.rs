@@ -47,7 +47,6 @@ mod store_thread;
 mod store_worker;
 mod table;
 #[cfg(any(test, feature = "testing"))]
-#[path = "../tests/testing/mod.rs"]
 pub mod testing;
 pub mod wal;
 mod wounds;

@@ -33,7 +33,6 @@ mod record;
 mod run;
 mod run_set;
 #[cfg(any(test, feature = "testing"))]
-#[path = "../../tests/testing/run_samples.rs"]
 pub(crate) mod samples;
 mod share;
 mod side_file;

@@ -42,7 +42,7 @@ pub fn targets() -> Vec<Target> {
 }
 
 fn golden_frames() -> Vec<(String, Vec<u8>)> {
-    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../protocol/tests/golden/wire");
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../protocol/tests/golden/wire");
     let paths = fs::read_dir(&directory).expect("the golden frames are part of the checkout");
     let paths = paths.map(|entry| entry.expect("a directory of ours").path());
     let mut frames: Vec<_> = paths
