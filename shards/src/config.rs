@@ -15,8 +15,8 @@ use rondo_protocol::ring::VNodeBits;
 use rondo_protocol::view::Keyspace;
 use rondo_storage::{ClusterKeys, Engine};
 
-use crate::anonymous_clients::AnonymousClients;
-use crate::certificate::ServerCertificate;
+use crate::security::anonymous_clients::AnonymousClients;
+use crate::security::certificate::ServerCertificate;
 
 #[derive(Clone, Debug)]
 pub struct NodeConfig {

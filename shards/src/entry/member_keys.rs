@@ -11,7 +11,7 @@ use rustls::StreamOwned;
 use super::newcomer::{connect, speaks_no_tls};
 use crate::limits::ASKED_AT_ONCE;
 use crate::node::Node;
-use crate::tls::{NodeTls, peer_key};
+use crate::security::tls::{NodeTls, peer_key};
 
 impl Node {
     /// The data directories and keys of all members that have none in `topology`.

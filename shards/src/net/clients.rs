@@ -11,7 +11,7 @@ use rondo_protocol::ticket::Ticket;
 use super::Socket;
 use super::reader::{Next, Source};
 use super::socket::Traffic;
-use crate::reactor::Reactor;
+use crate::shard::reactor::Reactor;
 
 /// The sockets of a shard's clients.
 #[derive(Debug, Default)]

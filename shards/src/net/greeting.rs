@@ -23,7 +23,7 @@ use super::peers::Dial;
 use super::reader::{Source, read_loop};
 use super::{Channel, Socket};
 use crate::limits::LINK_DIAL_LIMIT;
-use crate::reactor::{Reactor, SharedReactor};
+use crate::shard::reactor::{Reactor, SharedReactor};
 use crate::runtime::{Stream, sleep, spawn_detached};
 
 /// Bytes that are read at once until a peer has answered a greeting. Most answers are shorter.

@@ -6,7 +6,7 @@ use std::io;
 
 use super::read_loop;
 use crate::limits::ACCEPT_RETRY_AFTER;
-use crate::reactor::SharedReactor;
+use crate::shard::reactor::SharedReactor;
 use crate::runtime::{Listener, sleep, spawn_detached};
 use rondo_driver::Phase;
 

@@ -17,10 +17,10 @@ use rondo_protocol::wire::peer::{PeerMessage, Stamp};
 use super::Socket;
 use super::reader::{Next, Source};
 use super::socket::Traffic;
-use crate::reactor::Reactor;
+use crate::shard::reactor::Reactor;
 use crate::runtime::Notify;
 use crate::status::LinkStatus;
-use crate::watch::PeerReport;
+use crate::status::watch::PeerReport;
 
 /// The sockets between one shard and other nodes.
 #[derive(Debug, Default)]

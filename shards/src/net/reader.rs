@@ -11,7 +11,7 @@ use rondo_protocol::ticket::Ticket;
 
 use super::Socket;
 use super::handshake::Arrival;
-use crate::reactor::{Reactor, SharedReactor};
+use crate::shard::reactor::{Reactor, SharedReactor};
 use crate::runtime::yield_if_needed;
 
 /// The connection that a task reads.

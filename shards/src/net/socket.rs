@@ -14,8 +14,8 @@ use rondo_driver::Outgoing;
 use rondo_protocol::access::NodeKey;
 
 use super::channel::{Channel, TlsBuffers};
-use crate::anonymous_clients::Connected;
-use crate::cluster_proof::Binding;
+use crate::security::anonymous_clients::Connected;
+use crate::security::cluster_proof::Binding;
 use crate::limits::{OUTBOX_BYTES_MAX, OUTBOXES_BYTES_MAX};
 use crate::runtime::Stream;
 

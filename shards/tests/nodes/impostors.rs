@@ -31,7 +31,7 @@ use rondo_protocol::wire::{
 use rustls::{ServerConnection, StreamOwned};
 use tempfile::tempdir;
 
-use crate::tls::NodeTls;
+use crate::security::tls::NodeTls;
 use crate::{Node, NodeConfig};
 use raw::{RawClient, get, key_of, put, value_of};
 use world::{LONG, any_port, close_to, cluster_key, config, eventually, free_address};

@@ -8,7 +8,7 @@ use rondo_protocol::ticket::Origin;
 use rondo_protocol::wire::reply::Refusal;
 
 use crate::limits::TELL_LIMIT;
-use crate::mesh::WaitForRoom;
+use crate::shard::mesh::WaitForRoom;
 use crate::node::Node;
 
 /// What each replica holds, or why no replica was asked.

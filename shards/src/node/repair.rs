@@ -6,7 +6,7 @@ use rondo_protocol::ring::TokenRange;
 use rondo_protocol::stats::Stats;
 
 use crate::node::Node;
-use crate::reactor::Reactor;
+use crate::shard::reactor::Reactor;
 
 /// The state of a shard's repair.
 #[derive(Clone, Debug, Default)]

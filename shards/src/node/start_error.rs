@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use rondo_protocol::node::ShardIndex;
 use rondo_storage::{DirectoryError, RelayoutError, StorageError, may_pass};
 
-use crate::preflight::PreflightError;
+use crate::node::preflight::PreflightError;
 
 /// Why a node did not start. It has not served, and nothing durable is lost.
 #[derive(Debug, thiserror::Error)]

@@ -4,9 +4,9 @@ use flume::{Receiver, Sender};
 use rondo_protocol::node::ShardIndex;
 
 use crate::limits::TELL_LIMIT;
-use crate::mesh::WaitForRoom;
+use crate::shard::mesh::WaitForRoom;
 use crate::node::Node;
-use crate::reactor::Reactor;
+use crate::shard::reactor::Reactor;
 
 impl Node {
     /// Runs `call` on a shard. The receiver yields its result, or nothing if the shard has no room within [`TELL_LIMIT`] or ends.

@@ -28,7 +28,7 @@ use rustls::version::TLS13;
 use time::OffsetDateTime;
 
 use crate::limits::{CERTIFICATE_HOSTS_MAX, CERTIFICATE_RENEWED_AFTER, CERTIFICATE_VALID_FOR, CLOCKS_APART};
-use crate::tls::cryptography;
+use crate::security::tls::cryptography;
 
 /// The TLS of all ports for clients.
 pub struct ServerCertificate {

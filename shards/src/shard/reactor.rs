@@ -24,24 +24,24 @@ use rondo_protocol::now::Now;
 use rondo_protocol::ring::{ObjectKey, shard_of};
 use rondo_storage::{FETCHED_TOGETHER_MAX, StoreRequest, StoreThread};
 
-use crate::beat::Beats;
-use crate::calls::{CallOutcome, IncomingCall};
-use crate::catch_up::CatchUp;
-use crate::counters::Counters;
-use crate::free_space::FreeSpace;
-use crate::key_inspection::KeyInspected;
+use crate::shard::beat::Beats;
+use crate::node::calls::{CallOutcome, IncomingCall};
+use crate::status::catch_up::CatchUp;
+use crate::status::counters::Counters;
+use crate::shard::free_space::FreeSpace;
+use crate::node::key_inspection::KeyInspected;
 use crate::limits::{LONG_TURN, PEER_UNSENT_BYTES_MAX, TURN_BYTES_MAX, TURN_REQUESTS_MAX};
-use crate::load::Load;
-use crate::local_node::LocalNode;
-use crate::losses::Losses;
-use crate::maintenance::Maintenance;
-use crate::mesh::{Mesh, MeshReply};
+use crate::shard::load::Load;
+use crate::node::local_node::LocalNode;
+use crate::shard::losses::Losses;
+use crate::shard::maintenance::Maintenance;
+use crate::shard::mesh::{Mesh, MeshReply};
 use crate::net::{Arrivals, ClientSockets, Peers, Socket};
 use crate::runtime::Notify;
-use crate::scripts::ScriptThread;
-use crate::threads::WaitingThreads;
-use crate::topology::{ChangeOutcome, TopologyTask};
-use crate::watch::ShardWatch;
+use crate::node::scripts::ScriptThread;
+use crate::node::threads::WaitingThreads;
+use crate::node::topology::{ChangeOutcome, TopologyTask};
+use crate::status::watch::ShardWatch;
 
 /// Everything that one core owns.
 #[derive(Debug)]

@@ -2,7 +2,7 @@
 
 use rondo_driver::{LogDone, ShardLog};
 
-use crate::reactor::{Reactor, SharedReactor};
+use crate::shard::reactor::{Reactor, SharedReactor};
 use crate::runtime::ThreadDisk;
 
 /// Runs until the shard has ended. Returns true if everything appended is durable.

@@ -14,7 +14,7 @@ use rondo_storage::DiskCondition;
 
 use crate::node::Node;
 use crate::status::{MemberSaid, NodeStatus, PeerStatus, ShardStatus, StoreStatus};
-use crate::watch::ShardReport;
+use crate::status::watch::ShardReport;
 
 impl Node {
     pub fn status(&self) -> NodeStatus {

@@ -4,9 +4,9 @@ use core::ops::ControlFlow;
 
 use rondo_storage::{NodeDir, NodeDirOptions, RelayoutError, RelayoutOptions, WalLimits, relayout};
 
-use crate::boot::{salt, unix_time};
+use crate::node::boot::{salt, unix_time};
 use crate::config::NodeConfig;
-use crate::start_error::StartError;
+use crate::node::start_error::StartError;
 
 /// The progress of a starting node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

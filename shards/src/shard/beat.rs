@@ -14,11 +14,11 @@ use rondo_protocol::trouble::Troubles;
 use rondo_protocol::wire::SyncState;
 
 use crate::limits::{PART_INTERVAL, REPORT_INTERVAL, SLOW_REQUESTS_INTERVAL};
-use crate::mesh::{FIRST_SHARD, WaitForRoom};
-use crate::reactor::{Reactor, SharedReactor};
+use crate::shard::mesh::{FIRST_SHARD, WaitForRoom};
+use crate::shard::reactor::{Reactor, SharedReactor};
 use crate::runtime::{Rest, sleep};
-use crate::slow_requests;
-use crate::watch::ShardReport;
+use crate::shard::slow_requests;
+use crate::status::watch::ShardReport;
 
 /// Time between two beats: short against the 10 ms that a request may take at worst, long against the 2 us that a beat costs.
 const BEAT_INTERVAL: Duration = Duration::from_millis(5);

@@ -1,5 +1,20 @@
 //! A node: starts, watches and stops its shards.
 
+pub(crate) mod boot;
+pub(crate) mod calls;
+pub(crate) mod control_group;
+pub(crate) mod directory;
+pub(crate) mod hold_watch;
+pub(crate) mod key_inspection;
+pub(crate) mod local_node;
+pub(crate) mod memory;
+pub(crate) mod preflight;
+pub(crate) mod repair;
+pub(crate) mod scripts;
+pub(crate) mod start_error;
+pub(crate) mod threads;
+pub(crate) mod topology;
+
 use core::ops::ControlFlow;
 use core::time::Duration;
 use std::net::{SocketAddr, TcpListener};
@@ -15,26 +30,26 @@ use rondo_protocol::node::ShardIndex;
 use rondo_protocol::topology::DurableState;
 use rondo_storage::{DiskCondition, NodeDir, Wound, write_topology};
 
-use crate::boot::{self, OpenShard};
+use boot::{OpenShard};
 use crate::config::NodeConfig;
-use crate::directory::{self, OnStep, StartStep};
+use directory::{OnStep, StartStep};
 use crate::entry::FoundingOrder;
-use crate::executor::{ExecutorParts, run_shard};
-use crate::free_space::SpaceWatch;
-use crate::hold_watch::HoldWatch;
+use crate::shard::executor::{ExecutorParts, run_shard};
+use crate::shard::free_space::SpaceWatch;
+use hold_watch::HoldWatch;
 use crate::limits::STOP_WITHIN;
-use crate::local_node::{self, LocalNode};
-use crate::memory::MemoryBound;
-use crate::mesh::{Inbox, Mesh, WaitForRoom};
+use local_node::{LocalNode};
+use memory::MemoryBound;
+use crate::shard::mesh::{Inbox, Mesh, WaitForRoom};
 use crate::net::{ListenerKind, Port};
-use crate::preflight::{check_descriptors, preflight};
-use crate::reactor::ReactorParts;
+use preflight::{check_descriptors, preflight};
+use crate::shard::reactor::ReactorParts;
 use crate::runtime::{Executor, ThreadDisk};
-use crate::scripts::ScriptThread;
-use crate::start_error::{ShardFailure, StartError, contradiction};
+use scripts::ScriptThread;
+use start_error::{ShardFailure, StartError, contradiction};
 use crate::status::Phase;
-use crate::topology::{self, Outlook, StartTopology, TopologyTask};
-use crate::watch::ShardWatch;
+use topology::{Outlook, StartTopology, TopologyTask};
+use crate::status::watch::ShardWatch;
 use rondo_driver::ShardJob;
 use rondo_driver::limits::STOP_TRIES_FOR;
 

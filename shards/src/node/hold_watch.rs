@@ -11,9 +11,9 @@ use flume::{RecvTimeoutError, Sender};
 use rondo_protocol::node::ShardIndex;
 use rondo_storage::{Hold, HoldState};
 
-use crate::free_space::FreeSpace;
+use crate::shard::free_space::FreeSpace;
 use crate::limits::LOCK_LOOK_INTERVAL;
-use crate::start_error::ShardFailure;
+use crate::node::start_error::ShardFailure;
 
 /// Ends the thread when dropped.
 #[derive(Debug)]

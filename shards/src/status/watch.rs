@@ -19,7 +19,7 @@ use rondo_protocol::trouble::{Trouble, Troubles};
 use rondo_protocol::wire::SyncState;
 use rondo_storage::{DiskReport, StoreStats};
 
-use crate::counters::Counters;
+use crate::status::counters::Counters;
 use crate::limits::SHARD_SILENT_AFTER;
 use crate::status::LinkStatus;
 

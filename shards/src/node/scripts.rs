@@ -9,8 +9,8 @@ use rondo_driver::clients::ScriptCall;
 use rondo_script::Interpreter;
 
 use crate::limits::SCRIPTS_WAITING_MAX;
-use crate::mesh::{Mesh, WaitForRoom};
-use crate::reactor::Reactor;
+use crate::shard::mesh::{Mesh, WaitForRoom};
+use crate::shard::reactor::Reactor;
 
 /// The sending end to the thread, which ends with the last of them.
 #[derive(Clone, Debug)]

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use rondo_storage::{ShardSizes, StoreRequest};
 
-use crate::reactor::Reactor;
+use crate::shard::reactor::Reactor;
 
 #[derive(Debug)]
 pub(crate) struct Maintenance {

@@ -1,5 +1,10 @@
 //! The status of a node as plain data. Types with `Serialize` appear in `/status` unchanged.
 
+pub(crate) mod catch_up;
+pub(crate) mod counters;
+pub(crate) mod node_status;
+pub(crate) mod watch;
+
 use core::num::NonZeroU16;
 use core::time::Duration;
 use std::net::SocketAddr;
@@ -14,8 +19,8 @@ use rondo_protocol::wire::SyncState;
 use rondo_storage::DiskCondition;
 use serde::{Serialize, Serializer};
 
-use crate::anonymous_clients::AnonymousClient;
-use crate::watch::ShardReport;
+use crate::security::anonymous_clients::AnonymousClient;
+use watch::ShardReport;
 
 /// A whole node, as of the last reports of its shards (at most a quarter of a second old while they tick).
 #[derive(Clone, Debug)]

@@ -25,7 +25,7 @@ use rustls::{
     NamedGroup, PeerIncompatible, ServerConfig, SignatureScheme,
 };
 
-use crate::start_error::{StartError, contradiction};
+use crate::node::start_error::{StartError, contradiction};
 
 /// The first byte of each TLS connection: a handshake record.
 pub(crate) const FIRST_BYTE: u8 = 0x16;

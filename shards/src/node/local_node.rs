@@ -12,15 +12,15 @@ use rondo_protocol::node::NodeId;
 use rondo_protocol::topology::{Member, Topology};
 use rondo_protocol::wire::AdminPort;
 
-use crate::anonymous_clients::AnonymousClients;
-use crate::calls::CallQueue;
-use crate::certificate::ServerCertificate;
+use crate::security::anonymous_clients::AnonymousClients;
+use crate::node::calls::CallQueue;
+use crate::security::certificate::ServerCertificate;
 use crate::clock::Clock;
-use crate::cluster_proof::ClusterProof;
+use crate::security::cluster_proof::ClusterProof;
 use crate::config::NodeConfig;
-use crate::preflight::connections_max;
-use crate::start_error::{StartError, contradiction};
-use crate::tls::NodeTls;
+use crate::node::preflight::connections_max;
+use crate::node::start_error::{StartError, contradiction};
+use crate::security::tls::NodeTls;
 
 #[derive(Debug)]
 pub(crate) struct LocalNode {

@@ -13,7 +13,7 @@ use rondo_storage::StoreLimits;
 use rondo_storage::limits::BATCH_BYTES_MAX;
 
 use crate::config::NodeConfig;
-use crate::control_group::{Limit, limit_files, own_groups, read_limit};
+use crate::node::control_group::{Limit, limit_files, own_groups, read_limit};
 use crate::limits::OUTBOXES_BYTES_MAX;
 
 /// Memory of a sorted store besides the cache of its index, in bytes: buffers, the entries of a run being written (twice, as one may be a

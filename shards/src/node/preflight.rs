@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use rondo_storage::may_pass;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-use crate::boot::bind_patiently;
+use crate::node::boot::bind_patiently;
 use crate::config::NodeConfig;
 use crate::limits::{DESCRIPTORS_BESIDE_CONNECTIONS, MEMORY_LOCKED_BYTES_MIN, PENDING};
 use crate::runtime;

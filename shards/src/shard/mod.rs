@@ -1,0 +1,12 @@
+//! One shard at run time: its executor, its event loop, and the tasks around them.
+
+pub(crate) mod beat;
+pub(crate) mod executor;
+pub(crate) mod free_space;
+pub(crate) mod load;
+pub(crate) mod log_loop;
+pub(crate) mod losses;
+pub(crate) mod maintenance;
+pub(crate) mod mesh;
+pub(crate) mod reactor;
+pub(crate) mod slow_requests;
