@@ -23,9 +23,9 @@ use crate::cli::{Exit, Failure, Outcome};
 use crate::config::{ListenAt, ServeFlags, Settings};
 use crate::jobs::{self, Jobs};
 use crate::limits::REST_PORT;
-use crate::listener::{HttpEntrance, OwnNames};
+use crate::http_server::{HttpEntrance, OwnNames};
 use crate::logging;
-use crate::rest::{self, Patience, RestPort, RestTotals};
+use crate::api::{self, Patience, RestPort, RestTotals};
 use crate::service_manager;
 use crate::signals::{self, Hangup};
 use crate::supervisor::{self, Lifecycle, LifecycleStage};
@@ -65,7 +65,7 @@ pub(crate) fn serve(flags: &ServeFlags) -> Outcome {
     admin::start((admin, socket), at_admin, Arc::clone(&lifecycle), Arc::clone(&jobs), log_levels, totals)
         .map_err(failed("cannot serve admin"))?;
     let start_rest =
-        |listeners| rest::start(listeners, entrance, Arc::clone(&lifecycle), rest_totals, Patience::default());
+        |listeners| api::start(listeners, entrance, Arc::clone(&lifecycle), rest_totals, Patience::default());
     let rest = bind_rest(&settings.http)?.map(start_rest).transpose();
     let rest = rest.map_err(failed("cannot serve REST"))?;
     tracing::info!(data = %settings.node.data.display(), shards = settings.node.shards.get(), "starting");

@@ -1,7 +1,7 @@
 //! The program `rondo`: the node and its command line.
 //!
 //! `rondo serve` runs a node: [`config`] reads its settings, [`boot`] starts and stops it, [`supervisor`] watches its shards, [`admin`]
-//! serves operators, [`rest`] serves keys over HTTP, and [`metrics`] serves Prometheus. `rondo dev` runs several such processes. All other
+//! serves operators, [`api`] serves keys over HTTP, and [`metrics`] serves Prometheus. `rondo dev` runs several such processes. All other
 //! commands are clients ([`cli`]). The crates `rondo-shards` and `rondo-protocol` process the requests.
 
 mod admin;
@@ -10,16 +10,15 @@ mod boot;
 mod cli;
 mod config;
 mod dev;
-mod http;
+mod api;
+mod http_server;
 mod jobs;
 mod limits;
-mod listener;
 mod logging;
 mod metrics;
 mod operations;
 mod page;
 mod quorums;
-mod rest;
 mod service_manager;
 mod signals;
 mod summary;

@@ -14,7 +14,7 @@ use tokio::time::timeout;
 use super::refusal;
 use super::rights::{Needed, needed, option_of};
 use crate::limits::{ADMIN_REQUEST_WITHIN, ADMIN_REQUESTS_MAX, ORDER_BYTES_MAX};
-use crate::listener::{Arrival, Caller, HttpEntrance, LOGIN_SCHEME, status_of, tell_order};
+use crate::http_server::{Arrival, Caller, HttpEntrance, LOGIN_SCHEME, status_of, tell_order};
 
 /// The guard of one route.
 #[derive(Clone)]
@@ -119,7 +119,7 @@ mod tests {
     use hyper::service::Service;
     use hyper_util::service::TowerToHyperService;
 
-    use crate::listener::entrance_tests::{LOCAL, entrance};
+    use crate::http_server::entrance_tests::{LOCAL, entrance};
 
     async fn ask(routes: &Router, path: &str) -> Response {
         let request = Request::builder().uri(path).extension(LOCAL).body(Body::empty()).expect("a request");

@@ -42,10 +42,10 @@ use serde::de::DeserializeOwned;
 
 use crate::jobs::Jobs;
 use crate::limits::{ADMIN_HEAD_BYTES_MAX, ADMIN_PENDING, ADMIN_REQUEST_WITHIN, HISTORY_INTERVAL};
-use crate::listener::{self, HttpEntrance, Listener, ListenerLimits, USERS_PATH};
+use crate::http_server::{self, HttpEntrance, Listener, ListenerLimits, USERS_PATH};
 use crate::logging::LogLevels;
 use crate::page::{Memory, look_up, page, parse_query};
-use crate::rest::RestTotals;
+use crate::api::RestTotals;
 use crate::supervisor::{Lifecycle, LifecycleStage};
 pub(crate) use authorities::pem_of;
 use guard::{Guard, RouteGuard, UnderstoodOrder};
@@ -83,7 +83,7 @@ pub(crate) fn start(
     log_levels: LogLevels,
     rest: Arc<RestTotals>,
 ) -> io::Result<()> {
-    let (runtime, mut listeners) = listener::open(listeners)?;
+    let (runtime, mut listeners) = http_server::open(listeners)?;
     if let Some(socket) = socket {
         let _entered = runtime.enter();
         listeners.push(Listener::Unix(tokio::net::UnixListener::from_std(socket)?));
@@ -97,7 +97,7 @@ pub(crate) fn start(
     let router = router(admin, guard);
     let serve = move || {
         let forever = std::future::pending();
-        runtime.block_on(listener::serve(listeners, router, LIMITS, &certificate, &evicted, forever));
+        runtime.block_on(http_server::serve(listeners, router, LIMITS, &certificate, &evicted, forever));
     };
     std::thread::Builder::new().name("admin".to_owned()).spawn(serve).map(drop)
 }

@@ -81,8 +81,8 @@ mod tests {
 
     use crate::admin::guard::Guard;
     use crate::admin::{Admin, router, routes};
-    use crate::listener::Arrival;
-    use crate::listener::entrance_tests::{LOCAL, basic, closed, entrance, network};
+    use crate::http_server::Arrival;
+    use crate::http_server::entrance_tests::{LOCAL, basic, closed, entrance, network};
 
     async fn ask(router: &Router, method: &Method, route: &str, (arrival, login): (Arrival, Option<&str>)) -> Response {
         let request = Request::builder().method(method).uri(route.replace("{id}", "7")).extension(arrival);

@@ -196,7 +196,7 @@ mod tests {
     use rondo_protocol::access::{Action, Entrance, LoginError};
 
     use crate::config::keyspaces::with_defaults;
-    use crate::listener::entrance_tests;
+    use crate::http_server::entrance_tests;
 
     const LOCAL: Entrance = Entrance { is_local: true, is_encrypted: false, is_open: false };
 

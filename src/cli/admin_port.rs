@@ -22,7 +22,7 @@ use super::target::node_addresses;
 use super::text::parse_address;
 use super::{Exit, Failure, Outcome, show};
 use crate::admin::cluster::{CLUSTER_PATH, ClusterOrder};
-use crate::http::{self, AdminAddress, SOCKET_REMEDY};
+use crate::cli::http_client::{self, AdminAddress, SOCKET_REMEDY};
 use crate::limits::{ADMIN_PORT, CLIENT_PORT, GREETING_WITHIN};
 
 /// The socket of the node that the packages install.
@@ -67,7 +67,7 @@ impl AdminTarget {
         text: impl FnOnce(&mut dyn Write, &Value) -> io::Result<()>,
     ) -> Outcome {
         let order = serde_json::to_value(order).expect("orders are plain values");
-        let answer = http::order(&self.admin.find()?, CLUSTER_PATH, &order)?;
+        let answer = http_client::order(&self.admin.find()?, CLUSTER_PATH, &order)?;
         show(self.json, &answer, |out| text(out, &answer))
     }
 }
@@ -99,10 +99,10 @@ pub(super) fn find_all(admin: &[AdminAddress], addr: &[String]) -> Result<Vec<Re
 /// The admin port of the node on this machine.
 fn find_here() -> Result<AdminAddress, Failure> {
     let port = follow(&node_addresses(&[])?);
-    if http::login()?.user().is_some() {
+    if http_client::login()?.user().is_some() {
         return port;
     }
-    prefer_socket(port, http::needs_login, Path::new(INSTALLED_SOCKET))
+    prefer_socket(port, http_client::needs_login, Path::new(INSTALLED_SOCKET))
 }
 
 /// The socket of the installed node, for a command that failed at the usual port for clients.
@@ -167,7 +167,7 @@ fn variable(name: &str) -> Option<String> {
 
 /// The admin port of the first of these nodes that tells one, or at which one answers next to the port for clients.
 fn follow(nodes: &[String]) -> Result<AdminAddress, Failure> {
-    let (login, mut silent, mut reasons) = (http::login()?, Vec::new(), Vec::new());
+    let (login, mut silent, mut reasons) = (http_client::login()?, Vec::new(), Vec::new());
     for node in nodes {
         match greet(node, &login) {
             Ok(Some(Ok(admin))) => return Ok(AdminAddress::on(parts_of(node).0, admin, false)),
@@ -222,7 +222,7 @@ fn greet(node: &str, login: &Login) -> io::Result<Option<Result<SocketAddr, Stri
     stream.set_read_timeout(Some(GREETING_WITHIN))?;
     stream.set_write_timeout(Some(GREETING_WITHIN))?;
     let (own, peer) = (stream.local_addr()?, stream.peer_addr()?);
-    let mut stream = http::secure(stream, parts_of(node).0.trim_matches(['[', ']']), login)?;
+    let mut stream = http_client::secure(stream, parts_of(node).0.trim_matches(['[', ']']), login)?;
     let mut hello = Vec::new();
     let name = concat!("rondo/", env!("CARGO_PKG_VERSION"));
     let mut session: Session<()> = Session::open_as(login, 1, None, name, &mut hello);

@@ -21,7 +21,7 @@ use super::users::lets_anonymous_in;
 use super::{Exit, Failure, Fields, Outcome, Table, Target, show};
 use crate::admin::status::sync_json;
 use crate::behind::behind;
-use crate::http::{self, AdminAddress, HttpAnswer};
+use crate::cli::http_client::{self, AdminAddress, HttpAnswer};
 use crate::limits::SWEEP_WAITS_SECONDS;
 use crate::quorums::{can_lose, emptied, keyless};
 use crate::summary::{NodeSaid, Summary};
@@ -54,7 +54,7 @@ pub(crate) fn status(arguments: &StatusArguments) -> Outcome {
         Err(failure) => return starting(target).map_or_else(|| status_without_login(target, failure), Err),
     };
     let routing = client.routing();
-    let login = http::login()?;
+    let login = http_client::login()?;
     let is_exposed = routing.nodes().iter().filter_map(|node| node.client_addr.as_deref()).any(is_beyond_loopback);
     let anonymous = match login.user() {
         // It has just been let in.
@@ -118,7 +118,7 @@ pub(crate) fn status(arguments: &StatusArguments) -> Outcome {
 
 /// Prints the status of the cluster as one node sees it.
 fn status_of_node(admin: &AdminAddress, is_json: bool) -> Outcome {
-    let mut status = http::get_json(admin, "/status")?;
+    let mut status = http_client::get_json(admin, "/status")?;
     status["anonymous"] = lets_anonymous_in(admin).into();
     show(is_json, &status, |out| describe_node(out, &status))?;
     Ok(if status["summary"]["is_well"] == true { Exit::Done } else { Exit::Unwell })
@@ -127,7 +127,7 @@ fn status_of_node(admin: &AdminAddress, is_json: bool) -> Outcome {
 /// The status that the installed node tells over its socket, if no other node was named and no login was given.
 fn status_without_login(target: &Target, failure: Failure) -> Outcome {
     let is_named = node_addresses(&target.addr)? != node_addresses(&[])?;
-    if is_named || http::login()?.user().is_some() {
+    if is_named || http_client::login()?.user().is_some() {
         return Err(failure);
     }
     status_of_node(&socket_instead(failure)?, target.json)
@@ -146,7 +146,7 @@ fn is_beyond_loopback(address: &str) -> bool {
 fn starting(target: &Target) -> Option<Failure> {
     let ports = find_all(&[], &target.addr).ok()?;
     let not_ready = |admin: AdminAddress| {
-        let HttpAnswer { status, body } = http::get(&admin, "/health/ready").ok()?;
+        let HttpAnswer { status, body } = http_client::get(&admin, "/health/ready").ok()?;
         (status == 503).then(|| Failure::new(Exit::Unwell, format!("{admin}: {}", body.trim())))
     };
     ports.into_iter().flatten().find_map(not_ready)
@@ -201,7 +201,7 @@ pub(crate) fn ring(target: &Target) -> Outcome {
 
 /// Pings each address given; all must answer.
 pub(crate) fn ping(target: &Target) -> Outcome {
-    let login = http::login()?;
+    let login = http_client::login()?;
     let mut exit = Exit::Done;
     for address in &node_addresses(&target.addr)? {
         let answer = Client::connect_as(login.clone(), &[address]).and_then(|client| client.ping(Some(address)));

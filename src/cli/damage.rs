@@ -21,7 +21,7 @@ use super::cluster_key::ClusterKeyFlag;
 use super::files::{set_aside_in, shard_path};
 use super::text::parse_address;
 use super::{Exit, Failure, Fields, Outcome, show};
-use crate::http::AdminAddress;
+use crate::cli::http_client::AdminAddress;
 use crate::jobs::unix_millis;
 
 /// `rondo damage`.

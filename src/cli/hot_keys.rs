@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::admin_port::find_all;
 use super::text::{key_text, parse_address, parse_base64};
 use super::{Exit, Fields, Outcome, Table, eprint_line, show};
-use crate::http::{self, AdminAddress};
+use crate::cli::http_client::{self, AdminAddress};
 
 pub(super) const HELP: &str = "Examples:
   rondo hotkeys                                                    # one node, on this machine
@@ -48,7 +48,7 @@ struct Told {
 /// Asks every node, and adds up what they say. Ends with "refused" if one does not answer.
 pub(crate) fn hot_keys(arguments: &HotKeysArguments) -> Outcome {
     let nodes = find_all(&arguments.admin, &arguments.addr)?;
-    let asked = nodes.into_iter().map(|admin| http::get_json(&admin?, "/hotkeys"));
+    let asked = nodes.into_iter().map(|admin| http_client::get_json(&admin?, "/hotkeys"));
     let (answers, failures): (Vec<_>, Vec<_>) = asked.partition(Result::is_ok);
     let answers: Vec<Value> = answers.into_iter().flatten().collect();
     let exit = if failures.is_empty() { Exit::Done } else { Exit::Refused };

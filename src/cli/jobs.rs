@@ -8,7 +8,7 @@ use indicatif::HumanBytes;
 use serde_json::{Value, json};
 
 use super::{AdminTarget, Exit, Failure, Fields, Outcome, bar_of, eprint_line, show};
-use crate::http::{self, AdminAddress};
+use crate::cli::http_client::{self, AdminAddress};
 use crate::limits::{JOB_LOOK_INTERVAL, JOB_SILENCE_MAX};
 use crate::signals::{self, Hangup};
 
@@ -107,7 +107,7 @@ impl AdminTarget {
 /// Begins a job with a POST to `path`, and follows it to its end: the job as the node tells it.
 fn follow(admin: &AdminAddress, path: &str, order: &Value) -> Result<Value, Failure> {
     let stop = signals::listen(Hangup::Ends)?;
-    let begun = http::order(admin, path, order)?;
+    let begun = http_client::order(admin, path, order)?;
     let id = &begun["job"];
     let bar = bar_of(BAR_STEPS, "{bar:40} {percent} % {msg}, {elapsed}");
     bar.enable_steady_tick(JOB_LOOK_INTERVAL);
@@ -115,7 +115,7 @@ fn follow(admin: &AdminAddress, path: &str, order: &Value) -> Result<Value, Fail
     loop {
         if stop.recv_timeout(JOB_LOOK_INTERVAL).is_ok() {
             eprint_line("cancelling; a second signal leaves the job alone");
-            http::post(admin, &format!("/admin/jobs/{id}/cancel"), &Value::Null)?;
+            http_client::post(admin, &format!("/admin/jobs/{id}/cancel"), &Value::Null)?;
         }
         match look(admin, id) {
             Ok(job) => {
@@ -135,7 +135,7 @@ fn follow(admin: &AdminAddress, path: &str, order: &Value) -> Result<Value, Fail
 }
 
 fn look(admin: &AdminAddress, id: &Value) -> Result<Value, Failure> {
-    let jobs = http::get_json(admin, "/admin/jobs")?;
+    let jobs = http_client::get_json(admin, "/admin/jobs")?;
     let job = jobs.list("jobs").iter().find(|job| job["id"] == *id);
     let unknown = || format!("{admin} knows nothing of job {id}: was the node restarted?");
     job.cloned().ok_or_else(|| Failure::new(Exit::Refused, unknown()))

@@ -9,7 +9,7 @@ use super::cluster::table;
 use super::members::{MoveArguments, simple, tell_can_lose};
 use super::{AdminTarget, Exit, Failure, Fields, NodeOrder, Outcome, show};
 use crate::admin::cluster::{CLUSTER_PATH, ClusterOrder, KeyspaceOrder};
-use crate::http;
+use crate::cli::http_client;
 
 /// `rondo keyspace`.
 #[derive(clap::Subcommand, Debug)]
@@ -70,7 +70,7 @@ pub(crate) fn keyspace(command: KeyspaceCommand) -> Outcome {
             simple(&target, &ClusterOrder::DropKeyspace { name }, &done)
         }
         KeyspaceCommand::Drop { name, arguments: MoveArguments { yes: false, target } } => {
-            let cluster = http::get_json(&target.admin.find()?, CLUSTER_PATH)?;
+            let cluster = http_client::get_json(&target.admin.find()?, CLUSTER_PATH)?;
             let known: Vec<&str> = cluster.list("keyspaces").iter().map(|known| known.text("name")).collect();
             if !known.contains(&name.as_str()) {
                 let what = format!("there is no keyspace {name}; there are: {}", known.join(", "));
@@ -84,7 +84,7 @@ pub(crate) fn keyspace(command: KeyspaceCommand) -> Outcome {
 }
 
 fn list(target: &AdminTarget) -> Outcome {
-    let cluster = http::get_json(&target.admin.find()?, CLUSTER_PATH)?;
+    let cluster = http_client::get_json(&target.admin.find()?, CLUSTER_PATH)?;
     let keyspaces = cluster.list("keyspaces");
     let object = json!({ "keyspaces": keyspaces, "dropped_keyspaces": &cluster["dropped_keyspaces"] });
     show(target.json, &object, |out| {

@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use super::{AdminTarget, Fields, Outcome, show};
-use crate::http;
+use crate::cli::http_client;
 
 pub(super) const HELP: &str = "Examples:
   rondo log-level
@@ -25,8 +25,8 @@ pub(crate) struct LogLevelArguments {
 pub(crate) fn log_level(arguments: &LogLevelArguments) -> Outcome {
     let (admin, path) = (arguments.node.admin.find()?, "/admin/log-levels");
     let in_force = match &arguments.levels {
-        None => http::get_json(&admin, path)?,
-        Some(levels) => http::order(&admin, path, &json!({ "levels": levels }))?,
+        None => http_client::get_json(&admin, path)?,
+        Some(levels) => http_client::order(&admin, path, &json!({ "levels": levels }))?,
     };
     show(arguments.node.json, &in_force, |out| writeln!(out, "{}", in_force.text("levels")))
 }

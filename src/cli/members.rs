@@ -9,7 +9,7 @@ use serde_json::Value;
 use super::cluster::{table, tell_sweeps};
 use super::{AdminTarget, Exit, Fields, NodeOrder, Outcome, advice, recovery, show, users};
 use crate::admin::cluster::{CLUSTER_PATH, ClusterOrder, RackOrder, RecoveryOrder, ReplaceOrder};
-use crate::http;
+use crate::cli::http_client;
 
 /// `rondo cluster`.
 #[derive(clap::Subcommand, Debug)]
@@ -182,7 +182,7 @@ pub(super) fn tell_can_lose(out: &mut dyn Write, answer: &Value) -> io::Result<(
 }
 
 fn init(target: &AdminTarget) -> Outcome {
-    let founded = http::order(&target.admin.find()?, "/admin/cluster/init", &Value::Null)?;
+    let founded = http_client::order(&target.admin.find()?, "/admin/cluster/init", &Value::Null)?;
     let (cluster, members) = (founded.text("cluster"), founded.words("members").join(", "));
     show(target.json, &founded, |out| {
         writeln!(out, "There is a cluster {cluster} now. Its members: {members}. How they are says `rondo status`.")
@@ -190,7 +190,7 @@ fn init(target: &AdminTarget) -> Outcome {
 }
 
 fn status(target: &AdminTarget) -> Outcome {
-    let cluster = http::get_json(&target.admin.find()?, CLUSTER_PATH)?;
+    let cluster = http_client::get_json(&target.admin.find()?, CLUSTER_PATH)?;
     let (members, steps) = (cluster.list("members"), cluster.number("steps_left"));
     let names_where = |field: &str, value: bool| -> Vec<&str> {
         members.iter().filter(|member| member[field] == value).map(|member| member.text("name")).collect()

@@ -14,6 +14,7 @@ pub(crate) mod exit;
 pub(crate) mod files;
 mod health;
 pub(crate) mod hot_keys;
+pub(crate) mod http_client;
 mod jobs;
 mod keys;
 mod keyspaces;

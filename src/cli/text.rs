@@ -13,7 +13,7 @@ use rondo_protocol::limits::{REQUEST_TIMEOUT_MAX, VALUE_BYTES_MAX};
 use serde_json::Value;
 
 use super::{Exit, Failure};
-use crate::http::AdminAddress;
+use crate::cli::http_client::AdminAddress;
 use crate::limits::{ADDRESS_TRIED_FOR, ADMIN_PORT, KEY_CHARACTERS_SHOWN};
 
 /// A key as it was typed: text, or hexadecimal digits if `is_hex`.

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use super::cluster::table as table_of;
 use super::table::{self, Table};
 use super::{AdminArguments, Exit, Failure, Outcome};
-use crate::http;
+use crate::cli::http_client;
 use crate::limits::TOP_INTERVAL;
 use crate::signals::{self, Hangup};
 
@@ -45,7 +45,7 @@ pub(crate) struct TopArguments {
 /// Shows the node until a key or a signal ends that.
 pub(crate) fn top(arguments: &TopArguments) -> Outcome {
     let admin = arguments.admin.find()?;
-    let look = move || http::get_json(&admin, "/overview");
+    let look = move || http_client::get_json(&admin, "/overview");
     if arguments.once || !io::stdout().is_terminal() || !io::stdin().is_terminal() {
         io::stdout().write_all(text_of(&look()?, usize::MAX).as_bytes())?;
         return Ok(Exit::Done);

@@ -10,9 +10,9 @@ use serde_json::{Value, json};
 use super::admin_port::find;
 use super::text::parse_address;
 use super::{AdminTarget, Exit, Failure, Fields, Outcome, Table, eprint_line, show};
-use crate::http::{self, AdminAddress, HttpAnswer};
+use crate::cli::http_client::{self, AdminAddress, HttpAnswer};
 use crate::limits::HTTP_WITHIN;
-use crate::listener::USERS_PATH;
+use crate::http_server::USERS_PATH;
 
 const CA_PATH: &str = "/admin/ca";
 /// Pause between two looks at the authorities that a node knows. A node learns of new ones within some milliseconds.
@@ -116,7 +116,7 @@ impl UserArguments {
             "do": what, "name": self.name, "admin": self.admin, "monitor": self.monitor, "read": self.read, "write": self.write,
         });
         let admin = find(self.admin_port.as_ref(), &self.addr)?;
-        known(&admin, http::post(&admin, USERS_PATH, &order)?).and_then(|answer| http::outcome_of(&admin, &answer))
+        known(&admin, http_client::post(&admin, USERS_PATH, &order)?).and_then(|answer| http_client::outcome_of(&admin, &answer))
     }
 }
 
@@ -158,7 +158,7 @@ fn create(arguments: &UserArguments) -> Outcome {
 
 fn list(target: &AdminTarget) -> Outcome {
     let admin = target.admin.find()?;
-    let access = http::json_of(&admin, known(&admin, http::get(&admin, USERS_PATH)?)?)?;
+    let access = http_client::json_of(&admin, known(&admin, http_client::get(&admin, USERS_PATH)?)?)?;
     show(target.json, &access, |out| {
         if access["anonymous"] == true {
             writeln!(out, "Clients without a login may do everything. `rondo user remove anonymous` ends that.")?;
@@ -170,7 +170,7 @@ fn list(target: &AdminTarget) -> Outcome {
 fn remove(name: &str, yes: bool, target: &AdminTarget) -> Outcome {
     let admin = target.admin.find()?;
     let order = json!({ "do": "remove", "name": name, "yes": yes });
-    let answer = known(&admin, http::post(&admin, USERS_PATH, &order)?)?;
+    let answer = known(&admin, http_client::post(&admin, USERS_PATH, &order)?)?;
     let refusal: Value = serde_json::from_str(&answer.body).unwrap_or_default();
     if answer.status == 409 && refusal["needs"] == "yes" {
         show(target.json, &refusal, |out| {
@@ -181,7 +181,7 @@ fn remove(name: &str, yes: bool, target: &AdminTarget) -> Outcome {
         })?;
         return Ok(Exit::Refused);
     }
-    let done = http::outcome_of(&admin, &answer)?;
+    let done = http_client::outcome_of(&admin, &answer)?;
     show(target.json, &done, |out| match name {
         ANONYMOUS => writeln!(out, "The cluster is closed: each client needs a user and a password."),
         name => writeln!(out, "{name} is removed"),
@@ -196,14 +196,14 @@ pub(super) fn ca(is_renewed: bool, target: &AdminTarget) -> Outcome {
 }
 
 fn read_ca(admin: &AdminAddress) -> Result<String, Failure> {
-    let answer = known(admin, http::get(admin, CA_PATH)?)?;
+    let answer = known(admin, http_client::get(admin, CA_PATH)?)?;
     if answer.status == 200 { Ok(answer.body) } else { Err(Failure::new(Exit::Refused, answer.body.trim())) }
 }
 
 /// Changes the authorities, and waits until the node tells the new ones: a file with the old ones would lock its users out later.
 fn renew_ca(admin: &AdminAddress) -> Result<String, Failure> {
-    let answer = known(admin, http::post(admin, USERS_PATH, &json!({ "do": "renew_ca" }))?)?;
-    let wanted = http::outcome_of(admin, &answer)?.number("authorities");
+    let answer = known(admin, http_client::post(admin, USERS_PATH, &json!({ "do": "renew_ca" }))?)?;
+    let wanted = http_client::outcome_of(admin, &answer)?.number("authorities");
     let renewed_at = Instant::now();
     while renewed_at.elapsed() < HTTP_WITHIN {
         let pem = read_ca(admin)?;
@@ -220,7 +220,7 @@ fn renew_ca(admin: &AdminAddress) -> Result<String, Failure> {
 
 /// True if clients without a login may do everything; `None` if the node does not tell.
 pub(super) fn lets_anonymous_in(admin: &AdminAddress) -> Option<bool> {
-    http::get_json(admin, USERS_PATH).ok()?["anonymous"].as_bool()
+    http_client::get_json(admin, USERS_PATH).ok()?["anonymous"].as_bool()
 }
 
 /// Refuses the answer of a node that has no users yet.

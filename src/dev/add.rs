@@ -8,7 +8,7 @@ use super::child::Child;
 use super::plan::Plan;
 use super::{stay, stop_all, wait_until_well};
 use crate::cli::{Exit, Failure, Fields, Outcome, eprint_line};
-use crate::http;
+use crate::cli::http_client;
 use crate::limits::DEV_READY_WITHIN;
 use crate::signals::{self, Hangup};
 
@@ -27,18 +27,18 @@ pub(super) fn add(plan: &Plan) -> Outcome {
     }
     let mut children = vec![Child::start(node)?];
     if wait_until_well(&mut children, &stop, &["/unready_reason"])? {
-        let cluster = http::get_json(&node.admin_address(), "/admin/cluster")?;
+        let cluster = http_client::get_json(&node.admin_address(), "/admin/cluster")?;
         let has_keys =
             cluster.list("members").iter().any(|member| member["name"] == name.as_str() && member["owned_vnodes"] != 0);
         let order = json!({ "do": "rebalance", "commit": true });
         if let Err(failure) =
-            if has_keys { Ok(Value::Null) } else { http::order(&node.admin_address(), "/admin/cluster", &order) }
+            if has_keys { Ok(Value::Null) } else { http_client::order(&node.admin_address(), "/admin/cluster", &order) }
         {
             stop_all(&mut children);
             return Err(failure);
         }
         let started = Instant::now();
-        while http::get_json(&node.admin_address(), "/admin/cluster")?["steps_left"] != 0
+        while http_client::get_json(&node.admin_address(), "/admin/cluster")?["steps_left"] != 0
             && started.elapsed() < DEV_READY_WITHIN
         {
             if stop.recv_timeout(Duration::from_millis(100)).is_ok() {

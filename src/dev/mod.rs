@@ -15,7 +15,7 @@ use serde_json::Value;
 
 use crate::cli::{Exit, Failure, Outcome, Table, eprint_line};
 use crate::config::usable_cores;
-use crate::http;
+use crate::cli::http_client;
 use crate::limits::{DEV_NODES_MAX, DEV_READY_WITHIN, DEV_STOP_WITHIN, SUPERVISOR_INTERVAL};
 use crate::logging::{self, LogFormat};
 use crate::signals::{self, Hangup};
@@ -108,7 +108,7 @@ fn found(children: &mut [Child], stop: &flume::Receiver<&'static str>) {
         && children.iter_mut().all(|child| child.end().is_none())
     {
         // Until all of them wait for each other, the first one refuses. Of those that have been a cluster before it is a member.
-        let answer = http::post(&children[0].node.admin_address(), "/admin/cluster/init", &Value::Null);
+        let answer = http_client::post(&children[0].node.admin_address(), "/admin/cluster/init", &Value::Null);
         if answer.is_ok_and(|answer| matches!(answer.status, 200 | 409)) {
             break;
         }
@@ -146,7 +146,7 @@ fn wait_until_well(
 
 /// Why there is something to wait for yet; an error if another process answers in the child's place.
 fn unready_reason(child: &Child, reasons: &[&str]) -> Result<Option<String>, Failure> {
-    let status = match http::get(&child.node.admin_address(), "/status") {
+    let status = match http_client::get(&child.node.admin_address(), "/status") {
         Ok(answer) if answer.status == 200 => serde_json::from_str(&answer.body).unwrap_or(Value::Null),
         Ok(answer) => return Ok(Some(answer.body.trim().to_owned())),
         Err(failure) => return Ok(Some(failure.message)),

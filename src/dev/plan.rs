@@ -12,7 +12,7 @@ use serde_json::json;
 use super::DevArguments;
 use crate::cli::{Exit, Failure};
 use crate::config::keys::Keys;
-use crate::http::AdminAddress;
+use crate::cli::http_client::AdminAddress;
 use crate::limits::{CLIENT_PORT, DEV_NODES_MAX, REDIS_PORT};
 
 #[derive(Debug)]

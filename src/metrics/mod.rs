@@ -13,7 +13,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use rondo_shards::NodeStatus;
 
 use crate::jobs::Totals;
-use crate::rest::RestTotals;
+use crate::api::RestTotals;
 use catalogue::AREAS;
 pub(crate) use family::Format;
 pub(crate) use page::page;

@@ -19,7 +19,7 @@ use serde_json::{Value, json};
 use crate::admin::{Refusal, refusal, silent};
 use crate::cli::text::set_bytes;
 use crate::metrics::refusal_word;
-use crate::rest::percent_decode;
+use crate::api::percent_decode;
 
 /// Keyspace and key of a query.
 pub(crate) fn parse_query(uri: &Uri) -> Result<(Vec<u8>, Vec<u8>), Refusal> {

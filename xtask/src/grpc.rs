@@ -6,7 +6,7 @@ use std::path::Path;
 use prost::Message;
 
 const SPEC: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/spec");
-const CODE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../src/rest/grpc/generated");
+const CODE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../src/api/grpc/generated");
 
 /// Writes the committed files anew.
 pub fn write() -> Result<(), String> {

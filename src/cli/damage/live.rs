@@ -7,24 +7,24 @@ use serde_json::{Value, json};
 
 use super::confirm;
 use crate::cli::{Fields, Outcome, show};
-use crate::http::{self, AdminAddress};
+use crate::cli::http_client::{self, AdminAddress};
 
 /// Virtual nodes that are named in a line; the rest is counted.
 const VNODES_NAMED: usize = 16;
 
 /// `rondo damage list --admin`.
 pub(super) fn list(admin: &AdminAddress, is_json: bool) -> Outcome {
-    let damage = http::get_json(admin, "/admin/damage")?;
+    let damage = http_client::get_json(admin, "/admin/damage")?;
     show(is_json, &damage, |out| describe(out, admin, &damage))
 }
 
 /// `rondo damage accept --admin`.
 pub(super) fn accept(admin: &AdminAddress, vnodes: Option<&[u16]>, is_sure: bool, is_json: bool) -> Outcome {
     if !is_sure {
-        let damage = http::get_json(admin, "/admin/damage")?;
+        let damage = http_client::get_json(admin, "/admin/damage")?;
         confirm(|out| describe(out, admin, &damage))?;
     }
-    let accepted = http::order(admin, "/admin/damage/accept", &json!({ "vnodes": vnodes }))?;
+    let accepted = http_client::order(admin, "/admin/damage/accept", &json!({ "vnodes": vnodes }))?;
     show(is_json, &accepted, |out| {
         writeln!(out, "{} virtual nodes are served again, without what only the lost node had", accepted["served"])?;
         match accepted.number("still_filled") {

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use super::address::{Parameters, percent_decode};
 use super::keys::text_or_base64;
-use super::{Problem, Rest};
+use crate::api::{Problem, Rest};
 
 pub(super) async fn list(rest: &Rest, head: &Parts, keyspace: &[u8]) -> Result<Response, Problem> {
     let (wanted, others) = parse(head.uri.query().unwrap_or_default())?;

@@ -13,7 +13,8 @@ use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use super::address::Parameters;
-use super::{Incoming, Problem, Rest, keys, other_method};
+use super::keys;
+use crate::api::{Incoming, Problem, Rest, other_method};
 use crate::cli::data::receipt_json;
 use crate::cli::text::context_text;
 use crate::limits::{
@@ -27,7 +28,7 @@ struct Batch {
     operations: Vec<WrittenOperation>,
 }
 
-pub(super) async fn serve(rest: &Rest, head: &Parts, body: &mut Incoming) -> Result<Response, Problem> {
+pub(in crate::api) async fn serve(rest: &Rest, head: &Parts, body: &mut Incoming) -> Result<Response, Problem> {
     if head.method != Method::POST {
         return other_method(&head.method, "POST");
     }

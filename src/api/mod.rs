@@ -5,17 +5,11 @@
 //! The port uses the Rust client inside the node's process, as the user of the request, with the same connections, deadlines, rights and
 //! limits as any other client, so it adds no work to a shard. One thread serves it, apart from that of the admin port: a flood of requests delays no probe.
 
-mod accept;
-mod address;
-mod batch;
 mod budget;
-mod change;
 mod clients;
 mod grpc;
-mod keys;
-mod list;
 mod problem;
-mod tags;
+mod rest;
 #[cfg(test)]
 mod tests;
 mod totals;
@@ -35,9 +29,9 @@ use rondo_protocol::access::{Action, Principal};
 use tokio::sync::oneshot;
 
 use crate::limits::{REST_BODY_WITHIN, REST_HEAD_BYTES_MAX, REST_IDLE_MAX, REST_PENDING, REST_SLOW_AFTER};
-use crate::listener::{self, Caller, HttpEntrance, ListenerLimits, credentials};
+use crate::http_server::{self, Caller, HttpEntrance, ListenerLimits, credentials};
 use crate::supervisor::Lifecycle;
-pub(crate) use address::percent_decode;
+pub(crate) use rest::address::percent_decode;
 use budget::{Budget, Incoming};
 use clients::Clients;
 use grpc::{Services, is_for_grpc};
@@ -94,7 +88,7 @@ pub(crate) fn start(
     totals: Arc<RestTotals>,
     patience: Patience,
 ) -> io::Result<RestPort> {
-    let (runtime, listeners) = listener::open(listeners)?;
+    let (runtime, listeners) = http_server::open(listeners)?;
     let (clients, budget) = (Clients::default(), Budget::new(patience, Arc::clone(&totals)));
     let certificate = Arc::clone(&entrance.certificate);
     let rest = Rest { entrance, lifecycle, clients, budget, totals: Arc::clone(&totals) };
@@ -107,7 +101,7 @@ pub(crate) fn start(
     let (ends, ended) = flume::bounded(0);
     std::thread::Builder::new().name("rest".to_owned()).spawn(move || {
         let _ends = ends;
-        runtime.block_on(listener::serve(listeners, routes, limits, &certificate, &totals.evicted, async {
+        runtime.block_on(http_server::serve(listeners, routes, limits, &certificate, &totals.evicted, async {
             // A port that nobody holds any more is closed as well.
             let _ = told_to_close.await;
         }));
@@ -153,10 +147,10 @@ impl Rest {
     async fn serve(&self, head: &Parts, body: &mut Incoming) -> Result<Response, Problem> {
         let path = head.uri.path();
         if let Some(key) = path.strip_prefix("/v1/kv/") {
-            return keys::serve(self, key, head, body).await;
+            return rest::keys::serve(self, key, head, body).await;
         }
         match path {
-            "/v1/batch" => batch::serve(self, head, body).await,
+            "/v1/batch" => rest::batch::serve(self, head, body).await,
             "/v1/openapi.json" if matches!(head.method, Method::GET | Method::HEAD) => {
                 Ok(([(header::CONTENT_TYPE, "application/json")], OPENAPI).into_response())
             }

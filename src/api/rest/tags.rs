@@ -8,7 +8,7 @@ use axum::http::{HeaderMap, header};
 use rondo_client::{Context, Get};
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::problem::Problem;
+use crate::api::problem::Problem;
 use crate::cli::text::{context_text, parse_context};
 use crate::limits::REST_CONTEXT_HEADER_BYTES_MAX;
 

@@ -5,7 +5,7 @@ use axum::http::{HeaderMap, StatusCode};
 use rondo_client::{Action, Change, Client, Condition, Context, Error, Options, Refusal};
 use rondo_protocol::view::ConflictPolicy;
 
-use super::problem::Problem;
+use crate::api::problem::Problem;
 use super::tags::{Conditions, Tags};
 use crate::cli::text::parse_context;
 use crate::limits::REST_CONDITION_ATTEMPTS_MAX;
@@ -57,7 +57,7 @@ impl When {
     }
 }
 
-pub(super) fn policy_of(client: &Client, keyspace: &[u8]) -> Option<ConflictPolicy> {
+pub(in crate::api) fn policy_of(client: &Client, keyspace: &[u8]) -> Option<ConflictPolicy> {
     let routing = client.routing();
     let known = routing.keyspaces().iter().find(|known| known.name.as_bytes() == keyspace);
     known.map(|known| known.policy)

@@ -7,7 +7,7 @@ use std::time::Duration;
 use rondo_client::{Level, Options, QuorumKind};
 use rondo_protocol::limits::{REQUEST_TIMEOUT_DEFAULT, REQUEST_TIMEOUT_MAX};
 
-use super::problem::Problem;
+use crate::api::problem::Problem;
 
 /// What the query says; the rest is as the keyspace says.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

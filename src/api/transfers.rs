@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use rondo_protocol::slab::Slab;
 use rondo_protocol::ticket::Ticket;
 
-use crate::listener::HangUp;
+use crate::http_server::HangUp;
 
 /// All that are under way.
 #[derive(Clone, Default, Debug)]

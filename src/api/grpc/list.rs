@@ -13,7 +13,7 @@ use tonic::Status;
 
 use super::messages::{KeysReply, KeysRequest};
 use super::status::timeout_of;
-use crate::rest::{Problem, Rest};
+use crate::api::{Problem, Rest};
 
 pub(super) type Pages = Pin<Box<dyn Stream<Item = Result<KeysReply, Status>> + Send>>;
 

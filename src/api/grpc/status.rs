@@ -8,7 +8,7 @@ use rondo_protocol::limits::{REQUEST_TIMEOUT_DEFAULT, REQUEST_TIMEOUT_MAX};
 use tonic::metadata::MetadataMap;
 use tonic::{Code, Status};
 
-use crate::rest::Problem;
+use crate::api::Problem;
 
 /// Whether a write may have happened in spite of the error: `no` or `perhaps`.
 const CHANGED: &str = "rondo-changed";

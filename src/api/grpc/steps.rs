@@ -11,8 +11,8 @@ use super::messages::condition::Holds;
 use super::messages::operation::Op;
 use super::messages::{self, AddRequest, DeleteRequest, GetRequest, PutRequest};
 use crate::limits::BATCH_OPERATIONS_AT_ONCE;
-use crate::rest::Problem;
-use crate::rest::change::policy_of;
+use crate::api::Problem;
+use crate::api::rest::change::policy_of;
 
 #[derive(Debug)]
 pub(super) struct Step {

@@ -18,7 +18,8 @@ use super::accept::prefers_json;
 use super::address::{self, Parameters};
 use super::change::{CONTEXT, When, change};
 use super::tags::{Conditions, state_of, tag_of_json};
-use super::{Incoming, Problem, Rest, list, other_method};
+use super::list;
+use crate::api::{Incoming, Problem, Rest, other_method};
 use crate::cli::data::receipt_json;
 use crate::cli::text::{context_text, unix_millis_of};
 use crate::limits::REST_CONTEXT_HEADER_BYTES_MAX;
@@ -30,7 +31,7 @@ const NUMBER_BYTES_MAX: usize = 32;
 /// How many values a key has after a write.
 const VERSIONS: HeaderName = HeaderName::from_static("rondo-versions");
 
-pub(super) async fn serve(rest: &Rest, path: &str, head: &Parts, body: &mut Incoming) -> Result<Response, Problem> {
+pub(in crate::api) async fn serve(rest: &Rest, path: &str, head: &Parts, body: &mut Incoming) -> Result<Response, Problem> {
     let (keyspace, key) = address::parse_path(path)?;
     let Some(key) = key else {
         return match head.method {

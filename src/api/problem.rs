@@ -12,7 +12,7 @@ use rondo_protocol::access::{Action, LoginError};
 use serde_json::{Value, json};
 
 use crate::cli::text::context_text;
-use crate::listener::{LOGIN_SCHEME, status_of as status_of_login};
+use crate::http_server::{LOGIN_SCHEME, status_of as status_of_login};
 
 /// Why there is no result.
 #[derive(Debug)]

@@ -12,8 +12,8 @@ use rondo_protocol::access::Rights;
 use tonic::Code;
 
 use super::{Budget, Clients, Doors, Patience, Rest, RestPort, RestTotals, Services, answer, start};
-use crate::listener::Arrival;
-use crate::listener::entrance_tests::{basic, closed, entrance, network};
+use crate::http_server::Arrival;
+use crate::http_server::entrance_tests::{basic, closed, entrance, network};
 use crate::supervisor::Lifecycle;
 
 /// Longer than anything here takes, and shorter than the port's own patience with those who are idle.

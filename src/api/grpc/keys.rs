@@ -19,7 +19,7 @@ use super::status::timeout_of;
 use super::steps::{Step, groups};
 use crate::cli::text::unix_millis_of;
 use crate::limits::{REST_BATCH_ANSWER_BYTES, REST_BATCH_OPERATIONS_MAX, REST_BATCH_READS_AT_ONCE};
-use crate::rest::{Problem, Rest};
+use crate::api::{Problem, Rest};
 
 pub(super) struct Keys(pub(super) Arc<Rest>);
 
