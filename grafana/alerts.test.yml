@@ -4,7 +4,7 @@ rule_files: [alerts.yml]
 evaluation_interval: 15s
 
 tests:
-  # Everything that alerts look at, with the small troubles of every day. `cargo test --test grafana` sees to it that nothing
+  # Everything that alerts look at, with the small troubles of every day. `cargo test -p rondo --test e2e grafana::` sees to it that nothing
   # is missing here.
   - name: a healthy cluster
     interval: 15s

@@ -19,13 +19,13 @@ use rondo_shards::{MemoryBound, Node, NodeConfig, ServerCertificate, StartError,
 use rondo_storage::{encrypt_files, may_pass};
 
 use crate::admin::{self, AdminSocket};
+use crate::api::{self, Patience, RestPort, RestTotals};
 use crate::cli::{Exit, Failure, Outcome};
 use crate::config::{ListenAt, ServeFlags, Settings};
+use crate::http_server::{HttpEntrance, OwnNames};
 use crate::jobs::{self, Jobs};
 use crate::limits::REST_PORT;
-use crate::http_server::{HttpEntrance, OwnNames};
 use crate::logging;
-use crate::api::{self, Patience, RestPort, RestTotals};
 use crate::service_manager;
 use crate::signals::{self, Hangup};
 use crate::supervisor::{self, Lifecycle, LifecycleStage};

@@ -5,12 +5,12 @@
 //! commands are clients ([`cli`]). The crates `rondo-shards` and `rondo-protocol` process the requests.
 
 mod admin;
+mod api;
 mod behind;
 mod boot;
 mod cli;
 mod config;
 mod dev;
-mod api;
 mod http_server;
 mod jobs;
 mod limits;

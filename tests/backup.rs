@@ -1,7 +1,5 @@
 //! Backups of real nodes: made under load, verified, put back through the ring of another cluster and as a directory.
 
-mod support;
-
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::PathBuf;
@@ -11,9 +9,11 @@ use std::time::{Duration, SystemTime};
 use rondo_client::blocking::Client;
 use rustix::process::Signal;
 use serde_json::Value;
-use support::account::{Account, Load};
-use support::backup::{create, name_of, options, restore};
-use support::{Mount, TestCluster, http_json, rondo, rondo_json, send, skip, spawn};
+
+use crate::support;
+use crate::support::account::{Account, Load};
+use crate::support::backup::{create, name_of, options, restore};
+use crate::support::{Mount, TestCluster, http_json, rondo, rondo_json, send, skip, spawn};
 
 fn words(output: &Output) -> String {
     String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr)

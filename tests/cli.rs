@@ -1,12 +1,11 @@
 //! The command line against real nodes: what it prints, and how it ends.
 
-mod support;
-
 use std::io::Write;
 use std::process::{Command, Output};
 
 use serde_json::{Value, json};
-use support::{REGISTERS, TestCluster, eventually, rondo, spawn};
+
+use crate::support::{REGISTERS, TestCluster, eventually, rondo, spawn};
 
 const DONE: i32 = 0;
 const NOT_FOUND: i32 = 1;

@@ -1,14 +1,13 @@
 //! What the Rust client's cache promises, seen from outside: real writers, real readers, and the times at which each began and ended.
 
-mod support;
-
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use rondo_client::Options;
-use support::{SOON, TestCluster};
+
+use crate::support::{SOON, TestCluster};
 
 const MAX_STALENESS: Duration = Duration::from_millis(40);
 const WRITES: usize = 200;

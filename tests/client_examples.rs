@@ -1,10 +1,8 @@
 //! The Rust client's examples, run against a cluster as their first lines say.
 
-mod support;
-
 use std::process::Command;
 
-use support::{REGISTERS, TestCluster};
+use crate::support::{REGISTERS, TestCluster};
 
 #[test]
 fn examples_of_the_client_do_what_they_say() {

@@ -1,12 +1,10 @@
 //! Runs the programs of `docs/clients.md`, in each language that this machine has.
 
-mod support;
-
 use std::fs;
 use std::process::Command;
 
-use support::python::python_with;
-use support::{TestCluster, skip};
+use crate::support::python::python_with;
+use crate::support::{TestCluster, skip};
 
 const PAGE: &str = include_str!("../docs/clients.md");
 

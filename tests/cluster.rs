@@ -1,11 +1,10 @@
 //! What real processes say of each other while they start, fall silent and return.
 
-mod support;
-
 use std::net::SocketAddr;
 
 use rustix::process::Signal;
-use support::{TestCluster, eventually, http_get, http_json, metric};
+
+use crate::support::{TestCluster, eventually, http_get, http_json, metric};
 
 #[test]
 fn nodes_that_are_started_one_after_the_other_do_not_wait_for_the_last_to_be_ready() {

@@ -1,12 +1,11 @@
 //! Configurations that cannot be right: refused before anything is touched, with the place and the remedy.
 
-mod support;
-
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use support::rondo;
 use tempfile::TempDir;
+
+use crate::support::rondo;
 
 /// Bad usage: the command line is at fault.
 const USAGE: i32 = 2;

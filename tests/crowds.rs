@@ -1,15 +1,14 @@
 //! Clients that take more than their share: the node stays within the memory that it has announced, and serves the others.
 
-mod support;
-
 use std::time::Duration;
 
 use rondo_protocol::limits::VALUE_BYTES_MAX;
 use rondo_protocol::wire::reply::Refusal;
 use rondo_protocol::wire::request::RequestOptions;
 use rondo_protocol::wire::{BatchKind, ClientReply, DataAnswer, encode_batch};
-use support::raw::{RawClient, frame, get, put};
-use support::{SMALL, TestCluster, TestNode, eventually, metric};
+
+use crate::support::raw::{RawClient, frame, get, put};
+use crate::support::{SMALL, TestCluster, TestNode, eventually, metric};
 
 /// A client that knows how to behave puts and gets, again and again; the node's memory stays within its bound meanwhile.
 fn assert_serves_within_bounds(node: &TestNode) {

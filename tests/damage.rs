@@ -1,9 +1,8 @@
 //! A node that has lost something says what, answers neither "absent" nor old, and waits for an operator.
 
-mod support;
-
 use serde_json::Value;
-use support::{TestCluster, eventually, http_get, http_json, json_of, metric, rondo};
+
+use crate::support::{TestCluster, eventually, http_get, http_json, json_of, metric, rondo};
 
 const DONE: i32 = 0;
 const NOT_FOUND: i32 = 1;

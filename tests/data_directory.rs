@@ -1,7 +1,5 @@
 //! Data directories that a node must not use, or must wonder about: each is named, with what to do.
 
-mod support;
-
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::process::CommandExt;
@@ -9,8 +7,9 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use serde_json::Value;
-use support::account::{Account, Load, patient};
-use support::{Mount, TestCluster, TestNode, rondo, skip};
+
+use crate::support::account::{Account, Load, patient};
+use crate::support::{Mount, TestCluster, TestNode, rondo, skip};
 
 const BAD_INPUT: i32 = 2;
 const UNAVAILABLE: i32 = 69;

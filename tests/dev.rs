@@ -1,16 +1,15 @@
 //! `rondo dev`: starts, says what to type, sees a node die, and stops cleanly, whoever ends it.
 
-mod support;
-
 use std::io::BufReader;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::os::unix::fs::PermissionsExt;
 use std::process::{Child, Command, Stdio};
 
 use rustix::process::Signal;
-use support::dev::{Dev, read_until};
-use support::{eventually, free_ports, http_get, rondo, send};
 use tempfile::TempDir;
+
+use crate::support::dev::{Dev, read_until};
+use crate::support::{eventually, free_ports, http_get, rondo, send};
 
 #[test]
 fn a_cluster_starts_serves_loses_a_node_and_stops_cleanly() {

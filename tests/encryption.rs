@@ -1,8 +1,6 @@
 //! Encryption at rest, as an operator and a thief meet it: no file shows what is stored, no key means no access and no change, and plain data
 //! becomes encrypted while it is served.
 
-mod support;
-
 use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::OpenOptionsExt;
@@ -10,8 +8,9 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use serde_json::json;
-use support::archive::unpack;
-use support::{TestCluster, TestNode, eventually, http_json, json_of, rondo, rondo_json};
+
+use crate::support::archive::unpack;
+use crate::support::{TestCluster, TestNode, eventually, http_json, json_of, rondo, rondo_json};
 
 const CONFIG: i32 = 78;
 /// Stand in the name of a keyspace, in keys and in values.

@@ -1,7 +1,5 @@
 //! How nodes become a cluster, and everything that must not become one.
 
-mod support;
-
 use std::collections::BTreeSet;
 use std::os::unix::net::UnixDatagram;
 use std::path::Path;
@@ -10,7 +8,8 @@ use std::time::Duration;
 use std::{fs, thread};
 
 use rustix::process::Signal;
-use support::{TestCluster, TestNode, eventually, http_get, http_json};
+
+use crate::support::{TestCluster, TestNode, eventually, http_get, http_json};
 
 const REFUSED: i32 = 3;
 const UNKNOWN: i32 = 4;

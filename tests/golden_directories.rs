@@ -1,17 +1,16 @@
 //! Data directories of past versions, as they were left: today's node must open them and find everything.
 //!
-//! `cargo test --test golden_directories -- --ignored` makes those that are not there yet, from real nodes; what is there is never
+//! `cargo test -p rondo --test e2e -- golden_directories:: --ignored` makes those that are not there yet, from real nodes; what is there is never
 //! changed. Each holds: values in the store and in the log, some overwritten, some deleted, siblings, a large value,
 //! and (one of them) a wound.
-
-mod support;
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use serde_json::{Value, json};
-use support::TestCluster;
-use support::archive::{pack, unpack};
+
+use crate::support::TestCluster;
+use crate::support::archive::{pack, unpack};
 
 const VERSION: u16 = 5;
 

@@ -1,13 +1,12 @@
 //! A cluster that grows and shrinks while a client keeps books on it.
 
-mod support;
-
 use rondo_client::Options;
 use rondo_client::blocking::Client;
 use rondo_protocol::wire::request::Level;
 use serde_json::Value;
-use support::account::{Account, Load, patient};
-use support::{TestCluster, TestNode, eventually, http_get, http_json};
+
+use crate::support::account::{Account, Load, patient};
+use crate::support::{TestCluster, TestNode, eventually, http_get, http_json};
 
 /// A client that knows the first two, which are there all the time.
 fn connect(cluster: &TestCluster) -> Client {

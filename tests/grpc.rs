@@ -1,11 +1,10 @@
 //! gRPC with a generated client in Python, on the port of REST.
 
-mod support;
-
 use std::process::Command;
 
-use support::python::python_with;
-use support::{TestCluster, http_get};
+use crate::support;
+use crate::support::python::python_with;
+use crate::support::{TestCluster, http_get};
 
 const PROTO: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/spec/rondo.proto");
 

@@ -2,13 +2,12 @@
 //!
 //! With `RONDO_LONG=1` absences and amounts are those that an operator meets: 20 s, and 200 MB on each disk.
 
-mod support;
-
 use std::time::{Duration, Instant};
 
 use rondo_client::{Operation, Options};
-use support::account::{Account, Load, patient};
-use support::{TestCluster, TestNode, eventually, http_get, metric};
+
+use crate::support::account::{Account, Load, patient};
+use crate::support::{TestCluster, TestNode, eventually, http_get, metric};
 
 /// Within this time after its return a node has no old key any more, on a machine that does not test other things meanwhile.
 const FRESH_WITHIN: Duration = Duration::from_secs(10);

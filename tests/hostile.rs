@@ -1,13 +1,11 @@
 //! Silent connections and foreign pages at the admin port, and a client written from the specification. What single frames do is tested in
 //! `shards/tests/nodes/bad_input.rs`.
 
-mod support;
-
 use std::io::Read;
 use std::net::{Ipv4Addr, TcpStream};
 use std::process::Command;
 
-use support::{SOON, TestCluster, connect_from, http, http_get, metric, skip};
+use crate::support::{SOON, TestCluster, connect_from, http, http_get, metric, skip};
 
 #[test]
 fn a_crowd_of_silent_connections_keeps_no_probe_from_the_admin_port() {

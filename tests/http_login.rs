@@ -1,7 +1,5 @@
 //! Logins at the HTTP ports: who gets in, over TLS, in plain and by the admin socket, and what each user may do.
 
-mod support;
-
 use std::fs::Permissions;
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -15,10 +13,11 @@ use base64::prelude::BASE64_STANDARD;
 use rondo_client::blocking::Client;
 use rondo_client::{Login, Options};
 use serde_json::{Value, json};
-use support::eavesdrop::{Heard, eavesdrop};
-use support::{TestCluster, TestNode, eventually, http, http_get};
 use tokio_rustls::rustls::pki_types::ServerName;
 use tokio_rustls::rustls::{ClientConnection, StreamOwned};
+
+use crate::support::eavesdrop::{Heard, eavesdrop};
+use crate::support::{TestCluster, TestNode, eventually, http, http_get};
 
 const JSON: &str = "content-type: application/json\r\n";
 

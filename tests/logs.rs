@@ -1,7 +1,5 @@
 //! What a node writes into its log: as much as it is asked for, in the form that it is asked for, and nothing of what it stores.
 
-mod support;
-
 use std::io::PipeReader;
 use std::os::unix::process::ExitStatusExt;
 use std::path::PathBuf;
@@ -11,8 +9,9 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use rustix::process::Signal;
 use serde_json::Value;
-use support::raw::{RawClient, frame, put};
-use support::{FrozenThread, TestCluster, end_of, eventually, http, http_get, metric, send, skip};
+
+use crate::support::raw::{RawClient, frame, put};
+use crate::support::{FrozenThread, TestCluster, end_of, eventually, http, http_get, metric, send, skip};
 
 const BAD_INPUT: i32 = 2;
 

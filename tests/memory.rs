@@ -1,10 +1,9 @@
 //! More data than memory: a node with small caches serves ten times as much, and stays within its bound.
 
-mod support;
-
 use rondo_client::blocking::Client;
 use rondo_client::{Operation, Options, Outcome};
-use support::{SMALL, TestCluster, eventually, http_get, metric, metric_in};
+
+use crate::support::{SMALL, TestCluster, eventually, http_get, metric, metric_in};
 
 const KEYS: u64 = 40_000;
 const VALUE_BYTES: usize = 8 * 1024;

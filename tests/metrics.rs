@@ -1,7 +1,5 @@
 //! What Prometheus gets from a real node, whoever else is at the port.
 
-mod support;
-
 use std::collections::BTreeMap;
 use std::io::Write;
 use std::net::SocketAddr;
@@ -9,10 +7,11 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use rondo_protocol::wire::DataAnswer;
-use support::http::Http;
-use support::prometheus::Prometheus;
-use support::raw::{RawClient, get, put};
-use support::{TestCluster, eventually, http, http_get, metric, metric_in, skip};
+
+use crate::support::http::Http;
+use crate::support::prometheus::Prometheus;
+use crate::support::raw::{RawClient, get, put};
+use crate::support::{TestCluster, eventually, http, http_get, metric, metric_in, skip};
 
 fn scrape(admin: SocketAddr) -> String {
     let (status, text) = http_get(admin, "/metrics").expect("a scrape is answered");

@@ -1,10 +1,8 @@
 //! The OpenAPI document and the nodes agree: schemathesis makes requests of it, good and bad ones, and looks at the answers.
 
-mod support;
-
 use std::process::{Command, Output};
 
-use support::{TestCluster, http_get, skip};
+use crate::support::{TestCluster, http_get, skip};
 
 /// Asks the node at `url` as `document` (a file or an address) says; `None` without schemathesis.
 fn ask_all(document: &str, url: &str, phases: &str) -> Option<Output> {

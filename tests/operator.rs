@@ -1,12 +1,11 @@
 //! What an operator sees and does while replicas catch up with each other.
 
-mod support;
-
 use std::process::Output;
 
 use rustix::process::Signal;
 use serde_json::{Value, json};
-use support::{TestCluster, eventually, http_get, http_json, json_of, metric, rondo, send, spawn};
+
+use crate::support::{TestCluster, eventually, http_get, http_json, json_of, metric, rondo, send, spawn};
 
 const DONE: i32 = 0;
 const BAD_INPUT: i32 = 2;

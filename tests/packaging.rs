@@ -2,14 +2,12 @@
 //!
 //! Container images and manifests are not run here, but their linters, their seccomp profile and the flags in them are.
 
-mod support;
-
 use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::{Command, Output};
 
-use support::{TestCluster, rondo, skip};
+use crate::support::{TestCluster, rondo, skip};
 
 /// Runs a checker; `None`, and a loud skip, if it is not installed.
 fn run(program: &str, arguments: &[&str]) -> Option<Output> {

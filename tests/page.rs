@@ -1,14 +1,13 @@
 //! The page at `/` of the admin port, as somebody sees it who opens it in a browser; and `rondo top`, which shows the same.
 
-mod support;
-
 use std::io::Write;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use support::account::{Account, Load, patient};
-use support::browser::Browser;
-use support::{TestCluster, rondo};
+use crate::support;
+use crate::support::account::{Account, Load, patient};
+use crate::support::browser::Browser;
+use crate::support::{TestCluster, rondo};
 
 /// How soon a node that went must be shown as gone.
 const SHOWN_WITHIN: Duration = Duration::from_secs(5);

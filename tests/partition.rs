@@ -2,18 +2,17 @@
 //!
 //! Needs root for networks of its own; where that is missing the test says `SKIPPED`.
 
-mod support;
-
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use rondo_client::blocking::Client;
 use rondo_client::{Operation, Options, Outcome, QuorumKind};
 use rondo_protocol::node::NodeId;
-use support::account::{Account, patient};
-use support::raw::key_of;
-use support::switch::Switch;
-use support::{TestCluster, TestNode, eventually, http_get, skip};
+
+use crate::support::account::{Account, patient};
+use crate::support::raw::key_of;
+use crate::support::switch::Switch;
+use crate::support::{TestCluster, TestNode, eventually, http_get, skip};
 
 /// The nodes that are cut off from the other three.
 const AWAY: [usize; 2] = [0, 3];

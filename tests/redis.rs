@@ -1,7 +1,5 @@
 //! Redis clients against real nodes: `redis-cli`, redis-py, and a Redis that is asked the same.
 
-mod support;
-
 use std::io::{BufRead, BufReader, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::process::{Command, Output, Stdio};
@@ -9,9 +7,10 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use serde_json::json;
-use support::python::python_with;
-use support::redis::{Program, replies};
-use support::{TestCluster, eventually, http, http_get, skip};
+
+use crate::support::python::python_with;
+use crate::support::redis::{Program, replies};
+use crate::support::{TestCluster, eventually, http, http_get, skip};
 
 /// What both a Redis and rondo are asked. Their replies must be the same bytes.
 const DIALOGUE: &str = concat!(include_str!("redis/dialogue.txt"), include_str!("redis/dialogue_scripts.txt"));

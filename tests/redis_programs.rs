@@ -1,16 +1,14 @@
 //! Programs with Redis clients and the libraries on top of them run on rondo as they are.
 
-mod support;
-
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
 use std::sync::mpsc;
 use std::thread;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use support::python::python_with;
-use support::redis::{Program, replies};
-use support::{SOON, TestCluster, TestNode, eventually, skip};
+use crate::support::python::python_with;
+use crate::support::redis::{Program, replies};
+use crate::support::{SOON, TestCluster, TestNode, eventually, skip};
 
 /// Runs a program of `tests/redis` with the arguments. It ends with an error if something is not as with a Redis.
 fn run(mut command: Command, program: &str, arguments: &[String]) {

@@ -1,7 +1,5 @@
 //! The test suites of Redis and of redis-py, which judge a node. `.ci/run` fetches them.
 
-mod support;
-
 use std::ffi::OsStr;
 use std::fs;
 use std::io::ErrorKind;
@@ -9,8 +7,8 @@ use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
-use support::python::python_with;
-use support::{TestCluster, skip};
+use crate::support::python::python_with;
+use crate::support::{TestCluster, skip};
 
 const SETTINGS: &str = "redis-flush = true\n";
 /// Longer than a suite takes on a busy machine, in seconds.

@@ -1,11 +1,10 @@
 //! Compares the JSON fields that docs/reference.md describes with those that a node answers, in both directions.
 
-mod support;
-
 use std::collections::BTreeSet;
 
 use serde_json::Value;
-use support::{TestCluster, eventually, http_json};
+
+use crate::support::{TestCluster, eventually, http_json};
 
 /// The fields in the table of one path, with the objects that hold them: `shards`, `shards.store`, `shards.store.runs`.
 fn described(path: &str) -> BTreeSet<String> {

@@ -1,14 +1,13 @@
 //! Registers on real processes: what is counted there is counted once, whoever dies meanwhile.
 
-mod support;
-
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use rondo_client::{Action, Changed, Client, Condition, Options};
-use support::{REGISTERS, TestCluster, eventually};
 use tokio::task::JoinSet;
+
+use crate::support::{REGISTERS, TestCluster, eventually};
 
 const CLIENTS: usize = 20;
 /// Each node is killed twice.

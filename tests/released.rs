@@ -4,18 +4,17 @@
 //! The released programs and data lie beside the repository, in `../shared/released`, or where `RONDO_RELEASED` says. Without
 //! them these tests are skipped.
 
-mod support;
-
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 
 use rondo_client::Login;
 use rondo_client::blocking::Client;
 use serde_json::{Value, json};
-use support::account::{Account, Load, patient};
-use support::dev::Dev;
-use support::{TestCluster, eventually, skip};
 use tempfile::TempDir;
+
+use crate::support::account::{Account, Load, patient};
+use crate::support::dev::Dev;
+use crate::support::{TestCluster, eventually, skip};
 
 /// The released commit whose program and data are used.
 const COMMIT: &str = "6621e0e";

@@ -1,14 +1,13 @@
 //! Keys and values over HTTP, as any program that speaks it would ask for them, of real nodes.
 
-mod support;
-
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, Shutdown};
 
 use rustix::process::Signal;
 use serde_json::Value;
-use support::http::Http;
-use support::{REGISTERS, TestCluster, connect_from, eventually, http_get, metric};
+
+use crate::support::http::Http;
+use crate::support::{REGISTERS, TestCluster, connect_from, eventually, http_get, metric};
 
 #[test]
 fn any_value_goes_there_and_back_under_any_key() {

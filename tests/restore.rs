@@ -1,15 +1,14 @@
 //! What a restore through the ring brings back: everything as it was, or the command says what is missing.
 
-mod support;
-
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
 use rondo_client::blocking::Client;
 use serde_json::{Value, json};
-use support::archive::unpack;
-use support::backup::{create, name_of, options, restore};
-use support::{TestCluster, eventually, http_json, rondo, rondo_json};
+
+use crate::support::archive::unpack;
+use crate::support::backup::{create, name_of, options, restore};
+use crate::support::{TestCluster, eventually, http_json, rondo, rondo_json};
 
 /// Has a node of the cluster do something, and gives what it says.
 fn order(cluster: &TestCluster, node: usize, words: &[&str]) -> String {

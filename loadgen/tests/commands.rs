@@ -1,8 +1,5 @@
 //! The binary itself against servers inside this process: filling, asking, and finding what was lost.
 
-#[path = "../../tests/support/skip.rs"]
-mod skip;
-
 use std::io::Write;
 use std::os::unix::process::ExitStatusExt;
 use std::process::{Command, Output, Stdio};
@@ -11,7 +8,8 @@ use rondo_client::{Options, Refusal, blocking};
 use rondo_fake_server::{Behaviour, FakeServer};
 use rustix::process::Signal;
 use serde_json::Value;
-use skip::skip;
+
+use crate::support::skip::skip;
 
 fn command(arguments: &str) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_rondo-loadgen"));

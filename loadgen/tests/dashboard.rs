@@ -1,27 +1,15 @@
 //! What the load generator tells Prometheus, and whether the dashboard for it finds all that it asks for.
 
-#[path = "../../tests/support/ask.rs"]
-mod ask;
-#[path = "../../tests/support/prometheus.rs"]
-mod prometheus;
-#[path = "../../tests/grafana/question.rs"]
-mod question;
-#[path = "../../tests/support/skip.rs"]
-mod skip;
-
 use std::net::{SocketAddr, TcpListener};
 use std::process::{Child, Command, Stdio};
 
-use ask::{eventually, http_get};
-use prometheus::Prometheus;
 use rondo_client::Refusal;
 use rondo_fake_server::{Behaviour, FakeServer};
-use skip::skip;
 
-/// As the shared modules call it.
-mod support {
-    pub(crate) use crate::prometheus;
-}
+use crate::question;
+use crate::support::prometheus::Prometheus;
+use crate::support::skip::skip;
+use crate::support::{eventually, http_get};
 
 /// A load generator that works until this is dropped.
 struct Load {

@@ -3,6 +3,7 @@
 #![expect(unsafe_code, reason = "a global allocator that counts cannot be written without; it only passes on")]
 
 mod steady;
+mod support;
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;

@@ -24,7 +24,7 @@ use rondo_protocol::wire::peer::{FetchAnswer, PeerMessage, Stamp};
 use rondo_protocol::wire::reply::{DataReply, Refusal};
 use rondo_protocol::wire::request::{DataRequest, Level, RequestOptions};
 
-mod support;
+use crate::support;
 
 /// A random number generator (xorshift).
 struct Dice(u64);

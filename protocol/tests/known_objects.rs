@@ -1,7 +1,5 @@
 //! A replica that is told what a key holds merges a write at once, with the same result as after a load.
 
-mod support;
-
 use bytes::{Bytes, BytesMut};
 use rondo_protocol::causality::{ActorId, Dot, Hlc, Incarnation, VersionVector};
 use rondo_protocol::effect::{Effect, Record};
@@ -14,6 +12,8 @@ use rondo_protocol::shard_core::{Boot, ShardCore};
 use rondo_protocol::ticket::{Lsn, Ticket};
 use rondo_protocol::view::Keyspace;
 use rondo_protocol::wire::peer::{PeerMessage, Stamp};
+
+use crate::support;
 
 /// 2026-09-21.
 const NOW: Now = Now { instant: Instant(1_000_000_000), wall: Hlc(1_790_000_000_000 << 16) };

@@ -1,7 +1,5 @@
 //! A replica that has missed a change of a register is told of a node that has it, however the coordinator notices.
 
-mod support;
-
 use core::time::Duration;
 use std::sync::Arc;
 
@@ -16,7 +14,9 @@ use rondo_protocol::wire::peer::{PeerMessage, Stamp};
 use rondo_protocol::wire::reply::{DataReply, Refusal};
 use rondo_protocol::wire::request::{Action, Change, Condition, DataRequest, RequestOptions};
 use rondo_protocol::{Effect, Event};
-use support::SmallShard;
+
+use crate::support;
+use crate::support::SmallShard;
 
 const NOW: Now = Now { instant: Instant(5_000_000), wall: Hlc(1000 << 16) };
 

@@ -1,8 +1,6 @@
 //! A coordinator makes the changes that wait for one register together, and each of them once, whatever becomes of its
 //! attempts.
 
-mod support;
-
 use core::time::Duration;
 use std::sync::Arc;
 
@@ -20,7 +18,9 @@ use rondo_protocol::wire::peer::{PeerMessage, Stamp};
 use rondo_protocol::wire::reply::{DataReply, Refusal};
 use rondo_protocol::wire::request::{Action, Change, Condition, DataRequest, RequestOptions};
 use rondo_protocol::{Effect, Event};
-use support::SmallShard;
+
+use crate::support;
+use crate::support::SmallShard;
 
 const NOW: Now = Now { instant: Instant(5_000_000), wall: Hlc(1000 << 16) };
 

@@ -1,7 +1,5 @@
 //! The votes of a replica on a register: none before it is durable, and none against a promise.
 
-mod support;
-
 use rondo_protocol::causality::{ActorId, Ballot, Dot, Hlc};
 use rondo_protocol::node::NodeId;
 use rondo_protocol::now::{Instant, Now};
@@ -15,7 +13,9 @@ use rondo_protocol::wire::peer::{PeerMessage, Stamp};
 use rondo_protocol::wire::request::{Action, Change, Condition, DataRequest, RequestOptions};
 use rondo_protocol::{Effect, Event};
 use std::sync::Arc;
-use support::SmallShard;
+
+use crate::support;
+use crate::support::SmallShard;
 
 const NOW: Now = Now { instant: Instant(5_000_000), wall: Hlc(1000 << 16) };
 

@@ -1,7 +1,5 @@
 //! A shard that refuses requests for all keys reports the trouble that is the cause.
 
-mod support;
-
 use core::time::Duration;
 
 use bytes::Bytes;
@@ -18,7 +16,9 @@ use rondo_protocol::wire::refusal_cause::Cause;
 use rondo_protocol::wire::reply::{DataReply, Refusal};
 use rondo_protocol::wire::request::{DataRequest, Level, RequestOptions};
 use rondo_protocol::{Effect, Event};
-use support::SmallShard;
+
+use crate::support;
+use crate::support::SmallShard;
 
 const NOW: Now = Now { instant: Instant(5_000_000), wall: Hlc(3_600_000 << 16) };
 

@@ -13,8 +13,8 @@ use tokio::time::timeout;
 
 use super::refusal;
 use super::rights::{Needed, needed, option_of};
-use crate::limits::{ADMIN_REQUEST_WITHIN, ADMIN_REQUESTS_MAX, ORDER_BYTES_MAX};
 use crate::http_server::{Arrival, Caller, HttpEntrance, LOGIN_SCHEME, status_of, tell_order};
+use crate::limits::{ADMIN_REQUEST_WITHIN, ADMIN_REQUESTS_MAX, ORDER_BYTES_MAX};
 
 /// The guard of one route.
 #[derive(Clone)]

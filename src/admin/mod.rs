@@ -40,12 +40,12 @@ use rondo_shards::Node;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use crate::api::RestTotals;
+use crate::http_server::{self, HttpEntrance, Listener, ListenerLimits, USERS_PATH};
 use crate::jobs::Jobs;
 use crate::limits::{ADMIN_HEAD_BYTES_MAX, ADMIN_PENDING, ADMIN_REQUEST_WITHIN, HISTORY_INTERVAL};
-use crate::http_server::{self, HttpEntrance, Listener, ListenerLimits, USERS_PATH};
 use crate::logging::LogLevels;
 use crate::page::{Memory, look_up, page, parse_query};
-use crate::api::RestTotals;
 use crate::supervisor::{Lifecycle, LifecycleStage};
 pub(crate) use authorities::pem_of;
 use guard::{Guard, RouteGuard, UnderstoodOrder};

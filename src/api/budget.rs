@@ -19,8 +19,8 @@ use tokio::time::timeout;
 
 use super::transfers::{Transfers, UnderWay};
 use super::{Patience, Problem, RestTotals};
-use crate::limits::{REST_LEFTOVER_BYTES_MAX, REST_LEFTOVER_WITHIN};
 use crate::http_server::HangUp;
+use crate::limits::{REST_LEFTOVER_BYTES_MAX, REST_LEFTOVER_WITHIN};
 
 /// The free part of [`HTTP_BYTES_MAX`], and the transfers that hold the rest.
 pub(super) struct Budget {

@@ -28,14 +28,14 @@ use rondo_client::Client;
 use rondo_protocol::access::{Action, Principal};
 use tokio::sync::oneshot;
 
-use crate::limits::{REST_BODY_WITHIN, REST_HEAD_BYTES_MAX, REST_IDLE_MAX, REST_PENDING, REST_SLOW_AFTER};
 use crate::http_server::{self, Caller, HttpEntrance, ListenerLimits, credentials};
+use crate::limits::{REST_BODY_WITHIN, REST_HEAD_BYTES_MAX, REST_IDLE_MAX, REST_PENDING, REST_SLOW_AFTER};
 use crate::supervisor::Lifecycle;
-pub(crate) use rest::address::percent_decode;
 use budget::{Budget, Incoming};
 use clients::Clients;
 use grpc::{Services, is_for_grpc};
 use problem::Problem;
+pub(crate) use rest::address::percent_decode;
 pub(crate) use totals::RestTotals;
 
 #[derive(Debug)]

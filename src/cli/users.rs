@@ -11,8 +11,8 @@ use super::admin_port::find;
 use super::text::parse_address;
 use super::{AdminTarget, Exit, Failure, Fields, Outcome, Table, eprint_line, show};
 use crate::cli::http_client::{self, AdminAddress, HttpAnswer};
-use crate::limits::HTTP_WITHIN;
 use crate::http_server::USERS_PATH;
+use crate::limits::HTTP_WITHIN;
 
 const CA_PATH: &str = "/admin/ca";
 /// Pause between two looks at the authorities that a node knows. A node learns of new ones within some milliseconds.
@@ -116,7 +116,8 @@ impl UserArguments {
             "do": what, "name": self.name, "admin": self.admin, "monitor": self.monitor, "read": self.read, "write": self.write,
         });
         let admin = find(self.admin_port.as_ref(), &self.addr)?;
-        known(&admin, http_client::post(&admin, USERS_PATH, &order)?).and_then(|answer| http_client::outcome_of(&admin, &answer))
+        known(&admin, http_client::post(&admin, USERS_PATH, &order)?)
+            .and_then(|answer| http_client::outcome_of(&admin, &answer))
     }
 }
 

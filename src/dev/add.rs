@@ -7,8 +7,8 @@ use serde_json::{Value, json};
 use super::child::Child;
 use super::plan::Plan;
 use super::{stay, stop_all, wait_until_well};
-use crate::cli::{Exit, Failure, Fields, Outcome, eprint_line};
 use crate::cli::http_client;
+use crate::cli::{Exit, Failure, Fields, Outcome, eprint_line};
 use crate::limits::DEV_READY_WITHIN;
 use crate::signals::{self, Hangup};
 

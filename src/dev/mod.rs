@@ -13,9 +13,9 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
+use crate::cli::http_client;
 use crate::cli::{Exit, Failure, Outcome, Table, eprint_line};
 use crate::config::usable_cores;
-use crate::cli::http_client;
 use crate::limits::{DEV_NODES_MAX, DEV_READY_WITHIN, DEV_STOP_WITHIN, SUPERVISOR_INTERVAL};
 use crate::logging::{self, LogFormat};
 use crate::signals::{self, Hangup};

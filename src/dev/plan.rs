@@ -10,9 +10,9 @@ use std::path::{Path, PathBuf};
 use serde_json::json;
 
 use super::DevArguments;
+use crate::cli::http_client::AdminAddress;
 use crate::cli::{Exit, Failure};
 use crate::config::keys::Keys;
-use crate::cli::http_client::AdminAddress;
 use crate::limits::{CLIENT_PORT, DEV_NODES_MAX, REDIS_PORT};
 
 #[derive(Debug)]

@@ -12,8 +12,8 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use rondo_shards::NodeStatus;
 
-use crate::jobs::Totals;
 use crate::api::RestTotals;
+use crate::jobs::Totals;
 use catalogue::AREAS;
 pub(crate) use family::Format;
 pub(crate) use page::page;

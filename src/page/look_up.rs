@@ -17,9 +17,9 @@ use rondo_shards::Node;
 use serde_json::{Value, json};
 
 use crate::admin::{Refusal, refusal, silent};
+use crate::api::percent_decode;
 use crate::cli::text::set_bytes;
 use crate::metrics::refusal_word;
-use crate::api::percent_decode;
 
 /// Keyspace and key of a query.
 pub(crate) fn parse_query(uri: &Uri) -> Result<(Vec<u8>, Vec<u8>), Refusal> {

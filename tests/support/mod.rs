@@ -2,8 +2,6 @@
 //!
 //! A test owns its cluster; when it ends, however it ends, its processes are ended too, by their ids.
 
-#![expect(dead_code, reason = "each test binary uses its own part of this module")]
-
 pub mod account;
 pub mod archive;
 mod ask;
@@ -14,6 +12,7 @@ pub mod eavesdrop;
 pub mod http;
 pub mod prometheus;
 pub mod python;
+#[expect(dead_code, reason = "the tests of `rondo-shards` use the rest")]
 pub mod raw;
 pub mod redis;
 mod skip;

@@ -41,11 +41,14 @@ pub fn run(options: &CiOptions) -> Result<(), String> {
         // All members, for the same choice of features: only the library's bindings and the storage are compiled again.
         (
             "rocksdb as an engine",
-            "cargo test --workspace --features rondo-storage/rocksdb --test runs --test sorted_store --test sorted_store_model \
-             --test sorted_store_crash -- --skip sled_ --skip lsm_ --skip every_power_cut --skip a_flipped_bit",
+            "cargo test --workspace --features rondo-storage/rocksdb --test storage -- runs:: sorted_store:: \
+             sorted_store_model:: sorted_store_crash:: --skip sled_ --skip lsm_ --skip every_power_cut --skip a_flipped_bit",
         ),
         // Each target over its seeds and some thousand changes of each, on the stable compiler.
-        ("fuzz targets, as plain tests", "cargo test --manifest-path tests/fuzz/Cargo.toml --lib --no-default-features"),
+        (
+            "fuzz targets, as plain tests",
+            "cargo test --manifest-path tests/fuzz/Cargo.toml --lib --no-default-features",
+        ),
         ("formatting", "cargo fmt --all --check"),
         ("clippy", "cargo clippy --workspace --all-targets -q -- -D warnings"),
         ("documentation", "cargo doc --workspace --no-deps -q --config build.rustdocflags=[\"-Dwarnings\"]"),

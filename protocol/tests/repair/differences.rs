@@ -16,8 +16,8 @@ use rondo_protocol::view::{ConflictPolicy, Keyspace};
 use rondo_protocol::wire::peer::{PeerMessage, Stamp};
 use rondo_protocol::{Effect, Effects, Event, ShardCore};
 
-use super::support;
 use super::world::{Shape, World, key, largest, version};
+use crate::support;
 
 const OBJECTS: usize = 20_000;
 const OBJECT_BYTES: usize = 500;

@@ -26,7 +26,7 @@ use rondo_protocol::wire::reply::DataReply;
 use rondo_protocol::wire::request::{DataRequest, Level, RequestOptions};
 use rondo_protocol::wire::{PeerFrame, PeerVersion, decode_peer, encode_envelope, next_frame};
 
-use super::support::{self, peer};
+use crate::support::{self, peer};
 
 pub(crate) const START_MILLIS: u64 = 1_700_000_000_000;
 /// The limits of a page of a scan.

@@ -43,8 +43,8 @@ use rondo_protocol::wire::peer::{FetchAnswer, PeerMessage, Stamp};
 use rondo_protocol::wire::reply::{DataReply, Receipt, Refusal};
 use rondo_protocol::wire::request::{DataRequest, Level, QuorumKind, RequestOptions};
 
-use super::support;
 use super::words::Names;
+use crate::support;
 
 const WALL_START_MILLIS: u64 = 1_700_000_000_000;
 

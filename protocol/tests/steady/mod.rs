@@ -14,10 +14,9 @@ use rondo_protocol::view::{ConflictPolicy, Keyspace};
 use rondo_protocol::wire::peer::{FetchAnswer, PeerMessage, Stamp};
 use rondo_protocol::wire::reply::DataReply;
 use rondo_protocol::wire::request::{DataRequest, Level, RequestOptions};
-use support::SmallShard;
 
-#[path = "../support/mod.rs"]
-mod support;
+use crate::support;
+use crate::support::SmallShard;
 
 /// A core, its store, its client and its peers.
 pub(crate) struct Steady {

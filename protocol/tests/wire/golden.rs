@@ -1,13 +1,13 @@
 //! Compares the encoding of each message with its golden file.
 //!
-//! `RONDO_GOLDEN_WRITE=1 cargo test -p rondo-protocol --test wire` writes missing files, and never overwrites one.
+//! `RONDO_GOLDEN_WRITE=1 cargo test -p rondo-protocol --test protocol wire::` writes missing files, and never overwrites one.
 //! Until the first release a file is deleted by hand when its format changes. After that, a changed format gets a new
 //! version and new files, and the old ones stay.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use crate::samples::{Meaning, STAMP, Sample, frame_of, gossip_with, samples};
+use super::samples::{Meaning, STAMP, Sample, frame_of, gossip_with, samples};
 use rondo_protocol::deadline::RemoteClock;
 use rondo_protocol::ring::ObjectKey;
 use rondo_protocol::wire::peer::PeerMessage;

@@ -11,7 +11,7 @@ use rondo_protocol::wire::frame::{FRAME_VERSION, MAGIC};
 use rondo_protocol::wire::reply::{DataReply, Refusal};
 use rondo_protocol::wire::*;
 
-use crate::samples::{HLC_1, HLC_2, client_samples, frame_of, key, object, receipt, samples};
+use super::samples::{HLC_1, HLC_2, client_samples, frame_of, key, object, receipt, samples};
 
 /// Decodes `body` as every kind of message. No decoder may panic.
 fn decode_as_all(body: &Bytes) {

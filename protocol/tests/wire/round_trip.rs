@@ -5,7 +5,7 @@ use core::time::Duration;
 use proptest::collection::vec;
 use proptest::prelude::*;
 
-use crate::samples::{context, frame_of, object, peer_hello, samples};
+use super::samples::{context, frame_of, object, peer_hello, samples};
 use rondo_protocol::causality::Hlc;
 use rondo_protocol::deadline::{Deadline, RemoteClock};
 use rondo_protocol::limits::{BATCH_ITEMS_MAX, FRAME_BODY_BYTES_MAX, PEER_BODY_BYTES_MAX, VALUE_BYTES_MAX};

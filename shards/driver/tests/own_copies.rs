@@ -1,7 +1,5 @@
 //! Gets that are answered from memory at once, beside the same gets as operations.
 
-mod support;
-
 use core::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -18,7 +16,8 @@ use rondo_protocol::wire::request::{DataRequest, Level, RequestOptions};
 use rondo_protocol::wire::{encode_own_copy, next_frame};
 use rondo_protocol::{ClientRequest, Event};
 use rondo_storage::StdDisk;
-use support::{NOW, end_turn, key, open, replicate};
+
+use crate::support::{NOW, end_turn, key, open, replicate};
 
 fn ask(shard: &mut Shard, request: DataRequest, out: &mut Outputs) {
     let (origin, principal) = (Origin(1, 0), Principal::Anonymous);

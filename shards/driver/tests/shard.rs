@@ -1,7 +1,5 @@
 //! What a shard does at the end of its log and of its store thread.
 
-mod support;
-
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -18,7 +16,8 @@ use rondo_protocol::wire::reply::{DataReply, Refusal};
 use rondo_protocol::wire::request::{DataRequest, RequestOptions};
 use rondo_protocol::{ClientRequest, Event};
 use rondo_storage::{Lsn, StoreAnswer, StoreRequest, run_ready};
-use support::{NOW, end_turn, key, message, object_of_b, open, replicate};
+
+use crate::support::{NOW, end_turn, key, message, object_of_b, open, replicate};
 
 /// A key that only the sorted store may hold.
 const COLD: &str = "cold";

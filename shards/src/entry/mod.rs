@@ -24,12 +24,12 @@ use rondo_protocol::topology::{Member, Topology};
 use rondo_protocol::wire::{PeerJoin, PeerReject, RejectReason};
 use rondo_storage::disk_number;
 
-use crate::node::boot::listen_on;
-use crate::security::cluster_proof::ClusterProof;
 use crate::config::NodeConfig;
-use crate::node::directory::{OnStep, StartStep};
 use crate::limits::{JOIN_AGAIN_AFTER, NAME_FREE_WITHIN};
+use crate::node::boot::listen_on;
+use crate::node::directory::{OnStep, StartStep};
 use crate::node::start_error::{StartError, contradiction};
+use crate::security::cluster_proof::ClusterProof;
 use crate::security::tls::NodeTls;
 pub(crate) use new_disk::take_place;
 use newcomer::{JoinAnswer, Newcomer};

@@ -10,11 +10,11 @@ use rondo_protocol::topology::{Change, Member, Topology};
 use rondo_protocol::wire::{PeerJoin, PeerReject, RejectReason};
 
 use super::newcomer::{JoinAnswer, Newcomer};
-use crate::security::cluster_proof::ClusterProof;
 use crate::config::NodeConfig;
-use crate::node::directory::{OnStep, StartStep};
 use crate::limits::{JOIN_AGAIN_AFTER, NAME_FREE_WITHIN, OTHERS_HEARD_WITHIN};
+use crate::node::directory::{OnStep, StartStep};
 use crate::node::start_error::{StartError, contradiction};
+use crate::security::cluster_proof::ClusterProof;
 use crate::security::tls::NodeTls;
 
 /// Returns the topology with which this member starts: the latest one that other members know, or `known`. `disk` is the number of its data

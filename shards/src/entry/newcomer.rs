@@ -12,8 +12,8 @@ use rondo_protocol::topology::Topology;
 use rondo_protocol::wire::{PeerFrame, PeerJoin, PeerReject, PeerVersion, RejectReason, decode_peer, next_frame};
 use rustls::{ClientConnection, ServerConnection, StreamOwned};
 
-use crate::security::cluster_proof::{BINDING_LABEL, ClusterProof};
 use crate::limits::{ASKED_AT_ONCE, HELLO_HEARD_WITHIN, JOIN_AGAIN_AFTER, JOIN_ANSWER_WITHIN};
+use crate::security::cluster_proof::{BINDING_LABEL, ClusterProof};
 use crate::security::tls::{FIRST_BYTE, NodeTls, peer_key};
 
 /// The answer of one of the named nodes.

@@ -13,9 +13,9 @@ use rondo_protocol::access::NodeKey;
 use rustls::{ClientConnection, Connection, InvalidMessage, ServerConfig, ServerConnection};
 
 use super::pieces::{Pieces, append, pieces_of};
-use crate::security::cluster_proof::{BINDING_LABEL, Binding};
 use crate::limits::{RECORD_BYTES_MAX, SEALED_BYTES_MAX, SEALED_READ_BYTES_MAX, SEALED_READ_BYTES_MIN};
 use crate::runtime::Stream;
+use crate::security::cluster_proof::{BINDING_LABEL, Binding};
 use crate::security::tls::{self, FIRST_BYTE};
 
 #[derive(Debug)]

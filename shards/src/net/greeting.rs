@@ -23,8 +23,8 @@ use super::peers::Dial;
 use super::reader::{Source, read_loop};
 use super::{Channel, Socket};
 use crate::limits::LINK_DIAL_LIMIT;
-use crate::shard::reactor::{Reactor, SharedReactor};
 use crate::runtime::{Stream, sleep, spawn_detached};
+use crate::shard::reactor::{Reactor, SharedReactor};
 
 /// Bytes that are read at once until a peer has answered a greeting. Most answers are shorter.
 const ANSWER_READ_BYTES: usize = 512;

@@ -26,11 +26,11 @@ use super::greeting::encoded;
 use super::listener::ListenerKind;
 use super::reader::{Next, Source};
 use super::{Channel, Socket};
-use crate::security::cluster_proof::ClusterProof;
 use crate::limits::{AUDIT_REFUSALS_PER_SECOND, PENDING};
+use crate::runtime::Stream;
+use crate::security::cluster_proof::ClusterProof;
 use crate::shard::mesh::{FirstMessage, HandedConnection};
 use crate::shard::reactor::Reactor;
-use crate::runtime::Stream;
 
 /// Connections that are not identified yet.
 #[derive(Debug)]

@@ -6,8 +6,8 @@ use std::io;
 
 use super::read_loop;
 use crate::limits::ACCEPT_RETRY_AFTER;
-use crate::shard::reactor::SharedReactor;
 use crate::runtime::{Listener, sleep, spawn_detached};
+use crate::shard::reactor::SharedReactor;
 use rondo_driver::Phase;
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]

@@ -17,8 +17,8 @@ use rondo_protocol::wire::peer::{PeerMessage, Stamp};
 use super::Socket;
 use super::reader::{Next, Source};
 use super::socket::Traffic;
-use crate::shard::reactor::Reactor;
 use crate::runtime::Notify;
+use crate::shard::reactor::Reactor;
 use crate::status::LinkStatus;
 use crate::status::watch::PeerReport;
 

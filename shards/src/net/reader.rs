@@ -11,8 +11,8 @@ use rondo_protocol::ticket::Ticket;
 
 use super::Socket;
 use super::handshake::Arrival;
-use crate::shard::reactor::{Reactor, SharedReactor};
 use crate::runtime::yield_if_needed;
+use crate::shard::reactor::{Reactor, SharedReactor};
 
 /// The connection that a task reads.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -11,9 +11,9 @@ use rondo_protocol::view::Keyspace;
 
 use super::reader::Source;
 use super::{Channel, Socket};
+use crate::runtime::Stream;
 use crate::shard::mesh::{FIRST_SHARD, FirstMessage, WaitForRoom};
 use crate::shard::reactor::Reactor;
-use crate::runtime::Stream;
 
 /// The name of Redis clients among those without a login.
 const CLIENT_NAME: &str = "redis";

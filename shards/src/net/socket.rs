@@ -14,10 +14,10 @@ use rondo_driver::Outgoing;
 use rondo_protocol::access::NodeKey;
 
 use super::channel::{Channel, TlsBuffers};
-use crate::security::anonymous_clients::Connected;
-use crate::security::cluster_proof::Binding;
 use crate::limits::{OUTBOX_BYTES_MAX, OUTBOXES_BYTES_MAX};
 use crate::runtime::Stream;
+use crate::security::anonymous_clients::Connected;
+use crate::security::cluster_proof::Binding;
 
 /// Byte counts over all sockets of one kind.
 #[derive(Debug, Default)]

@@ -16,9 +16,9 @@ use socket2::{Domain, Protocol, Socket, Type};
 
 use crate::config::{NodeConfig, RedisPort};
 use crate::limits::{PORT_FREE_WITHIN, PORT_LOOK_INTERVAL};
-use crate::shard::maintenance::Maintenance;
 use crate::net::notice_vanished_peers;
 use crate::node::start_error::StartError;
+use crate::shard::maintenance::Maintenance;
 
 /// Connections that the kernel queues until they are accepted.
 const BACKLOG: i32 = 1024;

@@ -9,8 +9,8 @@ use rondo_driver::calls::{Call, CallAnswer, CallFailure, CallerTicket};
 use rondo_protocol::node::NodeId;
 
 use crate::limits::CALLS_WAITING_MAX;
-use crate::shard::mesh::{FIRST_SHARD, WaitForRoom};
 use crate::node::Node;
+use crate::shard::mesh::{FIRST_SHARD, WaitForRoom};
 use crate::shard::reactor::Reactor;
 
 /// A call from another node or this one.

@@ -4,8 +4,8 @@ use core::ops::ControlFlow;
 
 use rondo_storage::{NodeDir, NodeDirOptions, RelayoutError, RelayoutOptions, WalLimits, relayout};
 
-use crate::node::boot::{salt, unix_time};
 use crate::config::NodeConfig;
+use crate::node::boot::{salt, unix_time};
 use crate::node::start_error::StartError;
 
 /// The progress of a starting node.

@@ -11,9 +11,9 @@ use flume::{RecvTimeoutError, Sender};
 use rondo_protocol::node::ShardIndex;
 use rondo_storage::{Hold, HoldState};
 
-use crate::shard::free_space::FreeSpace;
 use crate::limits::LOCK_LOOK_INTERVAL;
 use crate::node::start_error::ShardFailure;
+use crate::shard::free_space::FreeSpace;
 
 /// Ends the thread when dropped.
 #[derive(Debug)]

@@ -8,8 +8,8 @@ use rondo_protocol::ticket::Origin;
 use rondo_protocol::wire::reply::Refusal;
 
 use crate::limits::TELL_LIMIT;
-use crate::shard::mesh::WaitForRoom;
 use crate::node::Node;
+use crate::shard::mesh::WaitForRoom;
 
 /// What each replica holds, or why no replica was asked.
 pub type KeyInspected = Result<Vec<Holding>, Refusal>;

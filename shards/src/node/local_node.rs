@@ -12,14 +12,14 @@ use rondo_protocol::node::NodeId;
 use rondo_protocol::topology::{Member, Topology};
 use rondo_protocol::wire::AdminPort;
 
-use crate::security::anonymous_clients::AnonymousClients;
-use crate::node::calls::CallQueue;
-use crate::security::certificate::ServerCertificate;
 use crate::clock::Clock;
-use crate::security::cluster_proof::ClusterProof;
 use crate::config::NodeConfig;
+use crate::node::calls::CallQueue;
 use crate::node::preflight::connections_max;
 use crate::node::start_error::{StartError, contradiction};
+use crate::security::anonymous_clients::AnonymousClients;
+use crate::security::certificate::ServerCertificate;
+use crate::security::cluster_proof::ClusterProof;
 use crate::security::tls::NodeTls;
 
 #[derive(Debug)]

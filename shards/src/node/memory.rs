@@ -13,8 +13,8 @@ use rondo_storage::StoreLimits;
 use rondo_storage::limits::BATCH_BYTES_MAX;
 
 use crate::config::NodeConfig;
-use crate::node::control_group::{Limit, limit_files, own_groups, read_limit};
 use crate::limits::OUTBOXES_BYTES_MAX;
+use crate::node::control_group::{Limit, limit_files, own_groups, read_limit};
 
 /// Memory of a sorted store besides the cache of its index, in bytes: buffers, the entries of a run being written (twice, as one may be a
 /// merge), and the directories of all runs.

@@ -5,9 +5,9 @@ use std::net::SocketAddr;
 use rondo_storage::may_pass;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-use crate::node::boot::bind_patiently;
 use crate::config::NodeConfig;
 use crate::limits::{DESCRIPTORS_BESIDE_CONNECTIONS, MEMORY_LOCKED_BYTES_MIN, PENDING};
+use crate::node::boot::bind_patiently;
 use crate::runtime;
 
 /// Connections per shard without which a node does not start.

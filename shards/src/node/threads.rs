@@ -4,8 +4,8 @@ use flume::{Receiver, Sender};
 use rondo_protocol::node::ShardIndex;
 
 use crate::limits::TELL_LIMIT;
-use crate::shard::mesh::WaitForRoom;
 use crate::node::Node;
+use crate::shard::mesh::WaitForRoom;
 use crate::shard::reactor::Reactor;
 
 impl Node {

@@ -18,16 +18,16 @@ use rondo_protocol::topology::{Change, DurableState, Member, Topology, Undecided
 use rondo_protocol::view::ClusterView;
 use rondo_storage::{Identity, read_topology, write_topology};
 
-use crate::security::certificate::ServerCertificate;
 use crate::config::NodeConfig;
-use crate::node::directory::OnStep;
 use crate::entry::{self, Entered, FoundingOrder};
 use crate::limits::TELL_LIMIT;
-use crate::shard::mesh::{FIRST_SHARD, Mesh, WaitForRoom};
 use crate::node::Node;
-use crate::shard::reactor::Reactor;
+use crate::node::directory::OnStep;
 use crate::node::start_error::{StartError, contradiction};
+use crate::security::certificate::ServerCertificate;
 use crate::security::tls::NodeTls;
+use crate::shard::mesh::{FIRST_SHARD, Mesh, WaitForRoom};
+use crate::shard::reactor::Reactor;
 
 /// For the thread that persists the topology.
 #[derive(Debug)]

@@ -14,9 +14,9 @@ use rondo_protocol::trouble::Troubles;
 use rondo_protocol::wire::SyncState;
 
 use crate::limits::{PART_INTERVAL, REPORT_INTERVAL, SLOW_REQUESTS_INTERVAL};
+use crate::runtime::{Rest, sleep};
 use crate::shard::mesh::{FIRST_SHARD, WaitForRoom};
 use crate::shard::reactor::{Reactor, SharedReactor};
-use crate::runtime::{Rest, sleep};
 use crate::shard::slow_requests;
 use crate::status::watch::ShardReport;
 

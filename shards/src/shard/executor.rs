@@ -13,14 +13,14 @@ use rondo_protocol::topology::DurableState;
 use rondo_protocol::view::ClusterView;
 use rondo_storage::{FETCHED_TOGETHER_MAX, WalLimits};
 
-use crate::shard::beat::beat_loop;
-use crate::node::boot::OpenShard;
 use crate::limits::INBOX_BATCHES_A_TURN;
+use crate::net::{Port, Source, accept_loop, dial_loop, read_loop};
+use crate::node::boot::OpenShard;
+use crate::runtime::{Listener, ThreadDisk, spawn_detached, yield_if_needed};
+use crate::shard::beat::beat_loop;
 use crate::shard::log_loop::log_loop;
 use crate::shard::mesh::{Inbound, Inbox, MeshReply};
-use crate::net::{Port, Source, accept_loop, dial_loop, read_loop};
 use crate::shard::reactor::{Reactor, ReactorParts, SharedReactor, turn_loop};
-use crate::runtime::{Listener, ThreadDisk, spawn_detached, yield_if_needed};
 
 /// Everything that an executor needs to start.
 #[derive(Debug)]

@@ -2,8 +2,8 @@
 
 use rondo_driver::{LogDone, ShardLog};
 
-use crate::shard::reactor::{Reactor, SharedReactor};
 use crate::runtime::ThreadDisk;
+use crate::shard::reactor::{Reactor, SharedReactor};
 
 /// Runs until the shard has ended. Returns true if everything appended is durable.
 pub(crate) async fn log_loop(reactor: SharedReactor, mut log: ShardLog<ThreadDisk>) -> bool {

@@ -16,9 +16,9 @@ use rondo_protocol::node::ShardIndex;
 use rondo_protocol::ticket::Origin;
 use rondo_protocol::wire::reply::DataReply;
 
-use crate::security::anonymous_clients::Connected;
 use crate::limits::{INBOX_BATCHES_MAX, MESH_BATCH_ITEMS_FIRST, REPLY_BATCHES_MAX, TELL_LIMIT};
 use crate::net::Channel;
+use crate::security::anonymous_clients::Connected;
 use crate::shard::reactor::Reactor;
 
 /// The core with the control part of the node: gossip, the topology agreement, and calls between nodes.

@@ -24,23 +24,23 @@ use rondo_protocol::now::Now;
 use rondo_protocol::ring::{ObjectKey, shard_of};
 use rondo_storage::{FETCHED_TOGETHER_MAX, StoreRequest, StoreThread};
 
-use crate::shard::beat::Beats;
-use crate::node::calls::{CallOutcome, IncomingCall};
-use crate::status::catch_up::CatchUp;
-use crate::status::counters::Counters;
-use crate::shard::free_space::FreeSpace;
-use crate::node::key_inspection::KeyInspected;
 use crate::limits::{LONG_TURN, PEER_UNSENT_BYTES_MAX, TURN_BYTES_MAX, TURN_REQUESTS_MAX};
-use crate::shard::load::Load;
-use crate::node::local_node::LocalNode;
-use crate::shard::losses::Losses;
-use crate::shard::maintenance::Maintenance;
-use crate::shard::mesh::{Mesh, MeshReply};
 use crate::net::{Arrivals, ClientSockets, Peers, Socket};
-use crate::runtime::Notify;
+use crate::node::calls::{CallOutcome, IncomingCall};
+use crate::node::key_inspection::KeyInspected;
+use crate::node::local_node::LocalNode;
 use crate::node::scripts::ScriptThread;
 use crate::node::threads::WaitingThreads;
 use crate::node::topology::{ChangeOutcome, TopologyTask};
+use crate::runtime::Notify;
+use crate::shard::beat::Beats;
+use crate::shard::free_space::FreeSpace;
+use crate::shard::load::Load;
+use crate::shard::losses::Losses;
+use crate::shard::maintenance::Maintenance;
+use crate::shard::mesh::{Mesh, MeshReply};
+use crate::status::catch_up::CatchUp;
+use crate::status::counters::Counters;
 use crate::status::watch::ShardWatch;
 
 /// Everything that one core owns.

@@ -13,8 +13,8 @@ use rondo_protocol::wire::gossip::NodeState;
 use rondo_storage::DiskCondition;
 
 use crate::node::Node;
-use crate::status::{MemberSaid, NodeStatus, PeerStatus, ShardStatus, StoreStatus};
 use crate::status::watch::ShardReport;
+use crate::status::{MemberSaid, NodeStatus, PeerStatus, ShardStatus, StoreStatus};
 
 impl Node {
     pub fn status(&self) -> NodeStatus {

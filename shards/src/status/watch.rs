@@ -19,9 +19,9 @@ use rondo_protocol::trouble::{Trouble, Troubles};
 use rondo_protocol::wire::SyncState;
 use rondo_storage::{DiskReport, StoreStats};
 
-use crate::status::counters::Counters;
 use crate::limits::SHARD_SILENT_AFTER;
 use crate::status::LinkStatus;
+use crate::status::counters::Counters;
 
 /// The shared state of one shard.
 #[derive(Debug)]

@@ -3,12 +3,11 @@
 //! The states are enumerated, not rolled, as far as they are few: unsynced writes lost, kept, or torn by sectors; names
 //! before or after each change since their directory was synced; lengths before or after. Recovery itself is cut short, too.
 
-mod support;
-
 use rondo_storage::{Lsn, Manifest, MemorySortedStore, SortedStore, run_ready};
-use support::life::{Life, Mark, after_power_cut, eventful, power_cuts, read_all};
-use support::traced::{Files, TracedDisk};
-use support::{Dice, Shard, small_options, stride};
+
+use crate::support::life::{Life, Mark, after_power_cut, eventful, power_cuts, read_all};
+use crate::support::traced::{Files, TracedDisk};
+use crate::support::{Dice, Shard, small_options, stride};
 
 /// States below which the enumeration has not done its work.
 const STATES_MIN: usize = 4_000;

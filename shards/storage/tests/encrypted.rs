@@ -1,27 +1,17 @@
 //! The suites of recovery, power cuts and relayout once more, on encrypted files: `rondo_storage::testing` names a cluster key for this
 //! program.
 
-#![expect(clippy::duplicate_mod, reason = "each suite brings the support that it has as a program of its own")]
-
-#[path = "crash_states.rs"]
 mod crash_states;
-#[path = "full_disk.rs"]
+#[expect(dead_code, reason = "the other suites use the rest")]
+mod engines;
 mod full_disk;
-#[path = "lost_files.rs"]
 mod lost_files;
-#[path = "new_directory.rs"]
 mod new_directory;
-#[path = "read_errors.rs"]
 mod read_errors;
-#[path = "recovery.rs"]
 mod recovery;
-#[path = "relayout.rs"]
 mod relayout;
-#[path = "reuse.rs"]
 mod reuse;
-#[path = "runs.rs"]
 mod runs;
-#[path = "sorted_store_crash.rs"]
 mod sorted_store_crash;
 mod support;
 

@@ -1,16 +1,14 @@
 //! On a full disk deletes make room: whatever fits is done, the rest when it fits, and no power cut meanwhile loses anything.
 
-mod engines;
-mod support;
-
 use bytes::Bytes;
-use engines::{GONE_LAST, large, set_purge_rule};
 use rondo_storage::testing::table_of;
 use rondo_storage::{Lsn, RunStore, SortedEntry, SortedStore, SortedStoreError, write_checkpoint};
 use std::collections::BTreeMap;
-use support::life::power_cuts;
-use support::traced::{Files, TracedDisk};
-use support::{Dice, stride};
+
+use crate::engines::{GONE_LAST, large, set_purge_rule};
+use crate::support::life::power_cuts;
+use crate::support::traced::{Files, TracedDisk};
+use crate::support::{Dice, stride};
 
 const DISK_BYTES: usize = 3 << 20;
 /// What the reserve of the log lends.

@@ -1,17 +1,16 @@
 //! The files of a shard, byte for byte: what this version writes, and what it must go on reading.
 //!
 //! A golden file has a line for each sixteen bytes that are not all zero, and its length at the end. To write them anew after
-//! the format got a new version (the old ones stay, under their own names): `RONDO_GOLDEN=write cargo test -p rondo-storage --test golden`.
-
-mod support;
+//! the format got a new version (the old ones stay, under their own names): `RONDO_GOLDEN=write cargo test -p rondo-storage --test storage golden::`.
 
 use bytes::Bytes;
 use rondo_storage::testing::table_of;
 use rondo_storage::{LogRecord, Lsn, MemorySortedStore, RunStore, SortedEntry, write_checkpoint};
 use std::fs;
 use std::path::PathBuf;
-use support::traced::TracedDisk;
-use support::{Seen, Shard, small_options};
+
+use crate::support::traced::TracedDisk;
+use crate::support::{Seen, Shard, small_options};
 
 const SEGMENT: &str = "wal/0000000000000001.log";
 

@@ -1,13 +1,12 @@
 //! A shard whose sorted store is gone or rotten opens all the same, says what is missing, and never gives an old value; one whose
 //! index is another engine's misses nothing.
 
-mod support;
-
 use rondo_storage::{Engine, RecoverOptions, STORE_DIR, SortedStore, StdDisk, StoreLimits, WalLimits};
 use std::fs;
 use std::path::Path;
-use support::{Seen, Shard, small_options};
 use tempfile::TempDir;
+
+use crate::support::{Seen, Shard, small_options};
 
 type Opened = (Shard<StdDisk>, Box<dyn SortedStore>);
 

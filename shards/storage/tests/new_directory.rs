@@ -1,10 +1,9 @@
 //! A new directory holds nothing of what other replicas have, and says so until it was filled from them.
 
-mod support;
-
 use rondo_storage::{Delivery, Lsn, Manifest, MemorySortedStore, RecoverOptions, WoundCause, Wounds, run_ready};
-use support::traced::TracedDisk;
-use support::{Dice, Seen, Shard, small_options};
+
+use crate::support::traced::TracedDisk;
+use crate::support::{Dice, Seen, Shard, small_options};
 
 fn with_others() -> RecoverOptions {
     RecoverOptions { lacks_nothing: false, ..small_options() }

@@ -1,13 +1,12 @@
 //! The planted bugs are bugs: with them, the promises that the other tests check are broken.
 #![cfg(feature = "planted")]
 
-mod support;
-
 use rondo_storage::planted::{Planted, plant};
 use rondo_storage::{Lsn, MemorySortedStore};
-use support::power_cut::Change;
-use support::traced::TracedDisk;
-use support::{Shard, small_options};
+
+use crate::support::power_cut::Change;
+use crate::support::traced::TracedDisk;
+use crate::support::{Shard, small_options};
 
 #[test]
 fn a_torn_tail_accepted_brings_back_what_was_never_written_like_that() {

@@ -1,11 +1,10 @@
 //! Reads that fail: a bad sector costs what it held, and never the start.
 
-mod support;
-
 use rondo_storage::limits::PAGE_BYTES;
 use rondo_storage::{MemorySortedStore, RecoveryReport};
-use support::traced::TracedDisk;
-use support::{Seen, Shard, small_options};
+
+use crate::support::traced::TracedDisk;
+use crate::support::{Seen, Shard, small_options};
 
 const KEYS: u64 = 30;
 

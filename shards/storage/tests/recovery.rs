@@ -1,7 +1,5 @@
 //! What comes back after the power went: all that was acknowledged, or an error that says what is wrong.
 
-mod support;
-
 use proptest::prelude::*;
 use rondo_storage::{
     DiskTrouble, LogRecord, Lsn, MemorySortedStore, RecoverOptions, RecoveryReport, StorageError, WalLimits, Wounds,
@@ -9,8 +7,9 @@ use rondo_storage::{
 };
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
-use support::traced::TracedDisk;
-use support::{Dice, Seen, Shard, small_options, stride, token};
+
+use crate::support::traced::TracedDisk;
+use crate::support::{Dice, Seen, Shard, small_options, stride, token};
 
 fn object(seed: u64, bytes: usize) -> Vec<u8> {
     (0..bytes).map(|at| (seed as usize * 31 + at) as u8).collect()

@@ -1,7 +1,5 @@
 //! A data directory gets other shards, and every object comes along.
 
-mod support;
-
 use bytes::Bytes;
 use core::ops::ControlFlow;
 use rondo_storage::{
@@ -14,8 +12,9 @@ use std::fs;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use support::{Seen, Shard, small_options};
 use tempfile::TempDir;
+
+use crate::support::{Seen, Shard, small_options};
 
 const VNODE_BITS: u8 = 6;
 const LIMITS: StoreLimits = StoreLimits {

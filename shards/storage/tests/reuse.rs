@@ -1,12 +1,11 @@
 //! A segment whose file was one before: what stands behind its last batch is old, and must never count.
 
-mod support;
-
 use rondo_storage::limits::PAGE_BYTES;
 use rondo_storage::{MemorySortedStore, StorageError};
 use std::io::ErrorKind;
-use support::traced::TracedDisk;
-use support::{Seen, Shard, small_options};
+
+use crate::support::traced::TracedDisk;
+use crate::support::{Seen, Shard, small_options};
 
 fn object(key: u64) -> Vec<u8> {
     (0..300).map(|at| (key as usize * 31 + at) as u8).collect()

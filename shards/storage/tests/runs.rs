@@ -1,11 +1,7 @@
 //! What runs promise beyond other sorted stores: no power cut leaves anything but one of their flushes, a fault costs at most what
 //! it hits, and the index does not matter.
 
-mod engines;
-mod support;
-
 use bytes::Bytes;
-use engines::{FILTER_BYTES, GONE_AT_70, Home, get, large, set_purge_rule};
 use rondo_storage::testing::table_of;
 use rondo_storage::{
     Disk, DiskFile, Engine, Lsn, PageLimits, RunStore, SortedEntry, SortedStore, StdDisk, cluster_keys, run_ready,
@@ -14,9 +10,11 @@ use rondo_storage::{
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
-use support::life::power_cuts;
-use support::traced::{Files, TracedDisk};
-use support::{Dice, stride};
+
+use crate::engines::{FILTER_BYTES, GONE_AT_70, Home, get, large, set_purge_rule};
+use crate::support::life::power_cuts;
+use crate::support::traced::{Files, TracedDisk};
+use crate::support::{Dice, stride};
 
 const KEYS: u64 = 40;
 

@@ -1,7 +1,5 @@
 //! What a scrub finds: every planted fault is named with its place, and what is sound is not.
 
-mod support;
-
 use bytes::Bytes;
 use rondo_storage::scrub::{Scrubbed, check_shard_files, check_shard_log, check_shard_store};
 use rondo_storage::testing::table_of;
@@ -12,7 +10,8 @@ use rondo_storage::{
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicBool;
-use support::{Shard, small_options, token};
+
+use crate::support::{Shard, small_options, token};
 
 fn check_store(path: &Path, known: &Wounds) -> Scrubbed {
     check_shard_store(path, known, 0, &JobProgress::default(), &AtomicBool::new(false))

@@ -1,13 +1,12 @@
 //! What every sorted store promises, told once and checked for each of them.
 
-mod engines;
-
 use bytes::Bytes;
-use engines::{Home, all_entries, checkpoint, get, large, put};
 use rondo_storage::sorted_store::ScanEntry;
 use rondo_storage::testing::table_of;
 use rondo_storage::{Lsn, MemorySortedStore, PageLimits, SortedEntry, SortedStore, write_checkpoint};
 use xxhash_rust::xxh3::xxh3_64;
+
+use crate::engines::{Home, all_entries, checkpoint, get, large, put};
 
 const PAGE_OF_TWO: PageLimits = PageLimits { entries_max: 2, bytes_max: 1 << 20 };
 

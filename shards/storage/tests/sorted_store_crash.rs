@@ -6,10 +6,7 @@
 //!
 //! `kill -9` leaves the page cache alone, so this is about half-done work, not about syncs; power cuts are tested apart.
 
-mod engines;
-
 use bytes::Bytes;
-use engines::{CACHE_BYTES, FILTER_BYTES, Home, large};
 use rondo_storage::testing::table_of;
 use rondo_storage::{
     Engine, Lsn, SortedEntry, SortedStore, SortedStoreError, StoreConfig, open_store, write_checkpoint,
@@ -21,6 +18,8 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
+
+use crate::engines::{CACHE_BYTES, FILTER_BYTES, Home, large};
 
 const KEYS: u64 = 150;
 const CHECKPOINT: u64 = 80;

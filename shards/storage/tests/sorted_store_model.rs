@@ -3,15 +3,14 @@
 //! A restart without a flush is a crash of the process: the store gets what came after its note again, as recovery gives it from
 //! the log.
 
-mod engines;
-
 use bytes::Bytes;
-use engines::{FILTER_BYTES, Home, all_entries, large};
 use proptest::prelude::*;
 use rondo_storage::sorted_store::{split_stored_key, stored_key};
 use rondo_storage::testing::table_of;
 use rondo_storage::{Engine, Lsn, PageLimits, SortedEntry, SortedStore, write_checkpoint};
 use std::collections::BTreeMap;
+
+use crate::engines::{FILTER_BYTES, Home, all_entries, large};
 
 #[derive(Clone, Debug)]
 enum Step {

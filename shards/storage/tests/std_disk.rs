@@ -1,10 +1,9 @@
 //! A shard on a real directory: log, checkpoint into runs, restart.
 
-mod support;
-
 use rondo_storage::{Engine, Lsn, RecoverOptions, StoreLimits, WalLimits};
-use support::{Shard, small_options};
 use tempfile::TempDir;
+
+use crate::support::{Shard, small_options};
 
 #[test]
 fn half_of_a_shard_comes_back_from_runs_and_half_from_the_log() {

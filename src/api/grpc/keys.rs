@@ -17,9 +17,9 @@ use super::messages::{
 };
 use super::status::timeout_of;
 use super::steps::{Step, groups};
+use crate::api::{Problem, Rest};
 use crate::cli::text::unix_millis_of;
 use crate::limits::{REST_BATCH_ANSWER_BYTES, REST_BATCH_OPERATIONS_MAX, REST_BATCH_READS_AT_ONCE};
-use crate::api::{Problem, Rest};
 
 pub(super) struct Keys(pub(super) Arc<Rest>);
 

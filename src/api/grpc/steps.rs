@@ -10,9 +10,9 @@ use rondo_protocol::view::ConflictPolicy;
 use super::messages::condition::Holds;
 use super::messages::operation::Op;
 use super::messages::{self, AddRequest, DeleteRequest, GetRequest, PutRequest};
-use crate::limits::BATCH_OPERATIONS_AT_ONCE;
 use crate::api::Problem;
 use crate::api::rest::change::policy_of;
+use crate::limits::BATCH_OPERATIONS_AT_ONCE;
 
 #[derive(Debug)]
 pub(super) struct Step {

@@ -5,8 +5,8 @@ use axum::http::{HeaderMap, StatusCode};
 use rondo_client::{Action, Change, Client, Condition, Context, Error, Options, Refusal};
 use rondo_protocol::view::ConflictPolicy;
 
-use crate::api::problem::Problem;
 use super::tags::{Conditions, Tags};
+use crate::api::problem::Problem;
 use crate::cli::text::parse_context;
 use crate::limits::REST_CONDITION_ATTEMPTS_MAX;
 

@@ -17,8 +17,8 @@ use serde_json::{Value, json};
 use super::accept::prefers_json;
 use super::address::{self, Parameters};
 use super::change::{CONTEXT, When, change};
-use super::tags::{Conditions, state_of, tag_of_json};
 use super::list;
+use super::tags::{Conditions, state_of, tag_of_json};
 use crate::api::{Incoming, Problem, Rest, other_method};
 use crate::cli::data::receipt_json;
 use crate::cli::text::{context_text, unix_millis_of};
@@ -31,7 +31,12 @@ const NUMBER_BYTES_MAX: usize = 32;
 /// How many values a key has after a write.
 const VERSIONS: HeaderName = HeaderName::from_static("rondo-versions");
 
-pub(in crate::api) async fn serve(rest: &Rest, path: &str, head: &Parts, body: &mut Incoming) -> Result<Response, Problem> {
+pub(in crate::api) async fn serve(
+    rest: &Rest,
+    path: &str,
+    head: &Parts,
+    body: &mut Incoming,
+) -> Result<Response, Problem> {
     let (keyspace, key) = address::parse_path(path)?;
     let Some(key) = key else {
         return match head.method {

@@ -6,8 +6,8 @@ use std::io::{self, Write};
 use serde_json::{Value, json};
 
 use super::confirm;
-use crate::cli::{Fields, Outcome, show};
 use crate::cli::http_client::{self, AdminAddress};
+use crate::cli::{Fields, Outcome, show};
 
 /// Virtual nodes that are named in a line; the rest is counted.
 const VNODES_NAMED: usize = 16;

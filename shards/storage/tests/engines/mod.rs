@@ -1,6 +1,4 @@
 //! Stores of every engine for the tests, and what they share.
-#![expect(dead_code, reason = "each test file uses its own part")]
-
 use bytes::Bytes;
 use rondo_storage::sorted_store::ScanEntry;
 use rondo_storage::testing::table_of;

@@ -1,7 +1,5 @@
 //! A shard on a disk in memory, as the tests of log and recovery use it.
 
-#![expect(dead_code, reason = "each test file uses its own part")]
-
 pub mod life;
 pub mod power_cut;
 pub mod traced;

@@ -6,6 +6,4 @@
 mod bad_peers;
 mod differences;
 mod losses;
-#[path = "../support/mod.rs"]
-mod support;
 mod world;

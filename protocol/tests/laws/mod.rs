@@ -1,6 +1,5 @@
 //! The laws of versions, checked with random histories.
 
-#[path = "laws/world.rs"]
 mod world;
 
 use bytes::{Bytes, BytesMut};

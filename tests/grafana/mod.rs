@@ -4,8 +4,6 @@
 //! Needs `prometheus` and `promtool` (Debian: `apt-get install prometheus`); where they are missing a test says `SKIPPED`.
 
 mod question;
-#[path = "../support/mod.rs"]
-mod support;
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -16,9 +14,10 @@ use std::time::Duration;
 use question::{Question, find_all_series, list, selectors, text};
 use rondo_client::Options;
 use rondo_client::blocking::Client;
-use support::prometheus::Prometheus;
-use support::watched_cluster::GRAFANA;
-use support::{TestCluster, eventually, skip};
+
+use crate::support::prometheus::Prometheus;
+use crate::support::watched_cluster::GRAFANA;
+use crate::support::{TestCluster, eventually, skip};
 
 #[test]
 fn every_panel_variable_and_alert_finds_what_it_asks_for_while_a_node_is_missing() {

@@ -4,8 +4,6 @@
 //! Needs root and loop devices; where they are not to be had each test says `SKIPPED`.
 
 mod full;
-#[path = "../support/mod.rs"]
-mod support;
 mod volume;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,8 +14,9 @@ use rondo_client::blocking::Client;
 use rondo_client::{Error, Options, Refusal};
 use rondo_protocol::ring::{ObjectKey, Ring, RingNode, VNodeBits, shard_of};
 use rustix::process::Signal;
-use support::{TestCluster, TestNode, eventually, http_get, skip};
 use volume::{Volume, run, why_not};
+
+use crate::support::{TestCluster, TestNode, eventually, http_get, skip};
 
 /// Within this time of its cause's end a state is over: what operations.md promises.
 const BACK_WITHIN: Duration = Duration::from_secs(10);

@@ -5,8 +5,6 @@
 //! fails the scenario. `stage.rs` interprets the language, and `words.rs` formats the effects.
 
 mod stage;
-#[path = "../support/mod.rs"]
-mod support;
 mod words;
 
 use stage::Stage;

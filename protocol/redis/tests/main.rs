@@ -1,0 +1,4 @@
+//! Redis commands through the public interface of the crate.
+
+mod commands;
+mod laws;

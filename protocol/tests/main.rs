@@ -1,0 +1,14 @@
+//! The protocol through its public interface.
+
+mod answered_once;
+mod golden_versions;
+mod known_objects;
+mod laws;
+mod missed_changes;
+mod register_changes;
+mod register_votes;
+mod repair;
+mod scenarios;
+mod support;
+mod troubles;
+mod wire;

@@ -1,0 +1,5 @@
+//! One shard through its public interface.
+
+mod own_copies;
+mod shard;
+mod support;

@@ -1,0 +1,27 @@
+//! The storage through its public interface.
+
+mod backup;
+mod crash_states;
+mod disk_health;
+mod engines;
+mod full_disk;
+mod golden;
+mod lost_files;
+mod new_directory;
+mod node_dir;
+mod planted;
+mod read_errors;
+mod recovery;
+mod relayout;
+mod reuse;
+mod runs;
+mod scan;
+mod scrub;
+mod shard_store;
+mod sorted_store;
+mod sorted_store_crash;
+mod sorted_store_model;
+mod std_disk;
+mod store_worker;
+#[expect(dead_code, reason = "the encrypted suites use the rest")]
+mod support;

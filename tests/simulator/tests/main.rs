@@ -1,0 +1,4 @@
+//! Seeds and scripted scenarios of the simulator.
+
+mod seeds;
+mod stories;
