@@ -247,7 +247,7 @@ impl Task {
                     ready.map_err(|error| lost(&self.address, error))?;
                     self.write()?;
                 }
-                _ = look_for_silence.tick() => self.look_after()?,
+                _ = look_for_silence.tick() => self.check_liveness()?,
             }
         }
     }
@@ -337,7 +337,7 @@ impl Task {
 
     /// A server that owes answers past their deadline and says nothing is taken for dead, so that its place goes to another
     /// connection. One that talks is asked for its clock.
-    fn look_after(&mut self) -> Result<(), Error> {
+    fn check_liveness(&mut self) -> Result<(), Error> {
         let silent_since = self.heard_at.max(self.latest_deadline);
         if self.link.session.in_flight() != 0 && silent_since.elapsed() > SILENCE_MAX {
             return Err(lost(&self.address, "the server owes answers and says nothing"));

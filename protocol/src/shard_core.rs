@@ -156,14 +156,14 @@ impl ShardCore {
     }
 
     /// Has the processor fetch what writes of keys with these tokens change.
-    pub fn fetch_ahead(&self, tokens: impl Iterator<Item = Token> + Clone) {
+    pub fn prefetch(&self, tokens: impl Iterator<Item = Token> + Clone) {
         self.state.repair.fingerprints.fetch_ahead(tokens);
     }
 
     /// Has the processor fetch the operation that a peer has answered.
     #[inline]
-    pub fn expect_answer(&self, ticket: Ticket) {
-        self.operations.fetch_ahead(ticket);
+    pub fn prefetch_call(&self, ticket: Ticket) {
+        self.operations.prefetch(ticket);
     }
 
     pub(crate) fn state(&self) -> &CoreState {

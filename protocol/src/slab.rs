@@ -61,7 +61,7 @@ impl<T> Slab<T> {
 
     /// Has the processor fetch the value of `ticket`, which is changed soon.
     #[inline]
-    pub fn fetch_ahead(&self, ticket: Ticket) {
+    pub fn prefetch(&self, ticket: Ticket) {
         self.places.get(ticket.index as usize).into_iter().for_each(rondo_prefetch::for_write);
     }
 

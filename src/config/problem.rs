@@ -64,7 +64,7 @@ impl Problems {
     }
 
     /// As [`Problems::add`], of what may be gone at the next start: a name that has no address yet.
-    pub(super) fn add_passing(&mut self, key: &str, what: impl Display, remedy: impl Display) {
+    pub(super) fn add_transient(&mut self, key: &str, what: impl Display, remedy: impl Display) {
         self.add(key, what, remedy);
         self.passing += 1;
     }

@@ -157,7 +157,7 @@ fn resolve_listener(key: &str, said: &str, problems: &mut Problems) -> ListenAt 
     }
     look_up_listener(said).unwrap_or_else(|| {
         let what = format!("the name in {said:?} does not resolve");
-        problems.add_passing(key, what, format!("correct the name, or {ADDRESS_FORM}"));
+        problems.add_transient(key, what, format!("correct the name, or {ADDRESS_FORM}"));
         nowhere
     })
 }

@@ -91,7 +91,7 @@ fn stand_in(
     if let Err(refusal) = cx.state.repair.hints.check_room(plan.group, request.payload_bytes()) {
         return cx.refuse(requester, refusal);
     }
-    plan.quorum.call_in(place);
+    plan.quorum.add_fallback(place);
     plan.me = u8::try_from(place).ok();
     put::start(requester, request, plan, operations, cx);
 }

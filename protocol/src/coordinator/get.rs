@@ -35,7 +35,7 @@ use crate::wire::request::DataRequest;
 pub(crate) struct Get {
     requester: Requester,
     /// Requesters that get the same answer.
-    riders: Vec<Requester>,
+    joined: Vec<Requester>,
     key: ObjectKey,
     pub(super) plan: Plan,
     /// Replicas that were asked at all, and those that were asked for the full object.
@@ -68,13 +68,13 @@ pub(crate) fn start(requester: Requester, key: ObjectKey, plan: Plan, operations
     }
     if let Some(get) = cx.state.sharing.find(&key, &plan, cx.now.instant, operations) {
         cx.state.stats.reads_shared += 1;
-        return get.riders.push(requester);
+        return get.joined.push(requester);
     }
     let wake = plan.deadline.min(cx.now.instant + cx.state.hedging.after());
     let own_at = plan.me.is_none().then_some(cx.now.instant);
     let get = Get {
         requester,
-        riders: Vec::new(),
+        joined: Vec::new(),
         key,
         plan,
         asked: ReplicaSet::NONE,
@@ -100,8 +100,8 @@ pub(crate) fn start(requester: Requester, key: ObjectKey, plan: Plan, operations
 impl Get {
     /// The request with all its requesters.
     pub(super) fn into_request(mut self) -> (Vec<Requester>, DataRequest) {
-        self.riders.push(self.requester);
-        (self.riders, DataRequest::Get { key: self.key, options: self.plan.options })
+        self.joined.push(self.requester);
+        (self.joined, DataRequest::Get { key: self.key, options: self.plan.options })
     }
 
     /// Can a get that begins `now` share this one's answer?
@@ -251,7 +251,9 @@ impl Get {
             cx.state.hedging.note(cx.now.instant - self.begun, cx.now.instant);
             self.tell_who_is_behind(cx);
             let reply = self.reply(cx);
-            self.riders.drain(..).for_each(|rider| cx.answer_after(self.begun, self.own_at, rider, reply.clone()));
+            self.joined
+                .drain(..)
+                .for_each(|requester| cx.answer_after(self.begun, self.own_at, requester, reply.clone()));
             cx.answer_after(self.begun, self.own_at, self.requester, reply);
             return Progress::Settled;
         }
@@ -268,7 +270,7 @@ impl Get {
     }
 
     fn give_up(&mut self, refusal: Refusal, cx: &mut Context<'_>) -> Progress {
-        for requester in self.riders.drain(..).chain([self.requester]) {
+        for requester in self.joined.drain(..).chain([self.requester]) {
             cx.answer_after(self.begun, self.own_at, requester, refused(refusal));
         }
         Progress::Settled

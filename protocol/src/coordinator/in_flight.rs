@@ -196,8 +196,8 @@ impl InFlight {
 
     /// Has the processor fetch the operation of `ticket`, which is resumed soon.
     #[inline]
-    pub(crate) fn fetch_ahead(&self, ticket: Ticket) {
-        self.operations.fetch_ahead(ticket);
+    pub(crate) fn prefetch(&self, ticket: Ticket) {
+        self.operations.prefetch(ticket);
     }
 
     #[inline]

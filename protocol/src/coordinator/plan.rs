@@ -152,9 +152,9 @@ impl Plan {
     }
 
     /// Adds the next reachable fallback to the quorum. `None` if there is none, or if the quorum is strict.
-    pub(crate) fn call_in(&mut self, cx: &Context<'_>) -> Option<usize> {
+    pub(crate) fn add_fallback(&mut self, cx: &Context<'_>) -> Option<usize> {
         let place = self.fallbacks(cx).next()?;
-        self.quorum.call_in(place);
+        self.quorum.add_fallback(place);
         if self.nodes(&cx.state.view)[place] == cx.state.view.me {
             self.me = u8::try_from(place).ok();
         }

@@ -103,7 +103,7 @@ pub(crate) fn view_changed(ticket: Ticket, operations: &mut InFlight, cx: &mut C
     let wake = put.next_wake(cx);
     let ticket = operations.insert(Operation::Put(put), Some(wake));
     if let Some(Operation::Put(put)) = operations.get_mut(ticket) {
-        let progress = put.spread(ticket, cx);
+        let progress = put.replicate(ticket, cx);
         operations.settle(ticket, progress);
     }
 }
@@ -164,11 +164,11 @@ impl Put {
         }
         let begun = cx.now.instant;
         self.stage = PutStage::Storing { object, lsn, begun, own_at: self.plan.me.is_none().then_some(begun) };
-        self.spread(ticket, cx)
+        self.replicate(ticket, cx)
     }
 
     /// Sends the object to all other replicas and waits for the local disk. Unreachable replicas count as failed.
-    fn spread(&mut self, ticket: Ticket, cx: &mut Context<'_>) -> Progress {
+    fn replicate(&mut self, ticket: Ticket, cx: &mut Context<'_>) -> Progress {
         let PutStage::Storing { object, lsn, .. } = &self.stage else { return Progress::Waits };
         let (me, lsn) = (self.plan.me.map(usize::from), *lsn);
         for place in self.plan.quorum.replicas().places().filter(|place| Some(*place) != me) {
@@ -184,10 +184,10 @@ impl Put {
     }
 
     /// Asks fallbacks until W copies are possible, and then `more` of them.
-    fn call_in(&mut self, ticket: Ticket, mut more: u8, cx: &mut Context<'_>) {
+    fn ask_fallbacks(&mut self, ticket: Ticket, mut more: u8, cx: &mut Context<'_>) {
         let PutStage::Storing { object, .. } = &self.stage else { return };
         while !self.plan.quorum.can_still_be_reached() || 0 < more {
-            let Some(place) = self.plan.call_in(cx) else { return };
+            let Some(place) = self.plan.add_fallback(cx) else { return };
             if push(&self.plan, place, (ticket, &self.key, object), cx) {
                 more = more.saturating_sub(1);
             } else {
@@ -243,7 +243,7 @@ impl Put {
         if cx.now.instant < self.plan.deadline {
             let is_storing = matches!(self.stage, PutStage::Storing { .. });
             if is_storing {
-                self.call_in(ticket, self.plan.quorum.outstanding(), cx);
+                self.ask_fallbacks(ticket, self.plan.quorum.outstanding(), cx);
             }
             return (Progress::Waits, if self.is_waiting() { self.next_wake(cx) } else { self.plan.deadline });
         }
@@ -272,7 +272,7 @@ impl Put {
     /// Replies as soon as the outcome is certain, and ends when every replica has answered or failed.
     fn conclude(&mut self, ticket: Ticket, cx: &mut Context<'_>) -> Progress {
         if !self.plan.quorum.can_still_be_reached() {
-            self.call_in(ticket, 0, cx);
+            self.ask_fallbacks(ticket, 0, cx);
         }
         let quorum = &self.plan.quorum;
         let mut progress = Progress::Waits;

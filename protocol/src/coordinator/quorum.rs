@@ -44,7 +44,7 @@ impl Quorum {
     }
 
     /// Adds the fallback at `place`, which is asked to stand in.
-    pub fn call_in(&mut self, place: usize) {
+    pub fn add_fallback(&mut self, place: usize) {
         assert!(!self.replicas().has(place), "place {place} is a replica's");
         self.fallbacks.set(place);
     }
@@ -221,7 +221,7 @@ mod tests {
         quorum.record_failure(0);
         quorum.record_failure(1);
         assert!(!quorum.can_still_be_reached());
-        quorum.call_in(4);
+        quorum.add_fallback(4);
         quorum.record_answer(2);
         assert!(quorum.can_still_be_reached() && !quorum.is_complete());
         quorum.record_answer(4);

@@ -25,7 +25,7 @@ const FETCHED_AHEAD: usize = 4;
 pub(crate) fn release(operations: &mut InFlight, cx: &mut Context<'_>) {
     while let Some(waiter) = cx.state.durability.pop_durable() {
         if let Some(Waiter::Operation(later)) = cx.state.durability.waiter_behind(FETCHED_AHEAD) {
-            operations.fetch_ahead(later);
+            operations.prefetch(later);
         }
         let ticket = match waiter {
             Waiter::Operation(ticket) => ticket,

@@ -19,7 +19,7 @@
 mod messages;
 mod recovery;
 
-pub use messages::{AgreementMessage, Ballot, DurableState, Vote};
+pub use messages::{AgreementMessage, DurableState, TopologyBallot, TopologyVote};
 
 use super::change::is_decided_by_members;
 use super::readmission::readmission_epoch;
@@ -78,7 +78,7 @@ pub struct Agreement {
     pending: VecDeque<PendingChange>,
     proposal: Option<Proposal>,
     /// The latest ballot that this node has seen.
-    latest: Ballot,
+    latest: TopologyBallot,
     /// Until then no other node is asked for a later topology.
     asked_until: Instant,
     /// This node answers at the address that the members know.
@@ -96,7 +96,7 @@ struct PendingChange {
 /// The proposal of this node for the next epoch.
 #[derive(Debug)]
 struct Proposal {
-    ballot: Ballot,
+    ballot: TopologyBallot,
     by: Voters,
     /// The latest topology that is known to be decided. If members vote, they are those of this one: a node that
     /// becomes a member only later may not know that yet.
@@ -108,7 +108,7 @@ struct Proposal {
     /// The proposed topology: `wanted`, or one that was accepted before.
     topology: Topology,
     /// The ballot in which that one was accepted.
-    taken: Ballot,
+    taken: TopologyBallot,
     is_accepting: bool,
     heard: BTreeSet<NodeId>,
     /// When the voters are asked again.
@@ -239,7 +239,8 @@ impl Agreement {
                     let mut accepted = self.durable_state.vote.accepted.clone();
                     if is_decided_by_members(epoch, known) {
                         self.durable_state.vote.recovery = epoch;
-                        accepted = accepted.or_else(|| Some((Ballot::default(), self.durable_state.topology.clone())));
+                        accepted =
+                            accepted.or_else(|| Some((TopologyBallot::default(), self.durable_state.topology.clone())));
                     }
                     self.durable_state.vote.promised = ballot;
                     self.say_when_kept(
@@ -252,7 +253,8 @@ impl Agreement {
                 let epoch = topology.epoch;
                 if self.may_vote(from, epoch, ballot, now, actions) {
                     let recovery = if is_decided_by_members(epoch, known) { epoch } else { 0 };
-                    self.durable_state.vote = Vote { recovery, promised: ballot, accepted: Some((ballot, topology)) };
+                    self.durable_state.vote =
+                        TopologyVote { recovery, promised: ballot, accepted: Some((ballot, topology)) };
                     self.say_when_kept(
                         AgreementAction::Send(from, AgreementMessage::Accepted { epoch, ballot }),
                         actions,
@@ -270,7 +272,7 @@ impl Agreement {
                 let pause = Duration::from_nanos(self.draw() % AGREE_PAUSE_MAX.as_nanos() as u64);
                 if let Some(proposal) = self.proposal.as_mut().filter(|proposal| proposal.ballot == ballot) {
                     // The next attempt uses a later ballot.
-                    (proposal.ballot, proposal.again_at) = (Ballot::default(), now + pause);
+                    (proposal.ballot, proposal.again_at) = (TopologyBallot::default(), now + pause);
                 }
             }
             AgreementMessage::Promise { .. } | AgreementMessage::Accepted { .. } | AgreementMessage::Refused { .. } => {
@@ -283,7 +285,7 @@ impl Agreement {
         &mut self,
         from: NodeId,
         epoch: u64,
-        ballot: Ballot,
+        ballot: TopologyBallot,
         now: Instant,
         actions: &mut Vec<AgreementAction>,
     ) -> bool {
@@ -320,7 +322,7 @@ impl Agreement {
             return self.give_up_wishes(|_| true, actions);
         }
         let again_at = now + AGREE_AGAIN_AFTER;
-        if let Some(proposal) = self.proposal.as_mut().filter(|proposal| proposal.ballot != Ballot::default()) {
+        if let Some(proposal) = self.proposal.as_mut().filter(|proposal| proposal.ballot != TopologyBallot::default()) {
             proposal.again_at = again_at;
             return self.ask_keepers(actions);
         }
@@ -334,7 +336,7 @@ impl Agreement {
                 }
             }
         };
-        let ballot = Ballot { round: self.latest.round.saturating_add(1), node: self.me, life: self.life };
+        let ballot = TopologyBallot { round: self.latest.round.saturating_add(1), node: self.me, life: self.life };
         self.latest = ballot;
         self.proposal = Some(Proposal {
             ballot,
@@ -343,7 +345,7 @@ impl Agreement {
             base: self.durable_state.topology.clone(),
             topology: wanted.clone(),
             wanted,
-            taken: Ballot::default(),
+            taken: TopologyBallot::default(),
             is_accepting: false,
             heard: BTreeSet::new(),
             again_at,
@@ -364,8 +366,8 @@ impl Agreement {
     fn promised(
         &mut self,
         from: NodeId,
-        ballot: Ballot,
-        accepted: Option<(Ballot, Topology)>,
+        ballot: TopologyBallot,
+        accepted: Option<(TopologyBallot, Topology)>,
         now: Instant,
         actions: &mut Vec<AgreementAction>,
     ) {
@@ -378,7 +380,7 @@ impl Agreement {
         match accepted {
             // Members decide, and this is the latest topology that one of them knows or has accepted.
             Some((taken, topology)) if topology.epoch != proposal.topology.epoch => {
-                if taken == Ballot::default() && proposal.known.epoch < topology.epoch {
+                if taken == TopologyBallot::default() && proposal.known.epoch < topology.epoch {
                     proposal.known = topology.clone();
                 }
                 if proposal.base.epoch < topology.epoch {
@@ -399,7 +401,7 @@ impl Agreement {
         }
     }
 
-    fn accepted(&mut self, from: NodeId, ballot: Ballot, now: Instant, actions: &mut Vec<AgreementAction>) {
+    fn accepted(&mut self, from: NodeId, ballot: TopologyBallot, now: Instant, actions: &mut Vec<AgreementAction>) {
         let voters = self.voters();
         let Some(proposal) = &mut self.proposal else { return };
         if proposal.ballot != ballot || !proposal.is_accepting || !voters.contains(&from) {
@@ -447,7 +449,8 @@ impl Agreement {
         );
         let (epoch, proposal) = (topology.epoch, self.proposal.take());
         let is_as_wished = proposal.is_some_and(|proposal| proposal.wanted == topology);
-        self.durable_state = DurableState { topology: topology.clone(), vote: Vote::default(), ..self.durable_state };
+        self.durable_state =
+            DurableState { topology: topology.clone(), vote: TopologyVote::default(), ..self.durable_state };
         self.say_when_kept(AgreementAction::Adopt(topology), actions);
         if is_as_wished && let Some(pending) = self.pending.pop_front() {
             self.waiting.push_back((self.changes, AgreementAction::Tell(pending.id, Ok(epoch))));

@@ -12,7 +12,9 @@ pub mod sweeps;
 #[cfg(test)]
 mod tests;
 
-pub use agreement::{Agreement, AgreementAction, AgreementMessage, Ballot, DurableState, NOBODY, Undecided, Vote};
+pub use agreement::{
+    Agreement, AgreementAction, AgreementMessage, DurableState, NOBODY, TopologyBallot, TopologyVote, Undecided,
+};
 pub use availability::{Availability, RefusedDefault};
 pub use change::{Change, ChangeError, Voters};
 pub use goal::Goal;

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
-use super::agreement::{Ballot, Undecided};
+use super::agreement::{TopologyBallot, Undecided};
 use super::*;
 use crate::access::{Authority, PasswordHash, Rights, User};
 use crate::limits::{AGREE_ANSWERS_MAX, READMISSION_EPOCHS, RECOVERY_EPOCHS};
@@ -229,7 +229,7 @@ fn the_latest_ballots_there_are_neither_pile_up_nor_end_all_changes() {
     let durable_state = DurableState::new(member(1).disk, "n1", founded(3));
     let (mut keeper, mut actions) = (Agreement::new(World::id(0), 1, durable_state), Vec::new());
     for life in 0..1000 {
-        let ballot = Ballot { round: u32::MAX, node: World::id(1), life };
+        let ballot = TopologyBallot { round: u32::MAX, node: World::id(1), life };
         keeper.hear(World::id(1), AgreementMessage::Prepare { epoch: 2, ballot }, Instant(1), &mut actions);
     }
     keeper.kept(true, &mut actions);
@@ -680,7 +680,7 @@ fn a_removed_member_proposes_nothing_that_builds_on_its_topology_without_users()
 #[test]
 fn a_removed_member_tells_no_member_its_topology_without_users() {
     let (mut node, mut actions, before) = removed(None);
-    let (epoch, ballot) = (before.epoch, Ballot { round: 9, node: member(2).id(), life: 1 });
+    let (epoch, ballot) = (before.epoch, TopologyBallot { round: 9, node: member(2).id(), life: 1 });
     for word in [AgreementMessage::Wanted { epoch }, AgreementMessage::Prepare { epoch: epoch + 1, ballot }] {
         node.hear(member(2).id(), word, Instant(3), &mut actions);
     }

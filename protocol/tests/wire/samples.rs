@@ -536,7 +536,7 @@ fn peer_messages_2() -> Vec<(&'static str, &'static str, PeerMessage)> {
 const GROUP: ReplicaGroup = ReplicaGroup { vnode: VNode(5), copies: Copies::steady(3) };
 const SOURCE_STATE: SourceState =
     SourceState { incarnation: Incarnation(1), is_whole: true, hints: HintMark { life: 0x00c0_ffee, taken: 12 } };
-const BALLOT: topology::Ballot = topology::Ballot { round: 3, node: NodeId(10), life: 77 };
+const BALLOT: topology::TopologyBallot = topology::TopologyBallot { round: 3, node: NodeId(10), life: 77 };
 
 fn agree(word: AgreementMessage) -> PeerMessage {
     PeerMessage::Agree { word: Box::new(word) }
@@ -736,7 +736,7 @@ fn peer_messages() -> Vec<(&'static str, &'static str, PeerMessage)> {
             agree(AgreementMessage::Promise {
                 epoch: 8,
                 ballot: BALLOT,
-                accepted: Some((topology::Ballot::default(), agreed())),
+                accepted: Some((topology::TopologyBallot::default(), agreed())),
             })
         }),
         ("agree_accept", "AGREE: accept this", agree(AgreementMessage::Accept { ballot: BALLOT, topology: agreed() })),
@@ -745,7 +745,7 @@ fn peer_messages() -> Vec<(&'static str, &'static str, PeerMessage)> {
             agree(AgreementMessage::Refused {
                 epoch: 8,
                 ballot: BALLOT,
-                promised: topology::Ballot { round: 9, ..BALLOT },
+                promised: topology::TopologyBallot { round: 9, ..BALLOT },
             })
         }),
     ]

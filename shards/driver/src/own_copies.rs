@@ -72,7 +72,7 @@ impl OwnCopies for Shard {
 
 impl Shard {
     /// Has the processor fetch what [`Shard::handle`] needs for these requests. There are at most [`FETCHED_TOGETHER_MAX`].
-    pub fn expect(&self, requests: &[ClientRequest]) {
+    pub fn prefetch_requests(&self, requests: &[ClientRequest]) {
         let mut read = Expected::new(Purpose::Read);
         let mut replaced = Expected::new(Purpose::Write);
         for ClientRequest { request, .. } in requests.iter().take(FETCHED_TOGETHER_MAX) {
@@ -89,7 +89,7 @@ impl Shard {
         for Expected { purpose, places, count } in all.iter().filter(|expected| 1 < expected.count) {
             self.store.fetch_ahead(&places[..*count], *purpose);
             if *purpose == Purpose::Write {
-                self.core.fetch_ahead(places[..*count].iter().map(|place| Token(*place)));
+                self.core.prefetch(places[..*count].iter().map(|place| Token(*place)));
             }
         }
     }

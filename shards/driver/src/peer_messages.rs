@@ -54,7 +54,7 @@ impl Shard {
                 PeerMessage::Fetch { key, .. } => read.add(key.token()),
                 PeerMessage::Replicate { key, .. } => merged.add(key.token()),
                 PeerMessage::Replicated { ticket, .. } | PeerMessage::Fetched { ticket, .. } => {
-                    self.core.expect_answer(*ticket);
+                    self.core.prefetch_call(*ticket);
                 }
                 _ => {}
             }
@@ -80,7 +80,7 @@ impl Shard {
                 let known = match &message {
                     PeerMessage::Replicate { key, .. } => {
                         let found = self.store.in_memory(key.token().0, key.routed());
-                        self.held(key, found)
+                        self.load_result_of(key, found)
                     }
                     _ => None,
                 };

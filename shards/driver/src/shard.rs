@@ -358,14 +358,14 @@ impl Shard {
 
     fn load(&mut self, ticket: Ticket, key: &ObjectKey) {
         let found = self.store.lookup(key.token().0, key.routed());
-        match self.held(key, found) {
+        match self.load_result_of(key, found) {
             Some(found) => self.follow_ups.push_back(Event::Loaded { ticket, found }),
             None => self.cold_reads.ask(ticket, key),
         }
     }
 
     /// Converts the result of a lookup in memory. `None`: only the store thread can tell.
-    pub(crate) fn held(&mut self, key: &ObjectKey, found: Option<Delivery>) -> Option<LoadResult> {
+    pub(crate) fn load_result_of(&mut self, key: &ObjectKey, found: Option<Delivery>) -> Option<LoadResult> {
         Some(match found {
             Some(Delivery::Object { is_doubtful: true, .. } | Delivery::Absent { is_doubtful: true })
                 if self.log.has_unrecorded_loss || self.is_only_copy(key) =>

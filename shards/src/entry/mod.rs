@@ -31,7 +31,7 @@ use crate::node::directory::{OnStep, StartStep};
 use crate::node::start_error::{StartError, contradiction};
 use crate::security::cluster_proof::ClusterProof;
 use crate::security::tls::NodeTls;
-pub(crate) use new_disk::take_place;
+pub(crate) use new_disk::rejoin_with_new_disk;
 use newcomer::{JoinAnswer, Newcomer};
 
 /// An operator's order to a waiting node to found a cluster with the nodes of `join`. The sender gets the topology, or the reason why not.
@@ -78,7 +78,8 @@ pub(crate) fn enter(
         let _ = rustix::net::shutdown(&listener, rustix::net::Shutdown::Both);
         let (topology, order) = outcome?;
         let is_known = topology.named(&config.name).is_some_and(|own| own.disk == disk);
-        let topology = if is_known { topology } else { take_place(config, (disk, 0), topology, &tls, on_step)? };
+        let topology =
+            if is_known { topology } else { rejoin_with_new_disk(config, (disk, 0), topology, &tls, on_step)? };
         Ok(Entered { disk, topology, order })
     })
 }

@@ -19,7 +19,7 @@ use crate::security::tls::NodeTls;
 
 /// Returns the topology with which this member starts: the latest one that other members know, or `known`. `disk` is the number of its data
 /// directory, `former` the one of which it is a copy, or 0.
-pub(crate) fn take_place(
+pub(crate) fn rejoin_with_new_disk(
     config: &NodeConfig,
     (disk, former): (u64, u64),
     mut known: Topology,

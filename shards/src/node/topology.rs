@@ -87,7 +87,7 @@ pub(crate) fn find(
             let tls = NodeTls::open(&config.data)?;
             let copy = DurableState::of_copy(kept.clone(), entry::draw(), &config.name, kept.topology.clone());
             let (disk, known) = (copy.disk, copy.topology);
-            let topology = entry::take_place(config, (disk, kept.disk), known, &tls, on_step)?;
+            let topology = entry::rejoin_with_new_disk(config, (disk, kept.disk), known, &tls, on_step)?;
             // A member that was given up or replaced must not return under another number.
             if topology.is_over_for(NodeId::of_name(&config.name), kept.disk) {
                 return Err(no_member(&config.name));

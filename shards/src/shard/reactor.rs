@@ -290,7 +290,7 @@ impl Reactor {
     /// Handles the gathered requests. The processor fetches what all of them need at the same time.
     pub(crate) fn admit_gathered(&mut self) {
         let mut requests = core::mem::take(&mut self.gathered);
-        self.driver.expect(&requests);
+        self.driver.prefetch_requests(&requests);
         self.drive(|driver, now, out| requests.drain(..).for_each(|request| driver.handle_request(now, request, out)));
         self.gathered = requests;
     }

@@ -13,9 +13,9 @@ use crate::wire::peer::PeerMessage;
 impl Get {
     /// Asks until the quorum can be reached and one full object can arrive.
     pub(super) fn ask_enough(&mut self, ticket: Ticket, cx: &mut Context<'_>) {
-        while !self.plan.quorum.suffice(self.hopes()) {
-            let wanted = self.plan.quorum.wanted(self.hopes());
-            let Some(place) = self.next_to_ask(wanted, cx).or_else(|| self.plan.call_in(cx)) else { return };
+        while !self.plan.quorum.suffice(self.candidates()) {
+            let wanted = self.plan.quorum.wanted(self.candidates());
+            let Some(place) = self.next_to_ask(wanted, cx).or_else(|| self.plan.add_fallback(cx)) else { return };
             self.ask(place, !self.is_whole_coming(), ticket, cx);
         }
         // Only digests can still arrive, because the replica asked for the full object has failed.
@@ -27,7 +27,7 @@ impl Get {
     }
 
     /// Replicas whose useful answer has arrived or may still arrive.
-    fn hopes(&self) -> ReplicaSet {
+    fn candidates(&self) -> ReplicaSet {
         let asked = if self.is_merging { self.asked_whole } else { self.asked };
         asked.without(self.plan.quorum.failed())
     }

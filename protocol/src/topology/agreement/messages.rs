@@ -9,7 +9,7 @@ use crate::topology::{Member, Topology};
 
 /// The number of a proposal, unique for its epoch.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
-pub struct Ballot {
+pub struct TopologyBallot {
     pub round: u32,
     pub node: NodeId,
     /// Differs from start to start, because a process does not remember its ballots.
@@ -18,13 +18,13 @@ pub struct Ballot {
 
 /// A keeper's vote on the next epoch, or a member's vote on an epoch that is decided in the keepers' place.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Vote {
+pub struct TopologyVote {
     /// The epoch that is decided in the keepers' place. 0: there is none.
     pub recovery: u64,
     /// Older ballots are refused.
-    pub promised: Ballot,
+    pub promised: TopologyBallot,
     /// The last accepted proposal.
-    pub accepted: Option<(Ballot, Topology)>,
+    pub accepted: Option<(TopologyBallot, Topology)>,
 }
 
 /// The state that a node must remember across restarts.
@@ -38,14 +38,14 @@ pub struct DurableState {
     /// The latest topology that is known to be decided.
     pub topology: Topology,
     /// The vote on the next one.
-    pub vote: Vote,
+    pub vote: TopologyVote,
 }
 
 impl DurableState {
     /// The state of a new data directory of the node `name`.
     pub fn new(disk: u64, name: &str, topology: Topology) -> DurableState {
         let replaces = topology.named(name).map_or(0, |own| own.disk);
-        DurableState { disk, replaces, topology, vote: Vote::default() }
+        DurableState { disk, replaces, topology, vote: TopologyVote::default() }
     }
 
     /// The state of a copy of the directory with the state `kept`, when `topology` is the latest one. The number is
@@ -53,7 +53,7 @@ impl DurableState {
     /// the copy a vote.
     pub fn of_copy(kept: DurableState, drawn: u64, name: &str, topology: Topology) -> DurableState {
         let disk = number_of_copy(kept.disk, drawn);
-        let vote = if topology.epoch == kept.topology.epoch { kept.vote } else { Vote::default() };
+        let vote = if topology.epoch == kept.topology.epoch { kept.vote } else { TopologyVote::default() };
         DurableState { vote, ..DurableState::new(disk, name, topology) }
     }
 
@@ -90,29 +90,29 @@ pub enum AgreementMessage {
     /// Asks for the promise to refuse older ballots.
     Prepare {
         epoch: u64,
-        ballot: Ballot,
+        ballot: TopologyBallot,
     },
     Promise {
         epoch: u64,
-        ballot: Ballot,
+        ballot: TopologyBallot,
         /// The proposal that the sender has accepted before, with its ballot. If members decide and there is none, the
         /// latest topology that the sender knows, with the default ballot.
-        accepted: Option<(Ballot, Topology)>,
+        accepted: Option<(TopologyBallot, Topology)>,
     },
     /// Asks to accept this topology for its epoch.
     Accept {
-        ballot: Ballot,
+        ballot: TopologyBallot,
         topology: Topology,
     },
     Accepted {
         epoch: u64,
-        ballot: Ballot,
+        ballot: TopologyBallot,
     },
     /// The sender has promised a later ballot.
     Refused {
         epoch: u64,
-        ballot: Ballot,
-        promised: Ballot,
+        ballot: TopologyBallot,
+        promised: TopologyBallot,
     },
 }
 
@@ -131,11 +131,11 @@ impl AgreementMessage {
     }
 }
 
-fields!(Ballot: round, node, life);
-fields!(Vote: recovery, promised, accepted);
+fields!(TopologyBallot: round, node, life);
+fields!(TopologyVote: recovery, promised, accepted);
 fields!(DurableState: disk, replaces, topology, vote);
 
-optional!((Ballot, Topology));
+optional!((TopologyBallot, Topology));
 
 /// `u8 kind`, then the fields.
 impl Field for AgreementMessage {

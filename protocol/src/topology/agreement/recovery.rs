@@ -4,7 +4,7 @@
 //! promised the epoch accepts no earlier one, so a keeper that was given up decides nothing if it comes back. Each
 //! member reports the latest earlier topology that it knows, and the members continue from the latest of these.
 
-use super::{Agreement, AgreementAction, Ballot, NOBODY, Proposal};
+use super::{Agreement, AgreementAction, NOBODY, Proposal, TopologyBallot};
 use crate::node::NodeId;
 use crate::now::Instant;
 use crate::planted::{Planted, is_planted};
@@ -50,7 +50,7 @@ impl Agreement {
         let (Some(change), Some(proposal)) = (self.pending.front(), &mut self.proposal) else { return };
         match base.amended(&change.change) {
             Ok(wanted) => {
-                if proposal.taken == Ballot::default() {
+                if proposal.taken == TopologyBallot::default() {
                     proposal.topology = wanted.clone();
                 }
                 (proposal.base, proposal.wanted) = (base, wanted);

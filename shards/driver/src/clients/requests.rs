@@ -166,7 +166,7 @@ impl Clients {
     /// Has the processor fetch what [`Clients::answer`] needs for this origin.
     #[inline]
     pub fn expect_answer(&self, origin: Origin) {
-        self.calls.fetch_ahead(Destination::from_origin(origin).call);
+        self.calls.prefetch(Destination::from_origin(origin).call);
     }
 
     /// The same for an answer of another shard, whose object is in the cache of another core.
