@@ -9,10 +9,10 @@ extern crate self as rondo_shards;
 
 mod clock;
 pub mod config;
-mod entry;
 #[cfg(test)]
 #[path = "../tests/nodes/impostors.rs"]
 mod impostors;
+mod join;
 pub mod limits;
 mod net;
 pub mod node;
@@ -22,7 +22,7 @@ mod shard;
 pub mod status;
 
 pub use config::{NodeConfig, RedisPort};
-pub use entry::FoundingOrder;
+pub use join::FoundingOrder;
 pub use net::notice_vanished_peers;
 pub use node::calls::IncomingCall;
 pub use node::control_group::cores_of_quota;

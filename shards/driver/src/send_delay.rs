@@ -4,7 +4,7 @@
 //! durable here before that batch begins. So a busy shard sends its copies when it begins, together with those of later turns.
 //!
 //! ```text
-//! copies wait ──the log finishes a task | a beat | any other message | many bytes──► all are sent
+//! copies wait ──the log finishes a task | a tick | any other message | many bytes──► all are sent
 //! ```
 //! A shard with time to spare sends at once, because waiting adds up to one commit to a write's latency.
 
@@ -33,7 +33,7 @@ impl SendDelay {
         self.is_due |= !is_copy || SEND_DELAY_BYTES_MAX <= unsent_bytes;
     }
 
-    /// Ends the wait. Must be called when the log has finished a task, and at each beat, so that a disk that hangs holds back no copies.
+    /// Ends the wait. Must be called when the log has finished a task, and at each tick, so that a disk that hangs holds back no copies.
     pub fn expire(&mut self) {
         self.is_due = true;
     }

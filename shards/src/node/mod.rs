@@ -31,7 +31,7 @@ use rondo_protocol::topology::DurableState;
 use rondo_storage::{DiskCondition, NodeDir, Wound, write_topology};
 
 use crate::config::NodeConfig;
-use crate::entry::FoundingOrder;
+use crate::join::FoundingOrder;
 use crate::limits::STOP_WITHIN;
 use crate::net::{ListenerKind, Port};
 use crate::runtime::{Executor, ThreadDisk};

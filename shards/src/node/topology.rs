@@ -1,4 +1,4 @@
-//! The agreed topology on this node: saves it to disk and passes it to all shards. [`entry`] covers how a new node joins a cluster.
+//! The agreed topology on this node: saves it to disk and passes it to all shards. [`join`] covers how a new node joins a cluster.
 //!
 //! ```text
 //! shard 0 ──keep──► this thread: disk ──kept──► shard 0        shard 0 ──adopt──► this thread ──► every shard
@@ -19,7 +19,7 @@ use rondo_protocol::view::ClusterView;
 use rondo_storage::{Identity, read_topology, write_topology};
 
 use crate::config::NodeConfig;
-use crate::entry::{self, Entered, FoundingOrder};
+use crate::join::{self, Entered, FoundingOrder};
 use crate::limits::TELL_LIMIT;
 use crate::node::Node;
 use crate::node::directory::OnStep;
@@ -85,9 +85,9 @@ pub(crate) fn find(
         Some(kept) if kept.has_successor(&config.name) => return Err(superseded(&config.name)),
         Some(kept) if Identity::is_copy(&config.data)? => {
             let tls = NodeTls::open(&config.data)?;
-            let copy = DurableState::of_copy(kept.clone(), entry::draw(), &config.name, kept.topology.clone());
+            let copy = DurableState::of_copy(kept.clone(), join::draw(), &config.name, kept.topology.clone());
             let (disk, known) = (copy.disk, copy.topology);
-            let topology = entry::rejoin_with_new_disk(config, (disk, kept.disk), known, &tls, on_step)?;
+            let topology = join::rejoin_with_new_disk(config, (disk, kept.disk), known, &tls, on_step)?;
             // A member that was given up or replaced must not return under another number.
             if topology.is_over_for(NodeId::of_name(&config.name), kept.disk) {
                 return Err(no_member(&config.name));
@@ -104,7 +104,7 @@ pub(crate) fn find(
         None => {
             // A directory restored from a backup names its cluster, but has no topology.
             let restored = Identity::read(&config.data).ok().map(|identity| identity.cluster_id as u64);
-            let Entered { disk, topology, order } = entry::enter(config, restored, on_step, orders)?;
+            let Entered { disk, topology, order } = join::enter(config, restored, on_step, orders)?;
             (DurableState::new(disk, &config.name, topology), order)
         }
     };

@@ -17,10 +17,10 @@ use crate::limits::INBOX_BATCHES_A_TURN;
 use crate::net::{Port, Source, accept_loop, dial_loop, read_loop};
 use crate::node::boot::OpenShard;
 use crate::runtime::{Listener, ThreadDisk, spawn_detached, yield_if_needed};
-use crate::shard::beat::beat_loop;
 use crate::shard::log_loop::log_loop;
 use crate::shard::mesh::{Inbound, Inbox, MeshReply};
 use crate::shard::reactor::{Reactor, ReactorParts, SharedReactor, turn_loop};
+use crate::shard::tick::tick_loop;
 
 /// Everything that an executor needs to start.
 #[derive(Debug)]
@@ -70,7 +70,7 @@ pub(crate) async fn run_shard(parts: ExecutorParts) -> bool {
     });
     let reactor = Reactor::assemble(reactor_parts, driver, open.store_thread, open.maintenance);
 
-    spawn_detached(beat_loop(reactor.clone()));
+    spawn_detached(tick_loop(reactor.clone()));
     spawn_detached(answer_pump(reactor.clone()));
     spawn_detached(reply_pump(reactor.clone(), inbox.clone()));
     spawn_detached(work_pump(reactor.clone(), inbox));

@@ -1,4 +1,4 @@
-//! Measures a shard's files on its store thread; each beat polls for the result.
+//! Measures a shard's files on its store thread; each tick polls for the result.
 
 use std::path::PathBuf;
 
@@ -27,7 +27,7 @@ impl Reactor {
         drop(self.store_thread.ask(StoreRequest::Run(job)));
     }
 
-    /// At each beat: passes on a finished measurement.
+    /// At each tick: passes on a finished measurement.
     pub(crate) fn beat_maintenance(&mut self) {
         let Some(answer) = &self.maintenance.sizes else { return };
         let sizes = match answer.try_recv() {

@@ -1,6 +1,5 @@
 //! One shard at run time: its executor, its event loop, and the tasks around them.
 
-pub(crate) mod beat;
 pub(crate) mod executor;
 pub(crate) mod free_space;
 pub(crate) mod load;
@@ -10,3 +9,4 @@ pub(crate) mod maintenance;
 pub(crate) mod mesh;
 pub(crate) mod reactor;
 pub(crate) mod slow_requests;
+pub(crate) mod tick;

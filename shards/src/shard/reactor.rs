@@ -33,12 +33,12 @@ use crate::node::scripts::ScriptThread;
 use crate::node::threads::WaitingThreads;
 use crate::node::topology::{ChangeOutcome, TopologyTask};
 use crate::runtime::Notify;
-use crate::shard::beat::Beats;
 use crate::shard::free_space::FreeSpace;
 use crate::shard::load::Load;
 use crate::shard::losses::Losses;
 use crate::shard::maintenance::Maintenance;
 use crate::shard::mesh::{Mesh, MeshReply};
+use crate::shard::tick::Ticks;
 use crate::status::catch_up::CatchUp;
 use crate::status::counters::Counters;
 use crate::status::watch::ShardWatch;
@@ -63,7 +63,7 @@ pub(crate) struct Reactor {
     pub(crate) counters: Counters,
     /// The time at the start of the present turn.
     pub(crate) now: Now,
-    pub(crate) beats: Beats,
+    pub(crate) ticks: Ticks,
     is_in_turn: bool,
     /// Wakes the task that ends the turn.
     turn_notify: Rc<Notify>,
@@ -193,7 +193,7 @@ impl Reactor {
             clients,
             client_sockets: ClientSockets::default(),
             counters: Counters::default(),
-            beats: Beats::default(),
+            ticks: Ticks::default(),
             is_in_turn: false,
             turn_notify: Rc::default(),
             received: 0,
@@ -219,7 +219,7 @@ impl Reactor {
 
     /// Must be called before each input. Begins a turn, unless one has begun.
     pub(crate) fn begin_turn(&mut self) {
-        self.beats.rest.end();
+        self.ticks.rest.end();
         if !core::mem::replace(&mut self.is_in_turn, true) {
             self.now = self.local.clock.now();
             self.turn_notify.notify();

@@ -37,7 +37,7 @@ pub struct Counters {
     pub peers_silent: u64,
     /// Times a shard of a peer could not be dialled any more, or broke its link.
     pub peers_lost: u64,
-    /// Beats that came more than 100 ms late: the executor was stalled.
+    /// Ticks that came more than 100 ms late: the executor was stalled.
     pub stalls: u64,
     /// Turns longer than a millisecond, whether the shard was working or its thread was descheduled.
     pub long_turns: u64,

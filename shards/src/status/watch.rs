@@ -109,7 +109,7 @@ impl ShardWatch {
         Instant(self.ticked_at.load(Ordering::Relaxed))
     }
 
-    /// Orders the shard to drain or to stop. The shard polls this at each beat, so that a full inbox cannot lose the order.
+    /// Orders the shard to drain or to stop. The shard polls this at each tick, so that a full inbox cannot lose the order.
     pub(crate) fn order(&self, phase: Phase) {
         self.ordered.fetch_max(phase as u8, Ordering::Release);
     }

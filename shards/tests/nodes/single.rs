@@ -36,7 +36,7 @@ fn a_key_put_on_one_core_is_got_and_deleted_on_any() {
 
 #[test]
 fn an_idle_node_answers_at_once() {
-    /// Longer than the time between two beats of an idle shard, which would hide a lost wake.
+    /// Longer than the time between two ticks of an idle shard, which would hide a lost wake.
     const IDLE: Duration = Duration::from_millis(60);
     const ROUNDS: usize = 30;
     let (_data, node) = start_alone(2);
@@ -50,7 +50,7 @@ fn an_idle_node_answers_at_once() {
             asked.elapsed()
         };
         let mut waits = [(); ROUNDS].map(|()| wait());
-        // The machine may be busy, so not every answer counts. Those that wait for a beat take 25 ms on average.
+        // The machine may be busy, so not every answer counts. Those that wait for a tick take 25 ms on average.
         waits.sort();
         assert!(waits[ROUNDS / 3] < Duration::from_millis(5), "shard {shard}: {waits:?}");
     }

@@ -1,7 +1,7 @@
 //! The shard's coarse clock.
 //!
-//! One check every few milliseconds, a *beat*, replaces a timer per request. It covers request deadlines, link liveness, slow connections,
-//! orders to drain or stop, and the periodic reports. An idle shard skips beats until the next one has something to do.
+//! One check every few milliseconds, a *tick*, replaces a timer per request. It covers request deadlines, link liveness, slow connections,
+//! orders to drain or stop, and the periodic reports. An idle shard skips ticks until the next one has something to do.
 
 use core::time::Duration;
 use std::rc::Rc;
@@ -20,63 +20,63 @@ use crate::shard::reactor::{Reactor, SharedReactor};
 use crate::shard::slow_requests;
 use crate::status::watch::ShardReport;
 
-/// Time between two beats: short against the 10 ms that a request may take at worst, long against the 2 us that a beat costs.
-const BEAT_INTERVAL: Duration = Duration::from_millis(5);
+/// Time between two ticks: short against the 10 ms that a request may take at worst, long against the 2 us that a tick costs.
+const TICK_INTERVAL: Duration = Duration::from_millis(5);
 
-/// A beat that is late by more than this shows that the executor was stalled.
+/// A tick that is late by more than this shows that the executor was stalled.
 const STALL: Duration = Duration::from_millis(100);
 
-/// Longest time between two beats of an idle shard.
+/// Longest time between two ticks of an idle shard.
 const IDLE_BEAT_INTERVAL: Duration = Duration::from_millis(100);
 
 /// When the rarer periodic tasks last ran.
 #[derive(Debug, Default)]
-pub(crate) struct Beats {
-    /// When the next beat is planned. `None` before the first one.
+pub(crate) struct Ticks {
+    /// When the next tick is planned. `None` before the first one.
     due: Option<Instant>,
     last_report: Instant,
     last_part: Instant,
     last_slow: Instant,
-    /// The time for which an idle shard skips beats. Any input ends it.
+    /// The time for which an idle shard skips ticks. Any input ends it.
     pub(crate) rest: Rc<Rest>,
 }
 
-impl Beats {
-    /// Plans the next beat of a shard that has nothing to do for `idle_time`.
+impl Ticks {
+    /// Plans the next tick of a shard that has nothing to do for `idle_time`.
     fn plan(&mut self, now: Instant, idle_time: Duration) {
-        self.due = Some(now + idle_time.max(BEAT_INTERVAL));
+        self.due = Some(now + idle_time.max(TICK_INTERVAL));
     }
 
-    /// True if a beat at `now` shows that the executor was stalled.
+    /// True if a tick at `now` shows that the executor was stalled.
     fn is_late(&self, now: Instant) -> bool {
         self.due.is_some_and(|due| STALL < now - due)
     }
 }
 
-/// Runs the beats of a shard as long as its executor runs.
-pub(crate) async fn beat_loop(reactor: SharedReactor) {
-    let rest = reactor.with(|reactor| Rc::clone(&reactor.beats.rest));
+/// Runs the ticks of a shard as long as its executor runs.
+pub(crate) async fn tick_loop(reactor: SharedReactor) {
+    let rest = reactor.with(|reactor| Rc::clone(&reactor.ticks.rest));
     loop {
-        reactor.turn(Reactor::beat);
+        reactor.turn(Reactor::tick);
         let idle_time = reactor.with(|reactor| {
             let idle_time = reactor.idle_time();
-            reactor.beats.plan(reactor.now.instant, idle_time);
+            reactor.ticks.plan(reactor.now.instant, idle_time);
             idle_time
         });
-        if idle_time <= BEAT_INTERVAL || rest.take(idle_time).await {
-            sleep(BEAT_INTERVAL).await;
+        if idle_time <= TICK_INTERVAL || rest.take(idle_time).await {
+            sleep(TICK_INTERVAL).await;
         }
     }
 }
 
 impl Reactor {
-    /// Handles one beat.
-    pub(crate) fn beat(&mut self) {
+    /// Handles one tick.
+    pub(crate) fn tick(&mut self) {
         let now = self.now.instant;
         self.watch.tick(now);
         self.peers.send_delay.expire();
         self.clients.release_replies();
-        self.counters.stalls += u64::from(self.beats.is_late(now));
+        self.counters.stalls += u64::from(self.ticks.is_late(now));
         self.obey(self.watch.ordered());
         let look = DiskLook { room: self.space.room(), looking_for: self.space.looking_for() };
         self.beat_maintenance();
@@ -90,20 +90,20 @@ impl Reactor {
         if self.driver.phase() == Phase::Stopping {
             self.log_notify.notify();
         }
-        if self.index != FIRST_SHARD && PART_INTERVAL <= now - self.beats.last_part {
-            self.beats.last_part = now;
+        if self.index != FIRST_SHARD && PART_INTERVAL <= now - self.ticks.last_part {
+            self.ticks.last_part = now;
             let (from, part) = (self.index, self.driver.part(self.now));
             // Lost if the inbox is full; the next one replaces it.
             self.mesh.run(FIRST_SHARD, WaitForRoom::No, move |reactor| {
                 reactor.driver.hear_part(reactor.now, from, part);
             });
         }
-        if SLOW_REQUESTS_INTERVAL <= now - self.beats.last_slow {
-            self.beats.last_slow = now;
+        if SLOW_REQUESTS_INTERVAL <= now - self.ticks.last_slow {
+            self.ticks.last_slow = now;
             slow_requests::log(self.index, self.clients.take_slow());
         }
-        if now - self.beats.last_report >= REPORT_INTERVAL {
-            self.beats.last_report = now;
+        if now - self.ticks.last_report >= REPORT_INTERVAL {
+            self.ticks.last_report = now;
             self.sweep();
             if self.index == FIRST_SHARD {
                 self.driver.tell_anonymous_clients(self.local.anonymous_clients.count());
@@ -116,9 +116,9 @@ impl Reactor {
         }
     }
 
-    /// How long no beat is needed if there is no input.
+    /// How long no tick is needed if there is no input.
     fn idle_time(&self) -> Duration {
-        let longest = if self.clients.has_repeated() { BEAT_INTERVAL } else { IDLE_BEAT_INTERVAL };
+        let longest = if self.clients.has_repeated() { TICK_INTERVAL } else { IDLE_BEAT_INTERVAL };
         (self.driver.next_tick(self.now) - self.now.instant).min(longest)
     }
 
@@ -218,13 +218,13 @@ mod tests {
 
     #[test]
     fn an_idle_shard_does_not_count_as_stalled() {
-        let (mut beats, start) = (Beats::default(), Instant(1));
-        assert!(!beats.is_late(start + STALL * 2), "there was no beat before");
+        let (mut ticks, start) = (Ticks::default(), Instant(1));
+        assert!(!ticks.is_late(start + STALL * 2), "there was no tick before");
         for idle_time in [Duration::ZERO, IDLE_BEAT_INTERVAL] {
-            beats.plan(start, idle_time);
-            let due = start + idle_time.max(BEAT_INTERVAL);
-            assert!(!beats.is_late(due + BEAT_INTERVAL), "idle for {idle_time:?}");
-            assert!(beats.is_late(due + STALL + BEAT_INTERVAL), "idle for {idle_time:?}");
+            ticks.plan(start, idle_time);
+            let due = start + idle_time.max(TICK_INTERVAL);
+            assert!(!ticks.is_late(due + TICK_INTERVAL), "idle for {idle_time:?}");
+            assert!(ticks.is_late(due + STALL + TICK_INTERVAL), "idle for {idle_time:?}");
         }
     }
 }
