@@ -76,7 +76,7 @@ pub(crate) fn serve(flags: &ServeFlags) -> Outcome {
         let waits_for_others = matches!(step, StartStep::Joining | StartStep::Unfounded);
         if waits_for_others && !is_told.load(Ordering::Relaxed) {
             let state = "READY=1\nSTATUS=waits to become a member of a cluster; to found one: rondo cluster init";
-            is_told.store(service_manager::tell(state), Ordering::Relaxed);
+            is_told.store(service_manager::notify(state), Ordering::Relaxed);
         }
         if stop.is_empty() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
     };
@@ -96,10 +96,10 @@ pub(crate) fn serve(flags: &ServeFlags) -> Outcome {
             .map_err(failed("cannot schedule scrubs"))?;
     }
     announce(&settings, &lifecycle);
-    service_manager::tell("READY=1\nSTATUS=serves");
+    service_manager::notify("READY=1\nSTATUS=serves");
 
     let signal = stop.recv().unwrap_or("the signal thread's end");
-    service_manager::tell("STOPPING=1");
+    service_manager::notify("STOPPING=1");
     tracing::info!(signal, limit = ?settings.drain_limit, "draining; a second signal ends at once");
     Ok(end(&lifecycle, rest, settings.drain_limit))
 }

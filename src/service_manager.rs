@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 /// Tells the service manager how the node is: `READY=1` when it serves, or can only wait for other nodes, which may be started after it;
 /// `STOPPING=1` when it ends in good order. It can only be warned of when that fails: the node does its work without.
 /// False if it may be told later.
-pub(crate) fn tell(state: &str) -> bool {
+pub(crate) fn notify(state: &str) -> bool {
     static HAS_FAILED: AtomicBool = AtomicBool::new(false);
     let Some(place) = std::env::var_os("NOTIFY_SOCKET").filter(|place| !place.is_empty()) else { return true };
     let told = send(&place, state);

@@ -53,7 +53,7 @@ impl Summary {
             // That is why.
             names.remove(&Trouble::OutOfReach);
         }
-        said.extend(names.into_iter().map(|(trouble, names)| tell(trouble, &Names(names), &absent, time_left)));
+        said.extend(names.into_iter().map(|(trouble, names)| describe(trouble, &Names(names), &absent, time_left)));
         let others = match said.len() {
             0 | 1 => String::new(),
             2 => " There is 1 other trouble.".to_owned(),
@@ -90,7 +90,7 @@ fn no_quorum(vnodes: usize, absent: &Names<'_>) -> (String, String) {
 }
 
 /// The sentence, and what to do. `absent` are out of reach; who is behind has caught up after `time_left`, if that is known.
-fn tell(trouble: Trouble, names: &Names<'_>, absent: &Names<'_>, time_left: Duration) -> (String, String) {
+fn describe(trouble: Trouble, names: &Names<'_>, absent: &Names<'_>, time_left: Duration) -> (String, String) {
     let list = names.list();
     let (text, remedy) = match trouble {
         Trouble::ShardSilent => (

@@ -47,7 +47,7 @@ pub(crate) fn find(
         }
         let trial = judge(rate, &measured);
         eprintln!("{rate:>10.0}/s {}: {}", if trial.is_held { "held" } else { "missed" }, trial.found.join(", "));
-        search.tell(trial.is_held);
+        search.record(trial.is_held);
         if trial.is_held {
             peak.best = Some(measured);
         }
@@ -97,7 +97,7 @@ impl Search {
     }
 
     /// What came of the rate that was to be tried.
-    pub(crate) fn tell(&mut self, is_held: bool) {
+    pub(crate) fn record(&mut self, is_held: bool) {
         self.trials += 1;
         if !is_held && !self.is_second_try {
             self.is_second_try = true;
@@ -131,7 +131,7 @@ mod tests {
     fn search(start: f64, peak: f64, spoilt: impl Fn(usize) -> bool) -> Search {
         let mut search = Search::from(start);
         while let Some(rate) = search.next() {
-            search.tell(rate <= peak && !spoilt(search.trials));
+            search.record(rate <= peak && !spoilt(search.trials));
         }
         search
     }

@@ -112,7 +112,7 @@ impl<'a> Watch<'a> {
             }
             self.look_at_cpu(self.now())?;
             match threads.reports.recv_timeout(self.until_next_look()) {
-                Ok(Report::Recent(recent)) => self.hear(*recent)?,
+                Ok(Report::Recent(recent)) => self.on_report(*recent)?,
                 Ok(Report::Finished { measured: tally, own_cost: cost, after }) => {
                     measured.add(&tally);
                     own_cost += cost;
@@ -154,7 +154,7 @@ impl<'a> Watch<'a> {
     }
 
     /// One thread's second; when all have spoken, it is shown.
-    fn hear(&mut self, recent: Recent) -> io::Result<()> {
+    fn on_report(&mut self, recent: Recent) -> io::Result<()> {
         if let Some(record) = &mut self.record {
             record.write_all(&recent.record_lines)?;
         }

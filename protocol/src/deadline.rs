@@ -50,7 +50,7 @@ const RATE_ERROR_PART: u64 = 1000;
 
 impl RemoteClock {
     /// Notes that a message that arrived at `now` was sent at `theirs`.
-    pub fn hear(&mut self, theirs: Instant, now: Instant) {
+    pub fn on_clock(&mut self, theirs: Instant, now: Instant) {
         let ahead = theirs.0.wrapping_sub(now.0).cast_signed();
         if self.ahead(now).is_none_or(|known| known <= ahead) {
             self.reading = Some((ahead, now));
@@ -101,11 +101,11 @@ mod tests {
         let mut clock = RemoteClock::default();
         assert_eq!(clock.when(at(0)), None);
         // Their clock is in fact 5000 ahead, and the messages took 40, 3 and 2000 ms.
-        clock.hear(at(5000), at(40));
+        clock.on_clock(at(5000), at(40));
         assert_eq!(clock.when(at(40)), Some(at(5000)));
-        clock.hear(at(5100), at(103));
+        clock.on_clock(at(5100), at(103));
         assert_eq!(clock.when(at(103)), Some(at(5100)));
-        clock.hear(at(5200), at(2200));
+        clock.on_clock(at(5200), at(2200));
         let shown = clock.when(at(2200)).expect("it was heard");
         assert!(at(7190) < shown && shown < at(7200), "{shown:?}");
     }
@@ -113,8 +113,8 @@ mod tests {
     #[test]
     fn an_old_reading_gives_way_to_a_new_one() {
         let mut clock = RemoteClock::default();
-        clock.hear(at(1000), at(0));
-        clock.hear(at(101_000 - 60), at(100_000));
+        clock.on_clock(at(1000), at(0));
+        clock.on_clock(at(101_000 - 60), at(100_000));
         assert_eq!(clock.when(at(100_000)), Some(at(101_000 - 60)), "after 100 s the first one is 100 ms in doubt");
         assert_eq!(clock.age(at(100_001)), Some(Duration::from_millis(1)));
     }

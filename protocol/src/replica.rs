@@ -44,7 +44,7 @@ impl PeerRequest {
     }
 
     /// Acknowledges or refuses a replicated object.
-    fn tell(self, outcome: Result<(), Refusal>, cx: &mut Context<'_>) {
+    fn reply(self, outcome: Result<(), Refusal>, cx: &mut Context<'_>) {
         let outcome = if self.is_outdated(cx) { Err(Refusal::EpochTooOld) } else { outcome };
         cx.state.stats.busy += u64::from(outcome == Err(Refusal::Busy));
         cx.send_back(self.peer, PeerMessage::Replicated { ticket: self.ticket, outcome });
@@ -174,7 +174,7 @@ fn merge(
     cx: &mut Context<'_>,
 ) {
     match admit(merge_source, &key, &object, operations, cx) {
-        Err(refusal) => merge_source.tell(Err(refusal), cx),
+        Err(refusal) => merge_source.reply(Err(refusal), cx),
         Ok((policy, group)) => {
             let merge = Merge { merge_source, key, object, policy, group };
             let ticket = operations.insert(Operation::Merge(merge), Some(cx.now.instant + PEER_WAIT_MAX));
@@ -220,9 +220,9 @@ fn admit(
 
 impl MergeSource {
     /// Reports that the object is durable, or why it was not stored.
-    fn tell(self, outcome: Result<(), Refusal>, cx: &mut Context<'_>) {
+    fn reply(self, outcome: Result<(), Refusal>, cx: &mut Context<'_>) {
         match self {
-            MergeSource::Peer(question) => question.tell(outcome, cx),
+            MergeSource::Peer(question) => question.reply(outcome, cx),
             MergeSource::Pull(ticket) => cx.state.repair.merged.push((ticket, outcome)),
             MergeSource::ReadRepair(Some(group)) if outcome.is_err() => {
                 cx.state.repair.rounds.missed_of_any(group, cx.now.instant);
@@ -307,7 +307,7 @@ impl Merge {
             MergeSource::Peer(_) | MergeSource::ReadRepair(_) => None,
         };
         if is_planted(Planted::RefusedCopyCounts) {
-            self.merge_source.tell(Ok(()), cx);
+            self.merge_source.reply(Ok(()), cx);
             return Progress::Settled;
         }
         cx.state.registers.unsettled.push((pull, self.key.clone()));
@@ -329,12 +329,12 @@ impl Merge {
 
     /// Acknowledges the merge, which is durable.
     pub(crate) fn durable(&mut self, cx: &mut Context<'_>) -> Progress {
-        self.merge_source.tell(Ok(()), cx);
+        self.merge_source.reply(Ok(()), cx);
         Progress::Settled
     }
 
     pub(crate) fn refuse(&mut self, refusal: Refusal, cx: &mut Context<'_>) -> Progress {
-        self.merge_source.tell(Err(refusal), cx);
+        self.merge_source.reply(Err(refusal), cx);
         Progress::Settled
     }
 }

@@ -87,7 +87,7 @@ impl ShardCore {
         let operations = &mut self.operations;
         match event {
             Event::Request(request) => coordinator::request(*request, operations, cx),
-            Event::Message { from, stamp, message } => hear((from, stamp), message, None, operations, cx),
+            Event::Message { from, stamp, message } => on_message((from, stamp), message, None, operations, cx),
             Event::KeyInspection { origin, key } => key_inspection::start(origin, &key, operations, cx),
             Event::PeerTooOld { ticket, peer } => key_list::peer_too_old(ticket, peer, operations, cx),
             Event::Loaded { ticket, found } => loaded(ticket, found, operations, cx),
@@ -142,7 +142,7 @@ impl ShardCore {
 
     /// The same for the message of a peer. `known` is what the key that it is about holds, if the caller knows that: then it need not be
     /// loaded.
-    pub fn hear(
+    pub fn on_message(
         &mut self,
         now: Now,
         from: (PeerShard, Stamp),
@@ -151,7 +151,7 @@ impl ShardCore {
         effects: &mut Effects,
     ) {
         let cx = &mut Context { now, state: &mut self.state, effects };
-        hear(from, message, known, &mut self.operations, cx);
+        on_message(from, message, known, &mut self.operations, cx);
         finish_event(&mut self.operations, cx);
     }
 
@@ -305,7 +305,7 @@ impl ShardCore {
 
     /// Reports the share of time since the last call in which this shard was busy. Repair slows down while the core is
     /// busy.
-    pub fn tell_load(&mut self, busy_percent: u8) {
+    pub fn set_load(&mut self, busy_percent: u8) {
         self.state.repair.adapt_rate(busy_percent);
     }
 }
@@ -320,14 +320,14 @@ fn finish_event(operations: &mut InFlight, cx: &mut Context<'_>) {
     repair::finish_event(operations, cx);
 }
 
-fn hear(
+fn on_message(
     (from, stamp): (PeerShard, Stamp),
     message: PeerMessage,
     known: Option<LoadResult>,
     operations: &mut InFlight,
     cx: &mut Context<'_>,
 ) {
-    cx.state.clock_skew.hear(from.node, stamp.wall, cx.now);
+    cx.state.clock_skew.on_clock(from.node, stamp.wall, cx.now);
     if makes_sense(from, &message, cx) {
         deliver(from, stamp.epoch, (message, known), operations, cx);
     }
@@ -391,7 +391,7 @@ fn deliver(
             }
             Some(Operation::ReadRepair(_)) => read_repair::fetched(ticket, (peer.node, epoch), answer, operations, cx),
             Some(Operation::KeyInspection(call)) => {
-                let progress = call.hear(ticket, peer.node, Some(answer), cx);
+                let progress = call.on_answer(ticket, peer.node, Some(answer), cx);
                 operations.settle(ticket, progress);
             }
             Some(_) | None => cx.state.stats.late_answers += 1,
@@ -406,11 +406,13 @@ fn deliver(
         PeerMessage::RegAccept { ticket, key, record } => {
             acceptor::begin(Asker::Peer(question(ticket)), key, Ask::Accept(record), operations, cx);
         }
-        PeerMessage::RegVote { ticket, vote } => register::hear(ticket, (peer.node, epoch), vote, operations, cx),
+        PeerMessage::RegVote { ticket, vote } => register::on_answer(ticket, (peer.node, epoch), vote, operations, cx),
         PeerMessage::ListKeys { ticket, ask } => {
             held_keys::begin(KeyAsker::Peer(question(ticket)), *ask, operations, cx);
         }
-        PeerMessage::KeysListed { ticket, answer } => key_list::hear(ticket, (peer, epoch), answer, operations, cx),
+        PeerMessage::KeysListed { ticket, answer } => {
+            key_list::on_answer(ticket, (peer, epoch), answer, operations, cx)
+        }
         PeerMessage::Stale { key, holder } => read_repair::told(key, (holder, epoch), operations, cx),
         message => handle_repair(peer, epoch, message, operations, cx),
     }

@@ -57,13 +57,13 @@ fn what_is_known_is_merged_as_if_it_had_been_loaded() {
     let found = || LoadResult::Object { object: held.clone(), lsn: Lsn(0) };
 
     let (mut knowing, mut effects) = (replica(), Vec::new());
-    knowing.hear(NOW, from, write(1, &new), Some(found()), &mut effects);
+    knowing.on_message(NOW, from, write(1, &new), Some(found()), &mut effects);
     let (at_once, loads) = outcome(effects);
     assert!(loads.is_empty());
     assert_eq!(at_once.len(), 1);
 
     let (mut asking, mut effects) = (replica(), Vec::new());
-    asking.hear(NOW, from, write(1, &new), None, &mut effects);
+    asking.on_message(NOW, from, write(1, &new), None, &mut effects);
     let (appended, loads) = outcome(core::mem::take(&mut effects));
     assert!(appended.is_empty());
     let [ticket] = loads[..] else { panic!("{loads:?}") };
@@ -75,9 +75,9 @@ fn what_is_known_is_merged_as_if_it_had_been_loaded() {
 fn a_write_waits_for_the_load_of_an_earlier_one_whatever_is_known() {
     let from = (support::peer(NodeId::of_name("n2")), Stamp::new(1, NOW));
     let (mut replica, mut effects) = (replica(), Vec::new());
-    replica.hear(NOW, from, write(1, &object("n2", 2)), None, &mut effects);
+    replica.on_message(NOW, from, write(1, &object("n2", 2)), None, &mut effects);
     // The caller has looked before the first write was merged.
-    replica.hear(NOW, from, write(2, &object("n3", 3)), Some(LoadResult::Nothing), &mut effects);
+    replica.on_message(NOW, from, write(2, &object("n3", 3)), Some(LoadResult::Nothing), &mut effects);
     let (appended, loads) = outcome(core::mem::take(&mut effects));
     assert!(appended.is_empty());
     replica.handle(NOW, Event::Loaded { ticket: loads[0], found: LoadResult::Nothing }, &mut effects);

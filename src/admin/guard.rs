@@ -13,7 +13,7 @@ use tokio::time::timeout;
 
 use super::refusal;
 use super::rights::{Needed, needed, option_of};
-use crate::http_server::{Arrival, Caller, HttpEntrance, LOGIN_SCHEME, status_of, tell_order};
+use crate::http_server::{Arrival, Caller, HttpEntrance, LOGIN_SCHEME, log_command, status_of};
 use crate::limits::{ADMIN_REQUEST_WITHIN, ADMIN_REQUESTS_MAX, ORDER_BYTES_MAX};
 
 /// The guard of one route.
@@ -91,7 +91,7 @@ pub(super) async fn pass(State(at): State<RouteGuard>, request: Request, next: N
     let (order, method) = (UnderstoodOrder::default(), head.method.clone());
     head.extensions.insert(order.clone());
     let answer = next.run(Request::from_parts(head, Body::from(body))).await;
-    tell_order(&caller, (&method, route), order.0.get().map(String::as_str), answer.status());
+    log_command(&caller, (&method, route), order.0.get().map(String::as_str), answer.status());
     answer
 }
 

@@ -221,7 +221,7 @@ impl Admin {
             turns.tick().await;
             let mut memory = self.memory.lock().unwrap_or_else(PoisonError::into_inner);
             self.lifecycle.with_node(|node| memory.look(&node.status(), &self.jobs));
-            self.entrance.tell_refused();
+            self.entrance.log_suppressed_refusals();
         }
     }
 

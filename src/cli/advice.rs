@@ -14,7 +14,7 @@ pub(super) const HELP: &str = "Example:
 The node that is asked looks at its own cores, for a second, and at its disk, and takes itself for as full as the others. Ask while the
 cluster has its usual load, and more than one node if some are larger than others.";
 
-pub(super) fn tell(out: &mut dyn Write, said: &Value) -> io::Result<()> {
+pub(super) fn print(out: &mut dyn Write, said: &Value) -> io::Result<()> {
     let shares = |of: &Value| {
         ["core_share", "disk_share"].map(|share| format!("{:.0} %", of[share].as_f64().unwrap_or(0.0) * 100.0))
     };

@@ -102,7 +102,7 @@ fn create(arguments: &CreateArguments) -> Outcome {
     if arguments.cluster {
         // Nodes of version 0.1.0 do not know the field.
         order["cluster"] = true.into();
-        return arguments.job.perform("/admin/backup", &order, "whole", tell_cluster_backup);
+        return arguments.job.perform("/admin/backup", &order, "whole", print_cluster_backup);
     }
     arguments.job.perform("/admin/backup", &order, "whole", |out, result| {
         let (name, bytes) = (result.text("backup"), HumanBytes(result.number("bytes")));
@@ -118,7 +118,7 @@ fn create(arguments: &CreateArguments) -> Outcome {
     })
 }
 
-fn tell_cluster_backup(out: &mut dyn Write, result: &Value) -> io::Result<()> {
+fn print_cluster_backup(out: &mut dyn Write, result: &Value) -> io::Result<()> {
     let (name, bytes) = (result.text("backup"), HumanBytes(result.number("bytes")));
     writeln!(out, "{name}: the whole cluster, {} records, {bytes}", result["records"])?;
     for (member, part) in result["members"].as_object().into_iter().flatten() {
@@ -150,7 +150,7 @@ fn list(repository: &Repository, is_json: bool) -> Outcome {
             };
         }
         writeln!(out, "{table}")?;
-        common.iter().try_for_each(|common| common.tell(out))?;
+        common.iter().try_for_each(|common| common.print(out))?;
         for partial in &listing.partial {
             writeln!(out, "{partial}: being made, or left unfinished (the node's next backup removes it)")?;
         }
@@ -222,7 +222,7 @@ fn verify(repository: &Repository, id: Option<&str>, is_json: bool) -> Outcome {
             one.problems.iter().try_for_each(|problem| writeln!(out, "  {problem}"))?;
             one.losses.iter().try_for_each(|loss| writeln!(out, "  not in it since it was made: {loss}"))?;
         }
-        common.iter().try_for_each(|common| common.tell(out))?;
+        common.iter().try_for_each(|common| common.print(out))?;
         if verified.is_empty() { writeln!(out, "no backups") } else { Ok(()) }
     })?;
     let is_whole = wanted.is_none_or(|wanted| wanted.coverage.gaps.is_empty());

@@ -95,7 +95,7 @@ pub(crate) fn status(arguments: &StatusArguments) -> Outcome {
         "anonymous": anonymous,
     });
     show(target.json, &object, |out| {
-        tell(out, &summary)?;
+        print(out, &summary)?;
         if below_quorum == 0 && 1 < nodes.len() {
             writeln!(out, "{}", can_lose(&availability))?;
         }
@@ -156,7 +156,7 @@ fn starting(target: &Target) -> Option<Failure> {
 type Answer = Result<(Duration, SyncState, Troubles), String>;
 
 /// The sentence that stands above everything else.
-fn tell(out: &mut dyn Write, summary: &Summary) -> std::io::Result<()> {
+fn print(out: &mut dyn Write, summary: &Summary) -> std::io::Result<()> {
     writeln!(out, "{}", summary.text)?;
     summary.remedy.iter().try_for_each(|remedy| writeln!(out, "{remedy}"))
 }
@@ -220,7 +220,7 @@ pub(crate) fn ping(target: &Target) -> Outcome {
 
 fn describe_node(out: &mut dyn Write, status: &Value) -> std::io::Result<()> {
     if let Ok(summary) = Summary::deserialize(&status["summary"]) {
-        tell(out, &summary)?;
+        print(out, &summary)?;
     }
     if status["anonymous"] == true && is_beyond_loopback(status.text("listen")) {
         writeln!(out, "{OPEN}")?;
@@ -243,7 +243,7 @@ fn describe_node(out: &mut dyn Write, status: &Value) -> std::io::Result<()> {
         let said = status.pointer(place).and_then(Value::as_str);
         said.map_or(Ok(()), |reason| writeln!(out, "{words}{reason}"))?;
     }
-    tell_sweeps(out, &status["sweeps"])?;
+    print_sweeps(out, &status["sweeps"])?;
     let anonymous = status.list("anonymous_clients");
     if !anonymous.is_empty() {
         writeln!(out, "clients without a login in the last hour:")?;
@@ -253,7 +253,7 @@ fn describe_node(out: &mut dyn Write, status: &Value) -> std::io::Result<()> {
 }
 
 /// Who holds up the removal of what was deleted, if that has taken long.
-pub(super) fn tell_sweeps(out: &mut dyn Write, sweeps: &Value) -> std::io::Result<()> {
+pub(super) fn print_sweeps(out: &mut dyn Write, sweeps: &Value) -> std::io::Result<()> {
     let long = |blocker: &&Value| SWEEP_WAITS_SECONDS <= blocker.number("seconds");
     for blocker in sweeps.list("waits_for").iter().filter(long) {
         let (name, time) = (blocker.text("name"), HumanDuration(Duration::from_secs(blocker.number("seconds"))));

@@ -52,7 +52,7 @@ impl CommonBackup {
         json!({ "name": self.name, "backups": self.ids, "whole": self.coverage.is_whole(), "coverage": self.coverage })
     }
 
-    pub(super) fn tell(&self, out: &mut dyn Write) -> io::Result<()> {
+    pub(super) fn print(&self, out: &mut dyn Write) -> io::Result<()> {
         let CommonBackup { name, ids, coverage } = self;
         let state = if coverage.is_whole() == Some(true) { "every key is in it" } else { "NOT EVERY KEY is in it" };
         writeln!(out, "{name}: the whole cluster, {} nodes: {state}", ids.len())?;

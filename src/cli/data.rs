@@ -142,7 +142,7 @@ fn write(
             request.want_registers(&client)?;
             let is_sum = matches!(action, Action::Add(_));
             let changed = client.change(&key, condition, action, options).map_err(failed)?;
-            return tell_change(&key, changed, is_sum, request.target.json);
+            return print_change(&key, changed, is_sum, request.target.json);
         }
     };
     let written = written.map_err(failed)?;
@@ -161,7 +161,7 @@ fn write(
 }
 
 /// What became of the change of a register. The sum of an addition goes to standard output.
-fn tell_change(
+fn print_change(
     key: &[u8],
     Change { is_made, value, context, receipt }: Change,
     is_sum: bool,

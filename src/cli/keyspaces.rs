@@ -6,7 +6,7 @@ use indicatif::HumanBytes;
 use serde_json::{Value, json};
 
 use super::cluster::table;
-use super::members::{MoveArguments, simple, tell_can_lose};
+use super::members::{MoveArguments, print_can_lose, simple};
 use super::{AdminTarget, Exit, Failure, Fields, NodeOrder, Outcome, show};
 use crate::admin::cluster::{CLUSTER_PATH, ClusterOrder, KeyspaceOrder};
 use crate::cli::http_client;
@@ -60,9 +60,9 @@ pub(crate) fn keyspace(command: KeyspaceCommand) -> Outcome {
             target.order(&ClusterOrder::AlterKeyspace(order), |out, answer| {
                 writeln!(out, "{name} has changed (epoch {})", answer["epoch"])?;
                 if let Some(replicas) = replicas.filter(|_| answer["steps"] != 0) {
-                    tell_replicas(out, answer, replicas)?;
+                    print_replicas(out, answer, replicas)?;
                 }
-                tell_can_lose(out, answer)
+                print_can_lose(out, answer)
             })
         }
         KeyspaceCommand::Drop { name, arguments: MoveArguments { yes: true, target } } => {
@@ -105,7 +105,7 @@ fn list(target: &AdminTarget) -> Outcome {
 }
 
 /// What another N comes to.
-fn tell_replicas(out: &mut dyn Write, answer: &Value, replicas: u8) -> io::Result<()> {
+fn print_replicas(out: &mut dyn Write, answer: &Value, replicas: u8) -> io::Result<()> {
     let owners = answer.list("members").iter().filter(|member| member["owned_vnodes_then"] != 0).count();
     if owners < replicas.into() {
         writeln!(

@@ -6,7 +6,7 @@ use std::time::Duration;
 use indicatif::{HumanBytes, HumanDuration};
 use serde_json::Value;
 
-use super::cluster::{table, tell_sweeps};
+use super::cluster::{print_sweeps, table};
 use super::{AdminTarget, Exit, Fields, NodeOrder, Outcome, advice, recovery, show, users};
 use crate::admin::cluster::{CLUSTER_PATH, ClusterOrder, RackOrder, RecoveryOrder, ReplaceOrder};
 use crate::cli::http_client;
@@ -141,12 +141,12 @@ pub(crate) fn cluster(command: ClusterCommand) -> Outcome {
         ClusterCommand::Rebalance(arguments) => rebalance(&arguments, []),
         ClusterCommand::Leave { names, arguments } => rebalance(&arguments, names.into_iter().map(|name| (name, 0))),
         ClusterCommand::SetWeight { name, weight, arguments } => rebalance(&arguments, [(name, weight)]),
-        ClusterCommand::SetRack(NodeOrder { order, target }) => target.order(&ClusterOrder::SetRack(order), tell),
-        ClusterCommand::Replace(NodeOrder { order, target }) => target.order(&ClusterOrder::Replace(order), tell),
+        ClusterCommand::SetRack(NodeOrder { order, target }) => target.order(&ClusterOrder::SetRack(order), print),
+        ClusterCommand::Replace(NodeOrder { order, target }) => target.order(&ClusterOrder::Replace(order), print),
         ClusterCommand::Recover(NodeOrder { order, target }) => {
-            target.order(&ClusterOrder::Recover(order), recovery::tell)
+            target.order(&ClusterOrder::Recover(order), recovery::print)
         }
-        ClusterCommand::Advise(target) => target.order(&ClusterOrder::Advise, advice::tell),
+        ClusterCommand::Advise(target) => target.order(&ClusterOrder::Advise, advice::print),
         ClusterCommand::Ca { renew, target } => users::ca(renew, &target),
         ClusterCommand::Abort(target) => simple(&target, &ClusterOrder::Abort, "the ring stays as it is"),
         ClusterCommand::Remove { name, target } => {
@@ -160,19 +160,19 @@ fn rebalance(
     MoveArguments { yes, target }: &MoveArguments,
     weights: impl IntoIterator<Item = (String, u16)>,
 ) -> Outcome {
-    target.order(&ClusterOrder::Rebalance { weights: weights.into_iter().collect(), commit: *yes }, tell)
+    target.order(&ClusterOrder::Rebalance { weights: weights.into_iter().collect(), commit: *yes }, print)
 }
 
 /// Gives an order that needs no plan, and says that it is `done`.
 pub(super) fn simple(target: &AdminTarget, wanted: &ClusterOrder, done: &str) -> Outcome {
     target.order(wanted, |out, answer| {
         writeln!(out, "{done} (epoch {})", answer["epoch"])?;
-        tell_can_lose(out, answer)
+        print_can_lose(out, answer)
     })
 }
 
 /// What the cluster can lose after an order.
-pub(super) fn tell_can_lose(out: &mut dyn Write, answer: &Value) -> io::Result<()> {
+pub(super) fn print_can_lose(out: &mut dyn Write, answer: &Value) -> io::Result<()> {
     let can_lose = &answer["can_lose"];
     can_lose.words("refused").iter().try_for_each(|refused| writeln!(out, "{refused}"))?;
     match can_lose.text("text") {
@@ -212,13 +212,13 @@ fn status(target: &AdminTarget) -> Outcome {
                 "{names}: came back with another data directory, without a vote until most keepers know it. If they cannot agree on\nthat, being among these: rondo cluster recover --lost {list} --force"
             )?;
         }
-        tell_sweeps(out, &cluster["sweeps"])
+        print_sweeps(out, &cluster["sweeps"])
     })?;
     Ok(if steps == 0 { Exit::Done } else { Exit::Unwell })
 }
 
 /// What an order moves. With an epoch the order is carried out, without one it is a plan.
-fn tell(out: &mut dyn Write, plan: &Value) -> io::Result<()> {
+fn print(out: &mut dyn Write, plan: &Value) -> io::Result<()> {
     if plan["steps"] == 0 {
         return writeln!(out, "Nothing to do: the keys are dealt as the weights ask.");
     }
@@ -239,7 +239,7 @@ fn tell(out: &mut dyn Write, plan: &Value) -> io::Result<()> {
         _ => "All keys keep all their copies meanwhile.".to_owned(),
     };
     writeln!(out, "{bytes} in {steps}, which takes about {time} at the usual pace. {copies}")?;
-    tell_can_lose(out, plan)?;
+    print_can_lose(out, plan)?;
     for rack in plan.list("uneven_racks") {
         writeln!(
             out,

@@ -22,7 +22,7 @@ Without --yes it only says what would happen. Afterwards let the lost nodes leav
 have all their copies again, and then remove them.";
 
 /// What the loss comes to. With an epoch the order is carried out, without one it is a plan.
-pub(super) fn tell(out: &mut dyn Write, said: &Value) -> io::Result<()> {
+pub(super) fn print(out: &mut dyn Write, said: &Value) -> io::Result<()> {
     let (names, voters, epoch) = (said.words("lost").join(", "), said.text("decided_by"), &said["epoch"]);
     let (is_done, is_written_off) = (!epoch.is_null(), said["is_written_off"] == true);
     if is_done {

@@ -6,10 +6,10 @@ use rondo_protocol::view::{ConflictPolicy, Keyspace};
 /// More words for `error`, the answer to a request to `keyspace` that waited for `level`; `None` if it says all.
 pub(crate) fn explain(error: &Error, routing: &Routing, keyspace: &[u8], level: Option<Level>) -> Option<String> {
     let Error::Refused { refusal, .. } = error else { return None };
-    tell(*refusal, routing.keyspaces(), routing.nodes().len(), keyspace, level)
+    describe(*refusal, routing.keyspaces(), routing.nodes().len(), keyspace, level)
 }
 
-fn tell(
+fn describe(
     refusal: Refusal,
     keyspaces: &[Keyspace],
     nodes: usize,
@@ -55,7 +55,8 @@ mod tests {
     fn told(refusal: Refusal, nodes: usize, keyspace: &str, count: u8) -> String {
         let keyspaces =
             [Keyspace::new("default", 3, ConflictPolicy::Lww), Keyspace::new("registers", 3, ConflictPolicy::Register)];
-        tell(refusal, &keyspaces, nodes, keyspace.as_bytes(), Some(Level::Count(count))).expect("there is more to say")
+        describe(refusal, &keyspaces, nodes, keyspace.as_bytes(), Some(Level::Count(count)))
+            .expect("there is more to say")
     }
 
     #[test]

@@ -164,7 +164,7 @@ fn list(target: &AdminTarget) -> Outcome {
         if access["anonymous"] == true {
             writeln!(out, "Clients without a login may do everything. `rondo user remove anonymous` ends that.")?;
         }
-        tell_users(out, access.list("users"))
+        print_users(out, access.list("users"))
     })
 }
 
@@ -176,8 +176,8 @@ fn remove(name: &str, yes: bool, target: &AdminTarget) -> Outcome {
     if answer.status == 409 && refusal["needs"] == "yes" {
         show(target.json, &refusal, |out| {
             writeln!(out, "{}", refusal.text("error"))?;
-            tell_users(out, refusal.list("users"))?;
-            tell_anonymous(out, refusal.list("clients_without_login"))?;
+            print_users(out, refusal.list("users"))?;
+            print_anonymous(out, refusal.list("clients_without_login"))?;
             writeln!(out, "Nothing has changed yet; --yes does it.")
         })?;
         return Ok(Exit::Refused);
@@ -234,7 +234,7 @@ fn known(admin: &AdminAddress, answer: HttpAnswer) -> Result<HttpAnswer, Failure
     Ok(answer)
 }
 
-fn tell_users(out: &mut dyn Write, users: &[Value]) -> io::Result<()> {
+fn print_users(out: &mut dyn Write, users: &[Value]) -> io::Result<()> {
     if users.is_empty() {
         return writeln!(out, "There are no users; `rondo user create` makes one.");
     }
@@ -246,7 +246,7 @@ fn tell_users(out: &mut dyn Write, users: &[Value]) -> io::Result<()> {
 }
 
 /// The clients that will be refused when the cluster is closed.
-fn tell_anonymous(out: &mut dyn Write, nodes: &[Value]) -> io::Result<()> {
+fn print_anonymous(out: &mut dyn Write, nodes: &[Value]) -> io::Result<()> {
     if nodes.iter().all(|node| node["clients"] == 0) {
         return writeln!(out, "No client has come without a login in the last hour.");
     }

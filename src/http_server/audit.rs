@@ -26,7 +26,7 @@ struct RefusalCount {
 
 impl RefusedLogins {
     /// `user` exists; `None` if no user, or one that does not exist, was named.
-    pub(super) fn tell(&self, user: Option<&str>, arrival: Arrival, why: LoginError) {
+    pub(super) fn log(&self, user: Option<&str>, arrival: Arrival, why: LoginError) {
         let has_line = self.0.lock().unwrap_or_else(PoisonError::into_inner).count(Instant::now());
         if has_line {
             let (user, from, why) = (user.unwrap_or("unknown"), arrival.to_string(), why.to_string());
@@ -35,7 +35,7 @@ impl RefusedLogins {
     }
 
     /// Logs how many refusals had no line since the last call.
-    pub(super) fn tell_rest(&self) {
+    pub(super) fn log_suppressed(&self) {
         let untold = std::mem::take(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner).untold);
         if 0 < untold {
             tracing::info!(target: "audit", count = untold, "more logins refused");
@@ -60,7 +60,12 @@ impl RefusalCount {
 }
 
 /// Logs an order and its outcome. `content` is the order as the node has understood it.
-pub(crate) fn tell_order(caller: &Caller, (method, route): (&Method, &str), content: Option<&str>, status: StatusCode) {
+pub(crate) fn log_command(
+    caller: &Caller,
+    (method, route): (&Method, &str),
+    content: Option<&str>,
+    status: StatusCode,
+) {
     // A body that is no order may hold anything, passwords too.
     let content = content.filter(|_| status != StatusCode::BAD_REQUEST);
     let content: String = content.unwrap_or_default().chars().take(AUDIT_ORDER_CHARACTERS_MAX).collect();

@@ -109,7 +109,7 @@ impl HttpEntrance {
 
     /// Finds out on whose behalf a request is made, logs a refusal, and notes clients without a login.
     pub(crate) fn admit(&self, head: &Parts) -> Result<Caller, LoginError> {
-        let caller = self.identify(head).inspect_err(|error| self.tell_refusal(head, *error))?;
+        let caller = self.identify(head).inspect_err(|error| self.log_refusal(head, *error))?;
         if let (Some(Principal::Anonymous), Arrival::Network { from, .. }) = (caller.principal, caller.arrival)
             && head.uri.path() != USERS_PATH
         {
@@ -146,11 +146,11 @@ impl HttpEntrance {
         })
     }
 
-    fn tell_refusal(&self, head: &Parts, why: LoginError) {
+    fn log_refusal(&self, head: &Parts, why: LoginError) {
         let login = credentials(&head.headers);
         let name = login.as_ref().map_or(ANONYMOUS, |(name, _)| name);
         let is_known = login.is_none() || self.with_access(|access| access.user(name).is_some());
-        self.refused.tell(is_known.then_some(name), arrival_of(head), why);
+        self.refused.log(is_known.then_some(name), arrival_of(head), why);
     }
 
     pub(crate) fn allows(&self, caller: &Caller, action: Action<'_>) -> bool {
@@ -171,8 +171,8 @@ impl HttpEntrance {
     }
 
     /// Logs how many refused logins had no line of their own. To be called every few seconds.
-    pub(crate) fn tell_refused(&self) {
-        self.refused.tell_rest();
+    pub(crate) fn log_suppressed_refusals(&self) {
+        self.refused.log_suppressed();
     }
 
     /// The users that the data directory names.

@@ -21,7 +21,7 @@ use rondo_shards::notice_vanished_peers;
 use tokio::runtime::Runtime;
 
 use crate::limits::HTTP_BACKLOG;
-pub(crate) use audit::tell_order;
+pub(crate) use audit::log_command;
 pub(crate) use connections::{HangUp, Listener, serve};
 #[cfg(test)]
 pub(crate) use entrance::tests as entrance_tests;

@@ -29,7 +29,7 @@ pub(crate) fn begin(format: LogFormat) -> io::Result<()> {
     let open = |output: BorrowedFd<'_>| output.try_clone_to_owned().map(File::from);
     let _ = STDERR.set(LineWriter::start(open(io::stderr().as_fd())?, missing)?);
     let _ = STDOUT.set(LineWriter::start(open(io::stdout().as_fd())?, |_| String::new())?);
-    std::panic::set_hook(Box::new(move |panic| tell_panic(format, panic)));
+    std::panic::set_hook(Box::new(move |panic| log_panic(format, panic)));
     Ok(())
 }
 
@@ -76,7 +76,7 @@ impl Write for Lines {
 }
 
 /// In place of the standard library's hook, which waits for a reader. It is told whatever levels are in force.
-fn tell_panic(format: LogFormat, panic: &PanicHookInfo<'_>) {
+fn log_panic(format: LogFormat, panic: &PanicHookInfo<'_>) {
     let thread = std::thread::current();
     let name = thread.name().unwrap_or("without a name");
     let place = panic.location().map(|place| format!(" at {place}")).unwrap_or_default();

@@ -71,12 +71,12 @@ impl Browser {
 
     /// Goes to a page and waits until it is there.
     pub fn open(&self, url: &str) {
-        self.tell("url", &json!({ "url": url }));
+        self.send("url", &json!({ "url": url }));
     }
 
     /// What the body of a function gives back when it is run in the page.
     pub fn run(&self, script: &str) -> Value {
-        self.tell("execute/sync", &json!({ "script": script, "args": [] }))
+        self.send("execute/sync", &json!({ "script": script, "args": [] }))
     }
 
     /// Waits until `condition`, an expression, holds in the page.
@@ -90,16 +90,16 @@ impl Browser {
     pub fn press(&self, keys: &str) {
         let press = |key: char| ["keyDown", "keyUp"].map(|what| json!({ "type": what, "value": key }));
         let presses: Vec<Value> = keys.chars().flat_map(press).collect();
-        self.tell("actions", &json!({ "actions": [{ "type": "key", "id": "keyboard", "actions": presses }] }));
+        self.send("actions", &json!({ "actions": [{ "type": "key", "id": "keyboard", "actions": presses }] }));
     }
 
     /// What has been written to the console since the last look.
     pub fn console(&self) -> Vec<String> {
-        let lines = self.tell("se/log", &json!({ "type": "browser" }));
+        let lines = self.send("se/log", &json!({ "type": "browser" }));
         lines.as_array().into_iter().flatten().map(|line| line["message"].to_string()).collect()
     }
 
-    fn tell(&self, what: &str, how: &Value) -> Value {
+    fn send(&self, what: &str, how: &Value) -> Value {
         self.ask(&format!("POST {}/{what}", self.session), how)
     }
 

@@ -274,11 +274,11 @@ impl<T> Session<T> {
             let id = header.request_id;
             match decode_reply(header, body)? {
                 ClientReply::Hello(hello) => {
-                    self.clock.hear(hello.clock, now);
+                    self.clock.on_clock(hello.clock, now);
                     self.take_welcome(*hello, id)?;
                 }
                 ClientReply::Pong { clock, .. } if id == OWN_ID && self.is_reading_clock => {
-                    self.clock.hear(clock, now);
+                    self.clock.on_clock(clock, now);
                     self.is_reading_clock = false;
                 }
                 ClientReply::Error(error) if error.ends_connection || id == OWN_ID => {

@@ -112,7 +112,14 @@ impl Gossip {
     }
 
     /// Handles a message that a member has sent in that epoch.
-    pub fn hear(&mut self, from: NodeId, epoch: u64, message: GossipMessage, now: Instant, letters: &mut Letters) {
+    pub fn on_message(
+        &mut self,
+        from: NodeId,
+        epoch: u64,
+        message: GossipMessage,
+        now: Instant,
+        letters: &mut Letters,
+    ) {
         let GossipMessage { versions, news, wanted } = message;
         news.into_iter().take(GOSSIP_NEWS_MAX).for_each(|news| self.learn(news, now));
         let answer = if epoch == self.epoch {

@@ -271,16 +271,16 @@ impl Links {
     /// Bytes have arrived on a link, with these messages, or without a complete one.
     pub fn heard(&mut self, link: Ticket, words: Words, now: Instant, actions: &mut Vec<LinkAction>) {
         let Some(state) = self.open.get_mut(link) else { return };
-        state.hear(words.has_alive, self.attention.until(now));
+        state.on_traffic(words.has_alive, self.attention.until(now));
         let peer = state.peer;
         let (Some(node), Some(route)) = (self.nodes.get_mut(&peer.node), self.routes.get_mut(&peer)) else { return };
-        words.clock.into_iter().for_each(|clock| node.clock.hear(clock, now));
+        words.clock.into_iter().for_each(|clock| node.clock.on_clock(clock, now));
         if words.has_message {
             route.used = now;
         }
         if route.is_suspected && route.link == Some(link) {
             route.forgive();
-            self.dropped += route.tell(peer, Some(node.shards), actions);
+            self.dropped += route.notify(peer, Some(node.shards), actions);
             actions.push(missed(link, self.view.epoch));
         }
     }
@@ -293,7 +293,7 @@ impl Links {
             if link.is_some_and(|link| PHI_SUSPECTED <= link.phi(listened)) {
                 route.is_suspected = true;
                 self.suspicions += 1;
-                self.dropped += route.tell(*peer, None, actions);
+                self.dropped += route.notify(*peer, None, actions);
             }
         }
     }

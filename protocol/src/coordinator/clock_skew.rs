@@ -31,7 +31,7 @@ impl PeerClock {
         PeerClock { node, offset_millis, offset_millis_before: offset_millis, window_start: now, heard: now }
     }
 
-    fn hear(&mut self, offset_millis: i64, now: Instant) {
+    fn on_clock(&mut self, offset_millis: i64, now: Instant) {
         if self.window_start + CLOCK_WINDOW * 2 < now {
             *self = PeerClock::new(self.node, offset_millis, now);
         } else if self.window_start + CLOCK_WINDOW < now {
@@ -52,10 +52,10 @@ impl PeerClock {
 
 impl ClockSkew {
     /// Records the `wall` clock in a message of `node`.
-    pub(crate) fn hear(&mut self, node: NodeId, wall: Hlc, now: Now) {
+    pub(crate) fn on_clock(&mut self, node: NodeId, wall: Hlc, now: Now) {
         let offset_millis = wall.millis().wrapping_sub(now.wall.millis()).cast_signed();
         match self.peers.binary_search_by_key(&node, |peer| peer.node) {
-            Ok(place) => self.peers[place].hear(offset_millis, now.instant),
+            Ok(place) => self.peers[place].on_clock(offset_millis, now.instant),
             Err(place) if self.peers.len() < CLOCK_PEERS_MAX => {
                 self.peers.insert(place, PeerClock::new(node, offset_millis, now.instant));
             }
@@ -102,7 +102,7 @@ mod tests {
     }
 
     fn heard(skew: &mut ClockSkew, node: u32, now: Now, offset_millis: i64) {
-        skew.hear(NodeId(node), Hlc::from_millis(now.wall.millis().wrapping_add_signed(offset_millis)), now);
+        skew.on_clock(NodeId(node), Hlc::from_millis(now.wall.millis().wrapping_add_signed(offset_millis)), now);
     }
 
     #[test]

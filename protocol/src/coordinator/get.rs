@@ -118,14 +118,14 @@ impl Get {
         let Some(me) = self.plan.me else { return Progress::Waits };
         self.own_at = Some(cx.now.instant);
         match found {
-            LoadResult::Nothing => self.hear_whole(usize::from(me), None, cx),
-            LoadResult::Lost | LoadResult::Unreadable => self.hear_refusal(usize::from(me), Refusal::Unreadable),
+            LoadResult::Nothing => self.on_object(usize::from(me), None, cx),
+            LoadResult::Lost | LoadResult::Unreadable => self.on_refusal(usize::from(me), Refusal::Unreadable),
             LoadResult::Object { object, lsn } if cx.state.durability.is_durable(lsn) => {
-                self.hear_whole(usize::from(me), Some(object), cx);
+                self.on_object(usize::from(me), Some(object), cx);
             }
             // It may become durable later, but other replicas can answer at once.
             LoadResult::Object { .. } if cx.state.durability.is_failing() => {
-                self.hear_refusal(usize::from(me), Refusal::DiskFailed);
+                self.on_refusal(usize::from(me), Refusal::DiskFailed);
             }
             LoadResult::Object { object, lsn } => {
                 cx.await_durable(lsn, ticket);
@@ -139,7 +139,7 @@ impl Get {
     pub(crate) fn durable(&mut self, ticket: Ticket, cx: &mut Context<'_>) -> Progress {
         if let (Some(me), Some(object)) = (self.plan.me, self.own.take()) {
             self.own_at = Some(cx.now.instant);
-            self.hear_whole(usize::from(me), Some(object), cx);
+            self.on_object(usize::from(me), Some(object), cx);
         }
         self.advance(ticket, cx)
     }
@@ -153,11 +153,11 @@ impl Get {
     ) -> Progress {
         let Some(place) = self.plan.place_asked(from, cx) else { return Progress::Waits };
         match answer {
-            _ if epoch != self.plan.epoch => self.hear_refusal(place, Refusal::EpochTooOld),
-            FetchAnswer::Nothing => self.hear_whole(place, None, cx),
-            FetchAnswer::Object(object) => self.hear_whole(place, Some(object), cx),
-            FetchAnswer::Digest(digest) => self.hear_digest(place, digest, cx),
-            FetchAnswer::Refused(refusal) => self.hear_refusal(place, refusal),
+            _ if epoch != self.plan.epoch => self.on_refusal(place, Refusal::EpochTooOld),
+            FetchAnswer::Nothing => self.on_object(place, None, cx),
+            FetchAnswer::Object(object) => self.on_object(place, Some(object), cx),
+            FetchAnswer::Digest(digest) => self.on_digest(place, digest, cx),
+            FetchAnswer::Refused(refusal) => self.on_refusal(place, refusal),
         }
         self.advance(ticket, cx)
     }
@@ -165,7 +165,7 @@ impl Get {
     /// Counts a node as failed because its link went down.
     pub(crate) fn link_down(&mut self, ticket: Ticket, node: NodeId, cx: &mut Context<'_>) -> Progress {
         let Some(place) = self.plan.place_asked(node, cx) else { return Progress::Waits };
-        self.hear_refusal(place, Refusal::NotEnoughReplicas);
+        self.on_refusal(place, Refusal::NotEnoughReplicas);
         self.advance(ticket, cx)
     }
 
@@ -190,7 +190,7 @@ impl Get {
         Progress::Waits
     }
 
-    fn hear_whole(&mut self, place: usize, object: Option<EncodedObject>, cx: &mut Context<'_>) {
+    fn on_object(&mut self, place: usize, object: Option<EncodedObject>, cx: &mut Context<'_>) {
         if self.whole.has(place) {
             return; // The answer is a duplicate.
         }
@@ -213,7 +213,7 @@ impl Get {
         };
     }
 
-    fn hear_digest(&mut self, place: usize, digest: u64, cx: &mut Context<'_>) {
+    fn on_digest(&mut self, place: usize, digest: u64, cx: &mut Context<'_>) {
         if self.is_merging || self.whole.has(place) {
             return; // Only full objects count.
         }
@@ -221,7 +221,7 @@ impl Get {
         self.compare(Some(digest), cx);
     }
 
-    fn hear_refusal(&mut self, place: usize, refusal: Refusal) {
+    fn on_refusal(&mut self, place: usize, refusal: Refusal) {
         self.plan.quorum.record_failure(place);
         self.refusal = refusal;
     }
@@ -249,7 +249,7 @@ impl Get {
     fn advance(&mut self, ticket: Ticket, cx: &mut Context<'_>) -> Progress {
         if self.plan.quorum.is_reached() && !self.whole.is_empty() {
             cx.state.hedging.note(cx.now.instant - self.begun, cx.now.instant);
-            self.tell_who_is_behind(cx);
+            self.notify_stale_replicas(cx);
             let reply = self.reply(cx);
             self.joined
                 .drain(..)
@@ -277,7 +277,7 @@ impl Get {
     }
 
     /// Has each replica that lacks something fetch the key from one that has it.
-    fn tell_who_is_behind(&mut self, cx: &mut Context<'_>) {
+    fn notify_stale_replicas(&mut self, cx: &mut Context<'_>) {
         if self.plan.policy == ConflictPolicy::Register {
             return; // Reads by a majority repair registers.
         }

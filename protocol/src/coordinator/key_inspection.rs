@@ -81,16 +81,16 @@ impl KeyInspection {
                 return Progress::Waits;
             }
         };
-        self.hear(ticket, cx.state.view.me, Some(answer), cx)
+        self.on_answer(ticket, cx.state.view.me, Some(answer), cx)
     }
 
     pub(crate) fn durable(&mut self, ticket: Ticket, cx: &mut Context<'_>) -> Progress {
         let own = self.own.take().map(FetchAnswer::Object);
-        self.hear(ticket, cx.state.view.me, own, cx)
+        self.on_answer(ticket, cx.state.view.me, own, cx)
     }
 
     /// Records a replica's answer; `None` if there will be none.
-    pub(crate) fn hear(
+    pub(crate) fn on_answer(
         &mut self,
         ticket: Ticket,
         node: NodeId,
@@ -108,7 +108,7 @@ impl KeyInspection {
         if self.awaited.is_empty() {
             self.look_behind_digests(ticket, cx);
         }
-        if self.awaited.is_empty() { self.tell(cx) } else { Progress::Waits }
+        if self.awaited.is_empty() { self.reply(cx) } else { Progress::Waits }
     }
 
     /// Copies each object to the other replicas with the same digest, and asks one replica for each digest without an
@@ -135,7 +135,7 @@ impl KeyInspection {
     }
 
     /// Reports the answers so far.
-    pub(crate) fn tell(&mut self, cx: &mut Context<'_>) -> Progress {
+    pub(crate) fn reply(&mut self, cx: &mut Context<'_>) -> Progress {
         let outcome = Ok(core::mem::take(&mut self.holdings));
         cx.effects.push(Effect::KeyInspected { origin: self.origin, outcome });
         Progress::Settled

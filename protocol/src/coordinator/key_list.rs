@@ -141,7 +141,7 @@ fn take(ticket: Ticket, operations: &mut InFlight) -> Option<Box<KeyList>> {
 }
 
 /// Handles the answer of a replica.
-pub(crate) fn hear(
+pub(crate) fn on_answer(
     ticket: Ticket,
     (from, epoch): (PeerShard, u64),
     answer: KeyAnswer,
@@ -276,7 +276,7 @@ pub(crate) fn finish_event(operations: &mut InFlight, cx: &mut Context<'_>) -> b
     let (answers, gets) = (core::mem::take(&mut cx.state.key_answers), core::mem::take(&mut cx.state.key_gets));
     let own = PeerShard { node: cx.state.view.me, shard: cx.state.index };
     let epoch = cx.state.view.epoch;
-    answers.into_iter().for_each(|(ticket, answer)| hear(ticket, (own, epoch), answer, operations, cx));
+    answers.into_iter().for_each(|(ticket, answer)| on_answer(ticket, (own, epoch), answer, operations, cx));
     gets.into_iter().for_each(|(ticket, place, reply)| decide(ticket, place, &reply, operations, cx));
     true
 }

@@ -34,7 +34,12 @@ impl Outstanding {
     }
 
     /// Records a replica's answer. An answer from another epoch counts as a failure.
-    pub(crate) fn hear(&mut self, (from, epoch): (NodeId, u64), has_taken: bool, cx: &mut Context<'_>) -> Progress {
+    pub(crate) fn on_answer(
+        &mut self,
+        (from, epoch): (NodeId, u64),
+        has_taken: bool,
+        cx: &mut Context<'_>,
+    ) -> Progress {
         let place = self.plan.place(from, cx).filter(|place| self.plan.is_replica(*place));
         match place {
             Some(place) if has_taken && epoch == self.plan.epoch => self.plan.quorum.record_answer(place),
@@ -46,7 +51,7 @@ impl Outstanding {
 
     /// Counts a node as failed because its link went down: it may never answer.
     pub(crate) fn link_down(&mut self, node: NodeId, cx: &mut Context<'_>) -> Progress {
-        self.hear((node, self.plan.epoch), false, cx)
+        self.on_answer((node, self.plan.epoch), false, cx)
     }
 
     /// Called after the reply: goes on if answers are missing and there is time left.
@@ -58,14 +63,14 @@ impl Outstanding {
     /// Stops waiting and repairs the replicas that have not answered.
     pub(crate) fn end(&self, cx: &mut Context<'_>) -> Progress {
         if !is_planted(Planted::MissedChangeForgotten) {
-            tell(&self.plan, &self.key, cx);
+            notify(&self.plan, &self.key, cx);
         }
         Progress::Settled
     }
 }
 
 /// Tells each replica that lacks a write which node has it. The view must have the epoch of `plan`.
-pub(crate) fn tell(plan: &Plan, key: &ObjectKey, cx: &mut Context<'_>) {
+pub(crate) fn notify(plan: &Plan, key: &ObjectKey, cx: &mut Context<'_>) {
     let (quorum, nodes) = (&plan.quorum, plan.nodes(&cx.state.view));
     let own = plan.me.map(usize::from);
     let has_own = own.filter(|place| quorum.has_answered(*place));

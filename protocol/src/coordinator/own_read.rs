@@ -82,8 +82,8 @@ impl ShardCore {
 
     /// Notes the clock of a peer whose message is not passed to [`ShardCore::handle`].
     #[inline]
-    pub fn hear_clock(&mut self, now: Now, from: PeerShard, stamp: Stamp) {
-        self.state_mut().clock_skew.hear(from.node, stamp.wall, now);
+    pub fn on_clock(&mut self, now: Now, from: PeerShard, stamp: Stamp) {
+        self.state_mut().clock_skew.on_clock(from.node, stamp.wall, now);
     }
 
     /// Counts a get that was answered without an operation.

@@ -259,7 +259,7 @@ impl Put {
         if let PutStage::Storing { begun, own_at, .. } = self.stage {
             cx.answer_after(begun, own_at, self.requester, DataReply::Unknown { receipt: self.plan.receipt() });
         }
-        self.tell_missed(cx);
+        self.notify_missed(cx);
         Progress::Settled
     }
 
@@ -294,15 +294,15 @@ impl Put {
             progress = Progress::Replied;
         }
         if quorum.is_complete() {
-            self.tell_missed(cx);
+            self.notify_missed(cx);
             progress = Progress::Settled;
         }
         progress
     }
 
     /// Has the replicas that lack the write fetch it.
-    fn tell_missed(&self, cx: &mut Context<'_>) {
-        missed::tell(&self.plan, &self.key, cx);
+    fn notify_missed(&self, cx: &mut Context<'_>) {
+        missed::notify(&self.plan, &self.key, cx);
     }
 
     /// Stops waiting for replicas if the requester is answered.
@@ -310,7 +310,7 @@ impl Put {
         if !matches!(self.stage, PutStage::Replied) {
             return Progress::Waits;
         }
-        self.tell_missed(cx);
+        self.notify_missed(cx);
         Progress::Settled
     }
 }

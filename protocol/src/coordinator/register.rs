@@ -47,7 +47,7 @@ use ending::give_up;
 use reading::{read, read_again};
 use requests::{Failure, Purpose, RegisterRequest, settled};
 
-pub(crate) use rounds::{hear, link_down};
+pub(crate) use rounds::{link_down, on_answer};
 
 #[derive(Debug)]
 pub(crate) struct Register {
@@ -286,7 +286,7 @@ impl Register {
 pub(crate) fn finish_event(operations: &mut InFlight, cx: &mut Context<'_>) {
     loop {
         if let Some((ticket, epoch, vote)) = cx.state.registers.votes.pop() {
-            hear(ticket, (cx.state.view.me, epoch), vote, operations, cx);
+            on_answer(ticket, (cx.state.view.me, epoch), vote, operations, cx);
         } else if let Some(key) = cx.state.registers.free.pop() {
             next_turn(&key, operations, cx);
         } else if let Some((pull, key)) = cx.state.registers.unsettled.pop() {

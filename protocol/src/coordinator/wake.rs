@@ -77,7 +77,7 @@ pub(crate) fn link_down(peer: PeerShard, shards: NonZeroU16, operations: &mut In
             Some(Operation::Put(put)) => put.link_down(ticket, peer.node, cx),
             Some(Operation::Forward(forward)) => forward.link_down(peer.node, cx),
             Some(Operation::ReadRepair(repair)) => repair.link_down(peer.node, cx),
-            Some(Operation::KeyInspection(call)) => call.hear(ticket, peer.node, None, cx),
+            Some(Operation::KeyInspection(call)) => call.on_answer(ticket, peer.node, None, cx),
             Some(Operation::Register(_)) => {
                 register::link_down(ticket, peer.node, operations, cx);
                 continue;
@@ -147,7 +147,7 @@ pub(crate) fn woken(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<
         Some(Operation::KeyList(_)) => return key_list::woken(ticket, operations, cx),
         Some(Operation::ReadRepair(repair)) => repair.woken(cx),
         Some(Operation::Outstanding(change)) => change.end(cx),
-        Some(Operation::KeyInspection(call)) => call.tell(cx),
+        Some(Operation::KeyInspection(call)) => call.reply(cx),
         Some(Operation::StoreScan(_)) => return store_scan::go_on(ticket, operations, cx),
         Some(Operation::Pull(_)) => return pull::woken(ticket, operations, cx),
         Some(Operation::KeyLoad(_)) | None => return,

@@ -88,7 +88,7 @@ pub(crate) struct KeyScan {
 pub(crate) fn begin(asker: KeyAsker, ask: KeyAsk, operations: &mut InFlight, cx: &mut Context<'_>) {
     let rest = match admit(asker, &ask, operations, cx) {
         Ok(rest) => rest,
-        Err(refusal) => return asker.tell(KeyAnswer::Refused(refusal), cx),
+        Err(refusal) => return asker.reply(KeyAnswer::Refused(refusal), cx),
     };
     let scan = KeyScan { asker, ask, rest, held: HeldKeys::default(), bytes: 0, entries: 0 };
     let ticket = operations.insert(Operation::KeyScan(Box::new(scan)), Some(cx.now.instant + PEER_WAIT_MAX));
@@ -129,7 +129,7 @@ fn admit(asker: KeyAsker, ask: &KeyAsk, operations: &InFlight, cx: &mut Context<
 }
 
 impl KeyAsker {
-    fn tell(self, answer: KeyAnswer, cx: &mut Context<'_>) {
+    fn reply(self, answer: KeyAnswer, cx: &mut Context<'_>) {
         match self {
             KeyAsker::Peer(PeerRequest { peer, ticket, .. }) => {
                 cx.send_back(peer, PeerMessage::KeysListed { ticket, answer });
@@ -204,12 +204,12 @@ impl KeyScan {
     /// Sends the answer, which is durable.
     pub(crate) fn durable(&mut self, cx: &mut Context<'_>) -> Progress {
         let held = core::mem::take(&mut self.held);
-        self.asker.tell(KeyAnswer::Held(held), cx);
+        self.asker.reply(KeyAnswer::Held(held), cx);
         Progress::Settled
     }
 
     pub(crate) fn refuse(&mut self, refusal: Refusal, cx: &mut Context<'_>) -> Progress {
-        self.asker.tell(KeyAnswer::Refused(refusal), cx);
+        self.asker.reply(KeyAnswer::Refused(refusal), cx);
         Progress::Settled
     }
 }

@@ -51,7 +51,7 @@ pub(crate) struct Voting {
 
 pub(crate) fn begin(asker: Asker, key: ObjectKey, ask: Ask, operations: &mut InFlight, cx: &mut Context<'_>) {
     match admit(asker, &key, &ask, operations, cx) {
-        Err(refusal) => asker.tell(Vote::Refused(refusal), cx),
+        Err(refusal) => asker.reply(Vote::Refused(refusal), cx),
         Ok(group) => {
             let voting = Voting { asker, key, group, ask, vote: Vote::Nothing };
             let ticket = operations.insert(Operation::Voting(voting), Some(cx.now.instant + PEER_WAIT_MAX));
@@ -103,7 +103,7 @@ impl Asker {
         if epoch == cx.state.view.epoch { Ok(()) } else { Err(Refusal::EpochTooOld) }
     }
 
-    fn tell(self, vote: Vote, cx: &mut Context<'_>) {
+    fn reply(self, vote: Vote, cx: &mut Context<'_>) {
         match self {
             Asker::Peer(PeerRequest { peer, ticket, .. }) => cx.send_back(peer, PeerMessage::RegVote { ticket, vote }),
             Asker::Own(ticket, epoch) => cx.state.registers.votes.push((ticket, epoch, vote)),
@@ -151,12 +151,12 @@ impl Voting {
     /// Sends the answer, which is durable.
     pub(crate) fn durable(&mut self, cx: &mut Context<'_>) -> Progress {
         let vote = core::mem::replace(&mut self.vote, Vote::Nothing);
-        self.asker.tell(vote, cx);
+        self.asker.reply(vote, cx);
         Progress::Settled
     }
 
     pub(crate) fn refuse(&mut self, refusal: Refusal, cx: &mut Context<'_>) -> Progress {
-        self.asker.tell(Vote::Refused(refusal), cx);
+        self.asker.reply(Vote::Refused(refusal), cx);
         Progress::Settled
     }
 }

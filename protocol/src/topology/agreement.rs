@@ -219,7 +219,13 @@ impl Agreement {
     }
 
     /// Handles a message from a member. Messages of this node to itself come in here too.
-    pub fn hear(&mut self, from: NodeId, word: AgreementMessage, now: Instant, actions: &mut Vec<AgreementAction>) {
+    pub fn on_message(
+        &mut self,
+        from: NodeId,
+        word: AgreementMessage,
+        now: Instant,
+        actions: &mut Vec<AgreementAction>,
+    ) {
         let brought = match &word {
             AgreementMessage::Decided { topology } | AgreementMessage::Accept { topology, .. } => topology.epoch,
             AgreementMessage::Promise { accepted: Some((_, topology)), .. } => topology.epoch,
@@ -231,7 +237,7 @@ impl Agreement {
         let known = self.durable_state.topology.epoch;
         let is_proposed = |epoch| self.proposal.as_ref().is_some_and(|proposal| proposal.topology.epoch == epoch);
         match word {
-            AgreementMessage::Wanted { epoch } if epoch < known => actions.extend(self.tell(from)),
+            AgreementMessage::Wanted { epoch } if epoch < known => actions.extend(self.send_topology(from)),
             AgreementMessage::Wanted { .. } => {}
             AgreementMessage::Decided { topology } => self.learn(topology, now, actions),
             AgreementMessage::Prepare { epoch, ballot } => {
@@ -296,7 +302,7 @@ impl Agreement {
         }
         let (recovery, is_recovery) = (self.promised_recovery(), is_decided_by_members(epoch, known));
         if epoch <= known {
-            actions.extend(self.tell(from));
+            actions.extend(self.send_topology(from));
         } else if known + 1 < epoch && !is_recovery {
             actions.push(AgreementAction::Send(from, AgreementMessage::Wanted { epoch: known }));
         } else if epoch < recovery {
@@ -419,7 +425,7 @@ impl Agreement {
             let mut seen = BTreeSet::new();
             told.retain(|member| seen.insert(*member));
             told.truncate(TOPOLOGY_TOLD_MAX);
-            actions.extend(told.into_iter().map(|to| tell(to, &topology)));
+            actions.extend(told.into_iter().map(|to| send_topology(to, &topology)));
             self.learn(topology, now, actions);
         }
     }
@@ -471,8 +477,8 @@ impl Agreement {
         });
     }
 
-    fn tell(&self, to: NodeId) -> Option<AgreementAction> {
-        (!self.lacks_secrets()).then(|| tell(to, &self.durable_state.topology))
+    fn send_topology(&self, to: NodeId) -> Option<AgreementAction> {
+        (!self.lacks_secrets()).then(|| send_topology(to, &self.durable_state.topology))
     }
 
     /// `durable_state` has changed: `action` is done when that is durable.
@@ -503,7 +509,7 @@ impl Agreement {
 }
 
 /// A removed member learns that it is one, and no secrets.
-fn tell(to: NodeId, topology: &Topology) -> AgreementAction {
+fn send_topology(to: NodeId, topology: &Topology) -> AgreementAction {
     let topology = if topology.member(to).is_some() { topology.clone() } else { topology.without_secrets() };
     AgreementAction::Send(to, AgreementMessage::Decided { topology })
 }

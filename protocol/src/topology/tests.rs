@@ -183,7 +183,7 @@ impl World {
                     self.letters.swap_remove(letter);
                 }
                 if self.losses == 0 || 1 < self.draw(10) {
-                    self.act(to, |agreement, now, actions| agreement.hear(World::id(from), word, now, actions));
+                    self.act(to, |agreement, now, actions| agreement.on_message(World::id(from), word, now, actions));
                 }
             }
         }
@@ -230,7 +230,7 @@ fn the_latest_ballots_there_are_neither_pile_up_nor_end_all_changes() {
     let (mut keeper, mut actions) = (Agreement::new(World::id(0), 1, durable_state), Vec::new());
     for life in 0..1000 {
         let ballot = TopologyBallot { round: u32::MAX, node: World::id(1), life };
-        keeper.hear(World::id(1), AgreementMessage::Prepare { epoch: 2, ballot }, Instant(1), &mut actions);
+        keeper.on_message(World::id(1), AgreementMessage::Prepare { epoch: 2, ballot }, Instant(1), &mut actions);
     }
     keeper.kept(true, &mut actions);
     keeper.kept(true, &mut actions);
@@ -249,7 +249,7 @@ fn an_epoch_behind_which_there_is_none_is_not_believed() {
     let durable_state = DurableState::new(member(1).disk, "n1", founded(3));
     let (mut keeper, mut actions) = (Agreement::new(World::id(0), 1, durable_state), Vec::new());
     let last = Topology { epoch: u64::MAX, ..founded(3) };
-    keeper.hear(World::id(1), AgreementMessage::Decided { topology: last }, Instant(1), &mut actions);
+    keeper.on_message(World::id(1), AgreementMessage::Decided { topology: last }, Instant(1), &mut actions);
     assert!(actions.is_empty(), "{actions:?}");
     keeper.request(1, Change::CreateKeyspace(keyspace("more")), Instant(2), &mut actions);
     assert!(
@@ -308,7 +308,7 @@ fn a_pending_join_does_not_bring_back_a_member_that_has_left_meanwhile() {
     agreement.request(1, Change::Join(member(4)), Instant(1), &mut actions);
     let joined = founded(3).amended(&Change::Join(member(4))).expect("a member more");
     let gone = joined.amended(&Change::Remove { name: "n4".to_owned() }).expect("it owns nothing");
-    agreement.hear(World::id(1), AgreementMessage::Decided { topology: gone }, Instant(2), &mut actions);
+    agreement.on_message(World::id(1), AgreementMessage::Decided { topology: gone }, Instant(2), &mut actions);
     assert!(!agreement.is_busy());
     assert!(
         actions.iter().any(|action| matches!(action, AgreementAction::Tell(1, Err(Undecided::NoMajority { .. })))),
@@ -653,7 +653,7 @@ fn removed(pending: Option<Change>) -> (Agreement, Vec<AgreementAction>, Topolog
     let mut node = Agreement::new(member(4).id(), 1, DurableState::new(member(4).disk, "n4", before.clone()));
     pending.into_iter().for_each(|change| node.request(1, change, Instant(1), &mut Vec::new()));
     let mut actions = Vec::new();
-    node.hear(
+    node.on_message(
         member(1).id(),
         AgreementMessage::Decided { topology: after.without_secrets() },
         Instant(2),
@@ -682,7 +682,7 @@ fn a_removed_member_tells_no_member_its_topology_without_users() {
     let (mut node, mut actions, before) = removed(None);
     let (epoch, ballot) = (before.epoch, TopologyBallot { round: 9, node: member(2).id(), life: 1 });
     for word in [AgreementMessage::Wanted { epoch }, AgreementMessage::Prepare { epoch: epoch + 1, ballot }] {
-        node.hear(member(2).id(), word, Instant(3), &mut actions);
+        node.on_message(member(2).id(), word, Instant(3), &mut actions);
     }
     assert!(!sends(&actions), "{actions:?}");
 }

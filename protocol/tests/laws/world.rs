@@ -145,7 +145,7 @@ impl World {
                 self.put(replica, &client, is_delete);
             }
             Step::BlindPut { replica } => self.put(replica, &Client::default(), false),
-            Step::Hear { from, to } => self.hear(from, to),
+            Step::Hear { from, to } => self.merge_from(from, to),
             Step::SetWall { replica, skew_millis } => self.replicas[replica].skew_millis = skew_millis,
             Step::Pass { millis } => self.true_millis += millis,
             Step::Restart { replica } => self.restart(replica),
@@ -155,9 +155,9 @@ impl World {
 
     pub fn settle(&mut self) {
         for to in 0..REPLICAS {
-            (0..REPLICAS).for_each(|from| self.hear(from, to));
+            (0..REPLICAS).for_each(|from| self.merge_from(from, to));
         }
-        (0..REPLICAS).for_each(|to| self.hear(REPLICAS - 1, to));
+        (0..REPLICAS).for_each(|to| self.merge_from(REPLICAS - 1, to));
     }
 
     /// The writes in `heard`, and those that their clients had seen.
@@ -216,7 +216,7 @@ impl World {
         self.objects.push(object);
     }
 
-    fn hear(&mut self, from: usize, to: usize) {
+    fn merge_from(&mut self, from: usize, to: usize) {
         let Some(theirs) = self.replicas[from].object.clone() else { return };
         let heard = self.replicas[from].heard.clone();
         let place = &mut self.replicas[to];
@@ -238,7 +238,7 @@ impl World {
         let durable = (self.replicas[replica].object.clone(), self.replicas[replica].heard.clone());
         self.put(replica, &Client::default(), false);
         if to != replica {
-            self.hear(replica, to);
+            self.merge_from(replica, to);
         }
         let place = &mut self.replicas[replica];
         (place.object, place.heard) = durable;

@@ -191,7 +191,7 @@ impl Stage {
             [node, "replicated", key, outcome] => {
                 let ticket = self.ticket(node, key)?;
                 let outcome = if outcome == "ok" { Ok(()) } else { Err(refusal(outcome)?) };
-                self.tell(node, PeerMessage::Replicated { ticket, outcome })
+                self.send_message(node, PeerMessage::Replicated { ticket, outcome })
             }
             [node, "fetched", key, ref what @ ..] => {
                 let ticket = self.ticket(node, key)?;
@@ -204,7 +204,7 @@ impl Stage {
                     },
                     _ => return Err("what was fetched?".to_owned()),
                 };
-                self.tell(node, PeerMessage::Fetched { ticket, answer })
+                self.send_message(node, PeerMessage::Fetched { ticket, answer })
             }
             [node, "forwarded", key, what] => {
                 let ticket = self.ticket(node, key)?;
@@ -216,10 +216,10 @@ impl Stage {
                     }
                     Err(_) => DataReply::Refused { refusal: refusal(what)?, retry_after: None },
                 };
-                self.tell(node, PeerMessage::Forwarded { ticket, reply })
+                self.send_message(node, PeerMessage::Forwarded { ticket, reply })
             }
             [node, "finds", key, "behind", holder] => {
-                self.tell(node, PeerMessage::Stale { key: self.key(key)?, holder: NodeId::of_name(holder) })
+                self.send_message(node, PeerMessage::Stale { key: self.key(key)?, holder: NodeId::of_name(holder) })
             }
             [node, "asks", verb, key, ref rest @ ..] => {
                 self.asked += 1;
@@ -236,13 +236,13 @@ impl Stage {
                         PeerMessage::Forward { ticket, request }
                     }
                 };
-                self.tell(node, message)
+                self.send_message(node, message)
             }
             _ => Err("no such line".to_owned()),
         }
     }
 
-    fn tell(&mut self, node: &str, message: PeerMessage) -> Played {
+    fn send_message(&mut self, node: &str, message: PeerMessage) -> Played {
         let offset = self.clocks.get(node).copied().unwrap_or_default();
         let epoch = self.epochs.get(node).copied().unwrap_or(1);
         let stamp = Stamp { wall: moved(self.now.wall, offset), ..Stamp::new(epoch, self.now) };

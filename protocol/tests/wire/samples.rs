@@ -495,7 +495,7 @@ pub fn peer_samples() -> Vec<Sample> {
     ];
     // The receiver's clock shows 90 s when ours shows an hour.
     let mut theirs = RemoteClock::default();
-    theirs.hear(CLOCK, STAMP.clock);
+    theirs.on_clock(CLOCK, STAMP.clock);
     for (name, comment, mut message) in peer_messages() {
         let frame = encoded(|out| encode_envelope(PeerVersion::One, STAMP, &theirs, &message, out));
         if let PeerMessage::Forward { request, .. } = &mut message {

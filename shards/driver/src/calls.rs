@@ -127,14 +127,14 @@ impl Shard {
             answer => answer,
         };
         if from == self.view().me {
-            return self.hear_answer(from, ticket, CallAnswer { status, body }, out);
+            return self.on_call_answer(from, ticket, CallAnswer { status, body }, out);
         }
         let (peer, message) = (PeerShard { node: from, shard: CONTROL }, PeerMessage::Called { ticket, status, body });
         self.links.send(peer, self.core.epoch(), message, now.instant, &mut self.link_actions);
     }
 
     /// Handles a call from a member.
-    pub(crate) fn hear_call(&mut self, from: NodeId, (ticket, kind, body): (Ticket, u16, Bytes), out: &mut Outputs) {
+    pub(crate) fn on_call(&mut self, from: NodeId, (ticket, kind, body): (Ticket, u16, Bytes), out: &mut Outputs) {
         // Calls are addressed to the shard with the control part only.
         if self.control.is_some() && body.len() <= CALL_BODY_BYTES_MAX {
             out.push(Output::Call { caller: CallerTicket { from, ticket }, kind, body });
@@ -142,7 +142,7 @@ impl Shard {
     }
 
     /// Handles an answer from a member; ignored unless that member was called.
-    pub(crate) fn hear_answer(&mut self, from: NodeId, ticket: Ticket, answer: CallAnswer, out: &mut Outputs) {
+    pub(crate) fn on_call_answer(&mut self, from: NodeId, ticket: Ticket, answer: CallAnswer, out: &mut Outputs) {
         let number = ticket.to_u64();
         if self.calls.waiting.get(&number).is_some_and(|waiting| waiting.to == from)
             && let Some(Waiting { id, .. }) = self.calls.waiting.remove(&number)

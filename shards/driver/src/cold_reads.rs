@@ -89,7 +89,7 @@ impl Shard {
             StoreRequest::Ingest(table) => self.cold_reads.given = Some(table),
             StoreRequest::Checkpoint(table) => self.checkpoint.wanted = Some(table),
             StoreRequest::Run(job) => self.jobs.take_back(job),
-            StoreRequest::Stop => self.tell_end_again(),
+            StoreRequest::Stop => self.notify_end_again(),
         }
     }
 

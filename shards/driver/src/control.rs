@@ -125,7 +125,7 @@ impl Control {
 }
 
 impl Shard {
-    /// The state of this shard, for [`Shard::hear_part`] of the node's first shard.
+    /// The state of this shard, for [`Shard::on_shard_state`] of the node's first shard.
     pub fn part(&self, now: Now) -> NodeState {
         let (stats, Introduction { shards, life, .. }) = (self.core.stats(), &self.introduction);
         let count = |count: u64| u32::try_from(count).unwrap_or(u32::MAX);
@@ -151,14 +151,14 @@ impl Shard {
     }
 
     /// Takes the number of clients that have come to this node without a login. For the node's first shard.
-    pub fn tell_anonymous_clients(&mut self, count: u32) {
+    pub fn set_anonymous_clients(&mut self, count: u32) {
         if let Some(control) = &mut self.control {
             control.anonymous_clients = count;
         }
     }
 
     /// Takes the state of another shard of this node.
-    pub fn hear_part(&mut self, now: Now, from: ShardIndex, part: NodeState) {
+    pub fn on_shard_state(&mut self, now: Now, from: ShardIndex, part: NodeState) {
         if let Some(place) = self.control.as_mut().and_then(|control| control.parts.get_mut(usize::from(from.0))) {
             *place = Some((now.instant, part));
         }
@@ -200,8 +200,8 @@ impl Shard {
     }
 
     /// Handles a member's message of the topology agreement.
-    pub(crate) fn hear_word(&mut self, now: Now, from: NodeId, word: AgreementMessage, out: &mut Outputs) {
-        self.agree(now, out, |agreement, now, actions| agreement.hear(from, word, now, actions));
+    pub(crate) fn on_agreement_message(&mut self, now: Now, from: NodeId, word: AgreementMessage, out: &mut Outputs) {
+        self.agree(now, out, |agreement, now, actions| agreement.on_message(from, word, now, actions));
     }
 
     /// Handles the epoch of a received message. If it is later than the own epoch, the sender is asked for the topology.
@@ -227,7 +227,7 @@ impl Shard {
             match action {
                 AgreementAction::Send(to, word) if to == me => {
                     let mut more = Vec::new();
-                    control.agreement.hear(me, word, now.instant, &mut more);
+                    control.agreement.on_message(me, word, now.instant, &mut more);
                     actions.extend(more);
                 }
                 AgreementAction::Send(node, word) => {
@@ -318,8 +318,8 @@ impl Shard {
     }
 
     /// Handles a topology that a dialled peer returned in place of a greeting.
-    pub fn hear_topology(&mut self, now: Now, from: NodeId, told: PeerAdmitted, out: &mut Outputs) {
-        self.hear_word(now, from, AgreementMessage::Decided { topology: told.topology }, out);
+    pub fn on_topology(&mut self, now: Now, from: NodeId, told: PeerAdmitted, out: &mut Outputs) {
+        self.on_agreement_message(now, from, AgreementMessage::Decided { topology: told.topology }, out);
     }
 
     /// Proposes the next change of the topology that is due:
@@ -396,11 +396,11 @@ impl Shard {
         }
     }
 
-    pub(crate) fn hear_gossip(&mut self, now: Now, from: NodeId, epoch: u64, gossip: GossipMessage) {
+    pub(crate) fn on_gossip(&mut self, now: Now, from: NodeId, epoch: u64, gossip: GossipMessage) {
         // Gossip is addressed to the shard with the control part only.
         let Some(control) = &mut self.control else { return };
         let mut letters = Letters::new();
-        control.gossip.hear(from, epoch, gossip, now.instant, &mut letters);
+        control.gossip.on_message(from, epoch, gossip, now.instant, &mut letters);
         self.post(now, letters);
     }
 

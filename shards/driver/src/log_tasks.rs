@@ -158,7 +158,7 @@ impl Shard {
     }
 
     /// The store thread had no room for the order to stop: it is sent again.
-    pub(crate) fn tell_end_again(&mut self) {
+    pub(crate) fn notify_end_again(&mut self) {
         if let End::Told { is_durable } = self.log.end {
             self.log.end = End::Sealed { is_durable };
         }

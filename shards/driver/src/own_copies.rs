@@ -117,7 +117,7 @@ impl Shard {
             return None;
         }
         let (found, kept) = present_copy(&mut self.store, &self.core, key.borrowed())?;
-        self.core.hear_clock(now, from, stamp);
+        self.core.on_clock(now, from, stamp);
         Some(match found {
             Some(object) if digest_only => FetchAnswer::Digest(digest_of(&object, kept)),
             Some(object) => FetchAnswer::Object(object),

@@ -20,7 +20,7 @@ impl Shard {
     ///
     /// # Errors
     /// The bytes are malformed, and the link must be closed.
-    pub fn hear(
+    pub fn on_message(
         &mut self,
         now: Now,
         (link, from): (Ticket, PeerShard),
@@ -36,7 +36,7 @@ impl Shard {
             for (stamp, message) in heard.drain(..) {
                 words.add(stamp, &message);
                 self.notice_epoch(now, from.node, stamp.epoch, out);
-                self.hear_message(now, from, (stamp, message), out);
+                self.on_peer_message(now, from, (stamp, message), out);
             }
         }
         self.heard = heard;
@@ -62,7 +62,13 @@ impl Shard {
         self.expect_all(&[read, merged]);
     }
 
-    fn hear_message(&mut self, now: Now, from: PeerShard, (stamp, message): (Stamp, PeerMessage), out: &mut Outputs) {
+    fn on_peer_message(
+        &mut self,
+        now: Now,
+        from: PeerShard,
+        (stamp, message): (Stamp, PeerMessage),
+        out: &mut Outputs,
+    ) {
         if let PeerMessage::Fetch { ticket, key, digest_only } = &message
             && let Some(answer) = self.answer_fetch(now, (from, stamp), key, *digest_only)
         {
@@ -70,11 +76,11 @@ impl Shard {
             return self.links.send(from, stamp.epoch, answer, now.instant, &mut self.link_actions);
         }
         match message {
-            PeerMessage::Gossip { gossip } => self.hear_gossip(now, from.node, stamp.epoch, gossip),
-            PeerMessage::Agree { word } => self.hear_word(now, from.node, *word, out),
-            PeerMessage::Call { ticket, kind, body } => self.hear_call(from.node, (ticket, kind, body), out),
+            PeerMessage::Gossip { gossip } => self.on_gossip(now, from.node, stamp.epoch, gossip),
+            PeerMessage::Agree { word } => self.on_agreement_message(now, from.node, *word, out),
+            PeerMessage::Call { ticket, kind, body } => self.on_call(from.node, (ticket, kind, body), out),
             PeerMessage::Called { ticket, status, body } => {
-                self.hear_answer(from.node, ticket, CallAnswer { status, body }, out);
+                self.on_call_answer(from.node, ticket, CallAnswer { status, body }, out);
             }
             message => {
                 let known = match &message {
@@ -84,7 +90,7 @@ impl Shard {
                     }
                     _ => None,
                 };
-                self.tell_message(now, (from, stamp), message, known);
+                self.send_message_to_core(now, (from, stamp), message, known);
                 self.perform_all(now, out);
             }
         }

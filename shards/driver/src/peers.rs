@@ -229,7 +229,7 @@ impl Shard {
     }
 
     /// Sets the combined sync state and troubles of all shards of this node, which clients can ask for.
-    pub fn tell_node(&mut self, sync: SyncState, troubles: Troubles) {
+    pub fn set_node_state(&mut self, sync: SyncState, troubles: Troubles) {
         (self.sync, self.node_troubles) = (sync, troubles);
     }
 

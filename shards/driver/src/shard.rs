@@ -169,13 +169,13 @@ impl Shard {
             follow_ups: VecDeque::new(),
             appends: None,
         };
-        shard.tell_horizon();
+        shard.notify_horizon();
         shard
     }
 
     /// Passes an event to the core and performs the resulting effects.
     pub fn handle(&mut self, now: Now, event: Event, out: &mut Outputs) {
-        self.tell_core(now, event);
+        self.send_to_core(now, event);
         self.perform_all(now, out);
     }
 
@@ -191,14 +191,14 @@ impl Shard {
 
     /// After the log is sealed, all events except requests are dropped; the core refuses the requests. A later write would be lost, and the
     /// next start could assign its dot to another version.
-    fn tell_core(&mut self, now: Now, event: Event) {
+    fn send_to_core(&mut self, now: Now, event: Event) {
         if !self.log.is_sealing || matches!(event, Event::Request { .. }) {
             self.core.handle(now, event, &mut self.effects);
         }
     }
 
-    /// Passes the message of a peer to the core. `known`: see [`ShardCore::hear`].
-    pub(crate) fn tell_message(
+    /// Passes the message of a peer to the core. `known`: see [`ShardCore::on_message`].
+    pub(crate) fn send_message_to_core(
         &mut self,
         now: Now,
         from: (PeerShard, Stamp),
@@ -206,7 +206,7 @@ impl Shard {
         known: Option<LoadResult>,
     ) {
         if !self.log.is_sealing {
-            self.core.hear(now, from, message, known, &mut self.effects);
+            self.core.on_message(now, from, message, known, &mut self.effects);
         }
     }
 
@@ -233,7 +233,7 @@ impl Shard {
     /// Ends the turn: emits log tasks, store requests and jobs that have gathered.
     pub fn end_turn(&mut self, now: Now, out: &mut Outputs) {
         self.perform_all(now, out);
-        self.tell_overload(now, out);
+        self.notify_overload(now, out);
         self.cold_reads.flush(out);
         self.relieve_disk(now);
         self.begin_checkpoint_if_due(now, out);
@@ -242,9 +242,9 @@ impl Shard {
         self.end_store_thread(out);
     }
 
-    /// Reports for how much of the time since the last call this shard was busy: see [`ShardCore::tell_load`].
-    pub fn tell_load(&mut self, busy_percent: u8) {
-        self.core.tell_load(busy_percent);
+    /// Reports for how much of the time since the last call this shard was busy: see [`ShardCore::set_load`].
+    pub fn set_load(&mut self, busy_percent: u8) {
+        self.core.set_load(busy_percent);
     }
 
     /// Refuses new client requests; those in progress continue.
@@ -297,7 +297,7 @@ impl Shard {
     }
 
     /// Has the core refuse writes while the log or a checkpoint cannot keep up.
-    fn tell_overload(&mut self, now: Now, out: &mut Outputs) {
+    fn notify_overload(&mut self, now: Now, out: &mut Outputs) {
         let is_overloaded = self.store.is_overloaded();
         if is_overloaded != self.has_told_overload {
             self.has_told_overload = is_overloaded;
@@ -312,7 +312,7 @@ impl Shard {
             effects.drain(..).for_each(|effect| self.perform(now, effect, out));
             self.effects = effects;
             if let Some(event) = self.follow_ups.pop_front() {
-                self.tell_core(now, event);
+                self.send_to_core(now, event);
             } else if self.link_actions.is_empty() {
                 return;
             } else {
@@ -348,7 +348,7 @@ impl Shard {
         for action in actions.drain(..) {
             match action {
                 LinkAction::Changed { peer, shards, is_up } => {
-                    self.tell_core(now, Event::LinkChanged { peer, shards, is_up });
+                    self.send_to_core(now, Event::LinkChanged { peer, shards, is_up });
                 }
                 action => out.push(Output::Link(action)),
             }

@@ -49,7 +49,7 @@ impl Shard {
     }
 
     /// Tells the sorted store which deleted objects it may purge.
-    pub(crate) fn tell_horizon(&mut self) {
+    pub(crate) fn notify_horizon(&mut self) {
         let horizon = self.view().sweeps.horizon.time.0;
         if horizon != 0 {
             self.jobs.take_back(StoreJob::new(move |store| store.set_horizon(horizon)));
@@ -63,7 +63,7 @@ impl Shard {
     pub(crate) fn look_for_old_copy(&mut self, now: Now, before: Sweeps, out: &mut Outputs) {
         let known = self.view().sweeps;
         if known.horizon != before.horizon {
-            self.tell_horizon();
+            self.notify_horizon();
         }
         if before.latest.epoch < known.swept.epoch {
             tracing::warn!(

@@ -139,7 +139,7 @@ async fn greet(
         PeerFrame::Reject(reject) => Err(DialError::Rejected(reject)),
         PeerFrame::Admitted(told) => {
             reactor.turn(|reactor| {
-                reactor.drive(|driver, now, out| driver.hear_topology(now, to.node, told, out));
+                reactor.drive(|driver, now, out| driver.on_topology(now, to.node, told, out));
             });
             Err(DialError::Removed)
         }

@@ -53,7 +53,7 @@ struct RefusedLogins {
 
 impl RefusedLogins {
     /// Logs a refusal, or how many there were beyond [`AUDIT_REFUSALS_PER_SECOND`] in an earlier second.
-    fn tell(&mut self, from: SocketAddr, why: &str, now: Instant) {
+    fn log(&mut self, from: SocketAddr, why: &str, now: Instant) {
         let second = now.millis() / 1000;
         if second != self.second {
             if let Some(count @ 1..) = self.count.checked_sub(AUDIT_REFUSALS_PER_SECOND) {
@@ -125,8 +125,8 @@ impl Arrivals {
     }
 
     /// Logs a refused login, unless there are too many.
-    pub(super) fn tell_refused_login(&mut self, from: SocketAddr, why: &str, now: Instant) {
-        self.refused_logins.tell(from, why, now);
+    pub(super) fn log_refused_login(&mut self, from: SocketAddr, why: &str, now: Instant) {
+        self.refused_logins.log(from, why, now);
     }
 
     /// Removes a connection that is identified or closed.
@@ -270,7 +270,7 @@ impl Reactor {
         let greeting = greet(frame, &self.driver.view().access, entrance).map_err(|(request_id, error)| {
             match error.code {
                 ErrorCode::Authentication => {
-                    self.arrivals.tell_refused_login(from, &error.message, self.now.instant);
+                    self.arrivals.log_refused_login(from, &error.message, self.now.instant);
                 }
                 _ => self.counters.connections_malformed += 1,
             }

@@ -59,7 +59,7 @@ impl Peers {
         self.sockets.get(&link).map(|link| Rc::clone(&link.socket))
     }
 
-    /// The buffer to which the next bytes of a link are to be appended. [`Reactor::hear_link`] handles them.
+    /// The buffer to which the next bytes of a link are to be appended. [`Reactor::on_link_bytes`] handles them.
     pub(super) fn room(&mut self, link: Ticket) -> &mut BytesMut {
         self.received.room(self.sockets.get(&link).map_or(&[], |link| &link.received))
     }
@@ -152,17 +152,17 @@ impl Reactor {
         self.peers.troubles.remove(&peer);
         self.peers.sockets.insert(link, LinkSocket { socket, peer, received: BytesMut::new() });
         self.peers.room(link).extend_from_slice(received);
-        self.hear_link(link);
+        self.on_link_bytes(link);
         Source::Link(link)
     }
 
     /// Handles the bytes that a peer has sent.
-    pub(super) fn hear_link(&mut self, link: Ticket) -> Next {
+    pub(super) fn on_link_bytes(&mut self, link: Ticket) -> Next {
         let Some(LinkSocket { peer, received, .. }) = self.peers.sockets.get_mut(&link) else { return Next::End };
         let (from, mut received) = (*peer, core::mem::take(received));
         self.peers.received.lend(&mut received);
         let came = received.len();
-        if let Err(error) = self.drive(|driver, now, out| driver.hear(now, (link, from), &mut received, out)) {
+        if let Err(error) = self.drive(|driver, now, out| driver.on_message(now, (link, from), &mut received, out)) {
             tracing::warn!(node = %from.node, shard = from.shard.0, %error, "a peer's message is malformed");
             self.close_link(link);
             return Next::End;

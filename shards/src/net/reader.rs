@@ -94,7 +94,7 @@ impl Reactor {
     fn take_received(&mut self, source: Source) -> Next {
         match source {
             Source::Arrival(arrival) => self.take_first(arrival),
-            Source::Link(link) => self.hear_link(link),
+            Source::Link(link) => self.on_link_bytes(link),
             Source::Client(client) => {
                 self.clients.take_received(client, self.now.instant);
                 self.process_client(client);

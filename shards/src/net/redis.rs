@@ -53,7 +53,7 @@ impl Reactor {
         match self.clients.log_in_redis(client, login, socket.is_encrypted(), access, now) {
             Ok(Principal::User(_)) => socket.keep(None),
             Ok(Principal::Anonymous) | Err(RefusedLogin { from: None, .. }) => {}
-            Err(RefusedLogin { from: Some(from), why }) => self.arrivals.tell_refused_login(from, &why, now),
+            Err(RefusedLogin { from: Some(from), why }) => self.arrivals.log_refused_login(from, &why, now),
         }
     }
 }

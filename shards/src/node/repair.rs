@@ -23,12 +23,12 @@ impl Node {
     /// Has each shard carry out `order`, if there is one, and returns the state of its repair afterwards, in shard order. `None` if a shard
     /// does not answer in time; it may still carry out the order later.
     pub fn repair(&self, order: Option<RepairCommand>) -> Option<Vec<RepairView>> {
-        self.ask_each(move |reactor| reactor.tell_repair(order.clone()))
+        self.ask_each(move |reactor| reactor.command_repair(order.clone()))
     }
 }
 
 impl Reactor {
-    fn tell_repair(&mut self, order: Option<RepairCommand>) -> RepairView {
+    fn command_repair(&mut self, order: Option<RepairCommand>) -> RepairView {
         if let Some(order) = order {
             self.deliver(Event::Ordered { order });
         }

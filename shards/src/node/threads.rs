@@ -56,7 +56,7 @@ impl<T> WaitingThreads<T> {
     }
 
     /// Passes the outcome of an operation to the thread that waits for it.
-    pub(crate) fn tell(&mut self, number: u64, outcome: T) {
+    pub(crate) fn complete(&mut self, number: u64, outcome: T) {
         if let Some(place) = self.waiting.iter().position(|(waiting, _)| *waiting == number) {
             // The thread may have given up.
             let _ = self.waiting.swap_remove(place).1.try_send(outcome);

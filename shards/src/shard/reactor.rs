@@ -314,7 +314,7 @@ impl Reactor {
     fn perform(&mut self, output: Output) {
         match output {
             Output::Reply { origin, reply, timings } => self.reply((origin, reply, timings)),
-            Output::KeyInspected { origin, outcome } => self.inspections.tell(origin.0, outcome),
+            Output::KeyInspected { origin, outcome } => self.inspections.complete(origin.0, outcome),
             Output::Link(action) => self.perform_link(action),
             Output::Log(task) => {
                 self.log_task = Some(task);
@@ -325,9 +325,9 @@ impl Reactor {
             // The thread lives as long as the node.
             Output::Keep(durable_state) => drop(self.tasks.send(TopologyTask::Keep(durable_state))),
             Output::Adopt(topology) => drop(self.tasks.send(TopologyTask::Adopt(topology))),
-            Output::Decided { id, outcome } => self.changes.tell(id, outcome),
+            Output::Decided { id, outcome } => self.changes.complete(id, outcome),
             Output::Call { caller, kind, body } => self.hand_on_call(IncomingCall { caller, kind, body }),
-            Output::CallEnded { id, outcome } => self.calls.tell(id, outcome),
+            Output::CallEnded { id, outcome } => self.calls.complete(id, outcome),
         }
     }
 

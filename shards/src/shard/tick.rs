@@ -95,7 +95,7 @@ impl Reactor {
             let (from, part) = (self.index, self.driver.part(self.now));
             // Lost if the inbox is full; the next one replaces it.
             self.mesh.run(FIRST_SHARD, WaitForRoom::No, move |reactor| {
-                reactor.driver.hear_part(reactor.now, from, part);
+                reactor.driver.on_shard_state(reactor.now, from, part);
             });
         }
         if SLOW_REQUESTS_INTERVAL <= now - self.ticks.last_slow {
@@ -106,10 +106,10 @@ impl Reactor {
             self.ticks.last_report = now;
             self.sweep();
             if self.index == FIRST_SHARD {
-                self.driver.tell_anonymous_clients(self.local.anonymous_clients.count());
+                self.driver.set_anonymous_clients(self.local.anonymous_clients.count());
             }
             if let Some(busy_percent) = self.load.look(now) {
-                self.driver.tell_load(busy_percent);
+                self.driver.set_load(busy_percent);
                 self.peers.send_delay.note_load(busy_percent);
             }
             self.report();
@@ -161,7 +161,7 @@ impl Reactor {
         self.watch.set_troubles(self.driver.troubles(self.now));
         let sync = self.watches.iter().map(|watch| watch.sync()).fold(SyncState::default(), SyncState::and);
         let troubles = self.watches.iter().map(|watch| watch.troubles(self.now.instant));
-        self.driver.tell_node(sync, troubles.fold(Troubles::default(), Troubles::and));
+        self.driver.set_node_state(sync, troubles.fold(Troubles::default(), Troubles::and));
         let redis_nodes = self.look_at_redis_nodes();
         self.watch.publish(ShardReport {
             losses: self.losses.look(self.index, self.driver.store().wounds(), self.driver.core()),

@@ -43,7 +43,7 @@ fn start(name: &str, own: SocketAddr, join: &[SocketAddr], data: &Path) -> Resul
 }
 
 /// The next message on a connection.
-fn hear(stream: &mut impl Read, received: &mut BytesMut) -> PeerFrame {
+fn receive(stream: &mut impl Read, received: &mut BytesMut) -> PeerFrame {
     let mut piece = [0; 4096];
     loop {
         if let Some(frame) = next_frame(received, PEER_BODY_BYTES_MAX).expect("a frame") {
@@ -112,7 +112,7 @@ fn a_false_member_gets_no_link_and_changes_no_value() {
         let connection = tls.connect(None).expect("a connection");
         let mut stream = StreamOwned::new(connection, TcpStream::connect(address).expect("it listens"));
         stream.write_all(&intrusion(view.cluster_id, view.epoch, name)).expect("it reads");
-        hear(&mut stream, &mut BytesMut::new())
+        receive(&mut stream, &mut BytesMut::new())
     };
     for (tls, name) in [(&unlisted, "b"), (&own_key("b"), "c")] {
         let answer = call(tls, name);
@@ -124,7 +124,7 @@ fn a_false_member_gets_no_link_and_changes_no_value() {
     }
     let mut plain = TcpStream::connect(address).expect("it listens");
     plain.write_all(&intrusion(view.cluster_id, view.epoch, "b")).expect("it reads");
-    let answer = hear(&mut plain, &mut BytesMut::new());
+    let answer = receive(&mut plain, &mut BytesMut::new());
     assert!(matches!(answer, PeerFrame::Reject(PeerReject { reason: RejectReason::Version, .. })), "{answer:?}");
     assert_eq!(value().as_deref(), Some(&b"true"[..]), "in plain");
     // The same message of a member is obeyed.
@@ -155,8 +155,8 @@ fn whoever_takes_the_address_of_a_lost_member_is_told_nothing() {
         Some(link)
     });
     let mut received = BytesMut::new();
-    assert!(matches!(hear(&mut link, &mut received), PeerFrame::Proof(_)));
-    assert!(matches!(hear(&mut link, &mut received), PeerFrame::Hello(_)));
+    assert!(matches!(receive(&mut link, &mut received), PeerFrame::Proof(_)));
+    assert!(matches!(receive(&mut link, &mut received), PeerFrame::Hello(_)));
     let mut welcome = Vec::new();
     PeerWelcome { version: PeerVersion::HIGHEST, greeting: greeting(first.view().epoch, "b") }.encode(&mut welcome);
     link.write_all(&welcome).expect("it reads");
@@ -180,7 +180,7 @@ fn a_proof_of_the_cluster_key_that_is_passed_on_lets_nobody_in() {
         let (socket, _) = listener.accept().expect("it calls");
         let session = ServerConnection::new(Arc::clone(&tls.server)).expect("a connection");
         let mut near = StreamOwned::new(session, socket);
-        let PeerFrame::Proof(proof) = hear(&mut near, &mut BytesMut::new()) else { panic!("it proves nothing") };
+        let PeerFrame::Proof(proof) = receive(&mut near, &mut BytesMut::new()) else { panic!("it proves nothing") };
 
         let connection = tls.connect(None).expect("a connection");
         let mut far = StreamOwned::new(connection, TcpStream::connect(address).expect("it listens"));
@@ -197,7 +197,7 @@ fn a_proof_of_the_cluster_key_that_is_passed_on_lets_nobody_in() {
         proof.encode(&mut message);
         PeerJoin { cluster: "test".to_owned(), cluster_id: 0, former: 0, member }.encode(&mut message);
         far.write_all(&message).expect("it reads");
-        let answer = hear(&mut far, &mut BytesMut::new());
+        let answer = receive(&mut far, &mut BytesMut::new());
 
         // The new node gives up when it is refused.
         let mut message = Vec::new();

@@ -15,7 +15,7 @@ use serde_json::json;
 
 use super::RestoreArguments;
 use super::fit::creation;
-use super::lost::{lost_json, tell_lost};
+use super::lost::{lost_json, print_losses};
 use crate::cli::{Exit, Failure, Outcome, bar_of, eprint_line, show};
 use crate::config::keyspaces::DEFAULT_KEYSPACE;
 use crate::jobs::unix_millis;
@@ -139,7 +139,7 @@ fn report(chain: &Chain, data: &Path, is_json: bool, incarnation: u32, lost: &Lo
         others.into_iter().for_each(|rule| eprint_line(format!("rondo:   {}", create(rule))));
     }
     losses.iter().for_each(|loss| eprint_line(format!("rondo: not in the backup: {loss}")));
-    tell_lost(lost);
+    print_losses(lost);
     if losses.is_empty() && lost.is_empty() {
         return Ok(Exit::Done);
     }

@@ -14,7 +14,7 @@ pub(super) fn lost_json(losses: &Losses) -> Value {
 }
 
 /// For people, on standard error: the first places, and the sums.
-pub(super) fn tell_lost(losses: &Losses) {
+pub(super) fn print_losses(losses: &Losses) {
     let Losses { wounds, records, withheld } = losses;
     if losses.is_empty() {
         return;

@@ -3,7 +3,7 @@
 use rondo_storage::backup::Losses;
 use serde_json::json;
 
-use super::lost::{lost_json, tell_lost};
+use super::lost::{lost_json, print_losses};
 use crate::cli::{Exit, Outcome, eprint_line, show};
 use crate::jobs::cover::Coverage;
 use crate::limits::RESTORE_TROUBLES_NAMED;
@@ -69,7 +69,7 @@ pub(super) fn report(tally: &Tally, coverage: &Coverage, is_json: bool) -> Outco
         )
     })?;
     troubles.iter().for_each(|trouble| eprint_line(format!("rondo: {trouble}")));
-    tell_lost(lost);
+    print_losses(lost);
     if *refused > 0 {
         eprint_line("rondo: run the same command again for what was refused; what is restored is not put twice");
     }

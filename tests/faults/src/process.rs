@@ -210,11 +210,11 @@ impl ShardClient {
         let (input, output) = (process.0.stdin.take(), process.0.stdout.take());
         let (input, output) = input.zip(output).ok_or("somebody has connected before")?;
         let mut client = ShardClient { input, output: BufReader::new(output), last_record: 0 };
-        client.hear()?;
+        client.receive()?;
         Ok(client)
     }
 
-    fn hear(&mut self) -> Result<Vec<Found>, String> {
+    fn receive(&mut self) -> Result<Vec<Found>, String> {
         let answer = serde_json::from_str(&next_line(&mut self.output)?);
         let answer: Answer = answer.map_err(|_| "the process ended without an answer")?;
         self.last_record = answer.last_record;
@@ -224,7 +224,7 @@ impl ShardClient {
     fn ask(&mut self, question: &Question) -> Result<Vec<Found>, String> {
         let question = serde_json::to_string(question).expect("a question is plain data");
         writeln!(self.input, "{question}").map_err(|error| format!("the process has ended: {error}"))?;
-        self.hear()
+        self.receive()
     }
 
     /// Brings everything into the sorted store.

@@ -112,7 +112,9 @@ impl Cluster {
         let from = PeerShard { node: self.nodes[from].shard.view().me, shard: ShardIndex(0) };
         let Node { shard, outputs, links, .. } = &mut self.nodes[peer];
         let mut received = BytesMut::from(Bytes::from(sent));
-        shard.hear(self.now, (links[peer_link].ticket, from), &mut received, outputs).expect("a peer makes sense");
+        shard
+            .on_message(self.now, (links[peer_link].ticket, from), &mut received, outputs)
+            .expect("a peer makes sense");
         assert!(received.is_empty(), "all messages are complete");
         true
     }

@@ -121,7 +121,7 @@ impl World {
             }
             Happening::Arrives { from, to, message } => {
                 let from = self.view.ring.nodes()[from].id;
-                self.gossips[to].hear(from, 1, message, now, &mut letters);
+                self.gossips[to].on_message(from, 1, message, now, &mut letters);
                 to
             }
         };

@@ -260,7 +260,7 @@ impl Registers {
     }
 
     /// An answer has come. Says which client has its next turn sooner for it, or what is wrong with the answer.
-    pub fn hear(&mut self, number: u64, now: Instant, reply: &DataReply) -> Result<Option<usize>, String> {
+    pub fn on_reply(&mut self, number: u64, now: Instant, reply: &DataReply) -> Result<Option<usize>, String> {
         let is_his = |client: &Client| client.asked.as_ref().is_some_and(|asked| asked.latest == number);
         let Some(client) = self.clients.iter().position(is_his) else { return Ok(None) };
         let Some(asked) = &mut self.clients[client].asked else { return Ok(None) };

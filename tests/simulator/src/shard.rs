@@ -188,16 +188,16 @@ impl SimShard {
     }
 
     /// A peer's message has come on a link.
-    pub fn hear(&mut self, now: Now, link: Ticket, from: PeerShard, bytes: &Bytes, output: &mut Output) {
+    pub fn on_message(&mut self, now: Now, link: Ticket, from: PeerShard, bytes: &Bytes, output: &mut Output) {
         let mut said = BytesMut::from(&bytes[..]);
-        let heard = self.turn(now, output, |driver, now, out| driver.hear(now, (link, from), &mut said, out));
+        let heard = self.turn(now, output, |driver, now, out| driver.on_message(now, (link, from), &mut said, out));
         if heard.is_err() || !said.is_empty() {
             output.broken = Some(format!("{from:?} sent what cannot be read: {heard:?}"));
         }
     }
 
     /// The peer says no more on a link; what there was for it has been sent.
-    pub fn hear_farewell(&mut self, now: Now, link: Ticket, output: &mut Output) {
+    pub fn on_farewell(&mut self, now: Now, link: Ticket, output: &mut Output) {
         self.turn(now, output, |driver, now, _| driver.link_ended(now, link));
         self.turn(now, output, |driver, now, _| driver.link_closed(now, link));
     }
@@ -256,7 +256,7 @@ impl SimShard {
     /// The store worker does a piece of its work.
     pub fn store_step(&mut self, now: Now, output: &mut Output) {
         self.worker.step(since_start(now));
-        self.hear_worker(now, output);
+        self.on_worker_answers(now, output);
     }
 
     /// Has the worker given a task to somebody else, who has not begun?
@@ -271,10 +271,10 @@ impl SimShard {
     pub fn end_store_task(&mut self, now: Now, output: &mut Output) {
         let Some(task) = self.task.take() else { return };
         self.worker.task_done(task(), since_start(now));
-        self.hear_worker(now, output);
+        self.on_worker_answers(now, output);
     }
 
-    fn hear_worker(&mut self, now: Now, output: &mut Output) {
+    fn on_worker_answers(&mut self, now: Now, output: &mut Output) {
         while let Some(answer) = self.worker.take_answer() {
             self.turn(now, output, |driver, now, out| driver.store_answered(now, answer, out));
         }

@@ -68,7 +68,7 @@ pub fn measure(options: &BenchOptions, report: &mut Report) -> Result<(), String
     });
     let seconds = end(load, &phase_ends);
     let seconds = grown.and(seconds)?;
-    tell(&seconds, report);
+    report_seconds(&seconds, report);
     std::fs::write(PICTURE, picture(&seconds)).map_err(|error| format!("{PICTURE}: {error}"))?;
     report.note(&format!("The picture of it is in {PICTURE}."));
     Ok(())
@@ -125,7 +125,7 @@ impl Second {
     }
 }
 
-fn tell(seconds: &[Second], report: &mut Report) {
+fn report_seconds(seconds: &[Second], report: &mut Report) {
     let of_phase = |phase: usize| seconds.iter().filter(move |second| second.phase == phase);
     let p99_of = |phase: usize| median(of_phase(phase).map(|second| second.p99_millis).collect());
     let mut timeline = String::from(

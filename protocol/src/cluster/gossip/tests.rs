@@ -60,7 +60,7 @@ impl Village {
             if !self.is_down[to] {
                 let mut answers = Letters::new();
                 let from = self.id(from);
-                self.gossips[to].hear(from, 1, message, self.now, &mut answers);
+                self.gossips[to].on_message(from, 1, message, self.now, &mut answers);
                 under_way.extend(answers.into_iter().map(|letter| (to, letter)));
             }
         }
@@ -152,18 +152,18 @@ fn what_makes_no_sense_changes_nothing_and_is_answered_briefly() {
         wanted: vec![MemberIndex(u16::MAX); GOSSIP_NEWS_MAX],
     };
     let mut letters = Letters::new();
-    village.gossips[0].hear(other, 1, message.clone(), now, &mut letters);
+    village.gossips[0].on_message(other, 1, message.clone(), now, &mut letters);
     let [(to, answer)] = &letters[..] else { panic!("one answer: {letters:?}") };
     assert_eq!((*to, answer.news.len() + answer.wanted.len()), (other, 3), "it knows three members");
     assert_eq!(village.gossips[0].members.len(), 3);
     // A member of another epoch learns that this one exists.
     letters.clear();
-    village.gossips[0].hear(other, 2, message, now, &mut letters);
+    village.gossips[0].on_message(other, 2, message, now, &mut letters);
     assert_eq!(letters[0].1.news.len(), 1);
     // A false report about this node is replaced by a later one.
     let lie = GossipMessage { news: vec![news(village.id(0))], ..GossipMessage::default() };
-    village.gossips[1].hear(other, 1, lie.clone(), now, &mut letters);
-    village.gossips[0].hear(other, 1, lie, now, &mut letters);
+    village.gossips[1].on_message(other, 1, lie.clone(), now, &mut letters);
+    village.gossips[0].on_message(other, 1, lie, now, &mut letters);
     village.pass(Duration::from_secs(5));
     let said = village.gossips[1].members(village.now).next().and_then(|member| member.said).expect("it has spoken");
     assert_eq!(said.1.life, 1);
@@ -175,13 +175,13 @@ fn news_keep_their_details_on_the_way_through_a_member_that_speaks_version_1() {
         Some(NodeDetails { admin_addr: Some("a:7602".into()), troubles: Troubles(bits), ..NodeDetails::default() })
     };
     let mut listener = settler(3, 0, 7, Instant(0));
-    let mut hear = |version, life, details| hear_details(&mut listener, version, life, details);
-    assert_eq!(hear(1, 5, None), None);
-    assert_eq!(hear(1, 5, details(2)), details(2), "the same news, from somebody who has the details");
-    assert_eq!(hear(2, 5, None), details(2), "the last that is known");
-    assert_eq!(hear(2, 5, details(4)), details(4));
-    assert_eq!(hear(1, 5, details(8)), details(4), "old news");
-    assert_eq!(hear(3, 6, None), None, "another life, which may run an older version");
+    let mut on_message = |version, life, details| receive_details(&mut listener, version, life, details);
+    assert_eq!(on_message(1, 5, None), None);
+    assert_eq!(on_message(1, 5, details(2)), details(2), "the same news, from somebody who has the details");
+    assert_eq!(on_message(2, 5, None), details(2), "the last that is known");
+    assert_eq!(on_message(2, 5, details(4)), details(4));
+    assert_eq!(on_message(1, 5, details(8)), details(4), "old news");
+    assert_eq!(on_message(3, 6, None), None, "another life, which may run an older version");
 }
 
 #[test]
@@ -191,20 +191,29 @@ fn news_keep_the_address_for_redis_clients_on_the_way_through_a_member_that_spea
         Some(NodeDetails { troubles: Troubles(bits), redis_addr, ..NodeDetails::default() })
     };
     let mut listener = settler(3, 0, 7, Instant(0));
-    let mut hear = |version, life, details| hear_details(&mut listener, version, life, details);
-    assert_eq!(hear(1, 5, details(0, None)), details(0, None));
-    assert_eq!(hear(1, 5, details(0, Some("a:6379"))), details(0, Some("a:6379")), "the same news with the address");
-    assert_eq!(hear(2, 5, details(2, None)), details(2, Some("a:6379")), "the last that is known");
-    assert_eq!(hear(2, 5, details(2, None)), details(2, Some("a:6379")), "the same news again");
-    assert_eq!(hear(3, 6, details(2, None)), details(2, None), "another life, which may have no such port");
+    let mut on_message = |version, life, details| receive_details(&mut listener, version, life, details);
+    assert_eq!(on_message(1, 5, details(0, None)), details(0, None));
+    assert_eq!(
+        on_message(1, 5, details(0, Some("a:6379"))),
+        details(0, Some("a:6379")),
+        "the same news with the address"
+    );
+    assert_eq!(on_message(2, 5, details(2, None)), details(2, Some("a:6379")), "the last that is known");
+    assert_eq!(on_message(2, 5, details(2, None)), details(2, Some("a:6379")), "the same news again");
+    assert_eq!(on_message(3, 6, details(2, None)), details(2, None), "another life, which may have no such port");
 }
 
 /// Has `listener` hear a report of its second member. Returns the details that it knows afterwards.
-fn hear_details(listener: &mut Gossip, version: u32, life: u64, details: Option<NodeDetails>) -> Option<NodeDetails> {
+fn receive_details(
+    listener: &mut Gossip,
+    version: u32,
+    life: u64,
+    details: Option<NodeDetails>,
+) -> Option<NodeDetails> {
     let teller = listener.members[1].node;
     let state = NodeState { details, ..NodeState::new(life, 1, NonZeroU16::MIN) };
     let news = vec![News { node: teller, version: Version(version), age: Duration::ZERO, state }];
     let message = GossipMessage { news, ..GossipMessage::default() };
-    listener.hear(teller, 1, message, Instant(1), &mut Letters::new());
+    listener.on_message(teller, 1, message, Instant(1), &mut Letters::new());
     listener.said_by(teller).and_then(|said| said.details.clone())
 }

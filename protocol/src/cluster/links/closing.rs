@@ -53,7 +53,7 @@ impl Links {
         let Some(route) = self.routes.get_mut(&peer) else { return };
         self.losses += u64::from(route.is_reachable());
         route.fail(now);
-        self.dropped += route.tell(peer, None, actions);
+        self.dropped += route.notify(peer, None, actions);
     }
 
     pub(super) fn break_off_where(

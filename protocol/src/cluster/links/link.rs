@@ -67,7 +67,7 @@ impl Link {
     }
 
     /// Something has arrived. Any message ends a silence, but only signs of life are regular, and show which intervals to expect.
-    pub(super) fn hear(&mut self, has_alive: bool, listened: Duration) {
+    pub(super) fn on_traffic(&mut self, has_alive: bool, listened: Duration) {
         self.heard = listened;
         if has_alive {
             self.habits.record(listened.saturating_sub(self.heard_alive));

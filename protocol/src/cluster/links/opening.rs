@@ -136,7 +136,7 @@ impl Links {
         let waiting = route.waiting.take();
         waiting.into_iter().for_each(|(epoch, message)| self.say(link, epoch, message, actions));
         let Some(route) = self.routes.get_mut(&peer) else { return };
-        route.tell(peer, Some(shards), actions);
+        route.notify(peer, Some(shards), actions);
         actions.extend(was_away.then(|| missed(link, self.view.epoch)));
     }
 
@@ -150,7 +150,7 @@ impl Links {
             self.break_off_where(|link| link.peer.node == id, now, actions);
         }
         let Some(node) = self.nodes.get_mut(&id) else { return Vec::new() };
-        node.clock.hear(greeting.stamp.clock, now);
+        node.clock.on_clock(greeting.stamp.clock, now);
         node.client_addr = greeting.client_addr;
         if core::mem::replace(&mut node.shards, greeting.shards) != greeting.shards {
             let is_owed = self.routes.iter().any(|(peer, route)| peer.node == id && route.owes_notice.is_some());

@@ -91,7 +91,7 @@ impl Route {
 
     /// Tells the shard core a change: `peer` is reachable and its node has so many shards, or `peer` is unreachable
     /// (`None`). Waiting messages were planned for the former state, so they are dropped. Returns their number.
-    pub(super) fn tell(&mut self, peer: PeerShard, shards: Option<NonZeroU16>, actions: &mut Vec<LinkAction>) -> u64 {
+    pub(super) fn notify(&mut self, peer: PeerShard, shards: Option<NonZeroU16>, actions: &mut Vec<LinkAction>) -> u64 {
         let before = core::mem::replace(&mut self.told, shards);
         if before == shards && shards.is_some() {
             return 0;
@@ -120,10 +120,10 @@ impl Links {
         }
         for (peer, route) in &mut self.routes {
             route.is_kept = counterparts.get(peer) == Some(&true);
-            self.dropped += route.tell(*peer, route.is_reachable().then(|| shards_of(peer.node)), actions);
+            self.dropped += route.notify(*peer, route.is_reachable().then(|| shards_of(peer.node)), actions);
         }
         for (peer, mut route) in gone {
-            self.dropped += route.tell(peer, None, actions);
+            self.dropped += route.notify(peer, None, actions);
             route.link.into_iter().for_each(|link| drain(&mut self.open, link, actions));
         }
     }
@@ -147,7 +147,7 @@ impl Links {
                 // If the shard was unreachable, the next message for it finds out whether it still is.
                 route.forgive();
                 self.addresses.end_search(peer.node);
-                self.dropped += route.tell(*peer, self.nodes.get(&peer.node).map(|node| node.shards), actions);
+                self.dropped += route.notify(*peer, self.nodes.get(&peer.node).map(|node| node.shards), actions);
             } else if (is_outdated || is_wanted && !route.has_way()) && route.rests_until + head_start <= now {
                 due.push(*peer);
             }

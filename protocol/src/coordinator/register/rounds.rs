@@ -73,7 +73,7 @@ fn message(ticket: Ticket, key: ObjectKey, ask: Ask) -> PeerMessage {
     }
 }
 
-pub(crate) fn hear(
+pub(crate) fn on_answer(
     ticket: Ticket,
     (from, epoch): (NodeId, u64),
     vote: Vote,
@@ -84,7 +84,7 @@ pub(crate) fn hear(
         if let Vote::Promised(ballot) = vote {
             give_way(change.key(), ballot, cx);
         }
-        let progress = change.hear((from, epoch), vote == Vote::Taken, cx);
+        let progress = change.on_answer((from, epoch), vote == Vote::Taken, cx);
         return operations.settle(ticket, progress);
     }
     // After a stall the core handles old answers all at once. The replica may have lost since then what it answered, and

@@ -31,7 +31,7 @@ impl Copy {
         Ok(outcome.discarded)
     }
 
-    fn hear(&mut self, other: &Copy) {
+    fn merge_from(&mut self, other: &Copy) {
         let Some(theirs) = &other.object else { return };
         let merged = self.object.as_ref().map_or(theirs.clone(), |own| own.merge(theirs, self.policy, &mut self.arena));
         self.object = Some(merged);
@@ -78,8 +78,8 @@ fn writes_at_two_replicas_meet_and_are_both_kept() {
     let (mut one, mut two) = (Copy::new(1, Siblings), Copy::new(2, Siblings));
     one.put(1, &blind(), "left");
     two.put(1, &blind(), "right");
-    one.hear(&two);
-    two.hear(&one);
+    one.merge_from(&two);
+    two.merge_from(&one);
     assert_eq!(one.values(), ["left", "right"]);
     assert_eq!(one.object, two.object);
 }
@@ -88,10 +88,10 @@ fn writes_at_two_replicas_meet_and_are_both_kept() {
 fn an_overwritten_version_does_not_come_back_from_a_replica_that_slept() {
     let (mut one, mut two) = (Copy::new(1, Siblings), Copy::new(2, Siblings));
     one.put(1, &blind(), "old");
-    two.hear(&one);
+    two.merge_from(&one);
     let seen = one.seen();
     one.put(2, &seen, "new");
-    one.hear(&two);
+    one.merge_from(&two);
     assert_eq!(one.values(), ["new"]);
 }
 
@@ -102,7 +102,7 @@ fn a_context_may_know_more_than_the_replica_that_takes_the_write() {
     let seen = one.seen();
     two.put(2, &seen, "knows of it");
     assert_eq!(two.values(), ["knows of it"]);
-    two.hear(&one);
+    two.merge_from(&one);
     assert_eq!(two.values(), ["knows of it"]);
 }
 
@@ -125,8 +125,8 @@ fn the_last_write_wins_whatever_the_order_of_arrival() {
     let (mut one, mut two) = (Copy::new(1, Lww), Copy::new(2, Lww));
     one.put(5, &blind(), "later");
     two.put(4, &blind(), "earlier");
-    one.hear(&two);
-    two.hear(&one);
+    one.merge_from(&two);
+    two.merge_from(&one);
     assert_eq!((one.values(), two.values()), (vec!["later".into()], vec!["later".into()]));
     assert_eq!(one.seen().entries().len(), 1, "an object that keeps one version names one actor");
 }
@@ -136,8 +136,8 @@ fn at_the_same_time_the_higher_actor_wins_everywhere() {
     let (mut one, mut two) = (Copy::new(1, Lww), Copy::new(2, Lww));
     one.put(5, &blind(), "one");
     two.put(5, &blind(), "two");
-    one.hear(&two);
-    two.hear(&one);
+    one.merge_from(&two);
+    two.merge_from(&one);
     assert_eq!((one.values(), two.values()), (vec!["two".into()], vec!["two".into()]));
 }
 
@@ -174,7 +174,7 @@ fn a_merge_above_the_limit_can_still_be_reduced_step_by_step() {
         two.put(time, &blind(), "y");
     }
     let seen_by_reader_of_one = one.seen();
-    one.hear(&two);
+    one.merge_from(&two);
     assert_eq!(one.values().len(), 200);
     assert_eq!(one.object.as_ref().expect("written").check_limits(), Ok(()), "it may be stored all the same");
     one.put(201, &seen_by_reader_of_one, "half");
@@ -208,11 +208,11 @@ fn an_actor_too_many_is_refused_and_a_known_one_is_not() {
 fn a_merge_that_teaches_nothing_hands_back_the_same_memory() {
     let (mut one, mut two) = (Copy::new(1, Siblings), Copy::new(2, Siblings));
     one.put(1, &blind(), "a");
-    two.hear(&one);
+    two.merge_from(&one);
     two.put(2, &blind(), "b");
     let before = two.object.as_ref().expect("written").bytes().as_ptr();
-    two.hear(&one);
-    one.hear(&two);
+    two.merge_from(&one);
+    one.merge_from(&two);
     assert_eq!(two.object.as_ref().expect("written").bytes().as_ptr(), before);
     assert_eq!(one.object.as_ref().expect("written").bytes().as_ptr(), before);
 }
@@ -234,7 +234,7 @@ fn every_object_made_here_is_one_that_decode_accepts() {
     one.put(1, &blind(), "");
     two.put(3, &one.seen(), "b");
     one.put(2, &blind(), "c");
-    one.hear(&two);
+    one.merge_from(&two);
     for object in [&one.object, &two.object].into_iter().flatten() {
         let bytes = Bytes::copy_from_slice(object.bytes());
         assert_eq!(EncodedObject::decode(bytes).as_ref(), Ok(object));

@@ -60,7 +60,7 @@ impl World {
                     shard.into_iter().for_each(|shard| shard.driver.message_lost(clock, link, &message));
                 }
                 for arrival in arrivals {
-                    self.hear_at(arrival, end, Heard::Message(bytes.clone()));
+                    self.deliver_at(arrival, end, Heard::Message(bytes.clone()));
                 }
             }
             LinkCommand::Drain(link) => self.signal(of, link, Heard::Farewell),
@@ -91,9 +91,9 @@ impl World {
         // A machine on which nobody listens says so at once.
         let vain_after =
             if serves || found.is_none() || arrival.is_none() { CONNECT_TIME_MAX } else { Duration::from_millis(1) };
-        self.hear_at(now + vain_after, caller, Heard::Nothing { to, failure: DialFailure::Unanswered });
+        self.deliver_at(now + vain_after, caller, Heard::Nothing { to, failure: DialFailure::Unanswered });
         if let Some(arrival) = arrival.filter(|_| serves) {
-            self.hear_at(arrival, caller.other(), Heard::Hello(hello, expected));
+            self.deliver_at(arrival, caller.other(), Heard::Hello(hello, expected));
         }
     }
 
@@ -109,18 +109,18 @@ impl World {
     fn signal_at(&mut self, end: End, heard: Heard) {
         let now = self.now();
         if let Some(arrival) = self.network.signal(now, end) {
-            self.hear_at(arrival, end, heard);
+            self.deliver_at(arrival, end, heard);
         }
     }
 
-    fn hear_at(&mut self, arrival: rondo_protocol::now::Instant, end: End, word: Heard) {
+    fn deliver_at(&mut self, arrival: rondo_protocol::now::Instant, end: End, word: Heard) {
         if let Some((to, _)) = self.network.holder(end) {
             self.schedule.at(arrival, Occurrence::Shard(to, ShardEvent::Call(end, word)));
         }
     }
 
     /// Something comes out of a line at one of its ends.
-    pub(super) fn hear(&mut self, of: ShardLife, end: End, heard: Heard) {
+    pub(super) fn on_message(&mut self, of: ShardLife, end: End, heard: Heard) {
         let link = self.network.holder(end).and_then(|(_, link)| link);
         match (heard, link) {
             (Heard::Hello(hello, expected), None) => self.take_call(of, end, *hello, expected),
@@ -135,10 +135,10 @@ impl World {
                 self.coverage.messages += 1;
                 let from = self.network.holder(end.other()).map(|(from, _)| self.place(from));
                 let Some(from) = from else { return };
-                self.act(of, "message", |shard, now, output| shard.hear(now, link, from, &bytes, output));
+                self.act(of, "message", |shard, now, output| shard.on_message(now, link, from, &bytes, output));
             }
             (Heard::Farewell, Some(link)) => {
-                self.act(of, "farewell", |shard, now, output| shard.hear_farewell(now, link, output));
+                self.act(of, "farewell", |shard, now, output| shard.on_farewell(now, link, output));
                 self.network.hang_up(end);
             }
             (Heard::Gone, Some(link)) => {

@@ -113,13 +113,13 @@ impl World {
         if is_ours && self.lists.question == origin.0 {
             self.lists.answers.push(reply.clone());
             if self.lists.answers.len() == self.lists.awaited {
-                self.hear_list();
+                self.on_list_reply();
             }
         }
         is_ours
     }
 
-    fn hear_list(&mut self) {
+    fn on_list_reply(&mut self) {
         let answers = core::mem::take(&mut self.lists.answers);
         let lists = &mut self.lists;
         match answers.as_slice() {

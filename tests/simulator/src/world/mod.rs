@@ -269,7 +269,7 @@ impl World {
             }
             Occurrence::Wake { client, waking } => self.wake(client, waking),
             Occurrence::RegisterTurn { client, turn } => self.take_register_turn(client, turn),
-            Occurrence::RegisterAnswer { number, reply } => self.hear_register(number, &reply),
+            Occurrence::RegisterAnswer { number, reply } => self.on_register_reply(number, &reply),
             Occurrence::ListTurn { question } => self.take_list_turn(question),
             Occurrence::Visit => self.take_visit(),
             Occurrence::Resume(of) => self.resume(of),

@@ -92,10 +92,10 @@ impl World {
         is_ours
     }
 
-    pub(super) fn hear_register(&mut self, number: u64, reply: &DataReply) {
+    pub(super) fn on_register_reply(&mut self, number: u64, reply: &DataReply) {
         let now = self.now();
         self.trace.note(now, "register", &[number], || format!("try {number}: {reply:?}"));
-        match self.registers.hear(number, now, reply) {
+        match self.registers.on_reply(number, now, reply) {
             Ok(Some(client)) => self.register_turn_in(client, Duration::from_micros(10), Duration::from_millis(20)),
             Ok(None) => {}
             Err(what) => self.broken("registers", what),

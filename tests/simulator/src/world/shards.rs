@@ -59,17 +59,17 @@ impl World {
     fn do_at_shard(&mut self, of: ShardLife, event: ShardEvent) {
         match event {
             ShardEvent::Disk(operation) => self.disk_ended(of, operation),
-            ShardEvent::Call(end, word) => self.hear(of, end, word),
+            ShardEvent::Call(end, word) => self.on_message(of, end, word),
             ShardEvent::Client(connection) => self.serve(of, connection),
             ShardEvent::Reply(origin, reply) => {
                 self.act(of, "reply", |shard, now, output| shard.answer_client(now, origin, reply, output));
             }
             ShardEvent::Kept => self.kept(of),
             ShardEvent::Told(from, told) => {
-                self.drive(of, "told", |driver, now, out| driver.hear_topology(now, from, *told, out));
+                self.drive(of, "told", |driver, now, out| driver.on_topology(now, from, *told, out));
             }
             ShardEvent::Part(from, part) => {
-                self.act(of, "part", |shard, now, _| shard.driver.hear_part(now, from, *part));
+                self.act(of, "part", |shard, now, _| shard.driver.on_shard_state(now, from, *part));
             }
             ShardEvent::View(epoch) => {
                 let view = self.cluster.view(of.seat, epoch);
@@ -166,7 +166,7 @@ impl World {
                 .after(time, Occurrence::Shard(ShardLife { shard: home, ..of }, ShardEvent::Reply(origin, reply)));
         }
         for (client, bytes) in output.told {
-            self.tell_client(of, client, bytes);
+            self.send_to_client(of, client, bytes);
         }
     }
 
@@ -189,12 +189,12 @@ impl World {
         if planned.is_some_and(|planned| planned <= now) {
             *planned = None;
             self.act(of, "tick", SimShard::tick);
-            self.tell_part(of);
+            self.send_shard_state(of);
         }
     }
 
     /// The first shard of a node hears now and then how the others are.
-    fn tell_part(&mut self, of: ShardLife) {
+    fn send_shard_state(&mut self, of: ShardLife) {
         let now = self.now();
         let node = &mut self.nodes[of.seat.0];
         let (place, clock) = (usize::from(of.shard.0), node.now(now));

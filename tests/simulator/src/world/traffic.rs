@@ -127,7 +127,7 @@ impl World {
     }
 
     /// Puts what a shard tells a client on its way.
-    pub(super) fn tell_client(&mut self, of: ShardLife, client: Ticket, bytes: Bytes) {
+    pub(super) fn send_to_client(&mut self, of: ShardLife, client: Ticket, bytes: Bytes) {
         let is_his = |connection: &Connection| connection.shard == of.shard && connection.place == Some(client);
         let found = self.nodes[of.seat.0].connections.iter().find(|(_, connection)| is_his(connection));
         let Some(number) = found.map(|(number, _)| *number) else { return };
