@@ -4,9 +4,10 @@ use mlua::{Lua, Table, Value};
 use rondo_redis::Reply;
 
 use crate::limits::{REPLY_BYTES_MAX, REPLY_DEPTH_MAX, REPLY_ITEMS_MAX};
+use crate::meter::Meter;
 
 /// The first reply in `reply`, which is complete and in RESP2, as a Lua value. Returns the rest, too.
-pub(crate) fn value_of<'a>(lua: &Lua, reply: &'a [u8]) -> mlua::Result<(Value, &'a [u8])> {
+pub(crate) fn value_of<'a>(lua: &Lua, reply: &'a [u8], meter: &Meter) -> mlua::Result<(Value, &'a [u8])> {
     let end = reply.windows(2).position(|bytes| bytes == b"\r\n").unwrap_or(reply.len());
     let (kind, line) = reply[..end].split_first().unwrap_or((&b'-', b""));
     let rest = reply.get(end + 2..).unwrap_or_default();
@@ -27,7 +28,9 @@ pub(crate) fn value_of<'a>(lua: &Lua, reply: &'a [u8]) -> mlua::Result<(Value, &
         b'*' => {
             let (list, mut rest) = (lua.create_table()?, rest);
             for index in 1..=number() {
-                let (item, after) = value_of(lua, rest)?;
+                // Lua hashes only some bytes of a string, so each new one may be compared with all others.
+                meter.check(0)?;
+                let (item, after) = value_of(lua, rest, meter)?;
                 list.raw_set(index, item)?;
                 rest = after;
             }

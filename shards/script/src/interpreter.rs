@@ -7,8 +7,11 @@ use rondo_redis::{
     CommandError, Protocol, Queued, Reply, Script, ScriptKey, ScriptSource, ScriptTask, ScriptTransaction,
 };
 
-use crate::limits::{MACHINES_MAX, SCRIPTS_BYTES_MAX, SCRIPTS_MAX};
+use crate::limits::{
+    MACHINES_MAX, SCRIPTS_BYTES_MAX, SCRIPTS_MAX, TRANSACTION_CPU_TIME_MAX, TRANSACTION_REPLY_BYTES_MAX,
+};
 use crate::machine::Machine;
+use crate::meter::cpu_time;
 
 /// Keeps scripts and runs them.
 #[derive(Debug, Default)]
@@ -46,17 +49,12 @@ impl Interpreter {
                 }
             }
             ScriptTask::Transaction(ScriptTransaction { queued, .. }) => {
-                reply.array(queued.len());
-                for queued in queued {
-                    match queued {
-                        Queued::Answered(reply) => out.extend_from_slice(reply),
-                        Queued::Keys(request) => request.apply(&key.moment, &mut key.state, protocol, &mut out),
-                        Queued::Script(task) => {
-                            key.key = task.key().cloned();
-                            key.write_error = task.is_read_only().then_some(CommandError::READ_ONLY_SCRIPT);
-                            out.extend(self.perform(task, key, protocol));
-                        }
-                    }
+                let before = key.state.clone();
+                if let Err(limit) = self.run_all(queued, key, protocol, &mut out) {
+                    key.state = before;
+                    out.clear();
+                    let error = format!("EXECABORT the transaction has changed nothing: it exceeds {limit}; split it");
+                    Reply::new(&mut out, protocol).error(&error);
                 }
             }
             ScriptTask::Load(text) => match self.load(text) {
@@ -76,6 +74,36 @@ impl Interpreter {
             }
         }
         out
+    }
+
+    /// Carries out the commands of a transaction. The error names the limit that it has reached.
+    fn run_all(
+        &mut self,
+        commands: &[Queued],
+        key: &mut ScriptKey,
+        protocol: Protocol,
+        out: &mut Vec<u8>,
+    ) -> Result<(), String> {
+        let began = cpu_time();
+        Reply::new(out, protocol).array(commands.len());
+        for queued in commands {
+            match queued {
+                Queued::Answered(reply) => out.extend_from_slice(reply),
+                Queued::Keys(request) => request.apply(&key.moment, &mut key.state, protocol, out),
+                Queued::Script(task) => {
+                    key.key = task.key().cloned();
+                    key.write_error = task.is_read_only().then_some(CommandError::READ_ONLY_SCRIPT);
+                    out.extend(self.perform(task, key, protocol));
+                }
+            }
+            if TRANSACTION_REPLY_BYTES_MAX < out.len() {
+                return Err(format!("{TRANSACTION_REPLY_BYTES_MAX} bytes of replies"));
+            }
+            if TRANSACTION_CPU_TIME_MAX < cpu_time().saturating_sub(began) {
+                return Err(format!("{} ms of CPU time", TRANSACTION_CPU_TIME_MAX.as_millis()));
+            }
+        }
+        Ok(())
     }
 
     fn run(

@@ -1,17 +1,19 @@
 //! A compiled script with the interpreter state in which it runs.
 
-use core::cell::{Cell, RefCell};
-use core::time::Duration;
+use core::cell::RefCell;
 use std::rc::Rc;
 
 use mlua::chunk::ChunkMode;
+use mlua::debug::Debug;
 use mlua::{Function, HookTriggers, Lua, LuaOptions, MultiValue, StdLib, Table, Value, VmState};
-use rondo_redis::{Arguments, CommandError, Protocol, Reply, Script, ScriptKey};
-use rustix::time::{ClockId, clock_gettime};
+use rondo_redis::{CommandError, Protocol, Reply, Script, ScriptKey};
 
-use crate::convert::{append, value_of};
+use crate::command::{self, word_of};
+use crate::convert::append;
 use crate::interpreter::{Hash, hash_of};
-use crate::limits::{CPU_TIME_MAX, INSTRUCTIONS_MAX, INSTRUCTIONS_UNCHECKED, MEMORY_BYTES_KEPT, MEMORY_BYTES_MAX};
+use crate::library;
+use crate::limits::{INSTRUCTIONS_UNCHECKED, LOG_BYTES_MAX, MEMORY_BYTES_KEPT, MEMORY_BYTES_MAX};
+use crate::meter::Meter;
 use crate::shebang::Source;
 
 const SANDBOX: &str = include_str!("sandbox.lua");
@@ -33,15 +35,11 @@ pub(crate) struct Machine {
     lua: Lua,
 }
 
-/// The state of the present run, for the functions of the host.
+/// The state of the current run, for the functions of the host.
 #[derive(Debug, Default)]
 struct Run {
     key: RefCell<ScriptKey>,
-    instructions: Cell<u32>,
-    /// CPU time of the thread at its beginning.
-    began: Cell<Duration>,
-    /// The script has reached a limit, and must end.
-    is_over: Cell<bool>,
+    meter: Rc<Meter>,
     /// The error that has ended it.
     error: RefCell<Option<String>>,
 }
@@ -63,9 +61,11 @@ impl Machine {
         lua.set_memory_limit(MEMORY_BYTES_MAX)?;
         let script = lua.load(source.text).set_name(CHUNK).set_mode(ChunkMode::Text);
         let script = script.set_environment(environment).into_function()?;
-        let checked = Rc::clone(&run);
+        let meter = Rc::clone(&run.meter);
         let triggers = HookTriggers::new().every_nth_instruction(INSTRUCTIONS_UNCHECKED);
-        lua.set_hook(triggers, move |_, _| checked.check().map(|()| VmState::Continue))?;
+        lua.set_hook(triggers, move |_, place| {
+            meter.check(if is_in_script(place) { INSTRUCTIONS_UNCHECKED } else { 0 }).map(|()| VmState::Continue)
+        })?;
         Ok(Machine { hash: *hash, is_read_only: source.is_read_only, run, globals, script, guard, lua })
     }
 
@@ -91,7 +91,7 @@ impl Machine {
         // Lua tells nobody when it runs out of memory.
         let error = self.run.error.take().unwrap_or(error);
         if error.contains("not enough memory") {
-            return Err(format!("ERR the script needs more than {MEMORY_BYTES_MAX} bytes of memory"));
+            return Err(command::out_of_memory());
         }
         let hash = core::str::from_utf8(&self.hash).unwrap_or_default();
         Err(error.replacen(PLACE, &format!(" script: {hash}, on {CHUNK}:"), 1))
@@ -101,6 +101,7 @@ impl Machine {
         let strings = |items: &mut dyn ExactSizeIterator<Item = &bytes::Bytes>| {
             let list = self.lua.create_table_with_capacity(items.len(), 0)?;
             for (index, item) in (1..).zip(items) {
+                self.run.meter.check(0)?;
                 list.raw_set(index, self.lua.create_string(item)?)?;
             }
             Ok::<_, mlua::Error>(list)
@@ -127,64 +128,47 @@ const PLACE: &str = "\0";
 impl Run {
     fn begin(&self, key: ScriptKey) {
         *self.key.borrow_mut() = key;
-        self.instructions.set(0);
-        self.began.set(cpu_time());
-        self.is_over.set(false);
+        self.meter.begin();
         *self.error.borrow_mut() = None;
     }
 
-    /// Called after each [`INSTRUCTIONS_UNCHECKED`] instructions.
-    fn check(&self) -> mlua::Result<()> {
-        self.instructions.set(self.instructions.get().saturating_add(INSTRUCTIONS_UNCHECKED));
-        let limit = if INSTRUCTIONS_MAX <= self.instructions.get() {
-            format!("{INSTRUCTIONS_MAX} instructions")
-        } else if CPU_TIME_MAX < cpu_time().saturating_sub(self.began.get()) {
-            format!("{} ms", CPU_TIME_MAX.as_millis())
-        } else {
-            return Ok(());
-        };
-        self.is_over.set(true);
-        Err(mlua::Error::RuntimeError(format!("ERR the script runs for more than {limit}")))
-    }
-
-    /// Carries out a command of the script. Returns the reply.
     fn call(&self, lua: &Lua, arguments: &MultiValue) -> mlua::Result<Value> {
-        let words = arguments.iter().map(|value| word_of(lua, value)).collect::<Option<Vec<_>>>();
-        let mut reply = Vec::new();
-        match words {
-            Some(words) if words.is_empty() => {
-                reply.extend_from_slice(b"-ERR Please specify at least one argument for this redis lib call\r\n");
-            }
-            Some(words) => {
-                let arguments: Arguments = words.iter().map(|word| &word[..]).collect();
-                self.key.borrow_mut().call(&arguments, &mut reply);
-            }
-            None => {
-                reply.extend_from_slice(b"-ERR Lua redis lib command arguments must be strings or integers\r\n");
-            }
-        }
-        value_of(lua, &reply).map(|(value, _)| value)
+        command::call(lua, arguments, &mut self.key.borrow_mut(), &self.meter)
     }
 
     /// Keeps the error that ends the script, with the line where it happened.
     fn note_error(&self, lua: &Lua, problem: &Value) {
+        let line = |level| lua.inspect_stack(level, |place| place.current_line().filter(|_| is_in_script(place)));
+        let line = (0..).map_while(line).flatten().next();
         let mut text = match problem {
             Value::Error(error) => text_of(error),
             Value::Table(table) => match table.raw_get::<Value>("err") {
                 Ok(Value::String(text)) => text.to_string_lossy(),
                 _ => "ERR unknown error".to_owned(),
             },
-            problem => format!("ERR {}", problem.to_string().unwrap_or_default()),
+            problem => {
+                let text = problem.to_string().unwrap_or_default();
+                match (without_sandbox_line(&text), line) {
+                    (Some(text), Some(line)) => format!("ERR {}:{line}: {text}", &CHUNK[1..]),
+                    (rest, _) => format!("ERR {}", rest.unwrap_or(&text)),
+                }
+            }
         };
-        let line = |level| {
-            let is_script = |debug: &mlua::debug::Debug<'_>| debug.source().source.as_deref() == Some(CHUNK);
-            lua.inspect_stack(level, |debug| is_script(debug).then(|| debug.current_line()).flatten())
-        };
-        if let Some(line) = (0..).map_while(line).flatten().next() {
+        if let Some(line) = line {
             text = format!("{}{PLACE}{line}.", text.replace(PLACE, " "));
         }
         *self.error.borrow_mut() = Some(text);
     }
+}
+
+/// False for the code of the sandbox, and for C functions.
+fn is_in_script(place: &Debug<'_>) -> bool {
+    place.source().source.as_deref() == Some(CHUNK)
+}
+
+/// The rest of a message that begins with a line of the sandbox, which means nothing to a user.
+fn without_sandbox_line(message: &str) -> Option<&str> {
+    Some(message.strip_prefix("sandbox:")?.split_once(": ")?.1)
 }
 
 /// The functions of the host for the sandbox.
@@ -216,8 +200,12 @@ fn host(lua: &Lua, run: &Rc<Run>) -> mlua::Result<Table> {
     redis.set(
         "log",
         lua.create_function(|_, (_, texts): (Value, mlua::Variadic<mlua::LuaString>)| {
-            let text = texts.iter().map(|text| text.to_string_lossy()).collect::<Vec<_>>().join(" ");
-            tracing::debug!(text, "a script of a Redis client");
+            let mut line = Vec::new();
+            for text in texts {
+                let space = LOG_BYTES_MAX - line.len();
+                line.extend(text.as_bytes().iter().chain(b" ").take(space));
+            }
+            tracing::debug!(text = String::from_utf8_lossy(&line).trim_end(), "a script of a Redis client");
             Ok(())
         })?,
     )?;
@@ -228,14 +216,18 @@ fn host(lua: &Lua, run: &Rc<Run>) -> mlua::Result<Table> {
     }
     let host = lua.create_table()?;
     host.set("redis", redis)?;
-    host.set("memory", MEMORY_BYTES_MAX)?;
+    library::add_to(&host, lua, &run.meter)?;
     host.set("lacking", lua.create_table_from(LACKING.map(|name| (name, true)))?)?;
     let over = Rc::clone(run);
-    host.set("is_over", lua.create_function(move |_, ()| Ok(over.is_over.get()))?)?;
+    host.set("is_over", lua.create_function(move |_, ()| Ok(over.meter.is_over()))?)?;
     host.set(
         "text_of",
         lua.create_function(|lua, problem: Value| match &problem {
             Value::Error(error) => lua.create_string(text_of(error)).map(Value::String),
+            Value::String(text) => match text.to_str().ok().as_deref().and_then(without_sandbox_line) {
+                Some(rest) => lua.create_string(rest).map(Value::String),
+                None => Ok(problem.clone()),
+            },
             Value::Table(table) => match table.raw_get::<Value>("err")? {
                 text @ Value::String(_) => Ok(text),
                 _ => Ok(problem),
@@ -269,21 +261,6 @@ fn reply_of(lua: &Lua, field: &str, arguments: MultiValue) -> mlua::Result<Table
     Ok(reply)
 }
 
-/// An argument of a command. `None`: it is neither a string nor a number.
-fn word_of(lua: &Lua, value: &Value) -> Option<Vec<u8>> {
-    match value {
-        Value::String(text) => Some(text.as_bytes().to_vec()),
-        Value::Integer(number) if number.unsigned_abs() < 1 << 53 => Some(number.to_string().into_bytes()),
-        Value::Integer(_) | Value::Number(_) => {
-            // 17 digits, as Redis has them.
-            let format = lua.globals().get::<Table>("string").and_then(|string| string.get::<Function>("format"));
-            let text = format.and_then(|format| format.call::<mlua::LuaString>(("%.17g", value))).ok()?;
-            Some(text.as_bytes().to_vec())
-        }
-        _ => None,
-    }
-}
-
 /// The message of an error without the places where it came by.
 fn text_of(error: &mlua::Error) -> String {
     match error {
@@ -292,10 +269,4 @@ fn text_of(error: &mlua::Error) -> String {
         mlua::Error::SyntaxError { message, .. } => message.clone(),
         error => format!("ERR {error}"),
     }
-}
-
-/// CPU time of this thread.
-fn cpu_time() -> Duration {
-    let time = clock_gettime(ClockId::ThreadCPUTime);
-    Duration::new(time.tv_sec as u64, time.tv_nsec as u32)
 }

@@ -1,0 +1,72 @@
+//! `redis.call`: turns Lua values into a command on the script's key, within the script's memory.
+
+use ahash::AHashMap;
+use mlua::{Function, Lua, MultiValue, Table, Value};
+use rondo_redis::{Arguments, Protocol, Reply, ScriptKey};
+
+use crate::convert::value_of;
+use crate::limits::{CALL_BYTES_MAX, MEMORY_BYTES_MAX, REPLY_BYTES_MAX};
+use crate::meter::Meter;
+
+/// Commands that return a value for each argument, also for one that is repeated.
+const REPEATING: [&[u8]; 3] = [b"MGET", b"HMGET", b"HGETDEL"];
+
+/// Carries out a command of the script. Returns the reply, which may be an error.
+pub(crate) fn call(lua: &Lua, arguments: &MultiValue, key: &mut ScriptKey, meter: &Meter) -> mlua::Result<Value> {
+    let mut reply = Vec::new();
+    let held = key.state.value.as_ref().map_or(0, |value| value.len());
+    match words_of(lua, arguments) {
+        Ok(words) if REPLY_BYTES_MAX < copies_in_reply(&words) * held => {
+            Reply::new(&mut reply, Protocol::Resp2).error(&out_of_memory());
+        }
+        Ok(words) => key.call(&words.iter().map(|word| &word[..]).collect::<Arguments>(), &mut reply),
+        Err(error) => Reply::new(&mut reply, Protocol::Resp2).error(&error),
+    }
+    meter.check(0)?;
+    value_of(lua, &reply, meter).map(|(value, _)| value)
+}
+
+pub(crate) fn out_of_memory() -> String {
+    format!("ERR the script needs more than {MEMORY_BYTES_MAX} bytes of memory")
+}
+
+fn words_of(lua: &Lua, arguments: &MultiValue) -> Result<Vec<Vec<u8>>, String> {
+    if arguments.is_empty() {
+        return Err("ERR Please specify at least one argument for this redis lib call".to_owned());
+    }
+    let mut bytes = 0;
+    let word = |value| {
+        let word = word_of(lua, value).ok_or("ERR Lua redis lib command arguments must be strings or integers")?;
+        bytes += word.len();
+        if CALL_BYTES_MAX < bytes { Err(out_of_memory()) } else { Ok(word) }
+    };
+    arguments.iter().map(word).collect()
+}
+
+/// How often the reply to this command may contain the key's value.
+fn copies_in_reply(words: &[Vec<u8>]) -> usize {
+    let Some((name, arguments)) = words.split_first() else { return 1 };
+    if !REPEATING.iter().any(|repeating| name.eq_ignore_ascii_case(repeating)) {
+        return 1;
+    }
+    let mut counts = AHashMap::<&[u8], usize>::new();
+    for argument in arguments {
+        *counts.entry(argument).or_default() += 1;
+    }
+    counts.into_values().max().unwrap_or(1)
+}
+
+/// An argument of a command. `None`: it is neither a string nor a number.
+pub(crate) fn word_of(lua: &Lua, value: &Value) -> Option<Vec<u8>> {
+    match value {
+        Value::String(text) => Some(text.as_bytes().to_vec()),
+        Value::Integer(number) if number.unsigned_abs() < 1 << 53 => Some(number.to_string().into_bytes()),
+        Value::Integer(_) | Value::Number(_) => {
+            // 17 digits, as Redis has them.
+            let format = lua.globals().get::<Table>("string").and_then(|string| string.get::<Function>("format"));
+            let text = format.and_then(|format| format.call::<mlua::LuaString>(("%.17g", value))).ok()?;
+            Some(text.as_bytes().to_vec())
+        }
+        _ => None,
+    }
+}

@@ -1,0 +1,71 @@
+//! Measures a run of a script against its limits of instructions and CPU time.
+
+use core::cell::Cell;
+use core::time::Duration;
+use std::time::Instant;
+
+use rustix::time::{ClockId, clock_gettime};
+
+use crate::limits::{CPU_TIME_MAX, INSTRUCTIONS_MAX};
+
+/// The instructions and the time of the current run.
+#[derive(Debug)]
+pub(crate) struct Meter {
+    instructions: Cell<u32>,
+    /// CPU time of the thread at the beginning of the run.
+    began: Cell<Duration>,
+    /// The run cannot reach its limit of CPU time before this. Reading the CPU time takes a system call, the wall clock does not.
+    safe_until: Cell<Instant>,
+    is_over: Cell<bool>,
+}
+
+impl Default for Meter {
+    fn default() -> Meter {
+        let safe_until = Cell::new(Instant::now());
+        Meter { instructions: Cell::new(0), began: Cell::default(), safe_until, is_over: Cell::new(false) }
+    }
+}
+
+impl Meter {
+    pub(crate) fn begin(&self) {
+        self.instructions.set(0);
+        self.safe_until.set(Instant::now() + CPU_TIME_MAX);
+        self.began.set(cpu_time());
+        self.is_over.set(false);
+    }
+
+    /// Counts `instructions`, and fails if the run has reached a limit.
+    pub(crate) fn check(&self, instructions: u32) -> mlua::Result<()> {
+        self.instructions.set(self.instructions.get().saturating_add(instructions));
+        let limit = if INSTRUCTIONS_MAX <= self.instructions.get() {
+            format!("{INSTRUCTIONS_MAX} instructions")
+        } else if self.is_out_of_time() {
+            format!("{} ms", CPU_TIME_MAX.as_millis())
+        } else {
+            return Ok(());
+        };
+        self.is_over.set(true);
+        Err(mlua::Error::RuntimeError(format!("ERR the script runs for more than {limit}")))
+    }
+
+    /// True if the run has reached a limit and must end, whatever catches the error.
+    pub(crate) fn is_over(&self) -> bool {
+        self.is_over.get()
+    }
+
+    fn is_out_of_time(&self) -> bool {
+        let now = Instant::now();
+        if now < self.safe_until.get() {
+            return false;
+        }
+        let left = CPU_TIME_MAX.saturating_sub(cpu_time().saturating_sub(self.began.get()));
+        self.safe_until.set(now + left);
+        left.is_zero()
+    }
+}
+
+/// CPU time of this thread.
+pub(crate) fn cpu_time() -> Duration {
+    let time = clock_gettime(ClockId::ThreadCPUTime);
+    Duration::new(time.tv_sec as u64, time.tv_nsec as u32)
+}
