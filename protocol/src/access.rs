@@ -224,6 +224,18 @@ impl Access {
         }
     }
 
+    /// True if `principal` may use the interpreter of scripts. A script with a key needs the right to read its `keyspace`. Without a key,
+    /// the right for any keyspace suffices.
+    pub fn allows_scripts(&self, principal: Principal, keyspace: Option<&[u8]>) -> bool {
+        match (keyspace, principal) {
+            (Some(keyspace), _) => self.allows(principal, Action::Read(keyspace)),
+            (None, Principal::Anonymous) => self.allows_anonymous,
+            (None, Principal::User(id)) => {
+                self.user_of(id).is_some_and(|user| user.rights.admin || !user.rights.keyspaces.is_empty())
+            }
+        }
+    }
+
     /// False if the user was removed or has another password.
     pub fn knows(&self, principal: Principal) -> bool {
         match principal {

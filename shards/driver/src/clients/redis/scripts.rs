@@ -44,6 +44,8 @@ const CONTENDED: &str = "TRYAGAIN other clients have changed the key each time w
 /// The reply to a script that has waited too long.
 const LATE: &str = "TRYAGAIN the script has not begun: others on its key took too long";
 
+const NO_RIGHT: &str = "NOPERM this user has no right to run scripts here: they need the right to read the keyspace";
+
 /// A task for the interpreter, which returns it with [`Clients::answer_script`].
 #[derive(Debug)]
 pub struct ScriptCall {
@@ -102,6 +104,11 @@ impl Clients {
         now: Now,
         own: &mut impl OwnCopies,
     ) -> RedisProgress {
+        let principal = self.connections.get(client).map(|connection| connection.principal).unwrap_or_default();
+        let keyspace = task.key().map(|_| redis.session.keyspace().as_bytes());
+        if !own.view().access.allows_scripts(principal, keyspace) {
+            return self.fail_redis(client, redis, NO_RIGHT, now.instant);
+        }
         let (mut key, mut lifetimes, mut write_error) = (None, Lifetimes::default(), None);
         if let Some(name) = task.key() {
             let keyspace = match self.find_keyspace(client, redis, own.view(), now, || Step::Script(Arc::clone(&task)))

@@ -119,3 +119,35 @@ fn a_transaction_on_several_keys_carries_out_its_scripts_in_order() {
     let reply = world.ask(&format!("MULTI\nSET a 1\n{ADD} 1 b 2\n{ADD} 1 a 2\nGET b\nEXEC"));
     assert_eq!(reply, "+OK +QUEUED +QUEUED +QUEUED +QUEUED *4 +OK :2 :3 $1 2");
 }
+
+#[test]
+fn scripts_need_the_right_for_a_keyspace() {
+    use rondo_protocol::access::KeyspaceRight;
+    let reader = |keyspace: &str| {
+        let keyspaces = vec![KeyspaceRight { keyspace: keyspace.into(), may_write: false }];
+        Rights { keyspaces, ..Rights::default() }
+    };
+    for (rights, without_key, with_key) in [
+        (Rights { monitor: true, ..Rights::default() }, false, false),
+        (reader("db1"), true, false),
+        (reader("db0"), true, true),
+        (reader("*"), true, true),
+        (Rights { admin: true, ..Rights::default() }, true, true),
+    ] {
+        let mut world = World::new();
+        let user = User { name: "u".into(), password: PasswordHash::of(b"secret"), rights: rights.clone() };
+        Arc::make_mut(&mut world.copies.view.access).set(user);
+        assert_eq!(world.ask("AUTH u secret"), "+OK");
+        for (line, is_allowed) in [
+            ("EVAL 'return 1' 0", without_key),
+            ("SCRIPT LOAD 'return 1'", without_key),
+            ("SCRIPT FLUSH", without_key),
+            ("MULTI\nEVAL 'return 1' 0\nEXEC", without_key),
+            ("EVAL 'return 1' 1 a", with_key),
+            ("MULTI\nEVAL 'return 1' 1 a\nEVAL 'return 2' 1 a\nEXEC", with_key),
+        ] {
+            let said = world.ask(line);
+            assert_eq!(!said.contains("-NOPERM"), is_allowed, "{rights:?}, {line}: {said}");
+        }
+    }
+}
