@@ -141,6 +141,10 @@ fn describe(trouble: Trouble, names: &Names<'_>, absent: &Names<'_>, time_left: 
             format!("{} being filled and {} no vote on registers yet.", names.are(), if names.0.len() == 1 { "has" } else { "have" }),
             "Wait, and restart no other node meanwhile.".into(),
         ),
+        Trouble::ScriptsStuck => (
+            format!("The script thread of {list} is stuck: scripts of Redis clients are refused there."),
+            "Other commands work. If it stays so, restart that node, and report the script that was running.".into(),
+        ),
         Trouble::Unknown => (
             format!("{list} tells of a trouble that this version of rondo does not know."),
             "Ask that node: `rondo status --admin ADDR`, with the rondo that runs there.".into(),

@@ -37,4 +37,5 @@ mod registers;
 mod released;
 mod rest;
 mod restore;
+mod scripts;
 mod support;

@@ -35,6 +35,8 @@ numbered! {
         /// Not all data were compared with the other replicas. It is reported as numbers, and not among the troubles on
         /// the wire.
         Behind = 12,
+        /// The thread that runs the scripts of Redis clients makes no progress.
+        ScriptsStuck = 13,
         /// A trouble that this version of rondo does not know.
         Unknown = 63,
     }
@@ -55,6 +57,7 @@ impl Trouble {
             Trouble::Stopping => "stopping",
             Trouble::NonVoting => "non-voting",
             Trouble::Behind => "behind",
+            Trouble::ScriptsStuck => "scripts-stuck",
             Trouble::Unknown => "unknown",
         }
     }

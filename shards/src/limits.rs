@@ -36,6 +36,8 @@ pub const CALLS_WAITING_MAX: usize = 16;
 /// Scripts that may wait for the interpreter; further ones are answered as busy. They end within a tenth of a second each, usually within a
 /// tenth of a millisecond.
 pub const SCRIPTS_WAITING_MAX: usize = 1024;
+/// The interpreter is stuck if it has work and finishes none for so long: five times what its limits allow the longest task.
+pub const SCRIPTS_STUCK_AFTER: Duration = Duration::from_secs(5);
 /// Unidentified connections of one port. A handshake takes a tenth of a millisecond, so a full second of them takes a fifth of a core.
 pub const PENDING: PendingLimits = PendingLimits { room: 1024, stay: Duration::from_secs(5), rate: 2000 };
 /// Pause after a failed accept (lack of descriptors), so that other connections may close.

@@ -129,6 +129,7 @@ fn holds_up_moves(trouble: Trouble) -> bool {
         | Trouble::Stopping
         | Trouble::NonVoting
         | Trouble::Behind
+        | Trouble::ScriptsStuck
         | Trouble::Unknown => false,
     }
 }

@@ -1,32 +1,74 @@
-//! The thread that runs the scripts of Redis clients. One library call of a script may run long, so no executor does it.
+//! The thread that runs the scripts of Redis clients. A script may run for a tenth of a second, so no executor does it.
+//!
+//! Nothing can interrupt the thread. If it makes no progress, the shards report a trouble and refuse further scripts.
 
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 
 use flume::{Receiver, Sender};
 use rondo_driver::clients::ScriptCall;
+use rondo_protocol::now::Instant;
+use rondo_protocol::trouble::{Trouble, Troubles};
 use rondo_script::Interpreter;
 
-use crate::limits::SCRIPTS_WAITING_MAX;
+use crate::limits::{SCRIPTS_STUCK_AFTER, SCRIPTS_WAITING_MAX};
 use crate::shard::mesh::{Mesh, WaitForRoom};
 use crate::shard::reactor::Reactor;
+
+const STUCK: &[u8] = b"-BUSY the script thread of this node is stuck; ask another node\r\n";
 
 /// The sending end to the thread, which ends with the last of them.
 #[derive(Clone, Debug)]
 pub(crate) struct ScriptThread {
     calls: Sender<Box<ScriptCall>>,
+    counts: Arc<CallCounts>,
+    progress: ScriptProgress,
+}
+
+/// The calls of all shards.
+#[derive(Debug, Default)]
+struct CallCounts {
+    sent: AtomicU64,
+    finished: AtomicU64,
+}
+
+/// The progress of the thread as one shard has observed it.
+#[derive(Clone, Copy, Debug, Default)]
+struct ScriptProgress {
+    /// The count of finished calls, and since when calls have waited at that count.
+    waiting: Option<(u64, Instant)>,
+    is_stuck: bool,
 }
 
 impl ScriptThread {
     pub(crate) fn start(mesh: Mesh) -> io::Result<ScriptThread> {
         let (sender, calls) = flume::bounded(SCRIPTS_WAITING_MAX);
-        thread::Builder::new().name("scripts".to_owned()).spawn(move || run(&calls, &mesh))?;
-        Ok(ScriptThread { calls: sender })
+        let counts = Arc::<CallCounts>::default();
+        let shared = Arc::clone(&counts);
+        thread::Builder::new().name("scripts".to_owned()).spawn(move || run(&calls, &shared, &mesh))?;
+        Ok(ScriptThread { calls: sender, counts, progress: ScriptProgress::default() })
+    }
+
+    /// Observes the thread. A shard calls it for each report.
+    pub(crate) fn troubles(&mut self, now: Instant) -> Troubles {
+        let CallCounts { sent, finished } = &*self.counts;
+        self.progress.observe(sent.load(Ordering::Relaxed), finished.load(Ordering::Relaxed), now);
+        self.progress.is_stuck.then_some(Trouble::ScriptsStuck).into_iter().collect()
     }
 }
 
-fn run(calls: &Receiver<Box<ScriptCall>>, mesh: &Mesh) {
+impl ScriptProgress {
+    fn observe(&mut self, sent: u64, finished: u64, now: Instant) {
+        let unchanged = self.waiting.filter(|(before, _)| *before == finished);
+        self.waiting = (finished < sent).then(|| unchanged.unwrap_or((finished, now)));
+        self.is_stuck = self.waiting.is_some_and(|(_, since)| SCRIPTS_STUCK_AFTER <= now - since);
+    }
+}
+
+fn run(calls: &Receiver<Box<ScriptCall>>, counts: &CallCounts, mesh: &Mesh) {
     let mut interpreter = Interpreter::default();
     for mut call in calls {
         let work = || interpreter.perform(&call.task, &mut call.key, call.protocol);
@@ -35,18 +77,47 @@ fn run(calls: &Receiver<Box<ScriptCall>>, mesh: &Mesh) {
             interpreter = Interpreter::default();
             b"-ERR the interpreter has failed on this script\r\n".to_vec()
         });
+        counts.finished.fetch_add(1, Ordering::Relaxed);
         mesh.run(call.home, WaitForRoom::Always, move |reactor| reactor.finish_script(*call, Some(reply)));
     }
 }
 
 impl Reactor {
     pub(crate) fn interpret(&mut self, call: Box<ScriptCall>) {
-        if let Err(error) = self.scripts.calls.try_send(call) {
-            self.finish_script(*error.into_inner(), None);
+        if self.scripts.progress.is_stuck {
+            return self.finish_script(*call, Some(STUCK.to_vec()));
+        }
+        match self.scripts.calls.try_send(call) {
+            Ok(()) => _ = self.scripts.counts.sent.fetch_add(1, Ordering::Relaxed),
+            Err(error) => self.finish_script(*error.into_inner(), None),
         }
     }
 
     fn finish_script(&mut self, call: ScriptCall, reply: Option<Vec<u8>>) {
         self.clients.answer_script(call, reply, self.now.instant);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_thread_is_stuck_only_while_calls_wait_and_none_finishes() {
+        let mut progress = ScriptProgress::default();
+        // Seconds, calls sent, calls finished.
+        for (seconds, sent, finished, is_stuck) in [
+            (0, 0, 0, false),
+            (60, 1, 0, false),
+            (64, 9, 1, false),
+            (68, 9, 1, false),
+            (69, 9, 1, true),
+            (70, 9, 2, false),
+            (90, 9, 9, false),
+            (99, 9, 9, false),
+        ] {
+            progress.observe(sent, finished, Instant::from_millis(1000 * seconds));
+            assert_eq!(progress.is_stuck, is_stuck, "after {seconds} s");
+        }
     }
 }
