@@ -12,6 +12,9 @@
 //! The agreed address has every other turn, because a member that was out of reach for a moment is still there, and dead
 //! addresses take seconds each.
 //!
+//! The dials to all shards of a member share one search, and may overlap. Only the first failure of each step moves the
+//! search on: a second failure at the agreed address would start it anew, and it would never reach the later addresses.
+//!
 //! Each shard keeps its own state here, and uses it only to choose the address to dial.
 
 use core::time::Duration;
@@ -39,6 +42,10 @@ pub(super) struct Addresses {
     members: BTreeMap<NodeId, Search>,
 }
 
+/// Counts the failed dials that have moved the search for a member on.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(super) struct SearchStep(u32);
+
 /// Where one member is, or is looked for.
 #[derive(Debug)]
 struct Search {
@@ -51,6 +58,7 @@ struct Search {
     next: usize,
     /// The agreed address is tried before that.
     is_agreed_due: bool,
+    step: SearchStep,
     /// Places where another node answered: how often, and until when they are left out.
     refusals: BTreeMap<usize, (u32, Instant)>,
 }
@@ -63,6 +71,7 @@ impl Search {
             repeated: None,
             next: 0,
             is_agreed_due: false,
+            step: SearchStep::default(),
             refusals: BTreeMap::new(),
         }
     }
@@ -111,6 +120,11 @@ impl Addresses {
         }
     }
 
+    /// The step to which a dial to `node` belongs that begins now.
+    pub(super) fn step(&self, node: NodeId) -> SearchStep {
+        self.members.get(&node).map(|search| search.step).unwrap_or_default()
+    }
+
     /// `node` has answered at `address`.
     pub(super) fn found(&mut self, node: NodeId, address: Arc<str>) {
         if let Some(search) = self.members.get_mut(&node) {
@@ -134,9 +148,19 @@ impl Addresses {
 
     /// `node` did not answer at `address`; another node did if `is_refused`. Returns true if the node had answered there
     /// before, and the agreed address is another one: the node has probably moved there.
-    pub(super) fn failed(&mut self, node: NodeId, address: &Arc<str>, is_refused: bool, now: Instant) -> bool {
+    pub(super) fn failed(
+        &mut self,
+        node: NodeId,
+        (address, step): (&Arc<str>, SearchStep),
+        is_refused: bool,
+        now: Instant,
+    ) -> bool {
         let Some(search) = self.members.get_mut(&node) else { return false };
         search.repeated.take_if(|repeated| repeated == address);
+        if step != search.step {
+            return false;
+        }
+        search.step = SearchStep(step.0.wrapping_add(1));
         if search.found.take_if(|found| found == address).is_some() {
             (search.next, search.is_agreed_due) = (0, false);
             return *address != search.agreed;
@@ -178,7 +202,7 @@ mod tests {
         let mut tried = Vec::new();
         for _ in 0..7 {
             let (address, _) = addresses.choose(member.id, |_| false, now);
-            addresses.failed(member.id, &address, false, now);
+            addresses.failed(member.id, (&address, addresses.step(member.id)), false, now);
             tried.push(address);
         }
         let tried: Vec<&str> = tried.iter().map(|address| &**address).collect();

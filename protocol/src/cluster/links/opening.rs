@@ -67,7 +67,7 @@ impl Links {
                 return false;
             }
         }
-        self.addresses.failed(node, &dial.address, failure != DialFailure::Unanswered, now)
+        self.addresses.failed(node, (&dial.address, dial.step), failure != DialFailure::Unanswered, now)
     }
 
     /// The address at which a node is dialled next, and whether the node is being searched for.
@@ -83,9 +83,9 @@ impl Links {
             self.addresses.end_search(to.node);
         }
         let (address, _) = self.address_of(to.node, now);
-        let follows_refusal = self.has_refused_plain(to.node);
+        let (follows_refusal, step) = (self.has_refused_plain(to.node), self.addresses.step(to.node));
         if let Some(route) = self.routes.get_mut(&to) {
-            route.dialling = Some(PendingDial { address: Arc::clone(&address), follows_refusal });
+            route.dialling = Some(PendingDial { address: Arc::clone(&address), step, follows_refusal });
             actions.push(LinkAction::Dial { to, address, at: now });
         }
     }

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use super::closing::drain;
 use super::waiting::{Waiting, is_notice};
 use super::{LinkAction, Links, missed};
+use crate::cluster::addresses::SearchStep;
 use crate::cluster::counterparts::counterparts;
 use crate::limits::{LINK_HEAD_START, LINK_IDLE_AFTER, LINK_PAUSE_MAX, LINK_PAUSE_MIN};
 use crate::node::PeerShard;
@@ -42,6 +43,7 @@ pub(super) struct Route {
 #[derive(Debug)]
 pub(super) struct PendingDial {
     pub(super) address: Arc<str>,
+    pub(super) step: SearchStep,
     /// [`Links::has_refused_plain`] when the dial began. Dials to other shards of the node may change that meanwhile.
     pub(super) follows_refusal: bool,
 }
@@ -146,7 +148,6 @@ impl Links {
                 route.link.take().into_iter().for_each(|link| drain(&mut self.open, link, actions));
                 // If the shard was unreachable, the next message for it finds out whether it still is.
                 route.forgive();
-                self.addresses.end_search(peer.node);
                 self.dropped += route.notify(*peer, self.nodes.get(&peer.node).map(|node| node.shards), actions);
             } else if (is_outdated || is_wanted && !route.has_way()) && route.rests_until + head_start <= now {
                 due.push(*peer);

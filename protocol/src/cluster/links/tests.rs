@@ -212,6 +212,42 @@ fn the_search_for_one_shard_of_a_node_sends_no_message_for_another_one_elsewhere
     assert_eq!(desk.wanted(), [desk.dial(1, desk.now)]);
 }
 
+/// The addresses at which the peer is dialled within 20 s, if no dial is answered.
+fn searched(desk: &mut Desk) -> Vec<Arc<str>> {
+    let named = KnownAddresses { own: None, named: ["a:1", "b:1", "c:1"].map(Into::into).into() };
+    desk.links.addresses = Addresses::new(named);
+    desk.links.addresses.adopt(&Arc::clone(&desk.links.view));
+    let mut addresses = Vec::new();
+    for _ in 0..20 {
+        desk.pass(Duration::from_secs(1), &[]);
+        for action in desk.wanted() {
+            if let LinkAction::Dial { to, address, .. } = action {
+                desk.links.dial_failed(to, DialFailure::Unanswered, desk.now, &mut desk.actions);
+                addresses.push(address);
+            }
+        }
+    }
+    addresses
+}
+
+#[test]
+fn two_shards_that_are_dialled_at_once_are_looked_for_at_all_named_addresses() {
+    let mut desk = Desk::new(true, 1, 2);
+    let link = desk.accept(desk.greeting(0, 2, 1));
+    desk.links.closed(link, desk.now, &mut desk.actions);
+    let addresses = searched(&mut desk);
+    assert!(addresses.contains(&"c:1".into()), "{addresses:?}");
+}
+
+#[test]
+fn an_unused_route_does_not_end_the_search_for_another_shard_of_its_node() {
+    let mut desk = Desk::new(true, 2, 2);
+    desk.links.route(desk.peer(1), desk.now);
+    desk.now = desk.now + LINK_IDLE_AFTER;
+    let addresses = searched(&mut desk);
+    assert!(addresses.contains(&"c:1".into()), "{addresses:?}");
+}
+
 #[test]
 fn one_frozen_shard_of_a_peer_is_down_and_its_siblings_are_not() {
     // One shard here communicates with all four there.
