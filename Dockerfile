@@ -1,7 +1,6 @@
-# A node in a container. Docker's own seccomp profile forbids io_uring, so it is started with another one:
+# A node in a container. docs/install.md, "Containers", has the options.
 #   docker build -t rondo .
-#   docker run --security-opt seccomp=packaging/seccomp.json --ulimit memlock=-1 --stop-timeout 60 --network host \
-#     -v rondo:/var/lib/rondo rondo
+#   docker run --stop-timeout 60 --network host -v rondo:/var/lib/rondo rondo
 
 # Not the slim image: glommio's build asks for git.
 FROM rust:1.95-bookworm AS build

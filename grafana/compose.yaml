@@ -10,9 +10,6 @@ x-node: &node
   # Built once, by `key`, and never asked of a registry.
   image: rondo
   pull_policy: never
-  # Docker's own profile forbids io_uring, which every shard needs.
-  security_opt: [seccomp=../packaging/seccomp.json]
-  ulimits: { memlock: -1 }
   # drain-seconds (20), and then what is left to be made durable.
   stop_grace_period: 60s
   depends_on: { key: { condition: service_completed_successfully } }

@@ -82,8 +82,8 @@ spec:
         runAsGroup: 7600
         fsGroup: 7600
         fsGroupChangePolicy: OnRootMismatch
-        # packaging/seccomp.json, on each machine in the kubelet's directory: the default profile forbids io_uring.
-        seccompProfile: { type: Localhost, localhostProfile: rondo.json }
+        # This profile forbids io_uring, so threads read the disk. docs/install.md, "io_uring", has the cheaper way.
+        seccompProfile: { type: RuntimeDefault }
       affinity:
         podAntiAffinity:
           requiredDuringSchedulingIgnoredDuringExecution:

@@ -126,22 +126,46 @@ fn the_health_check_of_a_container_finds_its_node_wherever_it_listens() {
     assert_eq!(rondo(&["health", "--pid", &pid]).status.code(), Some(3));
 }
 
-#[test]
-fn the_seccomp_profile_lets_a_node_work_and_without_io_uring_it_says_what_is_missing() {
-    let mut cluster = TestCluster::lay_out(1, 1);
-    let profile = read("packaging/seccomp.json");
-    let spoilt = write(cluster.directory.path(), "spoilt.json", &profile.replace("io_uring_setup", "io_uring"));
-    let node = cluster.node(0);
-    node.launch_under(&["python3", "tests/support/under_seccomp.py", &spoilt]);
-    let status = node.wait();
-    if node.log().contains("libseccomp.so.2") {
-        return skip("seccomp profile: libseccomp is not installed");
+/// Starts a node under `program`, and uses it. Returns its log, or `None` if libseccomp is missing.
+fn log_of_a_working_node(program: &[&str]) -> Option<String> {
+    let trial = run(program[0], &[&program[1..], &["true"]].concat())?;
+    if String::from_utf8_lossy(&trial.stderr).contains("libseccomp.so.2") {
+        skip("seccomp profile: libseccomp is not installed");
+        return None;
     }
-    assert_eq!(status.code(), Some(78), "{}", node.log());
-    assert!(node.log().contains("io_uring is blocked here"), "{}", node.log());
-    node.launch_under(&["python3", "tests/support/under_seccomp.py", "packaging/seccomp.json"]);
-    node.wait_until_ready();
+    let mut cluster = TestCluster::lay_out(1, 2);
+    cluster.node(0).launch_under(program);
+    cluster.node(0).wait_until_ready();
     assert!(cluster.rondo(&["put", "greeting", "hello"]).status.success(), "{}", cluster.node(0).log());
     assert_eq!(cluster.rondo(&["get", "greeting"]).stdout, b"hello");
     cluster.node(0).stop();
+    Some(cluster.node(0).log())
+}
+
+#[test]
+fn the_seccomp_profile_lets_a_node_work_with_io_uring() {
+    let log = log_of_a_working_node(&["python3", "tests/support/under_seccomp.py", "packaging/seccomp.json"]);
+    assert!(log.is_none_or(|log| !log.contains("io_uring is not available")));
+}
+
+#[test]
+fn a_node_works_where_io_uring_is_forbidden_and_logs_that_once() {
+    let directory = tempfile::tempdir().expect("a directory can be created");
+    // EPERM as from Docker, ENOSYS as from podman.
+    for (call, errno) in
+        [("io_uring_setup", 1), ("io_uring_setup", 38), ("io_uring_enter", 1), ("io_uring_register", 1)]
+    {
+        let profile = read("packaging/seccomp.json").replace(call, "no_such_call");
+        let profile = profile.replace("\"defaultErrnoRet\": 1", &format!("\"defaultErrnoRet\": {errno}"));
+        let profile = write(directory.path(), "forbidding.json", &profile);
+        let Some(log) = log_of_a_working_node(&["python3", "tests/support/under_seccomp.py", &profile]) else { return };
+        assert_eq!(log.matches("io_uring is not available").count(), 1, "{call}: {log}");
+        assert!(log.contains(&format!("os error {errno}")), "{call}: {log}");
+    }
+}
+
+#[test]
+fn a_node_works_with_too_little_locked_memory_for_glommio() {
+    let Some(log) = log_of_a_working_node(&["prlimit", "--memlock=262144"]) else { return };
+    assert_eq!(log.matches("tasks run on a plain queue").count(), 1, "{log}");
 }

@@ -1,6 +1,6 @@
 //! Runs the shards of a node: performs with threads, sockets and files what `rondo-driver` decides.
 //!
-//! Each shard is one glommio executor, pinned to one core, with its own slice of the ring, its own log and its own store. Only this crate
+//! Each shard is one executor, pinned to one core, with its own slice of the ring, its own log and its own store. Only this crate
 //! uses glommio, and all its `unsafe` code is in the module `runtime`.
 
 // The tests of nodes also run as a program of their own, where this crate has its name.

@@ -69,8 +69,24 @@ pub const SLOW_REQUESTS_INTERVAL: Duration = Duration::from_secs(1);
 pub const PART_INTERVAL: Duration = Duration::from_millis(250);
 /// Descriptors that a node needs beside connections and links: for rings, logs, stores and listeners.
 pub const DESCRIPTORS_BESIDE_CONNECTIONS: u64 = 512;
-/// Memory that the process must be allowed to lock for io_uring, in bytes; glommio needs it.
-pub const MEMORY_LOCKED_BYTES_MIN: u64 = 512 * 1024;
+/// Reads that one shard has at the device at once. An SSD reaches most of its rate at this depth.
+pub const DEVICE_READS_IN_FLIGHT_MAX: usize = 64;
+/// Bytes of those reads together. A larger read runs alone.
+pub const DEVICE_READ_BYTES_IN_FLIGHT_MAX: usize = 4 << 20;
+/// Reads that wait behind them: a tenth of a second of a fast disk. Further ones are refused.
+pub const DEVICE_READS_QUEUED_MAX: usize = 4096;
+/// Largest read buffer that is reused, in bytes. Reads of one get are smaller, unless its value is large.
+pub const DEVICE_BUFFER_KEPT_BYTES_MAX: usize = 32 << 10;
+/// How often a read is repeated after `EAGAIN` or `EINTR` without progress, before it fails.
+pub const DEVICE_READ_RETRIES_MAX: u8 = 16;
+/// Threads that read for one shard where io_uring is unavailable.
+pub const DEVICE_READ_THREADS: usize = 8;
+/// A submission to io_uring that takes longer has waited for the disk; 64 reads take a third of a millisecond.
+pub const SUBMISSION_BLOCKED_AFTER: Duration = Duration::from_millis(20);
+/// How long the kernel's worker threads issue all reads after such a submission.
+pub const SUBMISSION_DELEGATED_FOR: Duration = Duration::from_secs(2);
+/// Pause before a submission that the kernel refused for lack of memory is repeated.
+pub const SUBMISSION_RETRY_AFTER: Duration = Duration::from_millis(1);
 
 const _: () = assert!(CONNECTION_IN_FLIGHT_MAX <= u16::MAX as usize);
 

@@ -1,7 +1,7 @@
 //! The settings of a node: file and flags, merged and checked, with defaults.
 //!
 //! [`flags`] and the file provide values under the names in [`keys`], [`resolve`] checks them against each other, and [`Settings`] holds
-//! the result. Whether the machine allows them (ports, io_uring) is checked at the start.
+//! the result. Whether the machine allows them (ports, descriptors) is checked at the start.
 
 pub(crate) mod flags;
 pub(crate) mod keys;

@@ -6,9 +6,8 @@ use rondo_storage::may_pass;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use crate::config::NodeConfig;
-use crate::limits::{DESCRIPTORS_BESIDE_CONNECTIONS, MEMORY_LOCKED_BYTES_MIN, PENDING};
+use crate::limits::{DESCRIPTORS_BESIDE_CONNECTIONS, PENDING};
 use crate::node::boot::bind_patiently;
-use crate::runtime;
 
 /// Connections per shard without which a node does not start.
 const CONNECTIONS_AT_LEAST: u64 = 128;
@@ -16,19 +15,6 @@ const CONNECTIONS_AT_LEAST: u64 = 128;
 /// The machine does not allow what a node needs. Nothing was changed; the message names the remedy.
 #[derive(Debug, thiserror::Error)]
 pub enum PreflightError {
-    #[error(
-        "io_uring is blocked here ({error}). In Docker: --security-opt seccomp=PROFILE with io_uring_setup, \
-         io_uring_enter and io_uring_register allowed; in Kubernetes: seccompProfile Localhost or Unconfined; \
-         elsewhere: sysctl kernel.io_uring_disabled must be 0"
-    )]
-    IoUringBlocked { error: std::io::Error },
-    #[error("this kernel has no io_uring ({error}): Linux 5.15 or later is needed, and gVisor does not have it")]
-    IoUringMissing { error: std::io::Error },
-    #[error(
-        "only {found} bytes of memory may be locked, {needed} are needed: ulimit -l unlimited, or LimitMEMLOCK=infinity \
-         in the systemd unit, or --ulimit memlock=-1 in Docker"
-    )]
-    MemoryLock { found: u64, needed: u64 },
     #[error(
         "only {found} files may be open, {needed} are needed: ulimit -n {needed}, or LimitNOFILE={needed} in the systemd unit"
     )]
@@ -44,18 +30,15 @@ impl PreflightError {
     /// See [`StartError::may_pass`](crate::StartError::may_pass).
     pub(crate) fn may_pass(&self) -> bool {
         match self {
-            PreflightError::IoUringBlocked { error } | PreflightError::Port { error, .. } => may_pass(error),
-            PreflightError::IoUringMissing { .. }
-            | PreflightError::MemoryLock { .. }
-            | PreflightError::Descriptors { .. } => false,
+            PreflightError::Port { error, .. } => may_pass(error),
+            PreflightError::Descriptors { .. } => false,
         }
     }
 }
 
-/// Checks io_uring, the locked-memory limit and that the ports are free.
+/// Checks that the ports are free, and raises the limit of locked memory, which the rings of io_uring count against.
 pub fn preflight(config: &NodeConfig) -> Result<(), PreflightError> {
-    check_io_uring()?;
-    check_memory_lock()?;
+    raise(Resource::Memlock, u64::MAX);
     check_port("clients", config.listen)?;
     check_port("peers", config.peer_listen)
 }
@@ -72,21 +55,6 @@ pub(crate) fn connections_max(config: &NodeConfig, members: usize) -> usize {
 fn descriptors_beside_clients(config: &NodeConfig, members: usize) -> u64 {
     let peers = members.saturating_sub(1) as u64;
     DESCRIPTORS_BESIDE_CONNECTIONS + 2 * PENDING.room as u64 + peers * u64::from(config.shards.get())
-}
-
-fn check_io_uring() -> Result<(), PreflightError> {
-    runtime::probe_io_uring().map_err(|error| match error.raw_os_error() {
-        Some(libc::ENOSYS) => PreflightError::IoUringMissing { error },
-        _ => PreflightError::IoUringBlocked { error },
-    })
-}
-
-fn check_memory_lock() -> Result<(), PreflightError> {
-    let found = raise(Resource::Memlock, MEMORY_LOCKED_BYTES_MIN);
-    if found < MEMORY_LOCKED_BYTES_MIN {
-        return Err(PreflightError::MemoryLock { found, needed: MEMORY_LOCKED_BYTES_MIN });
-    }
-    Ok(())
 }
 
 /// Checks the descriptor limit for a cluster of `members` nodes, and raises the soft limit as far as possible.

@@ -109,7 +109,7 @@ mod tests {
         }
         let lasting = [
             listen(io::ErrorKind::PermissionDenied),
-            PreflightError::MemoryLock { found: 0, needed: 1 }.into(),
+            PreflightError::Descriptors { found: 0, needed: 1 }.into(),
             directory(io::ErrorKind::PermissionDenied).into(),
             DirectoryError::Unfit("it belongs to another node".to_owned()).into(),
             contradiction("the name is taken".to_owned()),

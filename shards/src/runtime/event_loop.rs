@@ -1,30 +1,31 @@
-//! Where an executor waits for all its sockets, its timers and other threads: one `epoll_wait`.
+//! Where an executor waits for all its sockets, its timers, its reads and other threads: one `epoll_wait`.
 //!
-//! glommio polls the tasks. Left alone, it would also wait for them, with six system calls and a memory barrier each time. So one task is
+//! A [`Scheduler`] polls the tasks. Left alone, glommio would also wait for them, with six system calls and a memory barrier each time. So one task is
 //! always ready, the *idle task*. It runs after all tasks that were woken before it, and waits when there are none.
 //!
 //! ```text
-//! woken tasks ─► idle task: epoll_wait ─► sockets, timers, wakes by other threads ─► woken tasks
+//! woken tasks ─► idle task: epoll_wait ─► sockets, timers, reads, wakes by other threads ─► woken tasks
 //! ```
 //! The idle task must hear of every wake. So tasks get wakers of their own (see [`Task`]), and no waker of glommio leaves its thread.
-//! glommio's files, sockets, timers and channels must not be used: it looks at them once in [`PREEMPT_AFTER`](super::executor).
+//! glommio's files, sockets, timers and channels must not be used: it looks at them once in [`PREEMPT_AFTER`](super::scheduler).
 
 use core::cell::{Cell, RefCell};
 use core::future::{Future, poll_fn};
 use core::task::Poll;
 use std::io;
 use std::os::fd::AsFd;
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::time::Instant;
 
 use futures_lite::future::yield_now;
-use glommio::LocalExecutor;
 use rondo_protocol::ticket::Ticket;
 
 use super::alarm::Alarm;
+use super::device_reader::Ring;
 use super::poller::{Polled, Poller, Wait};
 use super::remote_wakes::RemoteWakes;
+use super::scheduler::{self, Scheduler};
 use super::task::Task;
 use super::tasks::Tasks;
 use super::timers::Timers;
@@ -44,7 +45,9 @@ pub(super) struct EventLoop {
     pub(super) remote_wakes: Arc<RemoteWakes>,
     /// Ends the sleep at a remote wake.
     _eventfd: Polled<Arc<RemoteWakes>>,
-    poller: Rc<Poller>,
+    pub(super) poller: Rc<Poller>,
+    /// The rings of the executor's device readers.
+    pub(super) rings: RefCell<Vec<Weak<Ring>>>,
     pub(super) timers: RefCell<Timers>,
     /// Ends the sleep when the next timer expires.
     alarm: Alarm,
@@ -60,10 +63,10 @@ pub(super) struct EventLoop {
 ///
 /// # Errors
 /// The kernel refuses the descriptors for it.
-pub(super) fn run<T: 'static>(executor: &LocalExecutor, main: impl Future<Output = T> + 'static) -> io::Result<T> {
+pub(super) fn run<T: 'static>(scheduler: &Scheduler, main: impl Future<Output = T> + 'static) -> io::Result<T> {
     let event_loop = Rc::new(EventLoop::new()?);
     let _entered = Entered::new(Rc::clone(&event_loop));
-    Ok(executor.run(async move {
+    Ok(scheduler.run(async move {
         let result = Rc::new(Cell::new(None));
         let returned = Rc::clone(&result);
         spawn(async move { returned.set(Some(main.await)) });
@@ -85,7 +88,7 @@ pub(super) fn run<T: 'static>(executor: &LocalExecutor, main: impl Future<Output
 /// Starts a task that runs until it returns or its executor ends. It is polled once before this returns, so the caller must not hold a borrow
 /// that the task needs.
 pub(crate) fn spawn(future: impl Future<Output = ()> + 'static) {
-    glommio::spawn_local(Task::new(EventLoop::current(), future)).detach();
+    scheduler::spawn(Task::new(EventLoop::current(), future));
 }
 
 /// Has the present executor wait for the descriptor.
@@ -118,6 +121,7 @@ impl EventLoop {
             timers: RefCell::default(),
             alarm: Alarm::new(&poller)?,
             poller,
+            rings: RefCell::default(),
             remotely_woken: RefCell::default(),
             turns: Cell::new(0),
             steps_left: Cell::new(0),
@@ -150,6 +154,7 @@ impl EventLoop {
     /// A turn of the idle task: wakes the tasks that have a reason to run, and waits if none is woken.
     fn turn(&self) {
         self.turns.set(self.turns.get() + 1);
+        self.announce_completed_reads();
         if !self.tasks.has_woken() && self.remote_wakes.begin_sleep() {
             self.take_events(Wait::UntilEvent);
         } else if TURNS_WITHOUT_EVENTS <= self.turns.get() {
@@ -164,10 +169,16 @@ impl EventLoop {
         self.turns.set(0);
         self.timers.borrow().next().into_iter().for_each(|next| self.alarm.set(next));
         self.poller.poll(wait);
+        self.announce_completed_reads();
         if self.alarm.has_gone_off() {
             let expired = self.timers.borrow_mut().take_expired(Instant::now());
             expired.iter().for_each(|waker| waker.wake_by_ref());
         }
+    }
+
+    /// Looks at the completion queues in memory, which saves the `epoll_wait` that would report them.
+    fn announce_completed_reads(&self) {
+        self.rings.borrow_mut().retain(|ring| ring.upgrade().inspect(|ring| ring.announce_completed()).is_some());
     }
 
     /// Has each task polled once more, which drops it.

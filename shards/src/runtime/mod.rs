@@ -1,11 +1,14 @@
-//! Executors and what their tasks wait for: sockets, timers, and the disk, which has a thread of its own.
+//! Executors and what their tasks wait for: sockets, timers, reads from the device, and the log's disk, which has a thread of its own.
 //!
-//! glommio polls the tasks, and [`event_loop`] waits for everything. The rest of the crate uses glommio only through this module, so that it
+//! A [`scheduler`] polls the tasks, and [`event_loop`] waits for everything. The rest of the crate uses glommio only through this module, so that it
 //! can be replaced here. All `unsafe` code is in [`raw`].
 
 mod alarm;
+#[cfg_attr(not(test), expect(dead_code, reason = "the store does not issue its reads here yet"))]
+mod device_reader;
 mod event_loop;
 mod executor;
+mod io_uring_probe;
 mod listener;
 mod notify;
 mod page_buffer;
@@ -14,9 +17,11 @@ mod raw;
 mod readiness;
 mod remote_wakes;
 mod rest;
+mod scheduler;
 mod sleep;
 mod stream;
 mod task;
+mod task_queue;
 mod tasks;
 #[cfg(test)]
 mod tests;
@@ -25,11 +30,12 @@ mod timers;
 
 use core::time::Duration;
 
+#[expect(unused_imports, reason = "the store does not issue its reads here yet")]
+pub(crate) use device_reader::{Completions, DeviceReader, QueueFull};
 pub(crate) use event_loop::{spawn as spawn_detached, yield_if_needed};
 pub(crate) use executor::Executor;
 pub(crate) use listener::Listener;
 pub(crate) use notify::Notify;
-pub(crate) use raw::probe_io_uring;
 pub(crate) use rest::Rest;
 pub(crate) use sleep::sleep;
 pub(crate) use stream::Stream;

@@ -43,7 +43,7 @@ impl Poller {
         let limit = (wait == Wait::No).then_some(&NO_TIME);
         let events = match epoll::wait(&self.epoll, &mut memory, limit) {
             Ok((events, _)) => events,
-            // The caller polls again anyway.
+            // Most completions of io_uring end the wait in this way. The caller looks for them, and polls again.
             Err(Errno::INTR) => return,
             Err(error) => panic!("the epoll of an executor fails: {error}"),
         };
@@ -54,11 +54,10 @@ impl Poller {
         }
     }
 
-    fn add(&self, descriptor: BorrowedFd<'_>) -> io::Result<(Ticket, Rc<Readiness>)> {
+    fn add(&self, descriptor: BorrowedFd<'_>, events: EventFlags) -> io::Result<(Ticket, Rc<Readiness>)> {
         let readiness = Rc::new(Readiness::default());
         let source = self.sources.borrow_mut().insert(Rc::clone(&readiness));
-        let events = EventFlags::IN | EventFlags::OUT | EventFlags::RDHUP | EventFlags::ET;
-        match epoll::add(&self.epoll, descriptor, EventData::new_u64(source.to_u64()), events) {
+        match epoll::add(&self.epoll, descriptor, EventData::new_u64(source.to_u64()), events | EventFlags::ET) {
             Ok(()) => Ok((source, readiness)),
             Err(error) => {
                 self.sources.borrow_mut().remove(source);
@@ -81,7 +80,16 @@ impl<T: AsFd> Polled<T> {
     /// # Errors
     /// The kernel has no memory for it, or the user has reached `/proc/sys/fs/epoll/max_user_watches`.
     pub(super) fn new(poller: &Rc<Poller>, io: T) -> io::Result<Polled<T>> {
-        let (source, readiness) = poller.add(io.as_fd())?;
+        Polled::with_events(poller, io, EventFlags::IN | EventFlags::OUT | EventFlags::RDHUP)
+    }
+
+    /// Like [`Polled::new`], for a descriptor that is always writable and must not end a sleep for that.
+    pub(super) fn for_reading(poller: &Rc<Poller>, io: T) -> io::Result<Polled<T>> {
+        Polled::with_events(poller, io, EventFlags::IN)
+    }
+
+    fn with_events(poller: &Rc<Poller>, io: T, events: EventFlags) -> io::Result<Polled<T>> {
+        let (source, readiness) = poller.add(io.as_fd(), events)?;
         Ok(Polled { io, readiness, source, poller: Rc::clone(poller) })
     }
 }

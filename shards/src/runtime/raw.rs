@@ -1,32 +1,21 @@
-//! The crate's `unsafe` code: some system calls.
+//! The crate's `unsafe` code: some system calls, and the submission of reads to io_uring.
 //!
 //! Each function is safe to call; the reason stands beside each `unsafe` block.
 
 #![expect(unsafe_code, reason = "the only module of the crate that may; see the argument beside each block")]
 
 use std::io;
-use std::os::fd::{AsFd, FromRawFd, OwnedFd};
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
 use std::time::Duration;
 
 use bytes::BytesMut;
+use io_uring::{IoUring, opcode, squeue, types};
+use rondo_protocol::slab::Slab;
+use rondo_protocol::ticket::Ticket;
 use rustix::io::Errno;
 use rustix::net::RecvFlags;
 
-/// Sets up an io_uring with four entries and closes it at once.
-pub(crate) fn probe_io_uring() -> io::Result<()> {
-    // `struct io_uring_params` is 120 bytes, all of whose fields may be zero.
-    let mut params = [0_u64; 15];
-    // SAFETY: io_uring_setup(u32 entries, struct io_uring_params *) reads and writes only the 120 bytes behind its second argument.
-    // `params` has that size, is initialised, and is aligned to 8 bytes as the structure needs.
-    let answer = unsafe { libc::syscall(libc::SYS_io_uring_setup, 4_u32, params.as_mut_ptr()) };
-    if answer < 0 {
-        return Err(io::Error::last_os_error());
-    }
-    let descriptor = i32::try_from(answer).map_err(|_| io::Error::from(io::ErrorKind::InvalidData))?;
-    // SAFETY: the kernel has just opened this descriptor for us, and it has no other owner.
-    drop(unsafe { OwnedFd::from_raw_fd(descriptor) });
-    Ok(())
-}
+use super::device_reader::Transfer;
 
 /// Asks the scheduler to run the present thread sooner than others of its priority, but for at most `slice` at a time. Linux supports this
 /// since 6.12.
@@ -61,4 +50,82 @@ pub(super) fn receive_behind(socket: impl AsFd, buffer: &mut BytesMut) -> Result
     Ok(count)
 }
 
-const _: () = assert!(size_of::<[u64; 15]>() == 120);
+/// The thread that starts a read in the kernel.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Issuer {
+    /// The submitting thread. The kernel passes the read to a worker if it foresees a wait.
+    Submitter,
+    /// A worker thread of the kernel, which may wait. It costs about twice the CPU.
+    Worker,
+}
+
+/// An io_uring that owns the buffer and the file of each read until the read's completion.
+pub(super) struct ReadRing {
+    uring: IoUring,
+    /// A transfer is neither changed nor dropped while it is here.
+    in_flight: Slab<Transfer>,
+}
+
+impl ReadRing {
+    /// A ring for `depth` reads at once.
+    pub(super) fn new(depth: u32) -> io::Result<ReadRing> {
+        // Completions then wait for the thread's next system call instead of interrupting it. Linux has this since 5.19.
+        let uring = IoUring::builder().setup_coop_taskrun().build(depth).or_else(|_| IoUring::new(depth))?;
+        Ok(ReadRing { uring, in_flight: Slab::default() })
+    }
+
+    /// Adds a read of the missing part of `transfer` to the next submission.
+    ///
+    /// # Panics
+    /// The ring already holds `depth` reads that are not submitted.
+    pub(super) fn push(&mut self, transfer: Transfer, issuer: Issuer) {
+        let ticket = self.in_flight.insert(transfer);
+        let (file, offset, target) = self.in_flight.get_mut(ticket).expect("it was just inserted").missing();
+        let bytes = u32::try_from(target.len()).unwrap_or(1 << 31);
+        let flags = match issuer {
+            Issuer::Submitter => squeue::Flags::empty(),
+            Issuer::Worker => squeue::Flags::ASYNC,
+        };
+        let read = opcode::Read::new(types::Fd(file.as_raw_fd()), target.as_mut_ptr(), bytes).offset(offset);
+        let entry = read.build().flags(flags).user_data(ticket.to_u64());
+        // SAFETY: the kernel writes at most `bytes` bytes to `target`, which is heap memory of the transfer and does not move with it.
+        // The transfer, and with it the descriptor, stays in `in_flight` until `pop` has seen the completion. `drop` leaks the buffer.
+        unsafe { self.uring.submission().push(&entry) }.expect("the caller keeps to the ring's depth");
+    }
+
+    pub(super) fn has_unsubmitted(&mut self) -> bool {
+        !self.uring.submission().is_empty()
+    }
+
+    /// Passes the pushed reads to the kernel, and does not wait for them. Those that the kernel does not take stay for the next call.
+    pub(super) fn submit(&mut self) -> io::Result<()> {
+        self.uring.submit().map(drop)
+    }
+
+    /// Needs no system call.
+    pub(super) fn has_completed(&mut self) -> bool {
+        !self.uring.completion().is_empty()
+    }
+
+    /// Takes a completed read, with the number of bytes that it has read.
+    pub(super) fn pop(&mut self) -> Option<(Transfer, Result<usize, Errno>)> {
+        let entry = self.uring.completion().next()?;
+        let transfer = self.in_flight.remove(Ticket::from_u64(entry.user_data())).expect("each read completes once");
+        Some((transfer, usize::try_from(entry.result()).map_err(|_| Errno::from_raw_os_error(-entry.result()))))
+    }
+}
+
+impl AsFd for ReadRing {
+    fn as_fd(&self) -> BorrowedFd<'_> {
+        // SAFETY: `uring` keeps the descriptor open for as long as it lives, which is at least this borrow.
+        unsafe { BorrowedFd::borrow_raw(self.uring.as_raw_fd()) }
+    }
+}
+
+impl Drop for ReadRing {
+    /// Leaks the buffers of unfinished reads. The device may still write to them, and a wait for a hung disk would not end.
+    fn drop(&mut self) {
+        while self.pop().is_some() {}
+        self.in_flight.iter_mut().for_each(|(_, transfer)| transfer.leak_buffer());
+    }
+}

@@ -1,4 +1,4 @@
-//! A task as glommio polls it, and its waker, which works on all threads.
+//! A task as the scheduler polls it, and its waker, which works on all threads.
 
 use core::future::Future;
 use core::pin::Pin;
@@ -12,7 +12,7 @@ use rondo_protocol::ticket::Ticket;
 use super::event_loop::EventLoop;
 use super::remote_wakes::RemoteWakes;
 
-/// Passes the polls of glommio on to a future, with a waker of this module.
+/// Passes the polls of the scheduler on to a future, with a waker of this module.
 pub(super) struct Task {
     event_loop: Rc<EventLoop>,
     future: Pin<Box<dyn Future<Output = ()>>>,

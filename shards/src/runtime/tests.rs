@@ -11,16 +11,29 @@ use std::thread;
 use std::time::Instant;
 
 use futures_lite::future::yield_now;
+use rustix::thread::{CpuSet, sched_getaffinity};
 
+use super::scheduler::Scheduler;
+use super::task_queue;
 use super::{Executor, Listener, Notify, Rest, Stream, sleep, spawn_detached, yield_if_needed};
 
 /// Far above what anything here takes, so that it bites only when something hangs.
 const LONG: Duration = Duration::from_secs(60);
 
+/// Runs `main` on each scheduler, and returns the results.
+pub(super) fn run<T: Send + 'static, F: Future<Output = T> + 'static>(
+    main: impl FnOnce() -> F + Clone + Send + 'static,
+) -> [T; 2] {
+    [run_on(|| Scheduler::new(None), main.clone()), run_on(|| Scheduler::plain(None), main)]
+}
+
 /// Runs `main` on an executor of its own, and returns its result.
-fn run<T: Send + 'static, F: Future<Output = T> + 'static>(main: impl FnOnce() -> F + Send + 'static) -> T {
+fn run_on<T: Send + 'static, F: Future<Output = T> + 'static>(
+    scheduler: fn() -> io::Result<Scheduler>,
+    main: impl FnOnce() -> F + Send + 'static,
+) -> T {
     let (done, ended) = flume::bounded(1);
-    let executor = Executor::spawn("test", None, move || async move {
+    let executor = Executor::spawn_with("test", scheduler, move || async move {
         done.send(main().await).expect("the test waits");
     });
     let result = ended.recv_timeout(LONG).expect("the executor sleeps although a task was woken, or has panicked");
@@ -75,7 +88,7 @@ fn executors_wake_each_other() {
 /// [`event_loop`](super::event_loop) relies on this behaviour of glommio 0.9.0. If another version differs, executors sleep inside glommio, or
 /// the idle task starves the others.
 #[test]
-fn glommio_polls_tasks_in_the_order_of_their_wakes_and_never_leaves_its_queue() {
+fn tasks_are_polled_in_the_order_of_their_wakes_and_glommio_never_leaves_its_queue() {
     run(|| async {
         let order = Rc::new(RefCell::new(Vec::new()));
         let notifies = [0, 1, 2].map(|task| {
@@ -90,7 +103,8 @@ fn glommio_polls_tasks_in_the_order_of_their_wakes_and_never_leaves_its_queue() 
             notify
         });
         // Since the last call.
-        let scheduler_runs = || glommio::executor().executor_stats().scheduler_runs();
+        let scheduler_runs =
+            || if task_queue::is_running() { 0 } else { glommio::executor().executor_stats().scheduler_runs() };
         scheduler_runs();
         for _ in 0..1000 {
             [2, 0, 1].into_iter().for_each(|task: usize| notifies[task].notify());
@@ -147,7 +161,7 @@ fn the_end_of_a_rest_does_not_shorten_the_next_one() {
 
 #[test]
 fn tasks_and_their_sockets_are_dropped_at_the_end() {
-    let (kept, far) = run(|| async {
+    let ends = run(|| async {
         let (near, far) = connected().await;
         let kept = Arc::new(());
         let held = Arc::clone(&kept);
@@ -157,8 +171,28 @@ fn tasks_and_their_sockets_are_dropped_at_the_end() {
         });
         (kept, far.duplicate().expect("a descriptor is free"))
     });
-    assert_eq!(Arc::strong_count(&kept), 1);
-    assert_eq!(rustix::io::read(far, &mut [0; 8]), Ok(0), "the other end is closed");
+    for (kept, far) in ends {
+        assert_eq!(Arc::strong_count(&kept), 1);
+        assert_eq!(rustix::io::read(far, &mut [0; 8]), Ok(0), "the other end is closed");
+    }
+}
+
+#[test]
+fn the_plain_queue_pins_its_thread_and_reports_a_panic() {
+    let allowed = sched_getaffinity(None).expect("a thread has cores");
+    let core = (0..CpuSet::MAX_CPU).rfind(|core| allowed.is_set(*core));
+    let cores = Executor::spawn_with("test", move || Scheduler::plain(core), || async { sched_getaffinity(None) });
+    let cores = cores.expect("a thread starts").join().expect("it returns").expect("a thread has cores");
+    assert!(cores.count() == 1 && core.is_some_and(|core| cores.is_set(core)));
+    let main = || async {
+        spawn_detached(async {
+            yield_now().await;
+            panic!("on purpose");
+        });
+        pending::<()>().await;
+    };
+    let executor = Executor::spawn_with("test", || Scheduler::plain(None), main);
+    assert_eq!(executor.expect("a thread starts").join(), Err("it panicked".to_owned()));
 }
 
 #[test]

@@ -1,0 +1,209 @@
+//! Reads from the device for one executor, many at once and without waiting.
+//!
+//! ```text
+//! read ─► queued ─submit─► in flight (io_uring, or threads) ─► Completions::wait returns ─► completed
+//!                              ▲  short read, EAGAIN, EINTR  │
+//!                              └─────────────────────────────┘
+//! ```
+//! Reads complete in any order and cannot be cancelled. The reader holds the file and the buffer of each until its completion.
+//!
+//! The caller opens files with `O_DIRECT` and `O_NOATIME` where it can, and loads their extent maps. Otherwise the kernel may have to read
+//! or write metadata while it starts a read, on the executor's thread. [`Ring`] limits the harm of that.
+
+mod pool;
+mod ring;
+#[cfg(test)]
+mod tests;
+mod transfer;
+
+use std::collections::VecDeque;
+use std::os::fd::AsFd;
+use std::rc::Rc;
+use std::sync::Once;
+use std::{fmt, io};
+
+use flume::{Receiver, Sender};
+use rondo_protocol::slab::Slab;
+use rondo_storage::limits::PAGE_BYTES;
+
+use self::pool::Pool;
+pub(super) use self::ring::Ring;
+pub(super) use self::transfer::Transfer;
+use self::transfer::{Buffer, Finished};
+use super::io_uring_probe::is_io_uring_available;
+use crate::limits::{
+    DEVICE_BUFFER_KEPT_BYTES_MAX, DEVICE_READ_BYTES_IN_FLIGHT_MAX, DEVICE_READS_IN_FLIGHT_MAX, DEVICE_READS_QUEUED_MAX,
+};
+
+/// Keeps a file open.
+type FileHandle = Box<dyn AsFd + Send>;
+
+/// `T` is the caller's tag for a read.
+pub(crate) struct DeviceReader<T> {
+    backend: Backend,
+    queued: VecDeque<QueuedRead<T>>,
+    in_flight: Slab<T>,
+    bytes_in_flight: usize,
+    spare_buffers: Vec<Buffer>,
+    completions: Completions,
+}
+
+enum Backend {
+    Ring(Rc<Ring>),
+    Pool(Pool),
+}
+
+struct QueuedRead<T> {
+    file: FileHandle,
+    offset: u64,
+    bytes: usize,
+    tag: T,
+}
+
+/// The read was not accepted, because [`DEVICE_READS_QUEUED_MAX`] others wait. Holds its tag.
+#[derive(PartialEq, Eq, Debug)]
+pub(crate) struct QueueFull<T>(pub(crate) T);
+
+/// Wakes one task when [`DeviceReader::completed`] has work.
+#[derive(Clone, Debug)]
+pub(crate) struct Completions {
+    announce: Sender<()>,
+    announced: Receiver<()>,
+}
+
+impl Completions {
+    fn new() -> Completions {
+        let (announce, announced) = flume::bounded(1);
+        Completions { announce, announced }
+    }
+
+    /// Returns at once if reads have completed since the last call. It may also return without a reason.
+    pub(crate) async fn wait(&self) {
+        self.announced.recv_async().await.expect("this value holds a sender");
+    }
+
+    /// For all threads.
+    fn announce(&self) {
+        // If the channel is full, the task is woken already.
+        let _ = self.announce.try_send(());
+    }
+}
+
+impl<T> DeviceReader<T> {
+    /// Must be called inside an executor. Without io_uring it starts threads, whose names begin with `name`.
+    ///
+    /// # Errors
+    /// Those threads could not be started.
+    pub(crate) fn new(name: &str) -> io::Result<DeviceReader<T>> {
+        static LOGGED: Once = Once::new();
+        if !is_io_uring_available() {
+            return DeviceReader::with_threads(name);
+        }
+        DeviceReader::with_ring().or_else(|error| {
+            LOGGED.call_once(|| {
+                tracing::warn!(%error, "the kernel refuses a further io_uring, so threads read the disk; raise ulimit -l");
+            });
+            DeviceReader::with_threads(name)
+        })
+    }
+
+    fn with_ring() -> io::Result<DeviceReader<T>> {
+        let completions = Completions::new();
+        Ok(DeviceReader::with_backend(Backend::Ring(Ring::new(completions.clone())?), completions))
+    }
+
+    fn with_threads(name: &str) -> io::Result<DeviceReader<T>> {
+        let completions = Completions::new();
+        Ok(DeviceReader::with_backend(Backend::Pool(Pool::start(name, &completions)?), completions))
+    }
+
+    fn with_backend(backend: Backend, completions: Completions) -> DeviceReader<T> {
+        let (queued, in_flight, spare_buffers) = Default::default();
+        DeviceReader { backend, queued, in_flight, bytes_in_flight: 0, spare_buffers, completions }
+    }
+
+    pub(crate) fn completions(&self) -> Completions {
+        self.completions.clone()
+    }
+
+    /// Queues a read for the next [`DeviceReader::submit`]. `offset` and `bytes` are multiples of [`PAGE_BYTES`].
+    pub(crate) fn read(
+        &mut self,
+        file: impl AsFd + Send + 'static,
+        offset: u64,
+        bytes: usize,
+        tag: T,
+    ) -> Result<(), QueueFull<T>> {
+        debug_assert!(offset.is_multiple_of(PAGE_BYTES as u64) && bytes.is_multiple_of(PAGE_BYTES));
+        if DEVICE_READS_QUEUED_MAX <= self.queued.len() {
+            return Err(QueueFull(tag));
+        }
+        self.queued.push_back(QueuedRead { file: Box::new(file), offset, bytes, tag });
+        Ok(())
+    }
+
+    /// Reads that are queued or in flight.
+    pub(crate) fn unfinished(&self) -> usize {
+        self.queued.len() + self.in_flight.len()
+    }
+
+    /// Starts queued reads as far as the limits allow, with one system call, or none if there is nothing to start. Call it at the end of
+    /// each turn, also of one that has only called [`DeviceReader::completed`].
+    pub(crate) fn submit(&mut self) {
+        if self.unfinished() == 0 {
+            return;
+        }
+        while let Some(QueuedRead { file, offset, bytes, tag }) = self.next_to_start() {
+            let buffer = self.spare_buffers.pop().filter(|spare| bytes <= spare.capacity());
+            let buffer = buffer.unwrap_or_else(|| Buffer::with_capacity(bytes));
+            let transfer = Transfer::new(self.in_flight.insert(tag), file, offset, bytes, buffer);
+            self.bytes_in_flight += bytes;
+            match &self.backend {
+                Backend::Ring(ring) => ring.push(transfer),
+                Backend::Pool(pool) => pool.push(transfer),
+            }
+        }
+        match &self.backend {
+            Backend::Ring(ring) => ring.submit(),
+            Backend::Pool(_) => {}
+        }
+    }
+
+    /// Calls `take` for each read that has completed. Needs no system call.
+    ///
+    /// The bytes are fewer than requested only at the end of the file. The reader has dropped its handle of the file by then, so a handle
+    /// in the tag decides on which thread the file is closed.
+    pub(crate) fn completed(&mut self, mut take: impl FnMut(T, io::Result<&mut [u8]>)) {
+        while let Some(Finished { read, bytes_wanted, mut buffer, outcome }) = self.next_finished() {
+            self.bytes_in_flight -= bytes_wanted;
+            let tag = self.in_flight.remove(read).expect("each read finishes once");
+            take(tag, outcome.map(|bytes| &mut buffer.bytes_mut()[..bytes]).map_err(io::Error::from));
+            if buffer.capacity() <= DEVICE_BUFFER_KEPT_BYTES_MAX {
+                self.spare_buffers.push(buffer);
+            }
+        }
+    }
+
+    fn next_to_start(&mut self) -> Option<QueuedRead<T>> {
+        let has_capacity = self.in_flight.len() < DEVICE_READS_IN_FLIGHT_MAX
+            && self.bytes_in_flight + self.queued.front()?.bytes <= DEVICE_READ_BYTES_IN_FLIGHT_MAX;
+        (has_capacity || self.in_flight.is_empty()).then(|| self.queued.pop_front())?
+    }
+
+    fn next_finished(&self) -> Option<Finished> {
+        if self.in_flight.is_empty() {
+            return None;
+        }
+        match &self.backend {
+            Backend::Ring(ring) => ring.pop(),
+            Backend::Pool(pool) => pool.pop(),
+        }
+    }
+}
+
+impl<T> fmt::Debug for DeviceReader<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (queued, in_flight) = (self.queued.len(), self.in_flight.len());
+        f.debug_struct("DeviceReader").field("queued", &queued).field("in_flight", &in_flight).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,34 @@
+//! Whether this process may use io_uring.
+//!
+//! The default seccomp profiles of Docker (`EPERM`) and podman (`ENOSYS`) forbid it, as do gVisor and `kernel.io_uring_disabled`.
+
+use std::io;
+use std::sync::LazyLock;
+
+use io_uring::{IoUring, Probe, opcode};
+
+/// The first call asks the kernel, and logs a refusal.
+pub(super) fn is_io_uring_available() -> bool {
+    static IS_AVAILABLE: LazyLock<bool> = LazyLock::new(|| {
+        let Err(error) = probe() else { return true };
+        tracing::warn!(
+            %error,
+            "io_uring is not available, so threads read the disk, at about twice the CPU for each read. A seccomp profile must allow \
+             io_uring_setup, io_uring_enter and io_uring_register, and kernel.io_uring_disabled must be 0"
+        );
+        false
+    });
+    *IS_AVAILABLE
+}
+
+/// Makes each of the three system calls, because a filter may forbid any of them. glommio panics or exits if one fails.
+fn probe() -> io::Result<()> {
+    let (ring, mut operations) = (IoUring::new(2)?, Probe::new());
+    ring.submitter().register_probe(&mut operations)?;
+    ring.submit()?;
+    // The latest operation that glommio asks for; it came with Linux 5.6.
+    if !operations.is_supported(opcode::Recv::CODE) {
+        return Err(io::Error::new(io::ErrorKind::Unsupported, "the kernel is older than Linux 5.6"));
+    }
+    Ok(())
+}

@@ -1,0 +1,79 @@
+//! The part of an executor that polls its tasks: glommio, or a [plain queue](task_queue) where glommio cannot start.
+//!
+//! Both poll tasks in the order of their wakes, and neither waits: [`event_loop`](super::event_loop) does.
+
+use core::future::Future;
+use core::time::Duration;
+use std::io;
+use std::sync::Once;
+
+use glommio::{LocalExecutor, LocalExecutorBuilder, Placement};
+use rustix::thread::{CpuSet, sched_setaffinity};
+
+use super::io_uring_probe::is_io_uring_available;
+use super::task_queue;
+
+/// Memory that each executor registers with io_uring: glommio's minimum, as nothing is asked of its rings.
+const IO_MEMORY_BYTES: usize = 64 << 10;
+/// Entries of each of glommio's rings.
+const RING_DEPTH: usize = 256;
+/// After this time glommio looks at its rings although tasks are ready. glommio 0.9.0 sleeps for ever if it passes between the start of the
+/// timer and the first check of the queues.
+const PREEMPT_AFTER: Duration = Duration::from_hours(1);
+
+pub(super) enum Scheduler {
+    Glommio(Box<LocalExecutor>),
+    Plain,
+}
+
+impl Scheduler {
+    /// A scheduler for the current thread, which is pinned to `core` if given.
+    ///
+    /// # Errors
+    /// The thread may not run on `core`.
+    pub(super) fn new(core: Option<usize>) -> io::Result<Scheduler> {
+        static LOGGED: Once = Once::new();
+        if !is_io_uring_available() {
+            return Scheduler::plain(core);
+        }
+        let builder = LocalExecutorBuilder::new(core.map_or(Placement::Unbound, Placement::Fixed));
+        match builder.io_memory(IO_MEMORY_BYTES).ring_depth(RING_DEPTH).preempt_timer(PREEMPT_AFTER).make() {
+            Ok(executor) => Ok(Scheduler::Glommio(Box::new(executor))),
+            // Usually the limit of locked memory is below the 512 KiB that glommio demands.
+            Err(error) => Scheduler::plain(core).inspect(|_| {
+                LOGGED.call_once(|| tracing::info!(%error, "glommio cannot start, so tasks run on a plain queue"));
+            }),
+        }
+    }
+
+    /// Like [`Scheduler::new`], without glommio.
+    pub(super) fn plain(core: Option<usize>) -> io::Result<Scheduler> {
+        let Some(core) = core else { return Ok(Scheduler::Plain) };
+        let refused =
+            |reason: &dyn ToString| io::Error::other(format!("cannot run on core {core}: {}", reason.to_string()));
+        if CpuSet::MAX_CPU <= core {
+            return Err(refused(&"the number is too high"));
+        }
+        let mut cores = CpuSet::new();
+        cores.set(core);
+        sched_setaffinity(None, &cores).map_err(|error| refused(&error))?;
+        Ok(Scheduler::Plain)
+    }
+
+    /// Polls `main` and all spawned tasks until `main` returns. `main` must wake itself whenever it is pending.
+    pub(super) fn run<T>(&self, main: impl Future<Output = T>) -> T {
+        match self {
+            Scheduler::Glommio(executor) => executor.run(main),
+            Scheduler::Plain => task_queue::run(main),
+        }
+    }
+}
+
+/// Gives a task to the scheduler that runs on this thread, which polls it once before this returns.
+pub(super) fn spawn(task: impl Future<Output = ()> + 'static) {
+    if task_queue::is_running() {
+        task_queue::spawn(Box::pin(task));
+    } else {
+        glommio::spawn_local(task).detach();
+    }
+}
