@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 
 use flume::RecvTimeoutError;
 use rondo_shards::{MemoryBound, Node, NodeConfig, ServerCertificate, StartError, StartStep};
-use rondo_storage::{encrypt_files, may_pass};
+use rondo_storage::may_pass;
 
 use crate::admin::{self, AdminSocket};
 use crate::api::{self, Patience, RestPort, RestTotals};
@@ -45,9 +45,6 @@ pub(crate) fn serve(flags: &ServeFlags) -> Outcome {
     }
     let certificate = Arc::clone(&settings.node.certificate);
     let stop = signals::listen(Hangup::Reloads(Box::new(move || reload(&certificate))))?;
-    if let Some(keys) = settings.node.cluster_keys.clone() {
-        encrypt_files(keys);
-    }
 
     let lifecycle = Arc::new(Lifecycle::starting());
     let jobs = Arc::new(Jobs::new(Arc::clone(&lifecycle)));
@@ -60,7 +57,7 @@ pub(crate) fn serve(flags: &ServeFlags) -> Outcome {
     let admin_listen = admin.first().and_then(|listener| listener.local_addr().ok());
     let node = NodeConfig { admin_listen, ..settings.node.clone() };
     // Its file is removed when this function returns.
-    let (socket, _socket_file) = AdminSocket::open(&settings.node.data).unzip();
+    let (socket, _socket_file) = AdminSocket::open(&settings.node.data, &settings.node.keyring()).unzip();
     let (at_admin, totals) = (Arc::clone(&entrance), Arc::clone(&rest_totals));
     admin::start((admin, socket), at_admin, Arc::clone(&lifecycle), Arc::clone(&jobs), log_levels, totals)
         .map_err(failed("cannot serve admin"))?;

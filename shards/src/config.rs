@@ -13,7 +13,7 @@ use rondo_driver::clients::RedisRules;
 use rondo_protocol::repair::RepairLimits;
 use rondo_protocol::ring::VNodeBits;
 use rondo_protocol::view::Keyspace;
-use rondo_storage::{ClusterKeys, Engine};
+use rondo_storage::{ClusterKeys, Engine, Keyring};
 
 use crate::security::anonymous_clients::AnonymousClients;
 use crate::security::certificate::ServerCertificate;
@@ -81,6 +81,13 @@ pub struct NodeConfig {
     pub cluster_keys: Option<ClusterKeys>,
     /// Client requests that take this long are logged, the slowest ones of each second.
     pub slow_after: Duration,
+}
+
+impl NodeConfig {
+    /// The keys for the files of this node.
+    pub fn keyring(&self) -> Keyring {
+        Keyring::new(self.cluster_keys.clone())
+    }
 }
 
 /// Where clients connect that speak the Redis protocol.

@@ -144,7 +144,7 @@ const INDEX: &str = "rondo\n/metrics\n/health/live\n/health/ready\n/health/in-sy
                      /admin/cluster\n/admin/damage\n/admin/log-levels\n/admin/users\n/admin/ca\n";
 
 async fn status(State(admin): State<Admin>) -> Response {
-    admin.ask_node(|node| Json(status::status_json(&node.status(), node.data(), &admin.jobs)))
+    admin.ask_node(|node| Json(status::status_json(&node.status(), node.data(), node.keyring(), &admin.jobs)))
 }
 
 async fn ring(State(admin): State<Admin>) -> Response {

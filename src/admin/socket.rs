@@ -7,7 +7,7 @@ use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::os::unix::net::UnixListener;
 use std::path::{Path, PathBuf};
 
-use rondo_storage::{disk_number, read_topology};
+use rondo_storage::{Keyring, disk_number, read_topology};
 use rustix::fs::{Mode, fchmod};
 use rustix::io::Errno;
 use rustix::net::{AddressFamily, SocketAddrUnix, SocketFlags, SocketType, bind, connect, listen, socket_with};
@@ -39,9 +39,9 @@ enum SocketError {
 
 impl AdminSocket {
     /// Listens in the data directory, which is created if it is absent. A node goes on without a socket, and the log has the reason.
-    pub(crate) fn open(data: &Path) -> Option<(UnixListener, AdminSocket)> {
+    pub(crate) fn open(data: &Path, keyring: &Keyring) -> Option<(UnixListener, AdminSocket)> {
         // The start of the node says what is wrong with the directory.
-        if !is_fit(data) {
+        if !is_fit(data, keyring) {
             return None;
         }
         let path = data.join(NAME);
@@ -67,8 +67,8 @@ impl Drop for AdminSocket {
 }
 
 /// Can a node start in this directory? A new one gets its number, as the node gives it; other files than the node's make it unfit.
-fn is_fit(data: &Path) -> bool {
-    match read_topology(data) {
+fn is_fit(data: &Path, keyring: &Keyring) -> bool {
+    match read_topology(data, keyring) {
         Ok(Some(_)) => true,
         Ok(None) => getrandom::u64().is_ok_and(|drawn| disk_number(data, drawn.max(1)).is_ok()),
         Err(_) => false,

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use rondo_protocol::wire::SyncState;
 use rondo_shards::{NodeStatus, ShardStatus};
-use rondo_storage::{cluster_key_is_beside, unencrypted_bytes};
+use rondo_storage::{Keyring, cluster_key_is_beside, unencrypted_bytes};
 use serde_json::{Value, json};
 
 use super::health::{reason_of, summary};
@@ -13,7 +13,7 @@ use super::replicas::MissingReplicas;
 use crate::behind::behind;
 use crate::jobs::{JobKind, Jobs};
 
-pub(super) fn status_json(status: &NodeStatus, data: &Path, jobs: &Jobs) -> Value {
+pub(super) fn status_json(status: &NodeStatus, data: &Path, keyring: &Keyring, jobs: &Jobs) -> Value {
     let missing = MissingReplicas::of(status);
     json!({
         "pid": std::process::id(),
@@ -38,9 +38,9 @@ pub(super) fn status_json(status: &NodeStatus, data: &Path, jobs: &Jobs) -> Valu
         "cluster_id": format!("{:016x}", status.view.cluster_id),
         "epoch": status.view.epoch,
         "unencrypted_bytes": status.shards.iter().map(|shard| shard.store.unencrypted_bytes).sum::<u64>()
-            + unencrypted_bytes(&data.join("set-aside")),
+            + unencrypted_bytes(&data.join("set-aside"), keyring),
         "anonymous_clients": status.anonymous_clients,
-        "cluster_key_on_data_disk": cluster_key_is_beside(data),
+        "cluster_key_on_data_disk": cluster_key_is_beside(data, keyring),
         "shards": status.shards.iter().map(shard_json).collect::<Vec<_>>(),
         "last_backup": jobs.last_ended(JobKind::Backup),
         "last_scrub": jobs.last_ended(JobKind::Scrub),

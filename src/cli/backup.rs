@@ -87,8 +87,8 @@ pub(crate) struct CreateArguments {
 pub(crate) fn run(command: BackupCommand) -> Outcome {
     match command {
         BackupCommand::Create(arguments) => create(&arguments),
-        BackupCommand::List { dir, key, json } => list(&key.apply_to(&dir)?, json),
-        BackupCommand::Verify { dir, id, key, json } => verify(&key.apply_to(&dir)?, id.as_deref(), json),
+        BackupCommand::List { dir, key, json } => list(&key.open_backups(&dir)?, json),
+        BackupCommand::Verify { dir, id, key, json } => verify(&key.open_backups(&dir)?, id.as_deref(), json),
         BackupCommand::Restore(arguments) => restore::restore(&arguments),
     }
 }

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use rondo_storage::backup::{BackupError, Repository};
-use rondo_storage::{ClusterKeys, DirectoryError, encrypt_files};
+use rondo_storage::{ClusterKeys, DirectoryError, Keyring};
 
 use super::exit::{Exit, Failure};
 
@@ -16,19 +16,16 @@ pub(crate) struct ClusterKeyFlag {
 }
 
 impl ClusterKeyFlag {
-    /// From now on this process reads and writes encrypted files, if a key was named.
-    pub(crate) fn apply(&self) -> Result<(), Failure> {
-        let path = self.cluster_key_file.as_ref().filter(|path| !path.as_os_str().is_empty());
-        if let Some(path) = path {
-            encrypt_files(ClusterKeys::read(path).map_err(|error| Failure::new(Exit::Config, error))?);
-        }
-        Ok(())
+    /// Reads the keys, if a file was named.
+    pub(crate) fn keyring(&self) -> Result<Keyring, Failure> {
+        let path = self.cluster_key_file.as_deref().filter(|path| !path.as_os_str().is_empty());
+        let keys = path.map(ClusterKeys::read).transpose().map_err(|error| Failure::new(Exit::Config, error))?;
+        Ok(Keyring::new(keys))
     }
 
-    /// The same for the backups in a directory; fails if they need another key.
-    pub(crate) fn apply_to(&self, backups: &Path) -> Result<Repository, Failure> {
-        self.apply()?;
-        let repository = Repository::open(backups)?;
+    /// Opens the backups in a directory; fails if they need another key.
+    pub(crate) fn open_backups(&self, backups: &Path) -> Result<Repository, Failure> {
+        let repository = Repository::open(backups, &self.keyring()?)?;
         for backup in repository.list()?.backups {
             if let Err(BackupError::Directory(error @ DirectoryError::Encrypted { .. })) = backup.manifest {
                 return Err(error.into());

@@ -13,7 +13,7 @@ use std::io::{BufRead, IsTerminal, Write};
 use std::path::{Path, PathBuf};
 
 use rondo_protocol::ring::{VNode, shard_of};
-use rondo_storage::{Identity, NodeDir, SetAside, StdDisk, Wound, Wounds, run_ready};
+use rondo_storage::{Identity, Keyring, NodeDir, SetAside, StdDisk, Wound, Wounds, run_ready};
 use serde_json::{Value, json};
 
 use super::admin_port::find;
@@ -105,19 +105,19 @@ impl Place {
 pub(crate) fn run(command: DamageCommand) -> Outcome {
     match command {
         DamageCommand::List { place, key, json } => match &place.data {
-            Some(data) => key.apply().and_then(|()| list(data, json)),
+            Some(data) => list(data, &key.keyring()?, json),
             None => live::list(&place.admin()?, json),
         },
         DamageCommand::Accept { place, vnode, key, yes, json } => match &place.data {
-            Some(data) => key.apply().and_then(|()| accept(data, yes, json)),
+            Some(data) => accept(data, &key.keyring()?, yes, json),
             None => live::accept(&place.admin()?, vnode.as_deref(), yes, json),
         },
     }
 }
 
-fn list(data: &Path, json: bool) -> Outcome {
+fn list(data: &Path, keyring: &Keyring, json: bool) -> Outcome {
     let identity = Identity::read(data)?;
-    let shards = damage_of(data, &identity);
+    let shards = damage_of(data, keyring, &identity);
     let aside = set_aside_in(data);
     let object = json!({
         "data": data.display().to_string(), "node": identity.node_name, "shards": &shards,
@@ -133,13 +133,14 @@ fn list(data: &Path, json: bool) -> Outcome {
     })
 }
 
-fn accept(data: &Path, yes: bool, json: bool) -> Outcome {
-    let directory = NodeDir::open_for_tool(data, unix_millis() / 1000)?;
+fn accept(data: &Path, keyring: &Keyring, yes: bool, json: bool) -> Outcome {
+    let directory = NodeDir::open_for_tool(data, keyring, unix_millis() / 1000)?;
     let identity = directory.identity().clone();
-    let shards = damage_of(data, &identity);
+    let shards = damage_of(data, keyring, &identity);
     let told = |out: &mut dyn Write| describe(out, &shards);
     let accepted = if yes || is_whole(&shards) { Ok(()) } else { confirm(told) };
-    let accepted = accepted.and_then(|()| (0..identity.shards).try_for_each(|shard| accept_in(data, &identity, shard)));
+    let accepted =
+        accepted.and_then(|()| (0..identity.shards).try_for_each(|shard| accept_in(data, keyring, &identity, shard)));
     directory.close_as_found(false)?;
     accepted?;
     show(json, &json!({ "data": data.display().to_string(), "accepted": &shards }), |out| {
@@ -148,9 +149,9 @@ fn accept(data: &Path, yes: bool, json: bool) -> Outcome {
     })
 }
 
-fn accept_in(data: &Path, identity: &Identity, shard: u16) -> Result<(), Failure> {
+fn accept_in(data: &Path, keyring: &Keyring, identity: &Identity, shard: u16) -> Result<(), Failure> {
     let failed = |error: &dyn Display| Failure::new(Exit::Failed, format!("shard {shard}: {error}"));
-    let disk = StdDisk::open(shard_path(data, identity, shard)).map_err(|error| failed(&error))?;
+    let disk = StdDisk::open(shard_path(data, identity, shard), keyring).map_err(|error| failed(&error))?;
     run_ready(Wounds::accept(&disk)).map(drop).map_err(|error| failed(&error))
 }
 
@@ -170,14 +171,14 @@ fn confirm(told: impl FnOnce(&mut dyn Write) -> std::io::Result<()>) -> Result<(
 }
 
 /// What each shard misses, or why that cannot be said. Changes nothing.
-fn damage_of(data: &Path, identity: &Identity) -> Vec<Value> {
+fn damage_of(data: &Path, keyring: &Keyring, identity: &Identity) -> Vec<Value> {
     let read = |shard| {
         let path = shard_path(data, identity, shard);
         // Opening a disk makes its directory.
         if !path.is_dir() {
             return Err(format!("{} is not there", path.display()));
         }
-        let disk = StdDisk::open(path).map_err(|error| error.to_string())?;
+        let disk = StdDisk::open(path, keyring).map_err(|error| error.to_string())?;
         let wounds = run_ready(Wounds::read(&disk)).map_err(|error| error.to_string())?;
         Ok(wounds.iter().map(|wound| wound_json(wound, shard, identity)).collect::<Vec<_>>())
     };

@@ -1,5 +1,6 @@
 //! Plans the nodes of `rondo dev`: names, ports, directories and cores.
 
+use rondo_storage::Keyring;
 use std::fs::{self, DirBuilder, Permissions, TryLockError};
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
@@ -229,7 +230,7 @@ impl Plan {
 impl PlannedNode {
     /// It has given its keys to the others and is no member any more.
     pub(super) fn has_left(&self) -> bool {
-        rondo_shards::has_left(&self.data, &self.name)
+        rondo_shards::has_left(&self.data, &Keyring::PLAIN, &self.name)
     }
 
     /// Where it takes orders. Its socket, if there is one: that asks for no login when the cluster has users.

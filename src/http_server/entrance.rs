@@ -3,6 +3,7 @@
 //! Before the node serves, its data directory tells who the users are. A node that belongs to no cluster yet has none: it is open without a
 //! cluster key, and closed with one.
 
+use rondo_storage::Keyring;
 use std::fmt;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -56,7 +57,7 @@ pub(crate) struct HttpEntrance {
     data: PathBuf,
     /// Clients without a login are let in from other machines, too, if the cluster lets any in.
     is_open: bool,
-    has_cluster_key: bool,
+    keyring: Keyring,
     stored: Mutex<Option<(Instant, Arc<Access>)>>,
     refused: RefusedLogins,
 }
@@ -93,7 +94,7 @@ pub(crate) fn status_of(error: LoginError) -> (StatusCode, String) {
 
 impl HttpEntrance {
     pub(crate) fn new(lifecycle: Arc<Lifecycle>, names: OwnNames, node: &NodeConfig) -> HttpEntrance {
-        let NodeConfig { certificate, anonymous_clients, data, is_open, cluster_keys, .. } = node;
+        let NodeConfig { certificate, anonymous_clients, data, is_open, .. } = node;
         HttpEntrance {
             names,
             certificate: Arc::clone(certificate),
@@ -101,7 +102,7 @@ impl HttpEntrance {
             lifecycle,
             data: data.clone(),
             is_open: *is_open,
-            has_cluster_key: cluster_keys.is_some(),
+            keyring: node.keyring(),
             stored: Mutex::default(),
             refused: RefusedLogins::default(),
         }
@@ -183,8 +184,8 @@ impl HttpEntrance {
         {
             return Arc::clone(access);
         }
-        let of_new_cluster = || if self.has_cluster_key { Access::closed() } else { Access::default() };
-        let access = Arc::new(stored_access(&self.data).unwrap_or_else(of_new_cluster));
+        let of_new_cluster = || if self.keyring.encrypts() { Access::closed() } else { Access::default() };
+        let access = Arc::new(stored_access(&self.data, &self.keyring).unwrap_or_else(of_new_cluster));
         *stored = Some((Instant::now(), Arc::clone(&access)));
         access
     }
@@ -245,7 +246,7 @@ pub(crate) mod tests {
         let data = tempfile::tempdir().expect("a directory");
         if let Some(access) = access {
             let kept = DurableState::new(1, "n1", topology(Vec::new(), access)).encode();
-            write_topology(data.path(), &kept).expect("written");
+            write_topology(data.path(), &Keyring::PLAIN, &kept).expect("written");
         }
         let entrance = HttpEntrance {
             names: OwnNames(Vec::new()),
@@ -254,7 +255,7 @@ pub(crate) mod tests {
             lifecycle: Arc::new(Lifecycle::starting()),
             data: data.path().to_owned(),
             is_open: false,
-            has_cluster_key: false,
+            keyring: Keyring::PLAIN,
             stored: Mutex::default(),
             refused: RefusedLogins::default(),
         };

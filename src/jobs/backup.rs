@@ -65,7 +65,8 @@ pub(super) fn plan(lifecycle: &Lifecycle, order: BackupOrder, common: Option<Str
         return Err(NotBegun::bad(format!("there is no keyspace {keyspace:?}")));
     }
     let cluster_id = u128::from(status.view.cluster_id);
-    let repository = Repository::create(&to, cluster_id).map_err(NotBegun::bad)?;
+    let keyring = lifecycle.with_node(|node| node.keyring().clone()).ok_or(NotBegun::NotServing)?;
+    let repository = Repository::create(&to, &keyring, cluster_id).map_err(NotBegun::bad)?;
     let millis = unix_millis();
     let manifest = BackupManifest {
         id: backup_id(millis, &status.name),
@@ -179,8 +180,9 @@ fn look(lifecycle: &Lifecycle, plan: &mut Plan, job: &Job) -> Result<Vec<Store>,
         if starts.len() < plan.lineages.len() {
             return Err(BackupError::Cut);
         }
-        let snapshot =
-            |start: JobStart| ShardSnapshot::take(start.shard.0, &start.directory).map(|taken| (start, taken));
+        let snapshot = |start: JobStart| {
+            ShardSnapshot::take(start.shard.0, &start.directory, plan.repository.keyring()).map(|taken| (start, taken))
+        };
         let shards = starts.into_iter().map(snapshot).collect::<Result<_, _>>()?;
         let after = view()?;
         if before.epoch == after.epoch {
@@ -205,7 +207,7 @@ fn copy(plan: &Plan, partial: &Partial, shards: Vec<Store>, job: &Job) -> Result
         let parent = plan.parent.as_ref().map(|parent| &parent.shards[usize::from(shard)]);
         let after = parent.map_or(0, |part| part.upto);
         let part = ShardPart { shard, lineage, upto: upto.0, after, hlc_bound, runs: Vec::new(), wounds };
-        let copied = copy_shard(&snapshot, part, &prefix, parents.as_ref(), partial.path(), progress, &job.stop);
+        let copied = copy_shard(&snapshot, part, &prefix, parents.as_ref(), partial, progress, &job.stop);
         copied.inspect_err(|_| job.stop.store(true, Ordering::Release))
     });
     // An error that came first may have cut the others short: it is the one to tell.

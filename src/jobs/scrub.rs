@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 
 use rondo_shards::JobStart;
-use rondo_storage::Identity;
 use rondo_storage::scrub::{Scrubbed, check_shard_files, check_shard_log, check_shard_store, rest_times};
+use rondo_storage::{Identity, Keyring};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
@@ -25,6 +25,7 @@ pub(super) struct Plan {
     rest_times: u32,
     shards: usize,
     data: PathBuf,
+    keyring: Keyring,
 }
 
 /// Checks the order.
@@ -33,9 +34,9 @@ pub(super) fn plan(lifecycle: &Lifecycle, order: ScrubOrder) -> Result<Plan, Not
     if !(1..=100).contains(&share) {
         return Err(NotBegun::Bad(format!("a share of {share} percent; say 1 to 100")));
     }
-    let seen = lifecycle.with_node(|node| (node.lineages().len(), node.data().to_owned()));
-    let (shards, data) = seen.ok_or(NotBegun::NotServing)?;
-    Ok(Plan { rest_times: rest_times(share), shards, data })
+    let seen = lifecycle.with_node(|node| (node.lineages().len(), node.data().to_owned(), node.keyring().clone()));
+    let (shards, data, keyring) = seen.ok_or(NotBegun::NotServing)?;
+    Ok(Plan { rest_times: rest_times(share), shards, data, keyring })
 }
 
 /// Scrubs. After a checkpoint, so that the log holds little that the stores do not.
@@ -44,12 +45,12 @@ pub(super) fn run(lifecycle: &Lifecycle, plan: Plan, job: &Job) -> Ended {
     check_identity(&plan, &mut found);
     let of_shards = on_each_shard(job, after_checkpoint(lifecycle, job), |start, progress| {
         let JobStart { shard, directory, wounds, .. } = start;
-        let mut found = check_shard_store(&directory, &wounds, plan.rest_times, progress, &job.stop);
+        let mut found = check_shard_store(&directory, &plan.keyring, &wounds, plan.rest_times, progress, &job.stop);
         if !found.wounds.is_empty() {
             lifecycle.with_node(|node| node.add_wounds(shard, found.wounds.clone()));
         }
-        found.add(check_shard_files(&directory));
-        let of_log = check_shard_log(&directory, plan.rest_times, &job.stop);
+        found.add(check_shard_files(&directory, &plan.keyring));
+        let of_log = check_shard_log(&directory, &plan.keyring, plan.rest_times, &job.stop);
         if of_log.damaged > 0 {
             // Its records are still in memory: a checkpoint carries them into the store, and the segment goes.
             after_checkpoint(lifecycle, job);

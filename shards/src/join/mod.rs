@@ -53,7 +53,7 @@ pub(crate) fn enter(
     orders: &Receiver<FoundingOrder>,
 ) -> Result<Entered, StartError> {
     let disk = disk_number(&config.data, draw())?;
-    let tls = NodeTls::open(&config.data)?;
+    let tls = NodeTls::open(&config.data, &config.keyring())?;
     let member = |peer_addr| {
         let (name, rack) = (config.name.clone(), config.rack.clone());
         Member { name, disk, rack, peer_addr, weight: 1, since: 0, key: Some(tls.key) }

@@ -80,6 +80,7 @@ fn open_shard(
         engine: config.engine,
         cache_bytes: config.store_cache_bytes as u64,
         filter_bytes: config.filter_bytes,
+        keyring: config.keyring(),
     };
     let rondo_storage::OpenShard { recovered, sorted } =
         rondo_storage::open_shard(path, &store, options).map_err(|error| StartError::store(shard, &error))?;
@@ -87,7 +88,7 @@ fn open_shard(
     let core = core_of(config, shard.0.into());
     let store_thread = StoreThread::spawn(format!("store-{}", shard.0), sorted, core);
     let store_thread = store_thread.map_err(StartError::Thread)?;
-    let maintenance = Maintenance::new(path.to_owned());
+    let maintenance = Maintenance::new(path.to_owned(), config.keyring());
     Ok(OpenShard { recovered, store_thread, maintenance, repair: config.repair })
 }
 

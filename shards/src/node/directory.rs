@@ -88,5 +88,6 @@ fn options(config: &NodeConfig, cluster_id: u64) -> NodeDirOptions {
         engine: config.engine,
         vnode_bits: config.vnode_bits.get(),
         unix_seconds: unix_time().as_secs(),
+        keyring: config.keyring(),
     }
 }

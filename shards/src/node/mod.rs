@@ -28,7 +28,7 @@ use rondo_protocol::causality::{ActorId, Incarnation};
 use rondo_protocol::hot_keys::Hottest;
 use rondo_protocol::node::ShardIndex;
 use rondo_protocol::topology::DurableState;
-use rondo_storage::{DiskCondition, NodeDir, Wound, write_topology};
+use rondo_storage::{DiskCondition, Keyring, NodeDir, Wound, write_topology};
 
 use crate::config::NodeConfig;
 use crate::join::FoundingOrder;
@@ -138,7 +138,7 @@ impl Node {
             );
         }
         let view = topology.view(own.id()).map_err(|error| contradiction(error.to_string()))?;
-        write_topology(directory.path(), &durable_state.encode())?;
+        write_topology(directory.path(), directory.keyring(), &durable_state.encode())?;
         // The sender may have given up waiting.
         order.into_iter().for_each(|order| drop(order.try_send(Ok(topology.clone()))));
         if on_step(StartStep::Recovering).is_break() {
@@ -164,7 +164,8 @@ impl Node {
         let _hold_watch = hold_watch.map_err(StartError::Thread)?;
         let outlook = Arc::new(Outlook::new(view, Arc::clone(&config.certificate)));
         let (tasks, wanted) = flume::unbounded();
-        let (data, shared, ways) = (directory.path().to_owned(), Arc::clone(&outlook), mesh.again());
+        let (data, shared, ways) =
+            ((directory.path().to_owned(), config.keyring()), Arc::clone(&outlook), mesh.again());
         let node = (local.node, durable_state.disk, durable_state.replaces);
         let keep = move || topology::keep(data, node, shared, ways, &wanted);
         thread::Builder::new().name("topology".to_owned()).spawn(keep).map_err(StartError::Thread)?;
@@ -223,6 +224,11 @@ impl Node {
     /// The data directory, with symbolic links resolved.
     pub fn data(&self) -> &Path {
         self.directory.path()
+    }
+
+    /// The keys for the files of this node, and for its backups.
+    pub fn keyring(&self) -> &Keyring {
+        self.directory.keyring()
     }
 
     /// Gives each shard a job for its store thread. A shard drops it if it has no room within [`crate::limits::TELL_LIMIT`] or ends first.
@@ -322,7 +328,8 @@ impl Node {
         for ((open, inbox), index) in open.into_iter().zip(inboxes).zip(0..) {
             let shard = ShardIndex(index);
             let directory = self.directory.shard_path(index);
-            let disk = ThreadDisk::start(&directory, &format!("disk-{index}")).map_err(StartError::Thread)?;
+            let disk = ThreadDisk::start(&directory, self.keyring().clone(), &format!("disk-{index}"))
+                .map_err(StartError::Thread)?;
             let reactor = ReactorParts {
                 index: shard,
                 local: Arc::clone(&self.local),

@@ -16,7 +16,7 @@ use rondo_protocol::limits::AGREE_WITHIN;
 use rondo_protocol::node::NodeId;
 use rondo_protocol::topology::{Change, DurableState, Member, Topology, Undecided};
 use rondo_protocol::view::ClusterView;
-use rondo_storage::{Identity, read_topology, write_topology};
+use rondo_storage::{Identity, Keyring, read_topology, write_topology};
 
 use crate::config::NodeConfig;
 use crate::join::{self, Entered, FoundingOrder};
@@ -49,14 +49,14 @@ pub(crate) struct Outlook {
 pub(crate) type ChangeOutcome = Result<u64, Undecided>;
 
 /// True if the node of this data directory was removed from its cluster.
-pub fn has_left(data: &Path, name: &str) -> bool {
-    let kept = read_topology(data).ok().flatten().and_then(|bytes| DurableState::decode(&bytes).ok());
+pub fn has_left(data: &Path, keyring: &Keyring, name: &str) -> bool {
+    let kept = read_topology(data, keyring).ok().flatten().and_then(|bytes| DurableState::decode(&bytes).ok());
     kept.is_some_and(|durable_state| durable_state.topology.is_over_for(NodeId::of_name(name), durable_state.disk))
 }
 
 /// The users of the cluster of this data directory, before its node has started. `None` if it belongs to none yet.
-pub fn stored_access(data: &Path) -> Option<Access> {
-    let kept = DurableState::decode(&read_topology(data).ok()??).ok()?;
+pub fn stored_access(data: &Path, keyring: &Keyring) -> Option<Access> {
+    let kept = DurableState::decode(&read_topology(data, keyring).ok()??).ok()?;
     Some(kept.topology.access)
 }
 
@@ -77,14 +77,14 @@ pub(crate) fn find(
     on_step: OnStep<'_>,
     orders: &Receiver<FoundingOrder>,
 ) -> Result<StartTopology, StartError> {
-    let kept = read_topology(&config.data)?.map(|bytes| DurableState::decode(&bytes)).transpose();
+    let kept = read_topology(&config.data, &config.keyring())?.map(|bytes| DurableState::decode(&bytes)).transpose();
     let senseless = |error| format!("the file topology in the data directory makes no sense: {error}");
     let kept = kept.map_err(|error| contradiction(senseless(error)))?;
     let is_kept = kept.is_some();
     let (durable_state, order) = match kept {
         Some(kept) if kept.has_successor(&config.name) => return Err(superseded(&config.name)),
         Some(kept) if Identity::is_copy(&config.data)? => {
-            let tls = NodeTls::open(&config.data)?;
+            let tls = NodeTls::open(&config.data, &config.keyring())?;
             let copy = DurableState::of_copy(kept.clone(), join::draw(), &config.name, kept.topology.clone());
             let (disk, known) = (copy.disk, copy.topology);
             let topology = join::rejoin_with_new_disk(config, (disk, kept.disk), known, &tls, on_step)?;
@@ -97,7 +97,7 @@ pub(crate) fn find(
             }
             let durable_state = DurableState::of_copy(kept, disk, &config.name, topology);
             // Must happen before the directory is marked as this node's own.
-            write_topology(&config.data, &durable_state.encode())?;
+            write_topology(&config.data, &config.keyring(), &durable_state.encode())?;
             (durable_state, None)
         }
         Some(kept) => (kept, None),
@@ -127,7 +127,7 @@ pub(crate) fn find(
     config.vnode_bits = topology.vnode_bits;
     config.keyspaces.clone_from(&topology.keyspaces);
     let is_founder = topology.named(&config.name).is_some_and(|own| own.since == 0 && own.disk == durable_state.disk);
-    let tls = NodeTls::open(&config.data)?;
+    let tls = NodeTls::open(&config.data, &config.keyring())?;
     Ok(StartTopology { is_founding: is_founder && !is_kept, durable_state, order, tls })
 }
 
@@ -179,7 +179,7 @@ impl Outlook {
 
 /// Runs the tasks of the first shard until it ends. The members know this node by the directory number `disk`, or still by `replaces`.
 pub(crate) fn keep(
-    directory: PathBuf,
+    (directory, keyring): (PathBuf, Keyring),
     (me, disk, replaces): (NodeId, u64, u64),
     outlook: Arc<Outlook>,
     mesh: Mesh,
@@ -188,7 +188,7 @@ pub(crate) fn keep(
     for task in tasks {
         match task {
             TopologyTask::Keep(durable_state) => {
-                let kept = write_topology(&directory, &durable_state.encode());
+                let kept = write_topology(&directory, &keyring, &durable_state.encode());
                 if let Err(error) = &kept {
                     tracing::error!(%error, "the topology cannot be kept; it is tried again");
                 }

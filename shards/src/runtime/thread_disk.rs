@@ -16,7 +16,7 @@ use std::thread;
 
 use flume::Sender;
 use rondo_storage::limits::PAGE_BYTES;
-use rondo_storage::{DataFile, Disk, DiskFile};
+use rondo_storage::{DataFile, Disk, DiskFile, Keyring};
 
 use super::page_buffer::{PageBuffer, Spare};
 
@@ -28,6 +28,7 @@ type Job = Box<dyn FnOnce() + Send>;
 #[derive(Clone, Debug)]
 pub(crate) struct ThreadDisk {
     root: Arc<Path>,
+    keyring: Keyring,
     jobs: Sender<Job>,
     spare: Spare,
 }
@@ -40,14 +41,14 @@ pub(crate) struct ThreadFile {
 
 impl ThreadDisk {
     /// `root` must exist; `name` is that of the thread.
-    pub(crate) fn start(root: &Path, name: &str) -> io::Result<ThreadDisk> {
+    pub(crate) fn start(root: &Path, keyring: Keyring, name: &str) -> io::Result<ThreadDisk> {
         let (jobs, waiting) = flume::bounded::<Job>(JOBS_MAX);
         let work = move || {
             super::go_before_others();
             waiting.into_iter().for_each(|job| job());
         };
         thread::Builder::new().name(name.to_owned()).spawn(work)?;
-        Ok(ThreadDisk { root: Arc::from(root), jobs, spare: Spare::default() })
+        Ok(ThreadDisk { root: Arc::from(root), keyring, jobs, spare: Spare::default() })
     }
 
     async fn at<T: Send + 'static>(
@@ -100,17 +101,19 @@ impl Disk for ThreadDisk {
     }
 
     async fn create(&self, path: &str) -> io::Result<ThreadFile> {
-        let create = |path: PathBuf| {
+        let keyring = self.keyring.clone();
+        let create = move |path: PathBuf| {
             let mut options = OpenOptions::new();
             options.create_new(true);
             // A file without a head would count as plain.
-            DataFile::begin(open_direct(&path, options)?).inspect_err(|_| drop(fs::remove_file(path)))
+            DataFile::begin(open_direct(&path, options)?, &keyring).inspect_err(|_| drop(fs::remove_file(path)))
         };
         self.open_with(path, create).await
     }
 
     async fn open(&self, path: &str) -> io::Result<ThreadFile> {
-        self.open_with(path, |path| DataFile::resume(open_direct(&path, OpenOptions::new())?)).await
+        let keyring = self.keyring.clone();
+        self.open_with(path, move |path| DataFile::resume(open_direct(&path, OpenOptions::new())?, &keyring)).await
     }
 
     async fn rename(&self, from: &str, to: &str) -> io::Result<()> {
@@ -222,7 +225,7 @@ mod tests {
     #[test]
     fn what_is_written_is_read_back_at_any_offset() -> io::Result<()> {
         let dir = tempfile::tempdir()?;
-        let disk = ThreadDisk::start(dir.path(), "disk-test")?;
+        let disk = ThreadDisk::start(dir.path(), Keyring::PLAIN, "disk-test")?;
         block_on(async {
             disk.create_dir("wal").await?;
             let file = disk.create("wal/new").await?;
@@ -245,7 +248,7 @@ mod tests {
     #[test]
     fn nothing_is_durable_in_a_file_that_was_removed() -> io::Result<()> {
         let dir = tempfile::tempdir()?;
-        let disk = ThreadDisk::start(dir.path(), "disk-test")?;
+        let disk = ThreadDisk::start(dir.path(), Keyring::PLAIN, "disk-test")?;
         block_on(async {
             let file = disk.create("log").await?;
             file.write_durable_at(page_of(&disk, 1, 1), 0).await?;
@@ -259,7 +262,7 @@ mod tests {
     #[test]
     fn a_name_that_is_taken_or_missing_is_told_from_other_trouble() -> io::Result<()> {
         let dir = tempfile::tempdir()?;
-        let disk = ThreadDisk::start(dir.path(), "disk-test")?;
+        let disk = ThreadDisk::start(dir.path(), Keyring::PLAIN, "disk-test")?;
         block_on(async {
             disk.create("a").await?.close().await?;
             assert_eq!(disk.create("a").await.expect_err("taken").kind(), io::ErrorKind::AlreadyExists);

@@ -3,6 +3,7 @@
 //! Both present their public key as it is (RFC 7250), without a certificate: the members have agreed on the keys, so nothing
 //! expires, and no clock has to be right. [`NodeKey`] is the hash of such a key.
 
+use rondo_storage::Keyring;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -42,8 +43,8 @@ pub(crate) struct NodeTls {
 
 impl NodeTls {
     /// The identity of a data directory, which gets a key if it has none.
-    pub(crate) fn open(data: &Path) -> Result<Arc<NodeTls>, StartError> {
-        let private = rondo_storage::node_key(data, draw_private_key)?;
+    pub(crate) fn open(data: &Path, keyring: &Keyring) -> Result<Arc<NodeTls>, StartError> {
+        let private = rondo_storage::node_key(data, keyring, draw_private_key)?;
         let unfit = |error| {
             let data = data.display();
             contradiction(format!("the file node-key in {data} has no private key ({error}): remove it and its copy"))

@@ -2,19 +2,20 @@
 
 use std::path::PathBuf;
 
-use rondo_storage::{ShardSizes, StoreRequest};
+use rondo_storage::{Keyring, ShardSizes, StoreRequest};
 
 use crate::shard::reactor::Reactor;
 
 #[derive(Debug)]
 pub(crate) struct Maintenance {
     directory: PathBuf,
+    keyring: Keyring,
     sizes: Option<flume::Receiver<ShardSizes>>,
 }
 
 impl Maintenance {
-    pub(crate) fn new(directory: PathBuf) -> Maintenance {
-        Maintenance { directory, sizes: None }
+    pub(crate) fn new(directory: PathBuf, keyring: Keyring) -> Maintenance {
+        Maintenance { directory, keyring, sizes: None }
     }
 }
 
@@ -23,12 +24,12 @@ impl Reactor {
     pub(crate) fn measure_files(&mut self) {
         let (answer, sizes) = flume::bounded(1);
         self.maintenance.sizes = Some(sizes);
-        let job = ShardSizes::measure(self.maintenance.directory.clone(), answer);
+        let job = ShardSizes::measure(self.maintenance.directory.clone(), self.maintenance.keyring.clone(), answer);
         drop(self.store_thread.ask(StoreRequest::Run(job)));
     }
 
     /// At each tick: passes on a finished measurement.
-    pub(crate) fn beat_maintenance(&mut self) {
+    pub(crate) fn poll_maintenance(&mut self) {
         let Some(answer) = &self.maintenance.sizes else { return };
         let sizes = match answer.try_recv() {
             Ok(sizes) => Some(sizes),

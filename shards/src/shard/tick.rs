@@ -79,7 +79,7 @@ impl Reactor {
         self.counters.stalls += u64::from(self.ticks.is_late(now));
         self.obey(self.watch.ordered());
         let look = DiskLook { room: self.space.room(), looking_for: self.space.looking_for() };
-        self.beat_maintenance();
+        self.poll_maintenance();
         self.clients.take_repeated(now).into_iter().for_each(|request| self.route(request));
         self.admit_gathered();
         self.drive(|driver, now, out| driver.tick(now, look, out));

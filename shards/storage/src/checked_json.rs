@@ -8,7 +8,7 @@
 //! The first line and the last are alike in all versions, so that another one is refused by name before anything is believed of it.
 //! Zeros may follow, up to the end of a page.
 
-use crate::disk::cluster_keys;
+use crate::cluster_keys::Keyring;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -34,8 +34,13 @@ pub(crate) enum Fault {
 
 impl CheckedJson {
     pub(crate) fn encode(self, value: &impl Serialize) -> Vec<u8> {
+        self.encode_in(&Keyring::PLAIN, value)
+    }
+
+    /// Encodes with the version for a directory whose files use `keyring`.
+    pub(crate) fn encode_in(self, keyring: &Keyring, value: &impl Serialize) -> Vec<u8> {
         let json = serde_json::to_string_pretty(value).expect("plain data always serializes");
-        let version = self.encrypted.filter(|_| cluster_keys().is_some()).unwrap_or(self.version);
+        let version = self.encrypted.filter(|_| keyring.encrypts()).unwrap_or(self.version);
         let body = format!("RONDO {} {version}\n{json}\n", self.name);
         (body.clone() + &last_line(&body)).into_bytes()
     }

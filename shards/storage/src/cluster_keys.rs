@@ -12,6 +12,7 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 /// Size of a key in bytes.
 const KEY_BYTES: usize = 32;
@@ -26,6 +27,50 @@ pub struct ClusterKey([u8; KEY_BYTES]);
 pub struct ClusterKeys {
     path: PathBuf,
     keys: Vec<ClusterKey>,
+}
+
+/// The cluster keys for the files of a directory, or none. With keys, new files are encrypted. Cheap to clone.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Keyring(Option<Arc<ClusterKeys>>);
+
+impl Keyring {
+    /// No keys: new files are plain, and encrypted files are refused.
+    pub const PLAIN: Keyring = Keyring(None);
+
+    pub fn new(keys: Option<ClusterKeys>) -> Keyring {
+        Keyring(keys.map(Arc::new))
+    }
+
+    /// Two fixed keys.
+    #[cfg(any(test, feature = "testing"))]
+    pub fn of_test() -> Keyring {
+        Keyring::of_test_keys(&[0, 100])
+    }
+
+    #[cfg(any(test, feature = "testing"))]
+    pub(crate) fn of_test_keys(first_bytes: &[u8]) -> Keyring {
+        let keys = first_bytes.iter().copied().map(ClusterKey::of_test).collect();
+        Keyring::new(Some(ClusterKeys { path: PathBuf::from("test.key"), keys }))
+    }
+
+    pub fn keys(&self) -> Option<&ClusterKeys> {
+        self.0.as_deref()
+    }
+
+    /// True if new files are encrypted.
+    pub fn encrypts(&self) -> bool {
+        self.0.is_some()
+    }
+
+    /// The key for new files.
+    pub(crate) fn first(&self) -> Option<&ClusterKey> {
+        self.keys().map(ClusterKeys::first)
+    }
+
+    /// The keys that may open an existing file.
+    pub(crate) fn all(&self) -> &[ClusterKey] {
+        self.keys().map_or(&[], ClusterKeys::all)
+    }
 }
 
 /// Why a key file is refused. No variant contains any part of a key.
@@ -78,11 +123,6 @@ impl ClusterKeys {
             }
         }
         if keys.is_empty() { Err(KeyFileError::Empty { path }) } else { Ok(ClusterKeys { path, keys }) }
-    }
-
-    #[cfg(any(test, feature = "testing"))]
-    pub(crate) fn of_test() -> ClusterKeys {
-        ClusterKeys { path: PathBuf::from("test.key"), keys: [0, 100].map(ClusterKey::of_test).to_vec() }
     }
 
     /// The file that they were read from.

@@ -52,8 +52,8 @@ pub mod wal;
 mod wounds;
 
 pub use checkpoint::{finish_checkpoint, seal_log, write_checkpoint};
-pub use cluster_keys::{ClusterKey, ClusterKeys, KeyFileError};
-pub use disk::{DataFile, Disk, DiskFile, DiskSpace, MissingKey, StdDisk, cluster_keys, encrypt_files, run_ready};
+pub use cluster_keys::{ClusterKey, ClusterKeys, KeyFileError, Keyring};
+pub use disk::{DataFile, Disk, DiskFile, DiskSpace, MissingKey, StdDisk, run_ready};
 pub use disk_health::{Attempt, DiskCondition, DiskHealth, DiskReport, Room, Takes};
 pub use error::{DirectoryError, DiskTrouble, StorageError, may_pass};
 pub use filter::KeyFilter;

@@ -5,6 +5,7 @@
 //! the valid one with the higher number.
 
 use crate::checked_json::{CheckedJson, Fault};
+use crate::cluster_keys::Keyring;
 use crate::disk::{Disk, DiskFile};
 use crate::error::{DiskTrouble, StorageError, is_unreadable};
 use crate::limits::{MIRRORED_BYTES_MAX, PAGE_BYTES};
@@ -76,20 +77,22 @@ impl MirroredFile {
 
     /// Replaces both files durably. After an error the old or the new value is in force.
     pub(crate) async fn write<D: Disk>(self, disk: &D, value: &impl Serialize) -> Result<(), StorageError> {
-        self.write_each(disk, |_| value).await
+        self.write_each(disk, &Keyring::PLAIN, |_| value).await
     }
 
-    /// The same with a value that depends on the file that it is written into.
+    /// The same with a value that depends on the file that it is written into. `keyring` selects the format version only.
     pub(crate) async fn write_each<D: Disk, T: Serialize>(
         self,
         disk: &D,
+        keyring: &Keyring,
         value_for: impl Fn(&D::File) -> T,
     ) -> Result<(), StorageError> {
         // Where neither can be read any number will do.
         let before = self.read::<D, IgnoredAny>(disk).await.map_or(0, |choice| choice.sequence);
         let growth_bytes = self.growth_bytes.unwrap_or(0);
         let content_for = |file: &D::File| {
-            let mut bytes = self.format.encode(&Numbered { sequence: before + 1, content: value_for(file) });
+            let mut bytes =
+                self.format.encode_in(keyring, &Numbered { sequence: before + 1, content: value_for(file) });
             bytes.resize((bytes.len() + growth_bytes).next_multiple_of(PAGE_BYTES), 0);
             let mut buffer = disk.buffer(bytes.len());
             buffer.copy_from_slice(&bytes);

@@ -8,6 +8,7 @@
 //! decided in [`crate::recovery`].
 
 use crate::checkpoint::write_checkpoint;
+use crate::cluster_keys::Keyring;
 use crate::disk::{StdDisk, run_ready};
 use crate::error::StorageError;
 use crate::manifest::Manifest;
@@ -32,26 +33,31 @@ pub struct OpenShard {
 /// Damage is no error: what it cost stands in the report and among the shard's wounds. A disk without room, or one that
 /// refuses, is one; so is a directory of another shard or version, which is left as it is.
 pub fn open_shard(path: &Path, store: &StoreConfig, options: RecoverOptions) -> Result<OpenShard, StorageError> {
-    let (disk, mut sorted) = (open_disk(path)?, open_store(path, store)?);
+    let (disk, mut sorted) = (open_disk(path, &store.keyring)?, open_store(path, store)?);
     let recovered = run_ready(recover(&disk, &mut *sorted, options))?;
     Ok(OpenShard { recovered, sorted })
 }
 
-pub(crate) fn open_disk(path: &Path) -> Result<StdDisk, StorageError> {
-    StdDisk::open(path).map_err(StorageError::io("open", &path.display().to_string()))
+pub(crate) fn open_disk(path: &Path, keyring: &Keyring) -> Result<StdDisk, StorageError> {
+    StdDisk::open(path, keyring).map_err(StorageError::io("open", &path.display().to_string()))
 }
 
 /// The runs of a shard that nobody has open, without an index.
-pub(crate) fn open_runs(shard_path: &Path) -> Result<RunStore, StorageError> {
+pub(crate) fn open_runs(shard_path: &Path, keyring: &Keyring) -> Result<RunStore, StorageError> {
     let path = shard_path.join(STORE_DIR);
-    RunStore::on(open_disk(&path)?).map_err(StorageError::io("open", &path.display().to_string()))
+    RunStore::on(open_disk(&path, keyring)?).map_err(StorageError::io("open", &path.display().to_string()))
 }
 
 /// Makes a shard of the runs that were put into its directory, durably.
-pub(crate) fn found_shard(path: &Path, manifest: Manifest, wounds: &Wounds) -> Result<(), StorageError> {
+pub(crate) fn found_shard(
+    path: &Path,
+    keyring: &Keyring,
+    manifest: Manifest,
+    wounds: &Wounds,
+) -> Result<(), StorageError> {
     // If no run says how far the store goes, an empty one does.
-    write_checkpoint(&mut open_runs(path)?, &FrozenTable::of_nothing(manifest.upto))?;
-    let (disk, is_wounded) = (open_disk(path)?, !wounds.is_empty());
+    write_checkpoint(&mut open_runs(path, keyring)?, &FrozenTable::of_nothing(manifest.upto))?;
+    let (disk, is_wounded) = (open_disk(path, keyring)?, !wounds.is_empty());
     if is_wounded {
         run_ready(wounds.write(&disk))?;
     }

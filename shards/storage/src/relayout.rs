@@ -11,6 +11,7 @@
 //! of the two in force and the other a leftover, which the next start removes.
 
 use crate::checkpoint::write_checkpoint;
+use crate::cluster_keys::Keyring;
 use crate::disk::{Disk, run_ready};
 use crate::error::{DirectoryError, StorageError};
 use crate::limits::{StoreLimits, WalLimits};
@@ -128,7 +129,8 @@ fn build(
         let share = Share::of_shard(directory.identity().vnode_bits, shard, shards);
         // A lineage for each shard.
         let manifest = Manifest::new(shard, options.salt.wrapping_add(u64::from(shard) << 48), Lsn(0));
-        link(&sources, share, &directory.shard_path_in(next, shard), manifest).map_err(failed(shard, "new"))?;
+        link(&sources, share, &directory.shard_path_in(next, shard), directory.keyring(), manifest)
+            .map_err(failed(shard, "new"))?;
     }
     step()?;
     Ok(sources.iter().any(|source| source.has_lost))
@@ -150,7 +152,7 @@ impl Source {
         let (path, vnode_bits) = (directory.shard_path(shard), directory.identity().vnode_bits);
         let RelayoutOptions { salt, unix_seconds, limits: store, wal, .. } = *options;
         let options = RecoverOptions { shard, salt, unix_seconds, vnode_bits, lacks_nothing: false, store, wal };
-        let (disk, mut sorted) = (open_disk(&path)?, open_runs(&path)?);
+        let (disk, mut sorted) = (open_disk(&path, directory.keyring())?, open_runs(&path, directory.keyring())?);
         let mut recovered = run_ready(recover(&disk, &mut sorted, options))?;
         if let Some(table) = recovered.store.freeze() {
             write_checkpoint(&mut sorted, &table)?;
@@ -168,11 +170,17 @@ impl Source {
 }
 
 /// Makes the shard in `path`, which has `share`, of links to the runs of the old ones.
-fn link(sources: &[Source], share: Share, path: &Path, manifest: Manifest) -> Result<(), StorageError> {
+fn link(
+    sources: &[Source],
+    share: Share,
+    path: &Path,
+    keyring: &Keyring,
+    manifest: Manifest,
+) -> Result<(), StorageError> {
     let upto = sources.iter().map(|source| source.upto).max().unwrap_or_default();
     let hlc_bound = sources.iter().map(|source| source.hlc_bound).max().unwrap_or(0);
     let (store, mut wounds, mut place) = (path.join(STORE_DIR), Wounds::default(), 0);
-    let disk = open_disk(&store)?;
+    let disk = open_disk(&store, keyring)?;
     for source in sources {
         let Some(common) = source.share.and(&share) else { continue };
         for run in &source.runs {
@@ -196,7 +204,7 @@ fn link(sources: &[Source], share: Share, path: &Path, manifest: Manifest) -> Re
     }
     let failed = |error: io::Error| StorageError::io("sync", &store.display().to_string())(error);
     run_ready(disk.sync_dir("")).map_err(failed)?;
-    found_shard(path, Manifest { upto, end: upto, hlc_bound, ..manifest }, &wounds)
+    found_shard(path, keyring, Manifest { upto, end: upto, hlc_bound, ..manifest }, &wounds)
 }
 
 /// What a wound means for these vnodes. How many keys are missing is known only of one that lies in a single vnode.

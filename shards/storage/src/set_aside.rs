@@ -73,7 +73,7 @@ mod tests {
     #[test]
     fn what_is_set_aside_says_what_it_was_when_and_why() {
         let dir = tempfile::tempdir().expect("a directory");
-        let disk = StdDisk::open(dir.path()).expect("a disk");
+        let disk = StdDisk::open(dir.path(), &crate::Keyring::PLAIN).expect("a disk");
         std::fs::create_dir(dir.path().join("wal")).expect("wal");
         for _ in 0..2 {
             std::fs::write(dir.path().join("wal/1.log"), "rot").expect("a file");

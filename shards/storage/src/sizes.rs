@@ -2,6 +2,7 @@
 //!
 //! Asked of the store thread as a job, because files have to be looked at: never on an executor.
 
+use crate::cluster_keys::Keyring;
 use crate::limits::DIRECTORY_FILES_MAX;
 use crate::node_dir::unencrypted_bytes;
 use crate::set_aside::{directories_of, is_set_aside};
@@ -29,14 +30,14 @@ pub struct ShardSizes {
 
 impl ShardSizes {
     /// Measures the shard in the directory `shard`, and tells `answer`. If that closes without a word, the job was cancelled.
-    pub fn measure(shard: PathBuf, answer: flume::Sender<ShardSizes>) -> StoreJob {
+    pub fn measure(shard: PathBuf, keyring: Keyring, answer: flume::Sender<ShardSizes>) -> StoreJob {
         StoreJob::new(move |store| {
             let mut files_left = DIRECTORY_FILES_MAX;
             let sizes = ShardSizes {
                 store: store.sizes(),
                 log_disk_bytes: bytes_of(&shard.join(WAL_DIR), &mut files_left),
                 set_aside_bytes: set_aside_in(&shard, &mut files_left),
-                unencrypted_bytes: unencrypted_bytes(&shard),
+                unencrypted_bytes: unencrypted_bytes(&shard, &keyring),
             };
             // Nobody may be waiting any more.
             let _ = answer.try_send(sizes);
@@ -82,7 +83,7 @@ mod tests {
         write("wal/0001.log", 2 << 20);
         write("wal/0002.log.damaged-8-rot", 1 << 20);
         let (answer, answers) = flume::bounded(1);
-        ShardSizes::measure(dir.path().to_owned(), answer).perform(&mut MemorySortedStore::new());
+        ShardSizes::measure(dir.path().to_owned(), Keyring::PLAIN, answer).perform(&mut MemorySortedStore::new());
         let sizes = answers.recv().expect("told");
         let mib = |bytes: u64| (bytes as f64 / f64::from(1 << 20)).round();
         assert_eq!((mib(sizes.log_disk_bytes), mib(sizes.set_aside_bytes)), (3.0, 2.0));

@@ -1,5 +1,6 @@
 //! Backups: what comes out is what went in, and whatever is wrong with the files is said.
 
+use crate::keyring;
 use bytes::Bytes;
 use core::ops::ControlFlow;
 use proptest::prelude::*;
@@ -52,7 +53,8 @@ impl Node {
     fn new() -> Node {
         let home =
             tempfile::Builder::new().permissions(fs::Permissions::from_mode(0o700)).tempdir().expect("a directory");
-        let repository = Repository::create(&home.path().join("backups"), CLUSTER).expect("an empty directory");
+        let repository =
+            Repository::create(&home.path().join("backups"), &keyring(), CLUSTER).expect("an empty directory");
         Node { home, repository, contents: Contents::new(), lsn: 0, made: Vec::new() }
     }
 
@@ -68,7 +70,7 @@ impl Node {
             newest.insert(key(n), (self.lsn, Bytes::from(object)));
         }
         for shard in 0..SHARDS {
-            let disk = StdDisk::open(self.shard(shard).join(STORE_DIR)).expect("a disk");
+            let disk = StdDisk::open(self.shard(shard).join(STORE_DIR), &keyring()).expect("a disk");
             let mut store = RunStore::on(disk).expect("a store");
             let own = newest.iter().filter(|((token, _), _)| (token >> 126) as u16 % SHARDS == shard);
             let entries = own.map(|((token, routed), (lsn, object))| {
@@ -94,7 +96,7 @@ impl Node {
             let (upto, wounds) = (self.lsn, wounds.to_vec().into());
             let part = ShardPart { shard, lineage: 9, upto, after, hlc_bound: 44, runs: Vec::new(), wounds };
             let progress = JobProgress::default();
-            let (from, to) = (ShardSnapshot::take(shard, &self.shard(shard)).expect("readable"), partial.path());
+            let (from, to) = (ShardSnapshot::take(shard, &self.shard(shard), &keyring()).expect("readable"), &partial);
             copy_shard(&from, part, b"\x01\0k", chain.as_ref(), to, &progress, &false.into()).expect("copied")
         };
         let manifest = BackupManifest {
@@ -295,12 +297,13 @@ fn a_manifest_that_was_changed_or_is_of_another_version_is_refused_by_name() {
 fn a_directory_of_something_else_or_of_another_cluster_is_refused_and_left_alone() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     fs::write(directory.path().join("thesis.txt"), "dear").expect("writable");
-    let refused = Repository::create(directory.path(), CLUSTER).expect_err("foreign");
+    let refused = Repository::create(directory.path(), &keyring(), CLUSTER).expect_err("foreign");
     assert!(refused.to_string().contains("thesis.txt"), "{refused}");
-    let refused = Repository::open(directory.path()).expect_err("foreign");
+    let refused = Repository::open(directory.path(), &keyring()).expect_err("foreign");
     assert!(refused.to_string().contains("is no backup directory of rondo"), "{refused}");
     assert_eq!(fs::read_dir(directory.path()).expect("readable").count(), 1);
-    let refused = Repository::create(Node::new().repository.path(), CLUSTER + 1).expect_err("another cluster's");
+    let refused =
+        Repository::create(Node::new().repository.path(), &keyring(), CLUSTER + 1).expect_err("another cluster's");
     assert!(refused.to_string().contains(&format!("belongs to cluster {CLUSTER:032x}")), "{refused}");
 }
 
@@ -353,7 +356,7 @@ fn contents_of(directory: &NodeDir, engine: Engine) -> BTreeMap<(u128, Vec<u8>),
             store: StoreLimits::default(),
             wal: WalLimits { segment_bytes: 64 * 1024, reserve_bytes: 0 },
         };
-        let store = StoreConfig { engine, cache_bytes: 1 << 20, filter_bytes: 1 << 20 };
+        let store = StoreConfig { engine, cache_bytes: 1 << 20, filter_bytes: 1 << 20, keyring: keyring() };
         let open = open_shard(&directory.shard_path(shard), &store, options).expect("it opens");
         let wounds = open.recovered.store.wounds();
         assert_eq!(open.recovered.store.hlc_bound(), 44);
@@ -386,6 +389,7 @@ fn a_data_directory_made_of_a_chain_has_all_of_it_with_any_engine_and_any_number
             engine: Engine::Sled,
             vnode_bits: BITS,
             unix_seconds: 7,
+            keyring: keyring(),
         };
         let mut directory = NodeDir::open(&node.home.path().join(name), &options).expect("new");
         directory.create_shard_dirs(1, SHARDS).expect("made");

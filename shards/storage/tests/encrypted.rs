@@ -1,5 +1,4 @@
-//! The suites of recovery, power cuts and relayout once more, on encrypted files: `rondo_storage::testing` names a cluster key for this
-//! program.
+//! The suites of recovery, power cuts and relayout once more, on encrypted files.
 
 mod crash_states;
 #[expect(dead_code, reason = "the other suites use the rest")]
@@ -15,14 +14,21 @@ mod runs;
 mod sorted_store_crash;
 mod support;
 
-use rondo_storage::cluster_keys;
+use rondo_storage::Keyring;
 use support::Dice;
 use support::life::{Life, power_cuts};
 use support::traced::TracedDisk;
 
+/// The keys for all files that the suites create.
+fn keyring() -> Keyring {
+    Keyring::of_test()
+}
+
 #[test]
 fn the_files_of_these_suites_are_encrypted() {
-    assert!(cluster_keys().is_some());
+    let life = Life::begin();
+    let files = life.disk.files();
+    assert!(!files.is_empty() && files.values().all(|bytes| bytes.starts_with(b"RONDOENC")));
 }
 
 /// A start with another first line in the file of the cluster keys wraps the keys of all files again.
@@ -34,7 +40,8 @@ fn no_power_cut_while_keys_are_wrapped_again_loses_a_file() {
     let (before, mut dice) = (life.disk.files(), Dice(1));
     let contents = |disk: &TracedDisk| disk.paths().iter().map(|path| disk.content(path)).collect::<Vec<_>>();
     let (disk, expected) = (TracedDisk::with(&before), contents(&life.disk));
-    let key = &cluster_keys().expect("they are encrypted").all()[1];
+    let keyring = keyring();
+    let key = &keyring.keys().expect("they are encrypted").all()[1];
     disk.paths().iter().for_each(|path| disk.wrap_again(path, key));
     assert!(disk.files().iter().all(|(path, bytes)| before[path] != *bytes), "each has another head");
     for (at, cut) in power_cuts(&before, &disk.trace()) {

@@ -25,3 +25,10 @@ mod std_disk;
 mod store_worker;
 #[expect(dead_code, reason = "the encrypted suites use the rest")]
 mod support;
+
+use rondo_storage::Keyring;
+
+/// The keys for all files that the suites create. `encrypted.rs` runs some of the suites with others.
+fn keyring() -> Keyring {
+    Keyring::PLAIN
+}

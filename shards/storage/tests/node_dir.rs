@@ -1,5 +1,6 @@
 //! A data directory belongs to one node, and says so when somebody else comes.
 
+use crate::keyring;
 use rondo_storage::{Engine, HoldState, Identity, NodeDir, NodeDirOptions, read_topology, write_topology};
 use std::fs;
 use std::os::unix::fs::{PermissionsExt, symlink};
@@ -21,6 +22,7 @@ fn options() -> NodeDirOptions {
         engine: Engine::Sled,
         vnode_bits: 10,
         unix_seconds: 1000,
+        keyring: keyring(),
     }
 }
 
@@ -40,7 +42,7 @@ fn refusal(path: &Path, options: &NodeDirOptions) -> String {
 }
 
 fn refusal_of_tool(path: &Path) -> String {
-    NodeDir::open_for_tool(path, 0).expect_err("refused").to_string()
+    NodeDir::open_for_tool(path, &keyring(), 0).expect_err("refused").to_string()
 }
 
 fn incarnation(path: &Path, options: &NodeDirOptions) -> u32 {
@@ -144,16 +146,16 @@ fn strangers_are_refused_by_name_with_the_remedy() {
 #[test]
 fn a_tool_keeps_the_identity_and_the_clean_mark_only_as_long_as_nothing_was_lost() {
     let dir = used();
-    NodeDir::open_for_tool(dir.path(), 2000).expect("held").close_as_found(false).expect("closed");
+    NodeDir::open_for_tool(dir.path(), &keyring(), 2000).expect("held").close_as_found(false).expect("closed");
     assert_eq!(incarnation(dir.path(), &at(2000)), 1000, "nothing happened");
-    NodeDir::open_for_tool(dir.path(), 3000).expect("held").close_as_found(false).expect("closed");
+    NodeDir::open_for_tool(dir.path(), &keyring(), 3000).expect("held").close_as_found(false).expect("closed");
     assert_eq!(incarnation(dir.path(), &at(4000)), 4000, "the mark was not set before either");
 
     let dir = used();
-    drop(NodeDir::open_for_tool(dir.path(), 2000).expect("held"));
+    drop(NodeDir::open_for_tool(dir.path(), &keyring(), 2000).expect("held"));
     assert_eq!(incarnation(dir.path(), &at(2000)), 2000, "the tool was killed");
     let dir = used();
-    NodeDir::open_for_tool(dir.path(), 2000).expect("held").close_as_found(true).expect("closed");
+    NodeDir::open_for_tool(dir.path(), &keyring(), 2000).expect("held").close_as_found(true).expect("closed");
     assert_eq!(incarnation(dir.path(), &at(2000)), 2000, "the tool found losses");
 }
 
@@ -278,7 +280,7 @@ fn a_copy_is_recognised_and_takes_a_new_incarnation_for_whoever_opens_it_first()
     let dir = used();
     let copy = private_dir();
     copy_files(dir.path(), copy.path());
-    let tool = NodeDir::open_for_tool(copy.path(), 2000).expect("a copy is a directory");
+    let tool = NodeDir::open_for_tool(copy.path(), &keyring(), 2000).expect("a copy is a directory");
     assert!(is_copy(&tool));
     tool.close_as_found(false).expect("closed");
     assert_eq!(incarnation(copy.path(), &at(2000)), 2000, "a tool in between does not hide it");
@@ -381,7 +383,7 @@ fn on_a_full_disk_identity_and_topology_are_written_over_in_place() {
     }
     let tried = std::panic::catch_unwind(|| {
         NodeDir::open(dir.path(), &options()).expect("fresh").close_clean().expect("closed");
-        write_topology(dir.path(), &[1; 1000]).expect("written");
+        write_topology(dir.path(), &keyring(), &[1; 1000]).expect("written");
         let filled = fs::write(dir.path().join("filler"), vec![1; 128 << 10]);
         assert!(filled.is_err(), "the disk is full");
         let mut held = NodeDir::open(dir.path(), &at(2000)).expect("no room is needed");
@@ -390,11 +392,11 @@ fn on_a_full_disk_identity_and_topology_are_written_over_in_place() {
         held.close_clean().expect("closed");
         // A vote, or a member more.
         for bytes in [3000, 500] {
-            write_topology(dir.path(), &vec![2; bytes]).expect("written over");
-            assert_eq!(read_topology(dir.path()).expect("readable"), Some(vec![2; bytes]));
+            write_topology(dir.path(), &keyring(), &vec![2; bytes]).expect("written over");
+            assert_eq!(read_topology(dir.path(), &keyring()).expect("readable"), Some(vec![2; bytes]));
         }
-        assert!(write_topology(dir.path(), &vec![3; 30_000]).is_err(), "that needs room");
-        assert_eq!(read_topology(dir.path()).expect("readable"), Some(vec![2; 500]));
+        assert!(write_topology(dir.path(), &keyring(), &vec![3; 30_000]).is_err(), "that needs room");
+        assert_eq!(read_topology(dir.path(), &keyring()).expect("readable"), Some(vec![2; 500]));
         let read = Identity::read(dir.path()).expect("readable");
         assert_eq!((read.incarnation, read.is_clean), (2000, true));
     });

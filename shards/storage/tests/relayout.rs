@@ -14,6 +14,7 @@ use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use tempfile::TempDir;
 
+use crate::keyring;
 use crate::support::{Seen, Shard, small_options};
 
 const VNODE_BITS: u8 = 6;
@@ -38,7 +39,15 @@ fn owner(key: u64, shards: u16) -> u16 {
 
 fn directory_options(shards: u16) -> NodeDirOptions {
     let (node_name, engine) = ("alpha".to_owned(), Engine::Sled);
-    NodeDirOptions { cluster_id: 1, node_name, shards, engine, vnode_bits: VNODE_BITS, unix_seconds: 1000 }
+    NodeDirOptions {
+        cluster_id: 1,
+        node_name,
+        shards,
+        engine,
+        vnode_bits: VNODE_BITS,
+        unix_seconds: 1000,
+        keyring: keyring(),
+    }
 }
 
 fn private_dir() -> TempDir {
@@ -50,7 +59,7 @@ fn open_directory(path: &Path) -> NodeDir {
     if std::env::var_os(PLANTED).is_some() {
         rondo_storage::planted::plant_everywhere(Some(rondo_storage::planted::Planted::ForeignVnodesCount));
     }
-    NodeDir::open_for_tool(path, 2000).expect("a used directory")
+    NodeDir::open_for_tool(path, &keyring(), 2000).expect("a used directory")
 }
 
 /// A node's shards, driven by hand.
@@ -190,7 +199,7 @@ fn change(path: &Path, objects: &mut Objects, round: u64) {
 /// Has every shard merge what is due.
 fn merge(path: &Path) {
     let directory = open_directory(path);
-    let store = StoreConfig { engine: Engine::Sled, cache_bytes: 1 << 20, filter_bytes: 1 << 20 };
+    let store = StoreConfig { engine: Engine::Sled, cache_bytes: 1 << 20, filter_bytes: 1 << 20, keyring: keyring() };
     for shard in 0..directory.identity().shards {
         RunStore::open(&directory.shard_path(shard).join(STORE_DIR), &store).expect("opened").settle();
     }
@@ -321,7 +330,7 @@ fn spoil(path: &Path, key: u64, shards: u16) {
 
 /// Flips a bit `behind` bytes after the beginning of `marker`, in the first file of a directory that has it.
 fn rot(directory: &Path, marker: &[u8], behind: usize) -> bool {
-    let disk = StdDisk::open(directory).expect("a disk");
+    let disk = StdDisk::open(directory, &keyring()).expect("a disk");
     let is_file = |name: &String| directory.join(name).is_file();
     run_ready(disk.list("")).expect("names").iter().filter(|name| is_file(name)).any(|name| {
         let file = run_ready(disk.open(name)).expect("readable");

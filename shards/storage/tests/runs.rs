@@ -4,14 +4,14 @@
 use bytes::Bytes;
 use rondo_storage::testing::table_of;
 use rondo_storage::{
-    Disk, DiskFile, Engine, Lsn, PageLimits, RunStore, SortedEntry, SortedStore, StdDisk, cluster_keys, run_ready,
-    write_checkpoint,
+    Disk, DiskFile, Engine, Lsn, PageLimits, RunStore, SortedEntry, SortedStore, StdDisk, run_ready, write_checkpoint,
 };
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use crate::engines::{FILTER_BYTES, GONE_AT_70, Home, get, large, set_purge_rule};
+use crate::keyring;
 use crate::support::life::power_cuts;
 use crate::support::traced::{Files, TracedDisk};
 use crate::support::{Dice, stride};
@@ -112,7 +112,7 @@ fn a_flipped_bit_costs_at_most_the_record_that_it_hits() {
             let store = RunStore::on(TracedDisk::with(&rotten)).expect("opened");
             let lost = damaged(&store, &model).unwrap_or_else(|what| panic!("{path}, byte {at}: {what}"));
             // In an encrypted file 16 bytes rot together, and may belong to two records.
-            let lost_max = if cluster_keys().is_some() { 2 } else { 1 };
+            let lost_max = if keyring().encrypts() { 2 } else { 1 };
             assert!(lost <= lost_max && store.losses().is_empty(), "{path}, byte {at}: {lost} keys");
             hit += lost;
         }
@@ -247,7 +247,7 @@ fn a_filter_that_is_lost_damaged_or_of_another_run_is_built_again_and_hides_no_k
     // Each encrypted file has keys of its own, so its bytes tell nothing.
     let content = |file: &Path| {
         let bytes = fs::metadata(file).expect("there").len() as usize;
-        let disk = StdDisk::open(home.path()).expect("a disk");
+        let disk = StdDisk::open(home.path(), &keyring()).expect("a disk");
         let name = file.file_name().expect("a name").to_string_lossy();
         run_ready(run_ready(disk.open(&name)).expect("there").read_at(0, bytes)).expect("readable")
     };

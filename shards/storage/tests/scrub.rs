@@ -11,10 +11,11 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicBool;
 
+use crate::keyring;
 use crate::support::{Shard, small_options, token};
 
 fn check_store(path: &Path, known: &Wounds) -> Scrubbed {
-    check_shard_store(path, known, 0, &JobProgress::default(), &AtomicBool::new(false))
+    check_shard_store(path, &keyring(), known, 0, &JobProgress::default(), &AtomicBool::new(false))
 }
 
 #[test]
@@ -45,7 +46,7 @@ fn a_damaged_object_is_named_and_becomes_a_wound_once_until_it_is_written_again(
     let again = check_store(directory.path(), &known);
     assert_eq!((again.damaged, again.wounds.len()), (1, 0), "it is still damaged, and known to be");
 
-    let mut runs = RunStore::on(StdDisk::open(&store).expect("a disk")).expect("a store");
+    let mut runs = RunStore::on(StdDisk::open(&store, &keyring()).expect("a disk")).expect("a store");
     let object = Bytes::from_static(b"again");
     let entry = SortedEntry { token: token(5), routed: b"key-5", object: Some(&object), lsn: Lsn(5000) };
     write_checkpoint(&mut runs, &table_of([entry], Lsn(5000))).expect("written");
@@ -88,37 +89,37 @@ fn rot_in_a_closed_segment_is_named_and_the_open_one_is_left_alone() {
     let segments = shard(directory.path());
     assert!(segments.len() >= 4, "{segments:?}");
     let never = AtomicBool::new(false);
-    let sound = check_shard_log(directory.path(), 0, &never);
+    let sound = check_shard_log(directory.path(), &keyring(), 0, &never);
     assert_eq!((sound.files, sound.damaged), (segments.len() as u64 - 1, 0), "{}", said(&sound));
     flip(&segments[1], 20_000);
     flip(segments.last().expect("there are some"), 9_000);
-    let found = check_shard_log(directory.path(), 0, &never);
+    let found = check_shard_log(directory.path(), &keyring(), 0, &never);
     assert_eq!(found.damaged, 1, "{}", said(&found));
     let name = segments[1].file_name().expect("it has a name").to_string_lossy().into_owned();
     assert!(said(&found).contains(&name), "{}", said(&found));
     fs::remove_file(&segments[2]).expect("removable");
-    let found = check_shard_log(directory.path(), 0, &never);
+    let found = check_shard_log(directory.path(), &keyring(), 0, &never);
     assert_eq!(found.damaged, 1, "the segment before the gap is the one with the rot: {}", said(&found));
     let truncated = fs::read(&segments[0]).expect("readable");
     fs::write(&segments[0], &truncated[..truncated.len() / 2]).expect("writable");
-    assert_eq!(check_shard_log(directory.path(), 0, &never).damaged, 2);
+    assert_eq!(check_shard_log(directory.path(), &keyring(), 0, &never).damaged, 2);
 }
 
 #[test]
 fn a_bad_copy_of_the_manifest_is_named() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     shard(directory.path());
-    let sound = check_shard_files(directory.path());
+    let sound = check_shard_files(directory.path(), &keyring());
     assert_eq!(sound.damaged, 0, "{}", said(&sound));
     flip(&directory.path().join("manifest.copy"), 20);
-    assert!(said(&check_shard_files(directory.path())).contains("manifest.copy"));
+    assert!(said(&check_shard_files(directory.path(), &keyring())).contains("manifest.copy"));
 }
 
 #[test]
 fn noted_wounds_are_there_after_a_restart() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     shard(directory.path());
-    let disk = StdDisk::open(directory.path()).expect("it is there");
+    let disk = StdDisk::open(directory.path(), &keyring()).expect("it is there");
     let mut manifest = run_ready(Manifest::read(&disk)).expect("sound").expect("there");
     let mut wounds = Wounds::default();
     let what = "damaged".to_owned();
@@ -127,5 +128,5 @@ fn noted_wounds_are_there_after_a_restart() {
     run_ready(wounds.note(&disk, &mut manifest)).expect("noted");
     assert!(manifest.is_wounded);
     assert_eq!(run_ready(Wounds::read(&disk)).expect("sound"), wounds);
-    assert_eq!(check_shard_files(directory.path()).damaged, 0);
+    assert_eq!(check_shard_files(directory.path(), &keyring()).damaged, 0);
 }

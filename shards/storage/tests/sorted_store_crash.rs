@@ -20,6 +20,7 @@ use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
 
 use crate::engines::{CACHE_BYTES, FILTER_BYTES, Home, large};
+use crate::keyring;
 
 const KEYS: u64 = 150;
 const CHECKPOINT: u64 = 80;
@@ -41,7 +42,8 @@ fn token(key: u64) -> u128 {
 }
 
 fn open(dir: &Path, engine: Engine, filter_bytes: usize) -> Box<dyn SortedStore> {
-    open_store(dir, &StoreConfig { engine, cache_bytes: CACHE_BYTES, filter_bytes }).expect("opened after a kill")
+    open_store(dir, &StoreConfig { engine, cache_bytes: CACHE_BYTES, filter_bytes, keyring: keyring() })
+        .expect("opened after a kill")
 }
 
 /// The child's work; does nothing in a run of the tests themselves.

@@ -7,6 +7,7 @@ mod raw;
 mod world;
 
 use core::num::NonZeroU16;
+use rondo_storage::Keyring;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::path::Path;
@@ -105,9 +106,9 @@ fn a_false_member_gets_no_link_and_changes_no_value() {
     let mut client = RawClient::user(first.status().listen, "ops");
     assert!(matches!(client.ask(&put("kept", b"true")), DataAnswer::Stored { .. }));
     let mut value = || value_of(&client.ask(&get("kept"))).map(<[u8]>::to_vec);
-    let own_key = |name: &str| NodeTls::open(&data.path().join(name)).expect("it has a key");
+    let own_key = |name: &str| NodeTls::open(&data.path().join(name), &Keyring::PLAIN).expect("it has a key");
     let stranger = tempdir().expect("a temporary directory");
-    let unlisted = NodeTls::open(stranger.path()).expect("it draws a key");
+    let unlisted = NodeTls::open(stranger.path(), &Keyring::PLAIN).expect("it draws a key");
     let call = |tls: &NodeTls, name: &str| {
         let connection = tls.connect(None).expect("a connection");
         let mut stream = StreamOwned::new(connection, TcpStream::connect(address).expect("it listens"));
@@ -145,7 +146,7 @@ fn whoever_takes_the_address_of_a_lost_member_is_told_nothing() {
     assert_eq!(second.stop(LONG).left, 0);
     let listener = TcpListener::bind(left).expect("it is free again");
     let stranger = tempdir().expect("a temporary directory");
-    let tls = NodeTls::open(stranger.path()).expect("it draws a key");
+    let tls = NodeTls::open(stranger.path(), &Keyring::PLAIN).expect("it draws a key");
     // The node expects the member's own key at first, and hangs up.
     let mut link = eventually("another key is taken, too", || {
         let (socket, _) = listener.accept().expect("it calls");
@@ -174,7 +175,7 @@ fn a_proof_of_the_cluster_key_that_is_passed_on_lets_nobody_in() {
     let listener = TcpListener::bind(any_port()).expect("loopback has free ports");
     let between = listener.local_addr().expect("it is bound");
     let own = tempdir().expect("a temporary directory");
-    let tls = NodeTls::open(own.path()).expect("it draws a key");
+    let tls = NodeTls::open(own.path(), &Keyring::PLAIN).expect("it draws a key");
     let (refused, answer) = std::thread::scope(|scope| {
         let deceived = scope.spawn(|| start("b", free_address(), &[between], data.path()));
         let (socket, _) = listener.accept().expect("it calls");

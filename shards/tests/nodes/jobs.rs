@@ -6,7 +6,7 @@ use std::sync::atomic::AtomicBool;
 use rondo_protocol::wire::DataAnswer;
 use rondo_shards::ShardJob;
 use rondo_storage::scrub::check_shard_store;
-use rondo_storage::{JobProgress, Wounds};
+use rondo_storage::{JobProgress, Keyring, Wounds};
 
 use crate::raw::{RawClient, put};
 use crate::world::{LONG, start_alone};
@@ -28,7 +28,8 @@ fn a_job_that_asks_for_a_checkpoint_finds_all_that_was_acknowledged() {
     drop(sender);
     let count = || {
         let start = begun.recv_timeout(LONG).expect("it runs");
-        check_shard_store(&start.directory, &Wounds::default(), 0, &JobProgress::default(), &never).objects
+        check_shard_store(&start.directory, &Keyring::PLAIN, &Wounds::default(), 0, &JobProgress::default(), &never)
+            .objects
     };
     assert_eq!(count() + count(), 50);
     assert!(begun.recv_timeout(LONG).is_err(), "when jobs end, so do their channels");

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use indicatif::HumanBytes;
 use rondo_storage::backup::{BackupError, BackupManifest, Chain, KeyspaceRule, Losses, place};
 use rondo_storage::node_dir::NodeDirOptions;
-use rondo_storage::{DirectoryError, Engine, NodeDir, RelayoutOptions, StoreLimits, WalLimits, relayout};
+use rondo_storage::{DirectoryError, Engine, Keyring, NodeDir, RelayoutOptions, StoreLimits, WalLimits, relayout};
 use serde_json::json;
 
 use super::RestoreArguments;
@@ -20,7 +20,7 @@ use crate::cli::{Exit, Failure, Outcome, bar_of, eprint_line, show};
 use crate::config::keyspaces::DEFAULT_KEYSPACE;
 use crate::jobs::unix_millis;
 
-pub(super) fn restore(chain: &Chain, data: &Path, wanted: &RestoreArguments) -> Outcome {
+pub(super) fn restore(chain: &Chain, data: &Path, keyring: &Keyring, wanted: &RestoreArguments) -> Outcome {
     let manifest = chain.newest();
     if let Some(name) = wanted.name.as_ref().filter(|name| **name != manifest.node) {
         let text = format!(
@@ -36,7 +36,7 @@ pub(super) fn restore(chain: &Chain, data: &Path, wanted: &RestoreArguments) -> 
     refuse_full(data)?;
     let building = beside(data);
     remove_leftover(&building)?;
-    let (incarnation, lost) = build(chain, wanted, &building)?;
+    let (incarnation, lost) = build(chain, wanted, &building, keyring)?;
     take_name(&building, data)?;
     report(chain, data, wanted.target.json, incarnation, &lost)
 }
@@ -69,10 +69,10 @@ fn beside(data: &Path) -> PathBuf {
 }
 
 /// With as many shards as were backed up, and then with as many as are wanted. Returns the incarnation, and what was lost.
-fn build(chain: &Chain, wanted: &RestoreArguments, path: &Path) -> Result<(u32, Losses), Failure> {
+fn build(chain: &Chain, wanted: &RestoreArguments, path: &Path, keyring: &Keyring) -> Result<(u32, Losses), Failure> {
     let manifest = chain.newest();
     let unfit = |error: &dyn core::fmt::Display| Failure::new(Exit::BadInput, error);
-    let mut directory = open_directory(manifest, wanted.engine, path).map_err(|error| unfit(&error))?;
+    let mut directory = open_directory(manifest, wanted.engine, path, keyring).map_err(|error| unfit(&error))?;
     let bytes = chain.links().iter().map(|(_, manifest)| manifest.bytes()).sum();
     let bar = bar_of(bytes, "{bar:40} {bytes}/{total_bytes} {bytes_per_sec} {eta} left");
     let salt = unix_millis().rotate_left(24) ^ u64::from(std::process::id());
@@ -89,7 +89,12 @@ fn build(chain: &Chain, wanted: &RestoreArguments, path: &Path) -> Result<(u32, 
 }
 
 /// The next incarnation is above the one of the backup, and never behind the clock.
-fn open_directory(manifest: &BackupManifest, engine: Engine, path: &Path) -> Result<NodeDir, DirectoryError> {
+fn open_directory(
+    manifest: &BackupManifest,
+    engine: Engine,
+    path: &Path,
+    keyring: &Keyring,
+) -> Result<NodeDir, DirectoryError> {
     let shards = manifest.shards.len() as u16;
     let options = NodeDirOptions {
         cluster_id: manifest.cluster_id().unwrap_or_default(),
@@ -98,6 +103,7 @@ fn open_directory(manifest: &BackupManifest, engine: Engine, path: &Path) -> Res
         engine,
         vnode_bits: manifest.vnode_bits,
         unix_seconds: (unix_millis() / 1000).max(u64::from(manifest.incarnation) + 1),
+        keyring: keyring.clone(),
     };
     let directory = NodeDir::open(path, &options)?;
     directory.create_shard_dirs(directory.identity().layout, shards)?;

@@ -10,8 +10,8 @@ mod tally;
 
 use std::path::{Path, PathBuf};
 
-use rondo_storage::Engine;
 use rondo_storage::backup::{Chain, Repository};
+use rondo_storage::{Engine, Keyring};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use super::cluster_key::ClusterKeyFlag;
@@ -81,16 +81,16 @@ pub(crate) struct RestoreArguments {
 /// Restores.
 pub(crate) fn restore(arguments: &RestoreArguments) -> Outcome {
     allow_many_files();
-    arguments.key.apply()?;
-    let mut chains = chains(&arguments.dir, &arguments.id)?;
+    let keyring = arguments.key.keyring()?;
+    let mut chains = chains(&arguments.dir, &keyring, &arguments.id)?;
     for source in &arguments.with {
         let Some((dir, id)) = source.rsplit_once(':') else {
             return Err(Failure::new(Exit::BadInput, format!("{source:?} is not DIR:ID")));
         };
-        chains.extend(self::chains(&PathBuf::from(dir), id)?);
+        chains.extend(self::chains(&PathBuf::from(dir), &keyring, id)?);
     }
     match &arguments.to_data {
-        Some(data) => data_dir::restore(chain_of_node(&chains, arguments.name.as_deref())?, data, arguments),
+        Some(data) => data_dir::restore(chain_of_node(&chains, arguments.name.as_deref())?, data, &keyring, arguments),
         None => put::restore(&chains, arguments.existing, arguments.fit, &arguments.target),
     }
 }
@@ -103,8 +103,8 @@ fn allow_many_files() {
 }
 
 /// One, or all that one order has made.
-fn chains(dir: &Path, id: &str) -> Result<Vec<Chain>, Failure> {
-    let repository = Repository::open(dir)?;
+fn chains(dir: &Path, keyring: &Keyring, id: &str) -> Result<Vec<Chain>, Failure> {
+    let repository = Repository::open(dir, keyring)?;
     let ids = CommonBackup::find(&repository, id)?.map_or_else(|| vec![id.to_owned()], |common| common.ids);
     Ok(ids.iter().map(|id| Chain::resolve(&repository, id)).collect::<Result<_, _>>()?)
 }

@@ -8,7 +8,7 @@ use crate::planted::Bug;
 use crate::shard::DrivenShard;
 use core::ops::Range;
 use core::time::Duration;
-use rondo_storage::{ClusterKeys, Engine, encrypt_files};
+use rondo_storage::{ClusterKeys, Engine, Keyring};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::process::{Pid, Signal, kill_process};
 use serde::{Deserialize, Serialize};
@@ -137,13 +137,12 @@ struct Answer {
 /// What the process does.
 pub fn serve_shard(options: &ShardOptions) -> Result<(), String> {
     options.plant.into_iter().for_each(Bug::plant);
-    if let Some(file) = &options.cluster_key_file {
-        encrypt_files(ClusterKeys::read(file).map_err(|error| error.to_string())?);
-    }
+    let keys = options.cluster_key_file.as_deref().map(ClusterKeys::read).transpose();
+    let keyring = Keyring::new(keys.map_err(|error| error.to_string())?);
     let must_stop = Arc::new(AtomicBool::new(false));
     let text = |error: std::io::Error| error.to_string();
     signal_hook::flag::register(signal_hook::consts::SIGTERM, Arc::clone(&must_stop)).map_err(text)?;
-    let mut shard = DrivenShard::open(&options.data, options.engine, options.segment_bytes)?;
+    let mut shard = DrivenShard::open(&options.data, &keyring, options.engine, options.segment_bytes)?;
     let say = |shard: &DrivenShard, found| {
         let answer = Answer { last_record: shard.last_record(), found };
         println!("{}", serde_json::to_string(&answer).expect("an answer is plain data"));

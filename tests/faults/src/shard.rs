@@ -20,7 +20,8 @@ use rondo_protocol::wire::reply::{DataReply, Refusal};
 use rondo_protocol::wire::request::{DataRequest, RequestOptions};
 use rondo_storage::node_dir::NodeDirOptions;
 use rondo_storage::{
-    Engine, NodeDir, RecoverOptions, StdDisk, StoreConfig, StoreLimits, StoreThread, WalLimits, open_shard, run_ready,
+    Engine, Keyring, NodeDir, RecoverOptions, StdDisk, StoreConfig, StoreLimits, StoreThread, WalLimits, open_shard,
+    run_ready,
 };
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -65,7 +66,7 @@ fn view() -> Result<ClusterView, String> {
 
 impl DrivenShard {
     /// Opens the directory as a starting node does, with log segments of this size.
-    pub fn open(path: &Path, engine: Engine, segment_bytes: u64) -> Result<DrivenShard, String> {
+    pub fn open(path: &Path, keyring: &Keyring, engine: Engine, segment_bytes: u64) -> Result<DrivenShard, String> {
         let since = unix_time();
         let options = NodeDirOptions {
             cluster_id: 0xFA017,
@@ -73,6 +74,7 @@ impl DrivenShard {
             engine,
             vnode_bits: VNODE_BITS,
             shards: 1,
+            keyring: keyring.clone(),
             unix_seconds: since.as_secs(),
         };
         let mut directory = NodeDir::open(path, &options).map_err(text)?;
@@ -91,14 +93,14 @@ impl DrivenShard {
             wal: WalLimits { segment_bytes, reserve_bytes: segment_bytes },
         };
         let path = directory.shard_path(0).to_path_buf();
-        let store = StoreConfig { engine, cache_bytes: 1 << 20, filter_bytes: FILTER_BYTES };
+        let store = StoreConfig { engine, cache_bytes: 1 << 20, filter_bytes: FILTER_BYTES, keyring: keyring.clone() };
         let opened = open_shard(&path, &store, options).map_err(text)?;
         let recovered = opened.recovered;
         if recovered.report.has_lost() {
             eprintln!("{:?}", recovered.report);
             directory.renew_incarnation(since.as_secs()).map_err(text)?;
         }
-        let log = ShardLog::resume(StdDisk::open(&*path).map_err(text)?, &recovered, options.wal);
+        let log = ShardLog::resume(StdDisk::open(&*path, keyring).map_err(text)?, &recovered, options.wal);
         let store_thread = StoreThread::spawn("store thread".to_owned(), opened.sorted, None);
         let incarnation = Incarnation(directory.identity().incarnation);
         let shard = Shard::new(ShardParts {

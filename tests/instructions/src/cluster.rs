@@ -17,7 +17,7 @@ use rondo_protocol::ticket::Ticket;
 use rondo_protocol::view::{ClusterView, ConflictPolicy, Keyspace};
 use rondo_protocol::wire::peer::Stamp;
 use rondo_protocol::wire::{ClientHello, PeerVersion, encode_envelope, next_frame};
-use rondo_storage::{Engine, RecoverOptions, StdDisk, StoreConfig, WalLimits, open_shard, run_ready};
+use rondo_storage::{Engine, Keyring, RecoverOptions, StdDisk, StoreConfig, WalLimits, open_shard, run_ready};
 use tempfile::TempDir;
 
 const VNODE_BITS: u8 = 8;
@@ -125,9 +125,10 @@ impl Node {
         let directory = tempfile::tempdir().expect("a directory");
         let wal = WalLimits::default();
         let options = RecoverOptions::new(VNODE_BITS);
-        let store = StoreConfig { engine: Engine::Sled, cache_bytes: 1 << 20, filter_bytes: 1 << 20 };
+        let store =
+            StoreConfig { engine: Engine::Sled, cache_bytes: 1 << 20, filter_bytes: 1 << 20, keyring: Keyring::PLAIN };
         let recovered = open_shard(directory.path(), &store, options).expect("a new shard").recovered;
-        let log = ShardLog::resume(StdDisk::open(directory.path()).expect("a disk"), &recovered, wal);
+        let log = ShardLog::resume(StdDisk::open(directory.path(), &Keyring::PLAIN).expect("a disk"), &recovered, wal);
         let names: Vec<String> = (0..count).map(|index| format!("n{index}")).collect();
         let bits = VNodeBits::new(VNODE_BITS).expect("a size");
         let ring = Ring::lay_out(bits, names.iter().map(|name| RingNode::new(name, name)).collect()).expect("a ring");

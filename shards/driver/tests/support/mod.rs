@@ -14,7 +14,7 @@ use rondo_protocol::ring::{ObjectKey, Ring, RingNode, VNodeBits};
 use rondo_protocol::ticket::Ticket;
 use rondo_protocol::view::{ClusterView, ConflictPolicy, Keyspace};
 use rondo_protocol::wire::peer::{PeerMessage, Stamp};
-use rondo_storage::{Engine, RecoverOptions, StdDisk, StoreConfig, WalLimits, open_shard, run_ready};
+use rondo_storage::{Engine, Keyring, RecoverOptions, StdDisk, StoreConfig, WalLimits, open_shard, run_ready};
 
 const VNODE_BITS: u8 = 4;
 pub const NOW: Now = Now { instant: Instant(1_000_000_000), wall: Hlc(117_309_440_000_000_000) };
@@ -22,12 +22,13 @@ pub const NOW: Now = Now { instant: Instant(1_000_000_000), wall: Hlc(117_309_44
 pub fn open(directory: &Path, nodes: &[&str], stored: &[&str]) -> (Shard, ShardLog<StdDisk>) {
     let wal = WalLimits::default();
     let options = RecoverOptions::new(VNODE_BITS);
-    let store = StoreConfig { engine: Engine::Sled, cache_bytes: 1 << 20, filter_bytes: 1 << 20 };
+    let store =
+        StoreConfig { engine: Engine::Sled, cache_bytes: 1 << 20, filter_bytes: 1 << 20, keyring: Keyring::PLAIN };
     let mut recovered = open_shard(directory, &store, options).expect("a new shard").recovered;
     for key in stored.iter().map(|name| key(name)) {
         drop(recovered.store.ingest([(key.token().0, &key.routed()[..], Bytes::new())].into_iter()));
     }
-    let log = ShardLog::resume(StdDisk::open(directory).expect("a disk"), &recovered, wal);
+    let log = ShardLog::resume(StdDisk::open(directory, &Keyring::PLAIN).expect("a disk"), &recovered, wal);
     let shard = Shard::new(ShardParts {
         index: ShardIndex(0),
         introduction: Introduction::new("test"),

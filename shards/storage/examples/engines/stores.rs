@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use rondo_storage::sorted_store::{FlushTask, UnknownEngine};
 use rondo_storage::testing::table_of;
-use rondo_storage::{Engine, Lsn, RunStore, SortedEntry, SortedStore, StoreConfig};
+use rondo_storage::{Engine, Keyring, Lsn, RunStore, SortedEntry, SortedStore, StoreConfig};
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::path::Path;
@@ -59,7 +59,7 @@ pub fn open(engine: &str, path: &Path) -> Result<Box<dyn Bench>, String> {
 }
 
 fn ours(path: &Path, engine: Engine, filter_bytes: usize) -> Result<Box<dyn Bench>, String> {
-    let config = StoreConfig { engine, cache_bytes: CACHE_BYTES, filter_bytes };
+    let config = StoreConfig { engine, cache_bytes: CACHE_BYTES, filter_bytes, keyring: Keyring::PLAIN };
     let store = RunStore::open(&path.join("runs"), &config).map_err(|error| error.to_string())?;
     Ok(Box::new(Ours { store, table: BTreeMap::new() }))
 }

@@ -4,6 +4,7 @@ use super::error::BackupError;
 use super::manifest::BackupManifest;
 use super::reader::ChainReader;
 use super::repository::Repository;
+use crate::cluster_keys::Keyring;
 use crate::disk::StdDisk;
 use crate::limits::BACKUP_CHAIN_MAX;
 use crate::runs::{Run, RunName};
@@ -15,6 +16,7 @@ use std::sync::Arc;
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Chain {
     links: Vec<(PathBuf, BackupManifest)>,
+    pub(super) keyring: Keyring,
 }
 
 impl Chain {
@@ -43,7 +45,7 @@ impl Chain {
         if first.shards.iter().any(|part| part.after > 0) {
             return Err(unusable(&first.id, "it is an increment, but names no parent"));
         }
-        Ok(Chain { links: links.into() })
+        Ok(Chain { links: links.into(), keyring: repository.keyring().clone() })
     }
 
     /// The backups, oldest first, with their directories.
@@ -65,7 +67,7 @@ impl Chain {
     pub(super) fn runs(&self, shard: u16) -> Result<Vec<Arc<Run<StdDisk>>>, BackupError> {
         let mut runs = Vec::new();
         for (directory, manifest) in &self.links {
-            let disk = StdDisk::open(directory).map_err(BackupError::io("open", directory))?;
+            let disk = StdDisk::open(directory, &self.keyring).map_err(BackupError::io("open", directory))?;
             for file in &manifest.shards[usize::from(shard)].runs {
                 let number = runs.len() as u32 + 1;
                 let name = RunName { first: number, last: number, number, shared: None };

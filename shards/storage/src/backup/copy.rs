@@ -6,7 +6,9 @@
 use super::chain::Chain;
 use super::error::BackupError;
 use super::manifest::{RunFile, ShardPart};
+use super::repository::Partial;
 use super::verify::checksum;
+use crate::cluster_keys::Keyring;
 use crate::disk::StdDisk;
 use crate::job_progress::JobProgress;
 use crate::record::Lsn;
@@ -24,8 +26,8 @@ pub struct ShardSnapshot(Vec<Arc<Run<StdDisk>>>);
 
 impl ShardSnapshot {
     /// That of the shard in `shard_path`, which may be running.
-    pub fn take(shard: u16, shard_path: &Path) -> Result<ShardSnapshot, BackupError> {
-        let runs = look(&shard_path.join(STORE_DIR));
+    pub fn take(shard: u16, shard_path: &Path, keyring: &Keyring) -> Result<ShardSnapshot, BackupError> {
+        let runs = look(&shard_path.join(STORE_DIR), keyring);
         runs.map(ShardSnapshot).map_err(|error| BackupError::Store { shard, what: error.to_string() })
     }
 }
@@ -38,7 +40,7 @@ pub fn copy_shard(
     part: ShardPart,
     prefix: &[u8],
     parents: Option<&Chain>,
-    to: &Path,
+    to: &Partial,
     progress: &JobProgress,
     is_cancelled: &AtomicBool,
 ) -> Result<ShardPart, BackupError> {
@@ -104,7 +106,7 @@ impl Known {
 
 /// The runs of a shard's part, one after the other on the ring, none larger than a merge makes them.
 struct Files<'a> {
-    to: &'a Path,
+    to: &'a Partial,
     part: &'a ShardPart,
     writer: Option<(RunWriter<StdDisk>, RunFile)>,
     done: Vec<RunFile>,
@@ -116,9 +118,9 @@ impl Files<'_> {
             self.finish()?;
         }
         let name = RunFile::name(self.part.shard, self.done.len());
-        let failed = |error| BackupError::io("write", &self.to.join(&name))(error);
+        let failed = |error| BackupError::io("write", &self.to.path().join(&name))(error);
         if self.writer.is_none() {
-            let disk = StdDisk::open(self.to).map_err(failed)?;
+            let disk = StdDisk::open(self.to.path(), self.to.keyring()).map_err(failed)?;
             let writer = RunWriter::create(&disk, &name).map_err(failed)?;
             self.writer = Some((writer, RunFile { name: name.clone(), from: token_at(key), ..RunFile::default() }));
         }
@@ -129,7 +131,7 @@ impl Files<'_> {
 
     fn finish(&mut self) -> Result<(), BackupError> {
         let Some((writer, mut file)) = self.writer.take() else { return Ok(()) };
-        let path = self.to.join(&file.name);
+        let path = self.to.path().join(&file.name);
         // Whoever misses the run before knows by this one how far that went.
         let since = if self.done.is_empty() { self.part.after } else { self.part.upto };
         writer.finish(Lsn(since), Lsn(self.part.upto)).map_err(BackupError::io("write", &path))?;

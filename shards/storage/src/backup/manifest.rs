@@ -3,6 +3,7 @@
 use super::error::BackupError;
 use super::repository::create_file;
 use crate::checked_json::{CheckedJson, Fault};
+use crate::cluster_keys::Keyring;
 use crate::disk::{DataFile, read_file};
 use crate::limits::BACKUP_MANIFEST_BYTES_MAX;
 use crate::wounds::{Wound, WoundCause, Wounds};
@@ -169,8 +170,8 @@ impl BackupManifest {
     }
 
     /// Writes it as a new file and syncs it.
-    pub(super) fn write(&self, path: &Path) -> Result<(), BackupError> {
-        let file = DataFile::begin(create_file(path)?).map_err(BackupError::io("write", path))?;
+    pub(super) fn write(&self, path: &Path, keyring: &Keyring) -> Result<(), BackupError> {
+        let file = DataFile::begin(create_file(path)?, keyring).map_err(BackupError::io("write", path))?;
         file.write(&mut self.encode(), 0).map_err(BackupError::io("write", path))?;
         file.file().sync_all().map_err(BackupError::io("sync", path))
     }
@@ -183,8 +184,8 @@ impl BackupManifest {
         FORMAT.encode(&whole)
     }
 
-    pub fn read(path: &Path) -> Result<BackupManifest, BackupError> {
-        let bytes = read_file(path, BACKUP_MANIFEST_BYTES_MAX).map_err(BackupError::io("read", path))?;
+    pub fn read(path: &Path, keyring: &Keyring) -> Result<BackupManifest, BackupError> {
+        let bytes = read_file(path, keyring, BACKUP_MANIFEST_BYTES_MAX).map_err(BackupError::io("read", path))?;
         BackupManifest::decode(&bytes).map_err(|fault| match fault {
             Fault::Bad(what) => BackupError::damaged(path, what),
             Fault::Version { .. } => BackupError::unfit(format!("{}: {fault}", path.display())),

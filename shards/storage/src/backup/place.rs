@@ -59,7 +59,7 @@ pub fn place(
         let (shard, mut wounds) = (part.shard, wounds.clone());
         wounds.add(Wound::of_new_directory(unix_seconds()));
         let manifest = Manifest { hlc_bound, ..Manifest::new(shard, lineage ^ u64::from(shard), Lsn(part.upto)) };
-        let founded = found_shard(&directory.shard_path(shard), manifest, &wounds);
+        let founded = found_shard(&directory.shard_path(shard), directory.keyring(), manifest, &wounds);
         founded.map_err(|error| BackupError::Store { shard, what: error.to_string() })?;
     }
     Ok(reader.losses().clone())

@@ -58,7 +58,7 @@ impl ChainReader {
         let newest = chain.newest();
         let (mut runs, mut files, mut missing) = (Vec::new(), Vec::new(), Vec::new());
         for (directory, manifest) in chain.links() {
-            let disk = StdDisk::open(directory).map_err(BackupError::io("open", directory))?;
+            let disk = StdDisk::open(directory, &chain.keyring).map_err(BackupError::io("open", directory))?;
             for (shard, part) in manifest.shards.iter().enumerate() {
                 for file in &part.runs {
                     let (path, number) = (directory.join(&file.name), files.len() as u32);

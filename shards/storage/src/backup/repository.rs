@@ -11,6 +11,7 @@
 use super::error::BackupError;
 use super::manifest::{BackupManifest, MANIFEST};
 use crate::checked_json::CheckedJson;
+use crate::cluster_keys::Keyring;
 use crate::disk::{StdDisk, run_ready};
 use crate::error::sync_directory;
 use crate::mirrored_file::MirroredFile;
@@ -28,6 +29,7 @@ const PARTIAL: &str = ".partial";
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Repository {
     path: PathBuf,
+    keyring: Keyring,
     cluster_id: u128,
 }
 
@@ -55,12 +57,13 @@ pub struct Listing {
 pub struct Partial {
     repository: PathBuf,
     path: PathBuf,
+    keyring: Keyring,
     id: String,
 }
 
 impl Repository {
     /// Opens a repository to write to. A directory that is not there, or empty, becomes one.
-    pub fn create(path: &Path, cluster_id: u128) -> Result<Repository, BackupError> {
+    pub fn create(path: &Path, keyring: &Keyring, cluster_id: u128) -> Result<Repository, BackupError> {
         create_dir(path, true)?;
         let names = names_in(path)?;
         if !names.iter().any(|name| MARK.paths().contains(name)) {
@@ -68,13 +71,13 @@ impl Repository {
             let mark = format!("{cluster_id:032x}");
             run_ready(MARK.write(&open_disk(path)?, &mark)).map_err(BackupError::within(path))?;
         }
-        let repository = Repository::open(path)?;
+        let repository = Repository::open(path, keyring)?;
         check_cluster(path, repository.cluster_id, cluster_id)?;
         Ok(repository)
     }
 
     /// Opens a repository to read.
-    pub fn open(path: &Path) -> Result<Repository, BackupError> {
+    pub fn open(path: &Path, keyring: &Keyring) -> Result<Repository, BackupError> {
         let names = names_in(path)?;
         let mark = run_ready(MARK.read::<_, String>(&open_disk(path)?)).and_then(|files| files.or_damaged(""));
         let Some(cluster) = mark.map_err(BackupError::within(path))? else {
@@ -83,11 +86,15 @@ impl Repository {
         let cluster_id = u128::from_str_radix(&cluster, 16);
         let cluster_id =
             cluster_id.map_err(|error| BackupError::damaged(&path.join(MARK.format.name), error.to_string()))?;
-        Ok(Repository { path: path.to_owned(), cluster_id })
+        Ok(Repository { path: path.to_owned(), keyring: keyring.clone(), cluster_id })
     }
 
     pub fn path(&self) -> &Path {
         &self.path
+    }
+
+    pub fn keyring(&self) -> &Keyring {
+        &self.keyring
     }
 
     pub fn cluster_id(&self) -> u128 {
@@ -129,7 +136,7 @@ impl Repository {
             )));
         }
         let path = directory.join(MANIFEST);
-        let manifest = BackupManifest::read(&path)?;
+        let manifest = BackupManifest::read(&path, &self.keyring)?;
         if manifest.id != id {
             return Err(BackupError::damaged(&path, format!("it is the manifest of {}", manifest.id)));
         }
@@ -155,7 +162,7 @@ impl Repository {
         }
         let path = self.path.join(format!("{id}{PARTIAL}"));
         create_dir(&path, false)?;
-        Ok(Partial { repository: self.path.clone(), path, id: id.to_owned() })
+        Ok(Partial { repository: self.path.clone(), path, keyring: self.keyring.clone(), id: id.to_owned() })
     }
 }
 
@@ -165,10 +172,14 @@ impl Partial {
         &self.path
     }
 
+    pub fn keyring(&self) -> &Keyring {
+        &self.keyring
+    }
+
     /// Makes it a backup: manifest, directory, name.
     pub fn finish(self, manifest: &BackupManifest) -> Result<PathBuf, BackupError> {
         assert_eq!(manifest.id, self.id, "the manifest of another backup");
-        manifest.write(&self.path.join(MANIFEST))?;
+        manifest.write(&self.path.join(MANIFEST), &self.keyring)?;
         sync_directory(&self.path)?;
         let whole = self.repository.join(&self.id);
         fs::rename(&self.path, &whole).map_err(BackupError::io("rename", &self.path))?;

@@ -4,6 +4,7 @@ use super::chain::Chain;
 use super::error::BackupError;
 use super::manifest::{BackupManifest, MANIFEST, RunFile};
 use super::repository::{Repository, names_in};
+use crate::cluster_keys::Keyring;
 use crate::disk::StdDisk;
 use crate::limits::BACKUP_LOSSES_MAX;
 use crate::runs::{Run, RunName};
@@ -54,7 +55,7 @@ pub fn verify_backup(repository: &Repository, id: &str, progress: &mut dyn FnMut
             Ok(found) => {
                 verified.bytes += found.0;
                 if found != (file.bytes, file.crc32c) {
-                    verified.damage(&directory, file, found);
+                    verified.damage(&directory, repository.keyring(), file, found);
                 }
             }
             Err(error) => verified.problems.push(error.damage().unwrap_or_else(|error| error.to_string())),
@@ -92,15 +93,17 @@ impl Verified {
     }
 
     /// Says what of a file that has changed cannot be read any more.
-    fn damage(&mut self, directory: &Path, file: &RunFile, found: (u64, u32)) {
+    fn damage(&mut self, directory: &Path, keyring: &Keyring, file: &RunFile, found: (u64, u32)) {
         let (path, RunFile { bytes, crc32c, .. }) = (directory.join(&file.name), file);
         let what = format!("{} bytes with checksum {:08x}, expected {bytes} with {crc32c:08x}", found.0, found.1);
         self.problems.push(BackupError::damaged(&path, what).to_string());
         let mut scrubbed = Scrubbed::default();
         let name = RunName { first: 1, last: 1, number: 1, shared: None };
-        let looked = StdDisk::open(directory).and_then(|disk| Run::open(&disk, &file.name, name)).and_then(|run| {
-            (0..run.stretches().len()).try_for_each(|at| check_stretch(&run, at, &path, &mut scrubbed, &|_, _| false))
-        });
+        let looked =
+            StdDisk::open(directory, keyring).and_then(|disk| Run::open(&disk, &file.name, name)).and_then(|run| {
+                (0..run.stretches().len())
+                    .try_for_each(|at| check_stretch(&run, at, &path, &mut scrubbed, &|_, _| false))
+            });
         self.problems.extend(scrubbed.damage.into_iter().map(|damage| format!("{}: {}", damage.place, damage.what)));
         self.problems.extend(looked.err().map(|error| format!("{}: {error}", path.display())));
     }

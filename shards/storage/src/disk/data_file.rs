@@ -1,4 +1,4 @@
-//! A file of the storage, encrypted if the process has cluster keys.
+//! A file of the storage, encrypted if its [`Keyring`] has keys.
 //!
 //! ```text
 //! page 0, 1  the head: the file's keys, wrapped, twice
@@ -8,35 +8,14 @@
 
 use super::cipher::{HEAD_BYTES, Head, PageCipher};
 use super::raw_file::RawFile;
-use crate::cluster_keys::{ClusterKey, ClusterKeys};
+use crate::cluster_keys::{ClusterKey, ClusterKeys, Keyring};
 use crate::error::is_unreadable;
 use crate::limits::PAGE_BYTES;
 use std::fs::File;
 use std::io;
 use std::path::Path;
-use std::sync::OnceLock;
 
 const PAGE: u64 = PAGE_BYTES as u64;
-
-static CLUSTER_KEYS: OnceLock<ClusterKeys> = OnceLock::new();
-
-/// Encrypts all files that this process creates from now on, and opens those that are encrypted under one of these keys. Only the first call
-/// has an effect.
-pub fn encrypt_files(keys: ClusterKeys) {
-    // Other keys while files are open would leave them half readable.
-    let _ = CLUSTER_KEYS.set(keys);
-}
-
-/// The keys of this process; `None`: it writes plain files.
-pub fn cluster_keys() -> Option<&'static ClusterKeys> {
-    #[cfg(any(test, feature = "testing"))]
-    crate::testing::encrypt_if_asked();
-    CLUSTER_KEYS.get()
-}
-
-fn known_keys() -> &'static [ClusterKey] {
-    cluster_keys().map_or(&[], ClusterKeys::all)
-}
 
 /// None of the cluster keys opens an encrypted file.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -48,9 +27,9 @@ pub enum MissingKey {
 }
 
 impl MissingKey {
-    pub(crate) fn now() -> MissingKey {
+    pub(crate) fn of(keyring: &Keyring) -> MissingKey {
         let other = |keys: &ClusterKeys| MissingKey::OtherKey(keys.path().display().to_string());
-        cluster_keys().map_or(MissingKey::NoKeys, other)
+        keyring.keys().map_or(MissingKey::NoKeys, other)
     }
 
     /// The missing key, if that is why an operation failed.
@@ -78,13 +57,9 @@ impl AlignedHead {
 }
 
 impl<F: RawFile> DataFile<F> {
-    /// Takes a file that was just created, and encrypts it if this process has cluster keys.
-    pub fn begin(file: F) -> io::Result<DataFile<F>> {
-        DataFile::begin_with(file, cluster_keys().map(ClusterKeys::first))
-    }
-
-    fn begin_with(file: F, key: Option<&ClusterKey>) -> io::Result<DataFile<F>> {
-        let Some(key) = key else { return Ok(DataFile::plain(file)) };
+    /// Takes a file that was just created, and encrypts it if `keyring` has keys.
+    pub fn begin(file: F, keyring: &Keyring) -> io::Result<DataFile<F>> {
+        let Some(key) = keyring.first() else { return Ok(DataFile::plain(file)) };
         let (cipher, mut head) = (Box::new(PageCipher::random()?), AlignedHead::zeros());
         let wrapped = cipher.head(key);
         PageCipher::copies().into_iter().for_each(|copy| head.0[copy].copy_from_slice(&wrapped));
@@ -96,14 +71,10 @@ impl<F: RawFile> DataFile<F> {
     ///
     /// # Errors
     /// [`MissingKey`], as `PermissionDenied`: it is encrypted under another key. `Unsupported`: another version encrypted it.
-    pub fn resume(file: F) -> io::Result<DataFile<F>> {
-        DataFile::resume_with(file, known_keys())
-    }
-
-    fn resume_with(file: F, keys: &[ClusterKey]) -> io::Result<DataFile<F>> {
-        match read_head(&file, keys)? {
-            Head::Plain => Ok(DataFile { awaits_encryption: !keys.is_empty(), ..DataFile::plain(file) }),
-            Head::Foreign => Err(io::Error::new(io::ErrorKind::PermissionDenied, MissingKey::now())),
+    pub fn resume(file: F, keyring: &Keyring) -> io::Result<DataFile<F>> {
+        match read_head(&file, keyring.all())? {
+            Head::Plain => Ok(DataFile { awaits_encryption: keyring.encrypts(), ..DataFile::plain(file) }),
+            Head::Foreign => Err(io::Error::new(io::ErrorKind::PermissionDenied, MissingKey::of(keyring))),
             Head::Encrypted { cipher, .. } => Ok(DataFile::encrypted(file, cipher)),
         }
     }
@@ -126,7 +97,7 @@ impl<F: RawFile> DataFile<F> {
         self.cipher.is_some()
     }
 
-    /// True if the file is plain though this process encrypts new files.
+    /// True if the file is plain though its keyring encrypts new files.
     pub fn awaits_encryption(&self) -> bool {
         self.awaits_encryption
     }
@@ -211,14 +182,14 @@ impl<F: RawFile> DataFile<F> {
 }
 
 /// Replaces the content of a small file. An encrypted one is padded with zeros. Syncs nothing.
-pub(crate) fn write_file(path: &Path, mut bytes: Vec<u8>) -> io::Result<()> {
+pub(crate) fn write_file(path: &Path, keyring: &Keyring, mut bytes: Vec<u8>) -> io::Result<()> {
     let file = File::options().read(true).write(true).create(true).truncate(true).open(path)?;
-    DataFile::begin(file)?.write(&mut bytes, 0)
+    DataFile::begin(file, keyring)?.write(&mut bytes, 0)
 }
 
 /// Reads a whole file, or its first `bytes_max` bytes.
-pub(crate) fn read_file(path: &Path, bytes_max: u64) -> io::Result<Vec<u8>> {
-    let file = DataFile::resume(File::open(path)?)?;
+pub(crate) fn read_file(path: &Path, keyring: &Keyring, bytes_max: u64) -> io::Result<Vec<u8>> {
+    let file = DataFile::resume(File::open(path)?, keyring)?;
     let bytes = file.content_bytes()?.min(bytes_max);
     file.read(0, usize::try_from(bytes).map_err(io::Error::other)?)
 }
@@ -252,13 +223,13 @@ pub(crate) enum Wrapped {
     Current,
     /// Under another one of the cluster keys, or one copy of the head is damaged.
     Outdated,
-    /// Under a key that this process does not have.
+    /// Under a key that the keyring does not have.
     Foreign,
 }
 
 /// Says under which key the file at `path` is encrypted.
-pub(crate) fn wrapped(path: &Path) -> io::Result<Wrapped> {
-    Ok(match read_head(&File::open(path)?, known_keys())? {
+pub(crate) fn wrapped(path: &Path, keyring: &Keyring) -> io::Result<Wrapped> {
+    Ok(match read_head(&File::open(path)?, keyring.all())? {
         Head::Plain => Wrapped::Plain,
         Head::Foreign => Wrapped::Foreign,
         Head::Encrypted { is_outdated: false, .. } => Wrapped::Current,
@@ -267,8 +238,8 @@ pub(crate) fn wrapped(path: &Path) -> io::Result<Wrapped> {
 }
 
 /// Wraps the keys of the file at `path` under another cluster key.
-pub(crate) fn wrap_again(path: &Path, key: &ClusterKey) -> io::Result<()> {
-    DataFile::resume(File::options().read(true).write(true).open(path)?)?.wrap_again(key)
+pub(crate) fn wrap_again(path: &Path, keyring: &Keyring, key: &ClusterKey) -> io::Result<()> {
+    DataFile::resume(File::options().read(true).write(true).open(path)?, keyring)?.wrap_again(key)
 }
 
 #[cfg(test)]
@@ -277,6 +248,10 @@ mod tests {
 
     fn file_in(dir: &tempfile::TempDir) -> File {
         File::options().read(true).write(true).create(true).truncate(false).open(dir.path().join("file")).expect("open")
+    }
+
+    fn keyring_of(key: u8) -> Keyring {
+        Keyring::of_test_keys(&[key])
     }
 
     struct Dice(u64);
@@ -302,10 +277,10 @@ mod tests {
     #[test]
     fn an_encrypted_file_reads_like_a_plain_one() {
         const PAGES: usize = 12;
-        let key = ClusterKey::of_test(1);
+        let key = keyring_of(1);
         for seed in 0..40 {
             let (dir, mut dice, mut model) = (tempfile::tempdir().expect("a directory"), Dice(seed), Vec::new());
-            let mut file = DataFile::begin_with(file_in(&dir), Some(&key)).expect("begun");
+            let mut file = DataFile::begin(file_in(&dir), &key).expect("begun");
             let reach = |model: &mut Vec<u8>, end: usize| {
                 let length = model.len().max(end.next_multiple_of(PAGE_BYTES));
                 model.resize(length, 0);
@@ -338,9 +313,7 @@ mod tests {
                             file.file().set_len((HEAD_BYTES + pages) as u64).expect("cut");
                         }
                     }
-                    6 => {
-                        file = DataFile::resume_with(file_in(&dir), core::slice::from_ref(&key)).expect("opened again")
-                    }
+                    6 => file = DataFile::resume(file_in(&dir), &key).expect("opened again"),
                     _ => {}
                 }
                 let expected = &model[at.min(model.len())..(at + length).min(model.len())];
@@ -353,7 +326,7 @@ mod tests {
     #[test]
     fn the_disk_has_no_byte_of_the_content() {
         let dir = tempfile::tempdir().expect("a directory");
-        let file = DataFile::begin_with(file_in(&dir), Some(&ClusterKey::of_test(1))).expect("begun");
+        let file = DataFile::begin(file_in(&dir), &keyring_of(1)).expect("begun");
         file.write(&mut b"a marker, long enough not to be there by chance".repeat(200), 5).expect("written");
         let bytes = std::fs::read(dir.path().join("file")).expect("read");
         assert!(!bytes.windows(8).any(|window| window == b"a marker"));
@@ -363,21 +336,21 @@ mod tests {
     #[test]
     fn a_file_opens_with_its_key_alone_and_a_plain_one_with_any() {
         let dir = tempfile::tempdir().expect("a directory");
-        let (key, other) = ([ClusterKey::of_test(1)], [ClusterKey::of_test(2)]);
-        drop(DataFile::begin_with(file_in(&dir), Some(&key[0])).expect("begun"));
-        assert!(DataFile::resume_with(file_in(&dir), &key).expect("opened").is_encrypted());
-        for keys in [&other[..], &[]] {
-            let refused = DataFile::resume_with(file_in(&dir), keys).expect_err("another key");
+        let (key, other) = (keyring_of(1), keyring_of(2));
+        drop(DataFile::begin(file_in(&dir), &key).expect("begun"));
+        assert!(DataFile::resume(file_in(&dir), &key).expect("opened").is_encrypted());
+        for keys in [&other, &Keyring::PLAIN] {
+            let refused = DataFile::resume(file_in(&dir), keys).expect_err("another key");
             assert!(MissingKey::cause_of(&refused).is_some() && !crate::may_pass(&refused), "{refused}");
         }
         // Values of a plain run may hold anything, and some begin where an encrypted file has its second head.
         let mut run = b"RONDORUN".to_vec();
         run.resize(PageCipher::copies()[1].start, 7);
-        run.extend_from_slice(&PageCipher::random().expect("random").head(&other[0]));
+        run.extend_from_slice(&PageCipher::random().expect("random").head(&other.all()[0]));
         std::fs::write(dir.path().join("file"), run).expect("written");
-        assert!(!DataFile::resume_with(file_in(&dir), &key).expect("opened").is_encrypted());
+        assert!(!DataFile::resume(file_in(&dir), &key).expect("opened").is_encrypted());
         std::fs::write(dir.path().join("file"), "plain").expect("written");
-        let plain = DataFile::resume_with(file_in(&dir), &key).expect("opened");
+        let plain = DataFile::resume(file_in(&dir), &key).expect("opened");
         assert_eq!(plain.read(1, 100).expect("read"), b"lain");
         assert!(!plain.is_encrypted() && plain.awaits_encryption());
     }

@@ -12,7 +12,7 @@ mod data_file;
 mod raw_file;
 mod std_disk;
 
-pub use data_file::{DataFile, MissingKey, cluster_keys, encrypt_files};
+pub use data_file::{DataFile, MissingKey};
 pub(crate) use data_file::{Wrapped, read_file, without_padding, wrap_again, wrapped, write_file};
 #[cfg(any(test, feature = "testing"))]
 pub use raw_file::RawFile;

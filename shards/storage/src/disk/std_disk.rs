@@ -2,6 +2,7 @@
 
 use super::data_file::DataFile;
 use super::{Disk, DiskFile, DiskSpace};
+use crate::cluster_keys::Keyring;
 use crate::limits::PAGE_BYTES;
 use core::future::Future;
 use core::pin::pin;
@@ -19,8 +20,8 @@ const MANY_BYTES: usize = 1024 * 1024;
 #[derive(Clone, Debug)]
 pub struct StdDisk {
     root: Arc<Path>,
-    /// Its files are never encrypted.
-    is_plain: bool,
+    /// `None`: no file is encrypted, and none is checked for an encryption header.
+    keyring: Option<Keyring>,
 }
 
 /// An open file of a [`StdDisk`].
@@ -40,15 +41,15 @@ pub fn run_ready<F: Future>(future: F) -> F::Output {
 
 impl StdDisk {
     /// A handle on `root`, which is created if it is not there.
-    pub fn open(root: impl Into<PathBuf>) -> io::Result<StdDisk> {
+    pub fn open(root: impl Into<PathBuf>, keyring: &Keyring) -> io::Result<StdDisk> {
         let root = root.into();
         fs::create_dir_all(&root)?;
-        Ok(StdDisk { root: Arc::from(root), is_plain: false })
+        Ok(StdDisk { root: Arc::from(root), keyring: Some(keyring.clone()) })
     }
 
     /// The same for files that are read before the cluster keys matter: they are never encrypted.
     pub(crate) fn open_plain(root: impl Into<PathBuf>) -> io::Result<StdDisk> {
-        Ok(StdDisk { is_plain: true, ..StdDisk::open(root)? })
+        Ok(StdDisk { keyring: None, ..StdDisk::open(root, &Keyring::PLAIN)? })
     }
 
     fn path(&self, relative: &str) -> PathBuf {
@@ -68,11 +69,9 @@ impl Disk for StdDisk {
     async fn create(&self, path: &str) -> io::Result<StdFile> {
         let path = self.path(path);
         let file = OpenOptions::new().read(true).write(true).create_new(true).open(&path)?;
-        if self.is_plain {
-            return Ok(StdFile(DataFile::plain(file)));
-        }
+        let Some(keyring) = &self.keyring else { return Ok(StdFile(DataFile::plain(file))) };
         // A file without a head would count as plain.
-        DataFile::begin(file).map(StdFile).inspect_err(|_| drop(fs::remove_file(path)))
+        DataFile::begin(file, keyring).map(StdFile).inspect_err(|_| drop(fs::remove_file(path)))
     }
 
     async fn open(&self, path: &str) -> io::Result<StdFile> {
@@ -86,7 +85,8 @@ impl Disk for StdDisk {
             }
             opened => opened?,
         };
-        if self.is_plain { Ok(StdFile(DataFile::plain(file))) } else { DataFile::resume(file).map(StdFile) }
+        let Some(keyring) = &self.keyring else { return Ok(StdFile(DataFile::plain(file))) };
+        DataFile::resume(file, keyring).map(StdFile)
     }
 
     async fn rename(&self, from: &str, to: &str) -> io::Result<()> {

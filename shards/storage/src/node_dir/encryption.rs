@@ -3,8 +3,8 @@
 //! Only the files of layouts and those that were set aside are looked at. `identity`, `disk` and `topology` have formats of their own, and the
 //! engines write the directories `index-*`.
 
-use crate::cluster_keys::ClusterKeys;
-use crate::disk::{MissingKey, Wrapped, cluster_keys, wrap_again, wrapped};
+use crate::cluster_keys::Keyring;
+use crate::disk::{MissingKey, Wrapped, wrap_again, wrapped};
 use crate::error::DirectoryError;
 use crate::limits::DIRECTORY_FILES_MAX;
 use core::ops::ControlFlow;
@@ -20,16 +20,16 @@ const PARTS: [&str; 2] = ["layout-", "set-aside"];
 /// Names in a shard's directory that are never encrypted: the indexes, and the file that tests the disk.
 const PLAIN: [&str; 2] = ["index-", "probe"];
 
-/// Checks that this process has the keys of all files in a data directory. Changes nothing.
-pub(super) fn check_keys(directory: &Path) -> Result<(), DirectoryError> {
-    let is_foreign = |file: &Path| matches!(wrapped(file), Ok(Wrapped::Foreign));
+/// Checks that `keyring` has the keys of all files in a data directory. Changes nothing.
+pub(super) fn check_keys(directory: &Path, keyring: &Keyring) -> Result<(), DirectoryError> {
+    let is_foreign = |file: &Path| matches!(wrapped(file, keyring), Ok(Wrapped::Foreign));
     let foreign = visit(&parts(directory), &mut |file| match is_foreign(file) {
         true => ControlFlow::Break(()),
         false => ControlFlow::Continue(()),
     });
     match foreign {
         ControlFlow::Break(()) => {
-            Err(DirectoryError::Encrypted { path: directory.to_owned(), missing: MissingKey::now() })
+            Err(DirectoryError::Encrypted { path: directory.to_owned(), missing: MissingKey::of(keyring) })
         }
         ControlFlow::Continue(()) => Ok(()),
     }
@@ -37,11 +37,11 @@ pub(super) fn check_keys(directory: &Path) -> Result<(), DirectoryError> {
 
 /// Wraps the keys of all files in a data directory under the first cluster key. After an interruption each file opens with the old key or
 /// the new one, and the next start goes on.
-pub(super) fn wrap_files_again(directory: &Path) -> Result<(), DirectoryError> {
-    let Some(key) = cluster_keys().map(ClusterKeys::first) else { return Ok(()) };
+pub(super) fn wrap_files_again(directory: &Path, keyring: &Keyring) -> Result<(), DirectoryError> {
+    let Some(key) = keyring.first() else { return Ok(()) };
     let failed = visit(&parts(directory), &mut |file| {
-        let outcome =
-            wrapped(file).and_then(|found| if found == Wrapped::Outdated { wrap_again(file, key) } else { Ok(()) });
+        let outcome = wrapped(file, keyring)
+            .and_then(|found| if found == Wrapped::Outdated { wrap_again(file, keyring, key) } else { Ok(()) });
         match outcome {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
                 ControlFlow::Break(DirectoryError::io("write the new key into", file)(error))
@@ -56,17 +56,17 @@ pub(super) fn wrap_files_again(directory: &Path) -> Result<(), DirectoryError> {
 }
 
 /// True if the file with the cluster keys lies on the same file system as `directory`.
-pub fn cluster_key_is_beside(directory: &Path) -> bool {
+pub fn cluster_key_is_beside(directory: &Path, keyring: &Keyring) -> bool {
     let device = |path: &Path| fs::metadata(path).ok().map(|about| about.dev());
-    cluster_keys().is_some_and(|keys| device(keys.path()).is_some_and(|disk| Some(disk) == device(directory)))
+    keyring.keys().is_some_and(|keys| device(keys.path()).is_some_and(|disk| Some(disk) == device(directory)))
 }
 
-/// Bytes on the disk of the plain files in `directory` that are to be encrypted; 0 if this process has no cluster keys.
-pub fn unencrypted_bytes(directory: &Path) -> u64 {
+/// Bytes on the disk of the plain files in `directory` that are to be encrypted; 0 if `keyring` has no keys.
+pub fn unencrypted_bytes(directory: &Path, keyring: &Keyring) -> u64 {
     let mut bytes = 0;
-    if cluster_keys().is_some() {
+    if keyring.encrypts() {
         let _: ControlFlow<()> = visit(&[directory.to_owned()], &mut |file| {
-            if matches!(wrapped(file), Ok(Wrapped::Plain)) {
+            if matches!(wrapped(file, keyring), Ok(Wrapped::Plain)) {
                 bytes += fs::metadata(file).map_or(0, |about| about.blocks() * BLOCK_BYTES);
             }
             ControlFlow::Continue(())

@@ -3,6 +3,7 @@
 use super::birthmark::Birthmark;
 use super::{place, unused};
 use crate::checked_json::CheckedJson;
+use crate::cluster_keys::Keyring;
 use crate::disk::{StdDisk, StdFile, run_ready};
 use crate::error::DirectoryError;
 use crate::mirrored_file::{Choice, MirroredFile};
@@ -95,13 +96,13 @@ impl Identity {
     }
 
     /// Replaces both files durably. After an error the old identity or the new one is in force.
-    pub(super) fn write(&self, directory: &Path) -> Result<(), DirectoryError> {
+    pub(super) fn write(&self, directory: &Path, keyring: &Keyring) -> Result<(), DirectoryError> {
         let written = |file: &StdFile| {
             // Without a birthmark it is going to be taken for a copy.
             let birthmark = Birthmark::of(file.0.file()).unwrap_or_default();
             Written { identity: self.clone(), birthmark }
         };
-        run_ready(FILE.write_each(&disk(directory)?, written)).map_err(DirectoryError::within(directory))
+        run_ready(FILE.write_each(&disk(directory)?, keyring, written)).map_err(DirectoryError::within(directory))
     }
 }
 

@@ -21,6 +21,7 @@ pub use identity::Identity;
 pub use node_key::node_key;
 pub use topology::{disk_number, read_topology, write_topology};
 
+use crate::cluster_keys::Keyring;
 use crate::error::DirectoryError;
 use crate::sorted_store::Engine;
 use std::path::{Path, PathBuf};
@@ -40,6 +41,7 @@ pub struct NodeDirOptions {
     pub vnode_bits: u8,
     /// The wall clock, in seconds since 1970: a new incarnation is never below it.
     pub unix_seconds: u64,
+    pub keyring: Keyring,
 }
 
 /// A data directory that this process holds; dropped, it is free again, with the clean mark cleared.
@@ -47,6 +49,7 @@ pub struct NodeDirOptions {
 pub struct NodeDir {
     path: PathBuf,
     identity: Identity,
+    keyring: Keyring,
     /// The mark that was found may be set again by a tool that changed nothing of what was acknowledged.
     may_stay_clean: bool,
     notices: Vec<String>,
@@ -70,7 +73,7 @@ impl NodeDir {
             return Err(DirectoryError::Unfit(what));
         }
         let path = place::resolve(path)?.map_or_else(|| place::create(path), Ok)?;
-        let held = Held::take(path)?;
+        let held = Held::take(path, &options.keyring)?;
         if let Some(found) = &held.found {
             check(&found.identity, options)?;
         }
@@ -98,8 +101,8 @@ impl NodeDir {
 
     /// Locks a directory that a node has used, for a tool: the identity stays, the incarnation too, and the clean mark is
     /// durably cleared until [`NodeDir::close_as_found`].
-    pub fn open_for_tool(path: &Path, unix_seconds: u64) -> Result<NodeDir, DirectoryError> {
-        let held = Held::take(place::resolve_used(path)?)?;
+    pub fn open_for_tool(path: &Path, keyring: &Keyring, unix_seconds: u64) -> Result<NodeDir, DirectoryError> {
+        let held = Held::take(place::resolve_used(path)?, keyring)?;
         let Some(found) = &held.found else { return Err(unused(&held.path)) };
         let identity = Identity { is_clean: false, ..found.identity.clone() };
         held.open_as(identity, unix_seconds)
@@ -113,6 +116,10 @@ impl NodeDir {
     /// Where it lies; links are resolved.
     pub fn path(&self) -> &Path {
         &self.path
+    }
+
+    pub fn keyring(&self) -> &Keyring {
+        &self.keyring
     }
 
     /// The locks, for whoever looks after them.
@@ -149,7 +156,7 @@ impl NodeDir {
     }
 
     fn replace_identity(&mut self, identity: Identity) -> Result<(), DirectoryError> {
-        identity.write(&self.path)?;
+        identity.write(&self.path, &self.keyring)?;
         self.identity = identity;
         Ok(())
     }
@@ -159,18 +166,19 @@ impl NodeDir {
 struct Held {
     path: PathBuf,
     hold: Hold,
+    keyring: Keyring,
     found: Option<identity::FoundIdentity>,
     notices: Vec<String>,
 }
 
 impl Held {
-    fn take(path: PathBuf) -> Result<Held, DirectoryError> {
+    fn take(path: PathBuf, keyring: &Keyring) -> Result<Held, DirectoryError> {
         let notices = Vec::from_iter(place::check_permissions(&path)?);
         place::refuse_strangers(&path)?;
         let hold = Hold::take(&path)?;
-        encryption::check_keys(&path)?;
+        encryption::check_keys(&path, keyring)?;
         let found = Identity::find(&path)?;
-        Ok(Held { path, hold, found, notices })
+        Ok(Held { path, hold, keyring: keyring.clone(), found, notices })
     }
 
     /// Goes on as `identity`.
@@ -180,11 +188,11 @@ impl Held {
             self.notices.extend(found.tidy(&self.path, unix_seconds)?);
             may_stay_clean = found.identity.is_clean && !found.is_copy;
         }
-        identity.write(&self.path)?;
-        encryption::wrap_files_again(&self.path)?;
-        topology::seal_again(&self.path)?;
-        let Held { path, hold, notices, .. } = self;
-        Ok(NodeDir { path, identity, may_stay_clean, notices, hold: Arc::new(hold) })
+        identity.write(&self.path, &self.keyring)?;
+        encryption::wrap_files_again(&self.path, &self.keyring)?;
+        topology::seal_again(&self.path, &self.keyring)?;
+        let Held { path, hold, keyring, notices, .. } = self;
+        Ok(NodeDir { path, identity, keyring, may_stay_clean, notices, hold: Arc::new(hold) })
     }
 }
 

@@ -7,6 +7,7 @@ use std::path::Path;
 use super::identity::disk;
 use super::sealed_text::{from_text, to_text};
 use crate::checked_json::CheckedJson;
+use crate::cluster_keys::Keyring;
 use crate::disk::run_ready;
 use crate::error::DirectoryError;
 use crate::mirrored_file::MirroredFile;
@@ -19,11 +20,15 @@ pub(super) const FILE: MirroredFile =
 ///
 /// # Errors
 /// The files cannot be read or written.
-pub fn node_key(directory: &Path, draw: impl FnOnce() -> Vec<u8>) -> Result<Vec<u8>, DirectoryError> {
+pub fn node_key(
+    directory: &Path,
+    keyring: &Keyring,
+    draw: impl FnOnce() -> Vec<u8>,
+) -> Result<Vec<u8>, DirectoryError> {
     let files = disk(directory)?;
     let found = run_ready(FILE.read::<_, String>(&files)).map_err(DirectoryError::within(directory))?.value;
-    let key = found.as_deref().map(|text| from_text(text, directory)).transpose()?.unwrap_or_else(draw);
-    let text = to_text(&key);
+    let key = found.as_deref().map(|text| from_text(text, directory, keyring)).transpose()?.unwrap_or_else(draw);
+    let text = to_text(&key, keyring);
     // It is written again when files begin to be encrypted, or under another key.
     if found.as_ref() != Some(&text) {
         run_ready(FILE.write(&files, &text)).map_err(DirectoryError::within(directory))?;

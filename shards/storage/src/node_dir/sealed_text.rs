@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use crate::cluster_keys::ClusterKeys;
-use crate::disk::{MissingKey, cluster_keys};
+use crate::cluster_keys::Keyring;
+use crate::disk::MissingKey;
 use crate::error::DirectoryError;
 
 /// Stands before digits that are encrypted: with AES key wrap, so that the same bytes give the same text.
@@ -11,18 +11,18 @@ const SEALED: &str = "aes-kwp ";
 /// What the key for them is derived for.
 const PURPOSE: &str = "rondo topology";
 
-pub(super) fn to_text(bytes: &[u8]) -> String {
-    match cluster_keys() {
+pub(super) fn to_text(bytes: &[u8], keyring: &Keyring) -> String {
+    match keyring.keys() {
         Some(keys) => SEALED.to_owned() + &to_digits(&keys.first().seal(PURPOSE, bytes)),
         None => to_digits(bytes),
     }
 }
 
 /// Reads what [`to_text`] has made for a file in `directory`.
-pub(super) fn from_text(text: &str, directory: &Path) -> Result<Vec<u8>, DirectoryError> {
+pub(super) fn from_text(text: &str, directory: &Path, keyring: &Keyring) -> Result<Vec<u8>, DirectoryError> {
     let Some(sealed) = text.strip_prefix(SEALED) else { return Ok(from_digits(text)) };
-    let keys = cluster_keys().map_or(&[][..], ClusterKeys::all);
-    let missing = || DirectoryError::Encrypted { path: directory.to_owned(), missing: MissingKey::now() };
+    let keys = keyring.all();
+    let missing = || DirectoryError::Encrypted { path: directory.to_owned(), missing: MissingKey::of(keyring) };
     keys.iter().find_map(|key| key.open(PURPOSE, &from_digits(sealed))).ok_or_else(missing)
 }
 

@@ -7,7 +7,8 @@ use super::identity::disk;
 use super::place;
 use super::sealed_text::{from_text, to_text};
 use crate::checked_json::CheckedJson;
-use crate::disk::{cluster_keys, run_ready};
+use crate::cluster_keys::Keyring;
+use crate::disk::run_ready;
 use crate::error::DirectoryError;
 use crate::mirrored_file::{Choice, MirroredFile};
 use std::path::Path;
@@ -37,39 +38,39 @@ pub fn disk_number(path: &Path, drawn: u64) -> Result<u64, DirectoryError> {
     Ok(drawn)
 }
 
-/// Reads what [`write_topology`] has written in `directory`; `None` if there is nothing. Fails if this process lacks the key of any file in
+/// Reads what [`write_topology`] has written in `directory`; `None` if there is nothing. Fails if `keyring` lacks the key of any file in
 /// it: a start reads the topology before it changes anything.
-pub fn read_topology(directory: &Path) -> Result<Option<Vec<u8>>, DirectoryError> {
+pub fn read_topology(directory: &Path, keyring: &Keyring) -> Result<Option<Vec<u8>>, DirectoryError> {
     if !directory.is_dir() {
         return Ok(None);
     }
-    check_keys(directory)?;
-    read(directory)
+    check_keys(directory, keyring)?;
+    read(directory, keyring)
 }
 
-fn read(directory: &Path) -> Result<Option<Vec<u8>>, DirectoryError> {
+fn read(directory: &Path, keyring: &Keyring) -> Result<Option<Vec<u8>>, DirectoryError> {
     let found = run_ready(FILE.read::<_, String>(&disk(directory)?)).map_err(DirectoryError::within(directory))?;
     let remedy =
         "restore the files topology and topology.copy from a backup, or join the cluster again with an empty directory";
     let text = found.or_damaged(remedy).map_err(DirectoryError::within(directory))?.unwrap_or_default();
-    Ok(Some(from_text(&text, directory)?).filter(|bytes| !bytes.is_empty()))
+    Ok(Some(from_text(&text, directory, keyring)?).filter(|bytes| !bytes.is_empty()))
 }
 
 /// Replaces it durably, if it is not the same. After an error the old bytes or the new ones are there.
-pub fn write_topology(directory: &Path, bytes: &[u8]) -> Result<(), DirectoryError> {
-    let text = to_text(bytes);
+pub fn write_topology(directory: &Path, keyring: &Keyring, bytes: &[u8]) -> Result<(), DirectoryError> {
+    let text = to_text(bytes, keyring);
     let disk = disk(directory)?;
     let is_same = |found: Choice<String>| !found.is_uneven && found.value.as_ref() == Some(&text);
     if run_ready(FILE.read(&disk)).is_ok_and(is_same) {
         return Ok(());
     }
-    run_ready(FILE.write(&disk, &text)).map_err(DirectoryError::within(directory))
+    run_ready(FILE.write_each(&disk, keyring, |_| &text)).map_err(DirectoryError::within(directory))
 }
 
 /// Writes the topology again if it is not encrypted under the first cluster key.
-pub(super) fn seal_again(directory: &Path) -> Result<(), DirectoryError> {
-    if cluster_keys().is_none() {
+pub(super) fn seal_again(directory: &Path, keyring: &Keyring) -> Result<(), DirectoryError> {
+    if !keyring.encrypts() {
         return Ok(());
     }
-    read(directory)?.map_or(Ok(()), |bytes| write_topology(directory, &bytes))
+    read(directory, keyring)?.map_or(Ok(()), |bytes| write_topology(directory, keyring, &bytes))
 }

@@ -230,8 +230,13 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let (renaming, is_renaming) = flume::unbounded();
         let path = dir.path().to_owned();
-        let disk = Doorstep { disk: StdDisk::open(&path).expect("a disk"), path: path.clone(), renaming };
-        let indexes = Indexes { engine: Engine::Sled, store: path, cache_bytes: 1 << 20 };
+        let disk = Doorstep {
+            disk: StdDisk::open(&path, &crate::Keyring::PLAIN).expect("a disk"),
+            path: path.clone(),
+            renaming,
+        };
+        let indexes =
+            Indexes { engine: Engine::Sled, store: path, cache_bytes: 1 << 20, keyring: crate::Keyring::PLAIN };
         let (state, key) = (StoreState::open(disk, Some(indexes), 0).expect("opened"), stored_key(7, b"key"));
         let write = |lsn: Lsn, object: &[u8]| {
             let mut writer = RunWriter::create(&state.disk, "new").expect("begun");

@@ -90,11 +90,11 @@ pub struct RunStore<D: RunDisk = StdDisk> {
 impl RunStore {
     /// Opens or creates the store in the directory `path`, with a background thread. Reads only the directories and filters of the runs.
     pub fn open(path: &Path, config: &StoreConfig) -> Result<RunStore, SortedStoreError> {
-        let StoreConfig { engine, cache_bytes, filter_bytes } = *config;
+        let StoreConfig { engine, cache_bytes, filter_bytes, ref keyring } = *config;
         let name = path.display().to_string();
         let failed = |error: io::Error| SortedStoreError::failed(engine.name(), &name, &error);
-        let disk = StdDisk::open(path).map_err(failed)?;
-        let indexes = Indexes { engine, store: path.to_owned(), cache_bytes };
+        let disk = StdDisk::open(path, keyring).map_err(failed)?;
+        let indexes = Indexes { engine, store: path.to_owned(), cache_bytes, keyring: keyring.clone() };
         let state = StoreState::open(disk, Some(indexes), filter_bytes);
         let state = Arc::new(state.map_err(failed)?);
         state.signal.wake();

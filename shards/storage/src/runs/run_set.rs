@@ -9,6 +9,7 @@ use super::RunDisk;
 use super::filter_file::{read_filter, run_of_filter};
 use super::run::Run;
 use super::share::Share;
+use crate::cluster_keys::Keyring;
 use crate::disk::{StdDisk, run_ready};
 use crate::filter::{KeyFilter, RunFilter};
 use crate::record::Lsn;
@@ -86,8 +87,8 @@ pub(crate) fn standing<D: RunDisk>(disk: &D) -> io::Result<Vec<RunName>> {
 
 /// Opens a consistent set of the runs in `path` while another process or thread changes it. The runs stay readable when their files are
 /// removed.
-pub(crate) fn look(path: &Path) -> io::Result<Vec<Arc<Run<StdDisk>>>> {
-    let disk = StdDisk::open(path)?;
+pub(crate) fn look(path: &Path, keyring: &Keyring) -> io::Result<Vec<Arc<Run<StdDisk>>>> {
+    let disk = StdDisk::open(path, keyring)?;
     loop {
         let names = standing(&disk)?;
         let open = |name: &RunName| {

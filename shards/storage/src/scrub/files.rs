@@ -1,6 +1,7 @@
 //! The files of a shard beside its sorted store: manifest, wounds, and the segments of the log but for the one that is being written.
 
 use super::Scrubbed;
+use crate::cluster_keys::Keyring;
 use crate::disk::{read_file, run_ready};
 use crate::limits::SCRUB_SEGMENT_BYTES_MAX;
 use crate::manifest::Manifest;
@@ -16,10 +17,10 @@ use std::thread;
 use std::time::Instant;
 
 /// Checks both copies of the manifest and of the wounds. Blocks.
-pub fn check_shard_files(shard_path: &Path) -> Scrubbed {
+pub fn check_shard_files(shard_path: &Path, keyring: &Keyring) -> Scrubbed {
     let mut found = Scrubbed::default();
     let place = |name: &str| shard_path.join(name).display().to_string();
-    let checked = open_disk(shard_path).and_then(|disk| {
+    let checked = open_disk(shard_path, keyring).and_then(|disk| {
         let manifest = run_ready(Manifest::read_copies(&disk))?;
         let wounds = run_ready(Wounds::read_copies(&disk))?;
         Ok((manifest, wounds))
@@ -42,9 +43,9 @@ pub fn check_shard_files(shard_path: &Path) -> Scrubbed {
 }
 
 /// Checks the closed segments of the log, resting `rest_times` as long after each as it took. Blocks.
-pub fn check_shard_log(shard_path: &Path, rest_times: u32, is_cancelled: &AtomicBool) -> Scrubbed {
+pub fn check_shard_log(shard_path: &Path, keyring: &Keyring, rest_times: u32, is_cancelled: &AtomicBool) -> Scrubbed {
     let mut found = Scrubbed::default();
-    let ids = match open_disk(shard_path).and_then(|disk| run_ready(segment_ids(&disk))) {
+    let ids = match open_disk(shard_path, keyring).and_then(|disk| run_ready(segment_ids(&disk))) {
         Ok(ids) => ids,
         Err(error) => {
             found.note(shard_path.join(WAL_DIR).display().to_string(), error.to_string());
@@ -57,7 +58,9 @@ pub fn check_shard_log(shard_path: &Path, rest_times: u32, is_cancelled: &Atomic
             break;
         }
         let began = Instant::now();
-        if let Some((place, what)) = check_closed(&shard_path.join(pair[0].path()), pair[0], pair[1], &mut found) {
+        if let Some((place, what)) =
+            check_closed(&shard_path.join(pair[0].path()), keyring, pair[0], pair[1], &mut found)
+        {
             found.note(place, what);
         }
         thread::sleep(began.elapsed() * rest_times);
@@ -67,8 +70,14 @@ pub fn check_shard_log(shard_path: &Path, rest_times: u32, is_cancelled: &Atomic
 
 /// A segment behind which another begins: the good batches must reach that one's first record. What was given up after a
 /// failed write ends torn, and its successor begins with the record that failed.
-fn check_closed(path: &Path, id: SegmentId, next: SegmentId, found: &mut Scrubbed) -> Option<(String, String)> {
-    let bytes = match read_bounded(path) {
+fn check_closed(
+    path: &Path,
+    keyring: &Keyring,
+    id: SegmentId,
+    next: SegmentId,
+    found: &mut Scrubbed,
+) -> Option<(String, String)> {
+    let bytes = match read_bounded(path, keyring) {
         Ok(bytes) => bytes,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return None,
         Err(error) => return Some((path.display().to_string(), error.to_string())),
@@ -88,10 +97,10 @@ fn check_closed(path: &Path, id: SegmentId, next: SegmentId, found: &mut Scrubbe
     }
 }
 
-fn read_bounded(path: &Path) -> io::Result<Vec<u8>> {
+fn read_bounded(path: &Path, keyring: &Keyring) -> io::Result<Vec<u8>> {
     let bytes = fs::metadata(path)?.len();
     if SCRUB_SEGMENT_BYTES_MAX < bytes {
         return Err(io::Error::other(format!("{bytes} bytes are more than a segment has")));
     }
-    read_file(path, bytes)
+    read_file(path, keyring, bytes)
 }

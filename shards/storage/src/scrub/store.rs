@@ -1,6 +1,7 @@
 //! The files of a sorted store, read from their beginnings to their ends.
 
 use super::Scrubbed;
+use crate::cluster_keys::Keyring;
 use crate::disk::StdDisk;
 use crate::job_progress::JobProgress;
 use crate::record::Lsn;
@@ -18,6 +19,7 @@ use std::time::Instant;
 /// `known` covers is counted and makes no wound again. Blocks.
 pub fn check_shard_store(
     shard_path: &Path,
+    keyring: &Keyring,
     known: &Wounds,
     rest_times: u32,
     progress: &JobProgress,
@@ -25,7 +27,7 @@ pub fn check_shard_store(
 ) -> Scrubbed {
     let (path, mut found) = (shard_path.join(STORE_DIR), Scrubbed::default());
     let mut check = || -> io::Result<()> {
-        let disk = StdDisk::open(&path)?;
+        let disk = StdDisk::open(&path, keyring)?;
         let names = standing(&disk)?;
         for (place, name) in (0..).zip(&names) {
             let run = match Run::open(&disk, &name.to_string(), *name) {
@@ -44,7 +46,7 @@ pub fn check_shard_store(
                 }
                 let (began, before) = (Instant::now(), (found.objects, found.bytes));
                 check_stretch(&run, stretch, &path.join(name.to_string()), &mut found, &|key, lsn| {
-                    has_newer(&path, key, lsn)
+                    has_newer(&path, keyring, key, lsn)
                 })?;
                 progress.advance(found.objects - before.0, found.bytes - before.1, place, names.len() as u64);
                 thread::sleep(began.elapsed() * rest_times);
@@ -61,9 +63,9 @@ pub fn check_shard_store(
 }
 
 /// Was the record replaced? Then nobody misses it, and a merge is going to leave it behind.
-fn has_newer(store: &Path, key: &[u8], lsn: Lsn) -> bool {
+fn has_newer(store: &Path, keyring: &Keyring, key: &[u8], lsn: Lsn) -> bool {
     let newer = |run: &Run<StdDisk>| run.find(key).is_ok_and(|entry| entry.is_some_and(|entry| lsn < entry.lsn));
-    look(store).is_ok_and(|runs| runs.iter().any(|run| newer(run)))
+    look(store, keyring).is_ok_and(|runs| runs.iter().any(|run| newer(run)))
 }
 
 /// Reads a stretch of the run in `file`: its summary, and every record that `is_replaced` does not know to be of no use.

@@ -1,6 +1,7 @@
 //! The engines for the index of a sorted store, and how a store is opened.
 
 use super::{SortedStore, SortedStoreError};
+use crate::cluster_keys::Keyring;
 use crate::runs::RunStore;
 use core::fmt;
 use core::str::FromStr;
@@ -72,13 +73,14 @@ impl FromStr for Engine {
     }
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub struct StoreConfig {
     pub engine: Engine,
     /// The cache of the index, in bytes.
     pub cache_bytes: u64,
     /// Memory for the filters of the runs, in bytes. A store that needs more has an index.
     pub filter_bytes: usize,
+    pub keyring: Keyring,
 }
 
 /// Opens or creates the store in the directory of a shard. Call it from a thread that is not pinned: the store's own threads inherit its

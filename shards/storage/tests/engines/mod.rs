@@ -1,4 +1,5 @@
 //! Stores of every engine for the tests, and what they share.
+use crate::keyring;
 use bytes::Bytes;
 use rondo_storage::sorted_store::ScanEntry;
 use rondo_storage::testing::table_of;
@@ -62,7 +63,12 @@ impl Home {
     }
 
     fn config(&self) -> StoreConfig {
-        StoreConfig { engine: self.engine, cache_bytes: CACHE_BYTES, filter_bytes: self.filter_bytes }
+        StoreConfig {
+            engine: self.engine,
+            cache_bytes: CACHE_BYTES,
+            filter_bytes: self.filter_bytes,
+            keyring: keyring(),
+        }
     }
 
     pub fn open_runs(&self) -> RunStore {

@@ -4,9 +4,10 @@ pub mod life;
 pub mod power_cut;
 pub mod traced;
 
+use crate::keyring;
 use rondo_storage::{
     Delivery, Disk, Engine, LogRecord, Lsn, OpenShard, RecoverOptions, Recovered, SortedStore, StdDisk, StorageError,
-    StoreConfig, StoreLimits, WalLimits, WalWriter, cluster_keys, open_shard, recover, run_ready, seal_log,
+    StoreConfig, StoreLimits, WalLimits, WalWriter, open_shard, recover, run_ready, seal_log,
 };
 use std::path::Path;
 use traced::TracedDisk;
@@ -25,7 +26,7 @@ impl Dice {
 /// Encryption lies below what these suites test. So of many similar cases, the program with encrypted files takes every fifth, which is no
 /// divisor of the number of changes that a file or a batch makes.
 pub fn stride() -> usize {
-    if cluster_keys().is_some() { 5 } else { 1 }
+    if keyring().encrypts() { 5 } else { 1 }
 }
 
 /// Small bounds, so that segments roll and memtables fill soon.
@@ -63,9 +64,9 @@ pub struct Shard<D: Disk = TracedDisk> {
 impl Shard<StdDisk> {
     /// A shard in a directory, and its sorted store.
     pub fn open_in(path: &Path, engine: Engine, options: RecoverOptions) -> (Shard<StdDisk>, Box<dyn SortedStore>) {
-        let store = StoreConfig { engine, cache_bytes: 1 << 20, filter_bytes: 1 << 20 };
+        let store = StoreConfig { engine, cache_bytes: 1 << 20, filter_bytes: 1 << 20, keyring: keyring() };
         let OpenShard { recovered, sorted } = open_shard(path, &store, options).expect("opened");
-        (Shard::resume(StdDisk::open(path).expect("a disk"), recovered, options.wal), sorted)
+        (Shard::resume(StdDisk::open(path, &keyring()).expect("a disk"), recovered, options.wal), sorted)
     }
 }
 

@@ -2,6 +2,7 @@
 
 use super::Dice;
 use super::power_cut::{AtPowerCut, Change, write};
+use crate::keyring;
 use rondo_storage::limits::PAGE_BYTES;
 use rondo_storage::testing::RawFile;
 use rondo_storage::{ClusterKey, DataFile, Disk, DiskFile, DiskSpace, run_ready};
@@ -227,14 +228,16 @@ impl Disk for TracedDisk {
         state.names.insert(path.to_owned(), file);
         state.trace.push(Change::Create { path: path.to_owned(), file });
         drop(state);
-        let file = DataFile::begin(StoredFile { disk: self.clone(), id: file, is_begun: AtomicBool::new(false) })?;
+        let file =
+            DataFile::begin(StoredFile { disk: self.clone(), id: file, is_begun: AtomicBool::new(false) }, &keyring())?;
         file.file().is_begun.store(true, Ordering::Relaxed);
         Ok(TracedFile(file))
     }
 
     async fn open(&self, path: &str) -> io::Result<TracedFile> {
         let id = self.state().names.get(path).copied().ok_or(io::Error::from(io::ErrorKind::NotFound))?;
-        DataFile::resume(StoredFile { disk: self.clone(), id, is_begun: AtomicBool::new(true) }).map(TracedFile)
+        DataFile::resume(StoredFile { disk: self.clone(), id, is_begun: AtomicBool::new(true) }, &keyring())
+            .map(TracedFile)
     }
 
     async fn rename(&self, from: &str, to: &str) -> io::Result<()> {

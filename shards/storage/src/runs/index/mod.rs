@@ -12,7 +12,8 @@ mod sled;
 
 use super::record::{SPOT_BYTES, Spot, damaged};
 use crate::bytes_at::u32_at;
-use crate::disk::{cluster_keys, read_file, without_padding, write_file};
+use crate::cluster_keys::Keyring;
+use crate::disk::{read_file, without_padding, write_file};
 use crate::limits::SEAL_BYTES_MAX;
 #[cfg(not(feature = "rocksdb"))]
 use crate::sorted_store::UnknownEngine;
@@ -84,6 +85,7 @@ pub(super) struct Indexes {
     /// The directory of the store.
     pub(super) store: PathBuf,
     pub(super) cache_bytes: u64,
+    pub(super) keyring: Keyring,
 }
 
 /// The state of an index when it was closed.
@@ -107,7 +109,7 @@ impl Indexes {
     /// Creates an empty index and removes older ones.
     pub(super) fn create(&self) -> io::Result<Arc<dyn Index>> {
         let last = self.remove_all()?;
-        let secret = cluster_keys().map(|_| new_secret()).transpose()?;
+        let secret = self.keyring.encrypts().then(new_secret).transpose()?;
         self.open(last + 1, secret)
     }
 
@@ -129,12 +131,12 @@ impl Indexes {
 
     /// Opens the index that a clean stop has left, if it covers exactly these runs.
     pub(super) fn open_sealed(&self, runs: &[String]) -> io::Result<Option<Counted>> {
-        let seal = match read_file(&self.store.join(SEAL), SEAL_BYTES_MAX) {
+        let seal = match read_file(&self.store.join(SEAL), &self.keyring, SEAL_BYTES_MAX) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             read => serde_json::from_slice::<Seal>(without_padding(&read?)).unwrap_or_default(),
         };
         let is_of_them = seal.runs.iter().map(|(name, _)| name).eq(runs);
-        let is_hidden = seal.secret.is_some() == cluster_keys().is_some();
+        let is_hidden = seal.secret.is_some() == self.keyring.encrypts();
         if !is_of_them || !is_hidden || self.sum(seal.index, &seal.runs, seal.secret)? != seal.sum {
             return Ok(None);
         }
@@ -154,7 +156,7 @@ impl Indexes {
                 Engine::Lsm | Engine::RocksDb => None,
             };
             let seal = Seal { index: number, sum: self.sum(number, &runs, secret)?, runs, secret };
-            write_file(&self.store.join(SEAL), serde_json::to_vec(&seal)?)
+            write_file(&self.store.join(SEAL), &self.keyring, serde_json::to_vec(&seal)?)
         })
     }
 
