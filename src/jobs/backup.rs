@@ -91,7 +91,10 @@ pub(super) fn plan(lifecycle: &Lifecycle, order: BackupOrder, common: Option<Str
         None => plan.repository.newest(node, keyspace.as_deref()),
     };
     let Some(parent) = parent.map_err(NotBegun::bad)? else { return Ok(plan) };
-    match plan.why_no_parent(&parent) {
+    // An increment would add the omitted keys, too, so a parent that the operator names is accepted.
+    let may_omit_keys = order.parent.is_none() && !parent.cover.as_ref().is_some_and(|cover| cover.has_filled_keys);
+    let omission = || "version 0.1.0 made it, which omits the keys that a new disk or member received".to_owned();
+    match plan.why_no_parent(&parent).or_else(|| may_omit_keys.then(omission)) {
         None => {
             plan.manifest.parent = Some(parent.id.clone());
             plan.parent = Some(parent);

@@ -50,6 +50,7 @@ pub(super) fn cover_of(view: &ClusterView, common: Option<String>) -> Cover {
         ttl_max_millis: keyspace.ttl_max.map(millis),
     };
     Cover {
+        has_filled_keys: true,
         common,
         epoch: view.epoch,
         members: view.ring.nodes().iter().map(member).collect(),

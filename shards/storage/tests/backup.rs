@@ -11,8 +11,8 @@ use rondo_storage::backup::{
 use rondo_storage::testing::table_of;
 use rondo_storage::{
     Engine, JobProgress, Lsn, NodeDir, NodeDirOptions, PageLimits, RecoverOptions, RelayoutOptions, RunStore,
-    STORE_DIR, SortedEntry, StdDisk, StoreConfig, StoreLimits, WalLimits, Wound, WoundCause, open_shard, relayout,
-    write_checkpoint,
+    STORE_DIR, SortedEntry, SortedStore, StdDisk, StoreConfig, StoreLimits, WalLimits, Wound, WoundCause, open_shard,
+    relayout, write_checkpoint,
 };
 use std::collections::BTreeMap;
 use std::fs;
@@ -37,7 +37,14 @@ fn cover() -> Cover {
     let (ttl_millis, ttl_max_millis) = (Some(5000), None);
     let keyspace = CoverKeyspace { name: "k".to_owned(), replicas: 3, write: 2, ttl_millis, ttl_max_millis };
     let owners = vec![0; 1 << BITS];
-    Cover { common: Some(common_name(0)), epoch: 7, members: vec![member], owners, keyspaces: vec![keyspace] }
+    Cover {
+        has_filled_keys: true,
+        common: Some(common_name(0)),
+        epoch: 7,
+        members: vec![member],
+        owners,
+        keyspaces: vec![keyspace],
+    }
 }
 
 /// A node's shards, and the backups that are made of them.
@@ -83,6 +90,17 @@ impl Node {
         for (key, (lsn, object)) in newest {
             self.contents.remove(&key);
             self.contents.extend((!object.is_empty()).then(|| (key, (lsn, object.to_vec()))));
+        }
+    }
+
+    /// Fills in these objects past the log, as a new replica does.
+    fn fill(&mut self, keys: core::ops::Range<u64>) {
+        for n in keys {
+            let ((token, routed), object) = (key(n), Bytes::from(format!("filled {n}")));
+            let disk = StdDisk::open(self.shard((token >> 126) as u16 % SHARDS).join(STORE_DIR)).expect("a disk");
+            let entry = SortedEntry { token, routed: &routed, object: Some(&object), lsn: Lsn(0) };
+            RunStore::on(disk).expect("a store").ingest(&table_of([entry], Lsn(0)))().expect("written");
+            self.contents.insert((token, routed), (0, object.to_vec()));
         }
     }
 
@@ -415,4 +433,17 @@ fn what_was_deleted_since_the_parent_and_is_forgotten_does_not_come_back_with_it
     (0..20).for_each(|round| node.write([(100 + round % 4, vec![2; 100])]));
     let second = node.back_up(&[]);
     assert_eq!(node.read(&second.id), (node.contents.clone(), Losses::default()));
+}
+
+#[test]
+fn filled_keys_are_in_the_next_backup_whether_it_is_full_or_an_increment() {
+    let mut node = Node::new();
+    node.fill(0..8);
+    node.write([(8, b"written".to_vec())]);
+    let full = node.back_up(&[]);
+    assert_eq!((full.records(), node.read(&full.id).0), (9, node.contents.clone()));
+    node.fill(9..12);
+    let increment = node.back_up(&[]);
+    assert_eq!((increment.records(), node.read(&increment.id).0), (3, node.contents.clone()));
+    assert_eq!(node.back_up(&[]).records(), 0);
 }

@@ -32,7 +32,7 @@ impl ShardSnapshot {
     }
 }
 
-/// Copies a shard into the directory `to`: all records past `part.after` whose routed keys begin with `prefix`.
+/// Copies a shard into the directory `to`: all records that `parents` lack and whose routed keys begin with `prefix`.
 /// `part` says what is known before; what its wounds cast doubt on is left out. What `parents` have, and the shard has forgotten that it
 /// ever was, is noted as removed. What comes out is durable. Blocks.
 pub fn copy_shard(
@@ -48,8 +48,9 @@ pub fn copy_shard(
     let (mut lost, rate_limiter) = (Vec::new(), CompactionSignal::default());
     let mut files = Files { to, part: &part, writer: None, done: Vec::new() };
     let known = parents.map_or(Ok(Vec::new()), |parents| parents.runs(part.shard))?;
-    let mut known =
-        Merged::new(&known, b"").and_then(|mut merged| Ok(Known { next: merged.next()?, merged })).map_err(unread)?;
+    let mut known = Merged::new(&known, b"")
+        .and_then(|mut merged| Ok(Known { next: merged.next()?, merged, same: None }))
+        .map_err(unread)?;
     let mut merged = Merged::new(&snapshot.0, b"").map_err(unread)?;
     loop {
         let newest = merged.next().map_err(unread)?;
@@ -63,7 +64,8 @@ pub fn copy_shard(
         rate_limiter.tick().map_err(unread)?;
         let Some((token, routed)) = split_stored_key(&newest.key) else { continue };
         let lsn = newest.entry.lsn;
-        if lsn <= Lsn(part.after) || !routed.starts_with(prefix) || part.wounds.doubt(token, lsn) {
+        let is_new = Lsn(part.after) < lsn || newest.entry.spot.kind != Kind::Removed && !known.has(&newest);
+        if !is_new || !routed.starts_with(prefix) || part.wounds.doubt(token, lsn) {
             progress.advance(1, 0, (token >> 112) as u64, JobProgress::WHOLE);
             continue;
         }
@@ -89,6 +91,8 @@ pub fn copy_shard(
 struct Known {
     merged: Merged<StdDisk>,
     next: Option<Newest<StdDisk>>,
+    /// Their entry of the key that was passed last.
+    same: Option<Newest<StdDisk>>,
 }
 
 impl Known {
@@ -99,8 +103,17 @@ impl Known {
             if key != Some(&known.key) && known.entry.spot.kind == Kind::Object {
                 return Ok(Some(known.key));
             }
+            self.same = Some(known);
         }
         self.merged.none_missing().map(|()| None)
+    }
+
+    /// True if the parents have this record. Its number alone cannot tell: all objects of a bulk fill have the number 0.
+    fn has(&self, record: &Newest<StdDisk>) -> bool {
+        self.same.as_ref().is_some_and(|Newest { key, entry, .. }| {
+            let is_same_object = entry.spot.kind == Kind::Object && entry.digest == record.entry.digest;
+            *key == record.key && entry.lsn == record.entry.lsn && (entry.lsn != Lsn(0) || is_same_object)
+        })
     }
 }
 

@@ -54,6 +54,9 @@ pub struct Cover {
     /// For each virtual node the place of its owner among the members: with the racks it tells who its replicas are.
     pub owners: Vec<u16>,
     pub keyspaces: Vec<CoverKeyspace>,
+    /// The backup includes the objects of bulk fills. Version 0.1.0 left them out.
+    #[serde(default)]
+    pub has_filled_keys: bool,
 }
 
 /// A member of a cluster.
