@@ -100,7 +100,7 @@ impl ShardCore {
             }
             Event::Wounded { ranges } => wounds::found(&ranges, operations, cx),
             Event::Ingested { is_whole } => repair::ingested(is_whole, operations, cx),
-            Event::Ordered { order } => order::obey(&order, operations, cx),
+            Event::Ordered { order } => order::execute(&order, operations, cx),
             Event::Damaged { ranges, keys } => wounds::met(&ranges, keys, operations, cx),
             Event::Durable { upto } => {
                 cx.state.durability.advance(upto);
@@ -157,7 +157,7 @@ impl ShardCore {
 
     /// Has the processor fetch what writes of keys with these tokens change.
     pub fn prefetch(&self, tokens: impl Iterator<Item = Token> + Clone) {
-        self.state.repair.fingerprints.fetch_ahead(tokens);
+        self.state.repair.fingerprints.prefetch(tokens);
     }
 
     /// Has the processor fetch the operation that a peer has answered.
@@ -413,7 +413,7 @@ fn deliver(
         PeerMessage::KeysListed { ticket, answer } => {
             key_list::on_answer(ticket, (peer, epoch), answer, operations, cx)
         }
-        PeerMessage::Stale { key, holder } => read_repair::told(key, (holder, epoch), operations, cx),
+        PeerMessage::Stale { key, holder } => read_repair::on_stale(key, (holder, epoch), operations, cx),
         message => handle_repair(peer, epoch, message, operations, cx),
     }
 }
@@ -433,7 +433,7 @@ fn handle_repair(peer: PeerShard, epoch: u64, message: PeerMessage, operations: 
             pull::compared(ticket, from, source_state, summaries, operations, cx);
         }
         PeerMessage::Objects { ticket, source_state, left, objects, unknown } => {
-            pull::given(ticket, from, (source_state, left), (objects, unknown), operations, cx);
+            pull::on_objects(ticket, from, (source_state, left), (objects, unknown), operations, cx);
         }
         PeerMessage::PullRefused { ticket, .. } => pull::refused(ticket, peer, operations, cx),
         PeerMessage::HintsHeld { group, .. } => {

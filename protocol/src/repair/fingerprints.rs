@@ -81,8 +81,8 @@ impl Fingerprints {
         }
     }
 
-    /// Has the processor fetch the leaves of these tokens, which will be written.
-    pub(crate) fn fetch_ahead(&self, tokens: impl Iterator<Item = Token> + Clone) {
+    /// Prefetches the leaves of these tokens, which will be written.
+    pub(crate) fn prefetch(&self, tokens: impl Iterator<Item = Token> + Clone) {
         for (_, trees) in &self.trees {
             for token in tokens.clone() {
                 let tree = trees.get(usize::from(self.bits.vnode(token).0 / self.shards));

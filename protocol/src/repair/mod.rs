@@ -157,7 +157,7 @@ pub(crate) fn finish_event(operations: &mut InFlight, cx: &mut Context<'_>) {
         proceed(operations, cx);
     }
     while let Some(finding) = cx.state.repair.findings.pop() {
-        read_repair::mend(finding, operations, cx);
+        read_repair::repair_key(finding, operations, cx);
     }
 }
 

@@ -6,7 +6,7 @@ use crate::coordinator::in_flight::InFlight;
 use super::{RepairCommand, wounds};
 
 /// Executes a command, or begins to.
-pub(crate) fn obey(order: &RepairCommand, operations: &mut InFlight, cx: &mut Context<'_>) {
+pub(crate) fn execute(order: &RepairCommand, operations: &mut InFlight, cx: &mut Context<'_>) {
     match order {
         RepairCommand::Compare { copies, source } => {
             cx.state.repair.rounds.ask(*copies, *source, cx.now.instant);

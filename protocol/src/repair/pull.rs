@@ -29,7 +29,7 @@ use crate::wire::reply::Refusal;
 pub(crate) use comparison::compared;
 pub(super) use comparison::surveyed;
 use core::time::Duration;
-pub(crate) use merging::{given, merged};
+pub(crate) use merging::{merged, on_objects};
 use requests::{Step, WantedNode};
 use std::collections::BTreeSet;
 
@@ -176,7 +176,7 @@ pub(crate) fn end(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_
     let was_non_voting = repair.rounds.is_mute();
     repair.rounds.ended(task, true, cx.now.instant);
     repair.rounds.came(task, is_whole || is_planted(Planted::WoundedSourceCounts), cx.now.instant);
-    repair.wounds.hear(task.group.vnode, is_whole, has_objects);
+    repair.wounds.on_pulled(task.group.vnode, is_whole, has_objects);
     wounds::pulled(task.group.vnode, was_non_voting, cx);
     let repair = &mut cx.state.repair;
     repair.look_whether_complete(&cx.state.view, task.group.vnode);
@@ -244,7 +244,7 @@ impl Pull {
     }
 
     /// True if the source's answer is valid: of the same epoch, and from a source that has lost nothing since its first answer.
-    fn hear(&mut self, epoch: u64, source_state: SourceState) -> bool {
+    fn accept_answer(&mut self, epoch: u64, source_state: SourceState) -> bool {
         let first = *self.source_state.get_or_insert(source_state);
         epoch == self.epoch && source_state.incarnation == first.incarnation
     }

@@ -52,7 +52,7 @@ pub(crate) enum Finding {
     There { key: ObjectKey, behind: NodeId, holder: NodeId },
 }
 
-pub(super) fn mend(finding: Finding, operations: &mut InFlight, cx: &mut Context<'_>) {
+pub(super) fn repair_key(finding: Finding, operations: &mut InFlight, cx: &mut Context<'_>) {
     match finding {
         Finding::Here { key, object } => {
             cx.state.stats.read_repairs += 1;
@@ -70,7 +70,12 @@ pub(super) fn mend(finding: Finding, operations: &mut InFlight, cx: &mut Context
 }
 
 /// A peer in that epoch says that `holder` knows more of `key` than this replica.
-pub(crate) fn told(key: ObjectKey, (holder, epoch): (NodeId, u64), operations: &mut InFlight, cx: &mut Context<'_>) {
+pub(crate) fn on_stale(
+    key: ObjectKey,
+    (holder, epoch): (NodeId, u64),
+    operations: &mut InFlight,
+    cx: &mut Context<'_>,
+) {
     let state = &mut *cx.state;
     if !state.group(&key).is_some_and(|group| state.view.is_replica(group)) {
         state.stats.read_repairs_dropped += 1;

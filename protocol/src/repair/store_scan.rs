@@ -359,8 +359,8 @@ impl StoreScan {
                     return true;
                 }
                 let Some(object) = found.object else { return true };
-                let given = KeyedObject { key: found.key, object };
-                let more = given.bytes();
+                let keyed = KeyedObject { key: found.key, object };
+                let more = keyed.bytes();
                 *bytes += more;
                 // The largest object and a second one exceed the size of a message.
                 let is_full = OBJECTS_ANSWER_BYTES < *bytes || *objects_max <= objects.len();
@@ -370,7 +370,7 @@ impl StoreScan {
                     *left = u16::try_from(wanted.len() - place).unwrap_or(u16::MAX);
                     return false;
                 }
-                objects.push(given);
+                objects.push(keyed);
             }
             Task::Doubt { marks, until, .. } => {
                 let is_old = found.object.is_some_and(|object| object.touched() <= *until);

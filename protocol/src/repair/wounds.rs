@@ -73,7 +73,7 @@ impl Wounds {
     }
 
     /// Records the result of a pull, if the vnode is wounded.
-    pub(super) fn hear(&mut self, vnode: VNode, is_whole: bool, has_objects: bool) {
+    pub(super) fn on_pulled(&mut self, vnode: VNode, is_whole: bool, has_objects: bool) {
         if self.touch(vnode) {
             let heard = self.heard.entry(vnode).or_default();
             heard.is_doubtful |= !is_whole;

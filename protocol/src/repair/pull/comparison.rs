@@ -25,7 +25,7 @@ pub(in crate::repair) fn surveyed(ticket: Ticket, task: Task, operations: &mut I
         (PullStage::Comparing { own, .. }, Task::Compare { summaries, .. }) => *own = Some(summaries),
         (PullStage::Listing { wanted_nodes }, Task::List { parts, marks }) => {
             let wanted_nodes = core::mem::take(wanted_nodes);
-            let rest = wanted_nodes.iter().filter(|wanted| !wanted.tells_own).map(|wanted| (wanted.part, Vec::new()));
+            let rest = wanted_nodes.iter().filter(|wanted| !wanted.names_own).map(|wanted| (wanted.part, Vec::new()));
             let wanted = parts.into_iter().zip(marks).chain(rest).map(|(part, own)| pull.want(part, own)).collect();
             let (source, group) = (pull.source, pull.task.group);
             pull.stage = PullStage::Fetching { wanted_nodes, fills: false };
@@ -51,7 +51,7 @@ pub(crate) fn compared(
     cx: &mut Context<'_>,
 ) {
     let Some(pull) = pull_from(from, ticket, operations) else { return };
-    if !pull.hear(epoch, source_state) {
+    if !pull.accept_answer(epoch, source_state) {
         return fail(ticket, operations, cx);
     }
     let PullStage::Comparing { parts, theirs, .. } = &mut pull.stage else { return };
@@ -77,7 +77,7 @@ fn compare(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
     let may_fill = pull.task.may_fill && (is_recovering || is_coming);
     let has_doubts = pull.has_doubts(cx);
     for (part, (own, theirs)) in parts.into_iter().zip(own.iter().zip(&theirs)) {
-        pull.weigh(part, own, theirs, may_fill, has_doubts);
+        pull.compare_digests(part, own, theirs, may_fill, has_doubts);
     }
     go_on(ticket, operations, cx);
 }
@@ -97,7 +97,14 @@ impl Pull {
     /// Sorts the children of a part that differ: small ones are fetched, large ones are compared further. Those that
     /// are empty here, or almost, are filled in bulk if `may_fill`: duplicates cost less than finding out what is
     /// missing.
-    fn weigh(&mut self, part: TreeNode, own: &NodeDigest, theirs: &NodeDigest, may_fill: bool, has_doubts: bool) {
+    fn compare_digests(
+        &mut self,
+        part: TreeNode,
+        own: &NodeDigest,
+        theirs: &NodeDigest,
+        may_fill: bool,
+        has_doubts: bool,
+    ) {
         let doubted = if has_doubts { own.objects } else { 0 };
         let objects = theirs.objects.max(doubted).div_ceil(CHILDREN as u32);
         let has_little = !has_doubts && own.objects <= theirs.objects / FILL_OVER;
@@ -108,14 +115,14 @@ impl Pull {
             }
             let child = part.child(index);
             if may_fill && (*own_mark == 0 || has_little) {
-                self.fills.push(WantedNode { part: child, objects, tells_own: false });
+                self.fills.push(WantedNode { part: child, objects, names_own: false });
                 continue;
             }
             let is_small = objects <= FEW_OBJECTS || (*own_mark == 0 && objects <= WANTED_OBJECTS);
             if is_small || child.level() == PART_LEVEL_MAX {
                 // If the source has far fewer objects, receiving all of them costs less than listing the own ones.
-                let tells_own = *own_mark != 0 && (has_doubts || own.objects / 4 <= theirs.objects);
-                self.wanted_nodes.push(WantedNode { part: child, objects, tells_own });
+                let names_own = *own_mark != 0 && (has_doubts || own.objects / 4 <= theirs.objects);
+                self.wanted_nodes.push(WantedNode { part: child, objects, names_own });
             } else {
                 self.parts.push(child);
             }

@@ -19,7 +19,7 @@ use crate::wire::reply::Refusal;
 
 /// Handles objects of the source. `unknown` are hashes that this side has sent and the source does not know. The last
 /// `left` of the requested parts may have more objects.
-pub(crate) fn given(
+pub(crate) fn on_objects(
     ticket: Ticket,
     (from, epoch): (PeerShard, u64),
     (source_state, left): (SourceState, u16),
@@ -29,14 +29,14 @@ pub(crate) fn given(
 ) {
     let Some(pull) = pull_from(from, ticket, operations) else { return };
     let group = pull.task.group;
-    if !pull.hear(epoch, source_state) {
+    if !pull.accept_answer(epoch, source_state) {
         return fail(ticket, operations, cx);
     }
     let PullStage::Fetching { wanted_nodes, fills } = &mut pull.stage else { return };
     let (wanted_nodes, fills) = (core::mem::take(wanted_nodes), *fills);
     let parts: Vec<TreeNode> = wanted_nodes.iter().map(|wanted| wanted.part).collect();
     let is_news = pull.put_back(wanted_nodes, fills, left.into(), &objects, cx.state.view.ring.bits());
-    if objects.iter().any(|given| cx.state.group(&given.key) != Some(group)) {
+    if objects.iter().any(|keyed| cx.state.group(&keyed.key) != Some(group)) {
         cx.effects.push(Effect::Disconnect { peer: from });
         return fail(ticket, operations, cx);
     }
@@ -45,7 +45,7 @@ pub(crate) fn given(
     }
     let until = cx.state.view.sweeps.swept.time;
     if !pull.takes_old(cx) {
-        objects.retain(|given| until < given.object.touched());
+        objects.retain(|keyed| until < keyed.object.touched());
     }
     if pull.has_doubts(cx) && !unknown.is_empty() {
         pull.stage = PullStage::Doubting { objects };
@@ -68,7 +68,7 @@ pub(super) fn take_in(
         return go_on(ticket, operations, cx);
     }
     pull.stage = PullStage::Merging { left: objects.len() };
-    let bytes = objects.iter().map(|given| given.bytes() as u64).sum();
+    let bytes = objects.iter().map(|keyed| keyed.bytes() as u64).sum();
     cx.state.stats.repair_objects += objects.len() as u64;
     cx.state.stats.repair_moved_bytes += bytes;
     let cost = if fills { INGEST_COST_BYTES } else { MERGE_COST_BYTES };
@@ -89,8 +89,8 @@ fn fill(ticket: Ticket, mut objects: Vec<KeyedObject>, operations: &mut InFlight
     if pull.refusal.is_some() {
         return fail(ticket, operations, cx);
     }
-    objects.retain(|given| {
-        given.object.check_limits().is_ok() && cx.state.clock.observe(cx.now, given.object.latest()).is_ok()
+    objects.retain(|keyed| {
+        keyed.object.check_limits().is_ok() && cx.state.clock.observe(cx.now, keyed.object.latest()).is_ok()
     });
     let (now, repair) = (cx.now.instant, &mut cx.state.repair);
     repair.ingest.gather(pull.task, objects, now);

@@ -22,7 +22,7 @@ pub(super) struct WantedNode {
     /// An estimate.
     pub(super) objects: u32,
     /// The request names the objects that are here already.
-    pub(super) tells_own: bool,
+    pub(super) names_own: bool,
 }
 
 pub(super) enum Step {
@@ -63,15 +63,15 @@ impl Pull {
             return if self.has_filled { Step::Leave } else { Step::Settle };
         }
         wanted_nodes.sort_by_key(|wanted| wanted.part.span());
-        let told: Vec<TreeNode> =
-            wanted_nodes.iter().filter(|wanted| wanted.tells_own).map(|wanted| wanted.part).collect();
-        if told.is_empty() {
+        let named: Vec<TreeNode> =
+            wanted_nodes.iter().filter(|wanted| wanted.names_own).map(|wanted| wanted.part).collect();
+        if named.is_empty() {
             let wanted = wanted_nodes.iter().map(|wanted| self.want(wanted.part, Vec::new())).collect();
             self.stage = PullStage::Fetching { wanted_nodes, fills: false };
             return Step::Fetch(wanted, MERGED_OBJECTS_MAX);
         }
         self.stage = PullStage::Listing { wanted_nodes };
-        Step::List(told)
+        Step::List(named)
     }
 
     /// The next parts to fill in bulk. Large ones are split by an estimate, because only their total size is known.
@@ -86,7 +86,7 @@ impl Pull {
                 wanted_nodes.push(wanted);
             } else {
                 let objects = wanted.objects.div_ceil(CHILDREN as u32);
-                let part = |index| WantedNode { part: wanted.part.child(index), objects, tells_own: false };
+                let part = |index| WantedNode { part: wanted.part.child(index), objects, names_own: false };
                 self.fills.extend((0..CHILDREN).rev().map(part));
             }
         }
@@ -120,8 +120,8 @@ impl Pull {
         // The source reads the parts in order: it has sent some objects of the first unfinished part, and none of the others.
         let mut had = begun.filter(|(part, _)| *part == first).map_or_else(BTreeSet::new, |(_, had)| had);
         let (known, tokens) = (had.len(), first.tokens(self.task.group.vnode, bits));
-        let of_first = objects.iter().filter(|given| tokens.contains(given.key.token()));
-        had.extend(of_first.map(|given| mark_of(&given.key, given.object.digest())));
+        let of_first = objects.iter().filter(|keyed| tokens.contains(keyed.key.token()));
+        had.extend(of_first.map(|keyed| mark_of(&keyed.key, keyed.object.digest())));
         let is_news = 0 < done || known < had.len() && had.len() <= PART_OBJECTS_MAX;
         self.begun = Some((first, had));
         let list = if fills { &mut self.fills } else { &mut self.wanted_nodes };
