@@ -115,9 +115,18 @@ pub const KEY_LIST_WITHIN: Duration = Duration::from_millis(50);
 /// The time after which another replica is asked for its keys.
 pub const KEY_LIST_SILENT_AFTER: Duration = Duration::from_millis(250);
 
-/// Objects of a leaf, which is the smallest part with a fingerprint in memory. That is half a byte of memory for each
-/// object.
+/// Objects of a leaf, which is the smallest part with a fingerprint in memory, unless memory is short.
 pub const LEAF_OBJECTS: u64 = 32;
+/// A replica group has at most 8^6 leaves, which take 6 MiB.
+pub const LEAF_LEVEL_MAX: u32 = 6;
+/// Memory for the leaves of a shard, in bytes: those of five groups of any size.
+pub const FINGERPRINT_BYTES_MAX: usize = 32 * 1024 * 1024;
+/// Leaves that no comparison has used for this time may be dropped. A comparison that goes on uses them every few seconds.
+pub const LEAVES_UNUSED_AFTER: Duration = Duration::from_secs(60);
+/// Leaves that a comparison adds up in one turn: some tenths of a millisecond.
+pub const LEAVES_SUMMED_MAX: usize = 16 * 1024;
+/// Unknown leaves that a comparison reads in one step. Each takes 96 bytes meanwhile.
+pub const LEAVES_READ_MAX: usize = 1024;
 /// How often a virtual node can be divided into eight parts: enough for 10^14 objects.
 pub const PART_LEVEL_MAX: u32 = 15;
 /// Pulls of one shard in progress. One can use the time in which another waits for an answer.

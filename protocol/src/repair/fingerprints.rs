@@ -1,16 +1,22 @@
-//! Fingerprints of the own objects in memory, so that most comparisons need not read the store.
+//! Fingerprints of the own objects in memory, so that a comparison reads each object once.
 //!
 //! A leaf is a part of about [`LEAF_OBJECTS`] objects, with their fingerprint. A write marks its leaf as unknown. That
 //! costs one store to memory, and no read of the old object. Reading the objects of the leaf restores the fingerprint,
 //! unless another write came meanwhile.
+//!
+//! All leaves of a shard take at most [`FINGERPRINT_BYTES_MAX`]. A group that needs more first displaces unused trees,
+//! and then gets larger leaves, which only cost more reads.
 
 use core::num::NonZeroU16;
 
-use super::tree_node::{CHILDREN, NodeDigest, TreeNode, place_of};
+use super::digest_sums::DigestSums;
+use super::tree_node::{CHILDREN, place_of};
 use crate::causality::Hlc;
-use crate::limits::{LEAF_OBJECTS, PART_LEVEL_MAX};
+use crate::limits::{FINGERPRINT_BYTES_MAX, LEAF_LEVEL_MAX, LEAF_OBJECTS, LEAVES_UNUSED_AFTER};
 use crate::node::ShardIndex;
+use crate::now::Instant;
 use crate::ring::{Copies, ReplicaGroup, Token, TokenRange, VNode, VNodeBits, shard_of};
+use crate::view::ClusterView;
 
 /// A digest covers the children of a part, so there are at least eight leaves.
 const LEVEL_MIN: u32 = 1;
@@ -19,21 +25,24 @@ const UNKNOWN: u32 = u32::MAX;
 
 /// A part that is not split further in memory.
 #[derive(Clone, Copy, Debug)]
-struct Leaf {
-    fingerprint: u64,
+pub(super) struct Leaf {
+    pub(super) fingerprint: u64,
     /// Number of objects, or [`UNKNOWN`].
-    objects: u32,
+    pub(super) objects: u32,
     /// Counts the writes: a result that was read before the last one is discarded.
-    writes: u32,
+    pub(super) writes: u32,
     /// The earliest time at which one of its objects may be removed; 0: never.
-    gone: Hlc,
+    pub(super) gone: Hlc,
 }
 
-/// The leaves of one replica group: 8^level of them, or none before its first comparison.
+/// The leaves of one replica group: 8^level of them, or none outside comparisons.
 #[derive(Clone, Debug, Default)]
-struct Tree {
-    level: u32,
-    leaves: Vec<Leaf>,
+pub(super) struct Tree {
+    pub(super) level: u32,
+    /// Counts how often the leaves were replaced: results that were read for former ones are discarded.
+    pub(super) generation: u32,
+    pub(super) leaves: Vec<Leaf>,
+    used_at: Instant,
 }
 
 /// The leaves of all replica groups of a shard.
@@ -44,32 +53,23 @@ pub(crate) struct Fingerprints {
     shards: NonZeroU16,
     /// For each N in use, the trees of the shard's vnodes in their order.
     trees: Vec<(Copies, Vec<Tree>)>,
+    /// Memory of all leaves.
+    bytes: usize,
 }
 
 /// A leaf that is being read.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Reading {
-    place: u32,
-    writes: u32,
-    pub(crate) tokens: TokenRange,
-    pub(crate) fingerprint: u64,
-    pub(crate) objects: u32,
-    pub(crate) gone: Hlc,
-}
-
-/// The known digests of some parts, and what must be read for the rest.
-#[derive(Debug, Default)]
-pub(crate) struct Known {
-    pub(crate) summaries: Vec<NodeDigest>,
-    /// Ascending; adjacent ranges are joined.
-    pub(crate) unread: Vec<TokenRange>,
-    /// The leaves that these ranges fill, ascending.
-    pub(crate) readings: Vec<Reading>,
+pub(super) struct Reading {
+    pub(super) generation: u32,
+    pub(super) place: u32,
+    pub(super) tokens: TokenRange,
+    /// The objects so far, and the count of writes at the beginning.
+    pub(super) leaf: Leaf,
 }
 
 impl Fingerprints {
     pub(crate) fn new(bits: VNodeBits, own: ShardIndex, shards: NonZeroU16) -> Fingerprints {
-        Fingerprints { bits, own, shards, trees: Vec::new() }
+        Fingerprints { bits, own, shards, trees: Vec::new(), bytes: 0 }
     }
 
     #[inline]
@@ -92,85 +92,87 @@ impl Fingerprints {
         }
     }
 
-    /// Marks the leaves of a range within a vnode as unknown, because something was lost there.
-    pub(crate) fn forget(&mut self, vnode: VNode, range: TokenRange) {
+    /// Marks the leaves of a range within a vnode as unknown, because the store has changed there past the log.
+    pub(super) fn forget(&mut self, vnode: VNode, range: TokenRange) {
         if shard_of(vnode, self.shards) != self.own {
             return;
         }
         let (bits, place) = (self.bits, usize::from(vnode.0 / self.shards));
         for tree in self.trees.iter_mut().filter_map(|(_, trees)| trees.get_mut(place)) {
-            if !tree.leaves.is_empty() {
+            if range == bits.tokens(vnode) {
+                // The next comparison fits the leaves to the number of objects again.
+                self.bytes -= tree.clear();
+            } else if !tree.leaves.is_empty() {
                 let place = |token| place_of(token, bits, tree.level) as usize;
                 tree.leaves[place(range.first)..=place(range.last)].iter_mut().for_each(Leaf::change);
             }
         }
     }
 
-    /// Marks all leaves as unknown, because keys belong to other replica groups than before.
-    pub(crate) fn forget_all(&mut self) {
-        let trees = self.trees.iter_mut().flat_map(|(_, trees)| trees);
-        trees.filter(|tree| !tree.leaves.is_empty()).for_each(|tree| tree.cut(LEVEL_MIN));
+    /// Drops all leaves, because keys belong to other replica groups than before.
+    pub(super) fn forget_all(&mut self) {
+        self.clear_where(|_| true);
     }
 
-    /// The known digests of `parts`, which are of that group, ascending and disjoint.
-    pub(crate) fn look(&mut self, group: ReplicaGroup, parts: &[TreeNode]) -> Known {
-        let bits = self.bits;
-        let tree = self.tree_or_new(group);
-        if tree.leaves.is_empty() {
-            tree.cut(LEVEL_MIN);
+    /// Drops the leaves of a group if no comparison has used them for a while.
+    pub(super) fn release(&mut self, group: ReplicaGroup, now: Instant) {
+        self.bytes -= self.tree(group).filter(|tree| tree.is_unused(now)).map_or(0, Tree::clear);
+    }
+
+    /// Adds the next leaves to `sums`, and returns the ranges that have to be read for the unknown ones among them.
+    pub(super) fn sum(&mut self, sums: &mut DigestSums, view: &ClusterView, now: Instant) -> Vec<TokenRange> {
+        if self.tree_or_new(sums.group()).leaves.is_empty() {
+            self.split(sums.group(), LEVEL_MIN);
         }
-        let mut known = Known::default();
-        for part in parts {
-            let mut summary = NodeDigest::default();
-            if tree.level <= part.level() {
-                // Children of a leaf are read each time: few comparisons go so deep.
-                match (tree.level == part.level()).then(|| &tree.leaves[part.place() as usize]) {
-                    // The children of an empty leaf are empty too.
-                    Some(leaf) if leaf.objects == 0 => {}
-                    _ => known.read(part.tokens(group.vnode, bits)),
-                }
-            } else {
-                tree.sum_up(*part, group.vnode, bits, &mut summary, &mut known);
-            }
-            known.summaries.push(summary);
-        }
-        known
+        let tree = self.tree_or_new(sums.group());
+        tree.used_at = now;
+        sums.step(tree, view)
     }
 
     /// Stores the fingerprint of a leaf that was read to its end, unless it was written to meanwhile.
-    pub(crate) fn read(&mut self, group: ReplicaGroup, reading: &Reading) {
-        let Some(tree) = self.tree(group) else { return };
-        // The group may have been split anew.
-        if let Some(leaf) = tree.leaves.get_mut(reading.place as usize)
-            && leaf.writes == reading.writes
+    pub(super) fn read(&mut self, group: ReplicaGroup, reading: &Reading) {
+        let tree = self.tree(group).filter(|tree| tree.generation == reading.generation);
+        if let Some(leaf) = tree.and_then(|tree| tree.leaves.get_mut(reading.place as usize))
+            && leaf.writes == reading.leaf.writes
         {
-            (leaf.fingerprint, leaf.objects, leaf.gone) = (reading.fingerprint, reading.objects, reading.gone);
+            *leaf = reading.leaf;
         }
     }
 
-    /// Marks leaves as unknown that have objects which may be removed at `horizon` or earlier: those are left out of digests.
-    pub(crate) fn forget_purged(&mut self, horizon: Hlc) {
-        let trees = self.trees.iter_mut().flat_map(|(_, trees)| trees);
-        let has_dead = |leaf: &&mut Leaf| leaf.gone != Hlc::default() && leaf.gone <= horizon;
-        trees.flat_map(|tree| &mut tree.leaves).filter(has_dead).for_each(Leaf::change);
-    }
-
-    /// Splits the group into leaves that match an estimated number of objects. Returns true if that has changed them:
-    /// then all are unknown.
-    pub(crate) fn fit(&mut self, group: ReplicaGroup, objects: u64) -> bool {
+    /// Splits the group into leaves that match an estimated number of objects, as far as memory allows. Returns true if
+    /// that has changed them: then all are unknown.
+    pub(super) fn fit(&mut self, group: ReplicaGroup, objects: u64, now: Instant) -> bool {
         let tree = self.tree_or_new(group);
-        let level = level_for(objects);
-        let fits = tree.level == level;
-        if !fits {
-            tree.cut(level);
+        tree.used_at = now;
+        let (before, own_bytes) = (tree.level, tree.bytes());
+        let fits = |all: usize, level: u32| all - own_bytes + bytes_at(level) <= FINGERPRINT_BYTES_MAX;
+        let wanted = level_for(objects);
+        if !fits(self.bytes, wanted) {
+            self.clear_where(|tree| tree.is_unused(now));
         }
-        !fits
+        let level = (LEVEL_MIN..=wanted).rfind(|level| fits(self.bytes, *level)).unwrap_or(LEVEL_MIN);
+        if level != before {
+            self.split(group, level);
+        }
+        level != before
     }
 
     /// Memory of the leaves, in bytes.
     pub(crate) fn bytes(&self) -> usize {
-        let trees = self.trees.iter().flat_map(|(_, trees)| trees);
-        trees.map(|tree| tree.leaves.capacity() * size_of::<Leaf>()).sum()
+        self.bytes
+    }
+
+    fn split(&mut self, group: ReplicaGroup, level: u32) {
+        let tree = self.tree_or_new(group);
+        let freed = tree.clear();
+        let leaf = Leaf { fingerprint: 0, objects: UNKNOWN, writes: 0, gone: Hlc::default() };
+        (tree.level, tree.leaves) = (level, vec![leaf; CHILDREN.pow(level)]);
+        self.bytes = self.bytes - freed + bytes_at(level);
+    }
+
+    fn clear_where(&mut self, is_meant: impl Fn(&Tree) -> bool) {
+        let trees = self.trees.iter_mut().flat_map(|(_, trees)| trees);
+        self.bytes -= trees.filter(|tree| is_meant(tree)).map(Tree::clear).sum::<usize>();
     }
 
     fn tree(&mut self, group: ReplicaGroup) -> Option<&mut Tree> {
@@ -201,57 +203,56 @@ impl Leaf {
     fn change(&mut self) {
         (self.objects, self.writes) = (UNKNOWN, self.writes.wrapping_add(1));
     }
+
+    /// True if the fingerprint holds. It does not if a sweep has removed one of the objects: digests leave those out.
+    pub(super) fn is_known(&self, view: &ClusterView) -> bool {
+        self.objects != UNKNOWN && !view.is_gone(self.gone)
+    }
 }
 
 impl Tree {
-    fn cut(&mut self, level: u32) {
-        // Greater than the counts of all former leaves, so that reads of those in progress are discarded.
-        let writes = self.leaves.iter().map(|leaf| leaf.writes).max().map_or(0, |writes| writes.wrapping_add(1));
-        let leaf = Leaf { fingerprint: 0, objects: UNKNOWN, writes, gone: Hlc::default() };
-        *self = Tree { level, leaves: vec![leaf; CHILDREN.pow(level)] };
+    /// Drops the leaves, and returns their bytes.
+    fn clear(&mut self) -> usize {
+        let bytes = self.bytes();
+        *self = Tree { generation: self.generation.wrapping_add(1), used_at: self.used_at, ..Tree::default() };
+        bytes
     }
 
-    /// Adds up the leaves below `part`, and notes those that must be read.
-    fn sum_up(&self, part: TreeNode, vnode: VNode, bits: VNodeBits, summary: &mut NodeDigest, known: &mut Known) {
-        let below = CHILDREN.pow(self.level - part.level() - 1);
-        let first = part.place() as usize * CHILDREN * below;
-        for (index, fingerprint) in summary.parts.iter_mut().enumerate() {
-            for place in (first + index * below..).take(below) {
-                let leaf = self.leaves[place];
-                if leaf.objects != UNKNOWN {
-                    *fingerprint ^= leaf.fingerprint;
-                    summary.objects = summary.objects.saturating_add(leaf.objects);
-                    continue;
-                }
-                let tokens = TreeNode::at(self.level, place as u64).tokens(vnode, bits);
-                let (place, writes) = (place as u32, leaf.writes);
-                known.readings.push(Reading {
-                    place,
-                    writes,
-                    tokens,
-                    fingerprint: 0,
-                    objects: 0,
-                    gone: Hlc::default(),
-                });
-                known.read(tokens);
-            }
-        }
+    fn bytes(&self) -> usize {
+        size_of_val(self.leaves.as_slice())
+    }
+
+    fn is_unused(&self, now: Instant) -> bool {
+        self.used_at + LEAVES_UNUSED_AFTER <= now
     }
 }
 
-impl Known {
-    fn read(&mut self, tokens: TokenRange) {
-        match self.unread.last_mut() {
-            Some(before) if before.last.0.checked_add(1) == Some(tokens.first.0) => before.last = tokens.last,
-            Some(_) | None => self.unread.push(tokens),
-        }
-    }
+fn bytes_at(level: u32) -> usize {
+    CHILDREN.pow(level) * size_of::<Leaf>()
 }
 
 fn level_for(objects: u64) -> u32 {
-    let mut level = LEVEL_MIN;
-    while LEAF_OBJECTS < objects >> (3 * level) && level < PART_LEVEL_MAX / 2 {
-        level += 1;
+    (LEVEL_MIN..LEAF_LEVEL_MAX).find(|level| objects >> (3 * level) <= LEAF_OBJECTS).unwrap_or(LEAF_LEVEL_MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn group(vnode: u16) -> ReplicaGroup {
+        ReplicaGroup { vnode: VNode(vnode), copies: Copies::steady(3) }
     }
-    level
+
+    #[test]
+    fn leaves_stay_within_their_memory_and_unused_ones_make_way() {
+        let mut fingerprints = Fingerprints::new(VNodeBits::DEFAULT, ShardIndex(0), NonZeroU16::MIN);
+        for vnode in 0..12 {
+            fingerprints.fit(group(vnode), 100_000_000, Instant(0));
+            assert!(fingerprints.bytes() <= FINGERPRINT_BYTES_MAX);
+        }
+        assert_eq!(fingerprints.tree_or_new(group(0)).level, LEAF_LEVEL_MAX);
+        assert!(fingerprints.tree_or_new(group(11)).level < LEAF_LEVEL_MAX);
+        fingerprints.fit(group(11), 100_000_000, Instant(0) + LEAVES_UNUSED_AFTER);
+        assert_eq!(fingerprints.bytes(), bytes_at(LEAF_LEVEL_MAX));
+    }
 }

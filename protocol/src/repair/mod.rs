@@ -14,6 +14,7 @@
 
 mod command;
 mod complete;
+mod digest_sums;
 mod dropped_keyspaces;
 mod fingerprints;
 pub mod hints;
@@ -173,7 +174,6 @@ pub(crate) fn view_changed(before: &ClusterView, operations: &mut InFlight, cx: 
     if cx.state.view.sweeps != before.sweeps {
         cx.state.stats.sweeps += 1;
         end_all(operations, cx, |_| true);
-        cx.state.repair.fingerprints.forget_purged(cx.state.view.sweeps.horizon.time);
         cx.state.repair.rounds.compare_anew(cx.now.instant);
     }
     let state = &mut *cx.state;

@@ -138,7 +138,7 @@ fn go_on(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
     match step {
         Step::Compare(parts) => {
             cx.send_back(source, PeerMessage::Compare { ticket, group, parts: parts.clone() });
-            store_scan::begin(ScanRequester::Pull(ticket), group, Task::compare(parts), operations, cx);
+            store_scan::begin(ScanRequester::Pull(ticket), group, Task::compare(group, parts), operations, cx);
         }
         Step::List(parts) => store_scan::begin(ScanRequester::Pull(ticket), group, Task::list(parts), operations, cx),
         Step::Fetch(wanted, objects_max) => {

@@ -6,19 +6,20 @@
 //! ```
 //! A pull sends the same request to the source and to the own store, and compares the answers.
 
+use core::time::Duration;
 use std::collections::{BTreeSet, VecDeque};
 
-use super::fingerprints::Reading;
+use super::digest_sums::DigestSums;
 use super::messages::{SourceState, Wanted};
-use super::tree_node::{CHILDREN, NodeDigest, TreeNode, mark_of, place_of};
+use super::tree_node::{TreeNode, mark_of, part_of};
 use super::{dropped_keyspaces, hints, pull};
 use crate::causality::Hlc;
 use crate::coordinator::context::Context;
 use crate::coordinator::in_flight::{InFlight, Operation};
 use crate::event::{ScannedObject, ScannedPage};
 use crate::limits::{
-    LIST_COST_BYTES, MERGE_COST_BYTES, OBJECTS_ANSWER_BYTES, OBJECTS_ANSWER_MAX, PART_LEVEL_MAX, READ_COST_BYTES,
-    SCAN_RANGES_MAX, SURVEYS_BYTES_MAX, SURVEYS_MAX, SURVEYS_PEER_MAX,
+    LIST_COST_BYTES, MERGE_COST_BYTES, OBJECTS_ANSWER_BYTES, OBJECTS_ANSWER_MAX, READ_COST_BYTES, SCAN_RANGES_MAX,
+    SURVEYS_BYTES_MAX, SURVEYS_MAX, SURVEYS_PEER_MAX,
 };
 use crate::node::PeerShard;
 use crate::object::KeyedObject;
@@ -28,6 +29,9 @@ use crate::ring::{ReplicaGroup, Token, TokenRange, VNodeBits};
 use crate::ticket::Ticket;
 use crate::wire::peer::PeerMessage;
 use crate::wire::reply::Refusal;
+
+/// The shortest pause that ends the turn.
+const PAUSE_BETWEEN_STEPS: Duration = Duration::from_nanos(1);
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum ScanRequester {
@@ -51,8 +55,8 @@ pub(crate) struct PeerSurvey {
 /// The purpose of a scan. Parts are of one group, ascending and disjoint.
 #[derive(Debug)]
 pub(crate) enum Task {
-    /// Computes the digests of these parts.
-    Compare { parts: Vec<TreeNode>, summaries: Vec<NodeDigest>, readings: VecDeque<Reading>, is_first: bool },
+    /// Computes the digests of parts.
+    Compare(DigestSums),
     /// Lists the hashes of all objects in these parts.
     List { parts: Vec<TreeNode>, marks: Vec<Vec<u64>> },
     /// Collects objects that the requester lacks.
@@ -86,8 +90,8 @@ pub(crate) struct StoreScan {
 }
 
 impl Task {
-    pub(crate) fn compare(parts: Vec<TreeNode>) -> Task {
-        Task::Compare { parts, summaries: Vec::new(), readings: VecDeque::new(), is_first: true }
+    pub(crate) fn compare(group: ReplicaGroup, parts: Vec<TreeNode>) -> Task {
+        Task::Compare(DigestSums::new(group, parts))
     }
 
     pub(crate) fn list(parts: Vec<TreeNode>) -> Task {
@@ -113,7 +117,7 @@ pub(crate) fn asked(
         return cx.send_back(question.peer, PeerMessage::PullRefused { ticket, refusal });
     }
     let task = match ask {
-        PeerAsk::Compare(parts) => Task::compare(in_order(parts, |part| *part)),
+        PeerAsk::Compare(parts) => Task::compare(group, in_order(parts, |part| *part)),
         PeerAsk::Want(wanted, objects_max) => Task::give(in_order(wanted, |wanted| wanted.part), objects_max),
     };
     begin(ScanRequester::Peer(question), group, task, operations, cx);
@@ -186,7 +190,7 @@ pub(crate) fn begin(
 pub(crate) fn scanned(ticket: Ticket, page: ScannedPage, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(Operation::StoreScan(store_scan)) = operations.get_mut(ticket) else { return };
     let cost = match store_scan.task {
-        Task::Compare { .. } | Task::List { .. } => LIST_COST_BYTES,
+        Task::Compare(_) | Task::List { .. } => LIST_COST_BYTES,
         Task::Give { .. } | Task::Doubt { .. } | Task::Count => READ_COST_BYTES,
         // Each removal is logged, and changes the index.
         Task::Forget | Task::RemoveDropped => MERGE_COST_BYTES,
@@ -207,6 +211,13 @@ pub(crate) fn go_on(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<
         return;
     }
     let Some(Operation::StoreScan(store_scan)) = operations.get_mut(ticket) else { return };
+    if store_scan.has_step_left() {
+        store_scan.plan(cx);
+        if store_scan.has_step_left() {
+            // Nothing has to be read for this step. Requests go first, then the next one follows.
+            return operations.wake_at(ticket, cx.now.instant + PAUSE_BETWEEN_STEPS);
+        }
+    }
     if !store_scan.rest.is_empty() {
         let whole = matches!(store_scan.task, Task::Give { .. } | Task::Doubt { .. } | Task::Count);
         let ranges = store_scan.rest.iter().copied().take(SCAN_RANGES_MAX).collect();
@@ -242,7 +253,7 @@ pub(crate) fn answer(ticket: Ticket, operations: &mut InFlight, cx: &mut Context
             cx.state.repair.surveys.retain(|store_scan| store_scan.ticket != ticket);
             let PeerRequest { peer, ticket, .. } = question;
             let answer = match task {
-                Task::Compare { summaries, .. } => PeerMessage::Compared { ticket, source_state, summaries },
+                Task::Compare(sums) => PeerMessage::Compared { ticket, source_state, summaries: sums.into_digests() },
                 Task::Give { wanted, objects, left, .. } => {
                     let done = wanted.len().saturating_sub(left.into());
                     let unknown = wanted.into_iter().take(done).flat_map(|(_, marks)| marks).collect();
@@ -258,14 +269,16 @@ pub(crate) fn answer(ticket: Ticket, operations: &mut InFlight, cx: &mut Context
 }
 
 impl StoreScan {
+    /// True if all planned ranges are read, and digests need further steps.
+    fn has_step_left(&self) -> bool {
+        self.rest.is_empty() && matches!(&self.task, Task::Compare(sums) if !sums.is_covered())
+    }
+
+    /// Sets the ranges to read.
     fn plan(&mut self, cx: &mut Context<'_>) {
         let (vnode, bits) = (self.group.vnode, cx.state.view.ring.bits());
         self.rest = match &mut self.task {
-            Task::Compare { parts, summaries, readings, .. } => {
-                let known = cx.state.repair.fingerprints.look(self.group, parts);
-                (*summaries, *readings) = (known.summaries, known.readings.into());
-                known.unread.into()
-            }
+            Task::Compare(sums) => cx.state.repair.fingerprints.sum(sums, &cx.state.view, cx.now.instant).into(),
             Task::List { parts, .. } | Task::Doubt { parts, .. } => {
                 parts.iter().map(|part| part.tokens(vnode, bits)).collect()
             }
@@ -282,7 +295,13 @@ impl StoreScan {
     /// Processes a page, and moves `rest` past it.
     fn take(&mut self, page: ScannedPage, cx: &mut Context<'_>) {
         let bits = cx.state.view.ring.bits();
-        self.cut_leaves(&page, cx);
+        if let Task::Compare(sums) = &mut self.task {
+            let (first_page, fingerprints) =
+                ((&page, bits.tokens(self.group.vnode)), &mut cx.state.repair.fingerprints);
+            if sums.fit_leaves(first_page, self.rest.front(), fingerprints, cx.now.instant) {
+                self.plan(cx);
+            }
+        }
         for found in page.objects {
             if let Task::Count = self.task {
                 hints::counted(&found, cx);
@@ -292,8 +311,15 @@ impl StoreScan {
                 return self.rest.clear();
             }
         }
-        self.finish_leaves(page.upto, cx);
-        let Some(upto) = page.upto else {
+        self.skip_read(page.upto);
+        if let Task::Compare(sums) = &mut self.task {
+            sums.finish_leaves(self.rest.front().map(|range| range.first), &mut cx.state.repair.fingerprints);
+        }
+    }
+
+    /// Moves `rest` past a page that ends at `upto`.
+    fn skip_read(&mut self, upto: Option<Token>) {
+        let Some(upto) = upto else {
             self.rest.drain(..self.rest.len().min(SCAN_RANGES_MAX));
             return;
         };
@@ -302,25 +328,6 @@ impl StoreScan {
         }
         if let Some(range) = self.rest.front_mut() {
             range.first = range.first.max(Token(upto.0 + 1));
-        }
-    }
-
-    /// Estimates the number of objects from the first page, and splits the group into leaves to match.
-    fn cut_leaves(&mut self, page: &ScannedPage, cx: &mut Context<'_>) {
-        let Task::Compare { parts, is_first, .. } = &mut self.task else { return };
-        if !core::mem::take(is_first) || parts[..] != [TreeNode::WHOLE] {
-            return;
-        }
-        let whole = cx.state.view.ring.bits().tokens(self.group.vnode);
-        if self.rest.front() != Some(&whole) {
-            return; // Most fingerprints are known.
-        }
-        let seen = page.upto.map_or(u128::MAX, |upto| upto.0.saturating_sub(whole.first.0)) >> 32;
-        let all = (whole.last.0 - whole.first.0) >> 32;
-        let objects = page.objects.len() as u128 * all / seen.clamp(1, all.max(1));
-        if cx.state.repair.fingerprints.fit(self.group, u64::try_from(objects).unwrap_or(u64::MAX)) {
-            // The page begins where the scan does, so it is valid for the new leaves.
-            self.plan(cx);
         }
     }
 
@@ -334,20 +341,7 @@ impl StoreScan {
         let mark = mark_of(&found.key, found.digest);
         let token = found.key.token();
         match &mut self.task {
-            Task::Compare { parts, summaries, readings, .. } => {
-                if let Some(place) = part_of(parts, |part| *part, token, bits) {
-                    let below = place_of(token, bits, parts[place].level() + 1) as usize % CHILDREN;
-                    summaries[place].parts[below] ^= mark;
-                    summaries[place].objects = summaries[place].objects.saturating_add(1);
-                }
-                let reading = readings.partition_point(|reading| reading.tokens.last < token);
-                if let Some(reading) = readings.get_mut(reading).filter(|reading| reading.tokens.contains(token)) {
-                    reading.fingerprint ^= mark;
-                    reading.objects += 1;
-                    let gone = [reading.gone, found.gone].into_iter().filter(|gone| *gone != Hlc::default()).min();
-                    reading.gone = gone.unwrap_or_default();
-                }
-            }
+            Task::Compare(sums) => sums.add(token, mark, found.gone, bits),
             Task::List { parts, marks } => {
                 if let Some(place) = part_of(parts, |part| *part, token, bits) {
                     marks[place].push(mark);
@@ -383,17 +377,6 @@ impl StoreScan {
         }
         true
     }
-
-    /// Keeps the fingerprints of leaves that were read to their end.
-    fn finish_leaves(&mut self, upto: Option<Token>, cx: &mut Context<'_>) {
-        let Task::Compare { readings, .. } = &mut self.task else { return };
-        while let Some(reading) = readings.front()
-            && upto.is_none_or(|upto| reading.tokens.last <= upto)
-        {
-            cx.state.repair.fingerprints.read(self.group, reading);
-            readings.pop_front();
-        }
-    }
 }
 
 /// Reserves room among the bytes that all scans for peers may hold. If there is none, the peer asks again later.
@@ -406,11 +389,4 @@ fn take_room(surveys: &mut [PeerSurvey], requester: ScanRequester, group: Replic
         own.bytes += bytes;
     }
     has_room
-}
-
-/// The index of the part that contains this token; `parts` ascend.
-fn part_of<T>(parts: &[T], part: impl Fn(&T) -> TreeNode, token: Token, bits: VNodeBits) -> Option<usize> {
-    let wanted = place_of(token, bits, PART_LEVEL_MAX);
-    let place = parts.partition_point(|one| part(one).span().0 <= wanted).checked_sub(1)?;
-    (wanted < part(&parts[place]).span().1).then_some(place)
 }

@@ -62,6 +62,13 @@ pub fn place_of(token: Token, bits: VNodeBits, level: u32) -> u64 {
     if level == 0 { 0 } else { (inside >> (128 - level * LEVEL_BITS)) as u64 }
 }
 
+/// The index of the part that contains this token; `parts` ascend.
+pub(super) fn part_of<T>(parts: &[T], part: impl Fn(&T) -> TreeNode, token: Token, bits: VNodeBits) -> Option<usize> {
+    let wanted = place_of(token, bits, PART_LEVEL_MAX);
+    let place = parts.partition_point(|one| part(one).span().0 <= wanted).checked_sub(1)?;
+    (wanted < part(&parts[place]).span().1).then_some(place)
+}
+
 /// The hash of an object for the fingerprint of its part.
 pub fn mark_of(key: &ObjectKey, digest: u64) -> u64 {
     xxhash_rust::xxh3::xxh3_64_with_seed(key.routed(), digest)

@@ -22,7 +22,7 @@ const FILL_OVER: u32 = 3;
 pub(in crate::repair) fn surveyed(ticket: Ticket, task: Task, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(Operation::Pull(pull)) = operations.get_mut(ticket) else { return };
     match (&mut pull.stage, task) {
-        (PullStage::Comparing { own, .. }, Task::Compare { summaries, .. }) => *own = Some(summaries),
+        (PullStage::Comparing { own, .. }, Task::Compare(sums)) => *own = Some(sums.into_digests()),
         (PullStage::Listing { wanted_nodes }, Task::List { parts, marks }) => {
             let wanted_nodes = core::mem::take(wanted_nodes);
             let rest = wanted_nodes.iter().filter(|wanted| !wanted.names_own).map(|wanted| (wanted.part, Vec::new()));

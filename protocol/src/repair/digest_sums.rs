@@ -1,0 +1,190 @@
+//! Computes the digests of some parts of a replica group, in steps of bounded time and memory.
+//!
+//! A step adds up known leaves and names the ranges of the unknown ones. The scan reads those and passes their objects
+//! here, and then the next step follows. The leaves may be replaced between steps, so progress is kept as a position in
+//! the virtual node.
+
+use std::collections::VecDeque;
+
+use super::fingerprints::{Fingerprints, Leaf, Reading, Tree};
+use super::tree_node::{CHILDREN, NodeDigest, TreeNode, part_of, place_of};
+use crate::causality::Hlc;
+use crate::event::ScannedPage;
+use crate::limits::{LEAVES_READ_MAX, LEAVES_SUMMED_MAX, PART_LEVEL_MAX};
+use crate::now::Instant;
+use crate::ring::{ReplicaGroup, Token, TokenRange, VNodeBits};
+use crate::view::ClusterView;
+
+/// The digests of parts, while they are computed.
+#[derive(Debug)]
+pub(crate) struct DigestSums {
+    group: ReplicaGroup,
+    /// Ascending and disjoint.
+    parts: Vec<TreeNode>,
+    digests: Vec<NodeDigest>,
+    /// The steps so far cover all places of the finest level below this one.
+    covered: u64,
+    /// The leaves that the current step reads, ascending.
+    readings: VecDeque<Reading>,
+    has_read_page: bool,
+}
+
+impl DigestSums {
+    pub(super) fn new(group: ReplicaGroup, parts: Vec<TreeNode>) -> DigestSums {
+        let digests = vec![NodeDigest::default(); parts.len()];
+        DigestSums { group, parts, digests, covered: 0, readings: VecDeque::new(), has_read_page: false }
+    }
+
+    pub(super) fn group(&self) -> ReplicaGroup {
+        self.group
+    }
+
+    /// True if no further step is needed.
+    pub(super) fn is_covered(&self) -> bool {
+        self.parts.last().is_none_or(|part| part.span().1 <= self.covered)
+    }
+
+    /// Adds the next known leaves, and returns the ranges to read for the others: ascending, adjacent ones joined.
+    pub(super) fn step(&mut self, tree: &Tree, view: &ClusterView) -> Vec<TokenRange> {
+        let (vnode, bits) = (self.group.vnode, view.ring.bits());
+        let leaf_span = TreeNode::at(tree.level, 0).span().1;
+        let (mut unread, mut summed) = (Vec::<TokenRange>::new(), 0);
+        for (part, digest) in self.parts.iter().zip(&mut self.digests) {
+            let (first, end) = part.span();
+            let child_span = (end - first).div_ceil(CHILDREN as u64);
+            while self.covered < end {
+                if LEAVES_SUMMED_MAX <= summed || LEAVES_READ_MAX <= self.readings.len() {
+                    return unread;
+                }
+                summed += 1;
+                let from = self.covered.max(first);
+                let place = from >> leaf_span.ilog2();
+                self.covered = end.min((place + 1) * leaf_span);
+                let leaf = tree.leaves[place as usize];
+                // A leaf that is larger than a child of the part does not tell the child's fingerprint, unless it is empty.
+                let is_summand = leaf_span <= child_span && self.covered - from == leaf_span;
+                if leaf.is_known(view) && (is_summand || leaf.objects == 0) {
+                    digest.parts[((from - first) >> child_span.ilog2()) as usize] ^= leaf.fingerprint;
+                    digest.objects = digest.objects.saturating_add(leaf.objects);
+                    continue;
+                }
+                let tokens = |place| TreeNode::at(PART_LEVEL_MAX, place).tokens(vnode, bits);
+                let tokens = TokenRange { first: tokens(from).first, last: tokens(self.covered - 1).last };
+                if is_summand {
+                    let leaf = Leaf { fingerprint: 0, objects: 0, writes: leaf.writes, gone: Hlc::default() };
+                    self.readings.push_back(Reading { generation: tree.generation, place: place as u32, tokens, leaf });
+                }
+                match unread.last_mut() {
+                    Some(before) if before.last.0 + 1 == tokens.first.0 => before.last = tokens.last,
+                    Some(_) | None => unread.push(tokens),
+                }
+            }
+        }
+        unread
+    }
+
+    /// Fits the leaves of a group that is read from its beginning to the number of objects, which its first page tells
+    /// roughly. Returns true if the computation starts over with new leaves, for which that page is still valid.
+    pub(super) fn fit_leaves(
+        &mut self,
+        (page, whole): (&ScannedPage, TokenRange),
+        unread: Option<&TokenRange>,
+        fingerprints: &mut Fingerprints,
+        now: Instant,
+    ) -> bool {
+        let is_first = !core::mem::replace(&mut self.has_read_page, true);
+        if !is_first || self.parts != [TreeNode::WHOLE] || unread != Some(&whole) {
+            return false;
+        }
+        let seen = page.upto.map_or(u128::MAX, |upto| upto.0.saturating_sub(whole.first.0)) >> 32;
+        let all = (whole.last.0 - whole.first.0) >> 32;
+        let objects = page.objects.len() as u128 * all / seen.clamp(1, all.max(1));
+        let is_split = fingerprints.fit(self.group, u64::try_from(objects).unwrap_or(u64::MAX), now);
+        if is_split {
+            (self.covered, self.readings) = (0, VecDeque::new());
+        }
+        is_split
+    }
+
+    /// Adds an object that was read. `gone`: see [`crate::event::ScannedObject::gone`].
+    pub(super) fn add(&mut self, token: Token, mark: u64, gone: Hlc, bits: VNodeBits) {
+        // The page after which the leaves were fitted may reach into the next step, which reads these objects again.
+        if self.covered <= place_of(token, bits, PART_LEVEL_MAX) {
+            return;
+        }
+        if let Some(place) = part_of(&self.parts, |part| *part, token, bits) {
+            let child = place_of(token, bits, self.parts[place].level() + 1) as usize % CHILDREN;
+            let digest = &mut self.digests[place];
+            digest.parts[child] ^= mark;
+            digest.objects = digest.objects.saturating_add(1);
+        }
+        let place = self.readings.partition_point(|reading| reading.tokens.last < token);
+        if let Some(Reading { leaf, .. }) = self.readings.get_mut(place).filter(|found| found.tokens.contains(token)) {
+            leaf.fingerprint ^= mark;
+            leaf.objects += 1;
+            leaf.gone = [leaf.gone, gone].into_iter().filter(|gone| *gone != Hlc::default()).min().unwrap_or_default();
+        }
+    }
+
+    /// Keeps the fingerprints of the leaves that end before `unread`, the next token to be read.
+    pub(super) fn finish_leaves(&mut self, unread: Option<Token>, fingerprints: &mut Fingerprints) {
+        while let Some(reading) = self.readings.front()
+            && unread.is_none_or(|unread| reading.tokens.last < unread)
+        {
+            fingerprints.read(self.group, reading);
+            self.readings.pop_front();
+        }
+    }
+
+    pub(super) fn into_digests(self) -> Vec<NodeDigest> {
+        self.digests
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use core::num::NonZeroU16;
+
+    use super::*;
+    use crate::node::{NodeId, ShardIndex};
+    use crate::ring::{Copies, Ring, RingNode, VNode};
+
+    #[test]
+    fn steps_are_bounded_and_their_sum_does_not_depend_on_the_leaves() {
+        let bits = VNodeBits::DEFAULT;
+        let ring = Ring::lay_out(bits, vec![RingNode::new("n1", "r")]).expect("one node makes a ring");
+        let view = ClusterView::new(1, 1, NodeId::of_name("n1"), ring, Vec::new());
+        let group = ReplicaGroup { vnode: VNode(0), copies: Copies::steady(1) };
+        let token = |number: u64| Token(Token::of_routed(&number.to_le_bytes()).0 >> bits.get());
+        let mut objects: Vec<(Token, u64)> = (1..=2000).map(|number| (token(number), number * 0x9e37_79b9)).collect();
+        objects.sort_unstable();
+        let mut expected = NodeDigest { objects: 2000, ..NodeDigest::default() };
+        objects.iter().for_each(|(token, mark)| expected.parts[place_of(*token, bits, 1) as usize] ^= mark);
+
+        // Returns the number of steps and of objects read. The leaves are dropped before the step `dropped_at`.
+        let compute = |fingerprints: &mut Fingerprints, dropped_at: usize| {
+            let (mut sums, mut steps, mut read) = (DigestSums::new(group, vec![TreeNode::WHOLE]), 0, 0);
+            while !sums.is_covered() {
+                if steps == dropped_at {
+                    fingerprints.forget_all();
+                }
+                for range in fingerprints.sum(&mut sums, &view, Instant(0)) {
+                    for (token, mark) in objects.iter().filter(|(token, _)| range.contains(*token)) {
+                        sums.add(*token, *mark, Hlc::default(), bits);
+                        read += 1;
+                    }
+                }
+                sums.finish_leaves(None, fingerprints);
+                steps += 1;
+            }
+            assert_eq!(sums.into_digests(), [expected]);
+            (steps, read)
+        };
+        let mut fingerprints = Fingerprints::new(bits, ShardIndex(0), NonZeroU16::MIN);
+        fingerprints.fit(group, u64::MAX, Instant(0));
+        let leaves = CHILDREN.pow(crate::limits::LEAF_LEVEL_MAX);
+        assert_eq!(compute(&mut fingerprints, usize::MAX), (leaves / LEAVES_READ_MAX, 2000));
+        assert_eq!(compute(&mut fingerprints, usize::MAX), (leaves / LEAVES_SUMMED_MAX, 0));
+        assert_eq!(compute(&mut fingerprints, 1).0, 2, "the rest is read, from the middle of a larger leaf");
+    }
+}
