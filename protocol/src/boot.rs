@@ -28,6 +28,9 @@ pub struct Boot {
     pub wounded: Vec<TokenRange>,
     /// Ranges that are repaired, but in which this replica does not vote on registers yet.
     pub non_voting: Vec<TokenRange>,
+    /// What [`crate::ShardCore::saved_cursors`] has returned in an earlier run, if this shard had no wound since that is
+    /// missing from `wounded`. Otherwise empty.
+    pub cursors: bytes::Bytes,
     /// How much of the resources repair may use.
     pub repair: RepairLimits,
     pub view: Arc<ClusterView>,

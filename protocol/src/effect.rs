@@ -50,6 +50,8 @@ pub enum Effect {
         /// Read full objects, not only their digests.
         whole: bool,
     },
+    /// The same for the objects that were written by records after `since`. Those of bulk fills are never among them.
+    ScanSince { ticket: Ticket, ranges: Vec<TokenRange>, whole: bool, since: Lsn },
     /// Put these objects into the sorted store, bypassing the log. Keys that have an object there keep it. Answered by
     /// [`crate::Event::Ingested`], before which there is no second one.
     Ingest {

@@ -133,6 +133,8 @@ pub struct ScannedObject {
     pub digest: u64,
     /// See [`EncodedObject::gone`]; 0 for `None`.
     pub gone: Hlc,
+    /// The record that wrote it; 0 if a bulk fill brought it.
+    pub lsn: Lsn,
     /// The full object, if requested.
     pub object: Option<EncodedObject>,
 }

@@ -127,6 +127,8 @@ pub const LEAVES_UNUSED_AFTER: Duration = Duration::from_secs(60);
 pub const LEAVES_SUMMED_MAX: usize = 16 * 1024;
 /// Unknown leaves that a comparison reads in one step. Each takes 96 bytes meanwhile.
 pub const LEAVES_READ_MAX: usize = 1024;
+/// Memory of all comparisons of a shard, in bytes: the leaves, and those that each scan is reading.
+pub const COMPARISONS_BYTES_MAX: usize = FINGERPRINT_BYTES_MAX + (SURVEYS_MAX + PULLS_MAX) * LEAVES_READ_MAX * 96;
 /// How often a virtual node can be divided into eight parts: enough for 10^14 objects.
 pub const PART_LEVEL_MAX: u32 = 15;
 /// Pulls of one shard in progress. One can use the time in which another waits for an answer.
@@ -146,6 +148,18 @@ pub const FEW_OBJECTS: u32 = 16;
 /// Approximate number of objects in one request of a pull. Merging them takes some tenths of a millisecond, in which
 /// client requests wait.
 pub const WANTED_OBJECTS: u32 = 32;
+/// Objects in one answer whose objects are merged.
+pub const MERGED_OBJECTS_MAX: u16 = 2 * WANTED_OBJECTS as u16;
+/// Hashes of recent objects in one request of a pull by cursor: two pages of a scan.
+pub const NAMED_CHANGES: usize = 1024;
+/// A scan of recent objects is answered after this time, however far it has come: well before [`PULL_ANSWER_MIN`].
+pub const CHANGE_SCAN_TIME_MAX: Duration = Duration::from_millis(250);
+/// Each pair with a cursor is pulled once in this time. A restart then lists the keys written in at most that time.
+pub const CURSOR_INTERVAL: Duration = Duration::from_secs(60);
+/// Runs of a shard whose cursors it accepts. A replica that has missed more restarts compares everything.
+pub const FORMER_RUNS_MAX: usize = 16;
+/// Cursors that survive a restart. They take 50 bytes each, and all have to fit into 1 MiB. Other pairs are compared.
+pub const SAVED_PAIRS_MAX: usize = 20_000;
 /// Parts in one request of a pull.
 pub const WANTED_PARTS_MAX: usize = 256;
 /// An answer is sent when its objects exceed this many bytes. A single object may be larger.
@@ -187,14 +201,15 @@ pub const HEAR_WHOLE_AFTER: Duration = Duration::from_secs(2);
 pub const COMPARE_AFTER_LOSS: Duration = Duration::from_secs(1);
 /// The default time between two sweeps. A deleted object is removed by the third.
 pub const SWEEP_INTERVAL: Duration = Duration::from_secs(3600);
-/// Each virtual node is compared with every other replica once in this time.
+/// Each pair without a cursor is compared once in this time.
 pub const REPAIR_INTERVAL: Duration = Duration::from_secs(3600);
 /// The default rate at which a shard reads and merges for repair, in bytes a second: about a tenth of a core's time.
 pub const REPAIR_BYTES_A_SECOND: NonZeroU64 = NonZeroU64::new(32 * 1024 * 1024).expect("it is more than 0");
 /// The cost of reading an object, in addition to its bytes: a few microseconds.
 pub const READ_COST_BYTES: u64 = 1024;
-/// The cost of reading only the key and digest of an object: about a microsecond.
-pub const LIST_COST_BYTES: u64 = 256;
+/// The cost of reading only the digest of an object, in addition to the bytes of its key: its entry in a summary. A shard
+/// that is not busy lists some 350,000 keys a second by default.
+pub const LIST_COST_BYTES: u64 = 64;
 /// The cost of merging an object, in addition to its bytes: lookup, log and memtable take 25 microseconds.
 pub const MERGE_COST_BYTES: u64 = 8 * 1024;
 /// The cost of an object that is not merged, in addition to its bytes.

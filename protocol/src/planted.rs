@@ -56,6 +56,10 @@ pub enum Planted {
     ReadJoinsLate,
     /// A pull overwrites objects instead of merging them.
     PullOverwrites,
+    /// A replica that has lost objects asks only for those that are newer than its cursors.
+    CursorOutlivesWound,
+    /// A source accepts cursors from before a bulk fill, whose objects have no record numbers.
+    CursorOutlivesFill,
     /// The next ballot of a register is used without a prepare phase, although a later one was chosen since.
     BallotTwice,
     /// A register is written under any ballot without a prepare phase.

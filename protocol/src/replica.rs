@@ -128,9 +128,17 @@ enum MergeSource {
     /// The coordinator of a write, which waits for an acknowledgement.
     Peer(PeerRequest),
     /// A pull of this shard.
-    Pull(Ticket),
+    Pull(PulledBy),
     /// A read that found the object missing here. If the merge fails, the replica group is compared.
     ReadRepair(Option<ReplicaGroup>),
+}
+
+/// The pull that has fetched an object.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct PulledBy {
+    pub(crate) ticket: Ticket,
+    /// A cursor claims that the object was merged before, so it must change nothing.
+    pub(crate) is_covered: bool,
 }
 
 /// An object of another replica that is being merged into the store.
@@ -156,7 +164,7 @@ pub(crate) fn replicate(
 
 /// Merges an object that a pull or a read repair has fetched.
 pub(crate) fn absorb(
-    pull: Option<Ticket>,
+    pull: Option<PulledBy>,
     key: ObjectKey,
     object: EncodedObject,
     operations: &mut InFlight,
@@ -223,7 +231,7 @@ impl MergeSource {
     fn reply(self, outcome: Result<(), Refusal>, cx: &mut Context<'_>) {
         match self {
             MergeSource::Peer(question) => question.reply(outcome, cx),
-            MergeSource::Pull(ticket) => cx.state.repair.merged.push((ticket, outcome)),
+            MergeSource::Pull(PulledBy { ticket, .. }) => cx.state.repair.merged.push((ticket, outcome)),
             MergeSource::ReadRepair(Some(group)) if outcome.is_err() => {
                 cx.state.repair.rounds.missed_of_any(group, cx.now.instant);
             }
@@ -303,7 +311,7 @@ impl Merge {
     /// Has the replicas agree on the key again. A pull that brought the object is notified afterwards.
     fn leave_unsettled(&self, cx: &mut Context<'_>) -> Progress {
         let pull = match self.merge_source {
-            MergeSource::Pull(pull) => Some(pull),
+            MergeSource::Pull(pull) => Some(pull.ticket),
             MergeSource::Peer(_) | MergeSource::ReadRepair(_) => None,
         };
         if is_planted(Planted::RefusedCopyCounts) {
@@ -318,6 +326,9 @@ impl Merge {
         if self.policy == ConflictPolicy::Siblings {
             let is_crowded = SIBLINGS_WARN < merged.siblings().count();
             cx.state.stats.siblings_warned += u64::from(is_crowded);
+        }
+        if let MergeSource::Pull(PulledBy { is_covered: true, .. }) = self.merge_source {
+            cx.state.stats.cursor_misses += 1;
         }
         let lsn = cx.append(self.group, &self.key, &merged);
         note_hint(self.group, current.as_deref(), &merged, cx);

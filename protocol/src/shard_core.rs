@@ -29,7 +29,7 @@ use crate::event::{ClientRequest, Event, LoadResult};
 use crate::hot_keys::HotKeys;
 use crate::key_list::replica::{self as held_keys, KeyAsker};
 use crate::key_queue;
-use crate::limits::{COMPARE_PARTS_MAX, LIST_ITEMS_MAX, WANTED_PARTS_MAX};
+use crate::limits::{COMPARE_PARTS_MAX, LIST_ITEMS_MAX, NAMED_CHANGES, WANTED_PARTS_MAX};
 use crate::node::PeerShard;
 use crate::now::{Instant, Now};
 use crate::planted::{Planted, is_planted};
@@ -39,7 +39,7 @@ use crate::repair::scheduler::Tally;
 use crate::repair::store_scan::PeerAsk;
 use crate::repair::{self, RepairState, Wounded, hints, order, pull, read_repair, store_scan, wounds};
 use crate::replica::{self, PeerRequest};
-use crate::ring::{Token, TokenRange, VNode, shard_of};
+use crate::ring::{Token, TokenRange, VNode, VNodeBits, shard_of};
 use crate::stats::Stats;
 use crate::ticket::Ticket;
 use crate::trouble::Troubles;
@@ -89,7 +89,10 @@ impl ShardCore {
             Event::Request(request) => coordinator::request(*request, operations, cx),
             Event::Message { from, stamp, message } => on_message((from, stamp), message, None, operations, cx),
             Event::KeyInspection { origin, key } => key_inspection::start(origin, &key, operations, cx),
-            Event::PeerTooOld { ticket, peer } => key_list::peer_too_old(ticket, peer, operations, cx),
+            Event::PeerTooOld { ticket, peer } => match operations.get_mut(ticket) {
+                Some(Operation::Pull(_)) => pull::peer_too_old(ticket, peer, operations, cx),
+                Some(_) | None => key_list::peer_too_old(ticket, peer, operations, cx),
+            },
             Event::Loaded { ticket, found } => loaded(ticket, found, operations, cx),
             Event::Scanned { ticket, page } => {
                 match operations.get_mut(ticket) {
@@ -196,18 +199,24 @@ impl ShardCore {
     /// Counters since the start.
     pub fn stats(&self) -> Stats {
         let repair = &self.state.repair;
-        let Tally { pairs, behind, put_off, asked, .. } = repair.rounds.tally();
+        let Tally { pairs, behind, put_off, asked, cursors, .. } = repair.rounds.tally();
         Stats {
             fingerprint_bytes: repair.fingerprints.bytes() as u64,
             hint_bytes: repair.hints.bytes(),
             hint_bytes_max: repair.hints.bytes_max(),
             vnodes_wounded: repair.wounds.vnodes().len() as u64,
             pairs: pairs as u64,
+            pairs_with_cursor: cursors as u64,
             pairs_behind: behind as u64,
             pairs_put_off: put_off as u64,
             pairs_asked: asked as u64,
             ..self.state.stats
         }
+    }
+
+    /// The bytes for [`Boot::cursors`] of a later run; empty if no other node has keys of this shard.
+    pub fn saved_cursors(&self) -> Vec<u8> {
+        self.state.repair.save(self.epoch(), self.state.durability.durable())
     }
 
     /// The keys that clients request most often.
@@ -340,7 +349,7 @@ fn makes_sense(from: PeerShard, message: &PeerMessage, cx: &mut Context<'_>) -> 
         let exists = usize::from(vnode.0) < state.view.ring.bits().count();
         exists && shard_of(vnode, state.shards) == state.index
     });
-    let makes_sense = is_ours && is_within_limits(message);
+    let makes_sense = is_ours && is_within_limits(message, state.view.ring.bits());
     if !makes_sense {
         cx.effects.push(Effect::Disconnect { peer: from });
     }
@@ -348,8 +357,14 @@ fn makes_sense(from: PeerShard, message: &PeerMessage, cx: &mut Context<'_>) -> 
 }
 
 /// The memory for an answer grows with the request, so the request is limited.
-fn is_within_limits(message: &PeerMessage) -> bool {
+fn is_within_limits(message: &PeerMessage, bits: VNodeBits) -> bool {
+    let is_part_of = |vnode: VNode, TokenRange { first, last }| {
+        first <= last && bits.vnode(first) == vnode && bits.vnode(last) == vnode
+    };
     match message {
+        PeerMessage::WantChanges { group, ask, .. } => {
+            is_part_of(group.vnode, ask.tokens) && ask.known.len() <= NAMED_CHANGES
+        }
         PeerMessage::Compare { parts, .. } => parts.len() <= COMPARE_PARTS_MAX,
         PeerMessage::Want { wanted, .. } => {
             let known: usize = wanted.iter().map(|wanted| wanted.known.len()).sum();
@@ -432,8 +447,14 @@ fn handle_repair(peer: PeerShard, epoch: u64, message: PeerMessage, operations: 
         PeerMessage::Compared { ticket, source_state, summaries } => {
             pull::compared(ticket, from, source_state, summaries, operations, cx);
         }
-        PeerMessage::Objects { ticket, source_state, left, objects, unknown } => {
-            pull::on_objects(ticket, from, (source_state, left), (objects, unknown), operations, cx);
+        PeerMessage::Objects { ticket, source_state, left, objects, unknown, lsns } => {
+            pull::on_objects(ticket, from, (*source_state, left), (objects, lsns, unknown), operations, cx);
+        }
+        PeerMessage::WantChanges { ticket, group, ask } => {
+            store_scan::asked(question(ticket), group, PeerAsk::Changes(*ask), operations, cx);
+        }
+        PeerMessage::Changes { ticket, source_state, answer } => {
+            pull::on_changes(ticket, from, source_state, *answer, operations, cx);
         }
         PeerMessage::PullRefused { ticket, .. } => pull::refused(ticket, peer, operations, cx),
         PeerMessage::HintsHeld { group, .. } => {

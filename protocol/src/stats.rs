@@ -43,6 +43,12 @@ pub struct Stats {
     pub read_repairs_dropped: u64,
     /// Completed pulls of replica groups, by reason (see [`crate::repair::scheduler::Urgency`]).
     pub pulls_done: [u64; 5],
+    /// Those among them that went by a cursor.
+    pub pulls_by_cursor: u64,
+    /// Objects that a comparison has brought although a cursor covered them. Anything but 0 is a bug or undetected damage.
+    pub cursor_misses: u64,
+    /// Keys that scans for repair have listed or read.
+    pub repair_scanned_keys: u64,
     /// Sweeps. A deleted object is removed by the third one after the delete.
     pub sweeps: u64,
     /// Failed pulls. They are retried.
@@ -75,6 +81,8 @@ pub struct Stats {
     pub vnodes_wounded: u64,
     /// Gauge: pairs of a replica group here and another replica.
     pub pairs: u64,
+    /// Gauge: those among them that have a cursor.
+    pub pairs_with_cursor: u64,
     /// Gauge: pairs that were not compared since the start, or since either side was unreachable.
     pub pairs_behind: u64,
     /// Gauge: pairs of `pairs_behind` whose other replica is unreachable.

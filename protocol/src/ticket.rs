@@ -2,7 +2,7 @@
 
 use core::fmt;
 
-use crate::encoding::{DecodeError, Field, Reader};
+use crate::encoding::{DecodeError, Field, Reader, newtypes};
 
 /// An operation in progress in one core: its slot in the slab, and the generation of the slot. So an answer to an
 /// operation that has ended does not reach the next one in its slot.
@@ -43,6 +43,8 @@ impl Field for Ticket {
         reader.read(what).map(Ticket::from_u64)
     }
 }
+
+newtypes!(Lsn);
 
 impl Lsn {
     pub fn next(self) -> Lsn {

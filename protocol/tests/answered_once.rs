@@ -126,7 +126,7 @@ impl World {
                     assert_eq!(epoch, self.core.epoch(), "planned in the epoch in force");
                     self.answer(to, message);
                 }
-                Effect::Scan { ticket, .. } => {
+                Effect::Scan { ticket, .. } | Effect::ScanSince { ticket, .. } => {
                     self.pending.push(Event::Scanned { ticket, page: ScannedPage::default() });
                 }
                 Effect::Ingest { .. } => self.pending.push(Event::Ingested { is_whole: self.dice.throw(4) != 0 }),

@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use rondo_protocol::repair::RepairCommand;
 use rondo_shards::JobStart;
 use rondo_storage::scrub::{Scrubbed, check_shard_files, check_shard_log, check_shard_store, rest_times};
 use rondo_storage::{Identity, Keyring};
@@ -60,6 +61,10 @@ pub(super) fn run(lifecycle: &Lifecycle, plan: Plan, job: &Job) -> Ended {
     });
     let ended = of_shards.len();
     of_shards.into_iter().for_each(|of_shard| found.add(of_shard));
+    if !job.is_cancelled() {
+        // Pulls by cursor look at recent objects only. This checks the others, in the background.
+        lifecycle.with_node(|node| node.repair(Some(RepairCommand::Compare { copies: None, source: None })));
+    }
     conclude(&plan, job, found, ended)
 }
 

@@ -374,8 +374,13 @@ const REPAIR: &[Family] = &[
         Shard(|s| s.stats.pairs),
     ),
     gauge(
+        "rondo_repair_pairs_with_cursor",
+        "Pairs for which only the changes since the last pull are fetched",
+        Shard(|s| s.stats.pairs_with_cursor),
+    ),
+    gauge(
         "rondo_repair_pairs_behind",
-        "Of these, those that were not compared since the start, or since either replica was away",
+        "Pairs that were not compared since the start, or since either replica was away",
         Shard(|s| s.stats.pairs_behind),
     ),
     gauge(
@@ -401,6 +406,21 @@ const REPAIR: &[Family] = &[
         "rondo_repair_pulls_failed_total",
         "Such comparisons that came to nothing and were begun again",
         Shard(|s| s.stats.pulls_failed),
+    ),
+    counter(
+        "rondo_repair_cursor_pulls_total",
+        "Completed pulls that fetched the changes since a cursor",
+        Shard(|s| s.stats.pulls_by_cursor),
+    ),
+    counter(
+        "rondo_repair_cursor_misses_total",
+        "Objects that a full comparison fetched although a cursor covered them; should be 0",
+        Shard(|s| s.stats.cursor_misses),
+    ),
+    counter(
+        "rondo_repair_scanned_keys_total",
+        "Keys that repair has listed or read in the own store",
+        Shard(|s| s.stats.repair_scanned_keys),
     ),
     counter(
         "rondo_repair_compared_bytes_total",

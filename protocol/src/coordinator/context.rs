@@ -139,6 +139,7 @@ impl Context<'_> {
         self.state.repair.fingerprints.write(group, key.token());
         self.state.repair.wounds.replace(key);
         let lsn = self.state.durability.count_append();
+        self.state.repair.history.write(group.vnode, lsn);
         self.effects.push(Effect::Append { lsn, record });
         lsn
     }

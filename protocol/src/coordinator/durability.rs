@@ -39,6 +39,10 @@ impl Durability {
         self.appended
     }
 
+    pub(crate) fn durable(&self) -> Lsn {
+        self.durable
+    }
+
     /// Assigns the number of the next record.
     pub(crate) fn count_append(&mut self) -> Lsn {
         assert_ne!(self.disk, DiskState::Failing, "an append while the disk fails");

@@ -176,7 +176,7 @@ macro_rules! integers {
     )*};
 }
 
-integers!(u8, u16, u32, u64, i32, i64);
+integers!(u8, u16, u32, u64, u128, i32, i64);
 
 /// Bit 0 of a byte of flags.
 impl Field for bool {

@@ -209,7 +209,12 @@ pub(super) fn surveyed(group: ReplicaGroup, task: &Task, cx: &mut Context<'_>) {
         }
         Task::Count => (hints.count, hints.offer_at) = (Count::Done, Instant(0)),
         Task::RemoveDropped => cx.state.repair.dropped_keyspaces.surveyed(),
-        Task::Compare(_) | Task::List { .. } | Task::Give { .. } | Task::Doubt { .. } => {}
+        Task::Compare(_)
+        | Task::Changes(_)
+        | Task::RefuseCursor
+        | Task::List { .. }
+        | Task::Give { .. }
+        | Task::Doubt { .. } => {}
     }
 }
 

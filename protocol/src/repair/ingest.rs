@@ -60,6 +60,11 @@ impl Ingest {
         INGEST_BYTES <= self.gathered.bytes && self.under_way.is_some()
     }
 
+    /// True if objects of a vnode are on their way into the store.
+    pub(super) fn has(&self, vnode: VNode) -> bool {
+        self.under_way.iter().chain([&self.gathered]).any(|batch| batch.vnodes.contains(&vnode))
+    }
+
     pub(super) fn is_under_way(&self) -> bool {
         self.under_way.is_some()
     }

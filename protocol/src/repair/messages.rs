@@ -2,7 +2,10 @@
 
 use super::TreeNode;
 use crate::causality::Incarnation;
-use crate::encoding::fields;
+use crate::encoding::{fields, optional};
+use crate::object::KeyedObject;
+use crate::ring::{Token, TokenRange};
+use crate::ticket::Lsn;
 
 /// The state of a source when it began to read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -12,9 +15,51 @@ pub struct SourceState {
     pub is_whole: bool,
     /// The hints that the source had taken.
     pub hints: HintMark,
+    /// For a requester that merges all that the source had then. Only replicas of the current ring that lack nothing give
+    /// one, and only on links of version 4, where it follows at the end of the message.
+    pub cursor: Option<RepairCursor>,
 }
 
-fields!(SourceState: incarnation, is_whole, hints);
+fields!(SourceState: incarnation, is_whole, hints; cursor);
+
+/// A position among the records of a source, for one virtual node. Only that source interprets it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct RepairCursor {
+    /// The name of the run of the source's shard.
+    pub run: u64,
+    /// Changes when the virtual node may get objects without a new record.
+    pub lineage: u64,
+    pub upto: Lsn,
+}
+
+fields!(RepairCursor: run, lineage, upto);
+
+/// Requests the objects in a range whose records follow a cursor, except the known ones.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ChangeAsk {
+    pub cursor: RepairCursor,
+    /// Within the virtual node.
+    pub tokens: TokenRange,
+    /// Hashes of key and object that the requester has, at most [`crate::limits::NAMED_CHANGES`].
+    pub known: Vec<u64>,
+}
+
+fields!(ChangeAsk: cursor, tokens, known);
+
+/// The answer to a [`ChangeAsk`] whose cursor is valid.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ChangeAnswer {
+    /// The first token of the request.
+    pub first: Token,
+    /// The first token that the answer does not cover; `None` if it covers the whole range.
+    pub next: Option<Token>,
+    /// The source has not pulled from the requester since it may have missed something.
+    pub is_behind: bool,
+    pub objects: Vec<KeyedObject>,
+}
+
+fields!(ChangeAnswer: first, next, is_behind, objects);
+optional!(RepairCursor, ChangeAnswer);
 
 /// Requests all objects of a part except the known ones.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -6,18 +6,21 @@
 //!                                        ▼               │
 //!                                      store_scan: reads the store, here and at the source
 //! ```
-//! Every repair is a *pull* by the replica that lacks something; the source keeps no session. Differences are never
-//! stored on disk: fingerprints are computed from the store and kept in memory.
+//! Every repair is a *pull* by the replica that lacks something; the source keeps no session. A pull asks for what the
+//! source has written since a *cursor*, which the previous pull has left. Without a valid cursor it compares Merkle trees,
+//! whose fingerprints are computed from the store.
 //!
 //! A *wound* is a range of tokens in which this replica may lack something that it had. A *hint* is an object at a node
 //! that is no replica of its key. `docs/adr/0017` gives the rules.
 
+mod change_scan;
 mod command;
 mod complete;
 mod digest_sums;
 mod dropped_keyspaces;
 mod fingerprints;
 pub mod hints;
+mod history;
 mod ingest;
 pub mod messages;
 pub(crate) mod order;
@@ -25,6 +28,7 @@ pub mod pull;
 mod rate_limiter;
 pub(crate) mod read_repair;
 mod repair_limits;
+mod saved;
 pub mod scheduler;
 pub mod store_scan;
 pub mod tree_node;
@@ -49,6 +53,7 @@ use crate::wire::reply::Refusal;
 use complete::Incomplete;
 use dropped_keyspaces::DroppedKeyspaces;
 use hints::Hints;
+use history::History;
 use ingest::Ingest;
 use rate_limiter::RepairRateLimiter;
 use read_repair::{Finding, Repairs};
@@ -60,6 +65,7 @@ use wounds::Wounds;
 #[derive(Debug)]
 pub(crate) struct RepairState {
     pub(crate) fingerprints: Fingerprints,
+    pub(crate) history: History,
     pub(crate) rounds: RepairScheduler,
     pub(crate) wounds: Wounds,
     pub(crate) hints: Hints,
@@ -86,6 +92,7 @@ impl RepairState {
         let Boot { shard, shards, salt, repair: limits, view, wounded, non_voting, .. } = boot;
         let mut repair = RepairState {
             fingerprints: Fingerprints::new(view.ring.bits(), *shard, *shards),
+            history: History::new(boot),
             rounds: RepairScheduler::default(),
             wounds: Wounds::default(),
             hints: Hints::new(*salt, limits.hint_bytes_max),
@@ -101,6 +108,7 @@ impl RepairState {
             rate_limiter: RepairRateLimiter::new(limits.repair_bytes_a_second),
         };
         repair.rounds.adopt(view, *shard, *shards, Instant(0));
+        repair.resume(boot);
         repair.wound(view, wounded, Instant(0));
         for range in non_voting {
             let bits = view.ring.bits();
@@ -128,6 +136,7 @@ impl RepairState {
                 let part = TokenRange { first: whole.first.max(range.first), last: whole.last.min(range.last) };
                 self.fingerprints.forget(vnode, part);
                 if self.rounds.owe(vnode, now) {
+                    self.history.draw_lineage(vnode);
                     self.wounds.add(vnode, part);
                     self.look_whether_complete(view, vnode);
                     if has_registers {
@@ -195,6 +204,7 @@ pub(crate) fn view_changed(before: &ClusterView, operations: &mut InFlight, cx: 
     state.repair.hints.adopt(before, &state.view, state.index, state.shards);
     state.repair.rounds.adopt(&state.view, state.index, state.shards, cx.now.instant);
     let repair = &mut state.repair;
+    repair.draw_lineages(before, &state.view);
     repair.wounds.keep(|vnode| repair.rounds.owe(vnode, cx.now.instant));
     repair.begin_to_complete(&state.view);
     wounds::conclude(cx);
@@ -213,6 +223,17 @@ pub(crate) fn end_all(operations: &mut InFlight, cx: &mut Context<'_>, concerns:
 }
 
 impl RepairState {
+    /// Voids the cursors of other replicas for the vnodes that may get objects without a new record in the new view:
+    /// from a bulk fill, or from a keyspace whose N has changed.
+    fn draw_lineages(&mut self, before: &ClusterView, view: &ClusterView) {
+        let regrouped = view.regrouped(before);
+        let is_joined = |group: ReplicaGroup| regrouped.iter().any(|(was, is)| was != is && *is == group.copies);
+        let is_new = |group| !view.is_present(group) || !before.is_present(group);
+        for group in self.rounds.groups().filter(|group| is_joined(*group) || is_new(*group)) {
+            self.history.draw_lineage(group.vnode);
+        }
+    }
+
     /// See [`RepairRateLimiter::adapt`].
     pub(crate) fn adapt_rate(&mut self, busy_percent: u8) {
         self.rate_limiter.adapt(busy_percent);

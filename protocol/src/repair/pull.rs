@@ -1,11 +1,16 @@
 //! Pulls from another replica what this one lacks.
 //!
 //! ```text
+//! with a cursor: naming own recent objects ──► fetching the source's others ──► merging ──► the next range, or settling
+//!                                                ╰──the cursor is void──► comparing
 //! comparing digests ──few objects differ──► listing own objects ──► fetching the others ──► merging
 //!   ▲  ╰──nothing is left──► settling: waits until all is durable ──► pulled                   │
 //!   ╰──────────────────────────────parts are left to compare or fetch──────────────────────────╯
 //! any state ──timeout, refusal, new incarnation or epoch──► failed, retried later
 //! ```
+//! Either way, a pull that ends has merged everything that the source had at its first answer, and keeps the cursor of
+//! that answer. A comparison that an operator has asked for follows the pull by cursor, and counts what that has missed.
+//!
 //! Parts that are empty here, or almost, are filled in bulk (`ingest`) instead of merged; then the group is pulled once
 //! more. A pull pauses when the rate limiter demands it. Merging never overwrites, so neither the order of objects nor
 //! concurrent writes matter.
@@ -22,10 +27,12 @@ use crate::node::PeerShard;
 use crate::now::Instant;
 use crate::object::KeyedObject;
 use crate::planted::{Planted, is_planted};
-use crate::ring::ReplicaGroup;
-use crate::ticket::Ticket;
+use crate::ring::{ReplicaGroup, Token};
+use crate::ticket::{Lsn, Ticket};
 use crate::wire::peer::PeerMessage;
 use crate::wire::reply::Refusal;
+use changes::ChangePull;
+pub(crate) use changes::on_changes;
 pub(crate) use comparison::compared;
 pub(super) use comparison::surveyed;
 use core::time::Duration;
@@ -33,6 +40,7 @@ pub(crate) use merging::{merged, on_objects};
 use requests::{Step, WantedNode};
 use std::collections::BTreeSet;
 
+mod changes;
 mod comparison;
 mod merging;
 mod requests;
@@ -42,7 +50,10 @@ impl SourceState {
     pub(super) fn of(group: ReplicaGroup, cx: &Context<'_>) -> SourceState {
         let repair = &cx.state.repair;
         let is_whole = !repair.wounds.touch(group.vnode);
-        SourceState { incarnation: cx.state.clock.actor().incarnation, is_whole, hints: repair.hints.mark() }
+        // A peer is answered when all records that are appended now are durable.
+        let is_settled = is_whole && cx.state.view.is_present(group) && !repair.ingest.has(group.vnode);
+        let cursor = is_settled.then(|| repair.history.cursor(group.vnode, cx.state.durability.appended()));
+        SourceState { incarnation: cx.state.clock.actor().incarnation, is_whole, hints: repair.hints.mark(), cursor }
     }
 }
 
@@ -56,6 +67,15 @@ pub(crate) struct Pull {
     end: Instant,
     /// From the source's first answer.
     source_state: Option<SourceState>,
+    /// While recent objects are fetched.
+    changes: Option<ChangePull>,
+    /// The recent objects are all merged, so a comparison should find nothing that the source had at its first answer.
+    is_caught_up: bool,
+    /// For each object that has arrived since: true if it is one of those.
+    covered: Vec<bool>,
+    /// See [`PullPosition::own`](super::scheduler::PullPosition::own), for the next pull.
+    own: Lsn,
+    /// Parts to compare.
     parts: Vec<TreeNode>,
     /// Parts to fetch, the next one last.
     wanted_nodes: Vec<WantedNode>,
@@ -72,6 +92,10 @@ pub(crate) struct Pull {
 
 #[derive(Debug)]
 enum PullStage {
+    Naming,
+    FetchingChanges {
+        first: Token,
+    },
     Comparing {
         parts: Vec<TreeNode>,
         own: Option<Vec<NodeDigest>>,
@@ -103,13 +127,18 @@ pub(super) fn begin(task: PullTask, operations: &mut InFlight, cx: &mut Context<
         return;
     };
     cx.state.repair.pulls += 1;
+    let tokens = cx.state.view.ring.bits().tokens(task.group.vnode);
     let pull = Pull {
         task,
         source,
         epoch: cx.state.view.epoch,
         end: cx.now.instant + PULL_TIME_MAX,
         source_state: None,
-        parts: vec![TreeNode::WHOLE],
+        changes: task.position.map(|position| ChangePull::new(position, tokens)),
+        is_caught_up: false,
+        covered: Vec::new(),
+        own: cx.state.durability.appended(),
+        parts: if task.position.is_none() || task.is_asked { vec![TreeNode::WHOLE] } else { Vec::new() },
         wanted_nodes: Vec::new(),
         fills: Vec::new(),
         has_filled: false,
@@ -125,17 +154,21 @@ pub(super) fn begin(task: PullTask, operations: &mut InFlight, cx: &mut Context<
 fn go_on(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(Operation::Pull(pull)) = operations.get_mut(ticket) else { return };
     if pull.end < cx.now.instant {
+        // A comparison keeps its fingerprints for the next try, and a pull by cursor would begin again.
+        pull.give_up_cursor(cx);
         return fail(ticket, operations, cx);
     }
     if !pull.fills.is_empty() && cx.state.repair.ingest.is_full() {
         pull.stage = PullStage::Resting;
         return operations.wake_at(ticket, cx.now.instant + INGEST_PAUSE);
     }
-    let (step, task, source) = (pull.next(), pull.task, pull.source);
+    let (step, task, source) = (pull.next(cx), pull.task, pull.source);
     let group = task.group;
     let wait = pull.patience();
     operations.wake_at(ticket, cx.now.instant + wait);
     match step {
+        Step::Name(scan) => store_scan::begin(ScanRequester::Pull(ticket), group, Task::Changes(scan), operations, cx),
+        Step::FetchChanges(ask) => cx.send_back(source, PeerMessage::WantChanges { ticket, group, ask: Box::new(ask) }),
         Step::Compare(parts) => {
             cx.send_back(source, PeerMessage::Compare { ticket, group, parts: parts.clone() });
             store_scan::begin(ScanRequester::Pull(ticket), group, Task::compare(group, parts), operations, cx);
@@ -164,7 +197,7 @@ pub(crate) fn end(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_
         return fail(ticket, operations, cx);
     }
     let Some(Operation::Pull(pull)) = operations.remove(ticket) else { return };
-    let Pull { task, source, source_state, has_objects, .. } = *pull;
+    let Pull { task, source, source_state, has_objects, is_caught_up, .. } = *pull;
     let SourceState { is_whole, hints, .. } = source_state.unwrap_or_default();
     let repair = &mut cx.state.repair;
     repair.pulls -= 1;
@@ -175,6 +208,11 @@ pub(crate) fn end(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_
     }
     let was_non_voting = repair.rounds.is_mute();
     repair.rounds.ended(task, true, cx.now.instant);
+    repair.rounds.set_position(task.group, task.source, pull.reached());
+    cx.state.stats.pulls_by_cursor += u64::from(is_caught_up);
+    if repair.rounds.has_all_cursors(task.group) {
+        repair.fingerprints.release(task.group, cx.now.instant);
+    }
     repair.rounds.came(task, is_whole || is_planted(Planted::WoundedSourceCounts), cx.now.instant);
     repair.wounds.on_pulled(task.group.vnode, is_whole, has_objects);
     wounds::pulled(task.group.vnode, was_non_voting, cx);
@@ -190,11 +228,12 @@ pub(crate) fn woken(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<
     let Some(Operation::Pull(pull)) = operations.get_mut(ticket) else { return };
     match pull.stage {
         PullStage::Resting => return go_on(ticket, operations, cx),
-        PullStage::Comparing { theirs: None, .. } | PullStage::Fetching { .. } => {
+        PullStage::Comparing { theirs: None, .. } | PullStage::Fetching { .. } | PullStage::FetchingChanges { .. } => {
             let pause = pull.patience().min(SILENT_SOURCE_PAUSE_MAX);
             cx.state.repair.rounds.spare(pull.task.source, cx.now.instant + pause);
         }
         PullStage::Comparing { .. }
+        | PullStage::Naming
         | PullStage::Listing { .. }
         | PullStage::Doubting { .. }
         | PullStage::Merging { .. }
@@ -206,6 +245,14 @@ pub(crate) fn woken(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<
 /// The source has refused the request.
 pub(crate) fn refused(ticket: Ticket, from: PeerShard, operations: &mut InFlight, cx: &mut Context<'_>) {
     if pull_from(from, ticket, operations).is_some() {
+        fail(ticket, operations, cx);
+    }
+}
+
+/// The source runs an older version than when it gave its cursor.
+pub(crate) fn peer_too_old(ticket: Ticket, from: PeerShard, operations: &mut InFlight, cx: &mut Context<'_>) {
+    if let Some(pull) = pull_from(from, ticket, operations) {
+        pull.give_up_cursor(cx);
         fail(ticket, operations, cx);
     }
 }

@@ -1,21 +1,27 @@
 //! Schedules pulls: the next replica group, and the source to pull it from.
 //!
 //! A *pair* is a replica group that this shard keeps, and one other replica of it. Pairs are pulled in the order of
-//! [`Urgency`]. In addition each pair has its turn once in [`REPAIR_INTERVAL`], however much urgent work there is.
+//! [`Urgency`]. In addition each pair has its turn once in [`REPAIR_INTERVAL`], however much urgent work there is, and
+//! once in [`CURSOR_INTERVAL`] if it has a cursor.
 
 use core::num::NonZeroU16;
 use core::ops::Range;
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::limits::{HEAR_WHOLE_AFTER, HINT_OFFERS_MAX, PULL_AGAIN_AFTER, PULL_PATIENCE_MAX, REPAIR_INTERVAL};
+use crate::limits::{
+    CURSOR_INTERVAL, HEAR_WHOLE_AFTER, HINT_OFFERS_MAX, PULL_AGAIN_AFTER, PULL_PATIENCE_MAX, REPAIR_INTERVAL,
+};
 use crate::node::{NodeId, PeerShard, ShardIndex};
 use crate::now::Instant;
+use crate::planted::{Planted, is_planted};
 use crate::ring::{ReplicaGroup, VNode, shard_of};
 use crate::view::ClusterView;
 
+pub(crate) use cursors::PullPosition;
 use pair::Pair;
 pub(crate) use pair::Tally;
 
+mod cursors;
 mod missed;
 mod pair;
 #[cfg(test)]
@@ -49,6 +55,10 @@ pub(crate) struct PullTask {
     pub(crate) patience: u8,
     /// Empty parts may be filled in bulk.
     pub(crate) may_fill: bool,
+    /// Where the last pull has ended, if the source has given a cursor.
+    pub(crate) position: Option<PullPosition>,
+    /// Everything is compared, even with a cursor.
+    pub(crate) is_asked: bool,
 }
 
 /// An entry of the queue. The order decides between entries of equal urgency and time.
@@ -72,6 +82,8 @@ pub(crate) struct RepairScheduler {
     tally: Tally,
     round_at: Instant,
     round_place: usize,
+    cursor_round_at: Instant,
+    cursor_round_place: usize,
 }
 
 impl RepairScheduler {
@@ -86,7 +98,9 @@ impl RepairScheduler {
         }
         let mut outside_coordinators = core::mem::take(&mut self.outside_coordinators);
         outside_coordinators.retain(|peer| view.ring.node(peer.node).is_some());
-        *self = RepairScheduler { outside_coordinators, round_at: now + REPAIR_INTERVAL, ..RepairScheduler::default() };
+        let positions: Vec<_> = self.positions().collect();
+        let (round_at, cursor_round_at) = (now + REPAIR_INTERVAL, now + CURSOR_INTERVAL);
+        *self = RepairScheduler { outside_coordinators, round_at, cursor_round_at, ..RepairScheduler::default() };
         for vnode in (usize::from(own.0)..view.ring.bits().count()).step_by(usize::from(shards.get())) {
             for copies in view.copies() {
                 let group = ReplicaGroup { vnode: VNode(vnode as u16), copies };
@@ -108,11 +122,13 @@ impl RepairScheduler {
             self.want(place, if can_wait { Urgency::Round } else { Urgency::Returned }, now);
         }
         mute.into_iter().for_each(|(vnode, until)| self.mute(vnode, until));
+        // This node has kept these groups all along, so it still has what it has merged.
+        positions.into_iter().for_each(|(group, source, position)| self.set_position(group, source, Some(position)));
     }
 
     /// The next pull that is due: the periodic one, as those are few, else the most urgent.
     pub(super) fn next(&mut self, now: Instant) -> Option<PullTask> {
-        if let Some(task) = self.next_of_round(now) {
+        if let Some(task) = self.next_of_round(now).or_else(|| self.next_by_cursor(now)) {
             return Some(task);
         }
         while let Some((urgency, duty)) = self.take_due(now) {
@@ -121,7 +137,7 @@ impl RepairScheduler {
                     if self.hint_holders.len() < HINT_OFFERS_MAX {
                         self.hint_holders.insert((group, source));
                     }
-                    return Some(PullTask { group, source, urgency, begun: now, patience: 0, may_fill: false });
+                    return Some(PullTask { may_fill: false, ..Pair::new(group, source).start(urgency, now) });
                 }
                 Duty::Pair(place) if self.must_wait(place as usize) => {
                     self.pairs[place as usize].queued = None;
@@ -162,12 +178,17 @@ impl RepairScheduler {
         }
         self.round_at = now + REPAIR_INTERVAL / u32::try_from(self.pairs.len()).unwrap_or(u32::MAX);
         self.round_place = (self.round_place + 1) % self.pairs.len();
-        let pair = &mut self.pairs[self.round_place];
+        self.start_of_round(self.round_place, now)
+    }
+
+    /// Starts the pull of a pair whose turn has come, unless it runs or has to pause.
+    fn start_of_round(&mut self, place: usize, now: Instant) -> Option<PullTask> {
+        let pair = &mut self.pairs[place];
         if pair.is_running || pair.queued.is_some_and(|(_, at)| now < at) {
             return None;
         }
         let urgency = pair.queued.map_or(Urgency::Round, |(urgency, at)| {
-            self.queue.remove(&(urgency, at, Duty::Pair(self.round_place as u32)));
+            self.queue.remove(&(urgency, at, Duty::Pair(place as u32)));
             urgency
         });
         Some(pair.start(urgency, now))
@@ -177,7 +198,7 @@ impl RepairScheduler {
     pub(super) fn next_at(&self) -> Option<Instant> {
         let queued = Urgency::ALL.into_iter().filter_map(|urgency| self.first_of(urgency));
         let round = (!self.pairs.is_empty()).then_some(self.round_at);
-        queued.map(|(_, at, _)| at).chain(round).min()
+        queued.map(|(_, at, _)| at).chain(round).chain(self.next_cursor_round()).min()
     }
 
     /// Records the end of a pull. A failed one is queued again if it is still needed.
@@ -344,7 +365,10 @@ impl RepairScheduler {
     pub(super) fn owe(&mut self, vnode: VNode, now: Instant) -> bool {
         let places = self.places_of(vnode);
         for place in places.clone() {
-            self.change(place, |pair| (pair.is_pulled, pair.is_owed, pair.is_heard_whole) = (false, true, false));
+            self.change(place, |pair| {
+                (pair.is_pulled, pair.is_owed, pair.is_heard_whole) = (false, true, false);
+                pair.position.take_if(|_| !is_planted(Planted::CursorOutlivesWound));
+            });
             self.want(place, Urgency::Wounded, now);
         }
         let holders = self.hint_holders.extract_if(.., |(group, _)| group.vnode == vnode);
@@ -414,6 +438,7 @@ impl RepairScheduler {
         tally.behind = tally.behind + after.behind - before.behind;
         tally.mute = tally.mute + after.mute - before.mute;
         tally.put_off = tally.put_off + after.put_off - before.put_off;
+        tally.cursors = tally.cursors + after.cursors - before.cursors;
         tally.asked = tally.asked + after.asked - before.asked;
         outcome
     }

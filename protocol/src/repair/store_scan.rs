@@ -9,13 +9,15 @@
 use core::time::Duration;
 use std::collections::{BTreeSet, VecDeque};
 
+use super::change_scan::ChangeScan;
 use super::digest_sums::DigestSums;
-use super::messages::{SourceState, Wanted};
+use super::messages::{ChangeAnswer, ChangeAsk, SourceState, Wanted};
 use super::tree_node::{TreeNode, mark_of, part_of};
 use super::{dropped_keyspaces, hints, pull};
 use crate::causality::Hlc;
 use crate::coordinator::context::Context;
 use crate::coordinator::in_flight::{InFlight, Operation};
+use crate::effect::Effect;
 use crate::event::{ScannedObject, ScannedPage};
 use crate::limits::{
     LIST_COST_BYTES, MERGE_COST_BYTES, OBJECTS_ANSWER_BYTES, OBJECTS_ANSWER_MAX, READ_COST_BYTES, SCAN_RANGES_MAX,
@@ -26,7 +28,7 @@ use crate::object::KeyedObject;
 use crate::planted::{Planted, is_planted};
 use crate::replica::PeerRequest;
 use crate::ring::{ReplicaGroup, Token, TokenRange, VNodeBits};
-use crate::ticket::Ticket;
+use crate::ticket::{Lsn, Ticket};
 use crate::wire::peer::PeerMessage;
 use crate::wire::reply::Refusal;
 
@@ -57,6 +59,8 @@ pub(crate) struct PeerSurvey {
 pub(crate) enum Task {
     /// Computes the digests of parts.
     Compare(DigestSums),
+    /// Finds recent objects, for a pull by cursor.
+    Changes(ChangeScan),
     /// Lists the hashes of all objects in these parts.
     List { parts: Vec<TreeNode>, marks: Vec<Vec<u64>> },
     /// Collects objects that the requester lacks.
@@ -64,11 +68,14 @@ pub(crate) enum Task {
         wanted: Vec<(TreeNode, BTreeSet<u64>)>,
         objects_max: usize,
         objects: Vec<KeyedObject>,
+        lsns: Vec<Lsn>,
         bytes: usize,
         left: u16,
     },
     /// Removes the objects in these parts that have one of these hashes and are unchanged since `until`.
     Doubt { parts: Vec<TreeNode>, marks: BTreeSet<u64>, until: Hlc },
+    /// Reads nothing, and tells the requester that its cursor is void.
+    RefuseCursor,
     /// Removes hints that every replica has.
     Forget,
     /// Counts the hints that are in the store at a start.
@@ -98,10 +105,19 @@ impl Task {
         Task::List { marks: vec![Vec::new(); parts.len()], parts }
     }
 
+    /// True if the next page has to contain whole objects.
+    fn reads_objects(&self) -> bool {
+        match self {
+            Task::Changes(scan) => scan.reads_objects(),
+            Task::Give { .. } | Task::Doubt { .. } | Task::Count => true,
+            Task::Compare(_) | Task::List { .. } | Task::RefuseCursor | Task::Forget | Task::RemoveDropped => false,
+        }
+    }
+
     fn give(wanted: Vec<Wanted>, objects_max: u16) -> Task {
         let wanted = wanted.into_iter().map(|Wanted { part, known }| (part, known.into_iter().collect())).collect();
         let objects_max = usize::from(objects_max).min(OBJECTS_ANSWER_MAX);
-        Task::Give { wanted, objects_max, objects: Vec::new(), bytes: 0, left: 0 }
+        Task::Give { wanted, objects_max, objects: Vec::new(), lsns: Vec::new(), bytes: 0, left: 0 }
     }
 }
 
@@ -119,6 +135,13 @@ pub(crate) fn asked(
     let task = match ask {
         PeerAsk::Compare(parts) => Task::compare(group, in_order(parts, |part| *part)),
         PeerAsk::Want(wanted, objects_max) => Task::give(in_order(wanted, |wanted| wanted.part), objects_max),
+        PeerAsk::Changes(ChangeAsk { cursor, tokens, known }) => {
+            let source_state = SourceState::of(group, cx);
+            match source_state.cursor.and(cx.state.repair.history.since(group.vnode, cursor)) {
+                Some(since) => Task::Changes(ChangeScan::answering(since, tokens, known, cx.now.instant)),
+                None => Task::RefuseCursor,
+            }
+        }
     };
     begin(ScanRequester::Peer(question), group, task, operations, cx);
 }
@@ -153,6 +176,8 @@ pub(crate) enum PeerAsk {
     Compare(Vec<TreeNode>),
     /// [`PeerMessage::Want`], with the maximum number of objects.
     Want(Vec<Wanted>, u16),
+    /// [`PeerMessage::WantChanges`].
+    Changes(ChangeAsk),
 }
 
 /// Sorts the parts, and drops those that lie within another. A peer that sends such parts gets no valid answer.
@@ -189,14 +214,18 @@ pub(crate) fn begin(
 /// Handles a page of the store.
 pub(crate) fn scanned(ticket: Ticket, page: ScannedPage, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(Operation::StoreScan(store_scan)) = operations.get_mut(ticket) else { return };
-    let cost = match store_scan.task {
-        Task::Compare(_) | Task::List { .. } => LIST_COST_BYTES,
-        Task::Give { .. } | Task::Doubt { .. } | Task::Count => READ_COST_BYTES,
+    let cost = match &store_scan.task {
         // Each removal is logged, and changes the index.
         Task::Forget | Task::RemoveDropped => MERGE_COST_BYTES,
+        task if task.reads_objects() => READ_COST_BYTES,
+        _ => LIST_COST_BYTES,
     };
     cx.state.repair.rate_limiter.spend(page.objects.len(), cost, page.bytes, cx.now.instant);
+    cx.state.stats.repair_scanned_keys += page.objects.len() as u64;
     store_scan.take(page, cx);
+    if let Task::Changes(scan) = &mut store_scan.task {
+        scan.after_page(&mut store_scan.rest, cx.now.instant);
+    }
     // The last page counts too: most virtual nodes have only one.
     match cx.state.repair.rate_limiter.rests_until(cx.now.instant) {
         Some(rested) => operations.wake_at(ticket, rested),
@@ -219,8 +248,11 @@ pub(crate) fn go_on(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<
         }
     }
     if !store_scan.rest.is_empty() {
-        let whole = matches!(store_scan.task, Task::Give { .. } | Task::Doubt { .. } | Task::Count);
+        let whole = store_scan.task.reads_objects();
         let ranges = store_scan.rest.iter().copied().take(SCAN_RANGES_MAX).collect();
+        if let Task::Changes(ChangeScan { since, .. }) = store_scan.task {
+            return cx.effects.push(Effect::ScanSince { ticket, ranges, whole, since });
+        }
         return cx.scan(ticket, ranges, whole);
     }
     let speaks_of_disk =
@@ -254,10 +286,17 @@ pub(crate) fn answer(ticket: Ticket, operations: &mut InFlight, cx: &mut Context
             let PeerRequest { peer, ticket, .. } = question;
             let answer = match task {
                 Task::Compare(sums) => PeerMessage::Compared { ticket, source_state, summaries: sums.into_digests() },
-                Task::Give { wanted, objects, left, .. } => {
+                Task::Changes(scan) => {
+                    let (first, is_behind) = (scan.tokens.first, cx.state.repair.rounds.is_behind(group, peer.node));
+                    let (objects, next) = scan.into_objects();
+                    let answer = Box::new(Some(ChangeAnswer { first, next, is_behind, objects }));
+                    PeerMessage::Changes { ticket, source_state, answer }
+                }
+                Task::RefuseCursor => PeerMessage::Changes { ticket, source_state, answer: Box::new(None) },
+                Task::Give { wanted, objects, lsns, left, .. } => {
                     let done = wanted.len().saturating_sub(left.into());
                     let unknown = wanted.into_iter().take(done).flat_map(|(_, marks)| marks).collect();
-                    PeerMessage::Objects { ticket, source_state, left, objects, unknown }
+                    PeerMessage::Objects { ticket, source_state: Box::new(source_state), left, objects, unknown, lsns }
                 }
                 Task::List { .. } | Task::Doubt { .. } | Task::Forget | Task::Count | Task::RemoveDropped => {
                     return;
@@ -283,6 +322,8 @@ impl StoreScan {
                 parts.iter().map(|part| part.tokens(vnode, bits)).collect()
             }
             Task::Give { wanted, .. } => wanted.iter().map(|(part, _)| part.tokens(vnode, bits)).collect(),
+            Task::Changes(scan) if cx.state.repair.history.has_changed(vnode, scan.since) => [scan.tokens].into(),
+            Task::Changes(_) | Task::RefuseCursor => VecDeque::new(),
             Task::Forget => [bits.tokens(vnode)].into(),
             Task::Count => hints::places(&cx.state.view, cx.state.index, cx.state.shards),
             Task::RemoveDropped => {
@@ -342,12 +383,16 @@ impl StoreScan {
         let token = found.key.token();
         match &mut self.task {
             Task::Compare(sums) => sums.add(token, mark, found.gone, bits),
+            Task::Changes(scan) => {
+                let surveys = &mut cx.state.repair.surveys;
+                return scan.add(found, mark, |bytes| take_room(surveys, self.requester, self.group, bytes));
+            }
             Task::List { parts, marks } => {
                 if let Some(place) = part_of(parts, |part| *part, token, bits) {
                     marks[place].push(mark);
                 }
             }
-            Task::Give { wanted, objects_max, objects, bytes, left } => {
+            Task::Give { wanted, objects_max, objects, lsns, bytes, left } => {
                 let Some(place) = part_of(wanted, |(part, _)| *part, token, bits) else { return true };
                 if wanted[place].1.remove(&mark) {
                     return true;
@@ -365,6 +410,7 @@ impl StoreScan {
                     return false;
                 }
                 objects.push(keyed);
+                lsns.push(found.lsn);
             }
             Task::Doubt { marks, until, .. } => {
                 let is_old = found.object.is_some_and(|object| object.touched() <= *until);
@@ -373,7 +419,7 @@ impl StoreScan {
                 }
             }
             Task::Forget => return hints::forget(self.group, &found.key, cx),
-            Task::Count | Task::RemoveDropped => {}
+            Task::RefuseCursor | Task::Count | Task::RemoveDropped => {}
         }
         true
     }

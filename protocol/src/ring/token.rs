@@ -1,5 +1,7 @@
 //! The position of a key on the ring.
 
+use crate::encoding::{fields, newtypes, optional};
+
 /// XXH3-128 (seed 0) of `u16-LE keyspace length | keyspace | key`, as a number.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct Token(pub u128);
@@ -22,6 +24,10 @@ pub struct TokenRange {
     pub first: Token,
     pub last: Token,
 }
+
+newtypes!(Token);
+optional!(Token);
+fields!(TokenRange: first, last);
 
 impl TokenRange {
     pub const ALL: TokenRange = TokenRange { first: Token(0), last: Token(u128::MAX) };

@@ -88,8 +88,11 @@ numbered! {
         /// Peer: [`crate::wire::peer::PeerMessage::Want`].
         Want = 0xa2,
         Objects = 0xa3,
-        /// Peer: refuses `Compare` or `Want`.
+        /// Peer: refuses a request of a pull.
         PullRefused = 0xa4,
+        /// Peer, version 4: [`crate::wire::peer::PeerMessage::WantChanges`].
+        WantChanges = 0xa5,
+        Changes = 0xa6,
         /// Peer: [`crate::wire::peer::PeerMessage::HintsHeld`].
         HintsHeld = 0xa8,
         /// Peer: [`crate::wire::peer::PeerMessage::HintsTaken`].

@@ -9,10 +9,10 @@ use crate::node::NodeId;
 use crate::now::{Instant, Now};
 use crate::object::{EncodedObject, KeyedObject};
 use crate::register::vote::Vote;
-use crate::repair::messages::{HintMark, SourceState, Wanted};
+use crate::repair::messages::{ChangeAnswer, ChangeAsk, HintMark, SourceState, Wanted};
 use crate::repair::{NodeDigest, TreeNode};
 use crate::ring::{ObjectKey, ReplicaGroup, Ring, VNode};
-use crate::ticket::Ticket;
+use crate::ticket::{Lsn, Ticket};
 use crate::topology::AgreementMessage;
 use crate::wire::PeerVersion;
 use crate::wire::gossip::GossipMessage;
@@ -133,12 +133,29 @@ pub enum PeerMessage {
         /// The pull of the sender (in an answer: of the receiver).
         ticket: Ticket,
         /// The state of the source when its scan began.
-        source_state: SourceState,
+        source_state: Box<SourceState>,
         /// The last `left` of the requested parts may have more objects.
         left: u16,
         objects: Vec<KeyedObject>,
         /// Hashes that the requester has sent and the source does not know, from the parts that are complete.
         unknown: Vec<u64>,
+        /// The record of each object at the source. Empty on links before version 4.
+        lsns: Vec<Lsn>,
+    },
+    /// Return the objects whose records follow a cursor, except those that the sender has.
+    WantChanges {
+        /// The pull of the sender (in an answer: of the receiver).
+        ticket: Ticket,
+        group: ReplicaGroup,
+        ask: Box<ChangeAsk>,
+    },
+    Changes {
+        /// The pull of the sender (in an answer: of the receiver).
+        ticket: Ticket,
+        /// The state of the source when its scan began.
+        source_state: SourceState,
+        /// `None`: the cursor is void.
+        answer: Box<Option<ChangeAnswer>>,
     },
     /// The source refuses a request of a pull.
     PullRefused {
@@ -199,6 +216,7 @@ impl PeerMessage {
             | PeerMessage::Called { .. }
             | PeerMessage::ListKeys { .. }
             | PeerMessage::KeysListed { .. } => PeerVersion::Two,
+            PeerMessage::WantChanges { .. } | PeerMessage::Changes { .. } => PeerVersion::Four,
             _ => PeerVersion::One,
         }
     }
@@ -215,6 +233,7 @@ impl PeerMessage {
             PeerMessage::Forward { request, .. } => Some(ring.vnode(request.key().token())),
             PeerMessage::Compare { group, .. }
             | PeerMessage::Want { group, .. }
+            | PeerMessage::WantChanges { group, .. }
             | PeerMessage::HintsHeld { group, .. }
             | PeerMessage::HintsTaken { group, .. } => Some(group.vnode),
             PeerMessage::ListKeys { ask, .. } => ask.vnodes.first().copied(),
@@ -225,6 +244,7 @@ impl PeerMessage {
             | PeerMessage::KeysListed { .. }
             | PeerMessage::Compared { .. }
             | PeerMessage::Objects { .. }
+            | PeerMessage::Changes { .. }
             | PeerMessage::PullRefused { .. }
             | PeerMessage::Missed
             | PeerMessage::Alive

@@ -63,9 +63,7 @@ pub fn decode_message(version: PeerVersion, header: Header, body: Bytes) -> Resu
     if version < message.since() {
         return Err(DecodeError::UnknownOpcode { found: opcode as u8 });
     }
-    if let PeerMessage::Gossip { gossip } = &mut message {
-        gossip.read_later_fields(version, &mut reader)?;
-    }
+    read_later_fields(version, &mut message, &mut reader)?;
     reader.finish()?;
     Ok((stamp, message))
 }
@@ -90,17 +88,48 @@ pub fn encode_envelope(
     } else {
         append_message(message, out);
     }
-    if let PeerMessage::Gossip { gossip } = message {
-        gossip.append_later_fields(version, out);
-    }
+    append_later_fields(version, message, out);
     let body_bytes = frame.body_bytes(out);
     assert!(body_bytes <= limits::PEER_BODY_BYTES_MAX, "a peer message of {body_bytes} bytes");
     frame.finish(out);
 }
 
-/// The fields of each message, in their order. Its opcode has the same name.
+/// Appends the fields that a link of this version carries behind those of the message's first version.
+fn append_later_fields(version: PeerVersion, message: &PeerMessage, out: &mut Vec<u8>) {
+    match message {
+        PeerMessage::Gossip { gossip } => gossip.append_later_fields(version, out),
+        _ if version < PeerVersion::Four => {}
+        PeerMessage::Compared { source_state, .. } | PeerMessage::Changes { source_state, .. } => {
+            source_state.cursor.append(out);
+        }
+        PeerMessage::Objects { source_state, lsns, .. } => {
+            source_state.cursor.append(out);
+            lsns.append(out);
+        }
+        _ => {}
+    }
+}
+
+/// Reads what [`append_later_fields`] has appended.
+fn read_later_fields(version: PeerVersion, message: &mut PeerMessage, reader: &mut Reader) -> Result<(), DecodeError> {
+    match message {
+        PeerMessage::Gossip { gossip } => gossip.read_later_fields(version, reader)?,
+        _ if version < PeerVersion::Four => {}
+        PeerMessage::Compared { source_state, .. } | PeerMessage::Changes { source_state, .. } => {
+            source_state.cursor = reader.read("cursor")?;
+        }
+        PeerMessage::Objects { source_state, lsns, .. } => {
+            source_state.cursor = reader.read("cursor")?;
+            *lsns = reader.read("record numbers")?;
+        }
+        _ => {}
+    }
+    Ok(())
+}
+
+/// The fields of each message, in their order. Its opcode has the same name. A field after a semicolon is one of a later version.
 macro_rules! messages {
-    ($($name:ident { $($field:ident),* })*) => {
+    ($($name:ident { $($field:ident),* $(; $later:ident)? })*) => {
         fn opcode_of(message: &PeerMessage) -> Opcode {
             match message {
                 $(PeerMessage::$name { .. } => Opcode::$name,)*
@@ -109,13 +138,16 @@ macro_rules! messages {
 
         fn append_message(message: &PeerMessage, out: &mut Vec<u8>) {
             match message {
-                $(PeerMessage::$name { $($field),* } => { $($field.append(out);)* })*
+                $(PeerMessage::$name { $($field,)* $($later: _)? } => { $($field.append(out);)* })*
             }
         }
 
         fn read_message(opcode: Opcode, reader: &mut Reader) -> Result<PeerMessage, DecodeError> {
             match opcode {
-                $(Opcode::$name => Ok(PeerMessage::$name { $($field: reader.read(stringify!($field))?),* }),)*
+                $(Opcode::$name => Ok(PeerMessage::$name {
+                    $($field: reader.read(stringify!($field))?,)*
+                    $($later: Default::default())?
+                }),)*
                 _ => Err(DecodeError::UnknownOpcode { found: opcode as u8 }),
             }
         }
@@ -143,7 +175,9 @@ messages! {
     Compare { ticket, group, parts }
     Compared { ticket, source_state, summaries }
     Want { ticket, group, wanted, objects_max }
-    Objects { ticket, source_state, left, objects, unknown }
+    Objects { ticket, source_state, left, objects, unknown; lsns }
+    WantChanges { ticket, group, ask }
+    Changes { ticket, source_state, answer }
     PullRefused { ticket, refusal }
     HintsHeld { group, bytes }
     HintsTaken { group, mark }

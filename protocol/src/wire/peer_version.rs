@@ -12,13 +12,15 @@ numbered! {
         Two = 2,
         /// The address for Redis clients in gossip.
         Three = 3,
+        /// Pulls by cursor, and fills with whole records.
+        Four = 4,
     }
 }
 
 impl PeerVersion {
     /// The lowest version that this code supports.
     pub const LOWEST: PeerVersion = PeerVersion::One;
-    pub const HIGHEST: PeerVersion = PeerVersion::Three;
+    pub const HIGHEST: PeerVersion = PeerVersion::Four;
 
     /// The highest supported version between `lowest` and `highest`, if there is one.
     pub fn common(lowest: u8, highest: u8) -> Option<PeerVersion> {

@@ -10,15 +10,15 @@ use std::sync::Arc;
 
 use rondo_protocol::event::Event;
 use rondo_protocol::limits::{
-    COMPARE_PARTS_MAX, INGEST_BYTES, LIST_ITEMS_MAX, OBJECTS_ANSWER_BYTES, PULL_ANSWER_MIN, PULL_PATIENCE_MAX,
-    PULL_TIME_MAX, PULLS_MAX, READ_REPAIRS_MAX, SURVEYS_BYTES_MAX, WANTED_PARTS_MAX,
+    COMPARE_PARTS_MAX, INGEST_BYTES, LIST_ITEMS_MAX, NAMED_CHANGES, OBJECTS_ANSWER_BYTES, PULL_ANSWER_MIN,
+    PULL_PATIENCE_MAX, PULL_TIME_MAX, PULLS_MAX, READ_REPAIRS_MAX, SURVEYS_BYTES_MAX, WANTED_PARTS_MAX,
 };
 use rondo_protocol::node::NodeId;
 use rondo_protocol::object::KeyedObject;
-use rondo_protocol::repair::messages::{HintMark, SourceState, Wanted};
+use rondo_protocol::repair::messages::{ChangeAsk, HintMark, RepairCursor, SourceState, Wanted};
 use rondo_protocol::repair::{NodeDigest, RepairCommand, TreeNode};
-use rondo_protocol::ring::{Copies, ReplicaGroup, VNode, VNodeBits};
-use rondo_protocol::ticket::Ticket;
+use rondo_protocol::ring::{Copies, ReplicaGroup, Token, TokenRange, VNode, VNodeBits};
+use rondo_protocol::ticket::{Lsn, Ticket};
 use rondo_protocol::view::Keyspace;
 use rondo_protocol::wire::peer::{FetchAnswer, PeerMessage};
 use rondo_protocol::wire::reply::{DataReply, Refusal};
@@ -68,6 +68,15 @@ fn want(group: ReplicaGroup, wanted: Vec<Wanted>) -> PeerMessage {
     PeerMessage::Want { ticket: TICKET, group, wanted, objects_max: 64 }
 }
 
+fn want_changes(tokens: TokenRange, known: usize) -> PeerMessage {
+    let cursor = RepairCursor { run: 0, lineage: 0, upto: Lsn(0) };
+    PeerMessage::WantChanges {
+        ticket: TICKET,
+        group: GROUP,
+        ask: Box::new(ChangeAsk { cursor, tokens, known: vec![1; known] }),
+    }
+}
+
 fn whole(known: usize) -> Wanted {
     Wanted { part: TreeNode::WHOLE, known: vec![1; known] }
 }
@@ -92,6 +101,9 @@ fn an_invalid_request_disconnects_the_peer() {
         PeerMessage::HintsTaken { group: nowhere, mark },
         compare(GROUP, vec![TreeNode::WHOLE; COMPARE_PARTS_MAX + 1]),
         want(GROUP, vec![whole(0); WANTED_PARTS_MAX + 1]),
+        want_changes(TokenRange::ALL, 0),
+        want_changes(TokenRange { first: Token(1), last: Token(0) }, 0),
+        want_changes(TokenRange { first: Token(0), last: Token(1) }, NAMED_CHANGES + 1),
         want(GROUP, vec![whole(LIST_ITEMS_MAX), whole(1)]),
     ];
     for question in questions {
@@ -140,7 +152,14 @@ fn differs(ticket: Ticket, parts: usize, objects: u32) -> Vec<PeerMessage> {
 }
 
 fn gives(ticket: Ticket, left: u16, objects: Vec<KeyedObject>) -> Vec<PeerMessage> {
-    vec![PeerMessage::Objects { ticket, source_state: SourceState::default(), left, objects, unknown: Vec::new() }]
+    vec![PeerMessage::Objects {
+        ticket,
+        source_state: Box::default(),
+        left,
+        objects,
+        unknown: Vec::new(),
+        lsns: Vec::new(),
+    }]
 }
 
 #[test]
@@ -235,7 +254,14 @@ fn unsolicited_answers_end_no_operation() {
         vec![
             PeerMessage::PullRefused { ticket, refusal },
             PeerMessage::Compared { ticket, source_state, summaries: vec![NodeDigest::default()] },
-            PeerMessage::Objects { ticket, source_state, left: 1, objects: Vec::new(), unknown: Vec::new() },
+            PeerMessage::Objects {
+                ticket,
+                source_state: Box::new(source_state),
+                left: 1,
+                objects: Vec::new(),
+                unknown: Vec::new(),
+                lsns: Vec::new(),
+            },
             PeerMessage::Fetched { ticket, answer: FetchAnswer::Nothing },
         ]
     };

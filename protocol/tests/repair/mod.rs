@@ -4,6 +4,7 @@
 //! of a node itself. `world.rs` connects the nodes, and the other files have the tests.
 
 mod bad_peers;
+mod cursors;
 mod differences;
 mod losses;
 mod world;

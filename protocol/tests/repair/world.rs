@@ -19,7 +19,7 @@ use rondo_protocol::object::{EncodedObject, KeyedObject, SiblingKind};
 use rondo_protocol::ring::{NextRing, ObjectKey, Ring, Token, TokenRange, VNodeBits};
 use rondo_protocol::shard_core::{Boot, ShardCore};
 use rondo_protocol::stats::Stats;
-use rondo_protocol::ticket::Lsn;
+use rondo_protocol::ticket::{Lsn, Ticket};
 use rondo_protocol::view::{ClusterView, ConflictPolicy};
 use rondo_protocol::wire::peer::{PeerMessage, Stamp};
 use rondo_protocol::wire::reply::DataReply;
@@ -42,6 +42,9 @@ pub(crate) struct TestNode {
     id: NodeId,
     core: ShardCore,
     pub(crate) store: BTreeMap<(Token, Bytes), Kept>,
+    /// The records of the objects that the core has appended.
+    lsns: BTreeMap<Token, Lsn>,
+    boot: Boot,
     /// Tokens of objects that are unreadable.
     pub(crate) damaged: BTreeSet<Token>,
     /// Bytes that fit into the store.
@@ -64,6 +67,8 @@ struct Transit {
 pub(crate) struct World {
     pub(crate) now: Now,
     pub(crate) latency: Duration,
+    /// The version of all links.
+    pub(crate) version: PeerVersion,
     pub(crate) nodes: Vec<TestNode>,
     in_transit: VecDeque<Transit>,
     /// The number of messages of each kind, and the bytes of all.
@@ -130,11 +135,13 @@ impl Shape {
                 boot.wounded = vec![TokenRange::ALL];
             }
             boot.repair.repair_bytes_a_second = self.repair_rate.try_into().expect("more than 0");
-            let (id, core) = (NodeId::of_name(name), ShardCore::new(boot));
+            let (id, core) = (NodeId::of_name(name), ShardCore::new(boot.clone()));
             TestNode {
                 id,
                 core,
                 store: BTreeMap::new(),
+                lsns: BTreeMap::new(),
+                boot,
                 damaged: BTreeSet::new(),
                 room: usize::MAX,
                 hangs: false,
@@ -146,6 +153,7 @@ impl Shape {
         World {
             now: Now { instant: Instant::from_millis(1000), wall: Hlc::from_millis(START_MILLIS) },
             latency: Duration::from_micros(50),
+            version: PeerVersion::HIGHEST,
             nodes: nodes.collect(),
             in_transit: VecDeque::new(),
             message_counts: BTreeMap::new(),
@@ -244,6 +252,30 @@ impl World {
         core::mem::take(&mut self.replies)
     }
 
+    /// Writes an object at one node through its log, as a coordinator's copy does.
+    pub(crate) fn write(&mut self, node: usize, key: ObjectKey, object: EncodedObject) {
+        let message = PeerMessage::Replicate { ticket: Ticket::from_u64(0), key, object };
+        let stamp = Stamp::new(self.nodes[node].core.epoch(), self.now);
+        self.deliver(node, Event::Message { from: peer(NodeId::of_name("coordinator")), stamp, message });
+    }
+
+    pub(crate) fn saved_cursors(&self, node: usize) -> Bytes {
+        self.nodes[node].core.saved_cursors().into()
+    }
+
+    /// Gives a node a new core, which finds `cursors` and whatever `change` sets. Its links are opened again.
+    pub(crate) fn restart(&mut self, node: usize, cursors: Bytes, change: impl FnOnce(&mut Boot)) {
+        let TestNode { id, core, boot, appended, .. } = &mut self.nodes[node];
+        *boot = Boot { cursors, salt: boot.salt + 1, recovered: *appended, wounded: Vec::new(), ..boot.clone() };
+        change(boot);
+        (*core, *appended) = (ShardCore::new(boot.clone()), boot.recovered);
+        let id = *id;
+        for other in (0..self.nodes.len()).filter(|other| *other != node) {
+            self.deliver(other, support::link(id, false));
+        }
+        self.open_links(&[]);
+    }
+
     /// Changes the room on a disk.
     pub(crate) fn make_room(&mut self, node: usize, room: usize) {
         self.nodes[node].room = room;
@@ -264,6 +296,11 @@ impl World {
         loop {
             for effect in core::mem::take(&mut effects) {
                 match effect {
+                    Effect::Send { to, message: ref message @ PeerMessage::WantChanges { ticket, .. }, .. }
+                        if self.version < message.since() =>
+                    {
+                        events.push_back(Event::PeerTooOld { ticket, peer: to });
+                    }
                     Effect::Send { to, epoch, message } => {
                         let from = self.nodes[node].id;
                         self.send(from, to.node, epoch, &message);
@@ -273,6 +310,7 @@ impl World {
                     Effect::KeyInspected { .. } => {}
                     Effect::Load { .. }
                     | Effect::Scan { .. }
+                    | Effect::ScanSince { .. }
                     | Effect::Ingest { .. }
                     | Effect::Append { .. }
                     | Effect::Healed { .. } => {
@@ -287,13 +325,7 @@ impl World {
 
     fn send(&mut self, from: NodeId, to: NodeId, epoch: u64, message: &PeerMessage) {
         let mut bytes = Vec::new();
-        encode_envelope(
-            PeerVersion::HIGHEST,
-            Stamp::new(epoch, self.now),
-            &RemoteClock::default(),
-            message,
-            &mut bytes,
-        );
+        encode_envelope(self.version, Stamp::new(epoch, self.now), &RemoteClock::default(), message, &mut bytes);
         self.bytes += bytes.len();
         self.in_transit.push_back(Transit { due: self.now.instant + self.latency, from, to, bytes });
     }
@@ -303,7 +335,7 @@ impl World {
         let opcode = frame.header.known_opcode().expect("one of ours");
         *self.message_counts.entry(format!("{opcode:?}")).or_default() += 1;
         let PeerFrame::Message(stamp, message) =
-            decode_peer(PeerVersion::HIGHEST, frame.header, frame.body).expect("a message")
+            decode_peer(self.version, frame.header, frame.body).expect("a message")
         else {
             panic!("a greeting");
         };
@@ -344,9 +376,12 @@ impl TestNode {
             }
             Effect::Scan { ticket, ranges, whole } => {
                 self.meet_damage(&ranges, events);
-                let page = self.page(&ranges, whole);
+                let page = self.page(&ranges, whole, None);
                 self.read += page.bytes;
                 events.push_back(Event::Scanned { ticket, page });
+            }
+            Effect::ScanSince { ticket, ranges, whole, since } => {
+                events.push_back(Event::Scanned { ticket, page: self.page(&ranges, whole, Some(since)) });
             }
             Effect::Ingest { .. } if self.hangs => {}
             Effect::Ingest { objects } => {
@@ -362,7 +397,10 @@ impl TestNode {
             }
             Effect::Append { lsn, record } => {
                 match record {
-                    Record::Object { key, object } => self.keep(&key, &object),
+                    Record::Object { key, object } => {
+                        self.keep(&key, &object);
+                        self.lsns.insert(key.token(), lsn);
+                    }
                     Record::Removed { key } => drop(self.store.remove(&(key.token(), key.routed().clone()))),
                     Record::HlcBound(_) => {}
                 }
@@ -398,20 +436,21 @@ impl TestNode {
         if self.room == usize::MAX || bytes() < self.room { DiskState::Writable } else { DiskState::Full }
     }
 
-    fn page(&self, ranges: &[TokenRange], whole: bool) -> ScannedPage {
+    fn page(&self, ranges: &[TokenRange], whole: bool, since: Option<Lsn>) -> ScannedPage {
         let mut page = ScannedPage::default();
         for range in ranges {
             for ((token, _), (key, object, digest)) in self.store.range((range.first, Bytes::new())..) {
                 if range.last < *token {
                     break;
                 }
-                if self.damaged.contains(token) {
+                let lsn = self.lsns.get(token).copied().unwrap_or_default();
+                if self.damaged.contains(token) || since.is_some_and(|since| lsn <= since) {
                     continue;
                 }
                 page.bytes += object.bytes().len() as u64;
                 let (key, gone) = (key.clone(), object.gone().unwrap_or_default());
                 let object = whole.then(|| object.clone());
-                page.objects.push(ScannedObject { key, digest: *digest, gone, object });
+                page.objects.push(ScannedObject { key, digest: *digest, gone, lsn, object });
                 if page.objects.len() == PAGE_ENTRIES || PAGE_BYTES as u64 <= page.bytes {
                     page.upto = Some(*token);
                     return page;

@@ -301,7 +301,7 @@ impl Stage {
                     let place = (self.node_name(to.node), self.key_name(key.key()));
                     self.sent.entry(place).or_default().push(ticket);
                 }
-                Effect::Scan { ticket, .. } => scans.push(ticket),
+                Effect::Scan { ticket, .. } | Effect::ScanSince { ticket, .. } => scans.push(ticket),
                 Effect::Append { .. }
                 | Effect::Reply { .. }
                 | Effect::KeyInspected { .. }

@@ -43,7 +43,7 @@ impl Names<'_> {
             Effect::Append { lsn, record: Record::Removed { key } } => {
                 format!("append {} {} removed", lsn.0 - self.lsn_offset, (self.key)(key.key()))
             }
-            Effect::Scan { .. } => "scan".to_owned(),
+            Effect::Scan { .. } | Effect::ScanSince { .. } => "scan".to_owned(),
             Effect::Ingest { objects } => format!("ingest {}", objects.len()),
             Effect::Healed { .. } => "healed".to_owned(),
             Effect::Disconnect { peer } => format!("disconnect {}", (self.node)(peer.node)),

@@ -52,6 +52,7 @@ pub(crate) fn boot(view: Arc<ClusterView>) -> Boot {
         salt: 0,
         wounded: Vec::new(),
         non_voting: Vec::new(),
+        cursors: Default::default(),
         repair: Default::default(),
         view,
     }
@@ -139,7 +140,9 @@ impl SmallShard {
                         }
                         None
                     }
-                    Effect::Scan { ticket, .. } => Some(Event::Scanned { ticket, page: ScannedPage::default() }),
+                    Effect::Scan { ticket, .. } | Effect::ScanSince { ticket, .. } => {
+                        Some(Event::Scanned { ticket, page: ScannedPage::default() })
+                    }
                     Effect::Ingest { .. } => Some(Event::Ingested { is_whole: true }),
                     effect => outside(effect),
                 };

@@ -18,10 +18,10 @@ use rondo_protocol::object::{EncodedObject, KeyedObject};
 use rondo_protocol::register::RegisterRecord;
 use rondo_protocol::register::record::{Remembered, Verdict};
 use rondo_protocol::register::vote::Vote;
-use rondo_protocol::repair::messages::{HintMark, SourceState, Wanted};
+use rondo_protocol::repair::messages::{ChangeAnswer, ChangeAsk, HintMark, RepairCursor, SourceState, Wanted};
 use rondo_protocol::repair::{NodeDigest, TreeNode};
 use rondo_protocol::ring::{Copies, ObjectKey, ReplicaGroup, VNode, VNodeBits};
-use rondo_protocol::ticket::Ticket;
+use rondo_protocol::ticket::{Lsn, Ticket};
 use rondo_protocol::topology::{self, AgreementMessage, Goal, LostDisk, Member, Sweeps, Topology};
 use rondo_protocol::trouble::{Trouble, Troubles};
 use rondo_protocol::view::{ConflictPolicy, Keyspace};
@@ -506,7 +506,8 @@ pub fn peer_samples() -> Vec<Sample> {
     let gossip_3 = PeerMessage::Gossip { gossip: gossip_with(Some("10.0.0.1:6379")) };
     let gossip_3 = ("gossip_3", "GOSSIP in version 3: the same with the address for Redis clients", gossip_3);
     let later = peer_messages_2().into_iter().map(|message| (PeerVersion::Two, message));
-    for (version, (name, comment, message)) in later.chain([(PeerVersion::Three, gossip_3)]) {
+    let latest = peer_messages_4().into_iter().map(|message| (PeerVersion::Four, message));
+    for (version, (name, comment, message)) in later.chain([(PeerVersion::Three, gossip_3)]).chain(latest) {
         let frame = encoded(|out| encode_envelope(version, STAMP, &theirs, &message, out));
         let meaning = Meaning::Peer(version, Box::new(PeerFrame::Message(STAMP, message)));
         all.push(Sample { name, comment, frame, meaning });
@@ -533,9 +534,40 @@ fn peer_messages_2() -> Vec<(&'static str, &'static str, PeerMessage)> {
     ]
 }
 
+/// The messages that only version 4 has, or encodes in another way.
+fn peer_messages_4() -> Vec<(&'static str, &'static str, PeerMessage)> {
+    let ticket = Ticket { index: 3, generation: 9 };
+    let cursor = RepairCursor { run: 0x1111, lineage: 0x2222, upto: Lsn(1000) };
+    let source_state = SourceState { cursor: Some(RepairCursor { upto: Lsn(1200), ..cursor }), ..SOURCE_STATE };
+    let tokens = VNodeBits::DEFAULT.tokens(GROUP.vnode);
+    let objects = || vec![KeyedObject { key: key("city"), object: object(&[(HLC_1, ACTOR_A, Some(b"Aachen"))]) }];
+    vec![
+        ("compared_4", "COMPARED in version 4: no parts, and a cursor", {
+            PeerMessage::Compared { ticket, source_state, summaries: Vec::new() }
+        }),
+        ("objects_4", "OBJECTS in version 4: one, a cursor, and the record of the object", {
+            let (source_state, lsns) = (Box::new(source_state), vec![Lsn(900)]);
+            PeerMessage::Objects { ticket, source_state, left: 0, objects: objects(), unknown: Vec::new(), lsns }
+        }),
+        ("want_changes", "WANT_CHANGES of virtual node 5 after record 1000, but for one object", {
+            let ask = Box::new(ChangeAsk { cursor, tokens, known: vec![0x7777] });
+            PeerMessage::WantChanges { ticket, group: GROUP, ask }
+        }),
+        ("changes", "CHANGES: one object, and the range is not complete", {
+            let answer =
+                ChangeAnswer { first: tokens.first, next: Some(tokens.last), is_behind: false, objects: objects() };
+            PeerMessage::Changes { ticket, source_state, answer: Box::new(Some(answer)) }
+        }),
+    ]
+}
+
 const GROUP: ReplicaGroup = ReplicaGroup { vnode: VNode(5), copies: Copies::steady(3) };
-const SOURCE_STATE: SourceState =
-    SourceState { incarnation: Incarnation(1), is_whole: true, hints: HintMark { life: 0x00c0_ffee, taken: 12 } };
+const SOURCE_STATE: SourceState = SourceState {
+    incarnation: Incarnation(1),
+    is_whole: true,
+    hints: HintMark { life: 0x00c0_ffee, taken: 12 },
+    cursor: None,
+};
 const BALLOT: topology::TopologyBallot = topology::TopologyBallot { round: 3, node: NodeId(10), life: 77 };
 
 fn agree(word: AgreementMessage) -> PeerMessage {
@@ -705,7 +737,8 @@ fn peer_messages() -> Vec<(&'static str, &'static str, PeerMessage)> {
             let object = object(&[(HLC_1, ACTOR_A, Some(b"Aachen"))]);
             PeerMessage::Objects {
                 ticket,
-                source_state: SOURCE_STATE,
+                source_state: Box::new(SOURCE_STATE),
+                lsns: Vec::new(),
                 left: 0,
                 objects: vec![KeyedObject { key: key("city"), object }],
                 unknown: vec![0x7777],

@@ -6,7 +6,7 @@ use rondo_protocol::event::{ScannedObject, ScannedPage};
 use rondo_protocol::now::Now;
 use rondo_protocol::object::{EncodedObject, KeyedObject};
 use rondo_protocol::ring::{ObjectKey, Token, TokenRange};
-use rondo_protocol::ticket::Ticket;
+use rondo_protocol::ticket::{self, Ticket};
 use rondo_storage::limits::{SCAN_BYTES_MAX, SCAN_ENTRIES_MAX};
 use rondo_storage::{Lsn, Scan, ScanEntry, Scanned};
 
@@ -15,10 +15,10 @@ use crate::shard::Shard;
 
 impl Shard {
     /// Scans ranges of the store: at once if only memory holds data there, otherwise through the store thread.
-    pub(crate) fn scan(&mut self, ticket: Ticket, ranges: &[TokenRange], whole: bool) {
+    pub(crate) fn scan(&mut self, ticket: Ticket, ranges: &[TokenRange], whole: bool, since: Option<Lsn>) {
         let ranges = ranges.iter().map(|range| (range.first.0, range.last.0)).collect();
         let (bytes_max, entries_max) = (SCAN_BYTES_MAX, SCAN_ENTRIES_MAX);
-        match self.store.scan_in_memory(Scan { tag: ticket.to_u64(), ranges, whole, bytes_max, entries_max }) {
+        match self.store.scan_in_memory(Scan { tag: ticket.to_u64(), ranges, whole, since, bytes_max, entries_max }) {
             Ok(scanned) => self.follow_ups.push_back(page_of(scanned)),
             Err(scan) => self.cold_reads.scan(scan),
         }
@@ -60,5 +60,5 @@ fn page_of(scanned: Scanned) -> Event {
 fn object_of(entry: ScanEntry) -> Option<ScannedObject> {
     let key = ObjectKey::from_routed(entry.routed)?;
     let object = entry.object.map(EncodedObject::decode).transpose().ok()?;
-    Some(ScannedObject { key, digest: entry.digest?, gone: Hlc(entry.gone), object })
+    Some(ScannedObject { key, digest: entry.digest?, gone: Hlc(entry.gone), lsn: ticket::Lsn(entry.lsn.0), object })
 }

@@ -23,8 +23,8 @@ use rondo_protocol::ticket::{Lsn, Ticket};
 use rondo_protocol::topology::DurableState;
 use rondo_protocol::trouble::Troubles;
 use rondo_protocol::view::ClusterView;
+use rondo_protocol::wire::SyncState;
 use rondo_protocol::wire::peer::{PeerMessage, Stamp};
-use rondo_protocol::wire::{PeerVersion, SyncState};
 use rondo_protocol::{ClientRequest, Effect, Effects, Event, ShardCore};
 use rondo_storage::{Delivery, DiskHealth, LogRecord, Recovered, Room, ShardStore, WoundCause};
 
@@ -138,6 +138,7 @@ impl Shard {
             salt: recovered.position.salt,
             wounded: ranges_of(store.wounds().iter().filter(|wound| wound.cause != WoundCause::Promises)),
             non_voting: ranges_of(store.wounds().iter().filter(|wound| wound.cause == WoundCause::Promises)),
+            cursors: Bytes::new(),
             repair,
             view,
         });
@@ -325,16 +326,21 @@ impl Shard {
         match effect {
             Effect::Reply { origin, reply, timings } => out.push(Output::Reply { origin, reply, timings }),
             Effect::KeyInspected { origin, outcome } => out.push(Output::KeyInspected { origin, outcome }),
-            Effect::Send { to, message: PeerMessage::ListKeys { ticket, .. }, .. }
-                if self.links.version_of(to).is_some_and(|version| version < PeerVersion::Two) =>
-            {
+            Effect::Send {
+                to,
+                message: ref message @ (PeerMessage::ListKeys { ticket, .. } | PeerMessage::WantChanges { ticket, .. }),
+                ..
+            } if self.links.version_of(to).is_some_and(|version| version < message.since()) => {
                 self.follow_ups.push_back(Event::PeerTooOld { ticket, peer: to });
             }
             Effect::Send { to, epoch, message } => {
                 self.links.send(to, epoch, message, now.instant, &mut self.link_actions);
             }
             Effect::Load { ticket, key } => self.load(ticket, &key),
-            Effect::Scan { ticket, ranges, whole } => self.scan(ticket, &ranges, whole),
+            Effect::Scan { ticket, ranges, whole } => self.scan(ticket, &ranges, whole, None),
+            Effect::ScanSince { ticket, ranges, whole, since } => {
+                self.scan(ticket, &ranges, whole, Some(rondo_storage::Lsn(since.0)));
+            }
             Effect::Ingest { objects } => self.ingest(objects),
             Effect::Healed { votes } => self.forget_wounds(votes),
             Effect::Append { lsn, record } => self.append(lsn, record),

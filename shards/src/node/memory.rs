@@ -29,9 +29,11 @@ const PROCESS_BYTES: u64 = (48 << 20) + (HTTP_BYTES_MAX + INTERPRETER_BYTES_MAX)
 const MEMORY: Limit = Limit { controller: "memory", unified: "memory.max", legacy: "memory.limit_in_bytes" };
 
 /// Memory of repair between replicas, in bytes. One object of the largest size may exceed the usual size of an answer. Ingestion counts
-/// twice: while one batch is ingested, the next one gathers.
-const REPAIR_BYTES: usize =
-    SURVEYS_BYTES_MAX + PULLS_MAX * (OBJECTS_ANSWER_BYTES + OBJECT_BYTES_MAX) + 2 * INGEST_BYTES;
+/// twice: while one batch is ingested, the next one gathers. The Merkle trees are included.
+const REPAIR_BYTES: usize = SURVEYS_BYTES_MAX
+    + PULLS_MAX * (OBJECTS_ANSWER_BYTES + OBJECT_BYTES_MAX)
+    + 2 * INGEST_BYTES
+    + rondo_protocol::limits::COMPARISONS_BYTES_MAX;
 
 /// The memory bounds of a node's parts, in bytes, over all shards.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -1,7 +1,5 @@
-//! What lies in stretches of the ring, a page at a time: for replicas that compare what they hold.
-//!
-//! Think of stocktaking in two rooms. The clerk in the warehouse writes a list, shelf by shelf; at the counter somebody
-//! strikes out what has been replaced meanwhile and adds what never went to the warehouse.
+//! Scans ranges of tokens, a page at a time. The store thread reads a page of the sorted store, and the shard merges the
+//! newer entries of its memtables into it.
 //!
 //! ```text
 //! Scan ──► store worker: one page ──► Scanned ──► ShardStore::scanned: memory's newer entries over it ──► whoever asked
@@ -26,6 +24,8 @@ pub struct Scan {
     pub ranges: Vec<(u128, u128)>,
     /// The objects are wanted, too, and not only their digests.
     pub whole: bool,
+    /// Only the objects that later records have written. Those of bulk fills have no record, and are never among them.
+    pub since: Option<Lsn>,
     /// The page ends with the token that reaches so many bytes of what is read for it: keys, and objects if they are wanted. At
     /// most [`SCAN_BYTES_MAX`] count; memory may add as much again.
     pub bytes_max: usize,
@@ -51,6 +51,10 @@ pub struct Scanned {
 }
 
 impl Scan {
+    fn wants(&self, lsn: Lsn) -> bool {
+        self.since.is_none_or(|since| since < lsn)
+    }
+
     fn limits(&self) -> PageLimits {
         PageLimits {
             entries_max: self.entries_max.clamp(1, SCAN_ENTRIES_MAX),
@@ -81,6 +85,9 @@ impl Scanned {
 
     /// Lays these over the page: of the keys that it covers, each once, all that memory has.
     pub(crate) fn with_newer(mut self, mut newer: Vec<&Entry>) -> Scanned {
+        // An entry in memory replaces an older one of the store, so the page has none for it either, unless that is damaged.
+        let is_damaged = |entry: &Entry| self.unreadable.iter().any(|(token, _)| *token == entry.token);
+        newer.retain(|entry| self.scan.wants(entry.lsn) || is_damaged(entry));
         newer.sort_unstable_by(|one, other| key_of(one).cmp(&key_of(other)));
         if let Some(last) = bound(&mut newer, self.scan.limits()) {
             self.upto = Some(last);
@@ -101,7 +108,7 @@ impl Scanned {
                 merged.push(before);
             }
             stored.next_if(|stored| (stored.token, &stored.routed[..]) == key);
-            if let Some(object) = entry.object.clone() {
+            if let Some(object) = entry.object.clone().filter(|_| self.scan.wants(entry.lsn)) {
                 let routed = Bytes::copy_from_slice(&entry.routed);
                 let (digest, gone) = (Some(xxh3_64(&object)), gone(&object));
                 let object = self.scan.whole.then_some(object);
@@ -153,7 +160,7 @@ pub(crate) fn read_page(store: &dyn SortedStore, scan: &Scan, durable: Lsn) -> R
         let unreadable = found.unreadable.iter().filter_map(|key| split_stored_key(key));
         page.unreadable.extend(unreadable.map(|(token, routed)| (token, Bytes::copy_from_slice(routed))));
         // What was removed is of no interest.
-        page.entries.extend(found.entries.into_iter().filter(|entry| entry.digest.is_some()));
+        page.entries.extend(found.entries.into_iter().filter(|entry| entry.digest.is_some() && scan.wants(entry.lsn)));
         page.wounds.extend(found.gaps);
         page.upto = Some(found.next.map_or(last, |next| next - 1));
         if found.next.is_some() {

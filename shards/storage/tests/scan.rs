@@ -97,7 +97,14 @@ impl Shard {
             },
             Step::Scan { from, to, whole, entries_max, bytes_max } => {
                 let (from, to) = (u128::from(from) * 4, u128::from(to) * 4);
-                self.scan(Scan { tag: 7, ranges: vec![(from, to), (to + 15, to + 40)], whole, bytes_max, entries_max });
+                self.scan(Scan {
+                    tag: 7,
+                    since: None,
+                    ranges: vec![(from, to), (to + 15, to + 40)],
+                    whole,
+                    bytes_max,
+                    entries_max,
+                });
             }
             Step::Commit => self.commit(),
             Step::Freeze => {
@@ -198,7 +205,14 @@ fn written(keys: u8) -> MemorySortedStore {
 fn pages(worker: &mut StoreWorker, mut first: u128, entries_max: usize) -> Vec<Scanned> {
     let mut pages = Vec::new();
     loop {
-        let scan = Scan { tag: 1, ranges: vec![(first, u128::MAX)], whole: false, bytes_max: 1 << 20, entries_max };
+        let scan = Scan {
+            tag: 1,
+            since: None,
+            ranges: vec![(first, u128::MAX)],
+            whole: false,
+            bytes_max: 1 << 20,
+            entries_max,
+        };
         worker.ask(StoreRequest::Scan(scan));
         (0..2).for_each(|_| worker.step(Duration::ZERO));
         let Some(StoreAnswer::Scanned(page)) = worker.take_answer() else { panic!("no page") };

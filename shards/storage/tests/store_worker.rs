@@ -210,7 +210,14 @@ fn a_job_that_panics_ends_alone() {
 }
 
 fn scan() -> StoreRequest {
-    StoreRequest::Scan(Scan { tag: 3, ranges: vec![(0, 99)], whole: false, bytes_max: 1000, entries_max: 1000 })
+    StoreRequest::Scan(Scan {
+        tag: 3,
+        since: None,
+        ranges: vec![(0, 99)],
+        whole: false,
+        bytes_max: 1000,
+        entries_max: 1000,
+    })
 }
 
 #[test]

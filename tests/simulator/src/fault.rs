@@ -33,6 +33,8 @@ pub enum Fault {
     Copy { node: Seat },
     /// He puts that copy in the place of the directory, which is as it was then.
     PutBack { node: Seat },
+    /// These nodes write their memtables to the sorted stores, as before a backup.
+    Checkpoint { nodes: Vec<Seat> },
     /// Everything in the sorted stores of a node rots. It finds out when it reads it.
     Rot { node: Seat },
     /// These nodes stop in good order.
@@ -189,6 +191,7 @@ impl fmt::Display for Fault {
             Fault::LoseKeepers => write!(f, "lose-keepers"),
             Fault::Copy { node } => write!(f, "copy {node}"),
             Fault::PutBack { node } => write!(f, "put-back {node}"),
+            Fault::Checkpoint { nodes } => write!(f, "checkpoint {}", names(nodes)),
             Fault::Rot { node } => write!(f, "rot {node}"),
             Fault::Stop { nodes } => write!(f, "stop {}", names(nodes)),
             Fault::Start { nodes } => write!(f, "start {}", names(nodes)),
@@ -228,6 +231,7 @@ impl Fault {
             ("lose-keepers", []) => Ok(Fault::LoseKeepers),
             ("copy", [node]) => Ok(Fault::Copy { node: seat(node)? }),
             ("put-back", [node]) => Ok(Fault::PutBack { node: seat(node)? }),
+            ("checkpoint", nodes) => Ok(Fault::Checkpoint { nodes: seats(nodes)? }),
             ("rot", [node]) => Ok(Fault::Rot { node: seat(node)? }),
             ("stop", nodes) => Ok(Fault::Stop { nodes: seats(nodes)? }),
             ("start", nodes) => Ok(Fault::Start { nodes: seats(nodes)? }),

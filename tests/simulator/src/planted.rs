@@ -46,7 +46,7 @@ pub enum Hunt {
 }
 
 impl Bug {
-    pub const ALL: [Bug; 54] = [
+    pub const ALL: [Bug; 56] = [
         Bug::Protocol(ProtocolBug::AckBeforeDurable),
         Bug::Protocol(ProtocolBug::CopyServedBeforeDurable),
         Bug::Protocol(ProtocolBug::AckOneShort),
@@ -66,6 +66,8 @@ impl Bug {
         Bug::Protocol(ProtocolBug::FilledBeforeStored),
         Bug::Protocol(ProtocolBug::FallbackForgetsItsDots),
         Bug::Protocol(ProtocolBug::PullOverwrites),
+        Bug::Protocol(ProtocolBug::CursorOutlivesWound),
+        Bug::Protocol(ProtocolBug::CursorOutlivesFill),
         Bug::Protocol(ProtocolBug::ReadJoinsLate),
         Bug::Protocol(ProtocolBug::BallotTwice),
         Bug::Protocol(ProtocolBug::NotAskedFirst),
@@ -309,6 +311,8 @@ impl Bug {
             Bug::Protocol(ProtocolBug::CopyServedBeforeDurable) => {
                 story!("a_read_shows_nothing_that_a_crash_takes_back")
             }
+            Bug::Protocol(ProtocolBug::CursorOutlivesWound) => story!("a_wound_voids_the_cursors_of_its_replica"),
+            Bug::Protocol(ProtocolBug::CursorOutlivesFill) => story!("a_fill_voids_the_cursors_of_other_replicas"),
             Bug::Protocol(ProtocolBug::HintsGoEarly) => story!("hints_stay_until_the_last_replica_has_them"),
             Bug::Protocol(ProtocolBug::PulledBeforeSync) => {
                 story!("what_was_taken_over_is_on_disk_before_others_forget_it")

@@ -57,6 +57,10 @@ fn payload_bytes(message: &PeerMessage) -> usize {
         PeerMessage::Objects { objects, .. } => {
             objects.iter().map(|given| size_of_val(given) + given.key.routed().len() + given.object.bytes().len()).sum()
         }
+        PeerMessage::WantChanges { ask, .. } => size_of_val(ask.known.as_slice()),
+        PeerMessage::Changes { answer, .. } => {
+            answer.iter().flat_map(|answer| &answer.objects).map(|keyed| size_of_val(keyed) + keyed.bytes()).sum()
+        }
         PeerMessage::Gossip { gossip } => {
             size_of_val(&gossip.versions[..]) + size_of_val(&gossip.news[..]) + size_of_val(&gossip.wanted[..])
         }

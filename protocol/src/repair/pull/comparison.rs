@@ -1,11 +1,11 @@
 //! Compares digests of the own store with the source's, and descends where they differ, so that only differing parts are
 //! listed and fetched.
 
-use super::requests::{MERGED_OBJECTS_MAX, WantedNode};
+use super::requests::WantedNode;
 use super::{Pull, PullStage, fail, go_on, merging, pull_from};
 use crate::coordinator::context::Context;
 use crate::coordinator::in_flight::{InFlight, Operation};
-use crate::limits::{FEW_OBJECTS, PART_LEVEL_MAX, WANTED_OBJECTS};
+use crate::limits::{FEW_OBJECTS, MERGED_OBJECTS_MAX, PART_LEVEL_MAX, WANTED_OBJECTS};
 use crate::node::PeerShard;
 use crate::planted::{Planted, is_planted};
 use crate::repair::messages::SourceState;
@@ -22,6 +22,11 @@ const FILL_OVER: u32 = 3;
 pub(in crate::repair) fn surveyed(ticket: Ticket, task: Task, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(Operation::Pull(pull)) = operations.get_mut(ticket) else { return };
     match (&mut pull.stage, task) {
+        (PullStage::Naming, Task::Changes(scan)) => {
+            let Some(changes) = &mut pull.changes else { return };
+            changes.set_names(scan);
+            return go_on(ticket, operations, cx);
+        }
         (PullStage::Comparing { own, .. }, Task::Compare(sums)) => *own = Some(sums.into_digests()),
         (PullStage::Listing { wanted_nodes }, Task::List { parts, marks }) => {
             let wanted_nodes = core::mem::take(wanted_nodes);

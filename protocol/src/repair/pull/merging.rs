@@ -13,17 +13,17 @@ use crate::repair::messages::SourceState;
 use crate::repair::store_scan::{self, ScanRequester, Task};
 use crate::repair::tree_node::TreeNode;
 use crate::repair::{RepairState, ingest};
-use crate::replica;
-use crate::ticket::Ticket;
+use crate::replica::{self, PulledBy};
+use crate::ticket::{Lsn, Ticket};
 use crate::wire::reply::Refusal;
 
 /// Handles objects of the source. `unknown` are hashes that this side has sent and the source does not know. The last
-/// `left` of the requested parts may have more objects.
+/// `left` of the requested parts may have more objects. `lsns` are the records of the objects at the source, if it tells them.
 pub(crate) fn on_objects(
     ticket: Ticket,
     (from, epoch): (PeerShard, u64),
     (source_state, left): (SourceState, u16),
-    (mut objects, unknown): (Vec<KeyedObject>, Vec<u64>),
+    (mut objects, lsns, unknown): (Vec<KeyedObject>, Vec<Lsn>, Vec<u64>),
     operations: &mut InFlight,
     cx: &mut Context<'_>,
 ) {
@@ -47,6 +47,9 @@ pub(crate) fn on_objects(
     if !pull.takes_old(cx) {
         objects.retain(|keyed| until < keyed.object.touched());
     }
+    if let Some(upto) = pull.covered_upto(source_state).filter(|_| lsns.len() == objects.len()) {
+        pull.covered = lsns.into_iter().map(|lsn| lsn <= upto).collect();
+    }
     if pull.has_doubts(cx) && !unknown.is_empty() {
         pull.stage = PullStage::Doubting { objects };
         let task = Task::Doubt { parts, marks: unknown.into_iter().collect(), until };
@@ -64,6 +67,7 @@ pub(super) fn take_in(
     cx: &mut Context<'_>,
 ) {
     let Some(Operation::Pull(pull)) = operations.get_mut(ticket) else { return };
+    let covered = core::mem::take(&mut pull.covered).into_iter().chain(core::iter::repeat(false));
     if objects.is_empty() {
         return go_on(ticket, operations, cx);
     }
@@ -76,8 +80,8 @@ pub(super) fn take_in(
     if fills {
         return fill(ticket, objects, operations, cx);
     }
-    for KeyedObject { key, object } in objects {
-        replica::absorb(Some(ticket), key, object, operations, cx);
+    for (KeyedObject { key, object }, is_covered) in objects.into_iter().zip(covered) {
+        replica::absorb(Some(PulledBy { ticket, is_covered }), key, object, operations, cx);
     }
 }
 
@@ -132,6 +136,12 @@ fn is_of_one(refusal: Refusal) -> bool {
 }
 
 impl Pull {
+    /// The source's record up to which the pull by cursor before this comparison claims to have brought everything.
+    fn covered_upto(&self, current: SourceState) -> Option<Lsn> {
+        let (first, current) = (self.source_state?.cursor?, current.cursor?);
+        (self.is_caught_up && (first.run, first.lineage) == (current.run, current.lineage)).then_some(first.upto)
+    }
+
     /// True if the source's old objects are accepted. They are not if they may have come back there through a loss, and
     /// other replicas know better.
     fn takes_old(&self, cx: &Context<'_>) -> bool {

@@ -3,17 +3,16 @@
 use std::collections::BTreeSet;
 
 use super::{Pull, PullStage};
+use crate::coordinator::context::Context;
 use crate::limits::{
-    COMPARE_PARTS_MAX, FILL_OBJECTS, OBJECTS_ANSWER_MAX, PART_LEVEL_MAX, PART_OBJECTS_MAX, WANTED_OBJECTS,
-    WANTED_PARTS_MAX,
+    COMPARE_PARTS_MAX, FILL_OBJECTS, MERGED_OBJECTS_MAX, OBJECTS_ANSWER_MAX, PART_LEVEL_MAX, PART_OBJECTS_MAX,
+    WANTED_OBJECTS, WANTED_PARTS_MAX,
 };
 use crate::object::KeyedObject;
-use crate::repair::messages::Wanted;
+use crate::repair::change_scan::ChangeScan;
+use crate::repair::messages::{ChangeAsk, Wanted};
 use crate::repair::tree_node::{CHILDREN, TreeNode, mark_of};
 use crate::ring::VNodeBits;
-
-/// Maximum objects in one answer whose objects are merged.
-pub(super) const MERGED_OBJECTS_MAX: u16 = 2 * WANTED_OBJECTS as u16;
 
 /// A part to fetch.
 #[derive(Clone, Copy, Debug)]
@@ -26,6 +25,9 @@ pub(super) struct WantedNode {
 }
 
 pub(super) enum Step {
+    /// Lists the own recent objects.
+    Name(ChangeScan),
+    FetchChanges(ChangeAsk),
     Compare(Vec<TreeNode>),
     List(Vec<TreeNode>),
     /// With the maximum number of objects in the answer.
@@ -36,7 +38,15 @@ pub(super) enum Step {
 }
 
 impl Pull {
-    pub(super) fn next(&mut self) -> Step {
+    pub(super) fn next(&mut self, cx: &Context<'_>) -> Step {
+        if let Some(changes) = &self.changes {
+            let Some(ask) = changes.ask() else {
+                self.stage = PullStage::Naming;
+                return Step::Name(changes.naming(cx));
+            };
+            self.stage = PullStage::FetchingChanges { first: ask.tokens.first };
+            return Step::FetchChanges(ask);
+        }
         if !self.fills.is_empty() {
             return self.next_fills();
         }

@@ -1,6 +1,6 @@
 //! The state of one pair: a replica group of this shard, and another replica of it.
 
-use super::{PullTask, Urgency};
+use super::{PullPosition, PullTask, Urgency};
 use crate::node::NodeId;
 use crate::now::Instant;
 use crate::ring::ReplicaGroup;
@@ -27,6 +27,7 @@ pub(super) struct Pair {
     /// Empty parts were filled in bulk, so the next pull merges.
     pub(super) is_filled: bool,
     pub(super) patience: u8,
+    pub(super) position: Option<PullPosition>,
     /// Its entry in the queue.
     pub(super) queued: Option<(Urgency, Instant)>,
 }
@@ -43,6 +44,8 @@ pub(crate) struct Tally {
     pub(crate) put_off: usize,
     /// An operator waits for their comparison.
     pub(crate) asked: usize,
+    /// With a cursor.
+    pub(crate) cursors: usize,
 }
 
 impl Pair {
@@ -60,6 +63,7 @@ impl Pair {
             is_waiting: false,
             is_filled: false,
             patience: 0,
+            position: None,
             queued: None,
         }
     }
@@ -72,12 +76,13 @@ impl Pair {
             mute: usize::from(self.mute_until.is_some()),
             put_off: usize::from(is_behind && self.is_put_off),
             asked: usize::from(self.is_asked),
+            cursors: usize::from(self.position.is_some()),
         }
     }
 
     pub(super) fn start(&mut self, urgency: Urgency, now: Instant) -> PullTask {
         (self.is_running, self.is_waiting, self.queued) = (true, false, None);
-        let Pair { group, source, patience, is_filled, .. } = *self;
-        PullTask { group, source, urgency, begun: now, patience, may_fill: !is_filled }
+        let Pair { group, source, patience, is_filled, position, is_asked, .. } = *self;
+        PullTask { group, source, urgency, begun: now, patience, may_fill: !is_filled, position, is_asked }
     }
 }

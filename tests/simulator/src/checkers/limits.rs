@@ -9,6 +9,10 @@ use crate::shard::SimShard;
 pub fn check(shard: &SimShard) -> Result<(), Violation> {
     let (core, place) = (shard.core(), shard.place);
     within("requests in flight", core.in_flight(), REQUESTS_IN_FLIGHT_MAX, place)?;
+    if 0 < core.stats().cursor_misses {
+        let what = format!("a comparison has brought {place:?} an object that its cursor claimed to have merged");
+        return Err(Violation::new("cursors", what));
+    }
     if core.stats().in_flight != core.in_flight() as u64 {
         return Err(broken(format!(
             "{place:?} counts {} requests in flight and has {}",

@@ -3,7 +3,7 @@
 use core::time::Duration;
 use std::path::PathBuf;
 
-use rondo_driver::{Introduction, Shard as Driver, ShardParts};
+use rondo_driver::{Introduction, Shard as Driver, ShardJob, ShardParts};
 use rondo_protocol::cluster::KnownAddresses;
 use rondo_protocol::repair::RepairLimits;
 use rondo_protocol::ring::ObjectKey;
@@ -87,6 +87,11 @@ impl World {
             Fault::LoseKeepers => self.lose_keepers(),
             Fault::Copy { node } => self.nodes[node.0].copy_directory(),
             Fault::PutBack { node } => self.nodes[node.0].put_copy_back(),
+            Fault::Checkpoint { nodes } => {
+                let checkpoint =
+                    |driver: &mut Driver| driver.run(ShardJob::new(Default::default(), drop).after_checkpoint());
+                nodes.iter().for_each(|seat| self.order(*seat, checkpoint));
+            }
             Fault::Rot { node } => self.rot(*node),
             Fault::Stop { nodes } => nodes.iter().for_each(|seat| self.stop(*seat)),
             Fault::Start { nodes } => nodes.iter().for_each(|seat| self.start(*seat)),

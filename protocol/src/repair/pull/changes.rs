@@ -1,0 +1,115 @@
+//! A pull by cursor: fetches the objects that the source has written since the last pull, range by range.
+//!
+//! Most of them have arrived here too, as copies of the same writes. So each request names the hashes of the own recent
+//! objects in its range. Any choice of them is correct; an object that is not named is only sent in vain.
+
+use super::{Pull, PullStage, fail, go_on, merging, pull_from};
+use crate::coordinator::context::Context;
+use crate::coordinator::in_flight::InFlight;
+use crate::effect::Effect;
+use crate::node::PeerShard;
+use crate::repair::change_scan::ChangeScan;
+use crate::repair::messages::{ChangeAnswer, ChangeAsk, SourceState};
+use crate::repair::scheduler::PullPosition;
+use crate::repair::tree_node::TreeNode;
+use crate::ring::{Token, TokenRange};
+use crate::ticket::Ticket;
+
+/// The progress of a pull by cursor through its virtual node.
+#[derive(Debug)]
+pub(super) struct ChangePull {
+    position: PullPosition,
+    /// The tokens that are still to be fetched.
+    rest: TokenRange,
+    /// The own recent objects at the beginning of `rest`, and the last token that this list covers.
+    named: Option<(Vec<(Token, u64)>, Token)>,
+}
+
+impl ChangePull {
+    pub(super) fn new(position: PullPosition, tokens: TokenRange) -> ChangePull {
+        ChangePull { position, rest: tokens, named: None }
+    }
+
+    /// The next request; `None` if the own objects have to be listed for it first.
+    pub(super) fn ask(&self) -> Option<ChangeAsk> {
+        let (marks, last) = self.named.as_ref()?;
+        let known = marks.iter().filter(|(token, _)| self.rest.first <= *token).map(|(_, mark)| *mark).collect();
+        Some(ChangeAsk { cursor: self.position.cursor, tokens: TokenRange { last: *last, ..self.rest }, known })
+    }
+
+    /// The scan of the own objects for the next requests.
+    pub(super) fn naming(&self, cx: &Context<'_>) -> ChangeScan {
+        ChangeScan::naming(self.position.own, self.rest, cx.now.instant)
+    }
+
+    pub(super) fn set_names(&mut self, scan: ChangeScan) {
+        self.named = Some(scan.into_names());
+    }
+
+    /// Moves past an answer that ends before `next`, or with the requested range. Returns whether tokens are left; `None`
+    /// if the answer makes no progress.
+    fn advance(&mut self, next: Option<Token>) -> Option<bool> {
+        let (_, last) = *self.named.as_ref()?;
+        match next {
+            Some(next) if self.rest.first < next && next <= last => self.rest.first = next,
+            Some(_) => return None,
+            None if last == self.rest.last => return Some(false),
+            None => (self.rest.first, self.named) = (Token(last.0 + 1), None),
+        }
+        Some(true)
+    }
+}
+
+/// Handles the source's recent objects. `None`: the cursor is void, and the pull compares instead.
+pub(crate) fn on_changes(
+    ticket: Ticket,
+    (from, epoch): (PeerShard, u64),
+    source_state: SourceState,
+    answer: Option<ChangeAnswer>,
+    operations: &mut InFlight,
+    cx: &mut Context<'_>,
+) {
+    let Some(pull) = pull_from(from, ticket, operations) else { return };
+    // A message may arrive twice, and the first copy may have moved the pull on.
+    let PullStage::FetchingChanges { first } = pull.stage else { return };
+    if answer.as_ref().is_some_and(|answer| answer.first != first) {
+        return;
+    }
+    if !pull.accept_answer(epoch, source_state) {
+        return fail(ticket, operations, cx);
+    }
+    let Some(ChangeAnswer { is_behind, next, objects, .. }) = answer else {
+        pull.give_up_cursor(cx);
+        return go_on(ticket, operations, cx);
+    };
+    if objects.iter().any(|keyed| cx.state.group(&keyed.key) != Some(pull.task.group)) {
+        cx.effects.push(Effect::Disconnect { peer: from });
+        return fail(ticket, operations, cx);
+    }
+    let Some(changes) = &mut pull.changes else { return };
+    if is_behind {
+        // The source is going to fetch the objects that were named here, and they get new records there.
+        pull.own = changes.position.own;
+    }
+    match changes.advance(next) {
+        Some(true) => {}
+        Some(false) => (pull.changes, pull.is_caught_up) = (None, true),
+        None => return fail(ticket, operations, cx),
+    }
+    merging::take_in(ticket, objects, false, operations, cx);
+}
+
+impl Pull {
+    /// Forgets the cursor, and compares instead.
+    pub(super) fn give_up_cursor(&mut self, cx: &mut Context<'_>) {
+        if self.changes.take().is_some() {
+            self.parts = vec![TreeNode::WHOLE];
+            cx.state.repair.rounds.set_position(self.task.group, self.task.source, None);
+        }
+    }
+
+    /// The position that the pull has reached when all its merges are durable; `None` if the source gives no cursor.
+    pub(super) fn reached(&self) -> Option<PullPosition> {
+        Some(PullPosition { cursor: self.source_state?.cursor?, own: self.own })
+    }
+}

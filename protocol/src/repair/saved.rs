@@ -1,0 +1,81 @@
+//! Saves cursors and history, so that a restart compares only what has changed.
+//!
+//! What is saved may be lost, or come back in an earlier state. Both are safe: an earlier cursor only claims less. But
+//! a cursor must not come back from before something that has voided it. A change of the ring is recognised here by the
+//! epoch, and a wound by the caller, which saves its count of wounds beside these bytes.
+
+use bytes::Bytes;
+
+use super::RepairState;
+use super::history::FormerRun;
+use super::messages::RepairCursor;
+use super::scheduler::PullPosition;
+use crate::boot::Boot;
+use crate::encoding::{Field, fields, read_body};
+use crate::limits::SAVED_PAIRS_MAX;
+use crate::node::NodeId;
+use crate::ring::{ReplicaGroup, VNode};
+use crate::ticket::Lsn;
+
+/// The version of the format. Bytes of another version are ignored.
+const VERSION: u8 = 1;
+
+struct SavedCursors {
+    version: u8,
+    epoch: u64,
+    /// The last one is the run that saved them.
+    runs: Vec<FormerRun>,
+    lineages: Vec<(VNode, u64)>,
+    pairs: Vec<SavedPair>,
+}
+
+struct SavedPair {
+    group: ReplicaGroup,
+    source: NodeId,
+    cursor: RepairCursor,
+    own: Lsn,
+}
+
+fields!(SavedCursors: version, epoch, runs, lineages, pairs);
+fields!(SavedPair: group, source, cursor, own);
+
+impl RepairState {
+    /// The bytes for [`Boot::cursors`] of the next run; empty if this shard shares no keys with others. The merges that
+    /// the cursors stand for are among the records up to `durable`.
+    pub(crate) fn save(&self, epoch: u64, durable: Lsn) -> Vec<u8> {
+        let mut vnodes: Vec<VNode> = self.rounds.groups().map(|group| group.vnode).collect();
+        vnodes.dedup();
+        let lineages = vnodes.into_iter().take(SAVED_PAIRS_MAX).map(|vnode| (vnode, self.history.lineage(vnode)));
+        let pair = |(group, source, position): (ReplicaGroup, NodeId, PullPosition)| SavedPair {
+            group,
+            source,
+            cursor: position.cursor,
+            own: position.own.min(durable),
+        };
+        let saved = SavedCursors {
+            version: VERSION,
+            epoch,
+            runs: self.history.runs(durable),
+            lineages: lineages.collect(),
+            pairs: self.rounds.positions().take(SAVED_PAIRS_MAX).map(pair).collect(),
+        };
+        let mut bytes = Vec::new();
+        if !saved.lineages.is_empty() {
+            saved.append(&mut bytes);
+        }
+        bytes
+    }
+
+    /// Takes over what the previous run has saved, unless the ring may have changed since or the log ends before it.
+    pub(super) fn resume(&mut self, boot: &Boot) {
+        let is_valid = |saved: &SavedCursors| {
+            let is_in_log = saved.runs.iter().all(|run| run.upto <= boot.recovered);
+            saved.version == VERSION && saved.epoch == boot.view.epoch && is_in_log
+        };
+        let Some(saved) = read_body(Bytes::clone(&boot.cursors), "cursors").ok().filter(is_valid) else { return };
+        self.history.resume(saved.runs, saved.lineages.into_iter());
+        for SavedPair { group, source, cursor, own } in saved.pairs {
+            self.rounds.set_position(group, source, Some(PullPosition { cursor, own }));
+        }
+    }
+}

@@ -1,0 +1,57 @@
+//! The cursors of the pairs, and the frequent round of pulls by cursor.
+
+use super::{PullTask, RepairScheduler};
+use crate::limits::CURSOR_INTERVAL;
+use crate::node::NodeId;
+use crate::now::Instant;
+use crate::repair::messages::RepairCursor;
+use crate::ring::ReplicaGroup;
+use crate::ticket::Lsn;
+
+/// How far a pair was pulled.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct PullPosition {
+    /// Everything that the source had up to there is merged here, durably.
+    pub(crate) cursor: RepairCursor,
+    /// The own objects after this record are named to the source, which probably has them after the cursor.
+    pub(crate) own: Lsn,
+}
+
+impl RepairScheduler {
+    pub(crate) fn set_position(&mut self, group: ReplicaGroup, source: NodeId, position: Option<PullPosition>) {
+        if let Some(place) = self.place(group, source) {
+            self.change(place, |pair| pair.position = position);
+        }
+    }
+
+    /// The pairs that have a cursor.
+    pub(crate) fn positions(&self) -> impl Iterator<Item = (ReplicaGroup, NodeId, PullPosition)> {
+        self.pairs.iter().filter_map(|pair| Some((pair.group, pair.source, pair.position?)))
+    }
+
+    /// True if no source of the group needs regular comparisons.
+    pub(crate) fn has_all_cursors(&self, group: ReplicaGroup) -> bool {
+        self.pairs[self.places_of(group.vnode)].iter().all(|pair| pair.group != group || pair.position.is_some())
+    }
+
+    /// True if this replica knows that it may lack something which `source` has.
+    pub(crate) fn is_behind(&self, group: ReplicaGroup, source: NodeId) -> bool {
+        self.place(group, source).is_some_and(|place| !self.pairs[place].is_pulled)
+    }
+
+    /// Spreads the pairs that have a cursor evenly over [`CURSOR_INTERVAL`].
+    pub(super) fn next_by_cursor(&mut self, now: Instant) -> Option<PullTask> {
+        if self.next_cursor_round().is_none_or(|at| now < at) {
+            return None;
+        }
+        let gap = CURSOR_INTERVAL / u32::try_from(self.tally.cursors).unwrap_or(u32::MAX);
+        self.cursor_round_at = now + gap;
+        let mut places = (1..=self.pairs.len()).map(|step| (self.cursor_round_place + step) % self.pairs.len());
+        self.cursor_round_place = places.find(|place| self.pairs[*place].position.is_some())?;
+        if self.must_wait(self.cursor_round_place) { None } else { self.start_of_round(self.cursor_round_place, now) }
+    }
+
+    pub(super) fn next_cursor_round(&self) -> Option<Instant> {
+        (0 < self.tally.cursors).then_some(self.cursor_round_at)
+    }
+}
