@@ -97,7 +97,8 @@ impl Node {
     fn fill(&mut self, keys: core::ops::Range<u64>) {
         for n in keys {
             let ((token, routed), object) = (key(n), Bytes::from(format!("filled {n}")));
-            let disk = StdDisk::open(self.shard((token >> 126) as u16 % SHARDS).join(STORE_DIR)).expect("a disk");
+            let disk = StdDisk::open(self.shard((token >> 126) as u16 % SHARDS).join(STORE_DIR), &crate::keyring())
+                .expect("a disk");
             let entry = SortedEntry { token, routed: &routed, object: Some(&object), lsn: Lsn(0) };
             RunStore::on(disk).expect("a store").ingest(&table_of([entry], Lsn(0)))().expect("written");
             self.contents.insert((token, routed), (0, object.to_vec()));
