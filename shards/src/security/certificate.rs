@@ -14,7 +14,7 @@ use std::{fmt, fs};
 
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
-    KeyUsagePurpose, PKCS_ECDSA_P256_SHA256,
+    KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, SerialNumber,
 };
 use rondo_protocol::access::Authority;
 use rondo_protocol::text;
@@ -38,8 +38,8 @@ pub struct ServerCertificate {
     issued: Arc<Issued>,
 }
 
-/// Clients that know several take the first one. Those of gRPC demand HTTP/2.
-const HTTP_VERSIONS: [&[u8]; 3] = [b"http/1.1", b"h2", b"http/1.0"];
+/// A client that offers several gets the first one. A proxy can pass gRPC on only over HTTP/2.
+const HTTP_VERSIONS: [&[u8]; 3] = [b"h2", b"http/1.1", b"http/1.0"];
 
 #[derive(Debug)]
 struct Issued(Mutex<Current>);
@@ -118,6 +118,11 @@ impl ServerCertificate {
         let mut current = self.issued.lock();
         (current.certificate, current.files) = (certificate, Some(files));
         Ok(())
+    }
+
+    /// True if it is the operator's, and not one that the node has issued.
+    pub fn is_from_files(&self) -> bool {
+        self.issued.lock().files.is_some()
     }
 
     /// Reads the files again, if there are any. After an error the present certificate stays in use.
@@ -227,6 +232,7 @@ fn issue(
 ) -> Result<Arc<CertifiedKey>, rcgen::Error> {
     let mut params = CertificateParams::new(hosts.iter().cloned().collect::<Vec<_>>())?;
     let now = SystemTime::now();
+    params.serial_number = Some(draw_serial_number()?);
     params.not_before = date(now - CLOCKS_APART);
     params.not_after = date(now + CERTIFICATE_VALID_FOR);
     params.distinguished_name = DistinguishedName::new();
@@ -243,6 +249,15 @@ fn issue(
     let private = PrivateKeyDer::Pkcs8(PrivatePkcs8KeyDer::from(key.serialize_der()));
     let signing = library::sign::any_ecdsa_type(&private).expect("the library has made this key");
     Ok(Arc::new(CertifiedKey::new(vec![certificate.der().clone()], signing)))
+}
+
+/// Each certificate of an authority needs its own (RFC 5280, 4.1.2.2). By default `rcgen` derives it from the key, which stays the same.
+fn draw_serial_number() -> Result<SerialNumber, rcgen::Error> {
+    let mut bytes = [0; 16];
+    aws_lc_rs::rand::fill(&mut bytes).map_err(|_| rcgen::Error::RingUnspecified)?;
+    // Positive, and without a leading zero.
+    bytes[0] = bytes[0] & 0x3f | 0x40;
+    Ok(SerialNumber::from_slice(&bytes))
 }
 
 fn date(time: SystemTime) -> OffsetDateTime {
@@ -262,6 +277,20 @@ mod tests {
         let digits = BASE64_STANDARD.encode(der);
         let lines = digits.as_bytes().chunks(64).map(|line| format!("{}\r\n", String::from_utf8_lossy(line)));
         format!("\u{feff}-----BEGIN {kind}-----\r\n{}-----END {kind}-----\r\n", lines.collect::<String>())
+    }
+
+    #[test]
+    fn each_certificate_of_a_key_has_its_own_serial_number() {
+        let own = ServerCertificate::new(["localhost".to_owned()]).expect("it is issued");
+        own.set_authority(Some(&new_authority().expect("it is made")));
+        let serials = (1..=20).map(|host| {
+            own.config_at([127, 0, 0, host].into());
+            let certificate = own.issued.lock().certificate.cert[0].to_vec();
+            // Behind the headers of two sequences and the version: tag and length of an integer, and its bytes.
+            assert_eq!(certificate[13..15], [2, 16]);
+            certificate[15..31].to_vec()
+        });
+        assert_eq!(serials.collect::<BTreeSet<_>>().len(), 20);
     }
 
     #[test]
