@@ -48,16 +48,20 @@ struct Chunk {
     items: Arc<[DataRequest]>,
 }
 
+/// Decides whether the outcome at this index is kept: see [`Client::batch_within`](crate::Client::batch_within).
+pub(crate) type Admit<'a> = &'a mut (dyn FnMut(usize, &mut Outcome) -> bool + Send);
+
 /// Until each operation is done, is refused for good, or its time is over. Counts them for the client's metrics.
 pub(crate) async fn perform(
     pool: &Arc<Pool>,
     operations: Vec<Operation>,
     options: &Options,
+    admit: Admit<'_>,
 ) -> Vec<Result<Outcome, Error>> {
     let began_at = Instant::now();
     let deadline = began_at + options.timeout;
     let kinds: Vec<RequestKind> = operations.iter().map(RequestKind::of).collect();
-    let results = attempt_all(pool, operations, &kinds, options, deadline).await;
+    let results = attempt_all(pool, operations, &kinds, options, deadline, admit).await;
     pool.metrics.count_call(&kinds, &results, began_at.elapsed());
     results
 }
@@ -68,6 +72,7 @@ async fn attempt_all(
     kinds: &[RequestKind],
     options: &Options,
     deadline: Instant,
+    admit: Admit<'_>,
 ) -> Vec<Result<Outcome, Error>> {
     let mut results = Vec::with_capacity(operations.len());
     let mut open = Vec::with_capacity(operations.len());
@@ -122,6 +127,7 @@ async fn attempt_all(
                         }
                     }
                 }
+                let result = result.and_then(|outcome| admitted(*place, outcome, admit));
                 // Kept even if it is tried again: it is the answer if there will be no better one.
                 if attempt == 1 || says_more(&result, &results[*place], is_read) {
                     results[*place] = result;
@@ -131,7 +137,9 @@ async fn attempt_all(
         for Open { place, request } in forgotten {
             match look_again(pool, request, options, deadline).await {
                 Ok(request) => open.push(Open { place, request }),
-                Err(outcome) => outcome.into_iter().for_each(|outcome| results[place] = Ok(outcome)),
+                Err(outcome) => {
+                    outcome.into_iter().for_each(|outcome| results[place] = admitted(place, outcome, admit))
+                }
             }
         }
         if !open.is_empty() {
@@ -145,6 +153,15 @@ async fn attempt_all(
         .zip(kinds)
         .map(|(result, kind)| result.and_then(|it| it.for_whom(matches!(kind, RequestKind::Change))))
         .collect()
+}
+
+/// The outcome of a write that was made is always kept.
+fn admitted(index: usize, mut outcome: Outcome, admit: Admit<'_>) -> Result<Outcome, Error> {
+    let has_written = matches!(outcome, Outcome::Written(_) | Outcome::Change(outcome::Change { is_made: true, .. }));
+    if has_written || admit(index, &mut outcome) {
+        return Ok(outcome);
+    }
+    Err(Error::Refused { refusal: Refusal::Busy, retry_after: None })
 }
 
 /// Whether the result of a retry tells more than the one before. That time has run out does not; and after a write that may have
@@ -168,7 +185,7 @@ async fn look_again(
     let left = options.clone().timeout(deadline.saturating_duration_since(Instant::now()));
     let get = vec![Operation::get(Bytes::copy_from_slice(key.key()))];
     let Ok(Outcome::Get(Get { values, context, receipt, .. })) =
-        Box::pin(attempt_all(pool, get, &[RequestKind::Get], &left, deadline)).await.remove(0)
+        Box::pin(attempt_all(pool, get, &[RequestKind::Get], &left, deadline, &mut |_, _| true)).await.remove(0)
     else {
         return Err(None);
     };

@@ -202,10 +202,25 @@ impl Client {
     /// those of the operations.
     #[must_use = "each operation has a result of its own, which may be an error"]
     pub async fn batch(&self, operations: Vec<Operation>, options: &Options) -> Vec<Result<Outcome, Error>> {
+        self.batch_within(operations, options, |_, _| true).await
+    }
+
+    /// The same as [`Client::batch`], for a caller that limits its memory.
+    ///
+    /// `admit` gets the index and the outcome of each get, and of each change that was not made, as soon as it arrives. If it returns
+    /// false, the outcome is dropped, and the result is [`Refusal::Busy`](crate::Refusal::Busy). Values are slices of a larger receive
+    /// buffer, which `admit` may replace by copies.
+    #[must_use = "each operation has a result of its own, which may be an error"]
+    pub async fn batch_within(
+        &self,
+        operations: Vec<Operation>,
+        options: &Options,
+        mut admit: impl FnMut(usize, &mut Outcome) -> bool + Send,
+    ) -> Vec<Result<Outcome, Error>> {
         let writes = operations.iter().filter(|operation| !matches!(operation, Operation::Get { .. }));
         let names = writes.map(|write| (options.keyspace.clone(), write.key().clone())).collect();
         let _forgetting = self.pool.cache.writing(names);
-        batch::perform(&self.pool, operations, options).await
+        batch::perform(&self.pool, operations, options, &mut admit).await
     }
 
     /// One page of the keys of a keyspace. It may have fewer keys than wanted, and even none, before the end.
@@ -317,7 +332,7 @@ impl Client {
     }
 
     async fn perform(&self, operation: Operation, options: &Options) -> Result<Outcome, Error> {
-        batch::perform(&self.pool, vec![operation], options).await.remove(0)
+        batch::perform(&self.pool, vec![operation], options, &mut |_, _| true).await.remove(0)
     }
 }
 
