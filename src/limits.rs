@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use rondo_protocol::cluster::pending_connections::PendingLimits;
+use rondo_shards::HTTP_BYTES_MAX;
 pub(crate) use rondo_shards::limits::AUDIT_REFUSALS_PER_SECOND;
 
 /// Where clients connect unless told otherwise.
@@ -94,14 +95,56 @@ pub(crate) const REST_CONDITION_ATTEMPTS_MAX: usize = 16;
 
 /// Longest message over gRPC, in bytes: a batch, as over REST.
 pub(crate) const GRPC_MESSAGE_BYTES_MAX: usize = REST_BATCH_BYTES_MAX;
-/// The longest answer to a write that was made: a context and a receipt.
-pub(crate) const GRPC_WRITE_REPLY_BYTES: usize = 17 * 1024;
+/// Longest message for the health service or for reflection, in bytes: they carry one name.
+pub(crate) const GRPC_NAME_MESSAGE_BYTES_MAX: usize = 1000;
+/// Memory of a call of reflection for its questions, in bytes: some hundred of them.
+pub(crate) const GRPC_REFLECTION_BYTES_MAX: usize = 64 * 1024;
+/// Memory of an open call of health or reflection for the buffers of `tonic`, in bytes.
+pub(crate) const GRPC_STREAM_BYTES: usize = 16 * 1024;
 /// How often the health service looks for those who watch it.
 pub(crate) const GRPC_HEALTH_INTERVAL: Duration = Duration::from_secs(1);
 /// Requests at once on one connection of HTTP/2.
 pub(crate) const HTTP2_STREAMS_MAX: u32 = 128;
-/// Bytes that a connection of HTTP/2 may send before somebody reads them, and answers that it holds for its client.
-pub(crate) const HTTP2_WINDOW_BYTES: u32 = 64 * 1024;
+/// Cancelled requests that may arrive together before the connection counts as an attack: as many as fit into one turn.
+pub(crate) const HTTP2_CANCELLED_MAX: usize = 2048;
+/// Bytes of an answer that a stream of HTTP/2 holds for its client before it asks for the next piece.
+pub(crate) const HTTP2_SEND_BYTES: usize = 64 * 1024;
+/// The HTTP/2 window of the admin port, in bytes: its bodies are small, and may stay unread.
+pub(crate) const ADMIN_WINDOW_BYTES: u32 = 64 * 1024;
+/// The HTTP/2 window of REST and gRPC, in bytes: the largest value needs no round trip of its own, and a connection carries 40 MiB a
+/// second at 50 ms. It takes no memory, because this port reads or drops each body at once.
+pub(crate) const API_WINDOW_BYTES: u32 = 4 * 1024 * 1024;
+/// Bytes after which a connection stops reading until its requests have had their turn.
+pub(crate) const HTTP_TURN_BYTES: usize = 32 * 1024;
+/// How long a stopping port waits for a client that sends a body, or that takes less than [`HTTP_STOP_PROGRESS_BYTES`] of its answers.
+pub(crate) const HTTP_STOP_GRACE: Duration = Duration::from_secs(1);
+/// More than the pings of a connection.
+pub(crate) const HTTP_STOP_PROGRESS_BYTES: u64 = 4096;
+
+/// Memory for the heads and tasks of REST and gRPC requests, in bytes: 1,500 or more at once.
+pub(crate) const API_REQUESTS_BYTES_MAX: usize = 16 * 1024 * 1024;
+/// Memory for their bodies and answers, in bytes.
+pub(crate) const API_VALUES_BYTES_MAX: usize = 32 * 1024 * 1024;
+/// Further memory for one request at a time, in bytes: [`REST_BATCH_ANSWER_BYTES`] and the largest object.
+pub(crate) const API_RESERVE_BYTES: usize = HTTP_BYTES_MAX - API_REQUESTS_BYTES_MAX - API_VALUES_BYTES_MAX;
+/// Memory of a request besides its head, in bytes: its task, a small body and a small answer.
+pub(crate) const API_REQUEST_BYTES: usize = 9 * 1024;
+/// The part of that for a body, so that probes and small requests do not depend on the memory for values.
+pub(crate) const API_SMALL_BODY_BYTES: usize = 1024;
+/// Memory of one header besides its name and value, in bytes.
+pub(crate) const API_HEADER_BYTES: usize = 128;
+/// Memory of one operation of a batch, in bytes: its decoded form, and a result without a value.
+pub(crate) const API_OPERATION_BYTES: usize = 2 * 1024;
+/// Memory of a write in progress, in bytes: the longest key, and the longest context as text.
+pub(crate) const API_WRITE_BYTES: usize = 26 * 1024;
+/// Longest explanation in an error, in bytes. It may quote the request.
+pub(crate) const API_DETAIL_BYTES_MAX: usize = 1024;
+/// Small results are gathered into pieces of this many bytes.
+pub(crate) const API_PIECE_BYTES: usize = 64 * 1024;
+/// How often the first request that waits for memory looks whether some is free.
+pub(crate) const API_SPACE_LOOK_INTERVAL: Duration = Duration::from_millis(5);
+/// How long a request waits for the memory of the connections that were closed for it.
+pub(crate) const API_EVICTED_WITHIN: Duration = Duration::from_secs(1);
 
 /// Longest body of a REST batch, in bytes.
 pub(crate) const REST_BATCH_BYTES_MAX: usize = 8 * 1024 * 1024;

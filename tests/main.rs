@@ -18,6 +18,7 @@ mod golden_directories;
 mod grafana;
 mod growing;
 mod grpc;
+mod grpc_limits;
 mod healing;
 mod hostile;
 mod http_login;

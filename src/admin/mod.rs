@@ -43,7 +43,7 @@ use serde::de::DeserializeOwned;
 use crate::api::RestTotals;
 use crate::http_server::{self, HttpEntrance, Listener, ListenerLimits, USERS_PATH};
 use crate::jobs::Jobs;
-use crate::limits::{ADMIN_HEAD_BYTES_MAX, ADMIN_PENDING, ADMIN_REQUEST_WITHIN, HISTORY_INTERVAL};
+use crate::limits::{ADMIN_HEAD_BYTES_MAX, ADMIN_PENDING, ADMIN_REQUEST_WITHIN, ADMIN_WINDOW_BYTES, HISTORY_INTERVAL};
 use crate::logging::LogLevels;
 use crate::page::{Memory, look_up, page, parse_query};
 use crate::supervisor::{Lifecycle, LifecycleStage};
@@ -72,6 +72,7 @@ const LIMITS: ListenerLimits = ListenerLimits {
     pending_connections: ADMIN_PENDING,
     head_within: ADMIN_REQUEST_WITHIN,
     head_bytes_max: ADMIN_HEAD_BYTES_MAX,
+    window_bytes: ADMIN_WINDOW_BYTES,
 };
 
 /// Serves on `listeners` and on the admin socket, if there is one, until the process ends.

@@ -1,189 +1,278 @@
-//! Limits the memory for values in HTTP requests and answers.
+//! Limits the memory of REST and gRPC requests.
 //!
-//! Bytes count when they arrive, not when they are announced, so a client that announces much and sends little takes little. They count
-//! until they are dropped: an answer that its client reads slowly holds its share until it is sent, or until another request needs the
-//! memory.
+//! | Pool | Holds | If it is full |
+//! |---|---|---|
+//! | requests | the head and the task of each request | the request is refused |
+//! | values | bodies as they arrive; operations, results and answers | a body is refused; the others wait |
+//! | reserve | what one waiting request lacks in the values | the next one waits |
+//!
+//! Invariants:
+//! 1. What a request keeps across an `await` is counted. The port has one thread, so temporary copies of a parser or an encoder exist once,
+//!    and are part of the process's fixed memory.
+//! 2. A body never waits. HTTP/2 would buffer it meanwhile, and its share of the connection's window would stall the bodies that have
+//!    memory already.
+//! 3. The holder of the reserve never waits for memory. Batches grow while they run, so without the reserve they could each hold a part of
+//!    the values and wait for each other.
+//!
+//! Before a request is refused, and while it waits, slow clients that hold the memory are disconnected: see [`Transfers`].
 
-use std::future::poll_fn;
-use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
-use axum::body::{Body, HttpBody};
 use axum::http::request::Parts;
-use axum::http::{HeaderMap, StatusCode, header};
-use bytes::{Bytes, BytesMut};
-use rondo_shards::HTTP_BYTES_MAX;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::time::timeout;
+use tokio::sync::{Mutex, OwnedSemaphorePermit, Semaphore};
+use tokio::time::{Instant, timeout, timeout_at};
 
-use super::transfers::{Transfers, UnderWay};
-use super::{Patience, Problem, RestTotals};
-use crate::http_server::HangUp;
-use crate::limits::{REST_LEFTOVER_BYTES_MAX, REST_LEFTOVER_WITHIN};
+use super::transfers::{Pool, Transfers, UnderWay};
+use super::{Problem, RestTotals};
+use crate::limits::{
+    API_EVICTED_WITHIN, API_HEADER_BYTES, API_REQUEST_BYTES, API_REQUESTS_BYTES_MAX, API_RESERVE_BYTES,
+    API_SPACE_LOOK_INTERVAL, API_VALUES_BYTES_MAX,
+};
 
-/// The free part of [`HTTP_BYTES_MAX`], and the transfers that hold the rest.
-pub(super) struct Budget {
-    room: Arc<Semaphore>,
+/// The free memory of the port, and the transfers that hold the rest.
+#[derive(Clone)]
+pub(super) struct Budget(Arc<Pools>);
+
+struct Pools {
+    requests: Arc<Semaphore>,
+    values: Arc<Semaphore>,
+    /// One permit for all of it.
+    reserve: Arc<Semaphore>,
+    /// The requests that wait for memory, in the order of their arrival.
+    queue: Mutex<()>,
     transfers: Transfers,
-    patience: Patience,
+    /// A transfer that has taken so long may be cancelled.
+    slow_after: Duration,
     totals: Arc<RestTotals>,
 }
 
-/// The body of a request, as it comes.
-pub(super) struct Incoming {
-    body: Body,
-    /// Reading has begun, which answers `Expect: 100-continue`.
-    is_begun: bool,
+/// The memory of one request for its operations, results and answer.
+pub(super) struct Reservation {
+    budget: Budget,
+    used: usize,
+    values: OwnedSemaphorePermit,
+    reserve: Option<OwnedSemaphorePermit>,
 }
 
-/// Bytes that count against the budget until they are dropped.
-struct Paid {
-    bytes: Bytes,
-    _room: OwnedSemaphorePermit,
-    /// Set for answers.
-    _under_way: Option<UnderWay>,
-}
-
-impl AsRef<[u8]> for Paid {
-    fn as_ref(&self) -> &[u8] {
-        &self.bytes
-    }
+/// Memory that only waits for a client. It counts until this is dropped.
+pub(super) struct ClientHold {
+    _permits: [Option<OwnedSemaphorePermit>; 2],
+    _transfers: [Option<UnderWay>; 2],
 }
 
 impl Budget {
-    /// All of it is free.
-    pub(super) fn new(patience: Patience, totals: Arc<RestTotals>) -> Budget {
-        let (room, transfers) = (Arc::new(Semaphore::new(HTTP_BYTES_MAX)), Transfers::default());
-        Budget { room, transfers, patience, totals }
+    pub(super) fn new(slow_after: Duration, totals: Arc<RestTotals>) -> Budget {
+        let [requests, values, reserve] =
+            [API_REQUESTS_BYTES_MAX, API_VALUES_BYTES_MAX, 1].map(|permits| Arc::new(Semaphore::new(permits)));
+        let (queue, transfers) = (Mutex::default(), Transfers::default());
+        Budget(Arc::new(Pools { requests, values, reserve, queue, transfers, slow_after, totals }))
     }
 
-    /// The whole body of a request, if it has at most `bytes_max` and comes in time.
-    pub(super) async fn read(&self, head: &Parts, body: &mut Incoming, bytes_max: usize) -> Result<Bytes, Problem> {
-        let too_large = || {
-            let detail = format!("the body has more than {bytes_max} bytes");
-            Problem::bad(StatusCode::PAYLOAD_TOO_LARGE, "too_large", detail)
-        };
-        // Refused before the body is read, so that a client that sent `Expect: 100-continue` need not send it.
-        let announced =
-            head.headers.get(header::CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse::<u64>().ok());
-        if announced.is_some_and(|announced| announced > bytes_max as u64) {
-            return Err(too_large());
+    /// The memory for the head and the task of a request.
+    pub(super) async fn admit(&self, head: &Parts) -> Result<OwnedSemaphorePermit, Problem> {
+        let headers = head.headers.iter().map(|(name, value)| API_HEADER_BYTES + name.as_str().len() + value.len());
+        // The path is decoded into a key, which the client copies.
+        let path = 3 * head.uri.path_and_query().map_or(0, |path| path.as_str().len());
+        self.take(Pool::Requests, API_REQUEST_BYTES + path + headers.sum::<usize>()).await
+    }
+
+    /// Takes memory without waiting for other requests.
+    pub(super) async fn take(&self, pool: Pool, bytes: usize) -> Result<OwnedSemaphorePermit, Problem> {
+        if let Some(permit) = self.try_take(pool, bytes) {
+            return Ok(permit);
         }
-        let mut room = self.room(0).await?;
-        let mut whole = BytesMut::new();
-        let under_way = self.transfers.begin(client_of(head), 0);
-        let read = async {
-            while let Some(data) = body.next_data().await {
-                let data = data.map_err(|_| Problem::bad_request("the body ended too early, or is no proper HTTP"))?;
-                if bytes_max < whole.len() + data.len() {
-                    return Err(too_large());
-                }
-                room.merge(self.room(data.len()).await?);
-                under_way.grow(data.len());
-                whole.extend_from_slice(&data);
-            }
-            Ok(())
-        };
-        let in_time = timeout(self.patience.body, read).await;
-        in_time.unwrap_or_else(|_| {
-            let detail = format!("the body did not come within {:?}", self.patience.body);
-            Err(Problem::bad(StatusCode::REQUEST_TIMEOUT, "too_slow", detail))
-        })?;
-        Ok(Bytes::from_owner(Paid { bytes: whole.freeze(), _room: room, _under_way: None }))
-    }
-
-    /// The same bytes as an answer to `head`, counted until the client has taken them.
-    pub(super) async fn answer(&self, head: &Parts, bytes: impl Into<Bytes>) -> Result<Body, Problem> {
-        let bytes = bytes.into();
-        Ok(self.answer_in(self.room(bytes.len()).await?, head, bytes))
-    }
-
-    /// The same in room that there is already.
-    pub(super) fn answer_in(&self, room: OwnedSemaphorePermit, head: &Parts, bytes: impl Into<Bytes>) -> Body {
-        let under_way = self.transfers.begin(client_of(head), room.num_permits());
-        Body::from(Bytes::from_owner(Paid { bytes: bytes.into(), _room: room, _under_way: Some(under_way) }))
-    }
-
-    /// Room for that many bytes, until it is dropped.
-    pub(super) async fn room(&self, bytes: usize) -> Result<OwnedSemaphorePermit, Problem> {
-        if let Ok(room) = Arc::clone(&self.room).try_acquire_many_owned(bytes as u32) {
-            return Ok(room);
+        if !self.evict(pool, bytes) {
+            return Err(busy());
         }
-        let busy = || Problem::busy(format!("values of {HTTP_BYTES_MAX} bytes are on their way here already"));
-        let gone = self.transfers.make_room(bytes, self.patience.in_need).ok_or_else(busy)?;
-        self.totals.evicted.fetch_add(gone, Ordering::Relaxed);
-        // Their bytes are dropped with their connections, at once.
-        Arc::clone(&self.room).acquire_many_owned(bytes as u32).await.map_err(|_| busy())
+        let freed = Arc::clone(self.semaphore(pool)).acquire_many_owned(bytes as u32);
+        timeout(API_EVICTED_WITHIN, freed).await.ok().and_then(Result::ok).ok_or_else(busy)
+    }
+
+    /// An empty reservation.
+    pub(super) fn reservation(&self) -> Reservation {
+        Reservation { budget: self.clone(), used: 0, values: self.no_values(), reserve: None }
+    }
+
+    /// A permit for no bytes, into which others can be merged.
+    pub(super) fn no_values(&self) -> OwnedSemaphorePermit {
+        self.try_take(Pool::Values, 0).expect("the pools are never closed")
+    }
+
+    /// Notes that `bytes` of a pool wait for the client of this request.
+    pub(super) fn transfer(&self, head: &Parts, pool: Pool, bytes: usize) -> UnderWay {
+        // Requests of tests have no connection.
+        self.0.transfers.begin(head.extensions.get().cloned().unwrap_or_default(), pool, bytes)
+    }
+
+    /// The share of an admitted request, from when its answer is ready.
+    pub(super) fn hold_for_client(&self, head: &Parts, share: OwnedSemaphorePermit) -> ClientHold {
+        let transfer = self.transfer(head, Pool::Requests, share.num_permits());
+        ClientHold { _permits: [Some(share), None], _transfers: [Some(transfer), None] }
+    }
+
+    fn try_take(&self, pool: Pool, bytes: usize) -> Option<OwnedSemaphorePermit> {
+        Arc::clone(self.semaphore(pool)).try_acquire_many_owned(bytes.try_into().ok()?).ok()
+    }
+
+    /// Disconnects slow clients so that `bytes` become free. False if that is not possible.
+    fn evict(&self, pool: Pool, bytes: usize) -> bool {
+        let lacking = bytes.saturating_sub(self.semaphore(pool).available_permits());
+        let evicted = self.0.transfers.evict(pool, lacking, self.0.slow_after);
+        self.0.totals.evicted.fetch_add(evicted.unwrap_or(0), Ordering::Relaxed);
+        evicted.is_some()
+    }
+
+    fn semaphore(&self, pool: Pool) -> &Arc<Semaphore> {
+        match pool {
+            Pool::Requests => &self.0.requests,
+            Pool::Values => &self.0.values,
+            Pool::Reserve => &self.0.reserve,
+        }
     }
 }
 
-/// Closes the connection of the request. Requests of tests have none.
-fn client_of(head: &Parts) -> HangUp {
-    head.extensions.get().cloned().unwrap_or_default()
-}
-
-impl Incoming {
-    pub(super) fn new(body: Body) -> Incoming {
-        Incoming { body, is_begun: false }
+impl Reservation {
+    /// Uses `bytes` more, and waits for them at most `until` then.
+    pub(super) async fn add(&mut self, bytes: usize, until: Instant) -> Result<(), Problem> {
+        self.wait_for(bytes, until).await;
+        if self.try_add(bytes) { Ok(()) } else { Err(busy()) }
     }
 
-    /// The next piece; `None` at the end. Trailers are passed over.
-    async fn next_data(&mut self) -> Option<Result<Bytes, axum::Error>> {
-        self.is_begun = true;
-        loop {
-            match poll_fn(|context| Pin::new(&mut self.body).poll_frame(context)).await? {
-                Ok(frame) => {
-                    if let Ok(data) = frame.into_data() {
-                        return Some(Ok(data));
-                    }
-                }
-                Err(error) => return Some(Err(error)),
-            }
+    /// Uses `bytes` more without the reserve, and without waiting for other requests.
+    pub(super) async fn add_shared(&mut self, bytes: usize) -> Result<(), Problem> {
+        self.values.merge(self.budget.take(Pool::Values, bytes).await?);
+        self.used += bytes;
+        Ok(())
+    }
+
+    /// Uses `bytes` more if they are free.
+    pub(super) fn try_add(&mut self, bytes: usize) -> bool {
+        let fits = self.try_fit(self.used + bytes);
+        if fits {
+            self.used += bytes;
         }
+        fits
     }
 
-    /// Takes what is left of a request that was answered without it, up to a point: many clients look for an answer only when
-    /// they have said all, and lose it when the connection ends before.
-    pub(super) async fn throw_away(mut self, headers: &HeaderMap) {
-        // Who asked whether to go on is told by the answer that he need not.
-        if self.body.is_end_stream() || !self.is_begun && headers.contains_key(header::EXPECT) {
+    /// Waits until it has space for `bytes` more, has the reserve, or the time is over.
+    pub(super) async fn wait_for(&mut self, bytes: usize, until: Instant) {
+        let total = self.used + bytes;
+        if self.reserve.is_some() || self.try_fit(total) {
             return;
         }
-        let leftover = async {
-            let mut bytes = 0;
-            while let Some(Ok(data)) = self.next_data().await {
-                bytes += data.len();
-                if REST_LEFTOVER_BYTES_MAX < bytes {
-                    break;
+        let budget = self.budget.clone();
+        let wait = async {
+            let _first = budget.0.queue.lock().await;
+            while self.reserve.is_none() && !self.try_fit(total) {
+                let reserve = timeout(API_SPACE_LOOK_INTERVAL, Arc::clone(&budget.0.reserve).acquire_owned());
+                self.reserve = reserve.await.ok().and_then(Result::ok);
+                if self.reserve.is_none() && !budget.evict(Pool::Values, total - self.values.num_permits()) {
+                    budget.evict(Pool::Reserve, 1);
                 }
             }
         };
-        // Either way the answer follows.
-        let _ = timeout(REST_LEFTOVER_WITHIN, leftover).await;
+        // The caller finds out by `try_add`.
+        let _ = timeout_at(until, wait).await;
     }
+
+    /// Uses `bytes` in all from now on, and returns the rest to the pools.
+    pub(super) fn settle(&mut self, bytes: usize) {
+        self.used = bytes;
+        self.try_fit(bytes);
+        if let Some(spare) = self.values.num_permits().checked_sub(bytes) {
+            drop((self.values.split(spare), self.reserve.take()));
+        }
+    }
+
+    /// Keeps `bytes` of it for an answer to this request.
+    pub(super) fn hold_for_client(mut self, head: &Parts, bytes: usize) -> ClientHold {
+        self.settle(bytes);
+        let Reservation { budget, values, reserve, .. } = self;
+        let transfers = [
+            Some(budget.transfer(head, Pool::Values, values.num_permits())),
+            reserve.as_ref().map(|_| budget.transfer(head, Pool::Reserve, 1)),
+        ];
+        ClientHold { _permits: [Some(values), reserve], _transfers: transfers }
+    }
+
+    fn try_fit(&mut self, total: usize) -> bool {
+        let lacking = total.saturating_sub(self.values.num_permits());
+        let Some(more) = self.budget.try_take(Pool::Values, lacking) else {
+            return self.reserve.is_some() && lacking <= API_RESERVE_BYTES;
+        };
+        self.values.merge(more);
+        true
+    }
+}
+
+pub(super) fn busy() -> Problem {
+    Problem::busy("other requests hold the memory that this node has for REST and gRPC; try later")
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use axum::http::Request;
-    use axum::response::IntoResponse;
+    use futures_lite::future::poll_once;
+    use std::pin::pin;
+    use tokio::task::JoinSet;
+
+    const MIB: usize = 1 << 20;
+    const NEVER: Duration = Duration::from_secs(3600);
+
+    fn later() -> Instant {
+        Instant::now() + Duration::from_secs(60)
+    }
+
+    fn is_all_free(budget: &Budget) -> bool {
+        (budget.0.values.available_permits(), budget.0.reserve.available_permits()) == (API_VALUES_BYTES_MAX, 1)
+    }
 
     #[tokio::test]
-    async fn what_is_held_takes_room_until_it_is_dropped() {
-        let budget = Budget::new(Patience::default(), Arc::default());
-        let (head, ()) = Request::new(()).into_parts();
-        let read = async |body: &'static str, bytes_max| {
-            let read = budget.read(&head, &mut Incoming::new(Body::from(body)), bytes_max).await;
-            read.map_err(|problem| problem.into_response().status())
-        };
-        let held = budget.answer(&head, vec![0; HTTP_BYTES_MAX - 2]).await;
-        assert_eq!(read("abc", 10).await, Err(StatusCode::TOO_MANY_REQUESTS));
-        assert_eq!(read("ab", 10).await.as_deref(), Ok(&b"ab"[..]));
-        drop(held);
-        assert_eq!(read("abc", 10).await.as_deref(), Ok(&b"abc"[..]));
-        assert_eq!(read("abc", 2).await, Err(StatusCode::PAYLOAD_TOO_LARGE));
-        assert_eq!(budget.room.available_permits(), HTTP_BYTES_MAX);
+    async fn a_reservation_waits_until_others_return_their_memory() {
+        let budget = Budget::new(NEVER, Arc::default());
+        let [mut first, mut second, mut third] = [(); 3].map(|()| budget.reservation());
+        first.add(API_VALUES_BYTES_MAX, later()).await.expect("all is free");
+        second.add(API_RESERVE_BYTES, later()).await.expect("the reserve is free");
+        assert!(second.add(1, later()).await.is_err(), "the holder of the reserve does not wait");
+        assert!(budget.take(Pool::Values, 1).await.is_err(), "a body does not wait");
+        assert!(third.add(1, Instant::now()).await.is_err(), "its time is over");
+        {
+            let mut waiting = pin!(third.add(MIB, later()));
+            assert!(poll_once(&mut waiting).await.is_none());
+            first.settle(API_VALUES_BYTES_MAX - MIB);
+            waiting.await.expect("there is space now");
+        }
+        drop((first, second, third));
+        assert!(is_all_free(&budget));
+    }
+
+    #[tokio::test]
+    async fn reservations_that_grow_together_all_finish() {
+        let (budget, mut tasks) = (Budget::new(NEVER, Arc::default()), JoinSet::new());
+        for _ in 0..40 {
+            let mut reservation = budget.reservation();
+            tasks.spawn(async move {
+                for _ in 0..12 {
+                    reservation.add(MIB, later()).await.expect("it gets its turn");
+                    tokio::task::yield_now().await;
+                }
+            });
+        }
+        tasks.join_all().await;
+        assert!(is_all_free(&budget));
+    }
+
+    #[tokio::test]
+    async fn heads_count_by_their_size() {
+        let budget = Budget::new(NEVER, Arc::default());
+        let request = Request::builder().header("a", "x".repeat(16 * 1024)).body(()).expect("a request");
+        let (head, mut admitted) = (request.into_parts().0, Vec::new());
+        while let Ok(share) = budget.admit(&head).await {
+            admitted.push(share);
+        }
+        assert!((500..API_REQUESTS_BYTES_MAX / (16 * 1024)).contains(&admitted.len()), "{}", admitted.len());
     }
 }

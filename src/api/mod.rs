@@ -7,7 +7,10 @@
 
 mod budget;
 mod clients;
+mod execution;
 mod grpc;
+mod incoming;
+mod outgoing;
 mod problem;
 mod rest;
 #[cfg(test)]
@@ -22,25 +25,29 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::extract::{Request, State};
-use axum::http::{Method, StatusCode, header, request::Parts};
+use axum::http::{Method, StatusCode, Version, header, request::Parts};
 use axum::response::{IntoResponse, Response};
 use rondo_client::Client;
 use rondo_protocol::access::{Action, Principal};
-use tokio::sync::oneshot;
+use tokio::sync::watch;
 
 use crate::http_server::{self, Caller, HttpEntrance, ListenerLimits, credentials};
-use crate::limits::{REST_BODY_WITHIN, REST_HEAD_BYTES_MAX, REST_IDLE_MAX, REST_PENDING, REST_SLOW_AFTER};
+use crate::limits::{
+    API_WINDOW_BYTES, REST_BODY_WITHIN, REST_HEAD_BYTES_MAX, REST_IDLE_MAX, REST_PENDING, REST_SLOW_AFTER,
+};
 use crate::supervisor::Lifecycle;
-use budget::{Budget, Incoming};
+use budget::Budget;
 use clients::Clients;
 use grpc::{Services, is_for_grpc};
+use incoming::Incoming;
 use problem::Problem;
 pub(crate) use rest::address::percent_decode;
 pub(crate) use totals::RestTotals;
 
 #[derive(Debug)]
 pub(crate) struct RestPort {
-    close: oneshot::Sender<()>,
+    /// Dropping it closes the port.
+    is_open: watch::Sender<()>,
     /// Says nothing; it is disconnected when all have their answers.
     ended: flume::Receiver<()>,
 }
@@ -62,18 +69,21 @@ impl Default for Patience {
     }
 }
 
-/// What the answers are made of.
+/// The state that all requests of the port share.
 struct Rest {
     entrance: Arc<HttpEntrance>,
     lifecycle: Arc<Lifecycle>,
     clients: Clients,
     budget: Budget,
     totals: Arc<RestTotals>,
+    patience: Patience,
+    /// Its sender is dropped when the port closes.
+    port: watch::Receiver<()>,
 }
 
-/// The two ways to ask.
+/// The state of REST, and the services of gRPC.
 #[derive(Clone)]
-struct Doors {
+struct Interfaces {
     rest: Arc<Rest>,
     grpc: Services,
 }
@@ -89,53 +99,84 @@ pub(crate) fn start(
     patience: Patience,
 ) -> io::Result<RestPort> {
     let (runtime, listeners) = http_server::open(listeners)?;
-    let (clients, budget) = (Clients::default(), Budget::new(patience, Arc::clone(&totals)));
-    let certificate = Arc::clone(&entrance.certificate);
-    let rest = Rest { entrance, lifecycle, clients, budget, totals: Arc::clone(&totals) };
-    let rest = Arc::new(rest);
-    let doors = Doors { grpc: Services::new(&rest), rest };
-    let routes = Router::new().fallback(answer).with_state(doors);
-    let (pending_connections, head_bytes_max) = (REST_PENDING, REST_HEAD_BYTES_MAX);
-    let limits = ListenerLimits { pending_connections, head_within: patience.head, head_bytes_max };
-    let (close, told_to_close) = oneshot::channel();
+    let (is_open, port) = watch::channel(());
+    let rest = Arc::new(Rest::new(entrance, lifecycle, totals, patience, port));
+    let services = Interfaces { grpc: Services::new(&rest), rest: Arc::clone(&rest) };
+    let routes = Router::new().fallback(answer).with_state(services);
+    let limits = ListenerLimits {
+        pending_connections: REST_PENDING,
+        head_within: patience.head,
+        head_bytes_max: REST_HEAD_BYTES_MAX,
+        window_bytes: API_WINDOW_BYTES,
+    };
     let (ends, ended) = flume::bounded(0);
     std::thread::Builder::new().name("rest".to_owned()).spawn(move || {
         let _ends = ends;
-        runtime.block_on(http_server::serve(listeners, routes, limits, &certificate, &totals.evicted, async {
-            // A port that nobody holds any more is closed as well.
-            let _ = told_to_close.await;
-        }));
+        let (certificate, evicted) = (&rest.entrance.certificate, &rest.totals.evicted);
+        runtime.block_on(http_server::serve(listeners, routes, limits, certificate, evicted, rest.stopping()));
     })?;
-    Ok(RestPort { close, ended })
+    Ok(RestPort { is_open, ended })
 }
 
 impl RestPort {
-    /// Takes no new connections and no further requests. What is under way goes on; the receiver is disconnected when all of it
-    /// is answered.
+    /// Takes no new connections and no further requests, and ends open streams. Requests in progress go on; the receiver is disconnected
+    /// when all of them are answered.
     pub(crate) fn close(self) -> flume::Receiver<()> {
-        // The thread may have ended.
-        let _ = self.close.send(());
+        drop(self.is_open);
         self.ended
     }
 }
 
-async fn answer(State(Doors { rest, grpc }): State<Doors>, request: Request) -> Response {
+async fn answer(State(Interfaces { rest, grpc }): State<Interfaces>, request: Request) -> Response {
     let (mut head, body) = request.into_parts();
-    if is_for_grpc(&head.headers) {
-        return grpc.serve(&rest, head, body).await;
-    }
     let mut body = Incoming::new(body);
-    let answer = match rest.admit(&mut head) {
-        Ok(()) => rest.serve(&head, &mut body).await,
-        Err(problem) => Err(problem),
+    let (share, refusal) = match rest.budget.admit(&head).await {
+        Ok(share) => (Some(share), Ok(())),
+        Err(problem) => (None, Err(problem)),
     };
-    let answer = answer.unwrap_or_else(Problem::into_response);
-    rest.totals.count(answer.status());
-    body.throw_away(&head.headers).await;
-    answer
+    let answer = match refusal {
+        _ if is_for_grpc(&head.headers) => grpc.serve(&rest, refusal, &mut head, body).await,
+        Ok(()) => {
+            let answer = rest.serve(&mut head, &mut body).await;
+            body.discard(&head.headers).await;
+            rest.respond(answer)
+        }
+        Err(problem) => {
+            // Only with HTTP/1 is a request that waits without a share limited by its connection.
+            if head.version < Version::HTTP_2 {
+                body.discard(&head.headers).await;
+            }
+            rest.respond(Err(problem))
+        }
+    };
+    match share {
+        Some(share) => answer.map(|body| outgoing::counted(body, rest.budget.hold_for_client(&head, share))),
+        None => answer,
+    }
 }
 
 impl Rest {
+    fn new(
+        entrance: Arc<HttpEntrance>,
+        lifecycle: Arc<Lifecycle>,
+        totals: Arc<RestTotals>,
+        patience: Patience,
+        port: watch::Receiver<()>,
+    ) -> Rest {
+        let budget = Budget::new(patience.in_need, Arc::clone(&totals));
+        Rest { entrance, lifecycle, clients: Clients::default(), budget, totals, patience, port }
+    }
+
+    /// Returns when the port closes.
+    async fn stopping(&self) {
+        let mut port = self.port.clone();
+        while port.changed().await.is_ok() {}
+    }
+
+    fn is_stopping(&self) -> bool {
+        self.port.has_changed().is_err()
+    }
+
     /// Notes in the extensions of the request on whose behalf it is made, or refuses it.
     fn admit(&self, head: &mut Parts) -> Result<(), Problem> {
         self.entrance.names.admit(head).map_err(|(status, detail)| Problem::bad(status, "turned_away", detail))?;
@@ -144,7 +185,19 @@ impl Rest {
         Ok(())
     }
 
-    async fn serve(&self, head: &Parts, body: &mut Incoming) -> Result<Response, Problem> {
+    fn respond(&self, answer: Result<Response, Problem>) -> Response {
+        let answer = answer.unwrap_or_else(Problem::into_response);
+        self.totals.count(answer.status());
+        answer
+    }
+
+    async fn serve(&self, head: &mut Parts, body: &mut Incoming) -> Result<Response, Problem> {
+        self.admit(head)?;
+        let head = &*head;
+        // An unread body would stay in the buffers of HTTP/2 while the request waits for the node.
+        if !matches!(head.method, Method::PUT | Method::POST) {
+            body.discard(&head.headers).await;
+        }
         let path = head.uri.path();
         if let Some(key) = path.strip_prefix("/v1/kv/") {
             return rest::keys::serve(self, key, head, body).await;
@@ -171,7 +224,10 @@ impl Rest {
                 || Problem::bad(StatusCode::SERVICE_UNAVAILABLE, "not_serving", "the node is starting or stopping");
             let node = node.ok_or_else(starting)?;
             let login = credentials(&head.headers).filter(|_| principal != Principal::Anonymous);
-            let authorities = self.entrance.with_access(clients::pem_of_all);
+            // An operator's certificate need not name this address, and its authority is unknown here. A plain connection stays on this
+            // machine.
+            let is_issued = !self.entrance.certificate.is_from_files();
+            let authorities = if is_issued { self.entrance.with_access(clients::pem_of_all) } else { String::new() };
             let client = clients::connect((node.node, node.listen), login, &authorities).await;
             client.map_err(|error| Problem::of_read(&error))
         };

@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 
 use crate::cli::text::context_text;
 use crate::http_server::{LOGIN_SCHEME, status_of as status_of_login};
+use crate::limits::API_DETAIL_BYTES_MAX;
 
 /// Why there is no result.
 #[derive(Debug)]
@@ -31,7 +32,7 @@ pub(super) struct Problem {
 impl Problem {
     /// The request cannot be right, or not here. Nothing happened.
     pub(super) fn bad(status: StatusCode, kind: &'static str, detail: impl Into<String>) -> Problem {
-        let detail = detail.into();
+        let detail = shortened(detail.into());
         Problem { status, kind, detail, changed: Changed::Nothing, retry_after: None, context: None }
     }
 
@@ -56,18 +57,28 @@ impl Problem {
         Problem::bad(StatusCode::TOO_MANY_REQUESTS, "busy", detail)
     }
 
-    /// Why a read has no result: it changes nothing, however it ends.
-    pub(super) fn of_read(error: &Error) -> Problem {
-        Problem { changed: Changed::Nothing, ..Problem::of_write(error) }
+    pub(super) fn wrong_kind() -> Problem {
+        Problem::bad(StatusCode::BAD_GATEWAY, "protocol", "the node's answer is of another kind than the request")
     }
 
-    pub(super) fn of_write(error: &Error) -> Problem {
+    pub(super) fn stopping() -> Problem {
+        Problem::bad(StatusCode::SERVICE_UNAVAILABLE, "stopping", "the node is stopping; ask another one")
+    }
+
+    /// Why a read has no result: it changes nothing, however it ends.
+    pub(super) fn of_read(error: &Error) -> Problem {
         let retry_after = match error {
             Error::Refused { retry_after, .. } => *retry_after,
             _ => None,
         };
-        let problem = Problem::bad(status_of(error), error.kind(), error.to_string());
-        Problem { changed: error.changed(), retry_after, ..problem }
+        Problem { retry_after, ..Problem::bad(status_of(error), error.kind(), error.to_string()) }
+    }
+
+    pub(super) fn of_write(error: &Error) -> Problem {
+        let (problem, changed) = (Problem::of_read(error), error.changed());
+        // Clients and proxies repeat a request after 503, so it must mean that nothing happened.
+        let is_unknown = changed == Changed::Perhaps && problem.status == StatusCode::SERVICE_UNAVAILABLE;
+        Problem { changed, status: if is_unknown { StatusCode::GATEWAY_TIMEOUT } else { problem.status }, ..problem }
     }
 
     /// The port does not let the request in.
@@ -97,7 +108,7 @@ impl Problem {
 
     /// Names the keyspaces that there are.
     pub(super) fn with_keyspaces(self, names: &[&str]) -> Problem {
-        Problem { detail: format!("{}; there are: {}", self.detail, names.join(", ")), ..self }
+        Problem { detail: shortened(format!("{}; there are: {}", self.detail, names.join(", "))), ..self }
     }
 
     pub(super) fn to_json(&self) -> Value {
@@ -133,6 +144,13 @@ impl IntoResponse for Problem {
         }
         response
     }
+}
+
+fn shortened(detail: String) -> String {
+    if detail.len() <= API_DETAIL_BYTES_MAX {
+        return detail;
+    }
+    format!("{}…", &detail[..detail.floor_char_boundary(API_DETAIL_BYTES_MAX)])
 }
 
 fn status_of(error: &Error) -> StatusCode {

@@ -7,13 +7,15 @@ use std::time::{Duration, Instant};
 
 use axum::body::Body;
 use axum::extract::{Request, State};
-use axum::http::header;
+use axum::http::{Version, header};
 use rondo_protocol::access::Rights;
+use rondo_protocol::limits::VALUE_BYTES_MAX;
 use tonic::Code;
 
-use super::{Budget, Clients, Doors, Patience, Rest, RestPort, RestTotals, Services, answer, start};
+use super::{Interfaces, Patience, Rest, RestPort, RestTotals, Services, answer, start};
 use crate::http_server::Arrival;
 use crate::http_server::entrance_tests::{basic, closed, entrance, network};
+use crate::limits::{API_REQUEST_BYTES, API_SMALL_BODY_BYTES};
 use crate::supervisor::Lifecycle;
 
 /// Longer than anything here takes, and shorter than the port's own patience with those who are idle.
@@ -113,9 +115,9 @@ async fn a_request_from_another_machine_needs_a_login_whatever_the_node_behind_t
     for access in [None, Some(closed(&[("shop", Rights::default())]))] {
         let (is_closed, (entrance, _data)) = (access.is_some(), entrance(access));
         let (lifecycle, totals) = (Arc::new(Lifecycle::starting()), Arc::new(RestTotals::default()));
-        let budget = Budget::new(Patience::default(), Arc::clone(&totals));
-        let rest = Arc::new(Rest { entrance, lifecycle, clients: Clients::default(), budget, totals });
-        let doors = Doors { grpc: Services::new(&rest), rest };
+        let (_is_open, port) = tokio::sync::watch::channel(());
+        let rest = Arc::new(Rest::new(entrance, lifecycle, totals, Patience::default(), port));
+        let interfaces = Interfaces { grpc: Services::new(&rest), rest };
         for request in [
             "GET /v1/kv/default/k",
             "PUT /v1/kv/default/k",
@@ -127,11 +129,14 @@ async fn a_request_from_another_machine_needs_a_login_whatever_the_node_behind_t
         ] {
             let (method, path) = request.split_once(' ').expect("two words");
             let ask = async |(arrival, login): (Arrival, Option<&str>)| {
-                let head = Request::builder().method(method).uri(path).extension(arrival);
+                let head = Request::builder().version(Version::HTTP_2).method(method).uri(path).extension(arrival);
                 let head = login.iter().fold(head, |head, login| head.header(header::AUTHORIZATION, *login));
                 let kind = if path.starts_with("/v1/") { "application/json" } else { "application/grpc" };
                 let head = head.header(header::CONTENT_TYPE, kind);
-                let answer = answer(State(doors.clone()), head.body(Body::empty()).expect("a request")).await;
+                let answer = answer(State(interfaces.clone()), head.body(Body::empty()).expect("a request"));
+                let task_bytes = size_of_val(&answer);
+                assert!(task_bytes + 2 * API_SMALL_BODY_BYTES <= API_REQUEST_BYTES, "a task has {task_bytes} bytes");
+                let answer = answer.await;
                 match answer.headers().get("grpc-status").map(|code| Code::from_bytes(code.as_bytes())) {
                     Some(Code::Unauthenticated) => 401,
                     Some(Code::PermissionDenied) => 403,
@@ -147,4 +152,62 @@ async fn a_request_from_another_machine_needs_a_login_whatever_the_node_behind_t
             }
         }
     }
+}
+
+const DATA: u8 = 0;
+const SETTINGS: u8 = 4;
+const GO_AWAY: u8 = 7;
+const WINDOW_UPDATE: u8 = 8;
+
+fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
+    [&(payload.len() as u32).to_be_bytes()[1..], &[kind, flags], &stream.to_be_bytes(), payload].concat()
+}
+
+/// A whole health check. Its path is in the table of HPACK after the first one, as with real clients.
+fn health_check(stream: u32) -> Vec<u8> {
+    let indexed = |name: u8, value: &str| [&[0x40 | name, value.len() as u8], value.as_bytes()].concat();
+    let (path, kind) = (indexed(4, "/grpc.health.v1.Health/Check"), indexed(31, "application/grpc"));
+    let known = if stream == 1 { [indexed(1, "localhost"), path, kind].concat() } else { vec![0xc0, 0xbf, 0xbe] };
+    [frame(1, 4, stream, &[&[0x83, 0x86], &known[..]].concat()), frame(DATA, 1, stream, &[0; 5])].concat()
+}
+
+/// Sends `frames` on a new connection of HTTP/2. Returns kind, stream and payload of the port's frames.
+fn http2(server: SocketAddr, frames: &[u8]) -> impl Iterator<Item = (u8, u32, Vec<u8>)> + use<> {
+    let mut stream = TcpStream::connect(server).expect("the port is open");
+    stream.set_read_timeout(Some(SOON)).expect("a timeout can be set");
+    let preface = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
+    stream.write_all(&[preface, &frame(SETTINGS, 0, 0, &[])[..], frames].concat()).expect("it listens");
+    std::iter::from_fn(move || {
+        let mut head = [0; 9];
+        stream.read_exact(&mut head).ok()?;
+        let [a, b, c, kind, _, id @ ..] = head;
+        let mut payload = vec![0; u32::from_be_bytes([0, a, b, c]) as usize];
+        stream.read_exact(&mut payload).ok()?;
+        Some((kind, u32::from_be_bytes(id), payload))
+    })
+}
+
+#[test]
+fn a_burst_of_cancelled_calls_does_not_end_the_connection() {
+    let (_port, server, _) = open(Patience::default());
+    let cancelled = |stream| [health_check(stream), frame(3, 0, stream, &8u32.to_be_bytes())].concat();
+    let burst = (1..6000).step_by(2).flat_map(cancelled).chain(health_check(6001)).collect::<Vec<u8>>();
+    let last = http2(server, &burst).find(|(kind, stream, _)| *kind == GO_AWAY || (*kind, *stream) == (DATA, 6001));
+    assert!(matches!(last, Some((DATA, ..))), "{last:?}");
+}
+
+#[test]
+fn the_largest_value_fits_into_the_windows_of_http2() {
+    let (_port, server, _) = open(Patience::default());
+    let number = |bytes: &[u8]| u32::from_be_bytes(bytes.try_into().expect("four bytes")) as usize;
+    let (mut of_stream, mut of_connection) = (65_535, 65_535);
+    for (kind, _, payload) in http2(server, &health_check(1)).take_while(|(kind, ..)| *kind != DATA) {
+        match kind {
+            SETTINGS => payload.chunks(6).filter(|pair| pair[1] == 4).for_each(|pair| of_stream = number(&pair[2..])),
+            WINDOW_UPDATE => of_connection += number(&payload),
+            _ => {}
+        }
+    }
+    // A window is renewed when half of it is used.
+    assert!(2 * VALUE_BYTES_MAX < of_stream.min(of_connection), "{of_stream} and {of_connection}");
 }

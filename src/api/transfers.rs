@@ -1,8 +1,10 @@
 //! Transfers between the node and HTTP clients that hold memory.
 //!
-//! Slow transfers continue as long as there is memory. When another request needs some, the slow transfers that hold most are cancelled
-//! first.
+//! Slow transfers continue as long as there is memory. When another request needs some, the connections whose slow transfers hold most are
+//! closed first.
 
+use std::cmp::Reverse;
+use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -11,13 +13,22 @@ use rondo_protocol::ticket::Ticket;
 
 use crate::http_server::HangUp;
 
-/// All that are under way.
+/// A part of the port's memory: see [`budget`](super::budget).
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Pool {
+    Requests,
+    Values,
+    Reserve,
+}
+
+/// All that are in progress.
 #[derive(Clone, Default, Debug)]
 pub(super) struct Transfers(Arc<Mutex<Slab<Transfer>>>);
 
 #[derive(Debug)]
 struct Transfer {
     began: Instant,
+    pool: Pool,
     bytes: usize,
     client: HangUp,
 }
@@ -30,26 +41,34 @@ pub(super) struct UnderWay {
 }
 
 impl Transfers {
-    /// `client` begins to send or to take, with `bytes` in our hands.
-    pub(super) fn begin(&self, client: HangUp, bytes: usize) -> UnderWay {
-        let ticket = self.lock().insert(Transfer { began: Instant::now(), bytes, client });
+    /// `client` begins to send or to receive, and holds `bytes` of `pool` meanwhile.
+    pub(super) fn begin(&self, client: HangUp, pool: Pool, bytes: usize) -> UnderWay {
+        let ticket = self.lock().insert(Transfer { began: Instant::now(), pool, bytes, client });
         UnderWay { transfers: self.clone(), ticket }
     }
 
-    /// Hangs up on clients that have been at it for `slow_after`, until `bytes` are about to come free, and says on how many.
-    /// If that cannot be reached nobody has to go.
-    pub(super) fn make_room(&self, bytes: usize, slow_after: Duration) -> Option<u64> {
-        let mut transfers = self.lock();
-        let slow = transfers.iter_mut().filter(|(_, transfer)| slow_after <= transfer.began.elapsed());
-        let mut slow: Vec<(usize, Ticket)> = slow.map(|(ticket, transfer)| (transfer.bytes, ticket)).collect();
-        slow.sort_unstable_by_key(|&(bytes, _)| std::cmp::Reverse(bytes));
-        let mut free = 0;
-        let enough = slow.iter().position(|&(bytes_held, _)| {
-            free += bytes_held;
-            bytes <= free
+    /// Closes connections with transfers older than `slow_after` that hold `bytes` of `pool` together, and returns how many. If they hold
+    /// less, none is closed.
+    pub(super) fn evict(&self, pool: Pool, bytes: usize, slow_after: Duration) -> Option<u64> {
+        let (mut transfers, now) = (self.lock(), Instant::now());
+        let mut connections = HashMap::<usize, (usize, Vec<Ticket>)>::new();
+        for (ticket, transfer) in transfers.iter_mut() {
+            if transfer.pool == pool && slow_after <= now - transfer.began {
+                let (held, tickets) = connections.entry(transfer.client.connection()).or_default();
+                *held += transfer.bytes;
+                tickets.push(ticket);
+            }
+        }
+        let mut connections: Vec<_> = connections.into_values().collect();
+        connections.sort_unstable_by_key(|(held, _)| Reverse(*held));
+        let mut freed = 0;
+        let last = connections.iter().position(|(held, _)| {
+            freed += held;
+            bytes <= freed
         })?;
-        let gone = slow[..=enough].iter().filter_map(|&(_, ticket)| transfers.remove(ticket));
-        Some(gone.map(|transfer| transfer.client.now()).count() as u64)
+        let tickets = connections[..=last].iter().flat_map(|(_, tickets)| tickets);
+        tickets.filter_map(|ticket| transfers.remove(*ticket)).for_each(|transfer| transfer.client.now());
+        Some(last as u64 + 1)
     }
 
     fn lock(&self) -> MutexGuard<'_, Slab<Transfer>> {
@@ -58,7 +77,7 @@ impl Transfers {
 }
 
 impl UnderWay {
-    /// So many bytes more are in our hands.
+    /// It holds so many bytes more.
     pub(super) fn grow(&self, bytes: usize) {
         if let Some(transfer) = self.transfers.lock().get_mut(self.ticket) {
             transfer.bytes += bytes;
@@ -69,5 +88,22 @@ impl UnderWay {
 impl Drop for UnderWay {
     fn drop(&mut self) {
         self.transfers.lock().remove(self.ticket);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_connection_that_holds_most_is_closed_first() {
+        let (transfers, [crowded, single]) = (Transfers::default(), [(); 2].map(|()| HangUp::default()));
+        let _many = [(); 3].map(|()| transfers.begin(crowded.clone(), Pool::Values, 4));
+        let _others =
+            [(Pool::Values, 10), (Pool::Requests, 99)].map(|(pool, n)| transfers.begin(single.clone(), pool, n));
+        assert_eq!(transfers.evict(Pool::Values, 1, Duration::from_secs(3600)), None, "none is slow");
+        assert_eq!(transfers.evict(Pool::Values, 23, Duration::ZERO), None, "all together hold too little");
+        assert_eq!(transfers.evict(Pool::Values, 12, Duration::ZERO), Some(1));
+        assert!(transfers.lock().iter().all(|left| left.client.connection() == single.connection()));
     }
 }

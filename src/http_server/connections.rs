@@ -29,13 +29,17 @@ use rondo_protocol::ticket::Ticket;
 use rondo_shards::ServerCertificate;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
-use tokio::sync::{Notify, oneshot};
+use tokio::sync::{Notify, oneshot, watch};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 
+use super::traffic::{Metered, Traffic};
 use super::{Arrival, ListenerLimits};
-use crate::limits::{HTTP_ACCEPT_RETRY_AFTER, HTTP_ANSWER_TAKEN_WITHIN, HTTP2_STREAMS_MAX, HTTP2_WINDOW_BYTES};
+use crate::limits::{
+    HTTP_ACCEPT_RETRY_AFTER, HTTP_ANSWER_TAKEN_WITHIN, HTTP_STOP_GRACE, HTTP_STOP_PROGRESS_BYTES, HTTP2_CANCELLED_MAX,
+    HTTP2_SEND_BYTES, HTTP2_STREAMS_MAX,
+};
 
 /// The first byte of a TLS connection: the record type `handshake`. No HTTP request begins with it.
 const TLS_HANDSHAKE: u8 = 0x16;
@@ -74,9 +78,15 @@ impl HangUp {
     pub(crate) fn now(&self) {
         self.0.notify_one();
     }
+
+    /// The same for all requests of a connection, and different for each other connection that is open.
+    pub(crate) fn connection(&self) -> usize {
+        Arc::as_ptr(&self.0).addr()
+    }
 }
 
-/// Serves until `closing`, and returns when all requests are answered. `evicted` counts the evicted connections.
+/// Serves until `closing`, and returns when all requests are answered and their clients take no more. `evicted` counts the evicted
+/// connections.
 pub(crate) async fn serve(
     listeners: Vec<Listener>,
     routes: Router,
@@ -88,6 +98,7 @@ pub(crate) async fn serve(
     let (began, mut pending_connections) = (Instant::now(), PendingConnections::new(limits.pending_connections));
     let (mut serving, mut open) = (JoinSet::new(), HashMap::<Ticket, OpenConnection>::new());
     let mut closing = pin!(closing);
+    let (port_is_open, port) = watch::channel(());
     loop {
         let accepted = tokio::select! {
             accepted = accept(&listeners) => accepted,
@@ -119,14 +130,14 @@ pub(crate) async fn serve(
             evicted.fetch_add(1, Ordering::Relaxed);
         }
         let (eviction, is_evicted) = oneshot::channel();
-        let connection = serve_one(stream, routes.clone(), limits, Arc::clone(certificate), is_evicted);
+        let connection = serve_one(stream, routes.clone(), limits, Arc::clone(certificate), is_evicted, port.clone());
         let task = serving.spawn(async move {
             connection.await;
             pending
         });
         open.insert(pending, OpenConnection { task, _eviction: eviction });
     }
-    drop((listeners, open));
+    drop((listeners, open, port_is_open));
     while serving.join_next().await.is_some() {}
 }
 
@@ -222,19 +233,22 @@ fn http_of(limits: ListenerLimits) -> auto::Builder<TokioExecutor> {
         .timer(TokioTimer::new())
         .max_header_list_size(limits.head_bytes_max as u32)
         .max_concurrent_streams(HTTP2_STREAMS_MAX)
-        .initial_stream_window_size(HTTP2_WINDOW_BYTES)
-        .initial_connection_window_size(HTTP2_WINDOW_BYTES)
-        .max_send_buf_size(HTTP2_WINDOW_BYTES as usize);
+        .max_pending_accept_reset_streams(HTTP2_CANCELLED_MAX)
+        .initial_stream_window_size(limits.window_bytes)
+        .initial_connection_window_size(limits.window_bytes)
+        .max_send_buf_size(HTTP2_SEND_BYTES);
     http
 }
 
-/// Answers requests until the client closes the connection, the connection is evicted, or no request comes within the limit.
+/// Answers requests until the client closes the connection, the connection is evicted, or no request comes within the limit. The sender
+/// of `port` is dropped when the port closes.
 async fn serve_one(
     stream: Accepted,
     routes: Router,
     limits: ListenerLimits,
     certificate: Arc<ServerCertificate>,
     mut is_evicted: oneshot::Receiver<()>,
+    mut port: watch::Receiver<()>,
 ) {
     let opened = tokio::select! {
         opened = timeout(limits.head_within, stream.open(&certificate)) => opened,
@@ -256,11 +270,13 @@ async fn serve_one(
             answer.await
         }
     });
+    let traffic = Arc::<Traffic>::default();
+    let stream = Metered { stream, traffic: Arc::clone(&traffic) };
     let mut connection = pin!(http.serve_connection(TokioIo::new(stream), answer));
     let mut seen = 0;
     loop {
         tokio::select! {
-            _ = connection.as_mut() => return,
+            _ = poll_fn(|cx| traffic.poll_turn(connection.as_mut(), cx)) => return,
             () = hang_up.0.notified() => return,
             _ = &mut is_evicted => break,
             () = sleep(limits.head_within) => {
@@ -277,8 +293,25 @@ async fn serve_one(
         return;
     }
     connection.as_mut().graceful_shutdown();
+    let stalled_at_stop = async {
+        while port.changed().await.is_ok() {}
+        stalled(&requests, &traffic).await;
+    };
     tokio::select! {
-        _ = connection => {}
+        _ = poll_fn(|cx| traffic.poll_turn(connection.as_mut(), cx)) => {}
         () = hang_up.0.notified() => {}
+        () = stalled_at_stop => {}
+    }
+}
+
+/// Returns when a connection only waits for its client: no request is being worked on, and the client takes next to nothing.
+async fn stalled(requests: &Requests, traffic: &Traffic) {
+    let is_idle = || requests.under_way.load(Ordering::Relaxed) == 0;
+    loop {
+        let (was_idle, written) = (is_idle(), traffic.written());
+        sleep(HTTP_STOP_GRACE).await;
+        if was_idle && is_idle() && traffic.written() - written < HTTP_STOP_PROGRESS_BYTES {
+            return;
+        }
     }
 }

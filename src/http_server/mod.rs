@@ -8,6 +8,7 @@
 mod audit;
 mod connections;
 mod entrance;
+mod traffic;
 
 use std::io;
 use std::net::{IpAddr, TcpListener};
@@ -36,6 +37,8 @@ pub(crate) struct ListenerLimits {
     pub(crate) head_within: Duration,
     /// Longest head of a request, in bytes.
     pub(crate) head_bytes_max: usize,
+    /// Bytes of bodies that a connection of HTTP/2 may send before they are read.
+    pub(crate) window_bytes: u32,
 }
 
 /// The host names that requests may use, besides IP addresses and `localhost`.

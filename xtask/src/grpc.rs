@@ -1,4 +1,4 @@
-//! Makes the code of the gRPC services from `docs/spec/rondo.proto`. It is committed, so that a build of rondo needs no compiler for it.
+//! Makes the code of the gRPC messages from `docs/spec/rondo.proto`. It is committed, so that a build of rondo needs no compiler for it.
 
 use std::fs;
 use std::path::Path;
@@ -16,7 +16,12 @@ pub fn write() -> Result<(), String> {
 fn generate(directory: &Path) -> Result<(), Box<dyn std::error::Error>> {
     let described = protox::compile(["rondo.proto"], [SPEC])?;
     fs::write(directory.join("rondo.v1.bin"), described.encode_to_vec())?;
-    let code = tonic_prost_build::configure().build_client(false).build_transport(false).bytes(".").out_dir(directory);
+    let code = tonic_prost_build::configure()
+        .build_client(false)
+        .build_server(false)
+        .build_transport(false)
+        .bytes(".")
+        .out_dir(directory);
     Ok(code.compile_fds(described)?)
 }
 

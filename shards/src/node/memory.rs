@@ -21,8 +21,8 @@ use crate::node::control_group::{Limit, limit_files, own_groups, read_limit};
 const ENGINE_BYTES_BESIDE_CACHE: u64 = 64 << 20;
 /// An executor with its rings, read buffers and counters, in bytes.
 const SHARD_BYTES: u64 = 16 << 20;
-/// Data in transit between HTTP clients and the shards, in bytes. The HTTP server enforces it.
-pub const HTTP_BYTES_MAX: usize = 32 << 20;
+/// REST and gRPC requests in progress with their bodies and answers, in bytes. The HTTP server enforces it.
+pub const HTTP_BYTES_MAX: usize = 64 << 20;
 /// The program, its HTTP threads, the interpreter of scripts, and what the allocator retains, in bytes.
 const PROCESS_BYTES: u64 = (48 << 20) + (HTTP_BYTES_MAX + INTERPRETER_BYTES_MAX) as u64;
 

@@ -10,11 +10,11 @@ use tonic_health::pb::health_server::{Health, HealthServer};
 use tonic_health::pb::{HealthCheckRequest, HealthCheckResponse};
 
 use crate::admin::is_ready;
+use crate::api::{Problem, Rest};
 use crate::limits::GRPC_HEALTH_INTERVAL;
-use crate::supervisor::Lifecycle;
 
 /// The same as `/health/ready` of the admin port.
-pub(super) struct HealthOfNode(pub(super) Arc<Lifecycle>);
+pub(super) struct HealthOfNode(pub(super) Arc<Rest>);
 
 impl HealthOfNode {
     pub(super) fn server(self) -> HealthServer<HealthOfNode> {
@@ -22,11 +22,12 @@ impl HealthOfNode {
     }
 }
 
-fn status_of(lifecycle: &Lifecycle) -> ServingStatus {
-    if lifecycle.look(is_ready) { ServingStatus::Serving } else { ServingStatus::NotServing }
+fn status_of(rest: &Rest) -> ServingStatus {
+    let is_serving = !rest.is_stopping() && rest.lifecycle.look(is_ready);
+    if is_serving { ServingStatus::Serving } else { ServingStatus::NotServing }
 }
 
-fn told(status: ServingStatus) -> HealthCheckResponse {
+fn response_of(status: ServingStatus) -> HealthCheckResponse {
     HealthCheckResponse { status: status.into() }
 }
 
@@ -34,27 +35,29 @@ fn told(status: ServingStatus) -> HealthCheckResponse {
 impl Health for HealthOfNode {
     async fn check(&self, request: Request<HealthCheckRequest>) -> Result<Response<HealthCheckResponse>, Status> {
         match request.get_ref().service.as_str() {
-            "" | "rondo.v1.KV" => Ok(Response::new(told(status_of(&self.0)))),
+            "" | "rondo.v1.KV" => Ok(Response::new(response_of(status_of(&self.0)))),
             other => Err(Status::not_found(format!("there is no service {other}; ask for rondo.v1.KV, or for none"))),
         }
     }
 
     type WatchStream = Pin<Box<dyn Stream<Item = Result<HealthCheckResponse, Status>> + Send>>;
 
-    /// Tells the present status at once, and then each change.
+    /// Sends the current status at once, and then each change. When the node stops, it sends that and ends.
     async fn watch(&self, request: Request<HealthCheckRequest>) -> Result<Response<Self::WatchStream>, Status> {
         let is_known = matches!(request.get_ref().service.as_str(), "" | "rondo.v1.KV");
-        let lifecycle = Arc::clone(&self.0);
-        let changes = stream::unfold(None, move |last| {
-            let lifecycle = Arc::clone(&lifecycle);
-            async move {
-                loop {
-                    let status = if is_known { status_of(&lifecycle) } else { ServingStatus::ServiceUnknown };
-                    if last != Some(status) {
-                        return Some((Ok(told(status)), Some(status)));
-                    }
-                    tokio::time::sleep(GRPC_HEALTH_INTERVAL).await;
+        let changes = stream::unfold(Some((Arc::clone(&self.0), None)), move |state| async move {
+            let (rest, last) = state?;
+            loop {
+                let is_stopping = rest.is_stopping();
+                let status = if is_known { status_of(&rest) } else { ServingStatus::ServiceUnknown };
+                if last != Some(status) {
+                    return Some((Ok(response_of(status)), Some((rest, Some(status)))));
                 }
+                if is_stopping {
+                    return Some((Err(Problem::stopping().into()), None));
+                }
+                // Either way the status is read again.
+                let _ = tokio::time::timeout(GRPC_HEALTH_INTERVAL, rest.stopping()).await;
             }
         });
         Ok(Response::new(Box::pin(changes)))

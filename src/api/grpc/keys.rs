@@ -1,150 +1,128 @@
-//! The service for keys and values. Each method is a batch of one operation.
+//! The service for keys and values.
 
 use std::sync::Arc;
 
+use axum::http::StatusCode;
 use axum::http::request::Parts;
-use rondo_client::{Changed, Client, Error, Outcome, Refusal};
-use tokio::time::Instant;
-use tonic::{Request, Response, Status};
+use axum::response::Response;
+use bytes::Bytes;
+use prost::Message;
+use rondo_client::{Changed, Client, Outcome};
+use tonic::Status;
 
-use super::list::{Pages, list};
-use super::messages::answer::Answer as Told;
-use super::messages::kv_server::Kv;
+use super::framing::{self, PREFIX_BYTES};
+use super::list::list;
+use super::messages::answer::Answer as Reply;
 use super::messages::operation::Op;
-use super::messages::{
-    AddReply, AddRequest, Answer, BatchReply, BatchRequest, DeleteRequest, Failure, GetReply, GetRequest, KeysRequest,
-    PutRequest, Receipt, WriteReply,
-};
-use super::status::timeout_of;
+use super::messages::{AddReply, Answer, BatchReply, BatchRequest, Failure, GetReply, Receipt, WriteReply};
+use super::status::{forbid_retries, timeout_of};
 use super::steps::{Step, groups};
-use crate::api::{Problem, Rest};
+use crate::api::budget::Reservation;
+use crate::api::execution::{BatchAnswer, Execution, OperationResult, raw_size};
+use crate::api::outgoing::body_of;
+use crate::api::{Incoming, Problem, Rest};
 use crate::cli::text::unix_millis_of;
-use crate::limits::{REST_BATCH_ANSWER_BYTES, REST_BATCH_OPERATIONS_MAX, REST_BATCH_READS_AT_ONCE};
+use crate::limits::{API_OPERATION_BYTES, GRPC_MESSAGE_BYTES_MAX, REST_BATCH_OPERATIONS_MAX};
 
-pub(super) struct Keys(pub(super) Arc<Rest>);
-
-#[tonic::async_trait]
-impl Kv for Keys {
-    async fn get(&self, request: Request<GetRequest>) -> Result<Response<GetReply>, Status> {
-        match self.perform_one(request, Op::Get).await? {
-            Told::Get(found) => Ok(Response::new(found)),
-            _ => Err(wrong_kind()),
-        }
-    }
-
-    async fn put(&self, request: Request<PutRequest>) -> Result<Response<WriteReply>, Status> {
-        match self.perform_one(request, Op::Put).await? {
-            Told::Written(written) => Ok(Response::new(written)),
-            _ => Err(wrong_kind()),
-        }
-    }
-
-    async fn delete(&self, request: Request<DeleteRequest>) -> Result<Response<WriteReply>, Status> {
-        match self.perform_one(request, Op::Delete).await? {
-            Told::Written(written) => Ok(Response::new(written)),
-            _ => Err(wrong_kind()),
-        }
-    }
-
-    async fn add(&self, request: Request<AddRequest>) -> Result<Response<AddReply>, Status> {
-        match self.perform_one(request, Op::Add).await? {
-            Told::Added(added) => Ok(Response::new(added)),
-            _ => Err(wrong_kind()),
-        }
-    }
-
-    async fn batch(&self, request: Request<BatchRequest>) -> Result<Response<BatchReply>, Status> {
-        let head = head_of(&request)?;
-        let operations = request.into_inner().operations;
-        let count = operations.len();
-        if REST_BATCH_OPERATIONS_MAX < count {
-            let detail = format!("a batch has at most {REST_BATCH_OPERATIONS_MAX} operations, this one has {count}");
-            return Err(Status::invalid_argument(detail));
-        }
-        let operations = operations.into_iter().enumerate().map(|(index, operation)| {
-            operation.op.ok_or_else(|| Status::invalid_argument(format!("operations[{index}] has no operation")))
-        });
-        let results = self.perform(&head, operations.collect::<Result<_, Status>>()?).await?;
-        let answer = |result: Result<Told, Problem>| Answer { answer: Some(result.unwrap_or_else(failure)) };
-        Ok(Response::new(BatchReply { answers: results.into_iter().map(answer).collect() }))
-    }
-
-    type KeysStream = Pages;
-
-    async fn keys(&self, request: Request<KeysRequest>) -> Result<Response<Pages>, Status> {
-        let head = head_of(&request)?;
-        Ok(Response::new(list(Arc::clone(&self.0), head, request.into_inner()).await?))
-    }
+/// A [`BatchRequest`] whose operations are only counted, which takes no memory.
+#[derive(Message)]
+struct BatchOutline {
+    #[prost(message, repeated, tag = "1")]
+    operations: Vec<()>,
 }
 
-impl Keys {
-    async fn perform_one<R>(&self, request: Request<R>, op: impl FnOnce(R) -> Op) -> Result<Told, Status> {
-        let head = head_of(&request)?;
-        let result = self.perform(&head, vec![op(request.into_inner())]).await?.pop();
-        Ok(result.ok_or_else(wrong_kind)??)
-    }
-
-    /// The results stand in the order of the operations.
-    async fn perform(&self, head: &Parts, operations: Vec<Op>) -> Result<Vec<Result<Told, Problem>>, Problem> {
-        let rest = &self.0;
-        let until = Instant::now() + timeout_of(&head.headers)?;
-        let client = rest.client(head).await?;
-        let steps = operations.into_iter().map(|op| Step::of(op, &client)).collect::<Result<Vec<_>, Problem>>()?;
-        let (mut results, mut found_bytes) = (Vec::with_capacity(steps.len()), 0);
-        for group in groups(&steps) {
-            let is_read = group[0].is_read();
-            let at_once = if is_read { REST_BATCH_READS_AT_ONCE } else { group.len() };
-            for steps in group.chunks(at_once) {
-                let left = until.saturating_duration_since(Instant::now());
-                let none = |error| vec![Err(error); steps.len()];
-                let outcomes = if left.is_zero() {
-                    none(Error::NotSent)
-                } else if is_read && REST_BATCH_ANSWER_BYTES <= found_bytes {
-                    none(Error::Refused { refusal: Refusal::ReplyFull, retry_after: None })
-                } else {
-                    let operations = steps.iter().map(|step| step.operation.clone()).collect();
-                    client.batch(operations, &steps[0].options.clone().timeout(left)).await
-                };
-                for (step, outcome) in steps.iter().zip(outcomes) {
-                    if let Ok(Outcome::Get(found)) = &outcome {
-                        found_bytes += found.values.iter().map(|value| value.len()).sum::<usize>();
-                    }
-                    let result = outcome.map_err(|error| step.problem(&error)).and_then(|outcome| {
-                        let is_add = step.is_add();
-                        told(&client, outcome, is_add)
-                    });
-                    results.push(result.map_err(|problem| rest.explain(problem, head, step.right())));
-                }
-            }
+pub(super) async fn serve(rest: &Arc<Rest>, method: &str, head: &Parts, body: Incoming) -> Result<Response, Problem> {
+    let receive = || framing::receive(rest, head, body, GRPC_MESSAGE_BYTES_MAX);
+    let decode: fn(&Bytes) -> Result<Op, Problem> = match method {
+        "Get" => |message| framing::decode(message).map(Op::Get),
+        "Put" => |message| framing::decode(message).map(Op::Put),
+        "Delete" => |message| framing::decode(message).map(Op::Delete),
+        "Add" => |message| framing::decode(message).map(Op::Add),
+        "Batch" => return batch(rest, head, &receive().await?).await,
+        "Keys" => return list(rest, head, receive().await?).await,
+        _ => return Err(Problem::unimplemented("rondo.v1.KV has no such method")),
+    };
+    let message = receive().await?;
+    let mut execution = begin(rest, head).await?;
+    let step = Step::of(decode(&message)?, &execution.client)?;
+    let result = execution.run_one(step.operation.clone(), &step.options, raw_size).await;
+    let reply = match reply_to(&step, result, &execution.client, rest, head) {
+        Ok(Reply::Get(found)) => framing::encode(&found),
+        Ok(Reply::Written(written)) => framing::encode(&written),
+        Ok(Reply::Added(added)) => framing::encode(&added),
+        Ok(Reply::Failure(_)) => return Err(Problem::wrong_kind()),
+        Err(problem) if step.is_add() && problem.changed == Changed::Perhaps => {
+            return Ok(forbid_retries(problem.into()).into_http());
         }
-        Ok(results)
+        Err(problem) => return Err(problem),
+    };
+    Ok(success(head, execution.space, vec![reply]))
+}
+
+async fn batch(rest: &Rest, head: &Parts, message: &Bytes) -> Result<Response, Problem> {
+    let count = framing::decode::<BatchOutline>(message)?.operations.len();
+    if REST_BATCH_OPERATIONS_MAX < count {
+        let detail = format!("a batch has at most {REST_BATCH_OPERATIONS_MAX} operations, this one has {count}");
+        return Err(Problem::bad_request(detail));
     }
+    let mut execution = begin(rest, head).await?;
+    execution.space.add(count * API_OPERATION_BYTES, execution.until).await?;
+    let client = execution.client.clone();
+    let operations = framing::decode::<BatchRequest>(message)?.operations.into_iter().enumerate();
+    let steps = operations.map(|(index, operation)| {
+        let missing = || Problem::bad_request(format!("operations[{index}] has no operation"));
+        Step::of(operation.op.ok_or_else(missing)?, &client)
+    });
+    let steps = steps.collect::<Result<Vec<Step>, Problem>>()?;
+    let mut answer = BatchAnswer::new(count, &[0; PREFIX_BYTES], raw_size);
+    for group in groups(&steps) {
+        let operations: Vec<_> = group.iter().map(|step| step.operation.clone()).collect();
+        // Encoded messages that follow each other decode as one, with the elements of all their lists.
+        let encode = |index: usize, result| {
+            let reply = reply_to(&group[index], result, &client, rest, head).unwrap_or_else(failure);
+            BatchReply { answers: vec![Answer { answer: Some(reply) }] }.encode_to_vec()
+        };
+        execution.run_group(&operations, &group[0].options, &mut answer, encode).await;
+    }
+    answer.set_beginning(&framing::prefix(answer.bytes() - PREFIX_BYTES));
+    Ok(success(head, execution.space, answer.into_pieces()))
 }
 
-/// The head of the HTTP request: who asks, and how long he waits.
-fn head_of<T>(request: &Request<T>) -> Result<Arc<Parts>, Status> {
-    request.extensions().get().cloned().ok_or_else(|| Status::internal("the request has lost its head"))
+async fn begin(rest: &Rest, head: &Parts) -> Result<Execution, Problem> {
+    let timeout = timeout_of(&head.headers)?;
+    Ok(Execution::new(rest.client(head).await?, &rest.budget, timeout))
 }
 
-fn wrong_kind() -> Status {
-    Status::internal("the node has given an answer to something else")
+fn success(head: &Parts, space: Reservation, pieces: Vec<Bytes>) -> Response {
+    framing::response(body_of(head, space, pieces, Some(framing::trailers(&Status::ok("")))))
 }
 
-fn failure(problem: Problem) -> Told {
+fn reply_to(
+    step: &Step,
+    result: OperationResult,
+    client: &Client,
+    rest: &Rest,
+    head: &Parts,
+) -> Result<Reply, Problem> {
+    let outcome = result.map_err(|error| rest.explain(step.problem(&error), head, step.right()))?;
+    reply_of(client, outcome, step.is_add())
+}
+
+fn failure(problem: Problem) -> Reply {
     let (code, perhaps_changed) = (problem.code() as u32, problem.changed == Changed::Perhaps);
-    Told::Failure(Failure { code, message: problem.detail, perhaps_changed })
+    Reply::Failure(Failure { code, message: problem.detail, perhaps_changed })
 }
 
-fn told(client: &Client, outcome: Outcome, is_add: bool) -> Result<Told, Problem> {
+fn reply_of(client: &Client, outcome: Outcome, is_add: bool) -> Result<Reply, Problem> {
     let receipt = Some(receipt_of(client, outcome.receipt()));
     Ok(match outcome {
-        Outcome::Get(found) => Told::Get(GetReply {
+        Outcome::Get(found) => Reply::Get(GetReply {
             values: found.values,
             context: found.context.as_bytes().to_vec().into(),
             expires_at_ms: found.expires_at.map_or(0, unix_millis_of),
             receipt,
         }),
-        Outcome::Written(written) => Told::Written(WriteReply {
+        Outcome::Written(written) => Reply::Written(WriteReply {
             done: true,
             context: written.context.as_bytes().to_vec().into(),
             found: None,
@@ -155,9 +133,11 @@ fn told(client: &Client, outcome: Outcome, is_add: bool) -> Result<Told, Problem
             let sum = change.value.as_ref().filter(|_| change.is_made);
             let sum = sum.and_then(|digits| std::str::from_utf8(digits).ok()?.parse().ok());
             let context = change.context.as_bytes().to_vec().into();
-            Told::Added(AddReply { sum: sum.ok_or_else(|| Problem::conflict(change.context))?, context, receipt })
+            let detail = "the key holds no number, or the sum would not fit into 64 bits";
+            let sum = sum.ok_or_else(|| Problem::bad(StatusCode::PRECONDITION_FAILED, "conflict", detail))?;
+            Reply::Added(AddReply { sum, context, receipt })
         }
-        Outcome::Change(change) => Told::Written(WriteReply {
+        Outcome::Change(change) => Reply::Written(WriteReply {
             done: change.is_made,
             context: change.context.as_bytes().to_vec().into(),
             found: change.value.filter(|_| !change.is_made),

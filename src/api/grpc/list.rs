@@ -1,68 +1,92 @@
 //! The keys of a keyspace, page by page.
 
-use std::pin::Pin;
+use std::convert::Infallible;
 use std::sync::Arc;
 
+use axum::body::Body;
 use axum::http::request::Parts;
-use futures_lite::{Stream, stream};
-use rondo_client::{Client, Error, KeysWanted, Options};
+use axum::response::Response;
+use bytes::Bytes;
+use futures_lite::{StreamExt, stream};
+use http_body_util::StreamBody;
+use hyper::body::Frame;
+use rondo_client::{BadInput, Client, Error, Keys, KeysWanted, Options};
 use rondo_protocol::access::Action as Right;
-use tokio::sync::OwnedSemaphorePermit;
+use rondo_protocol::limits::{KEY_BYTES_MAX, REQUEST_TIMEOUT_DEFAULT};
 use tokio::time::Instant;
 use tonic::Status;
 
+use super::framing;
 use super::messages::{KeysReply, KeysRequest};
 use super::status::timeout_of;
+use super::steps::keyspace_of;
+use crate::api::execution::Execution;
+use crate::api::outgoing::piece_of;
 use crate::api::{Problem, Rest};
 
-pub(super) type Pages = Pin<Box<dyn Stream<Item = Result<KeysReply, Status>> + Send>>;
-
-/// A list that is under way.
+/// A list in progress.
 struct Listing {
     rest: Arc<Rest>,
-    head: Arc<Parts>,
+    head: Parts,
     client: Client,
     keyspace: String,
     /// The end of the whole call, if its client has set one.
     until: Option<Instant>,
     /// The next page; `None` after the last one.
     wanted: Option<KeysWanted>,
-    /// Room for the page that is on its way.
-    _room: Option<OwnedSemaphorePermit>,
 }
 
-pub(super) async fn list(rest: Arc<Rest>, head: Arc<Parts>, request: KeysRequest) -> Result<Pages, Problem> {
-    let KeysRequest { keyspace, prefix, cursor } = request;
+pub(super) async fn list(rest: &Arc<Rest>, head: &Parts, message: Bytes) -> Result<Response, Problem> {
+    let (keyspace, wanted) = decode(message)?;
+    let has_end = head.headers.contains_key("grpc-timeout");
+    let until = has_end.then(|| timeout_of(&head.headers)).transpose()?.map(|time| Instant::now() + time);
+    let client = rest.client(head).await?;
+    let mut listing =
+        Box::new(Listing { rest: Arc::clone(rest), head: head.clone(), client, keyspace, until, wanted: None });
+    // Before the headers, because clients retry only calls that fail without them.
+    let first = listing.page(wanted).await?;
+    let others = stream::unfold(Some(listing), |listing| async move {
+        let mut listing = listing?;
+        let status = match listing.wanted.take() {
+            None => Status::ok(""),
+            Some(_) if listing.rest.is_stopping() => Problem::stopping().into(),
+            Some(wanted) => match listing.page(wanted).await {
+                Ok(page) => return Some((Frame::data(page), Some(listing))),
+                Err(problem) => problem.into(),
+            },
+        };
+        Some((Frame::trailers(framing::trailers(&status)), None))
+    });
+    let frames = stream::once(Frame::data(first)).chain(others).map(Ok::<_, Infallible>);
+    Ok(framing::response(Body::new(StreamBody::new(frames))))
+}
+
+/// The keyspace, and the first page. Nothing longer than a key is kept of the message.
+fn decode(message: Bytes) -> Result<(String, KeysWanted), Problem> {
+    let KeysRequest { keyspace, prefix, cursor } = framing::decode(&message)?;
+    if KEY_BYTES_MAX < prefix.len() {
+        return Err(Problem::of_read(&Error::BadInput(BadInput::Key { bytes: prefix.len() })));
+    }
     let mut wanted = KeysWanted::new().prefix(prefix);
     if !cursor.is_empty() {
         wanted = wanted.cursor(cursor.parse().map_err(|error| Problem::bad_request(format!("cursor: {error}")))?);
     }
-    let keyspace = if keyspace.is_empty() { "default".to_owned() } else { keyspace };
-    let has_end = head.headers.contains_key("grpc-timeout");
-    let until = has_end.then(|| timeout_of(&head.headers)).transpose()?.map(|time| Instant::now() + time);
-    let client = rest.client(&head).await?;
-    let listing = Listing { rest, head, client, keyspace, until, wanted: Some(wanted), _room: None };
-    Ok(Box::pin(stream::unfold(listing, async |mut listing| {
-        let wanted = listing.wanted.take()?;
-        let page = listing.page(wanted).await.map_err(Status::from);
-        Some((page, listing))
-    })))
+    Ok((keyspace_of(keyspace)?, wanted))
 }
 
 impl Listing {
-    async fn page(&mut self, wanted: KeysWanted) -> Result<KeysReply, Problem> {
-        let mut options = Options::new().keyspace(&self.keyspace);
-        if let Some(until) = self.until {
-            let left = until.checked_duration_since(Instant::now()).filter(|left| !left.is_zero());
-            options = options.timeout(left.ok_or_else(|| Problem::of_read(&Error::NotSent))?);
-        }
-        let page = self.client.keys(&wanted, &options).await.map_err(|error| {
-            let problem = Problem::of_read(&error);
-            self.rest.explain(problem, &self.head, Right::Read(self.keyspace.as_bytes()))
-        })?;
-        self._room = Some(self.rest.budget.room(page.keys.iter().map(|key| key.len()).sum()).await?);
-        let cursor = page.next.map(|next| next.to_string()).unwrap_or_default();
-        self.wanted = page.next.map(|next| wanted.cursor(next));
-        Ok(KeysReply { keys: page.keys, cursor })
+    /// One encoded page, which counts until it is sent.
+    async fn page(&mut self, wanted: KeysWanted) -> Result<Bytes, Problem> {
+        let until = self.until.unwrap_or_else(|| Instant::now() + REQUEST_TIMEOUT_DEFAULT);
+        let mut execution = Execution { client: self.client.clone(), space: self.rest.budget.reservation(), until };
+        let encode = |Keys { keys, next, .. }| {
+            let cursor = next.map(|next| next.to_string()).unwrap_or_default();
+            (framing::encode(&KeysReply { keys, cursor }), next)
+        };
+        let page = execution.list(&wanted, &Options::new().keyspace(&self.keyspace), encode).await;
+        let right = Right::Read(self.keyspace.as_bytes());
+        let (page, next) = page.map_err(|error| self.rest.explain(Problem::of_read(&error), &self.head, right))?;
+        self.wanted = next.map(|next| wanted.cursor(next));
+        Ok(piece_of(&self.head, execution.space, page))
     }
 }

@@ -1,12 +1,17 @@
 //! gRPC on the port of REST: keys and values, health, and reflection.
 //!
-//! head ──admission──► whole message, within the memory limit ──► service ──► whole answer, which counts until it is sent
+//! head ──admission──► whole message, within the memory limit ──► service ──► answer, which counts until it is sent
+//!
+//! Health and reflection are services of `tonic`. The service for keys decodes and encodes its messages itself, with `prost`: a generated
+//! server would copy each message, and decode all operations of a batch before they can be counted.
 //!
 //! `docs/spec/rondo.proto` says what the messages mean. `cargo xtask grpc` makes their code.
 
+mod framing;
 mod health;
 mod keys;
 mod list;
+mod reflection;
 mod status;
 mod steps;
 
@@ -15,30 +20,29 @@ use std::sync::Arc;
 use axum::Router;
 use axum::body::Body;
 use axum::http::request::Parts;
-use axum::http::{HeaderMap, Request, header};
+use axum::http::{HeaderMap, Method, Request, StatusCode, Version, header};
 use axum::response::Response;
-use http_body_util::BodyExt;
 use hyper::service::Service;
 use hyper_util::service::TowerToHyperService;
 use tonic::{Code, Status};
 
+use super::outgoing::counted;
 use super::{Incoming, Problem, Rest};
-use crate::limits::{GRPC_MESSAGE_BYTES_MAX, GRPC_WRITE_REPLY_BYTES, REST_BATCH_ANSWER_BYTES};
+use crate::limits::{GRPC_NAME_MESSAGE_BYTES_MAX, GRPC_REFLECTION_BYTES_MAX, GRPC_STREAM_BYTES};
 use health::HealthOfNode;
-use keys::Keys;
 
-#[expect(clippy::allow_attributes, clippy::allow_attributes_without_reason, reason = "`cargo xtask grpc` makes it")]
 mod messages {
     include!("generated/rondo.v1.rs");
 }
 
 const DESCRIPTION: &[u8] = include_bytes!("generated/rondo.v1.bin");
 const KEYS: &str = "/rondo.v1.KV/";
-const HEALTH: &str = "/grpc.health.v1.Health/";
-/// A compression flag and a length precede each message.
-const MESSAGE_HEAD_BYTES: usize = 5;
+const HEALTH_CHECK: &str = "/grpc.health.v1.Health/Check";
+const HEALTH_WATCH: &str = "/grpc.health.v1.Health/Watch";
+const REFLECTION: &str = "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo";
+const REFLECTION_ALPHA: &str = "/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo";
 
-/// The services of the port.
+/// The services of `tonic`.
 #[derive(Clone, Debug)]
 pub(super) struct Services(TowerToHyperService<Router>);
 
@@ -50,87 +54,104 @@ impl Services {
                 .register_encoded_file_descriptor_set(DESCRIPTION)
                 .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
         };
-        let keys = messages::kv_server::KvServer::new(Keys(Arc::clone(rest)))
-            .max_decoding_message_size(GRPC_MESSAGE_BYTES_MAX)
-            .max_encoding_message_size(usize::MAX);
-        let health = HealthOfNode(Arc::clone(&rest.lifecycle));
+        let reflection = describe().build_v1().expect("the descriptions are valid");
+        let alpha = describe().build_v1alpha().expect("the descriptions are valid");
         let router = Router::new()
-            .route_service("/rondo.v1.KV/{method}", keys)
-            .route_service("/grpc.health.v1.Health/{method}", health.server())
-            .route_service(
-                "/grpc.reflection.v1.ServerReflection/{method}",
-                describe().build_v1().expect("the descriptions are valid"),
-            )
-            .route_service(
-                "/grpc.reflection.v1alpha.ServerReflection/{method}",
-                describe().build_v1alpha().expect("the descriptions are valid"),
-            )
-            .fallback(async || Status::unimplemented("there is no such service here").into_http::<Body>());
+            .route_service("/grpc.health.v1.Health/{method}", HealthOfNode(Arc::clone(rest)).server())
+            .route_service(REFLECTION, reflection.max_decoding_message_size(GRPC_NAME_MESSAGE_BYTES_MAX))
+            .route_service(REFLECTION_ALPHA, alpha.max_decoding_message_size(GRPC_NAME_MESSAGE_BYTES_MAX));
         Services(TowerToHyperService::new(router))
     }
 
-    pub(super) async fn serve(&self, rest: &Rest, mut head: Parts, body: Body) -> Response {
-        let path = head.uri.path();
-        // Probes are public, and have no login.
-        let (is_probe, is_for_keys) = (path.starts_with(HEALTH), path.starts_with(KEYS));
-        let answer = match if is_probe { Ok(()) } else { rest.admit(&mut head) } {
-            Ok(()) if is_for_keys => self.serve_keys(rest, head, body).await,
-            Ok(()) => Ok(self.call(Request::from_parts(head, body)).await),
+    /// Answers a call. `admitted` says whether there is memory for it.
+    pub(super) async fn serve(
+        &self,
+        rest: &Arc<Rest>,
+        admitted: Result<(), Problem>,
+        head: &mut Parts,
+        mut body: Incoming,
+    ) -> Response {
+        if let Some((status, detail)) = refusal_of(head) {
+            if head.version < Version::HTTP_2 {
+                body.discard(&head.headers).await;
+            }
+            let mut answer = Status::from(Problem::unimplemented(detail)).into_http();
+            *answer.status_mut() = status;
+            rest.totals.count(status);
+            return answer;
+        }
+        let answer = match admitted {
+            Ok(()) => self.route(rest, head, body).await,
             Err(problem) => Err(problem),
         };
         let answer = answer.unwrap_or_else(|problem| Status::from(problem).into_http());
-        let told = code_in(answer.headers());
-        told.iter().for_each(|code| rest.totals.count(status::as_http(*code)));
+        // An error without messages has its status in the headers. Probes that succeed are not counted.
+        let code = answer.headers().get(Status::GRPC_STATUS).map(|code| Code::from_bytes(code.as_bytes()));
+        if let Some(code) = code.or(head.uri.path().starts_with(KEYS).then_some(Code::Ok)) {
+            rest.totals.count(status::as_http(code));
+        }
         answer
     }
 
-    /// Calls a method that takes one message and returns one.
-    async fn serve_keys(&self, rest: &Rest, head: Parts, body: Body) -> Result<Response, Problem> {
-        let is_list = head.uri.path().ends_with("/Keys");
-        // What is written cannot be refused afterwards for want of room.
-        let reserved = match &head.uri.path()[KEYS.len()..] {
-            "Get" => 0,
-            "Batch" => REST_BATCH_ANSWER_BYTES,
-            _ => GRPC_WRITE_REPLY_BYTES,
-        };
-        let mut body = Incoming::new(body);
-        let message = rest.budget.read(&head, &mut body, GRPC_MESSAGE_BYTES_MAX + MESSAGE_HEAD_BYTES).await?;
-        let mut room = rest.budget.room(reserved).await?;
-        let about = head.clone();
-        let mut request = Request::from_parts(head, Body::from(message));
-        request.extensions_mut().insert(Arc::new(about.clone()));
-        let answer = self.call(request).await;
-        if is_list {
-            // Its pages have room of their own.
-            return Ok(answer);
+    async fn route(&self, rest: &Arc<Rest>, head: &mut Parts, body: Incoming) -> Result<Response, Problem> {
+        // Probes are public, and have no login.
+        if !head.uri.path().starts_with("/grpc.health.v1.Health/") {
+            rest.admit(head)?;
         }
-        let (answer, body) = answer.into_parts();
-        let whole = body.collect().await.map_err(|error| Problem::bad_request(error.to_string()))?;
-        // An error has neither: its status stands in the headers.
-        let Some(trailers) = whole.trailers().cloned() else { return Ok(Response::from_parts(answer, Body::empty())) };
-        let bytes = whole.to_bytes();
-        code_in(&trailers).iter().for_each(|code| rest.totals.count(status::as_http(*code)));
-        if reserved < bytes.len() {
-            room.merge(rest.budget.room(bytes.len() - reserved).await?);
+        let head = &*head;
+        match head.uri.path() {
+            path @ (HEALTH_CHECK | HEALTH_WATCH) => {
+                let message = Body::from(framing::receive(rest, head, body, GRPC_NAME_MESSAGE_BYTES_MAX).await?);
+                match path {
+                    HEALTH_CHECK => Ok(self.call(head, message).await),
+                    _ => self.open_stream(rest, head, message, GRPC_STREAM_BYTES).await,
+                }
+            }
+            REFLECTION | REFLECTION_ALPHA => {
+                // Its questions wait in a queue, and its answers have up to the size of the descriptions.
+                let bytes = GRPC_REFLECTION_BYTES_MAX + 3 * (GRPC_STREAM_BYTES + DESCRIPTION.len());
+                self.open_stream(rest, head, reflection::questions(rest, body), bytes).await
+            }
+            path => match path.strip_prefix(KEYS) {
+                Some(method) => keys::serve(rest, method, head, body).await,
+                None => Err(Problem::unimplemented("there is no such service or method here")),
+            },
         }
-        let body = rest.budget.answer_in(room, &about, bytes);
-        let body = body.with_trailers(async move { Some(Ok(trailers)) });
-        Ok(Response::from_parts(answer, Body::new(body)))
     }
 
-    async fn call(&self, request: Request<Body>) -> Response {
+    /// Calls a method that stays open as long as its client wants, and holds `bytes` meanwhile.
+    async fn open_stream(&self, rest: &Rest, head: &Parts, body: Body, bytes: usize) -> Result<Response, Problem> {
+        let mut space = rest.budget.reservation();
+        // It must not take the reserve, which it would never return.
+        space.add_shared(bytes).await?;
+        let answer = self.call(head, body).await;
+        Ok(answer.map(|body| counted(body, space.hold_for_client(head, bytes))))
+    }
+
+    async fn call(&self, head: &Parts, body: Body) -> Response {
+        let mut request = Request::new(body);
+        (*request.method_mut(), *request.uri_mut()) = (Method::POST, head.uri.clone());
         let Ok(answer) = self.0.call(request).await;
         answer
     }
 }
 
-/// True for requests that speak gRPC.
+/// True for requests that speak gRPC or one of its variants.
 pub(super) fn is_for_grpc(headers: &HeaderMap) -> bool {
     let kind = headers.get(header::CONTENT_TYPE);
     kind.is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"))
 }
 
-/// The status of an answer. It stands in the headers if there is no message, else in the trailers.
-fn code_in(headers: &HeaderMap) -> Option<Code> {
-    headers.get(Status::GRPC_STATUS).map(|code| Code::from_bytes(code.as_bytes()))
+/// Why the client could not read the outcome of this call, which therefore must not begin.
+fn refusal_of(head: &Parts) -> Option<(StatusCode, &'static str)> {
+    let kind = head.headers.get(header::CONTENT_TYPE).and_then(|kind| kind.to_str().ok()?.split(';').next());
+    if head.version < Version::HTTP_2 {
+        Some((StatusCode::HTTP_VERSION_NOT_SUPPORTED, "gRPC needs HTTP/2, also between a proxy and this node"))
+    } else if !matches!(kind.map(str::trim), Some("application/grpc" | "application/grpc+proto")) {
+        Some((StatusCode::UNSUPPORTED_MEDIA_TYPE, "only application/grpc with protocol buffers is supported"))
+    } else if head.method != Method::POST {
+        Some((StatusCode::METHOD_NOT_ALLOWED, "a call of gRPC is a POST"))
+    } else {
+        None
+    }
 }

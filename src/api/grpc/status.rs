@@ -12,12 +12,16 @@ use crate::api::Problem;
 
 /// Whether a write may have happened in spite of the error: `no` or `perhaps`.
 const CHANGED: &str = "rondo-changed";
-/// When to try again, in milliseconds. Clients with a retry policy obey it.
+/// Replaces the backoff of a client's retry policy; a negative number forbids a retry. The node knows no better time than the client, so it
+/// sends only the latter.
 const PUSHBACK: &str = "grpc-retry-pushback-ms";
 
 impl Problem {
     pub(super) fn code(&self) -> Code {
         match self.status {
+            _ if self.changed == Changed::Perhaps => Code::DeadlineExceeded,
+            // A read, whose time is not over.
+            _ if self.kind == "connection_lost" => Code::Unavailable,
             StatusCode::BAD_REQUEST if self.kind == "other_policy" => Code::FailedPrecondition,
             StatusCode::BAD_REQUEST | StatusCode::PAYLOAD_TOO_LARGE => Code::InvalidArgument,
             StatusCode::UNAUTHORIZED => Code::Unauthenticated,
@@ -27,6 +31,7 @@ impl Problem {
             StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE => Code::Unavailable,
             StatusCode::REQUEST_TIMEOUT | StatusCode::GATEWAY_TIMEOUT => Code::DeadlineExceeded,
             StatusCode::INSUFFICIENT_STORAGE => Code::ResourceExhausted,
+            StatusCode::NOT_IMPLEMENTED => Code::Unimplemented,
             _ => Code::Internal,
         }
     }
@@ -37,12 +42,17 @@ impl From<Problem> for Status {
         let (code, mut about) = (problem.code(), MetadataMap::new());
         let changed = if problem.changed == Changed::Perhaps { "perhaps" } else { "no" };
         about.insert(CHANGED, changed.parse().expect("it is ASCII"));
-        if let (Code::Unavailable, wait) = (code, problem.retry_after.unwrap_or_default()) {
-            let millis = wait.as_millis().max(1) as u64;
-            about.insert(PUSHBACK, millis.into());
+        if code == Code::Unimplemented {
+            about.insert("grpc-accept-encoding", "identity".parse().expect("it is ASCII"));
         }
         Status::with_metadata(code, problem.detail, about)
     }
+}
+
+/// For a call that may have had an effect, and that would have it twice if a client's retry policy repeated it.
+pub(super) fn forbid_retries(mut status: Status) -> Status {
+    status.metadata_mut().insert(PUSHBACK, (-1).into());
+    status
 }
 
 /// The status by which the port counts an answer.
@@ -106,16 +116,28 @@ mod tests {
         let refused = |refusal, retry_after| Status::from(Problem::of_write(&Error::Refused { refusal, retry_after }));
         let busy = refused(Refusal::Busy, Some(Duration::from_millis(20)));
         assert_eq!(busy.code(), Code::Unavailable);
-        assert_eq!(busy.metadata().get(PUSHBACK).expect("a time"), "20");
+        assert_eq!(busy.metadata().get(PUSHBACK), None, "the client's backoff applies");
+        assert_eq!(refused(Refusal::NotEnoughReplicas, None).metadata().get(PUSHBACK), None);
         assert_eq!(busy.metadata().get(CHANGED).expect("it is told"), "no");
         assert_eq!(refused(Refusal::OtherPolicy, None).code(), Code::FailedPrecondition);
         assert_eq!(refused(Refusal::DiskFull, None).code(), Code::ResourceExhausted);
         assert_eq!(refused(Refusal::UnknownKeyspace, None).code(), Code::NotFound);
-        let lost = Error::ConnectionLost { address: "n1".into(), reason: "gone".into() };
-        let lost = Status::from(Problem::of_write(&lost));
-        assert_eq!(
-            (lost.code(), lost.metadata().get(CHANGED).expect("told").as_bytes()),
-            (Code::DeadlineExceeded, &b"perhaps"[..])
-        );
+    }
+
+    #[test]
+    fn only_a_write_with_an_unknown_outcome_exceeds_its_deadline_early() {
+        let (address, reason) = (std::sync::Arc::<str>::from("n1"), std::sync::Arc::<str>::from("gone"));
+        for (error, of_read) in [
+            (Error::ConnectionLost { address: address.clone(), reason: reason.clone() }, Code::Unavailable),
+            (Error::Rejected { address: address.clone(), reason: reason.clone() }, Code::Unavailable),
+            (Error::Protocol { address, reason }, Code::Internal),
+        ] {
+            assert_eq!(Problem::of_read(&error).code(), of_read, "{error}");
+            assert_ne!(Problem::of_write(&error).status, StatusCode::SERVICE_UNAVAILABLE, "{error}");
+            let write = forbid_retries(Problem::of_write(&error).into());
+            assert_eq!(write.code(), Code::DeadlineExceeded, "{error}");
+            assert_eq!(write.metadata().get(CHANGED).expect("it is sent"), "perhaps");
+            assert_eq!(write.metadata().get(PUSHBACK).expect("it is sent"), "-1");
+        }
     }
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use rondo_client::{Action, Condition, Context, Error, Level, Operation, Options};
+use rondo_client::{Action, BadInput, Condition, Context, Error, Level, Operation, Options};
 use rondo_protocol::access::Action as Right;
 use rondo_protocol::view::ConflictPolicy;
 
@@ -12,7 +12,7 @@ use super::messages::operation::Op;
 use super::messages::{self, AddRequest, DeleteRequest, GetRequest, PutRequest};
 use crate::api::Problem;
 use crate::api::rest::change::policy_of;
-use crate::limits::BATCH_OPERATIONS_AT_ONCE;
+use crate::limits::{API_OPERATION_BYTES, BATCH_OPERATIONS_AT_ONCE};
 
 #[derive(Debug)]
 pub(super) struct Step {
@@ -51,7 +51,7 @@ impl Step {
     }
 
     fn new(keyspace: String, level: i32, ttl_ms: u64, operation: Operation) -> Result<Step, Problem> {
-        let keyspace = if keyspace.is_empty() { "default".to_owned() } else { keyspace };
+        let keyspace = keyspace_of(keyspace)?;
         let level = match messages::Level::try_from(level) {
             Ok(messages::Level::Keyspace) => Level::Default,
             Ok(messages::Level::One) => Level::One,
@@ -79,6 +79,18 @@ impl Step {
 
     pub(super) fn problem(&self, error: &Error) -> Problem {
         if self.is_read() { Problem::of_read(error) } else { Problem::of_write(error) }
+    }
+}
+
+/// The keyspace that a message names. A name that is too long fails its own operation, but the whole call if the operation has no memory for
+/// it.
+pub(super) fn keyspace_of(name: String) -> Result<String, Problem> {
+    match name.len() {
+        0 => Ok("default".to_owned()),
+        bytes if API_OPERATION_BYTES / 4 < bytes => {
+            Err(Problem::of_read(&Error::BadInput(BadInput::Keyspace { bytes })))
+        }
+        _ => Ok(name),
     }
 }
 

@@ -2,30 +2,43 @@
 //!
 //! All operations are parsed before the first one runs. Each has its own result, in the same order, as if it were a request of its own.
 
+use std::fmt;
+
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use rondo_client::{Error, Operation, Outcome, Refusal};
+use rondo_client::{Error, Operation, Outcome};
 use rondo_command_line::read_text;
 use rondo_protocol::access::Action;
-use serde::Deserialize;
+use serde::de::{IgnoredAny, SeqAccess, Visitor};
+use serde::{Deserialize, Deserializer};
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use super::address::Parameters;
 use super::keys;
+use crate::api::execution::{BatchAnswer, Execution};
+use crate::api::incoming::Received;
+use crate::api::outgoing::body_of;
 use crate::api::{Incoming, Problem, Rest, other_method};
 use crate::cli::data::receipt_json;
 use crate::cli::text::context_text;
-use crate::limits::{
-    REST_BATCH_ANSWER_BYTES, REST_BATCH_BYTES_MAX, REST_BATCH_OPERATIONS_MAX, REST_BATCH_READS_AT_ONCE,
-};
+use crate::limits::{API_OPERATION_BYTES, REST_BATCH_BYTES_MAX, REST_BATCH_OPERATIONS_MAX};
 use crate::operations::{Group, Step, WrittenOperation};
+
+const SHORTEST_OPERATION: &str = r#"{"op":"get","key":""}"#;
 
 #[derive(Deserialize, Debug)]
 #[serde(deny_unknown_fields)]
 struct Batch {
-    operations: Vec<WrittenOperation>,
+    operations: Operations,
+}
+
+/// A list of which only as many operations are decoded as a batch may have.
+#[derive(Default, Debug)]
+struct Operations {
+    decoded: Vec<WrittenOperation>,
+    skipped: usize,
 }
 
 pub(in crate::api) async fn serve(rest: &Rest, head: &Parts, body: &mut Incoming) -> Result<Response, Problem> {
@@ -34,47 +47,60 @@ pub(in crate::api) async fn serve(rest: &Rest, head: &Parts, body: &mut Incoming
     }
     let parameters = Parameters::parse(head.uri.query())?;
     check_content(&head.headers)?;
-    // Counted until the end, for the operations are made of it.
-    let body = rest.budget.read(head, body, REST_BATCH_BYTES_MAX).await?;
-    let mut steps = steps_of(&body)?.into_iter().peekable();
-    // What is done cannot be refused for want of room afterwards.
-    let room = rest.budget.room(REST_BATCH_ANSWER_BYTES).await?;
-    let client = rest.client(head).await?;
-    let until = Instant::now() + parameters.timeout;
-    let mut answer = String::from("{\"results\":[");
+    // The keys and values of the operations take the place of the body.
+    let Received { bytes, counted: _counted } = body.read(rest, head, REST_BATCH_BYTES_MAX).await?;
+    let (mut space, until) = (rest.budget.reservation(), Instant::now() + parameters.timeout);
+    let most = REST_BATCH_OPERATIONS_MAX.min(bytes.len() / SHORTEST_OPERATION.len());
+    space.add(most * API_OPERATION_BYTES, until).await?;
+    let steps = steps_of(&bytes)?;
+    drop(bytes);
+    let mut answer = BatchAnswer::new(steps.len(), b"{\"results\":[", keys::json_size);
+    space.settle(answer.memory());
+    let mut execution = Execution { client: rest.client(head).await?, space, until };
+    let (mut steps, mut separator) = (steps.into_iter().peekable(), "");
     while steps.peek().is_some() {
         let mut group = Group::default();
         while let Some(step) = steps.next_if(|step| group.has_room_for(step)) {
             group.add(step);
         }
-        let is_read = group.is_read();
         let keyspace = group.keyspace.as_deref().unwrap_or("default");
-        let (options, at_once) = match is_read {
-            true => (parameters.of_read(keyspace), REST_BATCH_READS_AT_ONCE),
-            false => (parameters.of_write(keyspace), group.operations.len()),
+        let options = if group.is_read() { parameters.of_read(keyspace) } else { parameters.of_write(keyspace) };
+        let encode = |index: usize, result| {
+            let operation = &group.operations[index];
+            let explain = |problem| rest.explain(problem, head, right_of(operation, keyspace));
+            let json = result_json(operation, result, explain);
+            format!("{}{json}", std::mem::replace(&mut separator, ",")).into_bytes()
         };
-        for operations in group.operations.chunks(at_once) {
-            let left = until.saturating_duration_since(Instant::now());
-            let none = |error| vec![Err(error); operations.len()];
-            let results = if left.is_zero() {
-                none(Error::NotSent)
-            } else if is_read && REST_BATCH_ANSWER_BYTES <= answer.len() {
-                none(Error::Refused { refusal: Refusal::ReplyFull, retry_after: None })
-            } else {
-                client.batch(operations.to_vec(), &options.clone().timeout(left)).await
-            };
-            for (operation, result) in operations.iter().zip(results) {
-                if !answer.ends_with('[') {
-                    answer.push(',');
-                }
-                let explain = |problem| rest.explain(problem, head, right_of(operation, keyspace));
-                answer.push_str(&result_json(operation, result, explain).to_string());
-            }
-        }
+        execution.run_group(&group.operations, &options, &mut answer, encode).await;
     }
-    answer.push_str("]}");
+    answer.push(b"]}".to_vec());
     let kind = [(header::CONTENT_TYPE, "application/json")];
-    Ok((kind, rest.budget.answer_in(room, head, answer)).into_response())
+    Ok((kind, body_of(head, execution.space, answer.into_pieces(), None)).into_response())
+}
+
+impl<'de> Deserialize<'de> for Operations {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Operations, D::Error> {
+        deserializer.deserialize_seq(Operations::default())
+    }
+}
+
+impl<'de> Visitor<'de> for Operations {
+    type Value = Operations;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a list of operations")
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(mut self, mut list: A) -> Result<Operations, A::Error> {
+        while self.decoded.len() < REST_BATCH_OPERATIONS_MAX {
+            let Some(operation) = list.next_element()? else { return Ok(self) };
+            self.decoded.push(operation);
+        }
+        while list.next_element::<IgnoredAny>()?.is_some() {
+            self.skipped += 1;
+        }
+        Ok(self)
+    }
 }
 
 /// A web page may send some kinds of content without asking, but not this one.
@@ -98,8 +124,8 @@ fn parse(body: &[u8]) -> Result<Batch, String> {
 }
 
 fn steps_of(body: &[u8]) -> Result<Vec<Step>, Problem> {
-    let batch = parse(body).map_err(Problem::bad_request)?;
-    let count = batch.operations.len();
+    let Operations { decoded, skipped } = parse(body).map_err(Problem::bad_request)?.operations;
+    let count = decoded.len() + skipped;
     if REST_BATCH_OPERATIONS_MAX < count {
         let detail = format!("a batch has at most {REST_BATCH_OPERATIONS_MAX} operations, this one has {count}");
         return Err(Problem::bad(StatusCode::PAYLOAD_TOO_LARGE, "too_large", detail));
@@ -107,7 +133,7 @@ fn steps_of(body: &[u8]) -> Result<Vec<Step>, Problem> {
     let step = |(index, operation): (usize, WrittenOperation)| {
         operation.step().map_err(|reason| Problem::bad_request(format!("operations[{index}]: {reason}")))
     };
-    batch.operations.into_iter().enumerate().map(step).collect()
+    decoded.into_iter().enumerate().map(step).collect()
 }
 
 fn right_of<'a>(operation: &Operation, keyspace: &'a str) -> Action<'a> {
@@ -150,6 +176,14 @@ fn result_json(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn operations_beyond_the_limit_are_counted_and_not_decoded() {
+        let body = format!(r#"{{"operations":[{}]}}"#, [r#"{"op":"get"}"#; 5000].join(","));
+        let Operations { decoded, skipped } = parse(body.as_bytes()).expect("it is JSON").operations;
+        assert_eq!((decoded.len(), skipped), (REST_BATCH_OPERATIONS_MAX, 5000 - REST_BATCH_OPERATIONS_MAX));
+        assert!(steps_of(body.as_bytes()).expect_err("too many").detail.ends_with("this one has 5000"));
+    }
 
     #[test]
     fn a_batch_is_read_in_every_unicode_encoding() {

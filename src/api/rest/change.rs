@@ -85,7 +85,9 @@ pub(super) async fn change(
             return Err(Problem::conflict(found.context));
         }
         let still = if found.is_found() { Condition::Unchanged } else { Condition::Absent };
-        let options = of_write.clone().context(found.context);
+        let options = of_write.clone().context(Context::from_bytes(found.context.as_bytes().to_vec()));
+        // Its values are not counted, and would stay in memory during the change.
+        drop(found);
         if let Ok(changed) = change_if(client, key, still, action.clone(), &options).await? {
             return Ok(changed);
         }

@@ -9,7 +9,7 @@ use axum::response::{IntoResponse, Response};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use rondo_client::{Action, Client, Condition, Context, Error, Get, Options, Receipt, Written};
+use rondo_client::{Action, Client, Condition, Context, Error, Get, Operation, Outcome, Receipt, Written};
 use rondo_protocol::access::Action as Right;
 use rondo_protocol::limits::VALUE_BYTES_MAX;
 use serde_json::{Value, json};
@@ -19,6 +19,8 @@ use super::address::{self, Parameters};
 use super::change::{CONTEXT, When, change};
 use super::list;
 use super::tags::{Conditions, state_of, tag_of_json};
+use crate::api::execution::{Execution, raw_size};
+use crate::api::outgoing::{body_of, exact};
 use crate::api::{Incoming, Problem, Rest, other_method};
 use crate::cli::data::receipt_json;
 use crate::cli::text::{context_text, unix_millis_of};
@@ -53,7 +55,7 @@ pub(in crate::api) async fn serve(
             Err(Problem::bad_request("only what is written has a time to live"))
         }
         Method::GET | Method::HEAD => {
-            let found = get(rest, head, &key, &parameters.of_read(&keyspace)).await;
+            let found = get(rest, head, (&keyspace, &key), &parameters).await;
             found.map_err(|problem| rest.explain(problem, head, Right::Read(&keyspace)))
         }
         Method::PUT | Method::DELETE | Method::POST if parameters.read.is_some() => {
@@ -79,11 +81,11 @@ async fn write(
     let (status, action) = match head.method {
         Method::PUT => {
             check_content(&head.headers)?;
-            (StatusCode::CREATED, Action::Put(rest.budget.read(head, body, VALUE_BYTES_MAX).await?))
+            (StatusCode::CREATED, Action::Put(body.read(rest, head, VALUE_BYTES_MAX).await?.into_bytes()))
         }
         Method::DELETE => (StatusCode::NO_CONTENT, Action::Delete),
         _ => {
-            let number = rest.budget.read(head, body, NUMBER_BYTES_MAX).await?;
+            let number = body.read(rest, head, NUMBER_BYTES_MAX).await?.bytes;
             let number = std::str::from_utf8(&number).ok().and_then(|digits| digits.trim().parse().ok());
             let wrong = || Problem::bad_request("the body is the number that is to be added, such as -5");
             (StatusCode::OK, Action::Add(number.ok_or_else(wrong)?))
@@ -104,16 +106,27 @@ async fn write(
     let mut headers = headers_of(client, &written.context, &written.receipt);
     headers.insert(VERSIONS, written.versions.into());
     Ok(match sum {
-        Some(sum) => (headers, sum).into_response(),
+        Some(sum) => (headers, sum.to_vec()).into_response(),
         None => (status, headers).into_response(),
     })
 }
 
-async fn get(rest: &Rest, head: &Parts, key: &[u8], options: &Options) -> Result<Response, Problem> {
-    let (conditions, client) = (Conditions::read(&head.headers)?, rest.client(head).await?);
-    let found = client.get(key, options).await.map_err(|error| Problem::of_read(&error))?;
+async fn get(
+    rest: &Rest,
+    head: &Parts,
+    (keyspace, key): (&[u8], &[u8]),
+    parameters: &Parameters,
+) -> Result<Response, Problem> {
+    let (conditions, prefers_json) = (Conditions::read(&head.headers)?, prefers_json(&head.headers));
+    let mut execution = Execution::new(rest.client(head).await?, &rest.budget, parameters.timeout);
+    let size_of = if prefers_json { json_size } else { size_unless_siblings };
+    let found = execution.run_one(Operation::get_slice(key), &parameters.of_read(keyspace), size_of).await;
+    let Outcome::Get(found) = found.map_err(|error| Problem::of_read(&error))? else {
+        return Err(Problem::wrong_kind());
+    };
+    let Execution { client, space, .. } = execution;
     let mut about = headers_of(&client, &found.context, &found.receipt);
-    // Whoever keeps a copy has to ask whether it is still right.
+    // A cache has to ask whether it is still right.
     about.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-cache"));
     about.insert(header::VARY, HeaderValue::from_static("accept"));
     if !found.is_found() {
@@ -122,7 +135,7 @@ async fn get(rest: &Rest, head: &Parts, key: &[u8], options: &Options) -> Result
     if !conditions.allow_read(&found) {
         return Ok((about, Problem::conflict(found.context)).into_response());
     }
-    let is_json = found.values.len() > 1 || prefers_json(&head.headers);
+    let is_json = found.values.len() > 1 || prefers_json;
     let json = is_json.then(|| found_json(&found).to_string());
     let state = state_of(&found.context);
     let tag = json.as_ref().map_or_else(|| format!("\"{state}\""), |json| tag_of_json(&state, json));
@@ -134,13 +147,12 @@ async fn get(rest: &Rest, head: &Parts, key: &[u8], options: &Options) -> Result
     if let Some(json) = json {
         let status = if found.values.len() == 1 { StatusCode::OK } else { StatusCode::MULTIPLE_CHOICES };
         about.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
-        return Ok((status, about, rest.budget.answer(head, json).await?).into_response());
+        return Ok((status, about, body_of(head, space, vec![exact(json)], None)).into_response());
     }
-    let value = found.values.into_iter().next().unwrap_or_default();
     about.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/octet-stream"));
     // Nobody's browser is to run what somebody else has stored.
     about.insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
-    Ok((about, rest.budget.answer(head, value).await?).into_response())
+    Ok((about, body_of(head, space, found.values, None)).into_response())
 }
 
 /// All that a get found.
@@ -157,6 +169,22 @@ pub(super) fn text_or_base64(bytes: &Bytes) -> Value {
         Ok(text) => json!({ "text": text }),
         Err(_) => json!({ "base64": STANDARD.encode(bytes) }),
     }
+}
+
+/// An upper bound of the bytes of [`text_or_base64`] for all values.
+pub(super) fn json_size(values: &[Bytes]) -> usize {
+    const WRAPPING: usize = r#"{"base64":"===="},"#.len();
+    let size = |value: &Bytes| match std::str::from_utf8(value) {
+        // The longest escape is `\u0000`.
+        Ok(_) => value.len() + 5 * value.iter().filter(|byte| matches!(byte, ..0x20 | b'"' | b'\\')).count(),
+        Err(_) => value.len() / 3 * 4,
+    };
+    values.iter().map(|value| WRAPPING + size(value)).sum()
+}
+
+/// One value is sent as it is, several as JSON.
+fn size_unless_siblings(values: &[Bytes]) -> usize {
+    if values.len() == 1 { raw_size(values) } else { json_size(values) }
 }
 
 fn text_header(text: &str) -> HeaderValue {
@@ -193,4 +221,17 @@ fn check_content(headers: &HeaderMap) -> Result<(), Problem> {
         return Err(Problem::bad(StatusCode::UNSUPPORTED_MEDIA_TYPE, "unsupported_content", detail));
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_size_of_values_as_json_is_never_underestimated() {
+        for value in [&b""[..], b"plain", b"\0\x1f\"\\\n", "gr\u{fc}n".as_bytes(), b"\xff", b"\xff\0", &[0xff; 100]] {
+            let value = Bytes::copy_from_slice(value);
+            assert!(text_or_base64(&value).to_string().len() < json_size(std::slice::from_ref(&value)), "{value:?}");
+        }
+    }
 }

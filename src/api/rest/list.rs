@@ -1,15 +1,17 @@
 //! The keys of a keyspace: `GET /v1/kv/{keyspace}`.
 
-use axum::Json;
+use axum::http::header;
 use axum::http::request::Parts;
 use axum::response::{IntoResponse, Response};
-use rondo_client::KeysWanted;
+use rondo_client::{Keys, KeysWanted};
 use rondo_protocol::access::Action as Right;
 use rondo_protocol::limits::KEY_PAGE_KEYS_MAX;
 use serde_json::{Value, json};
 
 use super::address::{Parameters, percent_decode};
 use super::keys::text_or_base64;
+use crate::api::execution::Execution;
+use crate::api::outgoing::{body_of, exact};
 use crate::api::{Problem, Rest};
 
 pub(super) async fn list(rest: &Rest, head: &Parts, keyspace: &[u8]) -> Result<Response, Problem> {
@@ -18,15 +20,17 @@ pub(super) async fn list(rest: &Rest, head: &Parts, keyspace: &[u8]) -> Result<R
     if parameters.write.is_some() || parameters.ttl.is_some() {
         return Err(Problem::bad_request("w and ttl_ms are for writes"));
     }
-    let client = rest.client(head).await?;
-    let page = client.keys(&wanted, &parameters.of_read(keyspace)).await.map_err(|error| {
-        let problem = Problem::of_read(&error);
-        rest.explain(problem, head, Right::Read(keyspace))
-    })?;
-    let keys: Vec<Value> = page.keys.iter().map(text_or_base64).collect();
-    // A number of 63 bits is more than JavaScript can read.
-    let cursor = page.next.unwrap_or_default().to_string();
-    Ok(Json(json!({ "keys": keys, "cursor": cursor })).into_response())
+    let mut execution = Execution::new(rest.client(head).await?, &rest.budget, parameters.timeout);
+    let encode = |page: Keys| {
+        let keys: Vec<Value> = page.keys.iter().map(text_or_base64).collect();
+        // A number of 63 bits is more than JavaScript can read.
+        let cursor = page.next.unwrap_or_default().to_string();
+        (exact(json!({ "keys": keys, "cursor": cursor }).to_string()), ())
+    };
+    let page = execution.list(&wanted, &parameters.of_read(keyspace), encode).await;
+    let (json, ()) = page.map_err(|error| rest.explain(Problem::of_read(&error), head, Right::Read(keyspace)))?;
+    let kind = [(header::CONTENT_TYPE, "application/json")];
+    Ok((kind, body_of(head, execution.space, vec![json], None)).into_response())
 }
 
 /// Takes the parameters of a list from the query. The others are returned as they are.

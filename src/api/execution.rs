@@ -1,0 +1,197 @@
+//! Runs the operations of one request at the node, within the memory budget. REST and gRPC differ only in how they encode results.
+//!
+//! The size of a value is unknown until it arrives. So a read is optimistic: if its result does not fit, the result is dropped, the request
+//! waits for that much memory, and the read is repeated. A write reserves its result first, because it cannot be repeated.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use rondo_client::{Client, Context, Error, Keys, KeysWanted, Operation, Options, Outcome, Refusal};
+use tokio::time::Instant;
+
+use super::budget::{Budget, Reservation};
+use super::outgoing::exact;
+use crate::limits::{
+    API_OPERATION_BYTES, API_PIECE_BYTES, API_RESERVE_BYTES, API_WRITE_BYTES, REST_BATCH_ANSWER_BYTES,
+    REST_BATCH_READS_AT_ONCE,
+};
+use crate::operations::is_read;
+
+pub(super) type OperationResult = Result<Outcome, Error>;
+
+/// An upper bound of the bytes that these values of one key take in an answer.
+pub(super) type EncodedSize = fn(&[Bytes]) -> usize;
+
+const BUSY: Error = Error::Refused { refusal: Refusal::Busy, retry_after: None };
+
+/// The connection, the deadline and the memory of one request.
+pub(super) struct Execution {
+    pub(super) client: Client,
+    pub(super) space: Reservation,
+    pub(super) until: Instant,
+}
+
+/// The encoded results of a batch so far.
+pub(super) struct BatchAnswer {
+    pieces: Vec<Vec<u8>>,
+    operations: usize,
+    size_of: EncodedSize,
+}
+
+impl Execution {
+    pub(super) fn new(client: Client, budget: &Budget, timeout: Duration) -> Execution {
+        Execution { client, space: budget.reservation(), until: Instant::now() + timeout }
+    }
+
+    /// Runs one operation. Its result counts in `space`.
+    pub(super) async fn run_one(
+        &mut self,
+        operation: Operation,
+        options: &Options,
+        size_of: EncodedSize,
+    ) -> OperationResult {
+        self.run(&[operation], options, size_of).await.pop().expect("each operation has a result")
+    }
+
+    /// Runs operations whose order does not matter, and that are all reads or all writes. `encode` gets the index and the result of each.
+    pub(super) async fn run_group(
+        &mut self,
+        operations: &[Operation],
+        options: &Options,
+        answer: &mut BatchAnswer,
+        mut encode: impl FnMut(usize, OperationResult) -> Vec<u8>,
+    ) {
+        let are_reads = operations.iter().all(is_read);
+        let at_once = if are_reads { REST_BATCH_READS_AT_ONCE } else { operations.len() };
+        for (first, chunk) in (0..).step_by(at_once).zip(operations.chunks(at_once)) {
+            let results = match are_reads && REST_BATCH_ANSWER_BYTES <= answer.bytes() {
+                true => vec![Err(Error::Refused { refusal: Refusal::ReplyFull, retry_after: None }); chunk.len()],
+                false => self.run(chunk, options, answer.size_of).await,
+            };
+            (first..).zip(results).for_each(|(index, result)| answer.push(encode(index, result)));
+            self.space.settle(answer.memory());
+        }
+    }
+
+    /// Lists one page of keys, and returns what `encode` makes of it: bytes that count in `space`, and anything else.
+    pub(super) async fn list<T>(
+        &mut self,
+        wanted: &KeysWanted,
+        options: &Options,
+        encode: impl Fn(Keys) -> (Bytes, T),
+    ) -> Result<(Bytes, T), Error> {
+        let mut lacking = 0;
+        for _ in 0..2 {
+            self.space.wait_for(lacking, self.until).await;
+            let options = self.in_time(options).ok_or(if lacking == 0 { Error::NotSent } else { BUSY })?;
+            let page = encode(self.client.keys(wanted, &options).await?);
+            if self.space.try_add(page.0.len()) {
+                return Ok(page);
+            }
+            lacking = page.0.len();
+        }
+        Err(BUSY)
+    }
+
+    async fn run(&mut self, operations: &[Operation], options: &Options, size_of: EncodedSize) -> Vec<OperationResult> {
+        let in_progress = |operation| if is_read(operation) { operation.key().len() } else { API_WRITE_BYTES };
+        let bytes = operations.iter().map(in_progress).sum();
+        if self.space.add(bytes, self.until).await.is_err() {
+            return vec![Err(BUSY); operations.len()];
+        }
+        let (mut results, dropped) = self.attempt(operations.to_vec(), options, size_of).await;
+        if dropped.is_empty() {
+            return results;
+        }
+        let lacking: usize = dropped.iter().map(|(_, bytes)| bytes).sum();
+        self.space.wait_for(lacking.min(API_RESERVE_BYTES), self.until).await;
+        if Instant::now() < self.until {
+            let again = dropped.iter().map(|(index, _)| operations[*index].clone()).collect();
+            let (repeated, _) = self.attempt(again, options, size_of).await;
+            dropped.iter().zip(repeated).for_each(|((index, _), result)| results[*index] = result);
+        }
+        results
+    }
+
+    /// Returns the results, and index and size of those that did not fit.
+    async fn attempt(
+        &mut self,
+        operations: Vec<Operation>,
+        options: &Options,
+        size_of: EncodedSize,
+    ) -> (Vec<OperationResult>, Vec<(usize, usize)>) {
+        let mut dropped = Vec::new();
+        let Some(options) = self.in_time(options) else {
+            return (vec![Err(Error::NotSent); operations.len()], dropped);
+        };
+        let admit = |index, outcome: &mut Outcome| {
+            let (values, context) = parts_of(outcome);
+            // As text a context is a third longer.
+            let bytes = size_of(values) + 2 * context.as_bytes().len();
+            if !self.space.try_add(bytes) {
+                dropped.push((index, bytes));
+                return false;
+            }
+            // A slice would keep the whole receive buffer in memory.
+            values.iter_mut().for_each(|value| *value = Bytes::copy_from_slice(value));
+            *context = Context::from_bytes(context.as_bytes().to_vec());
+            true
+        };
+        let results = self.client.batch_within(operations, &options, admit).await;
+        (results, dropped)
+    }
+
+    /// The same options with the time that is left. `None`: it is over.
+    fn in_time(&self, options: &Options) -> Option<Options> {
+        let left = self.until.saturating_duration_since(Instant::now());
+        (!left.is_zero()).then(|| options.clone().timeout(left))
+    }
+}
+
+impl BatchAnswer {
+    /// For this many operations. It starts with `beginning`.
+    pub(super) fn new(operations: usize, beginning: &[u8], size_of: EncodedSize) -> BatchAnswer {
+        BatchAnswer { pieces: vec![beginning.to_vec()], operations, size_of }
+    }
+
+    pub(super) fn push(&mut self, mut encoded: Vec<u8>) {
+        match self.pieces.last_mut() {
+            Some(last) if last.len() + encoded.len() <= API_PIECE_BYTES => last.extend_from_slice(&encoded),
+            _ => {
+                encoded.shrink_to_fit();
+                self.pieces.push(encoded);
+            }
+        }
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        self.pieces.iter().map(Vec::len).sum()
+    }
+
+    /// The memory of the batch: its operations, and the results so far.
+    pub(super) fn memory(&self) -> usize {
+        self.operations * API_OPERATION_BYTES + self.pieces.iter().map(Vec::capacity).sum::<usize>()
+    }
+
+    /// Overwrites the first bytes of the beginning.
+    pub(super) fn set_beginning(&mut self, beginning: &[u8]) {
+        self.pieces[0][..beginning.len()].copy_from_slice(beginning);
+    }
+
+    pub(super) fn into_pieces(self) -> Vec<Bytes> {
+        self.pieces.into_iter().map(exact).collect()
+    }
+}
+
+/// The size of values that are sent as they are.
+pub(super) fn raw_size(values: &[Bytes]) -> usize {
+    values.iter().map(|value| size_of::<Bytes>() + value.len()).sum()
+}
+
+fn parts_of(outcome: &mut Outcome) -> (&mut [Bytes], &mut Context) {
+    match outcome {
+        Outcome::Get(found) => (&mut found.values, &mut found.context),
+        Outcome::Change(change) => (change.value.as_mut_slice(), &mut change.context),
+        Outcome::Written(written) => (&mut [], &mut written.context),
+    }
+}

@@ -1,0 +1,38 @@
+//! The questions of a call of reflection.
+//!
+//! The service reads the next question only when its client has taken the last answer, and HTTP/2 would buffer the others up to its window.
+//! So a task reads them as they arrive, up to a limit for the whole call.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+
+use axum::body::Body;
+use bytes::Bytes;
+use futures_lite::{StreamExt, stream};
+use tokio::sync::mpsc;
+
+use crate::api::{Incoming, Rest};
+use crate::limits::GRPC_REFLECTION_BYTES_MAX;
+
+/// The same body, which ends at its limit or when the node stops. The service then ends the call, and tools begin another one.
+pub(super) fn questions(rest: &Arc<Rest>, mut body: Incoming) -> Body {
+    let ((sender, mut receiver), rest) = (mpsc::unbounded_channel(), Arc::clone(rest));
+    tokio::spawn(async move {
+        let forward = async {
+            let mut bytes = 0;
+            while let Some(Ok(data)) = body.next_data().await {
+                bytes += size_of::<Bytes>() + data.len();
+                // A slice would keep the connection's receive buffer in memory.
+                if GRPC_REFLECTION_BYTES_MAX < bytes || sender.send(Bytes::copy_from_slice(&data)).is_err() {
+                    break;
+                }
+            }
+        };
+        tokio::select! {
+            () = forward => {}
+            () = rest.stopping() => {}
+            () = sender.closed() => {}
+        }
+    });
+    Body::from_stream(stream::poll_fn(move |cx| receiver.poll_recv(cx)).map(Ok::<_, Infallible>))
+}

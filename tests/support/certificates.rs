@@ -1,0 +1,24 @@
+//! An operator's own certificate authority.
+
+use std::path::Path;
+
+use base64::prelude::{BASE64_STANDARD, Engine};
+use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
+
+/// Writes `server.pem` and `server.key` for `certificate`, signed by a new authority. Returns the settings that name them, and the CA file.
+pub fn write_own(directory: &Path, certificate: &CertificateParams) -> (String, String) {
+    let [authority_key, key] = [(); 2].map(|()| KeyPair::generate().expect("the system has random numbers"));
+    let mut authority = CertificateParams::default();
+    authority.distinguished_name.push(DnType::CommonName, "company");
+    authority.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    let ca_file = pem("CERTIFICATE", authority.self_signed(&authority_key).expect("the key signs").der());
+    let signed = certificate.signed_by(&key, &Issuer::new(authority, authority_key)).expect("the key signs");
+    let [certificate_file, key_file] = ["server.pem", "server.key"].map(|name| directory.join(name));
+    std::fs::write(&certificate_file, pem("CERTIFICATE", signed.der())).expect("written");
+    std::fs::write(&key_file, pem("PRIVATE KEY", &key.serialize_der())).expect("written");
+    (format!("tls-cert = {certificate_file:?}\ntls-key = {key_file:?}\n"), ca_file)
+}
+
+fn pem(kind: &str, der: &[u8]) -> String {
+    format!("-----BEGIN {kind}-----\n{}\n-----END {kind}-----\n", BASE64_STANDARD.encode(der))
+}
