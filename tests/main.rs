@@ -39,4 +39,5 @@ mod released;
 mod rest;
 mod restore;
 mod scripts;
+mod settings;
 mod support;

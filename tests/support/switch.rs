@@ -7,6 +7,7 @@ use std::fs::File;
 use std::net::Ipv4Addr;
 use std::os::fd::AsFd;
 use std::process::Command;
+use std::sync::atomic::{AtomicU32, Ordering};
 
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
@@ -19,7 +20,9 @@ pub struct Switch {
 impl Switch {
     /// So many places on one switch; an error says why that is not possible here.
     pub fn build(places: usize) -> Result<Switch, String> {
-        let switch = Switch { name: format!("rt{}", std::process::id()), places };
+        static COUNT: AtomicU32 = AtomicU32::new(0);
+        let name = format!("rt{}.{}", std::process::id(), COUNT.fetch_add(1, Ordering::Relaxed));
+        let switch = Switch { name, places };
         let hub = &switch.name;
         // The switches are in a network of their own too, so that no firewall of this machine has a say.
         ip(&format!("netns add {hub}"))?;

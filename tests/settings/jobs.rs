@@ -1,0 +1,81 @@
+//! Settings of the work in the background, of the log, and of a stop.
+
+use std::time::{Duration, Instant, SystemTime};
+
+use rustix::process::Signal;
+use serde_json::Value;
+
+use super::started;
+use crate::support::http::Http;
+use crate::support::{eventually, metric};
+
+/// Settings: `sweep-interval-seconds`
+#[test]
+fn a_sweep_follows_a_delete_after_the_interval() {
+    let cluster = started(1, "sweep-interval-seconds = 1\n");
+    cluster.put("key", "value");
+    assert!(cluster.rondo(&["delete", "key"]).status.success());
+    assert!(eventually(|| 1.0 <= metric(cluster.nodes()[0].admin, "rondo_swept_total")));
+}
+
+/// Settings: `scrub-interval-hours`, `scrub-share-percent`
+#[test]
+fn a_scrub_begins_when_the_last_one_is_older_than_the_interval() {
+    let cluster = started(1, "scrub-interval-hours = 1\nscrub-share-percent = 77\n");
+    let now = SystemTime::UNIX_EPOCH.elapsed().expect("it is after 1970").as_secs();
+    std::fs::write(cluster.directory.path().join("n0/last-scrub"), (now - 3601).to_string()).expect("written");
+    let node = &cluster.nodes()[0];
+    assert!(eventually(|| 1.0 <= metric(node.admin, "rondo_scrub_runs_total")));
+    assert!(eventually(|| node.log().contains("share_percent=77")), "{}", node.log());
+}
+
+/// Settings: `repair-mib-per-second`
+#[test]
+fn a_lost_disk_is_filled_no_faster_than_set() {
+    let mut cluster = started(3, "vnode-bits = 6\nrepair-mib-per-second = 1\n");
+    let mut http = Http::connect(cluster.node(0).http);
+    let mut random = 1u32;
+    for key in 0..64 {
+        let mut word = || {
+            random = random.wrapping_mul(1_664_525).wrapping_add(1_013_904_223);
+            random.to_le_bytes()
+        };
+        let value: Vec<u8> = (0..1 << 15).flat_map(|_| word()).collect();
+        assert!(eventually(|| http.ask(&format!("PUT /v1/kv/default/{key}?w=all"), "", &value).status == 201));
+    }
+    cluster.node(2).kill();
+    cluster.node(2).lose_disk();
+    let began = Instant::now();
+    cluster.node(2).restart();
+    cluster.wait_until_in_sync();
+    // 8 MiB, of which the last answers are paid afterwards. A slow machine only adds to the time.
+    assert!(Duration::from_secs(4) < began.elapsed(), "{:?}", began.elapsed());
+}
+
+/// Settings: `log`, `log-format`, `slow-request-millis`
+#[test]
+fn the_log_has_the_levels_the_format_and_the_slow_requests_that_are_set() {
+    let cluster = started(1, "log = \"warn\"\nlog-format = \"json\"\nslow-request-millis = 1\n");
+    let node = &cluster.nodes()[0];
+    let mut http = Http::connect(node.http);
+    let lines = || node.log().lines().filter_map(|line| serde_json::from_str(line).ok()).collect::<Vec<Value>>();
+    let is_brief = |line: &Value| line["took_ms"].as_f64().is_some_and(|millis| millis < 500.0);
+    assert!(eventually(|| {
+        http.ask("PUT /v1/kv/default/k", "", &vec![7; 1 << 20]);
+        lines().iter().any(is_brief)
+    }));
+    assert!(lines().iter().all(|line| line["level"] != "INFO"), "{}", node.log());
+}
+
+/// Settings: `drain-seconds`
+#[test]
+fn a_stop_waits_for_requests_only_as_long_as_set() {
+    let mut cluster = started(1, "drain-seconds = 0\n");
+    let node = cluster.node(0);
+    let mut http = Http::connect(node.http);
+    http.send(b"PUT /v1/kv/default/k HTTP/1.1\r\nhost: localhost\r\nexpect: 100-continue\r\ncontent-length: 1\r\n\r\n");
+    assert_eq!(http.answer(true).status, 100);
+    node.signal(Signal::TERM);
+    node.wait();
+    assert_eq!(node.log().matches("the drain limit passed").count(), 1, "{}", node.log());
+}

@@ -1,0 +1,85 @@
+//! Settings of cores, memory and disk.
+
+use rustix::fs::{FallocateFlags, fallocate, statvfs};
+use rustix::thread::{CpuSet, sched_getaffinity};
+
+use super::{restart_with, started};
+use crate::support::http::Http;
+use crate::support::{Mount, TestCluster, TestNode, eventually, http_json, metric, rondo, skip};
+
+const MIB: u64 = 1 << 20;
+
+/// The core of each shard.
+fn cores_of(node: &TestNode) -> Vec<u64> {
+    let status = http_json(node.admin, "/status").expect("it answers");
+    status["shards"].as_array().expect("a list").iter().map(|shard| shard["core"].as_u64().expect("pinned")).collect()
+}
+
+/// Settings: `shards`, `cores`
+#[test]
+fn shards_are_as_many_as_set_and_run_on_their_cores() {
+    let allowed = sched_getaffinity(None).expect("Linux knows it");
+    let allowed: Vec<u64> = (0..CpuSet::MAX_CPU).filter(|core| allowed.is_set(*core)).map(|core| core as u64).collect();
+    let [first, .., last] = allowed[..] else { return skip("this process may use one core") };
+    let mut cluster = started(1, &format!("shards = 1\ncores = [{last}, {first}]\n"));
+    assert_eq!(cores_of(cluster.node(0)), [last]);
+    let node = restart_with(&mut cluster, &format!("shards = 2\ncores = [{last}, {first}]\n"));
+    assert_eq!(cores_of(node), [last, first]);
+}
+
+/// Settings: `memtable-mib`
+#[test]
+fn a_full_memtable_starts_a_checkpoint() {
+    let cluster = started(1, "memtable-mib = 1\n");
+    let node = &cluster.nodes()[0];
+    let (mut http, before) = (Http::connect(node.http), metric(node.admin, "rondo_checkpoints_total"));
+    for key in 0..16 {
+        assert!(eventually(|| http.ask(&format!("PUT /v1/kv/default/{key}"), "", &[7; 1 << 18]).status == 201));
+    }
+    assert!(eventually(|| before + 2.0 <= metric(node.admin, "rondo_checkpoints_total")));
+}
+
+/// Settings: `cache-mib`, `store-cache-mib`, `filter-mib`
+#[test]
+fn each_cache_adds_its_size_to_the_bound_of_memory() {
+    let settings = |[cache, store, filter]: [u64; 3]| {
+        format!("cache-mib = {cache}\nstore-cache-mib = {store}\nfilter-mib = {filter}\n")
+    };
+    let mut cluster = started(1, &settings([8, 8, 8]));
+    let bound = |node: &TestNode| metric(node.admin, "rondo_memory_bound_bytes") as u64;
+    let mut before = bound(cluster.node(0));
+    for sizes in [[28, 8, 8], [28, 28, 8], [28, 28, 28]] {
+        let after = bound(restart_with(&mut cluster, &settings(sizes)));
+        assert!((20..40).contains(&((after - before) / MIB)), "{sizes:?}: from {before} to {after}");
+        before = after;
+    }
+}
+
+/// Settings: `engine`
+#[test]
+fn the_data_directory_has_the_engine_that_is_set() {
+    let mut cluster = started(1, "engine = \"lsm\"\n");
+    cluster.node(0).stop();
+    let shown = rondo(&["engine", "show", "--data", &cluster.directory.path().join("n0").display().to_string()]);
+    assert!(String::from_utf8_lossy(&shown.stdout).contains("engine lsm"), "{shown:?}");
+}
+
+/// Settings: `disk-free-min-mib`
+#[test]
+fn a_disk_is_full_below_the_free_space_that_is_set() {
+    let place = tempfile::tempdir().expect("a temporary directory");
+    let Some(_mount) = Mount::tmpfs(place.path(), "size=160m") else { return skip("this user may not mount") };
+    let [strict, lenient] = [20, 1].map(|mib| {
+        let data = place.path().join(mib.to_string());
+        let cluster = started(1, &format!("data = {data:?}\ndisk-free-min-mib = {mib}\n"));
+        cluster.put("key", "value");
+        cluster
+    });
+    let free = statvfs(place.path()).map(|disk| disk.f_bavail * disk.f_frsize).expect("it is mounted");
+    let filler = std::fs::File::create(place.path().join("filler")).expect("created");
+    fallocate(&filler, FallocateFlags::empty(), 0, free - 19 * MIB).expect("there is space");
+    let put =
+        |cluster: &TestCluster| Http::connect(cluster.nodes()[0].http).ask("PUT /v1/kv/default/k", "", b"v").status;
+    assert!(eventually(|| put(&strict) == 507));
+    assert_eq!(put(&lenient), 201);
+}
