@@ -1,5 +1,7 @@
 //! The actions that a core requests from its caller.
 
+use bytes::Bytes;
+
 use crate::causality::hlc::Hlc;
 use crate::node::{NodeId, PeerShard};
 use crate::now::Instant;
@@ -49,6 +51,8 @@ pub enum Effect {
         ranges: Vec<TokenRange>,
         /// Read full objects, not only their digests.
         whole: bool,
+        /// Only the names of this keyspace's keys are needed, without digests. The catalogue lists a small keyspace without reading others.
+        keyspace: Option<Bytes>,
     },
     /// The same for the objects that were written by records after `since`. Those of bulk fills are never among them.
     ScanSince { ticket: Ticket, ranges: Vec<TokenRange>, whole: bool, since: Lsn },

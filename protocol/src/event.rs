@@ -124,6 +124,8 @@ pub struct ScannedPage {
     pub upto: Option<Token>,
     /// Bytes read for this page.
     pub bytes: u64,
+    /// Keys of other keyspaces than the wanted one that were read for it.
+    pub skipped: usize,
 }
 
 #[derive(Clone, Debug)]

@@ -38,12 +38,8 @@ pub fn run(options: &CiOptions) -> Result<(), String> {
     let seeds = format!("rondo-simulator run --seeds {} --from {}", options.seeds, options.from);
     let steps = [
         ("tests (the README's command)", "cargo test --workspace --no-fail-fast"),
-        // All members, for the same choice of features: only the library's bindings and the storage are compiled again.
-        (
-            "rocksdb as an engine",
-            "cargo test --workspace --features rondo-storage/rocksdb --test storage -- runs:: sorted_store:: \
-             sorted_store_model:: sorted_store_crash:: --skip sled_ --skip lsm_ --skip every_power_cut --skip a_flipped_bit",
-        ),
+        // The tests of the catalogue run on each engine of the build.
+        ("rocksdb as an engine", "cargo test -p rondo-storage --features rocksdb --lib catalogue::"),
         // Each target over its seeds and some thousand changes of each, on the stable compiler.
         (
             "fuzz targets, as plain tests",

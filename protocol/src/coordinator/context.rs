@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use core::num::NonZeroU16;
 
 use super::Requester;
@@ -115,7 +115,12 @@ impl Context<'_> {
 
     /// Scans these ranges of the store for the operation of `ticket`.
     pub(crate) fn scan(&mut self, ticket: Ticket, ranges: Vec<TokenRange>, whole: bool) {
-        self.effects.push(Effect::Scan { ticket, ranges, whole });
+        self.effects.push(Effect::Scan { ticket, ranges, whole, keyspace: None });
+    }
+
+    /// Scans these ranges for the names of one keyspace's keys.
+    pub(crate) fn scan_keyspace(&mut self, ticket: Ticket, ranges: Vec<TokenRange>, keyspace: Bytes) {
+        self.effects.push(Effect::Scan { ticket, ranges, whole: false, keyspace: Some(keyspace) });
     }
 
     /// Appends the new object of `key`. A clock bound that it needs is appended first: after a crash the clock must not

@@ -43,7 +43,7 @@ pub(crate) struct KeyList {
     /// All keys before this position are in `keys`.
     position: KeyCursor,
     keys: Vec<ObjectKey>,
-    /// The number of virtual nodes in the next round. It doubles, because most of them may be empty.
+    /// The number of virtual nodes in the next round. It grows, the faster while few keys are found: most of them may be empty.
     span: usize,
     round: Round,
     /// Nodes that have not answered in time, or cannot list keys.
@@ -224,7 +224,8 @@ fn conclude(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
     let is_full = usize::from(list.keys_max) <= list.keys.len() || KEY_LIST_BYTES_MAX <= bytes;
     let is_late = KEY_LIST_WITHIN <= cx.now.instant - list.begun;
     if !end.is_end() && !is_cut && !is_full && !is_late {
-        list.span = (2 * list.span).min(KEY_LIST_VNODES_MAX);
+        let growth = if list.keys.len() < usize::from(list.keys_max) / 8 { 8 } else { 2 };
+        list.span = (growth * list.span).min(KEY_LIST_VNODES_MAX);
         return ask(list, operations, cx);
     }
     let reply = DataReply::Keys { receipt, keys: core::mem::take(&mut list.keys), next: end };

@@ -90,9 +90,10 @@ pub(crate) fn begin(asker: KeyAsker, ask: KeyAsk, operations: &mut InFlight, cx:
         Ok(rest) => rest,
         Err(refusal) => return asker.reply(KeyAnswer::Refused(refusal), cx),
     };
+    let keyspace = ask.keyspace.clone();
     let scan = KeyScan { asker, ask, rest, held: HeldKeys::default(), bytes: 0, entries: 0 };
     let ticket = operations.insert(Operation::KeyScan(Box::new(scan)), Some(cx.now.instant + PEER_WAIT_MAX));
-    cx.scan(ticket, vec![rest], false);
+    cx.scan_keyspace(ticket, vec![rest], keyspace);
 }
 
 /// The range to be read.
@@ -143,7 +144,7 @@ impl KeyAsker {
 pub(crate) fn scanned(ticket: Ticket, page: ScannedPage, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(Operation::KeyScan(scan)) = operations.get_mut(ticket) else { return };
     if !scan.take(page, cx) {
-        return cx.scan(ticket, vec![scan.rest], false);
+        return cx.scan_keyspace(ticket, vec![scan.rest], scan.ask.keyspace.clone());
     }
     if cx.await_all_durable(ticket) {
         let progress = scan.durable(cx);
@@ -155,7 +156,7 @@ impl KeyScan {
     /// Processes a page. Returns true if the answer is complete.
     fn take(&mut self, page: ScannedPage, cx: &Context<'_>) -> bool {
         let bits = cx.state.view.ring.bits();
-        self.entries += page.objects.len();
+        self.entries += page.objects.len() + page.skipped;
         for found in page.objects {
             let (key, wall) = (found.key, cx.now.wall);
             let is_wanted = key.keyspace() == &self.ask.keyspace[..]

@@ -374,7 +374,7 @@ impl TestNode {
                 let found = object.map_or(LoadResult::Nothing, |object| LoadResult::Object { object, lsn: Lsn(0) });
                 events.push_back(Event::Loaded { ticket, found });
             }
-            Effect::Scan { ticket, ranges, whole } => {
+            Effect::Scan { ticket, ranges, whole, .. } => {
                 self.meet_damage(&ranges, events);
                 let page = self.page(&ranges, whole, None);
                 self.read += page.bytes;

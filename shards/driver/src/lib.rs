@@ -13,6 +13,7 @@
 #![forbid(unsafe_code)]
 
 pub mod calls;
+mod catalogue;
 mod checkpoint;
 pub mod clients;
 mod cold_reads;

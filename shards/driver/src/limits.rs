@@ -12,6 +12,12 @@ pub const STOP_TRIES_FOR: Duration = Duration::from_secs(3);
 pub const NOTE_AGAIN_AFTER: Duration = Duration::from_millis(50);
 /// Time between two measurements of a shard's files, unless a checkpoint triggers one. Each inspects a few hundred files.
 pub const SIZES_INTERVAL: Duration = Duration::from_secs(10);
+/// Time between two steps of a catalogue that has work. A step takes about a tenth of it.
+pub const CATALOGUE_STEP_INTERVAL: Duration = Duration::from_millis(100);
+/// Time between two counts of a shard's keyspaces.
+pub const CATALOGUE_REPORT_INTERVAL: Duration = Duration::from_secs(1);
+/// Pause until the next sample of the memtable, for each key in the last one: 200 times what its look-up in the catalogue takes.
+pub const RECENT_KEY_PAUSE: Duration = Duration::from_millis(1);
 /// Time between two attempts to free space on a full disk. Each may write some small files.
 pub const RELIEF_INTERVAL: Duration = Duration::from_secs(1);
 /// Upper limit of the sweep interval while the disk of a member that may propose sweeps is full. Expired values leave the disk with the

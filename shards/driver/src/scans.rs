@@ -1,5 +1,6 @@
 //! Range scans of the store for the core, one page at a time, and bulk ingestion.
 
+use bytes::Bytes;
 use rondo_protocol::Event;
 use rondo_protocol::causality::Hlc;
 use rondo_protocol::event::{ScannedObject, ScannedPage};
@@ -15,10 +16,18 @@ use crate::shard::Shard;
 
 impl Shard {
     /// Scans ranges of the store: at once if only memory holds data there, otherwise through the store thread.
-    pub(crate) fn scan(&mut self, ticket: Ticket, ranges: &[TokenRange], whole: bool, since: Option<Lsn>) {
+    pub(crate) fn scan(
+        &mut self,
+        ticket: Ticket,
+        ranges: &[TokenRange],
+        whole: bool,
+        since: Option<Lsn>,
+        keyspace: Option<Bytes>,
+    ) {
         let ranges = ranges.iter().map(|range| (range.first.0, range.last.0)).collect();
         let (bytes_max, entries_max) = (SCAN_BYTES_MAX, SCAN_ENTRIES_MAX);
-        match self.store.scan_in_memory(Scan { tag: ticket.to_u64(), ranges, whole, since, bytes_max, entries_max }) {
+        let scan = Scan { tag: ticket.to_u64(), ranges, whole, since, keyspace, bytes_max, entries_max };
+        match self.store.scan_in_memory(scan) {
             Ok(scanned) => self.follow_ups.push_back(page_of(scanned)),
             Err(scan) => self.cold_reads.scan(scan),
         }
@@ -52,7 +61,7 @@ impl Shard {
 
 fn page_of(scanned: Scanned) -> Event {
     let objects = scanned.entries.into_iter().filter_map(object_of).collect();
-    let page = ScannedPage { objects, upto: scanned.upto.map(Token), bytes: scanned.bytes };
+    let page = ScannedPage { objects, upto: scanned.upto.map(Token), bytes: scanned.bytes, skipped: scanned.skipped };
     Event::Scanned { ticket: Ticket::from_u64(scanned.scan.tag), page }
 }
 

@@ -29,6 +29,7 @@ use rondo_protocol::{ClientRequest, Effect, Effects, Event, ShardCore};
 use rondo_storage::{Delivery, DiskHealth, LogRecord, Recovered, Room, ShardStore, WoundCause};
 
 use crate::calls::Calls;
+use crate::catalogue::CatalogueJobs;
 use crate::checkpoint::Checkpoint;
 use crate::cold_reads::ColdReads;
 use crate::control::{Control, Rate};
@@ -53,6 +54,7 @@ pub struct Shard {
     pub(crate) room: Room,
     pub(crate) jobs: Jobs,
     pub(crate) maintenance: Maintenance,
+    pub(crate) catalogue: CatalogueJobs,
     pub(crate) introduction: Introduction,
     pub(crate) sync: SyncState,
     /// Combined over all shards of the node.
@@ -153,6 +155,7 @@ impl Shard {
             room: Room::default(),
             jobs: Jobs::new(index, &manifest, directory),
             maintenance: Maintenance::default(),
+            catalogue: CatalogueJobs::default(),
             calls: Calls::new(introduction.life),
             introduction,
             sync: SyncState::default(),
@@ -220,6 +223,7 @@ impl Shard {
         }
         self.look_at_links(now, out);
         self.maintain(now, out);
+        self.tick_catalogue(now);
     }
 
     /// When the next [`Shard::tick`] is due if no event comes first.
@@ -337,9 +341,9 @@ impl Shard {
                 self.links.send(to, epoch, message, now.instant, &mut self.link_actions);
             }
             Effect::Load { ticket, key } => self.load(ticket, &key),
-            Effect::Scan { ticket, ranges, whole } => self.scan(ticket, &ranges, whole, None),
+            Effect::Scan { ticket, ranges, whole, keyspace } => self.scan(ticket, &ranges, whole, None, keyspace),
             Effect::ScanSince { ticket, ranges, whole, since } => {
-                self.scan(ticket, &ranges, whole, Some(rondo_storage::Lsn(since.0)));
+                self.scan(ticket, &ranges, whole, Some(rondo_storage::Lsn(since.0)), None);
             }
             Effect::Ingest { objects } => self.ingest(objects),
             Effect::Healed { votes } => self.forget_wounds(votes),

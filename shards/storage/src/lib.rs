@@ -16,6 +16,7 @@
 pub mod backup;
 mod bytes_at;
 mod cache;
+pub mod catalogue;
 mod checked_json;
 mod checkpoint;
 mod cluster_keys;

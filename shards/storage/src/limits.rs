@@ -94,6 +94,29 @@ pub const DIRECTORY_FILES_MAX: usize = 100_000;
 pub const CLUSTER_KEYS_MAX: usize = 16;
 /// Longest file of cluster keys, in bytes: what is longer is another file.
 pub const KEY_FILE_BYTES_MAX: u64 = 64 * 1024;
+/// Memory that a name takes in the catalogue beside its key, in bytes: as measured in sled's cache.
+pub const CATALOGUE_NAME_BYTES: u64 = 256;
+/// A keyspace is small beside so many times its keys in other keyspaces. A scan for a larger one reads at most nine times its size.
+pub const CATALOGUE_SMALL_BESIDE: i64 = 4;
+/// A sample that has shrunk to this part of its limit is taken again: with 128 names it errs by a tenth.
+pub const CATALOGUE_THIN_SAMPLE_PART: u32 = 16;
+/// Stale ranges that a catalogue tells apart; beyond that, neighbours are joined. Its header lists them.
+pub const CATALOGUE_STALE_RANGES_MAX: usize = 256;
+/// Ranges that one change of the store makes stale. A fill brings keys of a few virtual nodes at a time.
+pub const CATALOGUE_CHANGE_RANGES_MAX: usize = 32;
+/// Longest pause of a catalogue after a failure or a scan, in steps: a minute.
+pub const CATALOGUE_REST_STEPS_MAX: u32 = 600;
+/// Steps after which a seal that was removed is replaced: a second. A crash without a seal costs a new catalogue.
+pub const CATALOGUE_UNSEALED_STEPS_MAX: u32 = 10;
+/// Named values in a catalogue.
+pub const CATALOGUE_VALUES_MAX: usize = 16;
+/// Bytes of all named values together. They stay in memory.
+pub const CATALOGUE_VALUE_BYTES_MAX: usize = 5 << 20;
+/// Entries of the memtable that the executor visits at once for the counts of keyspaces: some hundred microseconds.
+pub const RECENT_KEYS_STEP: usize = 2048;
+/// Keys of the memtable that are compared with the catalogue, of one keyspace and of all. Each takes some microseconds.
+pub const RECENT_KEYSPACE_KEYS_MAX: usize = 4096;
+pub const RECENT_KEYS_MAX: usize = 2 * RECENT_KEYSPACE_KEYS_MAX;
 
 const _: () = assert!(BATCH_BYTES_WANTED <= BATCH_BYTES_SOFT);
 // Half a kilobyte of names and numbers for each; a byte of text may take six in JSON.
@@ -136,5 +159,38 @@ pub struct WalLimits {
 impl Default for WalLimits {
     fn default() -> WalLimits {
         WalLimits { segment_bytes: SEGMENT_BYTES, reserve_bytes: RESERVE_BYTES }
+    }
+}
+
+/// The bounds of one shard's catalogue.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct CatalogueLimits {
+    /// All names together, in bytes: each counts with its key and [`CATALOGUE_NAME_BYTES`].
+    pub space_bytes: u64,
+    /// A keyspace with at most so many keys is complete, whatever the others hold.
+    pub tiny_keys_max: u32,
+    /// Names in the sample of a larger keyspace. Half of them, the usual least, count with a standard error of 3 %.
+    pub sample_max: u32,
+    /// Keys of the store that one step reads.
+    pub step_keys: usize,
+    /// Names that one step enters. It deletes at most four times as many.
+    pub step_names: usize,
+}
+
+impl CatalogueLimits {
+    /// The limits of a catalogue that fits into an engine's cache of this size. A step takes some ten milliseconds.
+    pub fn with_cache(cache_bytes: u64) -> CatalogueLimits {
+        CatalogueLimits {
+            space_bytes: cache_bytes,
+            tiny_keys_max: 4096,
+            sample_max: 2048,
+            step_keys: 16_384,
+            step_names: 512,
+        }
+    }
+
+    /// An engine with larger files is replaced. sled takes up to five times its content.
+    pub(crate) fn disk_bytes_max(&self) -> u64 {
+        self.space_bytes.saturating_mul(8).saturating_add(256 << 20)
     }
 }

@@ -7,10 +7,12 @@
 //! Blocking, for whoever has no executor: the node before it starts, tools, tests. What is found damaged, and what becomes of it, is
 //! decided in [`crate::recovery`].
 
+use crate::catalogue::{CataloguedStore, DirectoryHome};
 use crate::checkpoint::write_checkpoint;
 use crate::cluster_keys::Keyring;
 use crate::disk::{StdDisk, run_ready};
 use crate::error::StorageError;
+use crate::limits::CatalogueLimits;
 use crate::manifest::Manifest;
 use crate::recovery::{RecoverOptions, Recovered, recover};
 use crate::runs::RunStore;
@@ -33,7 +35,10 @@ pub struct OpenShard {
 /// Damage is no error: what it cost stands in the report and among the shard's wounds. A disk without room, or one that
 /// refuses, is one; so is a directory of another shard or version, which is left as it is.
 pub fn open_shard(path: &Path, store: &StoreConfig, options: RecoverOptions) -> Result<OpenShard, StorageError> {
-    let (disk, mut sorted) = (open_disk(path, &store.keyring)?, open_store(path, store)?);
+    let (disk, runs) = (open_disk(path, &store.keyring)?, open_store(path, store)?);
+    let home = Box::new(DirectoryHome::new(path, store.engine, store.cache_bytes));
+    let limits = CatalogueLimits::with_cache(store.cache_bytes);
+    let mut sorted = Box::new(CataloguedStore::open(runs, home, limits, &store.keyring));
     let recovered = run_ready(recover(&disk, &mut *sorted, options))?;
     Ok(OpenShard { recovered, sorted })
 }

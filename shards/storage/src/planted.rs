@@ -30,6 +30,10 @@ pub enum Planted {
     OutdatedFilterKept,
     /// After a change of the number of shards each of them takes all keys of the old files for its own.
     ForeignVnodesCount,
+    /// Objects that bypass the log do not reach the catalogue.
+    FillBypassesCatalogue,
+    /// A catalogue that has returned to an earlier state is taken for current.
+    OutdatedCatalogueCounts,
 }
 
 #[cfg(feature = "planted")]

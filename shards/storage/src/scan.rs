@@ -6,6 +6,7 @@
 //! ```
 //! What is done about differences, and about wounds, is the asker's affair.
 
+use crate::catalogue::keyspace_of;
 use crate::gone::gone;
 use crate::limits::{SCAN_BYTES_MAX, SCAN_ENTRIES_MAX, SCAN_RANGE_ENTRIES};
 use crate::record::Lsn;
@@ -26,6 +27,8 @@ pub struct Scan {
     pub whole: bool,
     /// Only the objects that later records have written. Those of bulk fills have no record, and are never among them.
     pub since: Option<Lsn>,
+    /// Only the names of this keyspace's keys are wanted: the entries may lack digests and record numbers. Not with `whole`.
+    pub keyspace: Option<Bytes>,
     /// The page ends with the token that reaches so many bytes of what is read for it: keys, and objects if they are wanted. At
     /// most [`SCAN_BYTES_MAX`] count; memory may add as much again.
     pub bytes_max: usize,
@@ -44,6 +47,8 @@ pub struct Scanned {
     pub unreadable: Vec<(u128, Bytes)>,
     /// Bytes of keys and objects that were read from the sorted store.
     pub bytes: u64,
+    /// Keys of other keyspaces that were read and left out.
+    pub skipped: usize,
     /// What could not be read. When it was found is not said: there is no clock here.
     pub wounds: Vec<Wound>,
     /// The sorted store had all records up to this one.
@@ -53,6 +58,10 @@ pub struct Scanned {
 impl Scan {
     fn wants(&self, lsn: Lsn) -> bool {
         self.since.is_none_or(|since| since < lsn)
+    }
+
+    fn wants_key(&self, routed: &[u8]) -> bool {
+        self.keyspace.as_deref().is_none_or(|keyspace| keyspace_of(routed) == Some(keyspace))
     }
 
     fn limits(&self) -> PageLimits {
@@ -67,7 +76,7 @@ impl Scanned {
     /// The page of a store that holds nothing.
     pub(crate) fn of_nothing(scan: Scan) -> Scanned {
         let (entries, unreadable, wounds) = (Vec::new(), Vec::new(), Vec::new());
-        Scanned { scan, entries, upto: None, unreadable, bytes: 0, wounds, durable: Lsn(0) }
+        Scanned { scan, entries, upto: None, unreadable, bytes: 0, skipped: 0, wounds, durable: Lsn(0) }
     }
 
     /// The page of a store at `durable` that gives nothing: all of it may be lost.
@@ -88,6 +97,7 @@ impl Scanned {
         // An entry in memory replaces an older one of the store, so the page has none for it either, unless that is damaged.
         let is_damaged = |entry: &Entry| self.unreadable.iter().any(|(token, _)| *token == entry.token);
         newer.retain(|entry| self.scan.wants(entry.lsn) || is_damaged(entry));
+        newer.retain(|entry| self.scan.wants_key(&entry.routed));
         newer.sort_unstable_by(|one, other| key_of(one).cmp(&key_of(other)));
         if let Some(last) = bound(&mut newer, self.scan.limits()) {
             self.upto = Some(last);
@@ -111,8 +121,16 @@ impl Scanned {
             if let Some(object) = entry.object.clone().filter(|_| self.scan.wants(entry.lsn)) {
                 let routed = Bytes::copy_from_slice(&entry.routed);
                 let (digest, gone) = (Some(xxh3_64(&object)), gone(&object));
-                let object = self.scan.whole.then_some(object);
-                merged.push(ScanEntry { token: entry.token, routed, digest, object, lsn: entry.lsn, gone });
+                let (object_bytes, object) = (object.len() as u32, self.scan.whole.then_some(object));
+                merged.push(ScanEntry {
+                    token: entry.token,
+                    routed,
+                    digest,
+                    object,
+                    object_bytes,
+                    lsn: entry.lsn,
+                    gone,
+                });
             }
         }
         merged.extend(stored);
@@ -151,13 +169,16 @@ pub(crate) fn read_page(store: &dyn SortedStore, scan: &Scan, durable: Lsn) -> R
         if left.entries_max == 0 || left.bytes_max == 0 {
             return Ok(page);
         }
-        let found = store.scan(first, last, left, scan.whole)?;
+        let listed = scan.keyspace.as_ref().and_then(|keyspace| store.catalogue()?.list(keyspace, first, last, left));
+        let mut found = listed.map_or_else(|| store.scan(first, last, left, scan.whole), Ok)?;
         let bytes = found.entries.iter().map(ScanEntry::bytes).sum::<usize>();
         page.bytes += bytes as u64;
         left.bytes_max = left.bytes_max.saturating_sub(bytes);
         let entries = found.entries.len() + found.unreadable.len() + SCAN_RANGE_ENTRIES;
         left.entries_max = left.entries_max.saturating_sub(entries);
+        page.skipped += found.entries.extract_if(.., |entry| !scan.wants_key(&entry.routed)).count();
         let unreadable = found.unreadable.iter().filter_map(|key| split_stored_key(key));
+        let unreadable = unreadable.filter(|(_, routed)| scan.wants_key(routed));
         page.unreadable.extend(unreadable.map(|(token, routed)| (token, Bytes::copy_from_slice(routed))));
         // What was removed is of no interest.
         page.entries.extend(found.entries.into_iter().filter(|entry| entry.digest.is_some() && scan.wants(entry.lsn)));

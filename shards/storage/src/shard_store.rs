@@ -14,6 +14,7 @@ mod fetch_ahead;
 mod reads;
 
 use crate::cache::ObjectCache;
+use crate::catalogue::RecentKeys;
 use crate::filter::{FilterBuilder, KeyFilter, RunFilter};
 use crate::limits::{
     BATCH_BYTES_WANTED, OBJECT_BYTES_MAX, ROUTED_BYTES_MAX, StoreLimits, TABLE_BYTES_EACH, TABLE_KEYS_AHEAD_MAX,
@@ -259,6 +260,11 @@ impl ShardStore {
     /// Approximate number of objects in memory that can be purged once the horizon has passed them.
     pub fn dead_objects(&self, horizon: u64) -> u64 {
         self.tables().map(|table| table.purgeable.waiting(horizon)).sum()
+    }
+
+    /// Adds some more keys of the active memtable to a sample. Returns true when it is finished.
+    pub fn sample_recent(&self, recent: &mut RecentKeys) -> bool {
+        recent.visit(&self.active, self.frozen_upto)
     }
 
     pub fn stats(&self) -> StoreStats {

@@ -4,6 +4,7 @@
 
 use crate::sorted_store::SortedStore;
 use crate::wounds::Wounds;
+use bytes::Bytes;
 use core::fmt;
 
 /// Some milliseconds of work. What takes longer reads the files itself, as backups and scrubs do.
@@ -25,6 +26,13 @@ impl StoreJob {
             if are_noted && let Err(error) = store.forget_losses() {
                 tracing::warn!(%error, "a store goes on telling what it has lost, which is noted");
             }
+        })
+    }
+
+    /// Stores a value that the next start finds in [`crate::Recovered::values`]. Empty bytes remove it. The job syncs a file.
+    pub fn keep_value(name: &'static str, value: Bytes) -> StoreJob {
+        StoreJob::new(move |store| {
+            store.catalogue().into_iter().for_each(|store| store.keep_value(name, value.clone()))
         })
     }
 

@@ -153,6 +153,12 @@ impl StoreWorker {
         self.requests.push_back(request);
     }
 
+    /// For the checks of tests.
+    #[cfg(any(test, feature = "testing"))]
+    pub fn store(&self) -> &dyn SortedStore {
+        &*self.store
+    }
+
     pub fn waiting(&self) -> usize {
         self.requests.len()
     }

@@ -5,6 +5,7 @@
 //! The ring is cut into stripes, and the entries of each are linked: whoever compares a virtual node with its replicas looks at
 //! a few dozen entries, and not at all of them.
 
+use crate::catalogue::keyspace_of;
 use crate::gone::{Purgeable, gone};
 use crate::limits::TOMBSTONE_BYTES_MAX;
 use crate::planted::{Planted, is_planted};
@@ -16,6 +17,7 @@ use bytes::Bytes;
 use core::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use hashbrown::HashTable;
 use std::sync::{Arc, Mutex, PoisonError};
+use xxhash_rust::xxh3::xxh3_64;
 
 /// What an entry costs beside its key and object, in bytes: itself in a vector that may be half empty, its place in the
 /// index, and the heads of two allocations.
@@ -29,6 +31,11 @@ const NONE: u32 = u32::MAX;
 
 fn stripe_of(token: u128) -> usize {
     (token >> (u128::BITS - STRIPE_BITS)) as usize
+}
+
+/// One of 64 bits, which stands for a keyspace.
+fn keyspace_bit(keyspace: &[u8]) -> u64 {
+    1 << (xxh3_64(keyspace) % 64)
 }
 
 /// The hash of a token. 32 bits tell the keys of a table apart, and entries are smaller.
@@ -147,6 +154,8 @@ pub(crate) struct Table {
     index: HashTable<Slot>,
     /// The entry of each stripe whose key came last.
     stripes: Box<[u32]>,
+    /// The [`keyspace_bit`]s of the entries of each stripe: a listing skips the stripes that have only other keyspaces.
+    keyspaces: Box<[u64]>,
     bytes: usize,
     /// Of all objects that were put here.
     pub(crate) purgeable: Purgeable,
@@ -168,6 +177,7 @@ impl Table {
             entries: Vec::with_capacity(keys),
             index: HashTable::with_capacity(keys),
             stripes,
+            keyspaces: vec![0; 1 << STRIPE_BITS].into_boxed_slice(),
             bytes: 0,
             purgeable: Purgeable::default(),
             last_delete: Lsn(0),
@@ -179,6 +189,7 @@ impl Table {
         assert_eq!(self.len(), 0, "a table that holds something is not reused");
         // What was taken out one by one has left marks, which would count as growth.
         self.index.clear();
+        self.keyspaces.fill(0);
         (self.purgeable, self.last_delete) = Default::default();
         self
     }
@@ -223,6 +234,7 @@ impl Table {
         }
         let place = u32::try_from(self.entries.len()).expect("a table is frozen long before 2^32 keys");
         let next = core::mem::replace(&mut self.stripes[stripe_of(key.token)], place);
+        self.keyspaces[stripe_of(key.token)] |= keyspace_bit(keyspace_of(key.routed).unwrap_or_default());
         let routed: Arc<[u8]> = Arc::from(key.routed);
         let entry = Entry {
             token: key.token,
@@ -265,8 +277,16 @@ impl Table {
 
     /// The entries with tokens in these ranges, which ascend and are disjoint; in no order.
     pub(crate) fn entries_in(&self, ranges: &[(u128, u128)]) -> impl Iterator<Item = &Entry> {
+        self.entries_for(ranges, None)
+    }
+
+    /// The same, without most entries of other keyspaces than the given one.
+    pub(crate) fn entries_for(&self, ranges: &[(u128, u128)], keyspace: Option<&[u8]>) -> impl Iterator<Item = &Entry> {
+        let wanted = keyspace.map_or(u64::MAX, keyspace_bit);
         ranges.iter().flat_map(move |&(first, last)| {
-            (stripe_of(first)..=stripe_of(last)).flat_map(move |stripe| {
+            let stripes =
+                (stripe_of(first)..=stripe_of(last)).filter(move |stripe| self.keyspaces[*stripe] & wanted != 0);
+            stripes.flat_map(move |stripe| {
                 let linked = core::iter::successors(self.linked(self.stripes[stripe]), |entry| self.linked(entry.next));
                 linked.filter(move |entry| (first..=last).contains(&entry.token))
             })
@@ -282,6 +302,11 @@ impl Table {
         let is_delete = |object: &Bytes| object.len() <= TOMBSTONE_BYTES_MAX && gone(object) != 0;
         let is_new = move |entry: &&Entry| since < entry.lsn && entry.lsn <= upto;
         self.entries.iter().filter(is_new).filter(move |entry| entry.object.as_ref().is_none_or(is_delete))
+    }
+
+    /// In the order in which their keys first came.
+    pub(crate) fn entries(&self) -> &[Entry] {
+        &self.entries
     }
 
     pub(crate) fn entry(&self, place: u32) -> &Entry {

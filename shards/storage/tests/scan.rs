@@ -100,6 +100,7 @@ impl Shard {
                 self.scan(Scan {
                     tag: 7,
                     since: None,
+                    keyspace: None,
                     ranges: vec![(from, to), (to + 15, to + 40)],
                     whole,
                     bytes_max,
@@ -208,6 +209,7 @@ fn pages(worker: &mut StoreWorker, mut first: u128, entries_max: usize) -> Vec<S
         let scan = Scan {
             tag: 1,
             since: None,
+            keyspace: None,
             ranges: vec![(first, u128::MAX)],
             whole: false,
             bytes_max: 1 << 20,

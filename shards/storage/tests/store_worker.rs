@@ -213,6 +213,7 @@ fn scan() -> StoreRequest {
     StoreRequest::Scan(Scan {
         tag: 3,
         since: None,
+        keyspace: None,
         ranges: vec![(0, 99)],
         whole: false,
         bytes_max: 1000,

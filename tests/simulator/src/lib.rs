@@ -14,6 +14,7 @@
 
 #![forbid(unsafe_code)]
 
+mod catalogue;
 pub mod checkers;
 pub mod client;
 pub mod cluster;

@@ -12,6 +12,7 @@ use rondo_protocol::node::{NodeId, ShardIndex};
 use rondo_protocol::now::{Instant, Now};
 use rondo_protocol::planted::{self, Planted};
 use rondo_protocol::topology::DurableState;
+use rondo_storage::catalogue::MemoryHome;
 use rondo_storage::{Recovered, StorageError};
 
 use crate::cluster::{first_address, first_disk};
@@ -35,6 +36,7 @@ pub struct Node {
     pub disks: Vec<SimDisk>,
     /// Each shard's sorted store.
     pub sorted: Vec<SharedStore>,
+    pub catalogues: Vec<MemoryHome>,
     /// When its present life began: what the process shows is counted from there, so no two nodes show the same.
     began: Instant,
     /// How far its wall clock is off, in milliseconds.
@@ -92,6 +94,7 @@ pub enum NodeState {
 struct Copy {
     disks: Vec<SimDisk>,
     sorted: Vec<SharedStore>,
+    catalogues: Vec<MemoryHome>,
     durable_state: Option<DurableState>,
 }
 
@@ -114,6 +117,7 @@ impl Node {
             state: NodeState::Down,
             disks,
             sorted: vec![(); count].into_iter().map(|()| SharedStore::default()).collect(),
+            catalogues: (0..count).map(|_| MemoryHome::default()).collect(),
             began: Instant(0),
             clock_off_millis: 0,
             stalled: vec![Instant(0); count],
@@ -189,6 +193,7 @@ impl Node {
     /// Its directory is gone. Nothing runs on it.
     pub fn lose_disk(&mut self, disks: Vec<SimDisk>) {
         self.sorted = self.sorted.iter().map(|_| SharedStore::default()).collect();
+        self.catalogues.fill_with(MemoryHome::default);
         // A new one is not there within a second, and the clock that names its life is right by then.
         let incarnation = self.identity.incarnation;
         (self.durable_state, self.keeping) = (None, None);
@@ -200,12 +205,14 @@ impl Node {
     pub fn copy_directory(&mut self) {
         let disks = self.disks.iter().map(SimDisk::copy).collect();
         let sorted = self.sorted.iter().map(SharedStore::copy).collect();
-        self.copy = Some(Copy { disks, sorted, durable_state: self.durable_state.clone() });
+        let catalogues = self.catalogues.iter().map(MemoryHome::copy).collect();
+        self.copy = Some(Copy { disks, sorted, catalogues, durable_state: self.durable_state.clone() });
     }
 
     /// He puts it back. That the files are others is noticed, so its next life has another name.
     pub fn put_copy_back(&mut self) {
-        let Some(Copy { disks, sorted, durable_state }) = self.copy.take() else { return };
+        let Some(Copy { disks, sorted, catalogues, durable_state }) = self.copy.take() else { return };
+        self.catalogues = catalogues;
         (self.disks, self.sorted, self.durable_state) = (disks, sorted, durable_state);
         self.identity.is_clean = false;
     }

@@ -46,7 +46,7 @@ pub enum Hunt {
 }
 
 impl Bug {
-    pub const ALL: [Bug; 56] = [
+    pub const ALL: [Bug; 58] = [
         Bug::Protocol(ProtocolBug::AckBeforeDurable),
         Bug::Protocol(ProtocolBug::CopyServedBeforeDurable),
         Bug::Protocol(ProtocolBug::AckOneShort),
@@ -103,6 +103,8 @@ impl Bug {
         Bug::Storage(StorageBug::TornManifestAccepted),
         Bug::Storage(StorageBug::OutdatedFilterKept),
         Bug::Storage(StorageBug::KeptOutlivesObject),
+        Bug::Storage(StorageBug::FillBypassesCatalogue),
+        Bug::Storage(StorageBug::OutdatedCatalogueCounts),
     ];
 
     pub fn name(self) -> String {
@@ -281,7 +283,7 @@ impl Bug {
                 profile.workload.writes = Permille(900);
                 profile.workload.operations = 500;
             }
-            Bug::Storage(StorageBug::OutdatedFilterKept) => {
+            Bug::Storage(StorageBug::OutdatedFilterKept | StorageBug::OutdatedCatalogueCounts) => {
                 profile.steps = StepWeights::of([(FaultKind::Crash, 1)]);
                 // Enough large values that keys leave memtable and cache.
                 profile.workload.value_bytes_max = 4000;
@@ -331,6 +333,7 @@ impl Bug {
                 story!("nothing_deleted_goes_while_somebody_keeps_a_hint")
             }
             Bug::Protocol(ProtocolBug::DoubtIgnored) => story!("an_old_copy_of_a_directory_brings_nothing_back"),
+            Bug::Storage(StorageBug::FillBypassesCatalogue) => story!("a_lost_disk_is_filled_by_the_others"),
             Bug::Storage(StorageBug::RetryFailedSync) => story!("a_sync_that_failed_is_not_tried_again_and_believed"),
             Bug::Protocol(_) | Bug::Storage(_) => None,
         }

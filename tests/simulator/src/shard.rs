@@ -25,10 +25,12 @@ use rondo_protocol::topology::{DurableState, Topology};
 use rondo_protocol::wire::peer::{PeerMessage, Stamp};
 use rondo_protocol::wire::reply::DataReply;
 use rondo_protocol::wire::{PeerHello, encode_envelope};
+use rondo_storage::catalogue::MemoryHome;
 use rondo_storage::limits::STORE_QUEUE_MAX;
 use rondo_storage::sorted_store::FlushTask;
 use rondo_storage::{DiskCondition, ShardSizes, SortedStore, StoreWorker, WalLimits, Wound, WoundCause};
 
+use crate::catalogue;
 use crate::disk::{SimDisk, Work, poll};
 use crate::history::Key;
 use crate::outbox::PeerOutbox;
@@ -101,7 +103,13 @@ pub struct Output {
 
 impl SimShard {
     /// A shard that goes on with what recovery found.
-    pub fn new(parts: ShardParts, disk: SimDisk, sorted: SharedStore, limits: WalLimits) -> SimShard {
+    pub fn new(
+        parts: ShardParts,
+        disk: SimDisk,
+        sorted: SharedStore,
+        home: &MemoryHome,
+        limits: WalLimits,
+    ) -> SimShard {
         rondo_driver::teach_storage();
         let place = PeerShard { node: parts.actor.node, shard: parts.index };
         let shards = parts.introduction.shards;
@@ -117,7 +125,7 @@ impl SimShard {
             outbox: PeerOutbox::default(),
             log: Some(Box::new(log)),
             log_work: None,
-            worker: StoreWorker::new(Box::new(sorted.clone())),
+            worker: StoreWorker::new(Box::new(catalogue::open(sorted.clone(), home))),
             task: None,
             sorted,
             disk,
@@ -344,6 +352,8 @@ impl SimShard {
             Driver::Store(request) if self.worker.waiting() < STORE_QUEUE_MAX => self.worker.ask(request),
             Driver::Store(request) => self.driver.take_back(request),
             Driver::Measure => {
+                let unlisted = catalogue::find_unlisted(self.worker.store(), self.driver.view().sweeps.horizon.time.0);
+                output.broken = output.broken.take().or(unlisted);
                 let store = self.sorted.sizes();
                 self.driver.measured(Some(ShardSizes { store, ..ShardSizes::default() }));
             }

@@ -127,7 +127,8 @@ impl ChainReader {
                 Ok(Some(record)) => {
                     let (routed, digest) = (Bytes::copy_from_slice(routed), Some(newest.entry.digest));
                     let (object, gone) = (Some(record.object), newest.entry.gone);
-                    return Ok(Some(ScanEntry { token, routed, digest, object, lsn, gone }));
+                    let object_bytes = object.as_ref().map_or(0, |object| object.len() as u32);
+                    return Ok(Some(ScanEntry { token, routed, digest, object, object_bytes, lsn, gone }));
                 }
                 Err(error) if error.kind() == io::ErrorKind::InvalidData => {
                     let what = format!("{} at byte {}: {error}", file.display(), newest.entry.spot.offset);

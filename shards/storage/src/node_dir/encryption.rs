@@ -1,8 +1,9 @@
 //! Which files of a data directory are encrypted, and under which cluster key.
 //!
 //! Only the files of layouts and those that were set aside are looked at. `identity`, `disk` and `topology` have formats of their own, and the
-//! engines write the directories `index-*`.
+//! engine writes the directory `catalogue`, whose entries are encrypted singly.
 
+use crate::catalogue::CATALOGUE_DIR;
 use crate::cluster_keys::Keyring;
 use crate::disk::{MissingKey, Wrapped, wrap_again, wrapped};
 use crate::error::DirectoryError;
@@ -17,8 +18,8 @@ use std::path::{Path, PathBuf};
 const BLOCK_BYTES: u64 = 512;
 /// Directories of a node that have files to encrypt.
 const PARTS: [&str; 2] = ["layout-", "set-aside"];
-/// Names in a shard's directory that are never encrypted: the indexes, and the file that tests the disk.
-const PLAIN: [&str; 2] = ["index-", "probe"];
+/// Names in a shard's directory that are never encrypted: the engines' directories, and the file that tests the disk.
+const PLAIN: [&str; 3] = [CATALOGUE_DIR, "index-", "probe"];
 
 /// Checks that `keyring` has the keys of all files in a data directory. Changes nothing.
 pub(super) fn check_keys(directory: &Path, keyring: &Keyring) -> Result<(), DirectoryError> {

@@ -16,6 +16,7 @@ mod settle;
 
 pub(crate) use directory::segment_ids;
 
+use crate::catalogue::{NamedValues, WHOLE_RING};
 use crate::disk::Disk;
 use crate::error::StorageError;
 use crate::limits::{StoreLimits, WalLimits};
@@ -95,6 +96,8 @@ pub struct Recovered {
     pub position: WalPosition,
     pub manifest: Manifest,
     pub report: RecoveryReport,
+    /// As [`crate::StoreJob::keep_value`] has stored them. Each may be missing or an earlier one, but is never damaged.
+    pub values: NamedValues,
 }
 
 /// Recovers the shard directory of `disk` together with its sorted store; initialises it if it is empty.
@@ -135,5 +138,12 @@ pub async fn recover<D: Disk>(
     if on_disk.live.iter().any(|live| live.awaits_encryption) {
         replay.store.want_checkpoint();
     }
-    settle::settle(disk, replay, directory, on_disk, &options).await
+    let mut recovered = settle::settle(disk, replay, directory, on_disk, &options).await?;
+    if let Some(store) = sorted.catalogue() {
+        recovered.values = store.values();
+        if recovered.report.has_lost() && !recovered.report.is_fresh {
+            store.doubt(&[WHOLE_RING]);
+        }
+    }
+    Ok(recovered)
 }

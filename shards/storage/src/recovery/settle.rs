@@ -68,7 +68,7 @@ pub(super) async fn settle<D: Disk>(
     report.wounds.extend(found);
     let RecoverOptions { shard, salt, .. } = *options;
     let position = WalPosition { shard, salt, next_lsn: store.last_lsn().next(), segments, reserve_bytes };
-    Ok(Recovered { store, position, manifest, report })
+    Ok(Recovered { store, position, manifest, report, values: Default::default() })
 }
 
 /// Records new wounds durably beside the known ones.

@@ -218,7 +218,9 @@ impl<D: RunDisk> SortedStore for RunStore<D> {
                 match object.and_then(|record| Ok((record.map(|record| record.object), entry.digest()?))) {
                     Ok((object, digest)) => {
                         let routed = Bytes::copy_from_slice(routed);
-                        let entry = ScanEntry { token, routed, digest, object, lsn: entry.lsn, gone: entry.gone };
+                        let object_bytes = entry.spot.object_bytes(&key);
+                        let entry =
+                            ScanEntry { token, routed, digest, object, object_bytes, lsn: entry.lsn, gone: entry.gone };
                         bytes += entry.bytes();
                         page.entries.push(entry);
                     }

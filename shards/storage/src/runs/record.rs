@@ -106,6 +106,11 @@ impl Entry {
 }
 
 impl Spot {
+    /// Size of the object in the record of this stored key.
+    pub(super) fn object_bytes(self, key: &[u8]) -> u32 {
+        self.bytes.saturating_sub((HEAD_BYTES + key.len()) as u32)
+    }
+
     pub(super) fn encode(self) -> [u8; SPOT_BYTES] {
         let mut bytes = [self.kind as u8; SPOT_BYTES];
         bytes[1..5].copy_from_slice(&self.bytes.to_le_bytes());

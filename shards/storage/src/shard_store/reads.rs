@@ -146,10 +146,11 @@ impl ShardStore {
     /// Merges the objects in memory into a page from the sorted store: newer objects replace older ones, and keys that only memory has are
     /// added. Pages must be handled in the order of the store's answers, as with [`ShardStore::loaded`].
     pub fn scanned(&self, page: Scanned) -> Scanned {
-        let covered = page.covered();
-        let mut newer: Vec<&Entry> = self.active.entries_in(&covered).collect();
+        let (covered, keyspace) = (page.covered(), page.scan.keyspace.clone());
+        let mut newer: Vec<&Entry> = self.active.entries_for(&covered, keyspace.as_deref()).collect();
         if let Some(frozen) = self.frozen.table() {
-            newer.extend(frozen.entries_in(&covered).filter(|entry| self.active.find(&entry.key()).is_none()));
+            let entries = frozen.entries_for(&covered, keyspace.as_deref());
+            newer.extend(entries.filter(|entry| self.active.find(&entry.key()).is_none()));
         }
         page.with_newer(newer)
     }

@@ -2,6 +2,7 @@
 //!
 //! [`crate::RunStore`] implements the trait on disk; tests and the simulator also use a store in memory.
 
+use crate::catalogue::CataloguedStore;
 use crate::filter::KeyFilter;
 use crate::record::Lsn;
 use crate::table::FrozenTable;
@@ -56,6 +57,10 @@ pub trait SortedStore: Send {
         Ok(())
     }
     fn sizes(&self) -> StoreSizes;
+    /// The store itself, if it has a catalogue.
+    fn catalogue(&self) -> Option<&CataloguedStore> {
+        None
+    }
 }
 
 /// The stored key: token (16 bytes, big-endian), then the routed key. Ring order is byte order.

@@ -33,6 +33,8 @@ pub struct ScanEntry {
     pub digest: Option<u64>,
     /// The canonical bytes, if requested.
     pub object: Option<Bytes>,
+    /// Their length, requested or not.
+    pub object_bytes: u32,
     /// The log record that wrote the entry.
     pub lsn: Lsn,
     /// The horizon from which on it may be purged ([`crate::set_purge_rule`]); 0: never.

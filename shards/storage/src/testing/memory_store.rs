@@ -159,7 +159,8 @@ impl SortedStore for MemorySortedStore {
             } else {
                 let (routed, digest) = (Bytes::copy_from_slice(routed), kept.object.as_deref().map(xxh3_64));
                 let (object, gone) = (kept.object.clone().filter(|_| whole), kept.gone());
-                page.entries.push(ScanEntry { token, routed, digest, object, lsn: kept.lsn, gone });
+                let object_bytes = kept.object.as_ref().map_or(0, |object| object.len() as u32);
+                page.entries.push(ScanEntry { token, routed, digest, object, object_bytes, lsn: kept.lsn, gone });
                 bytes += page.entries.last().map_or(0, ScanEntry::bytes);
             }
         }

@@ -21,6 +21,7 @@ pub enum FileKind {
     LogReserve,
     Run,
     Index,
+    Catalogue,
 }
 
 impl FileKind {
@@ -28,6 +29,9 @@ impl FileKind {
     fn of(path: &Path) -> Option<FileKind> {
         if path.iter().any(|part| part.to_string_lossy().starts_with("index-")) {
             return Some(FileKind::Index);
+        }
+        if path.iter().any(|part| part == rondo_storage::catalogue::CATALOGUE_DIR) {
+            return Some(FileKind::Catalogue);
         }
         let directory = path.parent()?.file_name().unwrap_or_default().to_string_lossy();
         let name = path.file_name()?.to_string_lossy();
@@ -49,7 +53,7 @@ impl FileKind {
 /// The files of a directory.
 #[derive(Debug, Default)]
 pub struct Listing {
-    /// Those that somebody reads, relative to the directory, by name.
+    /// Those whose content is read, relative to the directory, by name.
     pub files: Vec<(FileKind, PathBuf)>,
     /// How many were set aside as damaged.
     pub set_aside: usize,
@@ -66,7 +70,7 @@ impl Listing {
             let name = path.file_name().unwrap_or_default().to_string_lossy();
             if rondo_storage::is_set_aside(&name) {
                 listing.set_aside += 1;
-            } else if name != "LOCK" && !name.starts_with("new-") {
+            } else if name != "LOCK" && !name.starts_with("new-") && !name.starts_with("seal-") {
                 let kind = FileKind::of(path).ok_or_else(|| format!("what is {} for?", path.display()))?;
                 listing.files.push((kind, path.to_owned()));
             }

@@ -12,12 +12,13 @@ use rondo_protocol::view::Keyspace;
 use rondo_storage::{RecoverOptions, StoreLimits, WalLimits, recover};
 
 use super::{Occurrence, ShardLife, World};
+use crate::catalogue;
 use crate::cluster;
 use crate::disk::{SimDisk, poll};
 use crate::fault::{Fault, FaultKind, Mood, Seat};
 use crate::history::Key;
 use crate::node::{NodeState, Recovery};
-use crate::random::Permille;
+use crate::random::{Permille, Random};
 use crate::registers;
 use crate::shard::SimShard;
 
@@ -181,7 +182,8 @@ impl World {
             let place = usize::from(shard);
             let (unix_seconds, store, wal) = (0, STORE_LIMITS, WAL_LIMITS);
             let options = RecoverOptions { shard, salt, unix_seconds, vnode_bits, lacks_nothing, store, wal };
-            let (disk, mut sorted) = (node.disks[place].clone(), node.sorted[place].clone());
+            let disk = node.disks[place].clone();
+            let mut sorted = catalogue::open(node.sorted[place].clone(), &node.catalogues[place]);
             Box::pin(async move { recover(&disk, &mut sorted, options).await }) as Recovery
         };
         let recoveries = (0..node.shards.get()).map(recover).collect();
@@ -234,7 +236,8 @@ impl World {
             repair: RepairLimits { sweep_interval: self.profile.sweep_interval, ..Default::default() },
             now: node.now(now).instant,
         };
-        let mut shard = SimShard::new(parts, node.disks[index].clone(), node.sorted[index].clone(), WAL_LIMITS);
+        let (disk, sorted) = (node.disks[index].clone(), node.sorted[index].clone());
+        let mut shard = SimShard::new(parts, disk, sorted, &node.catalogues[index], WAL_LIMITS);
         // Half of the shards count as busy and delay their copies. A restart swaps the halves.
         let is_busy = (node.life + (of.seat.0 + index) as u64).is_multiple_of(2);
         shard.outbox.delay.note_load(if is_busy { 100 } else { 0 });
@@ -283,6 +286,8 @@ impl World {
             self.coverage
                 .met_times(FaultKind::TornWrite, if damage.lost > 0 { damage.kept } else { 0 } + damage.garbled);
         }
+        let mut random = Random::from_seed(self.schedule.now().0 + seat.0 as u64);
+        node.catalogues.iter().for_each(|home| catalogue::crash(home, &mut random));
         self.break_connections(seat);
         self.drop_lines(seat);
     }

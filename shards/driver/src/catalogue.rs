@@ -1,0 +1,82 @@
+//! Gives the catalogue on the store thread its steps, and keeps its last report.
+//!
+//! ```text
+//! ticks: sample the memtable, some entries each ──► job: step, count ──► report, polled at a later tick
+//! ```
+//! One job is under way at a time, so the catalogue's background work takes a bounded share of the store thread.
+
+use std::sync::Arc;
+use std::sync::mpsc::{Receiver, TryRecvError, sync_channel};
+
+use rondo_protocol::now::{Instant, Now};
+use rondo_storage::catalogue::{CatalogueReport, RecentKeys};
+use rondo_storage::{Lsn, StoreJob};
+
+use crate::limits::{CATALOGUE_REPORT_INTERVAL, CATALOGUE_STEP_INTERVAL, RECENT_KEY_PAUSE};
+use crate::shard::{Phase, Shard};
+
+#[derive(Debug, Default)]
+pub(crate) struct CatalogueJobs {
+    report: Arc<CatalogueReport>,
+    /// The channel of the job under way. It closes if the job is cancelled.
+    answer: Option<Receiver<CatalogueReport>>,
+    asked_at: Option<Instant>,
+    /// An unfinished sample of the memtable.
+    recent: Option<RecentKeys>,
+    /// The last record and the number of checkpoints when the last sample was begun; `None` if the stored names have changed since.
+    sampled: Option<(Lsn, u64)>,
+    next_sample: Instant,
+}
+
+impl Shard {
+    /// The counts of this shard's keyspaces, a few seconds old at most unless checkpoints keep the store thread busy.
+    pub fn catalogue_report(&self) -> &Arc<CatalogueReport> {
+        &self.catalogue.report
+    }
+
+    /// At each tick: takes the answer of the last job, and sends the next one if it is due.
+    pub(crate) fn tick_catalogue(&mut self, now: Now) {
+        let jobs = &mut self.catalogue;
+        match jobs.answer.as_ref().map(Receiver::try_recv) {
+            Some(Err(TryRecvError::Empty)) => return,
+            Some(Ok(report)) => {
+                if report.names != jobs.report.names {
+                    jobs.sampled = None;
+                }
+                jobs.report = Arc::new(report);
+            }
+            Some(Err(TryRecvError::Disconnected)) | None => {}
+        }
+        jobs.answer = None;
+        if self.phase != Phase::Serving || self.cold_reads.has_ended {
+            return;
+        }
+        let recent = self.sample_memtable(now.instant);
+        let jobs = &mut self.catalogue;
+        let interval = if jobs.report.has_work { CATALOGUE_STEP_INTERVAL } else { CATALOGUE_REPORT_INTERVAL };
+        if recent.is_none() && jobs.asked_at.is_some_and(|asked_at| now.instant < asked_at + interval) {
+            return;
+        }
+        let (sender, answer) = sync_channel(1);
+        (jobs.answer, jobs.asked_at) = (Some(answer), Some(now.instant));
+        self.jobs.take_back(StoreJob::new(move |store| {
+            if let Some(store) = store.catalogue() {
+                // The shard may have ended.
+                let _ = sender.try_send(store.step(now.wall.0, recent));
+            }
+        }));
+    }
+
+    /// Continues the sample of the memtable, or begins one if that has changed. Returns it when it is finished.
+    fn sample_memtable(&mut self, now: Instant) -> Option<RecentKeys> {
+        let jobs = &mut self.catalogue;
+        if jobs.recent.is_none() && jobs.next_sample <= now {
+            let state = Some((self.store.last_lsn(), self.store.stats().checkpoints_total));
+            jobs.next_sample = now + CATALOGUE_REPORT_INTERVAL;
+            jobs.recent = (core::mem::replace(&mut jobs.sampled, state) != state).then(RecentKeys::default);
+        }
+        let recent = jobs.recent.take_if(|recent| self.store.sample_recent(recent))?;
+        jobs.next_sample = jobs.next_sample.max(now + RECENT_KEY_PAUSE * recent.len() as u32);
+        Some(recent)
+    }
+}

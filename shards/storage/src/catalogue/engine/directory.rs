@@ -1,0 +1,95 @@
+//! A catalogue's directory: `ENGINE-NUMBER` with the engine's files, and the empty file `seal-NUMBER`.
+
+use super::{CatalogueEngine, CatalogueHome};
+use crate::sorted_store::Engine;
+use std::fs::{self, File};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+/// The directory of the catalogue inside its shard's.
+pub const CATALOGUE_DIR: &str = "catalogue";
+const SEAL: &str = "seal";
+
+#[derive(Debug)]
+pub struct DirectoryHome {
+    path: PathBuf,
+    engine: Engine,
+    cache_bytes: u64,
+    /// The lowest number for the next engine: the threads of a failed one may still write to its directory.
+    next: u64,
+}
+
+impl DirectoryHome {
+    pub fn new(shard_path: &Path, engine: Engine, cache_bytes: u64) -> DirectoryHome {
+        DirectoryHome { path: shard_path.join(CATALOGUE_DIR), engine, cache_bytes, next: 1 }
+    }
+
+    fn path_of(&self, kind: &str, number: u64) -> PathBuf {
+        self.path.join(format!("{kind}-{number}"))
+    }
+
+    /// The numbers of the existing names of one kind, ascending.
+    fn numbers(&self, kind: &str) -> io::Result<Vec<u64>> {
+        let files = match fs::read_dir(&self.path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
+            files => files?,
+        };
+        let number = |name: &str| name.strip_prefix(kind)?.strip_prefix('-')?.parse::<u64>().ok();
+        let mut numbers = Vec::new();
+        for file in files {
+            numbers.extend(number(&file?.file_name().to_string_lossy()));
+        }
+        numbers.sort_unstable();
+        Ok(numbers)
+    }
+}
+
+impl CatalogueHome for DirectoryHome {
+    fn open(&mut self) -> io::Result<Arc<dyn CatalogueEngine>> {
+        let number = self.numbers(self.engine.name())?.pop().unwrap_or(0).max(self.next);
+        let path = self.path_of(self.engine.name(), number);
+        self.next = number.saturating_add(1);
+        // Not `create_dir_all`: a shard's directory that has vanished must not come back.
+        for directory in [&self.path, &path] {
+            match fs::create_dir(directory) {
+                Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(error),
+                Ok(()) | Err(_) => {}
+            }
+        }
+        match self.engine {
+            Engine::Sled => super::sled::open(&path, self.cache_bytes),
+            Engine::Lsm => super::lsm::open(&path, self.cache_bytes),
+            #[cfg(feature = "rocksdb")]
+            Engine::RocksDb => super::rocksdb::open(&path, self.cache_bytes),
+            #[cfg(not(feature = "rocksdb"))]
+            Engine::RocksDb => Err(io::Error::other(crate::sorted_store::UnknownEngine::NotBuilt)),
+        }
+    }
+
+    fn erase(&mut self) -> io::Result<()> {
+        for engine in Engine::KNOWN {
+            for number in self.numbers(engine.name())? {
+                self.next = self.next.max(number.saturating_add(1));
+                fs::remove_dir_all(self.path_of(engine.name(), number))?;
+            }
+        }
+        Ok(())
+    }
+
+    fn seal(&mut self, number: u64) -> io::Result<()> {
+        File::create(self.path_of(SEAL, number))?;
+        File::open(&self.path)?.sync_all()
+    }
+
+    fn take_seal(&mut self) -> io::Result<Option<u64>> {
+        let seals = self.numbers(SEAL)?;
+        seals.iter().try_for_each(|number| fs::remove_file(self.path_of(SEAL, *number)))?;
+        // Also without a seal: an earlier attempt may have removed it, and failed here.
+        match File::open(&self.path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            directory => directory?.sync_all()?,
+        }
+        Ok(seals.first().copied().filter(|_| seals.len() == 1))
+    }
+}

@@ -1,0 +1,128 @@
+//! An engine in memory that fails in all ways that a real one may. For tests and the simulator.
+
+use super::{CatalogueEngine, CatalogueHome, EnginePairs};
+use crate::catalogue::lock;
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::{Arc, Mutex};
+
+/// Clones share their content, which outlives the catalogues that are opened in it.
+#[derive(Clone, Debug, Default)]
+pub struct MemoryHome(Arc<Mutex<Content>>);
+
+#[derive(Clone, Debug, Default)]
+struct Content {
+    entries: BTreeMap<Vec<u8>, Vec<u8>>,
+    /// Each change since the engine was erased: the key, and its value before.
+    undo: Vec<(Vec<u8>, Option<Vec<u8>>)>,
+    /// The length of `undo` at each sync.
+    syncs: Vec<usize>,
+    seal: Option<u64>,
+    /// The engine panics until it is erased.
+    is_broken: bool,
+}
+
+impl MemoryHome {
+    /// Another home with the same content.
+    pub fn copy(&self) -> MemoryHome {
+        MemoryHome(Arc::new(Mutex::new(lock(&self.0).clone())))
+    }
+
+    /// Returns to the last sync, or to one so many before it, and keeps at most `changes_kept` of the changes after that.
+    pub fn roll_back(&self, syncs_lost: usize, changes_kept: usize) {
+        let content = &mut *lock(&self.0);
+        content.syncs.truncate(content.syncs.len().saturating_sub(syncs_lost));
+        let kept = content.syncs.last().unwrap_or(&0).saturating_add(changes_kept).min(content.undo.len());
+        for (key, before) in content.undo.drain(kept..).rev() {
+            match before {
+                Some(value) => content.entries.insert(key, value),
+                None => content.entries.remove(&key),
+            };
+        }
+    }
+
+    /// Flips a bit of one entry, or deletes the entry. `choice` selects both.
+    pub fn damage(&self, choice: usize) {
+        let entries = &mut lock(&self.0).entries;
+        let Some(key) = entries.keys().nth(choice / 2 % entries.len().max(1)).cloned() else { return };
+        if let Some(mut value) = entries.remove(&key).filter(|_| choice.is_multiple_of(2)) {
+            let index = choice % value.len();
+            value[index] ^= 1;
+            entries.insert(key, value);
+        }
+    }
+
+    /// Makes the engine panic until it is erased.
+    pub fn break_engine(&self) {
+        lock(&self.0).is_broken = true;
+    }
+
+    /// The number of changes since the engine was erased.
+    pub fn changes(&self) -> usize {
+        lock(&self.0).undo.len()
+    }
+
+    fn content<T>(&self, call: impl FnOnce(&mut Content) -> T) -> io::Result<T> {
+        let mut content = lock(&self.0);
+        if content.is_broken {
+            // A panic without a message on the terminal.
+            std::panic::resume_unwind(Box::new("broken on purpose"));
+        }
+        Ok(call(&mut content))
+    }
+}
+
+impl CatalogueHome for MemoryHome {
+    fn open(&mut self) -> io::Result<Arc<dyn CatalogueEngine>> {
+        Ok(Arc::new(self.clone()))
+    }
+
+    fn erase(&mut self) -> io::Result<()> {
+        let mut content = lock(&self.0);
+        *content = Content { seal: content.seal, ..Content::default() };
+        Ok(())
+    }
+
+    fn seal(&mut self, number: u64) -> io::Result<()> {
+        lock(&self.0).seal = Some(number);
+        Ok(())
+    }
+
+    fn take_seal(&mut self) -> io::Result<Option<u64>> {
+        Ok(lock(&self.0).seal.take())
+    }
+}
+
+impl CatalogueEngine for MemoryHome {
+    fn get(&self, key: &[u8]) -> io::Result<Option<Vec<u8>>> {
+        self.content(|content| content.entries.get(key).cloned())
+    }
+
+    fn put(&self, key: &[u8], value: &[u8]) -> io::Result<()> {
+        self.content(|content| content.undo.push((key.to_vec(), content.entries.insert(key.to_vec(), value.to_vec()))))
+    }
+
+    fn remove(&self, key: &[u8]) -> io::Result<()> {
+        self.content(|content| content.undo.push((key.to_vec(), content.entries.remove(key))))
+    }
+
+    fn range(&self, first: &[u8], last: &[u8]) -> EnginePairs<'_> {
+        let (mut next, last) = (first.to_vec(), last.to_vec());
+        Box::new(core::iter::from_fn(move || {
+            let find = |content: &mut Content| {
+                let (key, value) = content.entries.range(next.clone()..).next().filter(|(key, _)| **key <= last)?;
+                next = [key, &[0][..]].concat();
+                Some((key.clone(), value.clone()))
+            };
+            self.content(find).transpose()
+        }))
+    }
+
+    fn sync(&self) -> io::Result<()> {
+        self.content(|content| content.syncs.push(content.undo.len()))
+    }
+
+    fn disk_bytes(&self) -> u64 {
+        0
+    }
+}

@@ -1,0 +1,57 @@
+//! The embedded engines that can hold a catalogue: ordered maps of small entries.
+//!
+//! Nothing is expected of an engine after a crash. It may return to any earlier state, refuse to open, or panic.
+
+mod directory;
+mod lsm;
+#[cfg(any(test, feature = "testing"))]
+mod memory;
+#[cfg(feature = "rocksdb")]
+mod rocksdb;
+mod sled;
+
+pub use directory::{CATALOGUE_DIR, DirectoryHome};
+#[cfg(any(test, feature = "testing"))]
+pub use memory::MemoryHome;
+
+use crate::sorted_store::panic_text;
+use std::io;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+
+/// Keys with their values, ascending.
+pub type EnginePairs<'a> = Box<dyn Iterator<Item = io::Result<(Vec<u8>, Vec<u8>)>> + 'a>;
+
+/// An open engine. Many threads may read it while one changes it.
+pub trait CatalogueEngine: Send + Sync {
+    fn get(&self, key: &[u8]) -> io::Result<Option<Vec<u8>>>;
+    fn put(&self, key: &[u8], value: &[u8]) -> io::Result<()>;
+    fn remove(&self, key: &[u8]) -> io::Result<()>;
+    /// The entries from `first` to `last`, both included.
+    fn range(&self, first: &[u8], last: &[u8]) -> EnginePairs<'_>;
+    /// Makes all changes durable.
+    fn sync(&self) -> io::Result<()>;
+    /// Size of its files.
+    fn disk_bytes(&self) -> u64;
+}
+
+/// The place of an engine's files, and of the seal. Unlike the engine, the seal never returns to an earlier state.
+pub trait CatalogueHome: Send {
+    /// Opens the engine, which is empty at first and after [`CatalogueHome::erase`].
+    fn open(&mut self) -> io::Result<Arc<dyn CatalogueEngine>>;
+    fn erase(&mut self) -> io::Result<()>;
+    /// Sets the seal. There is none at that time.
+    fn seal(&mut self, number: u64) -> io::Result<()>;
+    /// Removes the seal durably, and returns it. Needs no space on the disk.
+    fn take_seal(&mut self) -> io::Result<Option<u64>>;
+}
+
+/// Runs code that calls an engine, and converts a panic into an error.
+pub(super) fn guarded<T>(call: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+    catch_unwind(AssertUnwindSafe(call))
+        .unwrap_or_else(|panic| Err(damaged(format!("the engine panicked: {}", panic_text(&*panic)))))
+}
+
+pub(super) fn damaged(what: impl Into<String>) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, what.into())
+}

@@ -1,0 +1,85 @@
+//! A catalogue in RocksDB, the system's library.
+
+use super::{CatalogueEngine, EnginePairs, damaged};
+use rocksdb::{
+    BlockBasedOptions, Cache, DB, DBCompressionType, Direction, Error, IteratorMode, LogLevel, Options, ReadOptions,
+    WriteOptions,
+};
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+
+/// Filter bits for each key and table: one absent key in a hundred costs a read.
+const FILTER_BITS: f64 = 10.0;
+/// Tables that are open at once.
+const OPEN_FILES_MAX: i32 = 64;
+
+struct RocksEngine {
+    db: DB,
+    /// Writes without a journal: a catalogue may return to an earlier state.
+    unlogged: WriteOptions,
+}
+
+pub(super) fn open(path: &Path, cache_bytes: u64) -> io::Result<Arc<dyn CatalogueEngine>> {
+    let mut unlogged = WriteOptions::default();
+    unlogged.disable_wal(true);
+    let db = DB::open(&options(cache_bytes as usize).map_err(failed)?, path).map_err(failed)?;
+    Ok(Arc::new(RocksEngine { db, unlogged }))
+}
+
+/// Half of the memory is for the cache, and half for two memtables.
+fn options(memory_bytes: usize) -> Result<Options, Error> {
+    let mut tables = BlockBasedOptions::default();
+    tables.set_block_cache(&Cache::new_lru_cache(memory_bytes / 2)?);
+    tables.set_bloom_filter(FILTER_BITS, false);
+    tables.set_cache_index_and_filter_blocks(true);
+
+    let mut options = Options::default();
+    options.create_if_missing(true);
+    options.set_block_based_table_factory(&tables);
+    // Hashes do not compress.
+    options.set_compression_type(DBCompressionType::None);
+    options.set_write_buffer_size(memory_bytes / 4);
+    options.set_max_write_buffer_number(2);
+    options.set_max_open_files(OPEN_FILES_MAX);
+    // Its errors reach our log, so it needs no log or statistics of its own.
+    options.set_log_level(LogLevel::Fatal);
+    options.set_keep_log_file_num(1);
+    options.set_stats_dump_period_sec(0);
+    options.set_stats_persist_period_sec(0);
+    Ok(options)
+}
+
+fn failed(error: Error) -> io::Error {
+    damaged(error.into_string())
+}
+
+impl CatalogueEngine for RocksEngine {
+    fn get(&self, key: &[u8]) -> io::Result<Option<Vec<u8>>> {
+        self.db.get(key).map_err(failed)
+    }
+
+    fn put(&self, key: &[u8], value: &[u8]) -> io::Result<()> {
+        self.db.put_opt(key, value, &self.unlogged).map_err(failed)
+    }
+
+    fn remove(&self, key: &[u8]) -> io::Result<()> {
+        self.db.delete_opt(key, &self.unlogged).map_err(failed)
+    }
+
+    fn range(&self, first: &[u8], last: &[u8]) -> EnginePairs<'_> {
+        let mut options = ReadOptions::default();
+        // The bound is excluded, and this is the next key after `last`.
+        options.set_iterate_upper_bound([last, &[0]].concat());
+        let pairs = self.db.iterator_opt(IteratorMode::From(first, Direction::Forward), options);
+        Box::new(pairs.map(|pair| pair.map(|(key, value)| (key.into_vec(), value.into_vec())).map_err(failed)))
+    }
+
+    fn sync(&self) -> io::Result<()> {
+        self.db.flush().map_err(failed)
+    }
+
+    fn disk_bytes(&self) -> u64 {
+        self.db.property_int_value("rocksdb.total-sst-files-size").ok().flatten().unwrap_or(0)
+    }
+}

@@ -1,0 +1,96 @@
+//! Forwards the calls of a sorted store, and tells the catalogue of each change.
+
+use super::CataloguedStore;
+use super::ranges::{WHOLE_RING, ranges_of};
+use crate::filter::KeyFilter;
+use crate::planted::{Planted, is_planted};
+use crate::record::Lsn;
+use crate::sorted_store::{FlushTask, PageLimits, ScanPage, SortedStore, SortedStoreError, StoreSizes, Stored};
+use crate::table::FrozenTable;
+use crate::wounds::Wound;
+use std::sync::Arc;
+
+impl CataloguedStore {
+    /// Begins a task that changes keys in `ranges` without a checkpoint.
+    fn change(&mut self, ranges: &[(u128, u128)], begin: impl FnOnce(&mut dyn SortedStore) -> FlushTask) -> FlushTask {
+        if is_planted(Planted::FillBypassesCatalogue) {
+            return begin(&mut *self.store);
+        }
+        match self.before_change(ranges) {
+            Ok(()) => {
+                let (change, task) = (Arc::clone(&self.catalogue), begin(&mut *self.store));
+                Box::new(move || {
+                    let _change = change;
+                    task()
+                })
+            }
+            Err(error) => Box::new(move || Err(error)),
+        }
+    }
+}
+
+#[deny(clippy::missing_trait_methods, reason = "a default method would hide that of the store")]
+impl SortedStore for CataloguedStore {
+    fn get(&self, token: u128, routed: &[u8]) -> Result<Option<Stored>, SortedStoreError> {
+        self.store.get(token, routed)
+    }
+
+    fn scan(&self, first: u128, last: u128, limits: PageLimits, whole: bool) -> Result<ScanPage, SortedStoreError> {
+        let page = self.store.scan(first, last, limits, whole)?;
+        if !page.gaps.is_empty() {
+            // Older records count again where newer ones are lost.
+            self.doubt(&page.gaps.iter().map(|gap| (gap.from, gap.to)).collect::<Vec<_>>());
+        }
+        Ok(page)
+    }
+
+    fn checkpoint(&mut self, table: &Arc<FrozenTable>) -> FlushTask {
+        let catalogue = Arc::clone(&self.catalogue);
+        let (task, table) = (self.store.checkpoint(table), Arc::clone(table));
+        Box::new(move || task().inspect(|()| catalogue.write(|writer| writer.enter(&table))))
+    }
+
+    fn ingest(&mut self, table: &Arc<FrozenTable>) -> FlushTask {
+        self.change(&ranges_of(table), |store| store.ingest(table))
+    }
+
+    fn write_deletes(&mut self, deletes: &Arc<FrozenTable>) -> Result<(), SortedStoreError> {
+        self.before_change(&ranges_of(deletes))?;
+        self.store.write_deletes(deletes)
+    }
+
+    fn filter(&self) -> KeyFilter {
+        self.store.filter()
+    }
+
+    fn durable_upto(&self) -> Result<Lsn, SortedStoreError> {
+        self.store.durable_upto()
+    }
+
+    fn set_horizon(&mut self, horizon: u64) {
+        self.store.set_horizon(horizon);
+        self.catalogue.write(|writer| writer.set_horizon(horizon));
+    }
+
+    fn set_full(&mut self, is_full: bool) {
+        self.store.set_full(is_full);
+        self.catalogue.write(|writer| writer.set_full(is_full));
+    }
+
+    fn losses(&self) -> Vec<Wound> {
+        self.store.losses()
+    }
+
+    fn forget_losses(&mut self) -> Result<(), SortedStoreError> {
+        self.before_change(&[WHOLE_RING])?;
+        self.store.forget_losses()
+    }
+
+    fn sizes(&self) -> StoreSizes {
+        self.store.sizes()
+    }
+
+    fn catalogue(&self) -> Option<&CataloguedStore> {
+        Some(self)
+    }
+}

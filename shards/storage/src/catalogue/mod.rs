@@ -1,0 +1,166 @@
+//! The catalogue of a shard: key names by keyspace, their counts, and a few named values, in an embedded engine.
+//!
+//! The sorted store mixes all keyspaces in ring order, so a scan for one keyspace reads the names of all. The catalogue keeps all
+//! names of each small keyspace and a sample of each large one ([`sampling`]). It lists the small ones and counts all.
+//!
+//! ```text
+//! checkpoint ─────────► the store, then the names ──► header, sync
+//! any other change ───► seal removed, range stale ──► the store ──► step: the range is read again ──► header, sync, seal
+//! ```
+//! The catalogue is derived from the store, and its engine may fail or return to an earlier state at any time. Invariants:
+//! 1. Outside the *stale* ranges the catalogue has each sampled key of the store as of the last checkpoint, unless the key may be
+//!    purged. A listing of a stale range scans the store.
+//! 2. The header has the store's last record, and the count and checksum of the names. A start that finds others takes the whole ring for
+//!    stale. This exposes an engine that has lost a checkpoint, or a part of one.
+//! 3. A change that bypasses the log does not move the store's last record, so (2) would miss it. It first removes the *seal*, a number
+//!    outside the engine that the header repeats. Each seal has a higher number.
+//! 4. No step runs during a change of the store: it could enter the older state after the newer one.
+//!
+//! After any error or panic of the engine its files are erased, and a new catalogue is built by steps.
+//!
+//! - [`layer`]: the calls of the sorted store; [`writer`]: all changes; [`refresh`]: reading a range again.
+//! - [`names`], [`documents`], [`codec`]: what the [`engine`] holds; [`tally`]: the counts in memory; [`recent`]: those of the memtable.
+
+mod codec;
+mod documents;
+mod engine;
+mod layer;
+mod names;
+mod ranges;
+mod recent;
+mod refresh;
+mod report;
+mod sampling;
+mod tally;
+#[cfg(test)]
+mod tests;
+mod writer;
+
+pub use documents::NamedValues;
+#[cfg(any(test, feature = "testing"))]
+pub use engine::MemoryHome;
+pub use engine::{CATALOGUE_DIR, CatalogueEngine, CatalogueHome, DirectoryHome, EnginePairs};
+pub(crate) use names::keyspace_of;
+pub use recent::RecentKeys;
+pub use report::{CatalogueReport, KeyspaceCount};
+
+use crate::cluster_keys::Keyring;
+use crate::limits::CatalogueLimits;
+use crate::sorted_store::{PageLimits, ScanPage, SortedStore, SortedStoreError};
+use bytes::Bytes;
+use codec::Codec;
+use engine::guarded;
+use names::NameTable;
+use ranges::TokenRanges;
+pub(crate) use ranges::WHOLE_RING;
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use writer::CatalogueWriter;
+
+/// A sorted store with its catalogue. Its methods block; the store thread calls them.
+pub struct CataloguedStore {
+    store: Box<dyn SortedStore>,
+    /// Each change of the store in progress holds a clone.
+    catalogue: Arc<Catalogue>,
+}
+
+struct Catalogue {
+    writer: Mutex<CatalogueWriter>,
+    /// Apart from the writer, so that listings do not wait for a checkpoint. The frozen memtable hides its half-entered keys.
+    listed: Mutex<Option<Arc<Listed>>>,
+}
+
+/// The keys that can be listed.
+struct Listed {
+    table: NameTable,
+    stale: TokenRanges,
+    /// All other keyspaces are complete, or empty.
+    sampled: BTreeSet<Vec<u8>>,
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl CataloguedStore {
+    /// Opens the catalogue of `store` and verifies all its names. Never fails: a catalogue that cannot be opened is built later.
+    pub fn open(
+        store: Box<dyn SortedStore>,
+        home: Box<dyn CatalogueHome>,
+        limits: CatalogueLimits,
+        keyring: &Keyring,
+    ) -> CataloguedStore {
+        let writer = Mutex::new(CatalogueWriter::open(home, &*store, limits, Codec::new(keyring.first())));
+        let catalogue = Arc::new(Catalogue { writer, listed: Mutex::default() });
+        // One step completes the catalogue of a new or small store.
+        catalogue.write(|writer| writer.step(&*store));
+        CataloguedStore { store, catalogue }
+    }
+
+    /// One page of the keys of a keyspace, as [`SortedStore::scan`] would give them, but without digests and record numbers. `None`: the
+    /// store has to be scanned.
+    pub fn list(&self, keyspace: &[u8], first: u128, last: u128, limits: PageLimits) -> Option<ScanPage> {
+        let listed = lock(&self.catalogue.listed).clone().filter(|listed| !listed.sampled.contains(keyspace))?;
+        let fresh_upto = listed.stale.free_upto(first)?.min(last);
+        match guarded(|| listed.table.read([keyspace], first, fresh_upto, limits)) {
+            Ok(page) => Some(ScanPage {
+                next: (page.last < last).then(|| page.last + 1),
+                entries: page.names.into_iter().map(Into::into).collect(),
+                ..ScanPage::default()
+            }),
+            Err(error) => {
+                drop(listed);
+                self.catalogue.write(|writer| writer.lose(&error));
+                None
+            }
+        }
+    }
+
+    /// Does some milliseconds of pending work, and counts the keys that exist at `now`, a time as in [`crate::ScanEntry::gone`].
+    pub fn step(&self, now: u64, recent: Option<RecentKeys>) -> CatalogueReport {
+        let is_changing = 1 < Arc::strong_count(&self.catalogue);
+        self.catalogue.write(|writer| {
+            if !is_changing {
+                writer.step(&*self.store);
+            }
+            writer.report(now, recent)
+        })
+    }
+
+    /// The named values. After a start a value may be missing, or be an earlier one.
+    pub fn values(&self) -> NamedValues {
+        lock(&self.catalogue.writer).values().clone()
+    }
+
+    /// Stores a named value durably, as far as the engine allows. Empty bytes remove it.
+    pub fn keep_value(&self, name: &str, value: Bytes) {
+        self.catalogue.write(|writer| writer.keep_value(name, value));
+    }
+
+    /// The store may differ from the catalogue in these ranges, because something was lost.
+    pub(crate) fn doubt(&self, ranges: &[(u128, u128)]) {
+        let listed = lock(&self.catalogue.listed).clone();
+        let is_known = listed.is_none_or(|listed| ranges.iter().all(|range| listed.stale.covers(*range)));
+        if !is_known && let Err(error) = self.before_change(ranges) {
+            tracing::warn!(%error, "the catalogue cannot record that the sorted store is damaged");
+        }
+    }
+
+    /// Must be called before keys in these ranges change other than by a checkpoint.
+    ///
+    /// # Errors
+    /// The seal cannot be removed. The change must not be made.
+    fn before_change(&self, ranges: &[(u128, u128)]) -> Result<(), SortedStoreError> {
+        let unsealed = self.catalogue.write(|writer| writer.make_stale(ranges));
+        unsealed.map_err(|error| SortedStoreError::Failed(format!("the catalogue's seal cannot be removed: {error}")))
+    }
+}
+
+impl Catalogue {
+    fn write<T>(&self, change: impl FnOnce(&mut CatalogueWriter) -> T) -> T {
+        let mut writer = lock(&self.writer);
+        let outcome = change(&mut writer);
+        let _outdated = core::mem::replace(&mut *lock(&self.listed), writer.listed().map(Arc::new));
+        outcome
+    }
+}

@@ -1,0 +1,177 @@
+//! Key names in the engine, ordered by keyspace and by the first 16 bits of their tokens. docs/spec/disk.md has the bytes.
+
+use super::codec::Codec;
+use super::engine::{CatalogueEngine, damaged};
+use crate::record::Lsn;
+use crate::sorted_store::{PageLimits, ScanEntry};
+use bytes::Bytes;
+use std::io;
+use std::sync::Arc;
+use xxhash_rust::xxh3::xxh3_64;
+
+/// The first byte of the engine's key for a name.
+const NAME: u8 = 2;
+/// Size of such a key: the most that sled stores without an allocation.
+const KEY_BYTES: usize = 22;
+/// Size of its beginning: [`NAME`], the hash of the keyspace, and the first bits of the token, which are called its bucket.
+const BUCKET_BYTES: usize = 7;
+
+/// The keyspace of a routed key: its length as a `u16`, then its name. `None` if the bytes are not a routed key.
+#[inline]
+pub(crate) fn keyspace_of(routed: &[u8]) -> Option<&[u8]> {
+    let (length, rest) = routed.split_first_chunk()?;
+    rest.get(..usize::from(u16::from_le_bytes(*length)))
+}
+
+/// A stored key, and what listings and counts need of its object.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) struct KeyName {
+    pub(super) token: u128,
+    pub(super) routed: Arc<[u8]>,
+    /// See [`ScanEntry::gone`].
+    pub(super) gone: u64,
+    pub(super) object_bytes: u32,
+}
+
+impl KeyName {
+    pub(super) fn keyspace(&self) -> &[u8] {
+        keyspace_of(&self.routed).unwrap_or_default()
+    }
+
+    pub(super) fn may_be_purged(&self, horizon: u64) -> bool {
+        (1..=horizon).contains(&self.gone)
+    }
+
+    /// Its term in the checksum of all names.
+    pub(super) fn checksum(&self) -> u64 {
+        xxh3_64(&self.encode())
+    }
+
+    fn encode(&self) -> Vec<u8> {
+        [&self.token.to_be_bytes()[..], &self.gone.to_le_bytes(), &self.object_bytes.to_le_bytes(), &self.routed]
+            .concat()
+    }
+
+    fn decode(bytes: &[u8]) -> Option<KeyName> {
+        let (token, bytes) = bytes.split_first_chunk()?;
+        let (gone, bytes) = bytes.split_first_chunk()?;
+        let (object_bytes, routed) = bytes.split_first_chunk()?;
+        keyspace_of(routed)?;
+        let (gone, object_bytes) = (u64::from_le_bytes(*gone), u32::from_le_bytes(*object_bytes));
+        Some(KeyName { token: u128::from_be_bytes(*token), routed: routed.into(), gone, object_bytes })
+    }
+}
+
+impl From<KeyName> for ScanEntry {
+    fn from(KeyName { token, routed, gone, object_bytes }: KeyName) -> ScanEntry {
+        let routed = Bytes::copy_from_slice(&routed);
+        ScanEntry { token, routed, digest: Some(0), object: None, object_bytes, lsn: Lsn(0), gone }
+    }
+}
+
+/// All names from some token up to `last`, in stored order.
+pub(super) struct NamePage {
+    pub(super) names: Vec<KeyName>,
+    pub(super) last: u128,
+}
+
+impl NamePage {
+    /// Sorts the names, and ends the page with the token that reaches a limit. Returns the bytes of the names that stay.
+    fn cut(&mut self, limits: PageLimits) -> usize {
+        self.names.sort_unstable();
+        let (mut count, mut bytes) = (0, 0);
+        for same in self.names.chunk_by(|one, next| one.token == next.token) {
+            if 0 < count && (limits.entries_max <= count || limits.bytes_max <= bytes) {
+                self.last = same[0].token - 1;
+                break;
+            }
+            count += same.len();
+            bytes += same.iter().map(|name| name.routed.len()).sum::<usize>();
+        }
+        self.names.truncate(count);
+        bytes
+    }
+}
+
+#[derive(Clone)]
+pub(super) struct NameTable {
+    pub(super) engine: Arc<dyn CatalogueEngine>,
+    pub(super) codec: Codec,
+}
+
+impl NameTable {
+    pub(super) fn get(&self, token: u128, routed: &[u8]) -> io::Result<Option<KeyName>> {
+        self.engine.get(&self.key(token, routed))?.map(|stored| self.decode(&stored)).transpose()
+    }
+
+    pub(super) fn put(&self, name: &KeyName) -> io::Result<()> {
+        self.engine.put(&self.key(name.token, &name.routed), &self.codec.protect(&name.encode()))
+    }
+
+    pub(super) fn remove(&self, name: &KeyName) -> io::Result<()> {
+        self.engine.remove(&self.key(name.token, &name.routed))
+    }
+
+    /// All names, in no order. Each is checked against the engine's key for it.
+    pub(super) fn all(&self) -> impl Iterator<Item = io::Result<KeyName>> {
+        self.engine.range(&[NAME], &[NAME + 1]).map(|pair| {
+            let (key, stored) = pair?;
+            let name = self.decode(&stored)?;
+            let is_in_place = key == self.key(name.token, &name.routed);
+            if is_in_place { Ok(name) } else { Err(damaged("a name is stored under another key")) }
+        })
+    }
+
+    /// The first page of the names of some keyspaces with tokens from `first` to `last`.
+    pub(super) fn read<'a>(
+        &self,
+        keyspaces: impl IntoIterator<Item = &'a [u8]>,
+        first: u128,
+        last: u128,
+        limits: PageLimits,
+    ) -> io::Result<NamePage> {
+        let (mut page, mut bytes) = (NamePage { names: Vec::new(), last }, 0);
+        for keyspace in keyspaces {
+            let (from, to) = (self.in_bucket(keyspace, first, 0), self.in_bucket(keyspace, page.last, u8::MAX));
+            let mut end = to;
+            for pair in self.engine.range(&from, &to) {
+                let (key, stored) = pair?;
+                if end[..] < key[..] {
+                    break;
+                }
+                // A bucket is in no order, and keyspaces may have the same hash.
+                let name = self.decode(&stored)?;
+                if !(first..=page.last).contains(&name.token) || name.keyspace() != keyspace {
+                    continue;
+                }
+                bytes += name.routed.len();
+                page.names.push(name);
+                if limits.entries_max < page.names.len() * 4 / 5 || limits.bytes_max < bytes * 4 / 5 {
+                    bytes = page.cut(limits);
+                    end = self.in_bucket(keyspace, page.last, u8::MAX);
+                }
+            }
+        }
+        page.cut(limits);
+        Ok(page)
+    }
+
+    fn decode(&self, stored: &[u8]) -> io::Result<KeyName> {
+        KeyName::decode(&self.codec.verify(stored)?).ok_or_else(|| damaged("a name is too short"))
+    }
+
+    fn key(&self, token: u128, routed: &[u8]) -> [u8; KEY_BYTES] {
+        let mut key = self.in_bucket(keyspace_of(routed).unwrap_or_default(), token, 0);
+        key[BUCKET_BYTES..].copy_from_slice(&self.codec.hash(routed)[..KEY_BYTES - BUCKET_BYTES]);
+        key
+    }
+
+    /// The key in the bucket of `token` whose other bytes are `fill`.
+    fn in_bucket(&self, keyspace: &[u8], token: u128, fill: u8) -> [u8; KEY_BYTES] {
+        let mut key = [fill; KEY_BYTES];
+        key[0] = NAME;
+        key[1..5].copy_from_slice(&self.codec.hash(keyspace)[..4]);
+        key[5..BUCKET_BYTES].copy_from_slice(&token.to_be_bytes()[..2]);
+        key
+    }
+}

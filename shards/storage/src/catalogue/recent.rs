@@ -1,0 +1,110 @@
+//! A sample of the keys in the memtable, so that counts need not wait for a checkpoint.
+//!
+//! The executor gathers it a few thousand entries at a time, and the store thread compares it with the catalogue. Puts pay nothing.
+
+use super::names::{KeyName, NameTable, keyspace_of};
+use super::sampling::{LEVEL_MAX, Samples, rank_of};
+use super::tally::Tally;
+use crate::gone::gone;
+use crate::limits::{RECENT_KEYS_MAX, RECENT_KEYS_STEP, RECENT_KEYSPACE_KEYS_MAX};
+use crate::record::Lsn;
+use crate::table::{Entry, Table};
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::Arc;
+
+/// Filled by [`crate::ShardStore::sample_recent`].
+#[derive(Debug, Default)]
+pub struct RecentKeys {
+    /// The last record before the memtable.
+    pub(super) after: Lsn,
+    /// The entries of the memtable that were visited.
+    visited: usize,
+    keyspaces: BTreeMap<Vec<u8>, RecentSample>,
+    len: usize,
+}
+
+#[derive(Debug, Default)]
+struct RecentSample {
+    level: u8,
+    /// Each with false if it was removed.
+    names: Vec<(KeyName, bool)>,
+}
+
+/// The change that the memtable makes to each keyspace, and the level of the sample that tells it.
+pub(super) type RecentChanges = BTreeMap<Vec<u8>, (Tally, u8)>;
+
+impl KeyName {
+    /// The name of a memtable's entry; `None` if the key was removed.
+    pub(super) fn of(entry: &Entry) -> Option<KeyName> {
+        let (object, routed) = (entry.object.as_ref()?, Arc::clone(&entry.routed));
+        Some(KeyName { token: entry.token, routed, gone: gone(object), object_bytes: object.len() as u32 })
+    }
+}
+
+impl RecentKeys {
+    pub fn len(&self) -> usize {
+        self.len
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.len == 0
+    }
+
+    /// Visits the next entries of the memtable that follows record `after`. Returns true after the last one.
+    pub(crate) fn visit(&mut self, table: &Table, after: Lsn) -> bool {
+        if self.after != after {
+            *self = RecentKeys { after, ..RecentKeys::default() };
+        }
+        for entry in table.entries().iter().skip(self.visited).take(RECENT_KEYS_STEP) {
+            self.visited += 1;
+            self.add(entry);
+        }
+        table.len() <= self.visited
+    }
+
+    fn add(&mut self, entry: &Entry) {
+        let Some(keyspace) = keyspace_of(&entry.routed) else { return };
+        let sample = match self.keyspaces.get_mut(keyspace) {
+            Some(sample) => sample,
+            None => self.keyspaces.entry(keyspace.to_vec()).or_default(),
+        };
+        if rank_of(entry.token) < sample.level {
+            return;
+        }
+        let removed = || KeyName { token: entry.token, routed: Arc::clone(&entry.routed), gone: 0, object_bytes: 0 };
+        sample.names.push(KeyName::of(entry).map_or_else(|| (removed(), false), |name| (name, true)));
+        self.len += 1;
+        if RECENT_KEYSPACE_KEYS_MAX < sample.names.len() {
+            self.len -= sample.halve();
+        } else if RECENT_KEYS_MAX < self.len {
+            self.len -=
+                self.keyspaces.values_mut().max_by_key(|sample| sample.names.len()).map_or(0, RecentSample::halve);
+        }
+    }
+
+    /// Compares the sample with the stored names.
+    pub(super) fn changes(self, table: &NameTable, samples: &Samples) -> io::Result<RecentChanges> {
+        let mut changes = RecentChanges::new();
+        for (keyspace, recent) in self.keyspaces {
+            let level = samples.keyspaces.get(&keyspace).map_or(0, |sample| sample.counted_level).max(recent.level);
+            let mut change = Tally::default();
+            for (name, exists) in recent.names.iter().filter(|(name, _)| level <= rank_of(name.token)) {
+                table.get(name.token, &name.routed)?.inspect(|stored| change.count(stored, -1));
+                change.count(name, (*exists).into());
+            }
+            changes.insert(keyspace, (change, level));
+        }
+        Ok(changes)
+    }
+}
+
+impl RecentSample {
+    /// Raises the level. Returns the number of names that leave.
+    fn halve(&mut self) -> usize {
+        let before = self.names.len();
+        self.level = (self.level + 1).min(LEVEL_MAX);
+        self.names.retain(|(name, _)| self.level <= rank_of(name.token));
+        before - self.names.len()
+    }
+}

@@ -1,0 +1,255 @@
+//! Keeps the names in an open engine equal to the keys of the store: from checkpoints, and by scanning the store in steps.
+
+use super::documents::{CatalogueHeader, VERSION};
+use super::names::{KeyName, NameTable, keyspace_of};
+use super::ranges::{TokenRanges, WHOLE_RING, ranges_of};
+use super::sampling::{KeyspaceSample, LEVEL_MAX, Samples, rank_of};
+use crate::limits::{CATALOGUE_REST_STEPS_MAX, CatalogueLimits, SCAN_BYTES_MAX, SCAN_ENTRIES_MAX};
+use crate::record::Lsn;
+use crate::sorted_store::{PageLimits, ScanEntry, SortedStore};
+use crate::table::FrozenTable;
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::Arc;
+
+pub(super) struct OpenCatalogue {
+    pub(super) table: NameTable,
+    pub(super) samples: Samples,
+    limits: CatalogueLimits,
+    /// These six as in the [`CatalogueHeader`].
+    pub(super) seal: u64,
+    pub(super) upto: Lsn,
+    pub(super) names: u64,
+    checksum: u64,
+    pub(super) stale: TokenRanges,
+    entering_from: Option<u128>,
+    /// The stale ranges before this token could not be read; `None`: all of them. They are tried again after a rest.
+    stale_from: Option<u128>,
+    /// Steps until another scan may begin.
+    rest_steps: u32,
+}
+
+/// The sampled keys of the store from some token up to `last`.
+struct StoredNames {
+    names: Vec<KeyName>,
+    last: u128,
+    /// False if some keys could not be read.
+    is_whole: bool,
+}
+
+impl OpenCatalogue {
+    /// The catalogue in an empty engine.
+    pub(super) fn new(table: NameTable, limits: CatalogueLimits, upto: Lsn) -> OpenCatalogue {
+        let mut stale = TokenRanges::default();
+        stale.add(WHOLE_RING);
+        let (samples, seal, names, checksum, entering_from) = (Samples::new(limits), 0, 0, 0, None);
+        let (stale_from, rest_steps) = (Some(0), 0);
+        OpenCatalogue {
+            table,
+            samples,
+            limits,
+            seal,
+            upto,
+            names,
+            checksum,
+            stale,
+            entering_from,
+            stale_from,
+            rest_steps,
+        }
+    }
+
+    /// Reads and counts all names. Returns false with the catalogue if they are not those of the header.
+    pub(super) fn load(table: NameTable, limits: CatalogueLimits) -> io::Result<(OpenCatalogue, bool)> {
+        let CatalogueHeader { seal, upto, names, checksum, stale, entering_from, sampled, .. } = table.header()?;
+        let mut open = OpenCatalogue { seal, stale, entering_from, ..OpenCatalogue::new(table.clone(), limits, upto) };
+        for (keyspace, level, counted_level) in sampled {
+            let [level, counted_level] = [level, counted_level].map(|level| level.min(LEVEL_MAX));
+            let sample = KeyspaceSample { level, counted_level, untidy_from: Some(0), ..KeyspaceSample::default() };
+            open.samples.keyspaces.insert(keyspace, sample);
+        }
+        for name in table.all() {
+            open.count(&name?, 1);
+        }
+        // The memory may be less than at the last start.
+        open.samples.thin(&BTreeMap::new());
+        let is_whole = (open.names, open.checksum) == (names, checksum);
+        Ok((open, is_whole))
+    }
+
+    pub(super) fn put_header(&self) -> io::Result<()> {
+        let OpenCatalogue { seal, upto, names, checksum, entering_from, .. } = *self;
+        let sampled = self.samples.keyspaces.iter().filter(|(_, sample)| 0 < sample.counted_level);
+        let sampled =
+            sampled.map(|(keyspace, sample)| (keyspace.clone(), sample.level, sample.counted_level)).collect();
+        let (version, stale) = (VERSION, self.stale.clone());
+        self.table.put_header(&CatalogueHeader { version, seal, upto, names, checksum, stale, entering_from, sampled })
+    }
+
+    pub(super) fn make_stale(&mut self, range: (u128, u128)) {
+        self.stale.add(range);
+        self.stale_from = Some(self.stale_from.unwrap_or(u128::MAX).min(range.0));
+    }
+
+    /// Leaves the keys of a checkpoint to later steps.
+    pub(super) fn skip(&mut self, table: &FrozenTable) {
+        ranges_of(table).into_iter().for_each(|range| self.make_stale(range));
+    }
+
+    /// Enters the sampled keys of a checkpoint.
+    pub(super) fn enter(&mut self, table: &FrozenTable) -> io::Result<()> {
+        let entries = || table.table.entries().iter().filter_map(|entry| Some((keyspace_of(&entry.routed)?, entry)));
+        self.samples
+            .thin(&keys_by_keyspace(entries().filter(|(_, entry)| entry.object.is_some()).map(|(name, _)| name)));
+        let mut entered = 0;
+        for (keyspace, entry) in entries() {
+            if rank_of(entry.token) < self.samples.level(keyspace) {
+                continue;
+            }
+            let stored = self.table.get(entry.token, &entry.routed)?;
+            self.replace(stored.as_ref(), KeyName::of(entry).as_ref())?;
+            entered += 1;
+            if entered % self.limits.step_names == 0 {
+                self.samples.thin(&BTreeMap::new());
+            }
+        }
+        self.samples.thin(&BTreeMap::new());
+        self.samples.forget_empty();
+        Ok(())
+    }
+
+    fn replace(&mut self, old: Option<&KeyName>, new: Option<&KeyName>) -> io::Result<()> {
+        match (old, new) {
+            (Some(old), None) => self.table.remove(old)?,
+            (_, Some(new)) if old != Some(new) => self.table.put(new)?,
+            (_, Some(_)) | (None, None) => return Ok(()),
+        }
+        old.inspect(|old| self.count(old, -1));
+        new.inspect(|new| self.count(new, 1));
+        Ok(())
+    }
+
+    fn count(&mut self, name: &KeyName, times: i64) {
+        self.samples.count(name, times);
+        self.names = self.names.wrapping_add_signed(times);
+        self.checksum = self.checksum.wrapping_add(name.checksum().wrapping_mul(times.cast_unsigned()));
+    }
+
+    /// The horizon has moved: the store drops older tombstones without a record of that.
+    pub(super) fn begin_purge(&mut self) {
+        for sample in self.samples.keyspaces.values_mut() {
+            let sums = sample.tally.sample(0);
+            if sums.lasting < sums.names {
+                sample.untidy_from = Some(0);
+            }
+        }
+    }
+
+    pub(super) fn has_work(&self) -> bool {
+        let is_untidy = self.samples.keyspaces.values().any(|sample| sample.untidy_from.is_some());
+        !self.stale.is_empty() || self.entering_from.is_some() || is_untidy || 0 < self.rest_steps
+    }
+
+    /// Does a bounded piece of each kind of pending work.
+    pub(super) fn step(&mut self, store: &dyn SortedStore, horizon: u64) -> io::Result<()> {
+        if self.stale.is_empty() && self.entering_from.is_none() && self.rest_steps == 0 && self.samples.widen() {
+            self.entering_from = Some(0);
+        }
+        if !self.has_work() {
+            return Ok(());
+        }
+        if let Some((first, last)) = self.stale_from.and_then(|from| self.stale.next_from(from)) {
+            let (reached, is_whole) = self.refresh(store, first, last, horizon)?;
+            self.stale_from = reached.checked_add(1);
+            if is_whole {
+                self.stale.remove((first, reached));
+            } else {
+                self.rest_steps = CATALOGUE_REST_STEPS_MAX;
+            }
+        } else if let Some(first) = self.entering_from {
+            let (reached, is_whole) = self.refresh(store, first, u128::MAX, horizon)?;
+            if !is_whole {
+                self.make_stale((first, reached));
+            }
+            // Keys that defeat the sampling must not cause one scan after the other.
+            self.rest_steps = (self.rest_steps + 2).min(CATALOGUE_REST_STEPS_MAX);
+            self.entering_from = reached.checked_add(1);
+            if self.entering_from.is_none() {
+                self.samples.widened();
+            }
+        } else if self.rest_steps == 0 {
+            self.stale_from = Some(0);
+        } else {
+            self.rest_steps -= 1;
+        }
+        self.tidy(horizon)?;
+        self.samples.forget_empty();
+        self.put_header()
+    }
+
+    /// Makes the names of the first part of a range equal to the store's keys. Returns the last token of that part, and false if some of its
+    /// keys could not be read.
+    fn refresh(&mut self, store: &dyn SortedStore, first: u128, last: u128, horizon: u64) -> io::Result<(u128, bool)> {
+        let stored = self.scan(store, first, last, horizon);
+        if !stored.is_whole {
+            return Ok((stored.last, false));
+        }
+        let keyspaces = self.samples.keyspaces.keys().map(Vec::as_slice);
+        let known = self.table.read(keyspaces, first, stored.last, self.page_limits())?;
+        let mut old: BTreeMap<_, _> = known.names.iter().map(|name| ((name.token, &name.routed), name)).collect();
+        for name in stored.names.iter().take_while(|name| name.token <= known.last) {
+            self.replace(old.remove(&(name.token, &name.routed)), Some(name))?;
+        }
+        old.into_values().try_for_each(|name| self.replace(Some(name), None))?;
+        self.samples.thin(&BTreeMap::new());
+        Ok((known.last, true))
+    }
+
+    fn scan(&self, store: &dyn SortedStore, mut first: u128, last: u128, horizon: u64) -> StoredNames {
+        let entries_max = SCAN_ENTRIES_MAX.min(self.limits.step_names);
+        let (mut names, mut scanned) = (Vec::new(), 0);
+        loop {
+            let page = store.scan(first, last, PageLimits { entries_max, bytes_max: SCAN_BYTES_MAX }, false);
+            let Ok(page) = page else { return StoredNames { names, last, is_whole: false } };
+            scanned += entries_max;
+            let is_sampled = |entry: &&ScanEntry| {
+                keyspace_of(&entry.routed).is_some_and(|keyspace| self.samples.level(keyspace) <= rank_of(entry.token))
+            };
+            let found = page.entries.iter().filter(|entry| entry.digest.is_some()).filter(is_sampled).map(|entry| {
+                let ScanEntry { token, gone, object_bytes, .. } = *entry;
+                KeyName { token, routed: Arc::from(&entry.routed[..]), gone, object_bytes }
+            });
+            names.extend(found.filter(|name| !name.may_be_purged(horizon)));
+            let is_whole = page.gaps.is_empty();
+            match page.next {
+                Some(next) if is_whole && names.len() < self.limits.step_names && scanned < self.limits.step_keys => {
+                    first = next;
+                }
+                next => return StoredNames { names, last: next.map_or(last, |next| next - 1), is_whole },
+            }
+        }
+    }
+
+    /// Deletes one page's names that are below their keyspace's level, or may be purged.
+    fn tidy(&mut self, horizon: u64) -> io::Result<()> {
+        let limits = self.page_limits();
+        let mut keyspaces = self.samples.keyspaces.iter_mut();
+        let untidy = keyspaces.find_map(|(keyspace, sample)| Some((keyspace, sample.untidy_from?, sample)));
+        let Some((keyspace, first, sample)) = untidy else { return Ok(()) };
+        let page = self.table.read([&keyspace[..]], first, u128::MAX, limits)?;
+        sample.untidy_from = page.last.checked_add(1);
+        let level = sample.level;
+        let mut needless = page.names.iter().filter(|name| rank_of(name.token) < level || name.may_be_purged(horizon));
+        needless.try_for_each(|name| self.replace(Some(name), None))
+    }
+
+    fn page_limits(&self) -> PageLimits {
+        PageLimits { entries_max: 2 * self.limits.step_names, bytes_max: usize::MAX }
+    }
+}
+
+fn keys_by_keyspace<'a>(keyspaces: impl Iterator<Item = &'a [u8]>) -> BTreeMap<&'a [u8], i64> {
+    let mut keys = BTreeMap::new();
+    keyspaces.for_each(|keyspace| *keys.entry(keyspace).or_default() += 1);
+    keys
+}

@@ -1,0 +1,67 @@
+//! The counts that a catalogue reports.
+
+use super::recent::RecentChanges;
+use super::sampling::Samples;
+use super::tally::NameSums;
+use std::collections::BTreeMap;
+
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct CatalogueReport {
+    /// By name. A keyspace that is missing has no keys.
+    pub keyspaces: BTreeMap<Vec<u8>, KeyspaceCount>,
+    /// False while parts of the store are being read again. The counts may be too low or too high then.
+    pub is_complete: bool,
+    /// Another step should follow soon.
+    pub has_work: bool,
+    /// Key names in the engine.
+    pub names: u64,
+    pub disk_bytes: u64,
+    /// Times since the start that the engine has failed or was found damaged.
+    pub failures: u64,
+}
+
+/// The keys that one shard stores of a keyspace.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct KeyspaceCount {
+    /// Keys with a value.
+    pub keys: u64,
+    /// Those of them whose values expire.
+    pub expiring: u64,
+    /// Bytes of the keys and their newest objects, tombstones included.
+    pub bytes: u64,
+    /// The numbers come from a sample.
+    pub is_estimate: bool,
+}
+
+impl KeyspaceCount {
+    /// The sum of two counts.
+    #[must_use]
+    pub fn and(self, other: KeyspaceCount) -> KeyspaceCount {
+        KeyspaceCount {
+            keys: self.keys.saturating_add(other.keys),
+            expiring: self.expiring.saturating_add(other.expiring),
+            bytes: self.bytes.saturating_add(other.bytes),
+            is_estimate: self.is_estimate || other.is_estimate,
+        }
+    }
+}
+
+/// The counts of the stored keys with the changes of the memtable, at the time `now`.
+pub(super) fn count(samples: &mut Samples, recent: &mut RecentChanges, now: u64) -> BTreeMap<Vec<u8>, KeyspaceCount> {
+    let stored =
+        samples.keyspaces.iter_mut().map(|(keyspace, sample)| (keyspace, &mut sample.tally, sample.counted_level));
+    let recent = recent.iter_mut().map(|(keyspace, (change, level))| (keyspace, change, *level));
+    let mut sums = BTreeMap::<Vec<u8>, (NameSums, bool)>::new();
+    for (keyspace, tally, level) in stored.chain(recent) {
+        tally.expire(now);
+        let (sum, is_estimate) = sums.entry(keyspace.clone()).or_default();
+        (*sum, *is_estimate) = (sum.plus(tally.estimate(level), 1), *is_estimate || 0 < level);
+    }
+    let count = |(sums, is_estimate): (NameSums, bool)| {
+        // An estimated change may take away more than there is.
+        let [lasting, expiring, bytes] =
+            [sums.lasting, sums.expiring, sums.bytes].map(|sum| sum.max(0).cast_unsigned());
+        KeyspaceCount { keys: lasting + expiring, expiring, bytes, is_estimate }
+    };
+    sums.into_iter().map(|(keyspace, sums)| (keyspace, count(sums))).collect()
+}

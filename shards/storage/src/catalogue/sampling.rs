@@ -1,0 +1,148 @@
+//! Decides which names of each keyspace the catalogue keeps.
+//!
+//! A token is a hash, so its low bits select a uniform sample. The *rank* of a key is the number of trailing zeros of its token, and a
+//! keyspace of *level* L keeps the keys of rank L or more: one in 2^L. Level 0 is complete.
+//!
+//! A keyspace is complete while it is tiny, or small beside the others, and while there is space. A keyspace that makes up much of the
+//! store gains little from the catalogue, and each of its puts would pay for it. It keeps a sample of bounded size, so loading n keys
+//! enters O(log n) samples. Raising a level is free; lowering it takes a scan of the store.
+
+use super::names::KeyName;
+use super::tally::{NameSums, Tally};
+use crate::limits::{CATALOGUE_SMALL_BESIDE, CATALOGUE_THIN_SAMPLE_PART, CatalogueLimits};
+use std::collections::BTreeMap;
+
+/// No store has 2^40 keys.
+pub(super) const LEVEL_MAX: u8 = 40;
+
+pub(super) fn rank_of(token: u128) -> u8 {
+    token.trailing_zeros().min(LEVEL_MAX.into()) as u8
+}
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct KeyspaceSample {
+    /// Keys of at least this rank are entered.
+    pub(super) level: u8,
+    /// All keys of at least this rank are there. Above `level` until a scan has entered the others.
+    pub(super) counted_level: u8,
+    pub(super) tally: Tally,
+    /// The token from which on there may be names to delete: below the level, or purged.
+    pub(super) untidy_from: Option<u128>,
+}
+
+impl KeyspaceSample {
+    pub(super) fn estimate(&self) -> NameSums {
+        self.tally.estimate(self.counted_level)
+    }
+
+    fn kept(&self) -> NameSums {
+        self.tally.sample(self.level)
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct Samples {
+    /// A keyspace that is missing here has no keys.
+    pub(super) keyspaces: BTreeMap<Vec<u8>, KeyspaceSample>,
+    limits: CatalogueLimits,
+}
+
+impl Samples {
+    pub(super) fn new(limits: CatalogueLimits) -> Samples {
+        Samples { keyspaces: BTreeMap::new(), limits }
+    }
+
+    pub(super) fn level(&self, keyspace: &[u8]) -> u8 {
+        self.keyspaces.get(keyspace).map_or(0, |sample| sample.level)
+    }
+
+    pub(super) fn count(&mut self, name: &KeyName, times: i64) {
+        match self.keyspaces.get_mut(name.keyspace()) {
+            Some(sample) => sample.tally.count(name, times),
+            None => self.keyspaces.entry(name.keyspace().to_vec()).or_default().tally.count(name, times),
+        }
+    }
+
+    /// Raises the levels of the keyspaces that have outgrown their share. `coming`: the numbers of keys that are about to be written; a
+    /// keyspace has at least as many then.
+    pub(super) fn thin(&mut self, coming: &BTreeMap<&[u8], i64>) {
+        for keyspace in coming.keys() {
+            if !self.keyspaces.contains_key(*keyspace) {
+                self.keyspaces.insert(keyspace.to_vec(), KeyspaceSample::default());
+            }
+        }
+        let keys_of = |keyspace: &[u8], sample: &KeyspaceSample| {
+            sample.tally.estimate(sample.level).names.max(coming.get(keyspace).copied().unwrap_or(0))
+        };
+        let all =
+            self.keyspaces.iter().map(|(keyspace, sample)| keys_of(keyspace, sample).max(sample.estimate().names));
+        let (all, limits) = (all.fold(0, i64::saturating_add), self.limits);
+        for (keyspace, sample) in &mut self.keyspaces {
+            let keys = keys_of(keyspace, sample);
+            let names_max = if sample.level == 0 { limits.complete_max(keys, all) } else { limits.sample_max.into() };
+            if names_max < keys >> sample.level {
+                limits.raise(sample, keys);
+            }
+        }
+        let mut space: i64 = self.keyspaces.values().map(|sample| sample.kept().space).sum();
+        while limits.space() < space {
+            let thinnable = self.keyspaces.values_mut().filter(|sample| sample.level < LEVEL_MAX);
+            let Some(largest) = thinnable.max_by_key(|sample| sample.kept().space) else { break };
+            space -= largest.kept().space;
+            limits.raise(largest, largest.tally.estimate(largest.level).names);
+            space += largest.kept().space;
+        }
+    }
+
+    /// Lowers the levels of keyspaces that have become small, or whose samples are too small to count by. Returns true if there are any:
+    /// the store has to be scanned for their keys.
+    pub(super) fn widen(&mut self) -> bool {
+        let all = self.keyspaces.values().map(|sample| sample.estimate().names).fold(0, i64::saturating_add);
+        let limits = self.limits;
+        let mut free = limits.space() - self.keyspaces.values().map(|sample| sample.kept().space).sum::<i64>();
+        let mut is_widened = false;
+        for sample in self.keyspaces.values_mut().filter(|sample| 0 < sample.level) {
+            // Half of each limit, so that a keyspace at a limit does not go back and forth.
+            let NameSums { names, space, .. } = sample.estimate();
+            let is_small = names <= limits.complete_max(names, all) / 2 && space <= free / 2;
+            let is_thin = sample.kept().names < i64::from(limits.sample_max / CATALOGUE_THIN_SAMPLE_PART);
+            let level = if is_small { 0 } else { limits.level_for(names.saturating_mul(2)).max(1) };
+            if (is_small || is_thin) && level < sample.level && space >> level <= free / 2 {
+                (sample.level, is_widened) = (level, true);
+                free -= space >> level;
+            }
+        }
+        is_widened
+    }
+
+    /// The scan after [`Samples::widen`] has ended.
+    pub(super) fn widened(&mut self) {
+        self.keyspaces.values_mut().for_each(|sample| sample.counted_level = sample.level);
+    }
+
+    pub(super) fn forget_empty(&mut self) {
+        self.keyspaces.retain(|_, sample| 0 < sample.counted_level || 0 < sample.tally.sample(0).names);
+    }
+}
+
+impl CatalogueLimits {
+    fn space(&self) -> i64 {
+        self.space_bytes.try_into().unwrap_or(i64::MAX)
+    }
+
+    /// The most keys with which a keyspace is complete, if it has `keys` of the store's `all`.
+    fn complete_max(&self, keys: i64, all: i64) -> i64 {
+        i64::from(self.tiny_keys_max).max((all - keys) / CATALOGUE_SMALL_BESIDE)
+    }
+
+    /// The lowest level at which the sample of so many keys is within its limit.
+    fn level_for(&self, keys: i64) -> u8 {
+        (0..LEVEL_MAX).find(|level| keys >> level <= self.sample_max.into()).unwrap_or(LEVEL_MAX)
+    }
+
+    fn raise(&self, sample: &mut KeyspaceSample, keys: i64) {
+        sample.level = self.level_for(keys).max(sample.level + 1).min(LEVEL_MAX);
+        sample.counted_level = sample.counted_level.max(sample.level);
+        sample.untidy_from = Some(0);
+    }
+}

@@ -1,0 +1,87 @@
+//! Sums over the names of one keyspace, kept apart by rank so that the sums of any sample are known at once.
+
+use super::names::KeyName;
+use super::sampling::rank_of;
+use crate::limits::CATALOGUE_NAME_BYTES;
+use std::collections::BTreeMap;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(super) struct NameSums {
+    /// Stored keys, deleted and expired ones included.
+    pub(super) names: i64,
+    /// The catalogue's space that they take, in bytes.
+    pub(super) space: i64,
+    /// Bytes of their keys and objects.
+    pub(super) bytes: i64,
+    /// Keys with a value that does not expire.
+    pub(super) lasting: i64,
+    /// Keys whose values expire, and have not yet.
+    pub(super) expiring: i64,
+}
+
+impl NameSums {
+    /// Adds `other` so many times.
+    pub(super) fn plus(self, other: NameSums, times: i64) -> NameSums {
+        let sum = |of: fn(NameSums) -> i64| of(self).saturating_add(of(other).saturating_mul(times));
+        NameSums {
+            names: sum(|sums| sums.names),
+            space: sum(|sums| sums.space),
+            bytes: sum(|sums| sums.bytes),
+            lasting: sum(|sums| sums.lasting),
+            expiring: sum(|sums| sums.expiring),
+        }
+    }
+}
+
+/// Sums may be negative: a tally can describe a change.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Tally {
+    ranks: Vec<NameSums>,
+    /// The number of keys that expire after `now`, by time and rank.
+    expiries: BTreeMap<(u64, u8), i64>,
+    now: u64,
+}
+
+impl Tally {
+    /// `times`: 1 adds the name, -1 takes it away.
+    pub(super) fn count(&mut self, name: &KeyName, times: i64) {
+        let (rank, length) = (rank_of(name.token), name.routed.len() as i64);
+        let is_expiring = self.now < name.gone;
+        let sums = NameSums {
+            names: 1,
+            space: CATALOGUE_NAME_BYTES as i64 + length,
+            bytes: length + i64::from(name.object_bytes),
+            lasting: (name.gone == 0).into(),
+            expiring: is_expiring.into(),
+        };
+        let index = usize::from(rank);
+        self.ranks.resize(self.ranks.len().max(index + 1), NameSums::default());
+        self.ranks[index] = self.ranks[index].plus(sums, times);
+        if is_expiring {
+            let keys = self.expiries.entry((name.gone, rank)).or_default();
+            *keys += times;
+            if *keys == 0 {
+                self.expiries.remove(&(name.gone, rank));
+            }
+        }
+    }
+
+    /// Takes the keys that have expired by `now` out of the sums.
+    pub(super) fn expire(&mut self, now: u64) {
+        self.now = self.now.max(now);
+        while let Some(next) = self.expiries.first_entry().filter(|next| next.key().0 <= self.now) {
+            let ((_, rank), keys) = next.remove_entry();
+            self.ranks[usize::from(rank)].expiring -= keys;
+        }
+    }
+
+    /// The sums of the names in the sample of this level.
+    pub(super) fn sample(&self, level: u8) -> NameSums {
+        self.ranks.iter().skip(level.into()).fold(NameSums::default(), |all, rank| all.plus(*rank, 1))
+    }
+
+    /// The sums of all keys, as the sample of this level estimates them.
+    pub(super) fn estimate(&self, level: u8) -> NameSums {
+        NameSums::default().plus(self.sample(level), 1 << level)
+    }
+}

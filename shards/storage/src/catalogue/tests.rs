@@ -1,0 +1,351 @@
+use super::*;
+use crate::gone::gone;
+use crate::record::Lsn;
+use crate::sorted_store::{Engine, FlushTask, SortedEntry, StoreSizes, Stored};
+use crate::table::FrozenTable;
+use crate::testing::table_of;
+use crate::{LogRecord, MemorySortedStore, ShardStore, StoreLimits};
+use core::ops::Range;
+use core::sync::atomic::{AtomicUsize, Ordering};
+use proptest::prelude::*;
+use std::fs;
+use std::path::{Path, PathBuf};
+use xxhash_rust::xxh3::xxh3_128;
+
+const LIMITS: CatalogueLimits =
+    CatalogueLimits { space_bytes: 320 << 10, tiny_keys_max: 40, sample_max: 256, step_keys: 256, step_names: 64 };
+const ALL: PageLimits = PageLimits { entries_max: usize::MAX, bytes_max: usize::MAX };
+
+/// A store that outlives its catalogues, and counts the keys that scans read.
+#[derive(Clone, Default)]
+struct Watched(Arc<(Mutex<MemorySortedStore>, AtomicUsize)>);
+
+impl Watched {
+    fn store(&self) -> MutexGuard<'_, MemorySortedStore> {
+        lock(&self.0.0)
+    }
+
+    fn take_scanned(&self) -> usize {
+        self.0.1.swap(0, Ordering::Relaxed)
+    }
+}
+
+impl SortedStore for Watched {
+    fn get(&self, token: u128, routed: &[u8]) -> Result<Option<Stored>, SortedStoreError> {
+        self.store().get(token, routed)
+    }
+    fn scan(&self, first: u128, last: u128, limits: PageLimits, whole: bool) -> Result<ScanPage, SortedStoreError> {
+        let page = self.store().scan(first, last, limits, whole)?;
+        self.0.1.fetch_add(page.entries.len(), Ordering::Relaxed);
+        Ok(page)
+    }
+    fn checkpoint(&mut self, table: &Arc<FrozenTable>) -> FlushTask {
+        self.store().checkpoint(table)
+    }
+    fn ingest(&mut self, table: &Arc<FrozenTable>) -> FlushTask {
+        self.store().ingest(table)
+    }
+    fn write_deletes(&mut self, deletes: &Arc<FrozenTable>) -> Result<(), SortedStoreError> {
+        self.store().write_deletes(deletes)
+    }
+    fn durable_upto(&self) -> Result<Lsn, SortedStoreError> {
+        self.store().durable_upto()
+    }
+    fn sizes(&self) -> StoreSizes {
+        self.store().sizes()
+    }
+}
+
+fn routed(keyspace: &str, number: u32) -> Vec<u8> {
+    [&(keyspace.len() as u16).to_le_bytes(), keyspace.as_bytes(), format!("secret-{number:06}").as_bytes()].concat()
+}
+
+/// A table with these keys; an empty value removes them.
+fn table(keyspace: &str, numbers: Range<u32>, value: &'static str, upto: Lsn) -> Arc<FrozenTable> {
+    let (keys, value): (Vec<_>, _) = (numbers.map(|number| routed(keyspace, number)).collect(), Bytes::from(value));
+    let object = Some(&value).filter(|value| !value.is_empty());
+    table_of(keys.iter().map(|routed| SortedEntry { token: xxh3_128(routed), routed, object, lsn: upto }), upto)
+}
+
+fn write(store: &mut CataloguedStore, keyspace: &str, numbers: Range<u32>, value: &'static str) {
+    let upto = store.durable_upto().expect("known").next();
+    store.checkpoint(&table(keyspace, numbers, value, upto))().expect("written");
+}
+
+fn open(store: &Watched, home: impl CatalogueHome + 'static) -> CataloguedStore {
+    CataloguedStore::open(Box::new(store.clone()), Box::new(home), LIMITS, &Keyring::PLAIN)
+}
+
+fn settle(store: &CataloguedStore) -> CatalogueReport {
+    (0..10_000).map(|_| store.step(0, None)).find(|report| !report.has_work).expect("the work ends")
+}
+
+/// All pages of a listing; `None` if the store would be scanned for one of them.
+fn listed(store: &CataloguedStore, keyspace: &str) -> Option<Vec<Bytes>> {
+    let (mut keys, mut next) = (Vec::new(), Some(0));
+    while let Some(first) = next {
+        let page = store.list(keyspace.as_bytes(), first, u128::MAX, PageLimits { entries_max: 7, ..ALL })?;
+        assert!(page.entries.len() <= 7);
+        keys.extend(page.entries.into_iter().map(|entry| entry.routed));
+        next = page.next;
+    }
+    Some(keys)
+}
+
+fn stored(store: &Watched, keyspace: &str) -> Vec<Bytes> {
+    let entries = store.store().scan(0, u128::MAX, ALL, false).expect("read").entries.into_iter();
+    let keys = entries.filter(|entry| entry.digest.is_some()).map(|entry| entry.routed);
+    keys.filter(|routed| keyspace_of(routed) == Some(keyspace.as_bytes())).collect()
+}
+
+fn count(report: &CatalogueReport, keyspace: &str) -> KeyspaceCount {
+    report.keyspaces.get(keyspace.as_bytes()).copied().unwrap_or_default()
+}
+
+fn files(directory: &Path) -> Vec<PathBuf> {
+    let paths = fs::read_dir(directory).expect("listed").map(|file| file.expect("listed").path());
+    paths.flat_map(|path| if path.is_dir() { files(&path) } else { vec![path] }).collect()
+}
+
+#[test]
+fn a_small_keyspace_is_listed_and_counted_without_reading_a_large_one() {
+    let (runs, home) = (Watched::default(), MemoryHome::default());
+    let mut store = open(&runs, home.clone());
+    write(&mut store, "small", 0..30, "value");
+    (0..20).for_each(|part| write(&mut store, "large", part * 1000..(part + 1) * 1000, "value"));
+    let report = settle(&store);
+    assert_eq!((listed(&store, "small"), listed(&store, "none")), (Some(stored(&runs, "small")), Some(Vec::new())));
+    assert_eq!((listed(&store, "large"), runs.take_scanned()), (None, 0));
+    assert_eq!(count(&report, "small"), KeyspaceCount { keys: 30, expiring: 0, bytes: 30 * 25, is_estimate: false });
+    let large = count(&report, "large");
+    assert!(large.is_estimate && (16_000..24_000).contains(&large.keys), "{large:?}");
+    assert!(report.names <= 30 + 256 && home.changes() < 2000, "{} names, {} changes", report.names, home.changes());
+}
+
+#[test]
+fn a_keyspace_is_entered_again_when_it_has_become_small() {
+    let runs = Watched::default();
+    let mut store = open(&runs, MemoryHome::default());
+    write(&mut store, "first", 0..300, "value");
+    write(&mut store, "tiny", 0..3, "value");
+    settle(&store);
+    assert_eq!(listed(&store, "first"), None, "it is most of the store");
+    write(&mut store, "second", 0..5000, "value");
+    store.step(0, None);
+    assert_eq!((listed(&store, "first"), listed(&store, "tiny")), (None, Some(stored(&runs, "tiny"))));
+    assert_eq!((count(&settle(&store), "first").keys, listed(&store, "first")), (300, Some(stored(&runs, "first"))));
+    write(&mut store, "second", 0..5000, "");
+    assert_eq!((settle(&store).keyspaces.get(&b"second"[..]), listed(&store, "second")), (None, Some(Vec::new())));
+}
+
+#[test]
+fn the_names_of_many_keyspaces_stay_within_their_space() {
+    let runs = Watched::default();
+    let mut store = open(&runs, MemoryHome::default());
+    (0..60).for_each(|number| write(&mut store, &format!("k{number}"), 0..35, "value"));
+    let report = settle(&store);
+    assert!(report.names * crate::limits::CATALOGUE_NAME_BYTES <= LIMITS.space_bytes, "{} names", report.names);
+    assert_eq!(report.keyspaces.len(), 60);
+}
+
+#[test]
+fn keys_of_the_memtable_count_before_their_checkpoint() {
+    let mut store = open(&Watched::default(), MemoryHome::default());
+    write(&mut store, "a", 0..10, "value");
+    let mut memory = ShardStore::new(StoreLimits::default(), 4, Lsn(1), 0, false);
+    for (lsn, number) in (2..).map(Lsn).zip(7..15) {
+        let routed = &routed("a", number);
+        let (token, object) = (xxh3_128(routed), Bytes::from("longer value"));
+        memory.append(
+            lsn,
+            if number < 9 { LogRecord::Removed { token, routed } } else { LogRecord::Object { token, routed, object } },
+        );
+    }
+    let mut recent = RecentKeys::default();
+    assert!(memory.sample_recent(&mut recent));
+    let expected = KeyspaceCount { keys: 13, expiring: 0, bytes: 7 * 21 + 6 * 28, is_estimate: false };
+    assert_eq!(count(&store.step(0, Some(recent)), "a"), expected);
+    memory.committed(Lsn(9));
+    store.checkpoint(&memory.freeze().expect("a table"))().expect("written");
+    assert_eq!(count(&store.step(0, None), "a"), expected);
+}
+
+#[test]
+fn keys_leave_the_counts_when_they_expire_and_the_catalogue_when_they_are_purged() {
+    crate::set_purge_rule(|object| object.strip_prefix(b"until ").map_or(0, |time| (time[0] - b'0').into()));
+    assert_eq!(gone(b"until 5"), 5, "no other test of this program sets a rule");
+    let mut store = open(&Watched::default(), MemoryHome::default());
+    write(&mut store, "a", 0..10, "value");
+    write(&mut store, "a", 6..14, "until 5");
+    let keys_at = |store: &CataloguedStore, now| {
+        let KeyspaceCount { keys, expiring, .. } = count(&store.step(now, None), "a");
+        (keys, expiring)
+    };
+    assert_eq!((keys_at(&store, 4), keys_at(&store, 5)), ((14, 8), (6, 0)));
+    write(&mut store, "a", 13..14, "value");
+    store.set_horizon(5);
+    assert_eq!((settle(&store).names, keys_at(&store, 6)), (7, (7, 0)));
+}
+
+#[test]
+fn no_step_runs_while_a_fill_is_being_written() {
+    let runs = Watched::default();
+    let mut store = open(&runs, MemoryHome::default());
+    let task = store.ingest(&table("a", 0..20, "value", Lsn(0)));
+    assert!((0..100).all(|_| !store.step(0, None).is_complete));
+    task().expect("written");
+    assert_eq!((count(&settle(&store), "a").keys, listed(&store, "a")), (20, Some(stored(&runs, "a"))));
+}
+
+#[test]
+fn a_full_disk_is_not_written_to() {
+    let (runs, home) = (Watched::default(), MemoryHome::default());
+    let mut store = open(&runs, home.clone());
+    let changes = home.changes();
+    store.set_full(true);
+    write(&mut store, "a", 0..20, "value");
+    store.keep_value("cursors", "kept".into());
+    assert_eq!((settle(&store).is_complete, listed(&store, "a"), home.changes()), (false, None, changes));
+    store.set_full(false);
+    settle(&store);
+    let store = open(&runs, home);
+    assert_eq!((listed(&store, "a"), &store.values()["cursors"][..]), (Some(stored(&runs, "a")), &b"kept"[..]));
+}
+
+#[derive(Clone, Debug)]
+enum Step {
+    Write(usize, Range<u32>, bool),
+    Ingest(usize, Range<u32>),
+    Value(usize),
+    Work,
+    Full(bool),
+    Crash { syncs_lost: usize, changes_kept: usize, damage: Option<usize> },
+    Panic,
+}
+
+const KEYSPACES: [&str; 3] = ["a", "b", "c"];
+
+fn step() -> impl Strategy<Value = Step> {
+    let keys = || {
+        (0..3usize, 0..300u32, 0..60u32)
+            .prop_map(|(keyspace, first, keys)| (keyspace, first..first + (keys << keyspace) / 4))
+    };
+    let crash = (0..3usize, 0..30usize, prop::option::weighted(0.2, 0..1000usize));
+    prop_oneof![
+        6 => (keys(), prop::bool::weighted(0.7)).prop_map(|((keyspace, keys), is_put)| Step::Write(keyspace, keys, is_put)),
+        2 => keys().prop_map(|(keyspace, keys)| Step::Ingest(keyspace, keys)),
+        2 => (1..6000usize).prop_map(Step::Value),
+        4 => Just(Step::Work),
+        1 => prop::bool::weighted(0.3).prop_map(Step::Full),
+        3 => crash.prop_map(|(syncs_lost, changes_kept, damage)| Step::Crash { syncs_lost, changes_kept, damage }),
+        1 => Just(Step::Panic),
+    ]
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { cases: 96, failure_persistence: None, ..ProptestConfig::default() })]
+
+    #[test]
+    fn a_listing_is_the_stores_whatever_happens_to_the_engine(steps in prop::collection::vec(step(), 1..25)) {
+        let (runs, home) = (Watched::default(), MemoryHome::default());
+        let (mut store, mut values) = (open(&runs, home.clone()), Vec::new());
+        for step in steps {
+            match step {
+                Step::Write(keyspace, keys, is_put) => write(&mut store, KEYSPACES[keyspace], keys, if is_put { "value" } else { "" }),
+                Step::Ingest(keyspace, keys) => store.ingest(&table(KEYSPACES[keyspace], keys, "given", Lsn(0)))().expect("written"),
+                Step::Value(bytes) => {
+                    values.push(Bytes::from(vec![values.len() as u8; bytes]));
+                    store.keep_value("value", values[values.len() - 1].clone());
+                }
+                Step::Work => (0..12).for_each(|_| drop(store.step(0, None))),
+                Step::Full(is_full) => store.set_full(is_full),
+                Step::Crash { syncs_lost, changes_kept, damage } => {
+                    home.roll_back(syncs_lost, changes_kept);
+                    damage.inspect(|choice| home.damage(*choice));
+                    store = open(&runs, home.clone());
+                }
+                Step::Panic => home.break_engine(),
+            }
+            prop_assert!(store.values().values().all(|value| values.contains(value)));
+            for keyspace in KEYSPACES {
+                prop_assert!(listed(&store, keyspace).is_none_or(|keys| keys == stored(&runs, keyspace)), "{keyspace}");
+            }
+        }
+        store.set_full(false);
+        write(&mut store, "a", 0..1, "value");
+        let report = settle(&store);
+        prop_assert!(report.is_complete);
+        for keyspace in KEYSPACES {
+            let (keys, count) = (stored(&runs, keyspace), count(&report, keyspace));
+            prop_assert!(count.is_estimate || count.keys == keys.len() as u64 && listed(&store, keyspace) == Some(keys));
+        }
+    }
+}
+
+#[test]
+fn each_engine_keeps_names_and_values_over_a_restart() {
+    for engine in Engine::ALL {
+        let (directory, runs) = (tempfile::tempdir().expect("a directory"), Watched::default());
+        let home = |engine| DirectoryHome::new(directory.path(), engine, 1 << 20);
+        let mut store = open(&runs, home(engine));
+        write(&mut store, "small", 0..30, "value");
+        write(&mut store, "small", 5..10, "");
+        write(&mut store, "large", 0..2000, "value");
+        store.keep_value("cursors", vec![1; 300_000].into());
+        store.keep_value("cursors", vec![2; 5000].into());
+        let before = settle(&store);
+        drop(store);
+        let store = open(&runs, home(engine));
+        assert_eq!((settle(&store).keyspaces, runs.take_scanned()), (before.keyspaces, 0), "{engine}");
+        assert_eq!(listed(&store, "small"), Some(stored(&runs, "small")), "{engine}");
+        assert_eq!(store.values()["cursors"], vec![2; 5000], "{engine}");
+        drop(store);
+        let store = open(&runs, home(if engine == Engine::Lsm { Engine::Sled } else { Engine::Lsm }));
+        assert_eq!(count(&settle(&store), "small").keys, 25, "after {engine}");
+        let names = fs::read_dir(directory.path().join(CATALOGUE_DIR)).expect("listed").count();
+        assert_eq!(names, 2, "after {engine}: one engine and the seal");
+    }
+}
+
+#[test]
+fn a_flipped_bit_in_an_engines_files_costs_no_name() {
+    for engine in Engine::ALL {
+        let (directory, runs) = (tempfile::tempdir().expect("a directory"), Watched::default());
+        let home = || DirectoryHome::new(directory.path(), engine, 1 << 20);
+        write(&mut open(&runs, home()), "small", 0..30, "value");
+        for round in 0..12u8 {
+            let mut files = files(directory.path());
+            files.retain(|file| fs::metadata(file).is_ok_and(|about| 0 < about.len()));
+            files.sort();
+            let path = &files[usize::from(round) % files.len()];
+            let mut bytes = fs::read(path).expect("read");
+            let used = bytes.iter().rposition(|byte| *byte != 0).map_or(1, |last| last + 1);
+            bytes[xxh3_128(&[round]) as usize % used] ^= 1 << (round % 8);
+            fs::write(path, bytes).expect("written");
+            let store = open(&runs, home());
+            assert!(listed(&store, "small").is_none_or(|keys| keys == stored(&runs, "small")), "{path:?}");
+            settle(&store);
+            assert_eq!(listed(&store, "small"), Some(stored(&runs, "small")), "{path:?}");
+        }
+    }
+}
+
+#[test]
+fn under_a_cluster_key_no_file_has_a_name_or_a_token() {
+    let (directory, runs) = (tempfile::tempdir().expect("a directory"), Watched::default());
+    let is_on_disk = |text: &[u8]| {
+        let has = |file: &PathBuf| fs::read(file).expect("read").windows(text.len()).any(|window| window == text);
+        files(directory.path()).iter().any(has)
+    };
+    let token = xxh3_128(&routed("payroll", 3)).to_be_bytes();
+    for keyring in [Keyring::PLAIN, Keyring::of_test_keys(&[1]), Keyring::of_test_keys(&[2, 1])] {
+        let home = Box::new(DirectoryHome::new(directory.path(), Engine::Sled, 1 << 20));
+        let mut store = CataloguedStore::open(Box::new(runs.clone()), home, LIMITS, &keyring);
+        write(&mut store, "payroll", 0..30, "value");
+        store.keep_value("cursors", "a position".into());
+        assert_eq!(listed(&store, "payroll"), Some(stored(&runs, "payroll")));
+        drop(store);
+        let found = [&b"secret-"[..], b"payroll", b"a position", &token[..8]].map(is_on_disk);
+        assert_eq!(found, [!keyring.encrypts(); 4]);
+    }
+}

@@ -1,0 +1,259 @@
+//! The life of a catalogue's engine: opening, sealing, failing, and opening a new one. [`super::refresh`] changes the names.
+
+use super::Listed;
+use super::codec::Codec;
+use super::documents::NamedValues;
+use super::engine::{CatalogueHome, damaged, guarded};
+use super::names::NameTable;
+use super::ranges::WHOLE_RING;
+use super::recent::{RecentChanges, RecentKeys};
+use super::refresh::OpenCatalogue;
+use super::report::{CatalogueReport, count};
+use crate::limits::{
+    CATALOGUE_REST_STEPS_MAX, CATALOGUE_UNSEALED_STEPS_MAX, CATALOGUE_VALUE_BYTES_MAX, CATALOGUE_VALUES_MAX,
+    CatalogueLimits,
+};
+use crate::planted::{Planted, is_planted};
+use crate::sorted_store::SortedStore;
+use crate::table::FrozenTable;
+use bytes::Bytes;
+use std::collections::BTreeSet;
+use std::io;
+
+pub(super) struct CatalogueWriter {
+    home: Box<dyn CatalogueHome>,
+    codec: Codec,
+    limits: CatalogueLimits,
+    /// `None` after a failure, until a step has opened a new engine.
+    open: Option<OpenCatalogue>,
+    /// The home may have a seal.
+    is_sealed: bool,
+    unsealed_steps: u32,
+    /// Steps until a new engine is opened.
+    rest_steps: u32,
+    failures: u64,
+    values: NamedValues,
+    /// The values that the engine lacks.
+    unsaved: BTreeSet<String>,
+    recent: RecentChanges,
+    horizon: u64,
+    /// The disk is full: the log needs the space, so the engine is only read.
+    is_full: bool,
+}
+
+impl CatalogueWriter {
+    pub(super) fn open(
+        home: Box<dyn CatalogueHome>,
+        store: &dyn SortedStore,
+        limits: CatalogueLimits,
+        codec: Codec,
+    ) -> CatalogueWriter {
+        let mut writer = CatalogueWriter {
+            home,
+            codec,
+            limits,
+            open: None,
+            is_sealed: true,
+            unsealed_steps: CATALOGUE_UNSEALED_STEPS_MAX,
+            rest_steps: 0,
+            failures: 0,
+            values: NamedValues::new(),
+            unsaved: BTreeSet::new(),
+            recent: RecentChanges::new(),
+            horizon: 0,
+            is_full: false,
+        };
+        if let Err(error) = guarded(|| writer.resume(store)) {
+            writer.lose(&error);
+            writer.rest_steps = 0;
+        }
+        writer
+    }
+
+    /// Opens the engine of the last start. The seal goes first: files that end the process are opened only once.
+    fn resume(&mut self, store: &dyn SortedStore) -> io::Result<()> {
+        let Some(seal) = self.unseal()? else { return Ok(()) };
+        let table = NameTable { engine: self.home.open()?, codec: self.codec.clone() };
+        self.values = table.values()?;
+        let (mut open, is_whole) = OpenCatalogue::load(table, self.limits)?;
+        let upto = store.durable_upto().map_err(io::Error::other)?;
+        let is_current = (open.seal, open.upto) == (seal, upto) || is_planted(Planted::OutdatedCatalogueCounts);
+        if !is_whole || !is_current || !store.losses().is_empty() {
+            tracing::info!("the catalogue is behind the sorted store; it is brought up to date in the background");
+            open.make_stale(WHOLE_RING);
+        }
+        (open.seal, open.upto) = (open.seal.max(seal), upto);
+        self.open = Some(open);
+        Ok(())
+    }
+
+    /// Opens an empty engine.
+    fn create(&mut self, store: &dyn SortedStore) -> io::Result<()> {
+        self.unseal()?;
+        self.home.erase()?;
+        let table = NameTable { engine: self.home.open()?, codec: self.codec.clone() };
+        let upto = store.durable_upto().map_err(io::Error::other)?;
+        self.open = Some(OpenCatalogue::new(table, self.limits, upto));
+        self.unsaved = self.values.keys().cloned().collect();
+        Ok(())
+    }
+
+    /// Gives the engine up, and frees its space.
+    pub(super) fn lose(&mut self, error: &io::Error) {
+        tracing::warn!(%error, "the catalogue has failed and is rebuilt; until then listings read all keyspaces");
+        self.failures += 1;
+        self.rest_steps = (1 << self.failures.min(16)).min(CATALOGUE_REST_STEPS_MAX);
+        self.recent.clear();
+        let open = self.open.take();
+        let erased = guarded(|| {
+            self.unseal()?;
+            drop(open);
+            self.home.erase()
+        });
+        if let Err(error) = erased {
+            tracing::debug!(%error, "the files of a failed catalogue stay until a new one is opened");
+        }
+    }
+
+    /// Changes the open catalogue, if there is one.
+    fn attempt(&mut self, change: impl FnOnce(&mut OpenCatalogue) -> io::Result<()>) {
+        if let Some(Err(error)) = self.open.as_mut().map(|open| guarded(|| change(open))) {
+            self.lose(&error);
+        }
+    }
+
+    fn unseal(&mut self) -> io::Result<Option<u64>> {
+        let seal = if self.is_sealed { self.home.take_seal()? } else { None };
+        self.is_sealed = false;
+        Ok(seal)
+    }
+
+    /// Makes everything durable, and seals it.
+    fn save(&mut self) {
+        let Some(open) = self.open.as_mut().filter(|_| !self.is_full) else { return };
+        let saved = guarded(|| {
+            for name in core::mem::take(&mut self.unsaved) {
+                open.table.put_value(&name, self.values.get(&name).map_or(&[], |value| value))?;
+            }
+            open.seal += u64::from(!self.is_sealed);
+            open.put_header()?;
+            open.table.engine.sync()?;
+            self.unsealed_steps = 0;
+            if core::mem::replace(&mut self.is_sealed, true) { Ok(()) } else { self.home.seal(open.seal) }
+        });
+        if let Err(error) = saved {
+            self.lose(&error);
+        }
+    }
+
+    pub(super) fn make_stale(&mut self, ranges: &[(u128, u128)]) -> io::Result<()> {
+        if let Some(open) = &mut self.open {
+            ranges.iter().for_each(|range| open.make_stale(*range));
+        }
+        self.unseal().map(drop)
+    }
+
+    /// Enters the keys of a checkpoint that the store has.
+    pub(super) fn enter(&mut self, table: &FrozenTable) {
+        self.recent.clear();
+        let is_full = self.is_full;
+        self.attempt(|open| {
+            open.upto = open.upto.max(table.last_lsn());
+            if is_full {
+                open.skip(table)
+            } else {
+                open.enter(table)?
+            }
+            Ok(())
+        });
+        self.save();
+    }
+
+    pub(super) fn step(&mut self, store: &dyn SortedStore) {
+        if self.is_full {
+            return;
+        }
+        if self.open.is_none() {
+            self.rest_steps = self.rest_steps.saturating_sub(1);
+            if self.rest_steps == 0
+                && let Err(error) = guarded(|| self.create(store))
+            {
+                return self.lose(&error);
+            }
+        }
+        let (horizon, disk_bytes_max) = (self.horizon, self.limits.disk_bytes_max());
+        let had_work = self.open.as_ref().is_some_and(OpenCatalogue::has_work);
+        self.attempt(|open| {
+            if disk_bytes_max < open.table.engine.disk_bytes() {
+                return Err(damaged("the engine does not free the space of deleted entries"));
+            }
+            open.step(store, horizon)
+        });
+        // A fill removes the seal again and again, so it is not replaced at each step.
+        self.unsealed_steps = self.unsealed_steps.saturating_add((!self.is_sealed).into());
+        let is_finished = had_work && !self.open.as_ref().is_some_and(OpenCatalogue::has_work);
+        if is_finished && self.is_sealed
+            || !self.unsaved.is_empty()
+            || CATALOGUE_UNSEALED_STEPS_MAX <= self.unsealed_steps
+        {
+            self.save();
+        }
+    }
+
+    pub(super) fn set_horizon(&mut self, horizon: u64) {
+        if core::mem::replace(&mut self.horizon, horizon) < horizon {
+            self.open.iter_mut().for_each(OpenCatalogue::begin_purge);
+        }
+    }
+
+    pub(super) fn set_full(&mut self, is_full: bool) {
+        self.is_full = is_full;
+    }
+
+    pub(super) fn values(&self) -> &NamedValues {
+        &self.values
+    }
+
+    pub(super) fn keep_value(&mut self, name: &str, value: Bytes) {
+        debug_assert!(!name.contains('\0'), "a zero ends the name");
+        // A value beyond the limits is lost, as any value may be.
+        self.values.remove(name);
+        let bytes: usize = self.values.values().map(Bytes::len).sum();
+        if CATALOGUE_VALUE_BYTES_MAX < bytes + value.len() || CATALOGUE_VALUES_MAX <= self.values.len() {
+            tracing::warn!(name, bytes = value.len(), "the catalogue has no space for a value");
+        } else if !value.is_empty() {
+            self.values.insert(name.to_owned(), value);
+        }
+        self.unsaved.insert(name.to_owned());
+        self.save();
+    }
+
+    pub(super) fn listed(&self) -> Option<Listed> {
+        let open = self.open.as_ref()?;
+        let sampled = open.samples.keyspaces.iter().filter(|(_, sample)| 0 < sample.counted_level);
+        let sampled = sampled.map(|(keyspace, _)| keyspace.clone()).collect();
+        Some(Listed { table: open.table.clone(), stale: open.stale.clone(), sampled })
+    }
+
+    pub(super) fn report(&mut self, now: u64, recent: Option<RecentKeys>) -> CatalogueReport {
+        // A sample from before the last checkpoint would undo its changes.
+        if let (Some(recent), Some(open)) = (recent, &self.open)
+            && open.upto <= recent.after
+        {
+            match guarded(|| recent.changes(&open.table, &open.samples)) {
+                Ok(changes) => self.recent = changes,
+                Err(error) => self.lose(&error),
+            }
+        }
+        let report = CatalogueReport { has_work: !self.is_full, failures: self.failures, ..CatalogueReport::default() };
+        let Some(open) = &mut self.open else { return report };
+        CatalogueReport {
+            keyspaces: count(&mut open.samples, &mut self.recent, now),
+            is_complete: open.stale.is_empty(),
+            has_work: report.has_work && (open.has_work() || !self.is_sealed),
+            names: open.names,
+            disk_bytes: open.table.engine.disk_bytes(),
+            ..report
+        }
+    }
+}
