@@ -212,6 +212,8 @@ pub const READ_COST_BYTES: u64 = 1024;
 pub const LIST_COST_BYTES: u64 = 64;
 /// The cost of merging an object, in addition to its bytes: lookup, log and memtable take 25 microseconds.
 pub const MERGE_COST_BYTES: u64 = 8 * 1024;
+/// The cost of removing a key of a dropped keyspace: log, memtable and checkpoint take a few microseconds, without a lookup.
+pub const REMOVE_COST_BYTES: u64 = 1024;
 /// The cost of an object that is not merged, in addition to its bytes.
 pub const INGEST_COST_BYTES: u64 = 1024;
 /// The longest stretch of repair work without a pause. Client requests wait meanwhile.

@@ -20,8 +20,8 @@ use crate::coordinator::in_flight::{InFlight, Operation};
 use crate::effect::Effect;
 use crate::event::{ScannedObject, ScannedPage};
 use crate::limits::{
-    LIST_COST_BYTES, MERGE_COST_BYTES, OBJECTS_ANSWER_BYTES, OBJECTS_ANSWER_MAX, READ_COST_BYTES, SCAN_RANGES_MAX,
-    SURVEYS_BYTES_MAX, SURVEYS_MAX, SURVEYS_PEER_MAX,
+    LIST_COST_BYTES, MERGE_COST_BYTES, OBJECTS_ANSWER_BYTES, OBJECTS_ANSWER_MAX, READ_COST_BYTES, REMOVE_COST_BYTES,
+    SCAN_RANGES_MAX, SURVEYS_BYTES_MAX, SURVEYS_MAX, SURVEYS_PEER_MAX,
 };
 use crate::node::PeerShard;
 use crate::object::KeyedObject;
@@ -80,7 +80,7 @@ pub(crate) enum Task {
     Forget,
     /// Counts the hints that are in the store at a start.
     Count,
-    /// Removes keys of dropped keyspaces.
+    /// Removes the keys of a dropped keyspace.
     RemoveDropped,
 }
 
@@ -215,11 +215,12 @@ pub(crate) fn begin(
 pub(crate) fn scanned(ticket: Ticket, page: ScannedPage, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(Operation::StoreScan(store_scan)) = operations.get_mut(ticket) else { return };
     let cost = match &store_scan.task {
-        // Each removal is logged, and changes the index.
-        Task::Forget | Task::RemoveDropped => MERGE_COST_BYTES,
+        Task::Forget => MERGE_COST_BYTES,
+        Task::RemoveDropped => REMOVE_COST_BYTES,
         task if task.reads_objects() => READ_COST_BYTES,
         _ => LIST_COST_BYTES,
     };
+    cx.state.repair.rate_limiter.spend(page.skipped, LIST_COST_BYTES, 0, cx.now.instant);
     cx.state.repair.rate_limiter.spend(page.objects.len(), cost, page.bytes, cx.now.instant);
     cx.state.stats.repair_scanned_keys += page.objects.len() as u64;
     store_scan.take(page, cx);
@@ -252,6 +253,9 @@ pub(crate) fn go_on(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<
         let ranges = store_scan.rest.iter().copied().take(SCAN_RANGES_MAX).collect();
         if let Task::Changes(ChangeScan { since, .. }) = store_scan.task {
             return cx.effects.push(Effect::ScanSince { ticket, ranges, whole, since });
+        }
+        if let Task::RemoveDropped = store_scan.task {
+            return dropped_keyspaces::scan(ticket, ranges, operations, cx);
         }
         return cx.scan(ticket, ranges, whole);
     }
