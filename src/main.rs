@@ -13,6 +13,7 @@ mod config;
 mod dev;
 mod http_server;
 mod jobs;
+mod keyspace_sizes;
 mod limits;
 mod logging;
 mod metrics;

@@ -22,6 +22,7 @@ mod grpc_limits;
 mod healing;
 mod hostile;
 mod http_login;
+mod keyspaces;
 mod logs;
 mod memory;
 mod metrics;

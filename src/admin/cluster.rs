@@ -23,6 +23,7 @@ use serde_json::{Value, json};
 use super::replicas::Answering;
 use super::status::sweeps_json;
 use super::{Admin, Order, Refusal, conflict, refusal, silent};
+use crate::keyspace_sizes::keyspace_sizes_json;
 pub(crate) use keyspaces::KeyspaceOrder;
 use keyspaces::{keyspace_of, keyspaces_json};
 use moves::{balanced, can_lose_json, judge, moves_json};
@@ -257,6 +258,7 @@ fn cluster_json(topology: &Topology, status: &NodeStatus) -> Value {
         "members": members.collect::<Vec<_>>(),
         "sweeps": sweeps_json(status),
         "keyspaces": keyspaces_json(topology),
+        "keyspace_sizes": keyspace_sizes_json(status),
         "dropped_keyspaces": topology.dropped,
     })
 }

@@ -2,7 +2,7 @@
 
 use std::io::{self, Write};
 
-use indicatif::HumanBytes;
+use indicatif::{HumanBytes, HumanCount};
 use serde_json::{Value, json};
 
 use super::cluster::table;
@@ -14,7 +14,7 @@ use crate::cli::http_client;
 /// `rondo keyspace`.
 #[derive(clap::Subcommand, Debug)]
 pub(crate) enum KeyspaceCommand {
-    /// List the keyspaces
+    /// List the keyspaces, with their keys and the bytes of one copy; ~ marks an estimate
     List(AdminTarget),
     /// Create a keyspace
     #[command(
@@ -85,12 +85,17 @@ pub(crate) fn keyspace(command: KeyspaceCommand) -> Outcome {
 
 fn list(target: &AdminTarget) -> Outcome {
     let cluster = http_client::get_json(&target.admin.find()?, CLUSTER_PATH)?;
-    let keyspaces = cluster.list("keyspaces");
+    let keyspaces: Vec<Value> = cluster.list("keyspaces").iter().map(|one| with_size(one, &cluster)).collect();
     let object = json!({ "keyspaces": keyspaces, "dropped_keyspaces": &cluster["dropped_keyspaces"] });
     show(target.json, &object, |out| {
         let is_changing = keyspaces.iter().any(|one| one["replicas"] != one["replicas_then"]);
         let then = if is_changing { " replicas_then" } else { "" };
-        writeln!(out, "{}", table(&format!("name policy replicas{then} read write quorum ttl ttl_max"), keyspaces))?;
+        let rows: Vec<Value> = keyspaces.iter().map(size_in_words).collect();
+        writeln!(
+            out,
+            "{}",
+            table(&format!("name policy replicas{then} read write quorum ttl ttl_max keys size"), &rows)
+        )?;
         let dropped = cluster.words("dropped_keyspaces");
         if dropped.is_empty() {
             return Ok(());
@@ -102,6 +107,24 @@ fn list(target: &AdminTarget) -> Outcome {
             away => writeln!(out, "All members have to do that, and these do not answer: {}.", away.join(", ")),
         }
     })
+}
+
+/// A keyspace with its keys and bytes. They are null while the node counts, and if it has an older version.
+fn with_size(keyspace: &Value, cluster: &Value) -> Value {
+    let size = cluster.list("keyspace_sizes").iter().find(|size| size["name"] == keyspace["name"]);
+    let mut keyspace = keyspace.clone();
+    for field in ["keys", "bytes", "is_estimate"] {
+        keyspace[field] = size.map_or(Value::Null, |size| size[field].clone());
+    }
+    keyspace
+}
+
+fn size_in_words(keyspace: &Value) -> Value {
+    let mark = if keyspace["is_estimate"] == true { "~" } else { "" };
+    let mut row = keyspace.clone();
+    row["keys"] = keyspace["keys"].as_u64().map(|keys| format!("{mark}{}", HumanCount(keys))).into();
+    row["size"] = keyspace["bytes"].as_u64().map(|bytes| format!("{mark}{}", HumanBytes(bytes))).into();
+    row
 }
 
 /// What another N comes to.

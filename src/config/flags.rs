@@ -61,7 +61,7 @@ pub(crate) struct ServeFlags {
     /// The cores to pin the shards to [default: the first ones this process may use]
     #[arg(long, value_name = "CORE,…", value_delimiter = ',', allow_negative_numbers = true)]
     pub(crate) cores: Option<Vec<i64>>,
-    /// What keeps the index of the objects: sled, lsm, or rocksdb if this was built with the feature of that name [default: sled]
+    /// The engine of each shard's catalogue: sled, lsm, or rocksdb if this was built with the feature of that name [default: sled]
     #[arg(long, value_name = "ENGINE")]
     pub(crate) engine: Option<String>,
     /// How long a stopping node waits for requests in flight, in seconds [default: 20]

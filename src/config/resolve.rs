@@ -96,7 +96,7 @@ pub(crate) fn resolve(
         store_cache_bytes: mib(keys.store_cache_mib),
         filter_bytes: mib(keys.filter_mib),
         engine: keys.engine.parse().unwrap_or_else(|error: UnknownEngine| {
-            problems.add("engine", error, "sled while the index fits into its cache, lsm for more keys");
+            problems.add("engine", error, "leave it out for sled, or choose lsm");
             Engine::default()
         }),
         disk_free_min_bytes: mib(keys.disk_free_min_mib) as u64,

@@ -10,7 +10,8 @@ use rondo_shards::DiskCondition;
 use super::family::Read::{Each, Node, Shard, Words};
 use super::family::{Family, Kind, Read};
 use super::readings::{
-    each_keyspace, each_peer, get, gossip_age, latency_by_keyspace, latency_by_shard, members, refusals, requests,
+    each_keyspace, each_peer, get, gossip_age, keyspace_counts, latency_by_keyspace, latency_by_shard, members,
+    refusals, requests,
 };
 use crate::admin::{MissingReplicas, reason_of};
 use crate::logging::dropped_lines;
@@ -37,6 +38,7 @@ pub(super) const AREAS: &[(&str, &[Family])] = &[
     ("Log", LOG),
     ("Memory before the store", MEMORY),
     ("Sorted store", STORE),
+    ("Keyspaces and their catalogue", KEYSPACES),
     ("Disk", DISK),
     ("Backups and scrubs", JOBS),
     ("Node and process", PROCESS),
@@ -581,6 +583,31 @@ const STORE: &[Family] = &[
         Shard(|s| s.report.store.checkpoints_failed_total),
     ),
     gauge("rondo_checkpoint_age_seconds", "Time since the last checkpoint", Shard(|s| s.store.checkpoint_age_seconds)),
+];
+
+const KEYSPACES: &[Family] = &[
+    gauge(
+        "rondo_keyspace_keys",
+        "Keys with a value that this node stores; an estimate for large keyspaces",
+        Each(&["keyspace"], |scrape, samples| keyspace_counts(scrape, samples, |count| count.keys)),
+    ),
+    gauge(
+        "rondo_keyspace_bytes",
+        "Bytes of the keys and newest objects that this node stores, tombstones included; an estimate for large keyspaces",
+        Each(&["keyspace"], |scrape, samples| keyspace_counts(scrape, samples, |count| count.bytes)),
+    ),
+    gauge(
+        "rondo_catalogue_complete",
+        "1 while the catalogue is up to date; 0 while parts of it are rebuilt, when listings are slower and counts are off",
+        Shard(|s| u64::from(s.report.catalogue.is_complete)),
+    ),
+    gauge("rondo_catalogue_names", "Key names in the catalogue", Shard(|s| s.report.catalogue.names)),
+    gauge("rondo_catalogue_disk_bytes", "Bytes of the catalogue's files", Shard(|s| s.report.catalogue.disk_bytes)),
+    counter(
+        "rondo_catalogue_failures_total",
+        "Times the catalogue's engine failed or was found damaged, and was replaced",
+        Shard(|s| s.report.catalogue.failures),
+    ),
 ];
 
 const DISK: &[Family] = &[

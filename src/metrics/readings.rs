@@ -6,9 +6,11 @@ use rondo_client::Error;
 use rondo_protocol::cluster::gossip::Standing;
 use rondo_protocol::wire::reply::Refusal;
 use rondo_shards::{Histogram, KeyspaceAnswers, Outcome, PeerReport, RequestKind};
+use rondo_storage::catalogue::KeyspaceCount;
 
 use super::Scrape;
 use super::family::Samples;
+use crate::keyspace_sizes::stored_here;
 
 pub(super) fn requests(scrape: &Scrape<'_>, samples: &mut Samples<'_>) {
     const OPERATIONS: [RequestKind; 3] = [RequestKind::Get, RequestKind::Put, RequestKind::Delete];
@@ -76,6 +78,12 @@ pub(super) fn gossip_age(scrape: &Scrape<'_>) -> f64 {
 pub(super) fn each_keyspace(scrape: &Scrape<'_>, mut tell: impl FnMut(u16, &KeyspaceAnswers)) {
     for shard in &scrape.status.shards {
         shard.report.answers.keyspaces().iter().for_each(|keyspace| tell(shard.shard.0, keyspace));
+    }
+}
+
+pub(super) fn keyspace_counts(scrape: &Scrape<'_>, samples: &mut Samples<'_>, of: fn(KeyspaceCount) -> u64) {
+    for keyspace in &scrape.status.view.keyspaces {
+        samples.add(&[&keyspace.name], of(stored_here(&scrape.status, keyspace)));
     }
 }
 

@@ -9,6 +9,7 @@ use super::events::{own_state, state_of_peer};
 use super::history::{Percentiles, Sample};
 use crate::admin::status::sync_json;
 use crate::admin::summary;
+use crate::keyspace_sizes::keyspace_sizes_json;
 use crate::limits::HISTORY_INTERVAL;
 
 impl Memory {
@@ -28,6 +29,7 @@ impl Memory {
             "summary": summary(status),
             "members": self.members(status),
             "cores": self.cores(status),
+            "keyspaces": keyspace_sizes_json(status),
             "history": self.history_json(),
             "healing": healing,
             "events": self.events.events,

@@ -47,6 +47,13 @@ function drawMembers(members) {
   say(part("ring-words"), `${words}; ${there.length === members.length ? "all answer" : `${there.length} answer`}`);
 }
 
+function drawKeyspaces(keyspaces) {
+  rows(part("keyspace-rows"), "keyspace-row", keyspaces, (row, keyspace) => {
+    const of = (value, text) => (value == null ? "–" : `${keyspace.is_estimate ? "~" : ""}${text(value)}`);
+    fillIn(row, { name: keyspace.name, keys: of(keyspace.keys, count), size: of(keyspace.bytes, bytes) });
+  });
+}
+
 function drawCores(cores) {
   rows(part("core-rows"), "core-row", cores, (row, core) => {
     fillBar(row.querySelector(".bar"), core.busy_share);
@@ -72,6 +79,7 @@ function draw() {
   drawSummary(last.summary);
   drawMembers(last.members);
   drawHistory(last.history);
+  drawKeyspaces(last.keyspaces);
   drawCores(last.cores);
   drawHealing(last.healing);
   rows(part("event-rows"), "event-row", last.events, (row, event) => {

@@ -190,6 +190,7 @@ impl Reactor {
             dead_objects: self.driver.dead_objects(),
             checkpoint_at: self.driver.checkpoint_at(),
             files: self.driver.maintenance_report(),
+            catalogue: Arc::clone(self.driver.catalogue_report()),
             redis_nodes,
         });
         self.watch.set_in_flight(self.unanswered());

@@ -17,6 +17,7 @@ use rondo_protocol::ring::VNode;
 use rondo_protocol::stats::Stats;
 use rondo_protocol::trouble::{Trouble, Troubles};
 use rondo_protocol::wire::SyncState;
+use rondo_storage::catalogue::CatalogueReport;
 use rondo_storage::{DiskReport, StoreStats};
 
 use crate::limits::SHARD_SILENT_AFTER;
@@ -70,6 +71,7 @@ pub struct ShardReport {
     pub dead_objects: u64,
     pub checkpoint_at: Instant,
     pub files: MaintenanceReport,
+    pub catalogue: Arc<CatalogueReport>,
     /// The nodes that cluster clients of the Redis protocol are told; none if there are no such clients.
     pub redis_nodes: Arc<ClusterNodes>,
 }

@@ -1,0 +1,66 @@
+//! The keys and bytes of each keyspace, for `rondo keyspace list`, the page and the metrics.
+//!
+//! A node counts what it stores. Keys are spread evenly over the ring, so its share of the virtual nodes gives the size in the cluster.
+
+use rondo_protocol::view::Keyspace;
+use rondo_shards::NodeStatus;
+use rondo_storage::catalogue::KeyspaceCount;
+use serde_json::{Value, json};
+
+/// The copies that this node stores of a keyspace's keys.
+pub(crate) fn stored_here(status: &NodeStatus, keyspace: &Keyspace) -> KeyspaceCount {
+    let counts =
+        status.shards.iter().filter_map(|shard| shard.report.catalogue.keyspaces.get(keyspace.name.as_bytes()));
+    counts.copied().fold(KeyspaceCount::default(), KeyspaceCount::and)
+}
+
+/// One object for each keyspace, with the size of one copy in the whole cluster.
+pub(crate) fn keyspace_sizes_json(status: &NodeStatus) -> Vec<Value> {
+    let view = &status.view;
+    let is_counted = status.shards.iter().all(|shard| shard.report.catalogue.is_complete);
+    // Keyspaces have few different numbers of copies.
+    let mut kept_vnodes = std::collections::BTreeMap::new();
+    let size_json = |keyspace: &Keyspace| {
+        let kept = *kept_vnodes.entry(view.copies_of(keyspace)).or_insert_with_key(|copies| {
+            let shares = view.ring.shares((*copies).into());
+            shares.iter().find(|share| share.node == view.me).map_or(0, |share| share.held as u64)
+        });
+        let size = in_cluster(stored_here(status, keyspace), kept, view.ring.bits().count() as u64);
+        let size = size.filter(|_| is_counted);
+        json!({
+            "name": keyspace.name,
+            "keys": size.map(|size| size.keys),
+            "bytes": size.map(|size| size.bytes),
+            "is_estimate": size.is_none_or(|size| size.is_estimate || view.next.is_some()),
+        })
+    };
+    view.keyspaces.iter().map(size_json).collect()
+}
+
+/// Extrapolates from a node that keeps some of the virtual nodes. `None` if it keeps none.
+fn in_cluster(here: KeyspaceCount, kept_vnodes: u64, vnodes: u64) -> Option<KeyspaceCount> {
+    let scale = |count: u64| count.saturating_mul(vnodes).checked_div(kept_vnodes);
+    let is_estimate = here.is_estimate || kept_vnodes < vnodes;
+    Some(KeyspaceCount {
+        keys: scale(here.keys)?,
+        expiring: scale(here.expiring)?,
+        bytes: scale(here.bytes)?,
+        is_estimate,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_with_a_part_of_the_ring_estimates_the_whole() {
+        let here = KeyspaceCount { keys: 30, expiring: 3, bytes: 900, is_estimate: false };
+        assert_eq!(in_cluster(here, 64, 64), Some(here));
+        assert_eq!(
+            in_cluster(here, 48, 64),
+            Some(KeyspaceCount { keys: 40, expiring: 4, bytes: 1200, is_estimate: true })
+        );
+        assert_eq!(in_cluster(here, 0, 64), None);
+    }
+}

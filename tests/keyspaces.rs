@@ -1,0 +1,51 @@
+//! A small keyspace beside a large one: listed, counted and dropped through the catalogue.
+
+use serde_json::{Value, json};
+
+use crate::support::http::Http;
+use crate::support::{TestCluster, eventually, http_json, json_of, metric};
+
+/// More than a replica reads for one page of a listing.
+const LARGE_KEYS: u64 = 24_000;
+
+#[test]
+fn a_small_keyspace_beside_a_large_one_is_listed_counted_and_dropped() {
+    let mut cluster = TestCluster::start_with(1, 1, "memtable-mib = 1\n");
+    let (admin, rest) = (cluster.node(0).admin, cluster.node(0).http);
+    let create = |cluster: &TestCluster| cluster.nodes()[0].order(&["keyspace", "create", "settings"]).status.success();
+    let listed = || {
+        let page = Http::connect(rest).ask("GET /v1/kv/settings", "", b"").json();
+        (page["cursor"] == "0").then(|| page["keys"].as_array().map_or(0, Vec::len))
+    };
+    let size = |cluster: &TestCluster, name: &str| {
+        let list = json_of(&cluster.nodes()[0].order(&["keyspace", "list", "--json"]));
+        let found = list["keyspaces"].as_array().into_iter().flatten().find(|keyspace| keyspace["name"] == name);
+        found.map_or((None, Value::Null), |keyspace| (keyspace["keys"].as_u64(), keyspace["is_estimate"].clone()))
+    };
+    assert!(create(&cluster));
+    for key in ["colour", "size", "speed"] {
+        assert_eq!(Http::connect(rest).ask(&format!("PUT /v1/kv/settings/{key}"), "", b"1").status, 201);
+    }
+    assert!(eventually(|| size(&cluster, "settings") == (Some(3), json!(false))), "before any checkpoint");
+    cluster.batch((0..LARGE_KEYS).map(|number| json!({ "op": "put", "key": format!("k{number}"), "value": "v" })));
+
+    for is_restarted in [false, true] {
+        if is_restarted {
+            cluster.node(0).kill();
+            cluster.node(0).restart();
+        }
+        assert!(eventually(|| listed() == Some(3)), "one page has all keys");
+        let is_near = |(keys, is_estimate): (Option<u64>, Value)| {
+            is_estimate == true && keys.is_some_and(|keys| keys.abs_diff(LARGE_KEYS) < LARGE_KEYS / 10)
+        };
+        assert!(eventually(|| is_near(size(&cluster, "default"))), "{:?}", size(&cluster, "default"));
+        assert_eq!(metric(admin, "rondo_keyspace_keys{keyspace=\"settings\"}"), 3.0);
+        assert_eq!(metric(admin, "rondo_catalogue_failures_total"), 0.0);
+    }
+    let shown = http_json(admin, "/overview").expect("an answer");
+    assert!(shown["keyspaces"].as_array().is_some_and(|all| all.iter().any(|one| one["keys"] == 3)), "{shown}");
+
+    assert!(cluster.nodes()[0].order(&["keyspace", "drop", "settings", "--yes"]).status.success());
+    assert!(eventually(|| create(&cluster)), "the name is free again");
+    assert!(eventually(|| listed() == Some(0) && size(&cluster, "settings").0 == Some(0)));
+}
