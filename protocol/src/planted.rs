@@ -123,6 +123,11 @@ mod switch {
 
 #[cfg(not(feature = "planted"))]
 mod switch {
+    /// Panics if `bug` is one: this build has none.
+    pub fn plant(bug: Option<super::Planted>) {
+        assert_eq!(bug, None, "planted bugs need the feature `planted`");
+    }
+
     /// Always false in this build.
     #[inline(always)]
     pub fn is_planted(_bug: super::Planted) -> bool {

@@ -65,6 +65,16 @@ mod switch {
 
 #[cfg(not(feature = "planted"))]
 mod switch {
+    /// Panics if `bug` is one: this build has none.
+    pub fn plant(bug: Option<super::Planted>) {
+        assert_eq!(bug, None, "planted bugs need the feature `planted`");
+    }
+
+    /// Panics if `bug` is one: this build has none.
+    pub fn plant_everywhere(bug: Option<super::Planted>) {
+        assert_eq!(bug, None, "planted bugs need the feature `planted`");
+    }
+
     /// Is `bug` planted? Never, in this build.
     #[inline(always)]
     pub fn is_planted(_bug: super::Planted) -> bool {

@@ -105,6 +105,9 @@ struct Lab {
 
 impl Lab {
     fn engines(&self) -> Result<Vec<Engine>, String> {
+        if self.plant.is_some() && !cfg!(feature = "planted") {
+            return Err("this build has no planted bugs: build it with --features planted".to_owned());
+        }
         match self.engine.as_str() {
             "both" => Ok(Engine::ALL.to_vec()),
             name => name.parse().map(|engine| vec![engine]).map_err(|error| format!("{error}")),

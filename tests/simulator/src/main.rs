@@ -90,6 +90,12 @@ fn main() -> ExitCode {
         Command::Run { seeds, from, jobs, verbose, trace, tail } => {
             run(from..from + seeds, jobs.max(1), verbose, trace.then_some(tail))
         }
+        Command::Planted { .. } if !cfg!(feature = "planted") => {
+            eprintln!(
+                "this build has no planted bugs: cargo run --release -p rondo-simulator --features planted -- planted"
+            );
+            ExitCode::from(2)
+        }
         Command::Planted { only, seeds } => planted(only.as_deref(), seeds),
         Command::Gossip { members, seed } => gossip(&members, seed),
         Command::Scenario { files, trace } => scenarios(&files, trace),
