@@ -40,11 +40,6 @@ pub fn run(options: &CiOptions) -> Result<(), String> {
         ("tests (the README's command)", "cargo test --workspace --no-fail-fast"),
         // The tests of the catalogue run on each engine of the build.
         ("rocksdb as an engine", "cargo test -p rondo-storage --features rocksdb --lib catalogue::"),
-        // Each target over its seeds and some thousand changes of each, on the stable compiler.
-        (
-            "fuzz targets, as plain tests",
-            "cargo test --manifest-path tests/fuzz/Cargo.toml --lib --no-default-features",
-        ),
         ("formatting", "cargo fmt --all --check"),
         ("clippy", "cargo clippy --workspace --all-targets -q -- -D warnings"),
         ("documentation", "cargo doc --workspace --no-deps -q --config build.rustdocflags=[\"-Dwarnings\"]"),

@@ -14,7 +14,9 @@ pub fn client_body(input: &[u8]) {
     let Ok(Decoded::Message(message)) = decode_client(header, Bytes::copy_from_slice(body)) else { return };
     let mut out = Vec::new();
     match message {
-        ClientMessage::Data(request) => encode_data(1, request.options(), &request, &mut out).expect("it came in a frame"),
+        ClientMessage::Data(request) => {
+            encode_data(1, request.options(), &request, &mut out).expect("it came in a frame")
+        }
         ClientMessage::Batch(BatchRequest { kind, options, items }) => {
             let Ok(items) = items.into_iter().collect::<Result<Vec<DataRequest>, Refusal>>() else { return };
             encode_batch(1, kind, &options, &items, &mut out).expect("it came in a frame");
