@@ -63,3 +63,6 @@ pub(crate) const SENT_SHARE_MIN: f64 = 0.98;
 pub(crate) const GOOD_SHARE_MIN: f64 = 0.98;
 /// Requests in flight on each connection where it is found out how much a cluster answers at all.
 pub(crate) const PROBE_DEPTH: u16 = 16;
+
+/// The longest duration on the command line, about 31 years: its nanoseconds fit into 64 bits.
+pub(crate) const DURATION_MAX: Duration = Duration::from_secs(1_000_000_000);

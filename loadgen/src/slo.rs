@@ -5,6 +5,7 @@
 use core::str::FromStr;
 use core::time::Duration;
 
+use crate::limits::DURATION_MAX;
 use crate::tally::{Kind, Tally};
 
 #[derive(Clone, PartialEq, Debug)]
@@ -82,22 +83,13 @@ fn parse_share(text: &str) -> Result<f64, String> {
     }
 }
 
-/// Reads `250us`, `10ms`, `1.5s`, `2m`.
+/// Parses a duration that can be added to the clock.
 pub(crate) fn parse_duration(text: &str) -> Result<Duration, String> {
-    let unit_at = text.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(text.len());
-    let (number, unit) = text.split_at(unit_at);
-    let nanos = match unit {
-        "ns" => 1.0,
-        "us" => 1e3,
-        "ms" => 1e6,
-        "s" => 1e9,
-        "m" => 60e9,
-        _ => return Err(format!("{text:?} is no time; give a number and one of ns, us, ms, s, m, as in 10ms")),
-    };
-    match number.parse::<f64>() {
-        Ok(number) if number * nanos < 1e18 => Ok(Duration::from_nanos((number * nanos).round() as u64)),
-        _ => Err(format!("{text:?} is no time that can be measured")),
+    let duration = rondo_command_line::parse_duration(text)?;
+    if DURATION_MAX < duration {
+        return Err(format!("{text:?} is too long: the limit is 31 years"));
     }
+    Ok(duration)
 }
 
 #[cfg(test)]

@@ -161,15 +161,14 @@ pub(crate) fn unix_millis_of(time: SystemTime) -> u64 {
 /// In milliseconds, the largest first.
 const TIME_UNITS: [(&str, u64); 5] = [("d", 86_400_000), ("h", 3_600_000), ("m", 60_000), ("s", 1000), ("ms", 1)];
 
-/// What is more than 64 bits of milliseconds counts as so many.
+/// Parses a duration of whole milliseconds, the unit of the protocol. A bare number is seconds.
 fn parse_time(typed: &str) -> Result<Duration, String> {
-    let wrong = || "write a time such as 500ms, 2s, 1m, 12h or 7d".to_owned();
-    let digits = typed.find(|c: char| !c.is_ascii_digit()).unwrap_or(typed.len());
-    let (number, name) = typed.split_at(digits);
-    let name = if name.is_empty() { "s" } else { name };
-    let number: u64 = number.parse().map_err(|_| wrong())?;
-    let (_, unit) = TIME_UNITS.iter().find(|(known, _)| *known == name).ok_or_else(wrong)?;
-    Ok(Duration::from_millis(number.saturating_mul(*unit)))
+    let is_bare = !typed.is_empty() && typed.bytes().all(|byte| byte.is_ascii_digit());
+    let duration = rondo_command_line::parse_duration(&format!("{typed}{}", if is_bare { "s" } else { "" }))?;
+    if !duration.subsec_nanos().is_multiple_of(1_000_000) {
+        return Err(format!("{typed} is not a whole number of milliseconds"));
+    }
+    Ok(duration)
 }
 
 #[cfg(test)]
@@ -229,7 +228,7 @@ mod tests {
     fn times_carry_a_unit_and_are_bounded() {
         assert_eq!(parse_duration("500ms"), Ok(Duration::from_millis(500)));
         assert_eq!(parse_duration("2"), Ok(Duration::from_secs(2)));
-        for typed in ["", "s", "0s", "2m", "1h", "-1s", "99999999999999999999s"] {
+        for typed in ["", "s", "0s", "250us", "2m", "1h", "-1s", "99999999999999999999s"] {
             assert!(parse_duration(typed).is_err(), "{typed}");
         }
     }

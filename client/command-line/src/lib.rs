@@ -2,6 +2,7 @@
 
 mod address;
 mod arguments;
+mod duration;
 mod home;
 mod login;
 mod text_file;
@@ -9,6 +10,7 @@ mod text_reader;
 
 pub use address::{host_and_port, look_up};
 pub use arguments::parse;
+pub use duration::parse_duration;
 pub use home::expand_home;
 pub use login::{LOGIN_REMEDY, login_of_environment};
 pub use text_file::{TextFileError, name_odd_character, read_text, read_text_file};
