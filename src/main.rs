@@ -4,6 +4,10 @@
 //! serves operators, [`api`] serves keys over HTTP, and [`metrics`] serves Prometheus. `rondo dev` runs several such processes. All other
 //! commands are clients ([`cli`]). The crates `rondo-shards` and `rondo-protocol` process the requests.
 
+#[cfg(test)]
+#[macro_use]
+extern crate rondo_time_limit;
+
 mod admin;
 mod api;
 mod behind;

@@ -54,7 +54,7 @@ async fn at_once(grpc: &Grpc, count: usize, request: impl Fn(usize) -> BatchRequ
     replies.flat_map(|reply| reply.answers).map(|answer| answer.answer.expect("an answer")).collect()
 }
 
-#[tokio::test]
+#[test]
 async fn a_hundred_small_batches_at_once_are_all_answered() {
     let cluster = one_node();
     let grpc = Grpc::connect(cluster.nodes()[0].http).await;
@@ -64,7 +64,7 @@ async fn a_hundred_small_batches_at_once_are_all_answered() {
     assert!(answers.len() == 200 && answers.chunks(2).all(is_right), "{answers:?}");
 }
 
-#[tokio::test]
+#[test]
 async fn reads_of_three_times_the_memory_wait_for_space() {
     let cluster = one_node();
     let grpc = Grpc::connect(cluster.nodes()[0].http).await;
@@ -81,7 +81,7 @@ async fn reads_of_three_times_the_memory_wait_for_space() {
     }
 }
 
-#[tokio::test]
+#[test]
 async fn requests_that_expand_or_never_end_take_little_memory() {
     let cluster = one_node();
     let node = &cluster.nodes()[0];
@@ -102,7 +102,7 @@ async fn requests_that_expand_or_never_end_take_little_memory() {
     assert!(grown < 32 * MIB, "it has grown by {} MiB", grown / MIB);
 }
 
-#[tokio::test]
+#[test]
 async fn each_error_has_the_status_of_the_manual() {
     let cluster = one_node();
     let grpc = Grpc::connect(cluster.nodes()[0].http).await;
@@ -130,7 +130,7 @@ async fn each_error_has_the_status_of_the_manual() {
     assert!(String::from_utf8_lossy(&services.messages).contains("rondo.v1.KV"), "{services:?}");
 }
 
-#[tokio::test]
+#[test]
 async fn a_call_whose_status_could_not_arrive_writes_nothing() {
     let cluster = one_node();
     let (address, request) = (cluster.nodes()[0].http, put("k", "v"));
@@ -144,7 +144,7 @@ async fn a_call_whose_status_could_not_arrive_writes_nothing() {
     assert!(grpc.call("Get", &get("k")).await.reply::<GetReply>().values.is_empty());
 }
 
-#[tokio::test]
+#[test]
 async fn no_open_stream_holds_up_a_stop() {
     let mut cluster = TestCluster::start_with(1, 1, "vnode-bits = 4\ndrain-seconds = 600\n");
     let node = cluster.node(0);

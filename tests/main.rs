@@ -1,5 +1,8 @@
 //! The program `rondo` as its users meet it: real processes, sockets and files.
 
+#[macro_use]
+extern crate rondo_time_limit;
+
 mod backup;
 mod cli;
 mod client_cache;

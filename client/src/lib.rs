@@ -39,6 +39,10 @@
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]
 
+#[cfg(test)]
+#[macro_use]
+extern crate rondo_time_limit;
+
 mod batch;
 pub mod blocking;
 mod cache;

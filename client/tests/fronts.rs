@@ -26,7 +26,7 @@ async fn never_retrying(server: &FakeServer) -> Client {
     Client::connect_with(RetryPolicy::never(), &[server.address()]).await.expect("a server answers")
 }
 
-#[tokio::test]
+#[test]
 async fn keys_are_listed_page_by_page() {
     let servers = [FakeServer::start()];
     let client = connect(&servers).await;
@@ -47,7 +47,7 @@ async fn keys_are_listed_page_by_page() {
     assert_eq!((nowhere.keys.len(), nowhere.next), (0, None));
 }
 
-#[tokio::test]
+#[test]
 async fn keys_and_values_may_be_borrowed_from_anywhere() {
     let servers = [FakeServer::start()];
     let client = connect(&servers).await;
@@ -62,7 +62,7 @@ async fn keys_and_values_may_be_borrowed_from_anywhere() {
     assert!(!client.get(key, &options()).await.expect("an answer").is_found());
 }
 
-#[tokio::test]
+#[test]
 async fn a_register_that_has_forgotten_its_writers_counts_a_new_one_once_and_is_not_sure_of_a_retry() {
     let servers = FakeServer::start_cluster(2, 1);
     let options = options().keyspace("registers");
@@ -83,7 +83,7 @@ async fn a_register_that_has_forgotten_its_writers_counts_a_new_one_once_and_is_
     assert_eq!(connect(&servers).await.get("seats", &options).await.expect("an answer").values, ["100"]);
 }
 
-#[tokio::test]
+#[test]
 async fn a_comparison_with_a_version_that_is_gone_fails_though_its_client_was_forgotten() {
     let servers = [FakeServer::start()];
     let options = options().keyspace("registers");
@@ -102,7 +102,7 @@ async fn a_comparison_with_a_version_that_is_gone_fails_though_its_client_was_fo
     assert!(put(refused.context).await.expect("an answer").is_made);
 }
 
-#[tokio::test]
+#[test]
 async fn an_old_context_replaces_nothing_in_a_register() {
     let servers = [FakeServer::start()];
     let client = connect(&servers).await;
@@ -120,7 +120,7 @@ async fn an_old_context_replaces_nothing_in_a_register() {
     client.put("lock", "whoever comes", &options).await.expect("without a context nothing is compared");
 }
 
-#[tokio::test]
+#[test]
 async fn a_context_that_is_none_is_refused_and_nothing_happens() {
     let servers = [FakeServer::start()];
     let client = connect(&servers).await;
@@ -131,7 +131,7 @@ async fn a_context_that_is_none_is_refused_and_nothing_happens() {
     assert_eq!(servers[0].requests(), 1);
 }
 
-#[tokio::test]
+#[test]
 async fn bad_input_is_refused_here_and_never_sent() {
     let servers = [FakeServer::start()];
     let client = connect(&servers).await;
@@ -148,7 +148,7 @@ async fn bad_input_is_refused_here_and_never_sent() {
     assert!(matches!(Client::connect::<&str>(&[]).await, Err(Error::BadInput(BadInput::NoAddress))));
 }
 
-#[tokio::test]
+#[test]
 async fn many_requests_share_a_connection_and_their_answers_may_come_in_any_order() {
     let servers = [FakeServer::start()];
     servers[0].behave(Behaviour::Reversed);
@@ -171,7 +171,7 @@ async fn many_requests_share_a_connection_and_their_answers_may_come_in_any_orde
     assert_eq!(servers[0].wanted_shards(), [None, Some(ShardIndex(0))]);
 }
 
-#[tokio::test]
+#[test]
 async fn each_key_goes_to_the_shard_that_owns_it() {
     let servers = FakeServer::start_cluster(3, 4);
     let client = connect(&servers).await;
@@ -188,7 +188,7 @@ async fn each_key_goes_to_the_shard_that_owns_it() {
     assert_eq!(routing.nodes().len(), 3);
 }
 
-#[tokio::test]
+#[test]
 async fn who_stands_beside_a_node_asks_it_for_every_key_and_others_when_it_is_gone() {
     let servers = FakeServer::start_cluster(3, 2);
     let neighbour = &servers[1];
@@ -204,7 +204,7 @@ async fn who_stands_beside_a_node_asks_it_for_every_key_and_others_when_it_is_go
     assert!(client.get("k0", &options()).await.expect("another node knows it").is_found());
 }
 
-#[tokio::test]
+#[test]
 async fn a_dead_owner_is_passed_over() {
     let servers = FakeServer::start_cluster(3, 1);
     let client = connect(&servers).await;
@@ -215,7 +215,7 @@ async fn a_dead_owner_is_passed_over() {
     assert_eq!(servers[0].requests(), 0);
 }
 
-#[tokio::test]
+#[test]
 async fn a_machine_without_power_is_waited_for_once_by_all_together() {
     let servers = FakeServer::start_cluster(3, 1);
     let client = connect(&servers[1..]).await;
@@ -235,7 +235,7 @@ async fn a_machine_without_power_is_waited_for_once_by_all_together() {
     tokio::time::timeout(Duration::from_secs(10), all).await.expect("nobody waits for those before him");
 }
 
-#[tokio::test]
+#[test]
 async fn a_lost_connection_is_opened_again() {
     let servers = [FakeServer::start()];
     let client = connect(&servers).await;
@@ -244,7 +244,7 @@ async fn a_lost_connection_is_opened_again() {
     assert_eq!(client.get("k", &options()).await.expect("an answer").values, ["v"]);
 }
 
-#[tokio::test]
+#[test]
 async fn a_put_whose_connection_is_lost_is_not_sent_again_but_a_get_is() {
     let options = || Options::new().timeout(Duration::from_millis(300));
     let servers = [FakeServer::start()];
@@ -261,7 +261,7 @@ async fn a_put_whose_connection_is_lost_is_not_sent_again_but_a_get_is() {
     assert!(servers[0].requests() > before + 1);
 }
 
-#[tokio::test]
+#[test]
 async fn an_unknown_outcome_is_called_unknown() {
     let server = FakeServer::start();
     let client = never_retrying(&server).await;
@@ -271,7 +271,7 @@ async fn an_unknown_outcome_is_called_unknown() {
     assert_eq!(error.changed(), Changed::Perhaps);
 }
 
-#[tokio::test]
+#[test]
 async fn refusals_are_retried_until_the_budget_is_empty() {
     let servers = [FakeServer::start()];
     let client = connect(&servers).await;
@@ -284,7 +284,7 @@ async fn refusals_are_retried_until_the_budget_is_empty() {
     assert!(client.retry_budget().0 < left);
 }
 
-#[tokio::test]
+#[test]
 async fn a_silent_server_costs_no_more_than_the_timeout() {
     let server = FakeServer::start();
     let client = never_retrying(&server).await;
@@ -293,7 +293,7 @@ async fn a_silent_server_costs_no_more_than_the_timeout() {
     assert!(matches!(error, Error::NoAnswer { .. }), "{error}");
 }
 
-#[tokio::test]
+#[test]
 async fn hostile_servers_get_an_error_and_no_further_word() {
     for behaviour in [Behaviour::Garbling, Behaviour::Boasting, Behaviour::Inventing] {
         let server = FakeServer::start();
@@ -306,7 +306,7 @@ async fn hostile_servers_get_an_error_and_no_further_word() {
     }
 }
 
-#[tokio::test]
+#[test]
 async fn a_newer_epoch_in_a_receipt_makes_the_client_ask_for_the_topology() {
     let servers = [FakeServer::start()];
     let client = connect(&servers).await;
@@ -317,7 +317,7 @@ async fn a_newer_epoch_in_a_receipt_makes_the_client_ask_for_the_topology() {
     }
 }
 
-#[tokio::test]
+#[test]
 async fn a_batch_is_split_by_owner_and_answered_in_order_each_item_for_itself() {
     let servers = FakeServer::start_cluster(3, 2);
     let client = connect(&servers).await;
@@ -336,7 +336,7 @@ async fn a_batch_is_split_by_owner_and_answered_in_order_each_item_for_itself() 
     assert!(servers.iter().all(|server| server.requests() > 500));
 }
 
-#[tokio::test]
+#[test]
 async fn a_batch_goes_on_when_a_node_dies() {
     let servers = FakeServer::start_cluster(3, 1);
     let client = connect(&servers).await;
@@ -359,7 +359,7 @@ fn content_with(max_staleness: Duration) -> Options {
     options().max_staleness(max_staleness)
 }
 
-#[tokio::test]
+#[test]
 async fn gets_that_are_content_with_an_older_answer_ask_once() {
     let servers = [FakeServer::start()];
     let client = connect(&servers).await;
@@ -379,7 +379,7 @@ async fn gets_that_are_content_with_an_older_answer_ask_once() {
     assert_eq!(servers[0].requests() - asked_before, 3);
 }
 
-#[tokio::test]
+#[test]
 async fn what_a_client_writes_it_sees_at_once_however_content_it_is() {
     let servers = [FakeServer::start()];
     let client = connect(&servers).await;
@@ -396,7 +396,7 @@ async fn what_a_client_writes_it_sees_at_once_however_content_it_is() {
     }
 }
 
-#[tokio::test]
+#[test]
 async fn who_waits_for_anothers_answer_does_not_share_its_failure() {
     let servers = [FakeServer::start()];
     let client = connect(&servers).await;

@@ -24,7 +24,7 @@ async fn refused(login: Login, address: &str) -> String {
     said
 }
 
-#[tokio::test]
+#[test]
 async fn a_user_reads_and_writes_over_tls() {
     let server = FakeServer::start_closed("shop", "secret");
     let client = Client::connect_as(login(&server), &[server.address()]).await.expect("let in");
@@ -44,14 +44,14 @@ async fn a_user_reads_and_writes_over_tls() {
     assert!(puts.join_all().await.iter().all(Result::is_ok));
 }
 
-#[tokio::test]
+#[test]
 async fn a_user_of_the_same_machine_needs_no_tls() {
     let server = FakeServer::start_closed("shop", "secret");
     let client = Client::connect_as(Login::new("shop", "secret"), &[server.address()]).await.expect("let in");
     client.put("k", "v", &options()).await.expect("stored");
 }
 
-#[tokio::test]
+#[test]
 async fn a_refused_login_is_told_at_once() {
     let server = FakeServer::start_closed("shop", "secret");
     let wrong = Login::new("shop", "wrong").trust_pem(server.ca_file()).expect("a certificate");
@@ -66,7 +66,7 @@ async fn a_refused_login_is_told_at_once() {
     assert!(error.to_string().contains("log in"), "{error}");
 }
 
-#[tokio::test]
+#[test]
 async fn a_node_that_cannot_prove_its_name_hears_no_password() {
     let server = FakeServer::start_closed("shop", "secret");
     let (other, plain) = (FakeServer::start_closed("shop", "secret"), FakeServer::start());
@@ -78,7 +78,7 @@ async fn a_node_that_cannot_prove_its_name_hears_no_password() {
     assert!(server.wanted_shards().is_empty() && plain.wanted_shards().is_empty());
 }
 
-#[tokio::test]
+#[test]
 async fn a_removed_user_is_told_at_once_and_nothing_more_is_sent() {
     let server = FakeServer::start_closed("shop", "secret");
     let client = Client::connect_as(login(&server), &[server.address()]).await.expect("let in");

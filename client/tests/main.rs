@@ -1,5 +1,8 @@
 //! The client against a fake server.
 
+#[macro_use]
+extern crate rondo_time_limit;
+
 mod fronts;
 mod login;
 mod metrics;

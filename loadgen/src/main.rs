@@ -4,6 +4,10 @@
 //! 0 the objectives were met, 1 they were not, 2 the command line, an address or a file was wrong. An interrupted run publishes its
 //! result so far, and then ends by the signal.
 
+#[cfg(test)]
+#[macro_use]
+extern crate rondo_time_limit;
+
 mod cli;
 mod connection;
 mod dialogue;

@@ -1,5 +1,8 @@
 //! The load generator as a program.
 
+#[macro_use]
+extern crate rondo_time_limit;
+
 mod commands;
 mod dashboard;
 #[path = "../../tests/grafana/question.rs"]

@@ -5,6 +5,10 @@
 
 #![forbid(unsafe_code)]
 
+#[cfg(test)]
+#[macro_use]
+extern crate rondo_time_limit;
+
 pub mod access;
 pub(crate) mod boot;
 pub mod causality;

@@ -2,6 +2,9 @@
 
 #![expect(unsafe_code, reason = "a global allocator that counts cannot be written without; it only passes on")]
 
+#[macro_use]
+extern crate rondo_time_limit;
+
 mod steady;
 mod support;
 

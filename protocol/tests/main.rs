@@ -1,5 +1,8 @@
 //! The protocol through its public interface.
 
+#[macro_use]
+extern crate rondo_time_limit;
+
 mod answered_once;
 mod golden_versions;
 mod known_objects;

@@ -3,6 +3,10 @@
 //! Each shard is one executor, pinned to one core, with its own slice of the ring, its own log and its own store. Only this crate
 //! uses glommio, and all its `unsafe` code is in the module `runtime`.
 
+#[cfg(test)]
+#[macro_use]
+extern crate rondo_time_limit;
+
 // The tests of nodes also run as a program of their own, where this crate has its name.
 #[cfg(test)]
 extern crate self as rondo_shards;

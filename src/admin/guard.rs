@@ -126,7 +126,7 @@ mod tests {
         TowerToHyperService::new(routes.clone()).call(request).await.expect("it cannot fail")
     }
 
-    #[tokio::test]
+    #[test]
     async fn when_all_places_are_taken_others_are_told_to_come_back_and_probes_are_answered() {
         let (entrance, _data) = entrance(None);
         let guard = Arc::new(Guard::new(entrance));

@@ -105,7 +105,7 @@ mod tests {
         }
     }
 
-    #[tokio::test]
+    #[test]
     async fn each_route_lets_in_those_with_the_right_that_the_table_names() {
         let (entrance, _data) = entrance(Some(users()));
         let router = router(Admin::for_tests(&entrance), Guard::new(entrance));
@@ -155,7 +155,7 @@ mod tests {
         assert_eq!(covered, expected);
     }
 
-    #[tokio::test]
+    #[test]
     async fn probes_without_a_login_get_the_status_and_one_word() {
         for (access, words) in [(Some(users()), 1), (None, 5)] {
             let (entrance, _data) = entrance(access);

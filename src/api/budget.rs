@@ -230,7 +230,7 @@ mod tests {
         (budget.0.values.available_permits(), budget.0.reserve.available_permits()) == (API_VALUES_BYTES_MAX, 1)
     }
 
-    #[tokio::test]
+    #[test]
     async fn a_reservation_waits_until_others_return_their_memory() {
         let budget = Budget::new(NEVER, Arc::default());
         let [mut first, mut second, mut third] = [(); 3].map(|()| budget.reservation());
@@ -249,7 +249,7 @@ mod tests {
         assert!(is_all_free(&budget));
     }
 
-    #[tokio::test]
+    #[test]
     async fn reservations_that_grow_together_all_finish() {
         let (budget, mut tasks) = (Budget::new(NEVER, Arc::default()), JoinSet::new());
         for _ in 0..40 {
@@ -265,7 +265,7 @@ mod tests {
         assert!(is_all_free(&budget));
     }
 
-    #[tokio::test]
+    #[test]
     async fn heads_count_by_their_size() {
         let budget = Budget::new(NEVER, Arc::default());
         let request = Request::builder().header("a", "x".repeat(16 * 1024)).body(()).expect("a request");

@@ -108,7 +108,7 @@ fn whoever_holds_room_and_sends_no_more_makes_room_for_others() {
 }
 
 /// The port asks its own node from this machine, so that the node itself would let everybody in.
-#[tokio::test]
+#[test]
 async fn a_request_from_another_machine_needs_a_login_whatever_the_node_behind_the_port_would_say() {
     let (own, other) = ((network(true, false), None), network(false, true));
     let user = basic("shop", "shop");

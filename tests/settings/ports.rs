@@ -93,7 +93,7 @@ fn other_machines_get_in_without_a_login_only_if_that_is_set() {
 }
 
 /// Settings: `tls-cert`, `tls-key`
-#[tokio::test]
+#[test]
 async fn rest_and_grpc_serve_users_with_the_certificate_of_the_operator() {
     let mut cluster = TestCluster::lay_out(1, 1);
     // It names no address of the node.

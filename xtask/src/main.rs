@@ -1,5 +1,9 @@
 //! Chores of the project: `cargo xtask ci` is everything a change must pass, `cargo xtask bench` the figures.
 
+#[cfg(test)]
+#[macro_use]
+extern crate rondo_time_limit;
+
 mod bench;
 mod ci;
 mod dashboards;

@@ -1,5 +1,9 @@
 //! What `rondo` and `rondo-loadgen` share in reading what people type and save: the command line, addresses, text files and paths.
 
+#[cfg(test)]
+#[macro_use]
+extern crate rondo_time_limit;
+
 mod address;
 mod arguments;
 mod duration;

@@ -39,7 +39,7 @@ fn needs_send<T: Send>(value: T) -> T {
     value
 }
 
-#[tokio::test]
+#[test]
 async fn values_are_whatever_becomes_bytes_and_keys_whatever_has_them() -> Result<(), Box<dyn std::error::Error>> {
     let server = FakeServer::start();
     let client = Client::connect::<&str>(&[server.address().as_str()]).await?;
@@ -62,7 +62,7 @@ async fn values_are_whatever_becomes_bytes_and_keys_whatever_has_them() -> Resul
     Ok(())
 }
 
-#[tokio::test]
+#[test]
 async fn calls_are_futures_that_closures_tasks_and_combinators_take() -> Result<(), Error> {
     let server = FakeServer::start();
     let client = Client::connect_with::<String>(RetryPolicy::never(), &[server.address()]).await?;
@@ -93,7 +93,7 @@ async fn calls_are_futures_that_closures_tasks_and_combinators_take() -> Result<
     Ok(())
 }
 
-#[tokio::test]
+#[test]
 async fn registers_change_and_contexts_travel() -> Result<(), Error> {
     let server = FakeServer::start();
     let client = Client::connect(&[server.address()]).await?;
@@ -119,7 +119,7 @@ async fn registers_change_and_contexts_travel() -> Result<(), Error> {
     Ok(())
 }
 
-#[tokio::test]
+#[test]
 #[expect(unused_must_use, reason = "it compiles, with a warning")]
 async fn a_change_that_nobody_looks_at_is_warned_of() -> Result<(), Error> {
     let server = FakeServer::start();
@@ -129,7 +129,7 @@ async fn a_change_that_nobody_looks_at_is_warned_of() -> Result<(), Error> {
     Ok(())
 }
 
-#[tokio::test]
+#[test]
 #[expect(unused_must_use, reason = "it compiles, with a warning")]
 async fn a_batch_that_nobody_looks_at_is_warned_of() -> Result<(), Error> {
     let server = FakeServer::start();
@@ -138,7 +138,7 @@ async fn a_batch_that_nobody_looks_at_is_warned_of() -> Result<(), Error> {
     Ok(())
 }
 
-#[tokio::test]
+#[test]
 async fn a_client_tells_of_its_cluster() -> Result<(), Error> {
     let server = FakeServer::start();
     let client: rondo_client::client::Client = Client::connect(&[server.address()]).await?;

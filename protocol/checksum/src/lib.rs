@@ -11,6 +11,10 @@
     )
 )]
 
+#[cfg(test)]
+#[macro_use]
+extern crate rondo_time_limit;
+
 #[cfg(target_arch = "x86_64")]
 use core::arch::x86_64::{
     _mm_clmulepi64_si128, _mm_crc32_u8, _mm_crc32_u16, _mm_crc32_u32, _mm_crc32_u64, _mm_cvtsi128_si64, _mm_set_epi64x,

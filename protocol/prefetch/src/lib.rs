@@ -14,6 +14,10 @@
 
 #![no_std]
 
+#[cfg(test)]
+#[macro_use]
+extern crate rondo_time_limit;
+
 /// Bytes that the processor fetches at once.
 const LINE_BYTES: usize = 64;
 /// Bytes of a value that are fetched. The processor notices that the rest follows.

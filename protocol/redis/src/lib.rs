@@ -9,6 +9,10 @@
 
 #![forbid(unsafe_code)]
 
+#[cfg(test)]
+#[macro_use]
+extern crate rondo_time_limit;
+
 mod arguments;
 mod cluster;
 mod commands;

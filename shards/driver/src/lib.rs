@@ -12,6 +12,10 @@
 
 #![forbid(unsafe_code)]
 
+#[cfg(test)]
+#[macro_use]
+extern crate rondo_time_limit;
+
 pub mod calls;
 mod catalogue;
 mod checkpoint;

@@ -1,5 +1,8 @@
 //! Scripts against the interpreter alone, good ones and bad ones.
 
+#[macro_use]
+extern crate rondo_time_limit;
+
 use rondo_redis::{KeyState, Moment, Protocol, Queued, Script, ScriptKey, ScriptSource, ScriptTask, ScriptTransaction};
 use rondo_script::Interpreter;
 use rondo_script::limits::{MEMORY_BYTES_MAX, SCRIPTS_MAX};

@@ -13,6 +13,10 @@
 //! Knows neither the runtime nor the protocol: keys are a token and routed bytes, objects are bytes, and the only way
 //! to a disk is the [`Disk`] trait (the engines that keep the index of the sorted store apart).
 
+#[cfg(test)]
+#[macro_use]
+extern crate rondo_time_limit;
+
 pub mod backup;
 mod bytes_at;
 mod cache;

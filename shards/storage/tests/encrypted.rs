@@ -1,5 +1,8 @@
 //! The suites of recovery, power cuts and relayout once more, on encrypted files.
 
+#[macro_use]
+extern crate rondo_time_limit;
+
 mod crash_states;
 #[expect(dead_code, reason = "the other suites use the rest")]
 mod engines;

@@ -1,5 +1,8 @@
 //! The storage through its public interface.
 
+#[macro_use]
+extern crate rondo_time_limit;
+
 mod backup;
 mod crash_states;
 mod disk_health;

@@ -2,6 +2,9 @@
 //!
 //! Everything waits for a condition, with a bound far above what it takes; nothing waits for time to pass.
 
+#[macro_use]
+extern crate rondo_time_limit;
+
 mod access;
 mod bad_input;
 mod churn;

@@ -6,6 +6,10 @@
 
 #![forbid(unsafe_code)]
 
+#[cfg(test)]
+#[macro_use]
+extern crate rondo_time_limit;
+
 mod content;
 mod damage;
 mod planted;

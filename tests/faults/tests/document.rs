@@ -1,5 +1,8 @@
 //! The document of all faults has all of them. The experiments themselves are steps of `cargo xtask ci`.
 
+#[macro_use]
+extern crate rondo_time_limit;
+
 use std::path::Path;
 use std::process::Command;
 

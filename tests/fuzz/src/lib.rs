@@ -3,6 +3,10 @@
 //! `cargo fuzz` runs them for hours behind a compiler that watches which way they take; the test below runs every one of
 //! them for seconds, on the stable compiler, with inputs drawn from a seed.
 
+#[cfg(test)]
+#[macro_use]
+extern crate rondo_time_limit;
+
 mod client_body;
 mod client_frame;
 mod context;

@@ -14,6 +14,10 @@
 
 #![forbid(unsafe_code)]
 
+#[cfg(test)]
+#[macro_use]
+extern crate rondo_time_limit;
+
 mod catalogue;
 pub mod checkers;
 pub mod client;

@@ -1,4 +1,7 @@
 //! Seeds and scripted scenarios of the simulator.
 
+#[macro_use]
+extern crate rondo_time_limit;
+
 mod seeds;
 mod stories;
