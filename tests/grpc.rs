@@ -16,6 +16,7 @@ fn run(mut python: Command, arguments: &[&str]) {
 }
 
 #[test]
+#[ignore = "second tier: needs grpcio-tools"]
 fn a_generated_client_reads_writes_and_learns_what_is_wrong() {
     let Some(python) = python_with("grpc_tools") else { return };
     let cluster = TestCluster::start(3, 2);
@@ -27,6 +28,7 @@ fn a_generated_client_reads_writes_and_learns_what_is_wrong() {
 
 /// The services tell their messages themselves, so a tool without the `.proto` can ask them.
 #[test]
+#[ignore = "second tier: needs grpcurl"]
 fn grpcurl_finds_its_way() {
     let cluster = TestCluster::start(1, 1);
     let address = cluster.nodes()[0].http.to_string();
@@ -52,6 +54,7 @@ fn grpcurl_finds_its_way() {
 }
 
 #[test]
+#[ignore = "second tier: needs grpcio-tools"]
 fn a_closed_cluster_serves_its_users_over_tls() {
     let Some(python) = python_with("grpc_tools") else { return };
     let cluster = TestCluster::start(1, 1);

@@ -41,6 +41,7 @@ fn a_page_that_calls_this_machine_by_its_own_name_learns_nothing_and_orders_noth
 }
 
 #[test]
+#[ignore = "second tier: needs Python"]
 fn a_client_in_python_written_from_the_specification_alone_works() {
     let mut cluster = TestCluster::start(3, 2);
     let client = cluster.node(0).client;

@@ -107,11 +107,13 @@ fn check(engine: &str) {
 }
 
 #[test]
+#[ignore = "second tier: writes hundreds of megabytes"]
 fn sled_serves_ten_times_its_caches_within_the_memory_bound() {
     check("sled");
 }
 
 #[test]
+#[ignore = "second tier: writes hundreds of megabytes"]
 fn the_lsm_serves_ten_times_its_caches_within_the_memory_bound() {
     check("lsm");
 }

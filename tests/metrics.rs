@@ -32,6 +32,7 @@ fn busy_node() -> TestCluster {
 }
 
 #[test]
+#[ignore = "second tier: needs Prometheus"]
 fn promtool_finds_nothing_to_complain_about() {
     let Ok(mut promtool) = Command::new("promtool")
         .args(["check", "metrics"])
@@ -51,6 +52,7 @@ fn promtool_finds_nothing_to_complain_about() {
 
 /// Each answer is a query between the last two bars of a line.
 #[test]
+#[ignore = "second tier: needs Prometheus"]
 fn a_real_prometheus_answers_the_questions_of_the_page() {
     let mut cluster = busy_node();
     let Some(prometheus) = Prometheus::watch(&cluster) else {

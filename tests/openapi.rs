@@ -22,6 +22,7 @@ fn ask_all(document: &str, url: &str, phases: &str) -> Option<Output> {
 }
 
 #[test]
+#[ignore = "second tier: needs schemathesis"]
 fn a_node_keeps_to_its_openapi_document() {
     let mut cluster = TestCluster::start(1, 1);
     let server = cluster.node(0).http;

@@ -39,16 +39,19 @@ fn check(program: &str, arguments: &[&str], file: &str, (good, bad): (&str, &str
 }
 
 #[test]
+#[ignore = "second tier: needs a linter"]
 fn the_dockerfile_pleases_its_linter() {
     check("hadolint", &[], "Dockerfile", ("rust:1.95-bookworm", "rust"));
 }
 
 #[test]
+#[ignore = "second tier: needs a linter"]
 fn the_manifests_fit_the_schemas_of_kubernetes() {
     check("kubernetes-validate", &["--strict"], "packaging/kubernetes.yaml", ("replicas:", "replica:"));
 }
 
 #[test]
+#[ignore = "second tier: needs a linter"]
 fn the_unit_makes_sense_to_systemd_and_is_hardened() {
     let directory = tempfile::tempdir().expect("a directory");
     // What it starts must exist.
@@ -143,12 +146,14 @@ fn log_of_a_working_node(program: &[&str]) -> Option<String> {
 }
 
 #[test]
+#[ignore = "second tier: needs Python and libseccomp"]
 fn the_seccomp_profile_lets_a_node_work_with_io_uring() {
     let log = log_of_a_working_node(&["python3", "tests/support/under_seccomp.py", "packaging/seccomp.json"]);
     assert!(log.is_none_or(|log| !log.contains("io_uring is not available")));
 }
 
 #[test]
+#[ignore = "second tier: needs Python and libseccomp"]
 fn a_node_works_where_io_uring_is_forbidden_and_logs_that_once() {
     let directory = tempfile::tempdir().expect("a directory can be created");
     // EPERM as from Docker, ENOSYS as from podman.

@@ -24,6 +24,7 @@ fn open(browser: &Browser, cluster: &mut TestCluster) {
 }
 
 #[test]
+#[ignore = "second tier: needs Chromium"]
 fn three_nodes_at_work_are_drawn_and_one_that_goes_is_shown_within_seconds() {
     let Some(browser) = Browser::start() else { return };
     let mut cluster = TestCluster::start(3, 1);
@@ -58,6 +59,7 @@ fn three_nodes_at_work_are_drawn_and_one_that_goes_is_shown_within_seconds() {
 }
 
 #[test]
+#[ignore = "second tier: needs Chromium"]
 fn a_page_that_stays_open_meets_its_node_again_and_does_not_grow() {
     let Some(browser) = Browser::start() else { return };
     let mut cluster = TestCluster::start(1, 1);
@@ -77,6 +79,7 @@ fn a_page_that_stays_open_meets_its_node_again_and_does_not_grow() {
 }
 
 #[test]
+#[ignore = "second tier: needs Chromium"]
 fn the_keyboard_reaches_everything() {
     const TAB: &str = "\u{e004}";
     let Some(browser) = Browser::start() else { return };
@@ -96,6 +99,7 @@ fn the_keyboard_reaches_everything() {
 }
 
 #[test]
+#[ignore = "second tier: needs Chromium"]
 fn a_key_is_looked_up_to_its_replicas_and_what_each_of_them_holds() {
     const ENTER: &str = "\u{e007}";
     let Some(browser) = Browser::start() else { return };
@@ -121,6 +125,7 @@ fn a_key_is_looked_up_to_its_replicas_and_what_each_of_them_holds() {
 }
 
 #[test]
+#[ignore = "second tier: needs script"]
 fn top_shows_a_node_once_in_a_pipe_and_gives_a_terminal_back() {
     let mut cluster = TestCluster::start(1, 1);
     let admin = cluster.node(0).admin.to_string();

@@ -90,6 +90,7 @@ impl Rack {
 }
 
 #[test]
+#[ignore = "second tier: needs root and ip"]
 fn both_sides_of_a_cut_network_go_on_and_are_one_again_afterwards() {
     let switch = match Switch::build(5) {
         Ok(switch) => switch,

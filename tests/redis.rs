@@ -29,6 +29,7 @@ fn redis_cli(node: SocketAddr, arguments: &[&str], input: &str) -> Option<Output
 }
 
 #[test]
+#[ignore = "second tier: needs Redis"]
 fn a_redis_gives_the_same_replies() {
     let cluster = TestCluster::start(1, 2);
     let node = cluster.nodes()[0].redis;
@@ -54,6 +55,7 @@ fn a_redis_gives_the_same_replies() {
 }
 
 #[test]
+#[ignore = "second tier: needs Redis"]
 fn redis_cli_reads_and_writes_what_the_other_protocols_see() {
     let cluster = TestCluster::start(3, 1);
     let redis = |node: usize, arguments: &[&str], input: &str| {
@@ -123,6 +125,7 @@ fn a_flush_empties_the_database_on_all_nodes_and_nothing_that_is_written_afterwa
 }
 
 #[test]
+#[ignore = "second tier: needs redis-py"]
 fn redis_py_works() {
     let Some(mut python) = python_with("redis") else { return };
     let cluster = TestCluster::start(1, 1);
@@ -141,6 +144,7 @@ fn redis_py_works() {
 }
 
 #[test]
+#[ignore = "second tier: needs redis-py"]
 fn a_client_that_asked_a_sentinel_goes_on_within_a_second_when_its_node_is_killed() {
     let Some(mut python) = python_with("redis") else { return };
     let mut cluster = TestCluster::start(3, 1);
@@ -170,6 +174,7 @@ fn a_client_that_asked_a_sentinel_goes_on_within_a_second_when_its_node_is_kille
 }
 
 #[test]
+#[ignore = "second tier: needs Redis"]
 fn a_closed_cluster_takes_logins_and_serves_each_user_by_the_rights_given() {
     let cluster = TestCluster::start_with(1, 1, "[[keyspace]]\nname = \"db0\"\npolicy = \"register\"\n");
     let node = &cluster.nodes()[0];

@@ -70,6 +70,7 @@ fn check_that_it_goes_on(command: Option<Command>, program: &str, arguments: &[&
 }
 
 #[test]
+#[ignore = "second tier: needs Redis clients"]
 fn locks_and_limits_of_python_hold_on_three_nodes() {
     if python_with("redlock").is_none() {
         return;
@@ -81,43 +82,51 @@ fn locks_and_limits_of_python_hold_on_three_nodes() {
 }
 
 #[test]
+#[ignore = "second tier: needs Redis clients"]
 fn caches_sessions_and_limits_of_django_and_flask_work() {
     let modules = ["django", "flask_limiter"].map(python_with);
     run_alone(modules.into_iter().collect::<Option<Vec<_>>>().and_then(|mut found| found.pop()), "frameworks.py");
 }
 
 #[test]
+#[ignore = "second tier: needs Redis clients"]
 fn commands_that_ioredis_defines_are_scripts() {
     run_alone(with("node", &["-e", "require('ioredis')"], "ioredis"), "scripts.js");
 }
 
 #[test]
+#[ignore = "second tier: needs Redis clients"]
 fn node_redis_works() {
     run_alone(with("node", &["-e", "require('redis')"], "node-redis"), "node_redis.js");
 }
 
 #[test]
+#[ignore = "second tier: needs Redis clients"]
 fn php_keeps_and_locks_its_sessions() {
     let probe = ["-r", "exit(extension_loaded('redis') ? 0 : 1);"];
     run_alone(with("php", &probe, "the extension redis"), "sessions.php");
 }
 
 #[test]
+#[ignore = "second tier: needs Redis clients"]
 fn a_redis_py_cluster_client_goes_on_when_a_node_is_killed() {
     check_that_it_goes_on(python_with("redis"), "cluster.py", &[]);
 }
 
 #[test]
+#[ignore = "second tier: needs Redis clients"]
 fn an_ioredis_cluster_client_goes_on_when_a_node_is_killed() {
     check_that_it_goes_on(with("node", &["-e", "require('ioredis')"], "ioredis"), "cluster.js", &["ioredis"]);
 }
 
 #[test]
+#[ignore = "second tier: needs Redis clients"]
 fn a_node_redis_cluster_client_goes_on_when_a_node_is_killed() {
     check_that_it_goes_on(with("node", &["-e", "require('redis')"], "node-redis"), "cluster.js", &["redis"]);
 }
 
 #[test]
+#[ignore = "second tier: needs Redis clients"]
 fn the_programs_of_redis_find_the_whole_cluster_and_what_is_left_of_it() {
     if with("redis-cli", &["--version"], "redis-cli").is_none() {
         return;
@@ -141,6 +150,7 @@ fn the_programs_of_redis_find_the_whole_cluster_and_what_is_left_of_it() {
 }
 
 #[test]
+#[ignore = "second tier: needs Redis clients"]
 fn caches_sessions_locks_and_limits_of_python_work() {
     let modules = "aiocache, beaker, cashews, django_ratelimit, django_redis, dogpile.cache, flask_caching, flask_session, \
                    pottery, requests_cache, throttled";
@@ -148,6 +158,7 @@ fn caches_sessions_locks_and_limits_of_python_work() {
 }
 
 #[test]
+#[ignore = "second tier: needs Redis clients"]
 fn caches_sessions_locks_and_limits_of_node_work() {
     let modules =
         ["cache-manager", "cacheable", "connect-redis", "express-rate-limit", "rate-limiter-flexible", "redlock"];
@@ -156,12 +167,14 @@ fn caches_sessions_locks_and_limits_of_node_work() {
 }
 
 #[test]
+#[ignore = "second tier: needs Redis clients"]
 fn caches_and_limits_of_ruby_work() {
     let probe = ["-e", "require 'active_support'; require 'rack/attack'; require 'redis'; require 'rollout'"];
     run_alone(with("ruby", &probe, "Rails' cache, Rack::Attack, redis-rb and rollout"), "programs.rb");
 }
 
 #[test]
+#[ignore = "second tier: needs Redis clients"]
 fn caches_locks_and_limits_of_php_work() {
     let parts = ["Symfony/Component/Cache", "Symfony/Component/RateLimiter", "Illuminate/Redis", "Illuminate/Cache"];
     let probe = parts.map(|part| format!("require '{part}/autoload.php';")).concat();

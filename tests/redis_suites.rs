@@ -59,6 +59,7 @@ fn text(output: &Output) -> String {
 }
 
 #[test]
+#[ignore = "second tier: needs the suites of Redis and redis-py"]
 fn the_tests_of_redis_pass() {
     let Some(directory) = suite("redis") else { return };
     let cluster = TestCluster::start_with(1, 2, SETTINGS);
@@ -84,6 +85,7 @@ fn the_tests_of_redis_pass() {
 }
 
 #[test]
+#[ignore = "second tier: needs the suites of Redis and redis-py"]
 fn the_tests_of_redis_py_pass() {
     let Some(directory) = suite("redis-py") else { return };
     let Some(python) = python_with("pytest, redis") else { return };
@@ -124,6 +126,7 @@ fn the_tests_of_redis_py_pass() {
 
 /// The runners are asked to connect to a listener of this test, which is not the node that they were given.
 #[test]
+#[ignore = "second tier: needs the suites of Redis and redis-py"]
 fn the_suites_reach_no_server_but_the_node_under_test() {
     let other = TcpListener::bind("127.0.0.1:0").expect("a free port");
     other.set_nonblocking(true).expect("a listener");

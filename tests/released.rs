@@ -57,6 +57,7 @@ fn said(program: &Path, arguments: &[&str]) -> String {
 }
 
 #[test]
+#[ignore = "second tier: needs the released programs"]
 fn released_nodes_are_upgraded_one_by_one_without_a_failed_request() {
     let Some(folder) = released() else { return };
     let mut cluster = TestCluster::lay_out(3, 2);
@@ -156,6 +157,7 @@ fn stored_keys(was_killed: bool) -> Vec<(String, Option<String>)> {
 
 /// The directories were copied to another machine.
 #[test]
+#[ignore = "second tier: needs the released programs"]
 fn released_data_opens_whole_and_its_cluster_can_be_changed() {
     let Some(folder) = released() else { return };
     for (archive, was_killed) in [("clean-sled.tar.xz", false), ("killed-sled.tar.xz", true)] {

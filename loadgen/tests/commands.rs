@@ -263,6 +263,7 @@ fn steps_are_multiples_of_a_peak_that_was_found() {
 }
 
 #[test]
+#[ignore = "second tier: needs Chromium"]
 fn results_are_compared_on_a_page_that_needs_nothing_else() {
     let servers = [FakeServer::start()];
     let folder = tempfile::tempdir().expect("a folder");
@@ -297,6 +298,7 @@ impl Drop for Redis {
 }
 
 #[test]
+#[ignore = "second tier: needs Redis"]
 fn a_redis_is_asked_in_the_same_way() {
     let port =
         std::net::TcpListener::bind("127.0.0.1:0").and_then(|listener| listener.local_addr()).expect("a port").port();

@@ -84,6 +84,7 @@ fn an_address_that_is_taken_is_status_two() {
 }
 
 #[test]
+#[ignore = "second tier: needs Prometheus"]
 fn the_dashboard_finds_all_that_it_asks_for() {
     let server = FakeServer::start();
     server.behave(Behaviour::Refusing(Refusal::BadQuorum));

@@ -13,6 +13,7 @@ impl Patient {
 }
 
 #[test]
+#[ignore = "second tier: needs root and loop devices"]
 fn deletes_make_room_for_new_values() {
     let Some(volume) = made(|| Volume::create(400, &[])) else { return };
     let mut patient = patient_on(&volume, "");
@@ -24,6 +25,7 @@ fn deletes_make_room_for_new_values() {
 }
 
 #[test]
+#[ignore = "second tier: needs root and loop devices"]
 fn a_node_starts_on_a_disk_without_any_room_and_deletes_make_some() {
     let Some(volume) = made(|| Volume::create(512, &[])) else { return };
     let mut patient = patient_on(&volume, "");

@@ -175,6 +175,7 @@ fn made(volume: impl FnOnce() -> Result<Volume, String>) -> Option<Volume> {
 }
 
 #[test]
+#[ignore = "second tier: needs root and loop devices"]
 fn a_disk_with_little_room_takes_deletes_until_there_is_room() {
     let Some(volume) = made(|| Volume::create(512, &[])) else { return };
     let mut patient = patient_on(&volume, "");
@@ -190,6 +191,7 @@ fn a_disk_with_little_room_takes_deletes_until_there_is_room() {
 }
 
 #[test]
+#[ignore = "second tier: needs root and loop devices"]
 fn a_disk_without_any_room_takes_deletes_from_the_reserve() {
     let Some(volume) = made(|| Volume::create(512, &[])) else { return };
     // Nothing is watched, so that the log itself meets the end.
@@ -206,6 +208,7 @@ fn a_disk_without_any_room_takes_deletes_from_the_reserve() {
 }
 
 #[test]
+#[ignore = "second tier: needs root and loop devices"]
 fn a_disk_without_inodes_is_full() {
     let Some(volume) = made(|| Volume::create(512, &["-N", "256"])) else { return };
     let mut patient = patient_on(&volume, "");
@@ -223,6 +226,7 @@ fn a_disk_without_inodes_is_full() {
 }
 
 #[test]
+#[ignore = "second tier: needs root and loop devices"]
 fn a_disk_whose_writes_fail_is_written_again_elsewhere_and_nothing_acknowledged_is_lost() {
     // Without a journal: its failure would make the file system read-only for good, which is the next test.
     let Some(mut volume) = made(|| Volume::create_starved(2048, 400, &["-O", "^has_journal"])) else { return };
@@ -242,6 +246,7 @@ fn a_disk_whose_writes_fail_is_written_again_elsewhere_and_nothing_acknowledged_
 }
 
 #[test]
+#[ignore = "second tier: needs root and loop devices"]
 fn a_file_system_that_turned_read_only_gives_reads_and_all_of_it_after_it_was_mounted_again() {
     let Some(mut volume) = made(|| Volume::create(512, &["-e", "remount-ro"])) else { return };
     let mut patient = patient_on(&volume, "");
@@ -279,6 +284,7 @@ fn shard_of_key(key: &str) -> u16 {
 }
 
 #[test]
+#[ignore = "second tier: needs root and loop devices"]
 fn a_disk_that_hangs_is_its_shards_trouble_alone_and_over_when_it_answers() {
     if std::thread::available_parallelism().is_ok_and(|cores| cores.get() < 2) {
         return skip("a disk that hangs: one core is too few for two shards");
@@ -319,6 +325,7 @@ fn a_disk_that_hangs_is_its_shards_trouble_alone_and_over_when_it_answers() {
 }
 
 #[test]
+#[ignore = "second tier: needs root and loop devices"]
 fn a_disk_that_hangs_is_noticed_though_nobody_writes() {
     let Some(mut volume) = made(|| Volume::create(512, &[])) else { return };
     let mut patient = patient_on(&volume, "");
@@ -339,6 +346,7 @@ fn a_disk_that_hangs_is_noticed_though_nobody_writes() {
 }
 
 #[test]
+#[ignore = "second tier: needs root and loop devices"]
 fn a_node_that_is_to_stop_while_its_disk_hangs_says_so_within_its_limit_and_loses_nothing() {
     let Some(mut volume) = made(|| Volume::create(512, &[])) else { return };
     let mut patient = patient_on(&volume, "drain-seconds = 1\n");
@@ -377,6 +385,7 @@ impl Patient {
 }
 
 #[test]
+#[ignore = "second tier: needs root and loop devices"]
 fn a_slow_disk_slows_writes_and_not_reads_of_what_is_in_memory() {
     let group = Path::new("/sys/fs/cgroup/blkio").join(format!("rondo-test-{}", std::process::id()));
     if !group.parent().is_some_and(|blkio| blkio.join("blkio.throttle.write_bps_device").exists()) {

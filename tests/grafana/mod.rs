@@ -20,6 +20,7 @@ use crate::support::watched_cluster::GRAFANA;
 use crate::support::{TestCluster, eventually, skip};
 
 #[test]
+#[ignore = "second tier: needs Prometheus"]
 fn every_panel_variable_and_alert_finds_what_it_asks_for_while_a_node_is_missing() {
     let mut cluster = TestCluster::lay_out(3, 2);
     // So that somebody is missed who holds sweeps up.
@@ -110,6 +111,7 @@ fn alerts_are_answered(prometheus: &Prometheus) {
 }
 
 #[test]
+#[ignore = "second tier: needs Prometheus"]
 fn alerts_fire_when_they_should_and_only_then() {
     let checks = ["check config prometheus.yml", "check rules alerts.yml", "test rules alerts.test.yml"];
     for check in checks {
