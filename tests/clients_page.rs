@@ -7,6 +7,10 @@ use crate::support::python::python_with;
 use crate::support::{TestCluster, skip};
 
 const PAGE: &str = include_str!("../docs/clients.md");
+/// The output of the programs that use a Redis client.
+const WITH_REDIS: &str = "ada\n1\nlocked for 30 s\n";
+/// The output of the programs that use HTTP.
+const WITH_HTTP: &str = "ada\n";
 
 /// The program for a language, for this node.
 fn program(language: &str, cluster: &TestCluster) -> String {
@@ -20,36 +24,54 @@ fn program(language: &str, cluster: &TestCluster) -> String {
         .replace("7603", &node.http.port().to_string())
 }
 
-#[test]
-fn the_programs_of_the_manual_work() {
+/// Runs the program for a language as `file`, against a node of its own.
+fn check(language: &str, mut command: Command, file: &str, expected: &str) {
     let cluster = TestCluster::start(1, 1);
-    let ran = cluster.directory.path();
+    let directory = cluster.directory.path();
     let modules = concat!(env!("CARGO_MANIFEST_DIR"), "/target/tools/node_modules");
-    let command = |name: &str, arguments: &[&str]| {
-        let mut command = Command::new(name);
-        command.args(arguments);
-        Some(command)
+    fs::write(directory.join(file), program(language, &cluster)).expect("written");
+    let lacks_client = |text: &[u8]| {
+        let text = String::from_utf8_lossy(text);
+        ["Cannot find module 'ioredis'", "Class \"Redis\" not found"].iter().any(|what| text.contains(what))
     };
-    for (language, file, command, said) in [
-        ("python", "a.py", python_with("redis"), "ada\n1\nlocked for 30 s\n"),
-        ("js", "a.js", command("node", &[]), "ada\n2\nlocked for 30 s\n"),
-        ("php", "a.php", command("php", &[]), "ada\n3\nlocked for 30 s\n"),
-        ("go", "a.go", command("go", &["run"]), "ada\n"),
-        ("java", "Store.java", command("java", &[]), "ada\n"),
-    ] {
-        fs::write(ran.join(file), program(language, &cluster)).expect("written");
-        let Some(mut command) = command else { continue };
-        let output = command.arg(file).current_dir(ran).env("NODE_PATH", modules).output();
-        let lacks = |text: &[u8]| {
-            let text = String::from_utf8_lossy(text);
-            ["Cannot find module 'ioredis'", "Class \"Redis\" not found"].iter().any(|what| text.contains(what))
-        };
-        match output {
-            Ok(output) if lacks(&output.stderr) || lacks(&output.stdout) => {
-                skip(&format!("the {language} program of the manual: its Redis client is not installed"));
-            }
-            Ok(output) => assert_eq!(String::from_utf8_lossy(&output.stdout), said, "{language}: {output:?}"),
-            Err(error) => skip(&format!("the {language} program of the manual: {error}")),
+    match command.arg(file).current_dir(directory).env("NODE_PATH", modules).output() {
+        Ok(output) if lacks_client(&output.stderr) || lacks_client(&output.stdout) => {
+            skip(&format!("the {language} program of the manual: its Redis client is not installed"));
         }
+        Ok(output) => assert_eq!(String::from_utf8_lossy(&output.stdout), expected, "{output:?}"),
+        Err(error) => skip(&format!("the {language} program of the manual: {error}")),
     }
+}
+
+#[test]
+#[ignore = "second tier: needs redis-py"]
+fn the_python_program_works() {
+    let Some(python) = python_with("redis") else { return };
+    check("python", python, "a.py", WITH_REDIS);
+}
+
+#[test]
+#[ignore = "second tier: needs ioredis"]
+fn the_javascript_program_works() {
+    check("js", Command::new("node"), "a.js", WITH_REDIS);
+}
+
+#[test]
+#[ignore = "second tier: needs PHP"]
+fn the_php_program_works() {
+    check("php", Command::new("php"), "a.php", WITH_REDIS);
+}
+
+#[test]
+#[ignore = "second tier: needs Go"]
+fn the_go_program_works() {
+    let mut go = Command::new("go");
+    go.arg("run");
+    check("go", go, "a.go", WITH_HTTP);
+}
+
+#[test]
+#[ignore = "second tier: needs Java"]
+fn the_java_program_works() {
+    check("java", Command::new("java"), "Store.java", WITH_HTTP);
 }
