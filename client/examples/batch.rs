@@ -5,7 +5,7 @@
 use rondo_client::{Client, Error, Operation, Options, Outcome};
 
 #[tokio::main(flavor = "current_thread")]
-async fn main() -> Result<(), Error> {
+pub async fn main() -> Result<(), Error> {
     let address = std::env::args().nth(1).unwrap_or_else(|| "127.0.0.1:7600".to_owned());
     let client = Client::connect(&[address]).await?;
     let options = Options::new();

@@ -7,7 +7,7 @@ use std::thread;
 use rondo_client::blocking::Client;
 use rondo_client::{Error, Options};
 
-fn main() -> Result<(), Error> {
+pub fn main() -> Result<(), Error> {
     let address = std::env::args().nth(1).unwrap_or_else(|| "127.0.0.1:7600".to_owned());
     let client = Client::connect(&[address])?;
     let options = Options::new();

@@ -7,7 +7,7 @@ use std::time::Duration;
 use rondo_client::{Changed, Client, Options};
 
 #[tokio::main(flavor = "current_thread")]
-async fn main() -> Result<(), Box<dyn std::error::Error>> {
+pub async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let address = std::env::args().nth(1).unwrap_or_else(|| "127.0.0.1:7600".to_owned());
     let client = Client::connect(&[address]).await?;
     let options = Options::new();
