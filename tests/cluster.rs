@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use rustix::process::Signal;
 
-use crate::support::{TestCluster, eventually, http_get, http_json, metric};
+use crate::support::{TestCluster, VNODES, eventually, http_get, http_json, metric};
 
 #[test]
 fn nodes_that_are_started_one_after_the_other_do_not_wait_for_the_last_to_be_ready() {
@@ -24,11 +24,11 @@ fn nodes_that_are_started_one_after_the_other_do_not_wait_for_the_last_to_be_rea
         said
     };
     let said = ready(&mut cluster, 0);
-    assert_eq!(said, "ready; out of reach: n1, n2; no quorum for 1024 virtual nodes\n");
+    assert_eq!(said, format!("ready; out of reach: n1, n2; no quorum for {VNODES} virtual nodes\n"));
     let admin = cluster.node(0).admin;
-    assert_eq!(metric(admin, "rondo_vnodes_below_quorum"), 1024.0);
+    assert_eq!(metric(admin, "rondo_vnodes_below_quorum"), f64::from(VNODES));
     let status = cluster.node(0).order(&["status"]);
-    assert!(String::from_utf8_lossy(&status.stdout).contains("no quorum for 1024"), "{status:?}");
+    assert!(String::from_utf8_lossy(&status.stdout).contains(&format!("no quorum for {VNODES}")), "{status:?}");
     ready(&mut cluster, 1);
     ready(&mut cluster, 2);
     (0..3).for_each(|index| cluster.node(index).wait_until_ready());

@@ -5,7 +5,7 @@ use std::process::Output;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
-use crate::support::{TestCluster, eventually, http_get, http_json, json_of, metric, rondo, send, spawn};
+use crate::support::{TestCluster, VNODES, eventually, http_get, http_json, json_of, metric, rondo, send, spawn};
 
 const DONE: i32 = 0;
 const BAD_INPUT: i32 = 2;
@@ -75,9 +75,13 @@ fn a_repair_compares_everything_now_and_says_what_it_did() {
     let mut cluster = TestCluster::start(3, 2);
     put(&cluster, 0..50, "value");
     let report = json_of(&repair(&mut cluster, 0, &["--json"]));
-    assert_eq!((&report["compared"], &report["result"]["comparisons"]), (&json!(true), &json!(2 * 1024)), "{report}");
+    assert_eq!(
+        (&report["compared"], &report["result"]["comparisons&format!("]),
+        (&json!(true), &json!(2 * { VNODES })),
+        "){report}"
+    );
     let report = json_of(&repair(&mut cluster, 0, &["--json", "--node", "n1", "--keyspace", "carts"]));
-    assert_eq!(report["result"]["comparisons"], 1024, "{report}");
+    assert_eq!(report["result"]["comparisons&format!("], { VNODES }, "){report}");
     let report = repair(&mut cluster, 0, &[]);
     assert!(text(&report.stdout).starts_with("2048 comparisons of a virtual node"), "{report:?}");
 
@@ -99,8 +103,8 @@ fn a_repair_compares_everything_now_and_says_what_it_did() {
     assert_eq!(refused.status.code(), Some(REFUSED), "{refused:?}");
     assert!(text(&refused.stderr).contains("n2 is out of reach"), "{refused:?}");
     let report = repair(&mut cluster, 0, &[]);
-    assert!(text(&report.stdout).starts_with("1024 comparisons"), "{report:?}");
-    assert!(text(&report.stderr).contains("1024 comparisons could not be made"), "{report:?}");
+    assert!(text(&report.stdout).starts_with(&format!("{VNODES} comparisons")), "{report:?}");
+    assert!(text(&report.stderr).contains(&format!("{VNODES} comparisons could not be made")), "{report:?}");
 }
 
 #[test]
@@ -121,7 +125,7 @@ fn a_lost_disk_waits_for_a_node_that_is_gone_until_an_operator_accepts_that() {
     assert!(eventually(waits_for_one), "{:?}", damage());
     let said = http_get(admin, "/health/in-sync").expect("it answers");
     assert_eq!(said.0, 503);
-    assert!(said.1.starts_with("not in sync: 1024 virtual nodes lack something"), "{said:?}");
+    assert!(said.1.starts_with(&format!("not in sync: {VNODES} virtual nodes lack something")), "{said:?}");
     let told = text(&rondo(&["damage", "list", "--admin", &address]).stdout);
     assert!(told.contains("waits for n2 (out of reach)") && told.contains("rondo damage accept"), "{told}");
 

@@ -43,6 +43,9 @@ pub const REGISTERS: &str = "[[keyspace]]\nname = \"registers\"\npolicy = \"regi
 /// Settings of a node of 24 MiB of memtables and caches, which may take little more than what its few clients may.
 pub const SMALL: &str = "memtable-mib = 4\ncache-mib = 8\nstore-cache-mib = 8\nfilter-mib = 4\nconnections-max = 100\n";
 
+/// Virtual nodes of a cluster of several nodes, unless its settings name `vnode-bits`. Nodes compare each one before they are in sync.
+pub const VNODES: u32 = 32;
+
 /// Where threads can be frozen one by one: only the first version of cgroups can.
 const FREEZER: &str = "/sys/fs/cgroup/freezer";
 
@@ -111,7 +114,7 @@ impl TestCluster {
     /// Five nodes, of which the first three are a cluster, and run.
     pub fn three_of_five() -> TestCluster {
         let mut cluster = TestCluster::lay_out(5, 1);
-        cluster.configure("vnode-bits = 7\n"); // Each is compared by itself, and builds may go on beside this.
+        cluster.configure("vnode-bits = 7\n"); // Enough for even shares of five nodes.
         let first = [0, 1, 2].map(|index| cluster.nodes[index].peer.to_string()).join(",");
         (0..5).for_each(|index| cluster.node(index).set("--join", &first));
         (0..3).for_each(|index| cluster.node(index).launch());
@@ -134,7 +137,9 @@ impl TestCluster {
         };
         let join: Vec<String> = (0..count).map(|index| addresses(index)[1].to_string()).collect();
         let config = directory.path().join("keyspaces.toml");
-        std::fs::write(&config, "[[keyspace]]\nname = \"carts\"\npolicy = \"siblings\"\n").expect("config is written");
+        let ring = if 1 < count { small_ring() } else { String::new() };
+        std::fs::write(&config, ring + "[[keyspace]]\nname = \"carts\"\npolicy = \"siblings\"\n")
+            .expect("config is written");
         let nodes = (0..count)
             .map(|index| {
                 let [client, peer, admin, http, redis] = addresses(index);
@@ -171,7 +176,10 @@ impl TestCluster {
     /// Adds lines to the configuration of all nodes, which do not run yet.
     pub fn configure(&self, settings: &str) {
         let config = self.directory.path().join("keyspaces.toml");
-        let keyspaces = std::fs::read_to_string(&config).expect("config is there");
+        let mut keyspaces = std::fs::read_to_string(&config).expect("config is there");
+        if settings.contains("vnode-bits") {
+            keyspaces = keyspaces.replace(&small_ring(), "");
+        }
         std::fs::write(&config, format!("{settings}{keyspaces}")).expect("config is written");
     }
 
@@ -441,6 +449,10 @@ impl Drop for FrozenThread {
         let _ = std::fs::write(PathBuf::from(FREEZER).join("tasks"), &self.thread);
         let _ = std::fs::remove_dir(&self.group);
     }
+}
+
+fn small_ring() -> String {
+    format!("vnode-bits = {}\n", VNODES.ilog2())
 }
 
 /// Starts the binary, with both ends of what it hears and says in our hands.

@@ -9,7 +9,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 
 use rondo_protocol::limits::CALL_BODY_BYTES_MAX;
-use rondo_protocol::ring::VNodeBits;
 use rondo_protocol::topology::{Change, Goal, Topology};
 use rondo_protocol::wire::DataAnswer;
 use rondo_shards::{CallAnswer, CallFailure, FoundingOrder, Node, NodeConfig, Stopped};
@@ -63,8 +62,7 @@ impl Cluster {
         let config = config(NAMES[place], self.peers[place], &self.peers, self.data.path(), shards);
         let Some(cluster_keys) = self.cluster_keys.clone() else { return config };
         // Few, because each virtual node is compared by itself.
-        let vnode_bits = VNodeBits::new(6).expect("a size");
-        NodeConfig { cluster_keys: Some(cluster_keys), vnode_bits, ..config }
+        NodeConfig { cluster_keys: Some(cluster_keys), ..config }
     }
 
     /// Waits until no replica lacks data, because until then it does not answer.

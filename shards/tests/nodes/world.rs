@@ -60,7 +60,7 @@ pub(crate) fn config(name: &str, address: SocketAddr, join: &[SocketAddr], data:
         admin_listen: None,
         cluster: "test".to_owned(),
         join: join.iter().map(SocketAddr::to_string).collect(),
-        vnode_bits: VNodeBits::DEFAULT,
+        vnode_bits: VNodeBits::new(6).expect("a size"),
         keyspaces: vec![Keyspace::new("default", copies, ConflictPolicy::Lww)],
         shards: NonZeroU16::new(shards).expect("at least one shard"),
         cores: Vec::new(),
