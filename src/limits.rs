@@ -162,7 +162,7 @@ pub(crate) const DEV_READY_WITHIN: Duration = Duration::from_secs(60);
 /// How long `rondo dev` waits for nodes to stop: their drain limit and then some.
 pub(crate) const DEV_STOP_WITHIN: Duration = Duration::from_secs(30);
 /// Longest answer read from an admin port, in bytes.
-pub(crate) const HTTP_ANSWER_BYTES_MAX: u64 = 16 * 1024 * 1024;
+pub(crate) const HTTP_ANSWER_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// How long each address of a name is tried, to find the one that somebody listens on.
 pub(crate) const ADDRESS_TRIED_FOR: Duration = Duration::from_secs(1);
 /// How long the command line waits for an admin port.

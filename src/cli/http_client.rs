@@ -1,4 +1,4 @@
-//! A minimal HTTP client for admin ports: over TCP, TLS or a Unix socket. Each request uses its own connection.
+//! The HTTP client for admin ports: over TCP, TLS or a Unix socket. Each request uses its own connection.
 //!
 //! The login comes from the environment (`RONDO_USER`, `RONDO_PASSWORD`, `RONDO_CACERT`). A Unix socket needs none: its file permissions
 //! say who may use it.
@@ -6,17 +6,23 @@
 use std::fmt::{self, Display};
 use std::io::{self, Read, Write};
 use std::net::{IpAddr, SocketAddr, TcpStream};
-use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
 use std::sync::OnceLock;
 use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
+use futures_lite::future;
+use http_body_util::{BodyExt, Full, Limited};
+use hyper::{Method, Request, header};
+use hyper_util::rt::TokioIo;
 use rondo_client::Login;
 use rondo_client::tls::explain;
 use rondo_command_line::login_of_environment;
 use serde_json::Value;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::pki_types::ServerName;
 use tokio_rustls::rustls::{ClientConnection, StreamOwned};
 
@@ -33,7 +39,7 @@ pub(crate) enum AdminAddress {
         /// Plain HTTP is not used.
         needs_tls: bool,
     },
-    /// The socket in the data directory of a node. Whoever may open it may do everything.
+    /// The socket in the data directory of a node. A user who can open it has all rights.
     Socket(PathBuf),
 }
 
@@ -92,8 +98,8 @@ pub(crate) fn login() -> Result<Login, Failure> {
 /// Asks `server` for `path`; waits at most [`HTTP_WITHIN`] for each step.
 pub(crate) fn get(server: &AdminAddress, path: &str) -> Result<HttpAnswer, Failure> {
     let login = login()?;
-    let question = format!("{}\r\n", head("GET", path, server, &login));
-    ask(connect(server, &login, HTTP_WITHIN)?, &question).map_err(|error| unreachable(server, &error))
+    let request = request(Method::GET, path, server, &login, None)?;
+    exchange(server, &login, request, HTTP_WITHIN)?.map_err(|error| unreachable(server, &error))
 }
 
 /// The JSON that `server` has at `path`.
@@ -114,11 +120,10 @@ pub(crate) fn json_of(server: &AdminAddress, answer: HttpAnswer) -> Result<Value
 
 /// Gives `server` an order at `path`. Without an answer within [`ORDER_WITHIN`] nobody knows whether it is carried out.
 pub(crate) fn post(server: &AdminAddress, path: &str, order: &Value) -> Result<HttpAnswer, Failure> {
-    let (login, body) = (login()?, order.to_string());
-    let head = head("POST", path, server, &login);
-    let question = format!("{head}content-type: application/json\r\ncontent-length: {}\r\n\r\n{body}", body.len());
+    let login = login()?;
+    let request = request(Method::POST, path, server, &login, Some(order))?;
     let unknown = |error| format!("{server} was told, and has not answered: {error}; look whether it is done");
-    let answer = ask(connect(server, &login, ORDER_WITHIN)?, &question);
+    let answer = exchange(server, &login, request, ORDER_WITHIN)?;
     answer.map_err(|error| Failure::new(Exit::Unknown, unknown(error)))
 }
 
@@ -161,135 +166,187 @@ fn unreachable(server: &AdminAddress, error: &io::Error) -> Failure {
     Failure::new(Exit::Refused, format!("{server} does not answer: {error}; {hint}"))
 }
 
-/// The head of a request, without the empty line at its end. HTTP/1.0: the answer ends with the connection, and is never cut into chunks.
-fn head(method: &str, path: &str, server: &AdminAddress, login: &Login) -> String {
-    let host = match server {
-        AdminAddress::Tcp { address, .. } => address.to_string(),
-        AdminAddress::Socket(_) => "localhost".to_owned(),
+fn request(
+    method: Method,
+    path: &str,
+    server: &AdminAddress,
+    login: &Login,
+    json: Option<&Value>,
+) -> Result<Request<Full<Bytes>>, Failure> {
+    let mut request = Request::builder().method(method).uri(path).header(header::USER_AGENT, NAME);
+    request = match server {
+        AdminAddress::Tcp { address, .. } => request.header(header::HOST, address.to_string()),
+        AdminAddress::Socket(_) => request.header(header::HOST, "localhost"),
     };
-    let user = login.user().filter(|_| matches!(server, AdminAddress::Tcp { .. }));
-    let authorization = user.map(|(name, password)| {
+    if let (AdminAddress::Tcp { .. }, Some((name, password))) = (server, login.user()) {
         let credentials = STANDARD.encode(format!("{name}:{password}"));
-        format!("authorization: Basic {credentials}\r\n")
-    });
-    let authorization = authorization.unwrap_or_default();
-    format!("{method} {path} HTTP/1.0\r\nhost: {host}\r\nuser-agent: {NAME}\r\n{authorization}")
+        request = request.header(header::AUTHORIZATION, format!("Basic {credentials}"));
+    }
+    if json.is_some() {
+        request = request.header(header::CONTENT_TYPE, "application/json");
+    }
+    let body = Full::from(json.map(Value::to_string).unwrap_or_default());
+    request.body(body).map_err(|error| Failure::new(Exit::BadInput, format!("cannot request {path:?}: {error}")))
 }
 
-/// A connection that may be encrypted.
+/// Connects and sends one request, whose answer may take `within`. After the outer error nothing was sent; after the inner one the server
+/// may have received the request.
+fn exchange(
+    server: &AdminAddress,
+    login: &Login,
+    request: Request<Full<Bytes>>,
+    within: Duration,
+) -> Result<io::Result<HttpAnswer>, Failure> {
+    let failed = |error: io::Error| unreachable(server, &error);
+    let refused = |error: io::Error| Failure::new(Exit::Refused, format!("{server}: {error}"));
+    tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
+        let (address, host) = match server {
+            AdminAddress::Socket(path) => {
+                let stream = limited(HTTP_WITHIN, tokio::net::UnixStream::connect(path)).await.map_err(failed)?;
+                return Ok(limited(within, send(stream, request)).await);
+            }
+            AdminAddress::Tcp { needs_tls: true, .. } if login.tls().is_none() => {
+                return Err(Failure::new(Exit::BadInput, format!("{server}: https needs {CA_FILE}")));
+            }
+            AdminAddress::Tcp { address, host, .. } => (address, host),
+        };
+        let stream = limited(HTTP_WITHIN, tokio::net::TcpStream::connect(address)).await.map_err(failed)?;
+        let Some(config) = login.tls() else {
+            check_plain(login, stream.local_addr().map_err(failed)?, stream.peer_addr().map_err(failed)?)
+                .map_err(refused)?;
+            return Ok(limited(within, send(stream, request)).await);
+        };
+        let handshake = TlsConnector::from(config).connect(server_name(host).map_err(refused)?, stream);
+        let stream = limited(within, handshake).await.map_err(|error| refused(explained(error)))?;
+        Ok(limited(within, send(stream, request)).await)
+    })
+}
+
+async fn limited<T>(within: Duration, work: impl Future<Output = io::Result<T>>) -> io::Result<T> {
+    tokio::time::timeout(within, work).await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
+}
+
+async fn send(stream: impl AsyncRead + AsyncWrite + Unpin, request: Request<Full<Bytes>>) -> io::Result<HttpAnswer> {
+    let (mut sender, connection) =
+        hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.map_err(io::Error::other)?;
+    let answer = async {
+        let (head, body) = sender.send_request(request).await.map_err(io::Error::other)?.into_parts();
+        let body = Limited::new(body, HTTP_ANSWER_BYTES_MAX).collect().await.map_err(io::Error::other)?;
+        let body = String::from_utf8(body.to_bytes().into()).map_err(io::Error::other)?;
+        Ok(HttpAnswer { status: head.status.as_u16(), body })
+    };
+    let drive = async {
+        // The answer reports the errors of the connection, too.
+        drop(connection.await);
+        future::pending().await
+    };
+    future::or(answer, drive).await
+}
+
+/// A blocking connection that may be encrypted.
 pub(crate) trait Stream: Read + Write {}
 
 impl<T: Read + Write> Stream for T {}
 
-/// Opens a connection on which each answer may take `within`.
-fn connect(server: &AdminAddress, login: &Login, within: Duration) -> Result<Box<dyn Stream>, Failure> {
-    let failed = |error: io::Error| unreachable(server, &error);
-    let (address, host, needs_tls) = match server {
-        AdminAddress::Tcp { address, host, needs_tls } => (address, host, *needs_tls),
-        AdminAddress::Socket(path) => {
-            let stream = UnixStream::connect(path).map_err(failed)?;
-            stream.set_read_timeout(Some(within)).map_err(failed)?;
-            stream.set_write_timeout(Some(HTTP_WITHIN)).map_err(failed)?;
-            return Ok(Box::new(stream));
-        }
-    };
-    if needs_tls && login.tls().is_none() {
-        return Err(Failure::new(Exit::BadInput, format!("{server}: https needs {CA_FILE}")));
-    }
-    let stream = TcpStream::connect_timeout(address, HTTP_WITHIN).map_err(failed)?;
-    stream.set_read_timeout(Some(within)).map_err(failed)?;
-    stream.set_write_timeout(Some(HTTP_WITHIN)).map_err(failed)?;
-    secure(stream, host, login).map_err(|error| Failure::new(Exit::Refused, format!("{server}: {error}")))
-}
-
-/// Makes a connection to `host` fit for `login`: with TLS if it has authorities. Nothing is sent before the server has shown its
+/// Makes a blocking connection to `host` fit for `login`: with TLS if it has authorities. Nothing is sent before the server has shown its
 /// certificate.
 pub(crate) fn secure(mut stream: TcpStream, host: &str, login: &Login) -> io::Result<Box<dyn Stream>> {
     let Some(config) = login.tls() else {
-        return match login.may_be_sent(stream.local_addr()?.ip(), stream.peer_addr()?.ip()) {
-            true => Ok(Box::new(stream)),
-            false => {
-                Err(io::Error::other(format!("passwords go to other machines over TLS only, which needs {CA_FILE}")))
-            }
-        };
+        check_plain(login, stream.local_addr()?, stream.peer_addr()?)?;
+        return Ok(Box::new(stream));
     };
-    let host = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
-    let mut tls = ClientConnection::new(config, host).map_err(io::Error::other)?;
+    let mut tls = ClientConnection::new(config, server_name(host)?).map_err(io::Error::other)?;
     while tls.is_handshaking() {
-        tls.complete_io(&mut stream).map_err(|error| explain(&error).map_or(error, io::Error::other))?;
+        tls.complete_io(&mut stream).map_err(explained)?;
     }
     Ok(Box::new(StreamOwned::new(tls, stream)))
 }
 
-fn ask(mut stream: Box<dyn Stream>, question: &str) -> io::Result<HttpAnswer> {
-    stream.write_all(question.as_bytes())?;
-    stream.flush()?;
-    let mut answer = String::new();
-    stream.take(HTTP_ANSWER_BYTES_MAX).read_to_string(&mut answer)?;
-    parse(&answer).ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "the answer is not HTTP"))
+/// Fails if `login` must not be sent between these addresses without TLS.
+fn check_plain(login: &Login, local: SocketAddr, peer: SocketAddr) -> io::Result<()> {
+    if login.may_be_sent(local.ip(), peer.ip()) {
+        return Ok(());
+    }
+    Err(io::Error::other(format!("passwords go to other machines over TLS only, which needs {CA_FILE}")))
 }
 
-fn parse(answer: &str) -> Option<HttpAnswer> {
-    let (head, body) = answer.split_once("\r\n\r\n")?;
-    let mut words = head.strip_prefix("HTTP/1.")?.split_whitespace();
-    let status = words.nth(1)?.parse().ok()?;
-    Some(HttpAnswer { status, body: body.to_owned() })
+fn server_name(host: &str) -> io::Result<ServerName<'static>> {
+    ServerName::try_from(host.to_owned()).map_err(io::Error::other)
+}
+
+/// Adds the remedy to an error of a TLS handshake.
+fn explained(error: io::Error) -> io::Error {
+    explain(&error).map_or(error, io::Error::other)
 }
 
 #[cfg(test)]
 mod tests {
+    use std::io::{BufRead, BufReader};
     use std::os::unix::net::UnixListener;
 
     use super::*;
 
-    #[test]
-    fn an_answer_is_a_status_and_a_body() {
-        let answer = parse("HTTP/1.0 503 Service Unavailable\r\na: b\r\n\r\nno\r\n\r\n").expect("is HTTP");
-        assert_eq!(answer, HttpAnswer { status: 503, body: "no\r\n\r\n".to_owned() });
-        assert_eq!(parse("220 smtp ready"), None);
+    fn get_status(server: &AdminAddress, login: &Login) -> Result<io::Result<HttpAnswer>, Failure> {
+        exchange(server, login, request(Method::GET, "/status", server, login, None)?, HTTP_WITHIN)
     }
 
-    #[test]
-    fn a_login_is_sent_to_ports_and_not_to_sockets() {
-        let login = Login::new("shop", "secret");
-        let port = SocketAddr::from(([127, 0, 0, 1], 7602)).into();
-        let sent = head("GET", "/status", &port, &login);
-        assert!(sent.starts_with("GET /status HTTP/1.0\r\nhost: 127.0.0.1:7602\r\n"), "{sent}");
-        assert!(sent.ends_with("\r\nauthorization: Basic c2hvcDpzZWNyZXQ=\r\n"), "{sent}");
-        assert!(!head("GET", "/status", &port, &Login::anonymous()).contains("authorization"));
-        let socket = AdminAddress::Socket("/var/lib/rondo/admin.sock".into());
-        let sent = head("GET", "/", &socket, &login);
-        assert!(sent.contains("\r\nhost: localhost\r\n") && !sent.contains("authorization"), "{sent}");
-    }
-
-    #[test]
-    fn a_node_is_asked_over_its_socket() {
+    /// Asks a server on a Unix socket that sends `answer` and closes the connection.
+    fn answered_with(answer: &'static str) -> io::Result<HttpAnswer> {
         let directory = tempfile::tempdir().expect("a directory");
         let path = directory.path().join("admin.sock");
         let listener = UnixListener::bind(&path).expect("a socket");
         let server = std::thread::spawn(move || {
             let (mut stream, _) = listener.accept().expect("a connection");
-            let mut head = [0; 16];
-            stream.read_exact(&mut head).expect("a request");
-            stream.write_all(b"HTTP/1.0 200 OK\r\n\r\n{\"name\": \"n1\"}").expect("an answer");
+            let head: Vec<String> =
+                BufReader::new(&stream).lines().map_while(Result::ok).take_while(|line| !line.is_empty()).collect();
+            stream.write_all(answer.as_bytes()).expect("an answer");
             head
         });
-        let answer = ask(
-            connect(&AdminAddress::Socket(path.clone()), &Login::anonymous(), HTTP_WITHIN).expect("it listens"),
-            "GET /status HTTP",
-        );
-        assert_eq!(answer.expect("an answer").body, "{\"name\": \"n1\"}");
-        assert_eq!(&server.join().expect("it ends"), b"GET /status HTTP");
-        let gone =
-            connect(&AdminAddress::Socket(path), &Login::anonymous(), HTTP_WITHIN).err().expect("nobody listens");
-        assert_eq!(gone.exit, Exit::Refused);
+        let address = AdminAddress::Socket(path);
+        let answer = get_status(&address, &Login::anonymous()).expect("it listens");
+        assert_eq!(server.join().expect("it ends")[0], "GET /status HTTP/1.1");
+        assert_eq!(get_status(&address, &Login::anonymous()).expect_err("it is closed").exit, Exit::Refused);
+        answer
+    }
+
+    #[test]
+    fn an_answer_is_a_status_and_a_body() {
+        let answer = answered_with("HTTP/1.0 503 Service Unavailable\r\na: b\r\n\r\nno\r\n\r\n").expect("it is HTTP");
+        assert_eq!(answer, HttpAnswer { status: 503, body: "no\r\n\r\n".to_owned() });
+        let chunked =
+            answered_with("HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n1\r\n{\r\n1\r\n}\r\n0\r\n\r\n");
+        assert_eq!(chunked.expect("it is HTTP").body, "{}");
+    }
+
+    #[test]
+    fn an_answer_that_is_truncated_or_not_http_is_an_error() {
+        for answer in ["", "220 smtp ready\r\n", "HTTP/1.1 200 OK\r\ncontent-length: 9\r\n\r\n{}"] {
+            let error = answered_with(answer).expect_err(answer);
+            assert_ne!(error.kind(), io::ErrorKind::TimedOut, "{answer}");
+        }
+    }
+
+    #[test]
+    fn a_login_is_sent_to_ports_and_not_to_sockets() {
+        let headers = |server: &AdminAddress, login: &Login| {
+            request(Method::GET, "/", server, login, None).expect("a request").headers().clone()
+        };
+        let (login, port) = (Login::new("shop", "secret"), SocketAddr::from(([127, 0, 0, 1], 7602)).into());
+        assert_eq!(headers(&port, &login)["host"], "127.0.0.1:7602");
+        assert_eq!(headers(&port, &login)["authorization"], "Basic c2hvcDpzZWNyZXQ=");
+        assert!(!headers(&port, &Login::anonymous()).contains_key("authorization"));
+        let sent = headers(&AdminAddress::Socket("/var/lib/rondo/admin.sock".into()), &login);
+        assert!(sent["host"] == "localhost" && !sent.contains_key("authorization"), "{sent:?}");
     }
 
     #[test]
     fn https_without_authorities_is_refused_before_a_connection_is_opened() {
-        let address = SocketAddr::from(([127, 0, 0, 1], 7602));
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
+        let address = listener.local_addr().expect("it is bound");
         let server = AdminAddress::Tcp { address, host: "localhost".to_owned(), needs_tls: true };
-        let refused = connect(&server, &Login::new("shop", "secret"), HTTP_WITHIN).err().expect("no TLS");
+        let refused = get_status(&server, &Login::new("shop", "secret")).expect_err("no TLS");
         assert!(refused.exit == Exit::BadInput && refused.message.contains("RONDO_CACERT"), "{refused:?}");
+        listener.set_nonblocking(true).expect("a socket");
+        assert!(listener.accept().is_err());
     }
 }
