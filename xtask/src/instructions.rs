@@ -9,7 +9,7 @@ use std::process::Command;
 use clap::Args;
 use serde::{Deserialize, Serialize};
 
-use crate::proc::{output, release};
+use crate::proc::{cargo, output, release};
 
 /// The requests that are counted, as `rondo-instructions` calls them.
 const CASES: [&str; 4] = ["get", "put", "quorum-get", "quorum-put"];
@@ -38,6 +38,11 @@ struct Kept {
 
 fn path() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/instructions/kept.toml")
+}
+
+/// Compares the instructions of each case with the kept ones.
+pub fn check() -> Result<(), String> {
+    run(&InstructionsOptions { renew: false })
 }
 
 /// Compares the instructions of each case with the kept ones, or keeps them.
@@ -83,8 +88,7 @@ pub fn run(options: &InstructionsOptions) -> Result<(), String> {
 
 /// Builds the program that is counted, with the same optimisation wherever it is built.
 fn build() -> Result<(), String> {
-    let mut cargo = Command::new(std::env::var("CARGO").unwrap_or_else(|_| "cargo".to_owned()));
-    // By itself: together with the simulator, its planted bugs would be built in.
+    let mut cargo = cargo();
     cargo.args(["build", "--release", "--quiet", "--package", "rondo-instructions"]);
     // Incremental builds inline less, which makes a fifth of difference.
     output(cargo.env("CARGO_INCREMENTAL", "0")).map(|_| ())

@@ -14,6 +14,7 @@ mod instructions;
 mod ports;
 mod proc;
 mod servers;
+mod style;
 
 use clap::{Parser, Subcommand};
 use std::process::ExitCode;

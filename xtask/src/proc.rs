@@ -14,7 +14,12 @@ pub fn output(command: &mut Command) -> Result<Vec<u8>, String> {
     Err(format!("{name} failed: {}", String::from_utf8_lossy(&output.stderr)))
 }
 
-/// The same for a program that prints JSON.
+/// The cargo that runs this program.
+pub fn cargo() -> Command {
+    Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()))
+}
+
+/// Like [`output`], for a program that prints JSON.
 pub fn json(command: &mut Command) -> Result<serde_json::Value, String> {
     serde_json::from_slice(&output(command)?).map_err(|error| format!("{command:?} prints no JSON: {error}"))
 }

@@ -1,0 +1,29 @@
+//! Hides optional programs from the first tier of tests, which must pass on any machine.
+
+use std::path::{Path, absolute};
+use std::{env, fs, io};
+
+use crate::proc::target;
+
+/// The programs that the first tier may start. Every Linux distribution has them.
+const PROGRAMS: [&str; 16] = [
+    "bash", "cat", "cp", "env", "grep", "head", "kill", "mount", "nohup", "prlimit", "setsid", "sh", "sleep",
+    "timeout", "true", "umount",
+];
+
+/// A setting for cargo that runs tests with only [`PROGRAMS`] in their `PATH`. The compiler keeps the whole one.
+pub fn runner() -> io::Result<String> {
+    let directory = absolute(target().join("base-tools"))?;
+    match fs::remove_dir_all(&directory) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+        Ok(()) | Err(_) => fs::create_dir_all(&directory)?,
+    }
+    let path = env::var_os("PATH").unwrap_or_default();
+    for name in PROGRAMS {
+        if let Some(program) = env::split_paths(&path).map(|entry| entry.join(name)).find(|file| Path::is_file(file)) {
+            std::os::unix::fs::symlink(program, directory.join(name))?;
+        }
+    }
+    let path = toml::Value::from(format!("PATH={}", directory.display()));
+    Ok(format!("target.'cfg(unix)'.runner = ['env', {path}]"))
+}

@@ -1,0 +1,63 @@
+//! The steps of `cargo xtask ci`, in their order.
+
+use super::planted_features;
+use crate::{instructions, style};
+
+/// One check.
+pub struct Step {
+    pub name: &'static str,
+    pub action: Action,
+}
+
+pub enum Action {
+    /// Cargo, with these arguments.
+    Cargo(&'static str),
+    /// Cargo, for tests that may use only the programs of [`super::base_tools`].
+    CargoWithoutTools(&'static str),
+    /// A program that the step `release` builds, and its arguments.
+    Release(&'static str),
+    Call(fn() -> Result<(), String>),
+}
+
+impl Step {
+    /// The steps that build the programs of this one.
+    pub fn needs(&self) -> &'static [&'static str] {
+        match self.action {
+            Action::Release(command) if command.contains("target/debug") => &["build", "release"],
+            Action::Release(_) => &["release"],
+            Action::Cargo(_) | Action::CargoWithoutTools(_) | Action::Call(_) => &[],
+        }
+    }
+}
+
+const fn step(name: &'static str, action: Action) -> Step {
+    Step { name, action }
+}
+
+/// Each command with `--workspace` gets the same features, so they share what they build.
+pub const STEPS: &[Step] = &[
+    step("format", Action::Cargo("fmt --all --check")),
+    step("style", Action::Call(style::check)),
+    step("features", Action::Call(planted_features::check)),
+    step("build", Action::Cargo("test --workspace --no-run -q")),
+    // The README's command.
+    step("tests", Action::CargoWithoutTools("test --workspace --no-fail-fast")),
+    // The skipped one is no test: it writes golden files.
+    step(
+        "second-tier",
+        Action::Cargo("test --workspace --no-fail-fast --tests -- --ignored --skip golden_directories::"),
+    ),
+    // The tests of the catalogue run on each engine of the build.
+    step("rocksdb", Action::Cargo("test -p rondo-storage --features rocksdb --lib catalogue::")),
+    step("clippy", Action::Cargo("clippy --workspace --all-targets -q -- -D warnings")),
+    step("doc", Action::Cargo("doc --workspace --no-deps -q --config build.rustdocflags=[\"-Dwarnings\"]")),
+    // Without the dependencies of tests, which may turn on features that the programs forget to ask for.
+    step("programs", Action::Cargo("check -q -p rondo -p rondo-loadgen")),
+    step("release", Action::Cargo("build --release -q -p rondo-simulator -p rondo-faults --features planted")),
+    step("instructions", Action::Call(instructions::check)),
+    step("seeds", Action::Release("rondo-simulator run --seeds SEEDS --from FROM")),
+    step("planted", Action::Release("rondo-simulator planted")),
+    step("damage", Action::Release("rondo-faults damage --faults 500 --engine both")),
+    step("power-cuts", Action::Release("rondo-faults power-cuts --cuts 5 --engine both --rondo target/debug/rondo")),
+    step("faults-planted", Action::Release("rondo-faults planted")),
+];
