@@ -193,7 +193,7 @@ pub(crate) const JOB_SILENCE_MAX: Duration = Duration::from_secs(30);
 pub(crate) const SCRUB_LOOK_INTERVAL: Duration = Duration::from_secs(5);
 /// How much of the time of a thread for each shard a scrub takes that does not say, in percent.
 pub(crate) const SCRUB_SHARE_PERCENT: u8 = 10;
-/// Who has held up the removal of deleted keys for so many seconds is named in tables: comparing everything takes as long.
+/// Tables name a node that has blocked the removal of tombstones for this many seconds. A full comparison takes as long.
 pub(crate) const SWEEP_WAITS_SECONDS: u64 = 60;
 
 /// How long a node watches its cores before it says whether another node is needed.

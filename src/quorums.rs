@@ -59,7 +59,7 @@ pub(crate) fn emptied(
     }
     let copies = keyspaces.iter().map(|keyspace| keyspace.replicas).max().unwrap_or(1);
     let shares = ring.shares(copies.into()).into_iter();
-    // Who keeps nothing yet has lost nothing.
+    // A node without virtual nodes has lost nothing.
     let is_emptied = |node, held| 0 < held && lost.get(&node).is_some_and(|vnodes| held < 2 * *vnodes as usize);
     shares.filter(|share| is_emptied(share.node, share.held)).map(|share| share.node).collect()
 }

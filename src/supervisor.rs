@@ -74,7 +74,7 @@ impl Lifecycle {
         self.wait_while(|stage| matches!(stage, LifecycleStage::Starting(_))).await;
     }
 
-    /// Whoever asks the node afterwards is told its stage.
+    /// Waits while the stage satisfies `awaited`. Later requests get the stage that the node has reached.
     async fn wait_while(&self, awaited: impl Fn(&LifecycleStage) -> bool) {
         let ended = async {
             loop {
@@ -116,7 +116,7 @@ impl Watchdog {
 
     /// Looks at the ages of the shards' last ticks: the shard that has been silent longest, and for how long, if that makes the node unready.
     fn check(&mut self, now: Instant, ages: &[Duration]) -> Option<(usize, Duration)> {
-        // Whoever was stopped or suspended himself has not heard the ticks of the others and blames nobody for that time.
+        // After this process was stopped or suspended, the missing ticks are not the fault of the shards.
         if now.duration_since(self.looked_at) >= TICK_AGE_UNREADY {
             self.awake_since = now;
         }

@@ -57,7 +57,7 @@ fn nodes_that_wait_for_each_other_become_one_cluster_when_all_are_there_and_some
     refused(cluster.node(1), "n1 is a member of a cluster already");
     assert!(cluster.rondo(&["put", "key", "value", "--w", "all"]).status.success());
 
-    // Who has lost his disk comes back into the same cluster, whoever else is there.
+    // A node that has lost its disk rejoins the same cluster, whichever other nodes are up.
     cluster.node(2).kill();
     cluster.node(2).lose_disk();
     cluster.node(2).restart();

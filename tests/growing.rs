@@ -79,7 +79,7 @@ fn three_nodes_become_five_lose_one_for_good_and_go_back_to_three_under_load() {
     kept.check_all(&connect(&cluster), &patient());
     busy.check_all(&connect(&cluster), &patient());
 
-    // Who was removed while he was away is told so when he comes back, and ends.
+    // A node that was removed while it was down learns that when it starts, and exits.
     cluster.node(2).launch();
     cluster.node(2).wait();
     assert!(cluster.nodes()[2].log().contains("no member of the cluster any more"), "{}", cluster.nodes()[2].log());
@@ -185,7 +185,7 @@ fn a_cluster_goes_on_without_most_of_its_keepers() {
     assert_eq!(settled(&cluster), ["n2", "n3", "n4"]);
     kept.check_all(&connect(&cluster), &patient());
 
-    // Whoever was given up has no say any more.
+    // A keeper that was given up has no vote.
     cluster.node(0).launch();
     cluster.node(0).wait();
     assert!(cluster.nodes()[0].log().contains("no member of the cluster any more"), "{}", cluster.nodes()[0].log());
@@ -202,7 +202,7 @@ fn a_dropped_keyspace_takes_its_keys_along_and_its_name_comes_back_without_them(
     assert!(said.contains("would be deleted"), "{said}");
     client.get("k1", &carts).expect("it is still there");
 
-    // Whoever is away removes them when he is back, and until then nobody else can have the name.
+    // A node that is down removes the keys when it returns. Until then the name cannot be reused.
     cluster.node(2).kill();
     ask(&cluster, &["keyspace", "drop", "carts", "--yes"]).expect("it is dropped");
     assert!(eventually(|| client.get("k1", &carts).is_err()), "it is refused like any that is not there");

@@ -46,7 +46,7 @@ impl Rack {
         })
     }
 
-    /// Cuts the network, and waits until everybody knows whom he cannot reach.
+    /// Cuts the network, and waits until each node knows which peers are unreachable.
     fn part(&self) {
         self.switch.part(&AWAY);
         for place in 0..5 {

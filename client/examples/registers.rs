@@ -16,7 +16,7 @@ pub async fn main() -> Result<(), Error> {
     let sum = client.change("visits", Condition::Always, Action::Add(1), &registers).await?;
     println!("visits: {:?}", sum.value);
 
-    // Whoever comes first has the lock. It ends by itself if its holder dies, so the holder stops working a second before.
+    // The first writer gets the lock. The lock expires if its holder dies, so the holder stops working a second before that.
     let lease = registers.clone().ttl(Duration::from_secs(10));
     let lock = client.change("lock", Condition::Absent, Action::Put("me".into()), &lease).await?;
     if lock.is_made {

@@ -1,8 +1,7 @@
 //! What this client was answered a moment ago, for reads that are content with that.
 //!
-//! Think of asking the colleague who has just been to the board, instead of going there. How long ago he may have been there says
-//! whoever asks ([`Options::max_staleness`](crate::Options::max_staleness)); nobody is content with that unless he says so. And who
-//! changes something on the board tells the colleague to forget what he saw.
+//! Caches results for gets that set [`Options::max_staleness`](crate::Options::max_staleness). An entry is served while it is younger than
+//! that bound. A write through this client invalidates it.
 //!
 //! One answer is kept for each key, with the level that it was given for. Pure: time comes in as an argument.
 
@@ -91,7 +90,7 @@ struct Asked {
 pub(crate) enum CacheLookup<'a> {
     /// This answer is recent enough.
     Answer(Get),
-    /// Somebody has asked, recently enough. If he goes without an answer, the reader must ask.
+    /// A recent enough get is in progress. If it ends without an answer, the reader must send its own.
     Coming(watch::Receiver<Option<Get>>),
     /// The reader is to ask, and to tell.
     Nothing(CacheMiss<'a>),

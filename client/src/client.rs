@@ -319,7 +319,7 @@ impl Client {
             if let Some(get) = told.ok().and_then(|told| told.ok()?.clone()) {
                 return Ok(get);
             }
-            // Whoever had asked has given up, perhaps because he had less time: the next one asks.
+            // The get in progress was abandoned, perhaps because its timeout was shorter. The next reader sends its own.
         }
     }
 

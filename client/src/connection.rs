@@ -46,7 +46,7 @@ struct Command {
     waiter: Waiter,
 }
 
-/// Who waits for an answer, and until when.
+/// A caller that waits for an answer, and its deadline.
 #[derive(Debug)]
 struct Waiter {
     deadline: Instant,

@@ -23,13 +23,13 @@ pub enum Error {
     /// A write reached some replica, but fewer acknowledged in time than were required. It may still appear.
     #[error("unknown: {} of {} required replicas acknowledged in time; the write may still appear", receipt.answered, receipt.required)]
     Unknown {
-        /// Who had answered.
+        /// The replicas that had answered.
         receipt: Receipt,
     },
     /// The request was sent and no answer came in time: a get changed nothing, a write may have happened.
     #[error("no answer from {address} within {waited:?}")]
     NoAnswer {
-        /// Who was asked.
+        /// The node that the request was sent to.
         address: Arc<str>,
         /// How long.
         waited: Duration,
@@ -37,7 +37,7 @@ pub enum Error {
     /// The connection ended after the request was sent: a get changed nothing, a write may have happened.
     #[error("the connection to {address} was lost before the answer came: {reason}")]
     ConnectionLost {
-        /// Who was asked.
+        /// The node that the request was sent to.
         address: Arc<str>,
         /// What the socket said.
         reason: Arc<str>,
@@ -56,7 +56,7 @@ pub enum Error {
     /// The server speaks something else, or not sense. Nothing more is sent on that connection.
     #[error("{address} does not speak the protocol as it should: {reason}")]
     Protocol {
-        /// Who.
+        /// The address of the node.
         address: Arc<str>,
         /// What was wrong with the bytes.
         reason: Arc<str>,
@@ -65,7 +65,7 @@ pub enum Error {
     /// [`Error::changed`] is [`Changed::Nothing`].
     #[error("{address}{} {reason}", if is_entry_refused(reason) { ":" } else { " ended the connection:" })]
     Rejected {
-        /// Who.
+        /// The address of the node.
         address: Arc<str>,
         /// Its words.
         reason: Arc<str>,

@@ -119,8 +119,8 @@ impl Options {
     /// How long the value stays that a put or change writes: then the key holds nothing. More than zero; [`Duration::MAX`] means for
     /// ever. If it is not said, the keyspace's own time holds.
     ///
-    /// Nodes judge by their own clocks, so it may be half a second more or less. Whoever holds a lock for that long must stop a second
-    /// before. An addition does not prolong the life of what it adds to.
+    /// Nodes use their own clocks, so the value may expire half a second earlier or later. The holder of a lock must therefore stop a
+    /// second before it expires. An addition does not extend the TTL of a counter.
     #[must_use]
     pub fn ttl(mut self, ttl: impl Into<Option<Duration>>) -> Options {
         self.ttl = ttl.into();

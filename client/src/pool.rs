@@ -31,7 +31,7 @@ pub(crate) struct Pool {
     /// Each connection uses it.
     login: Login,
     seeds: Vec<Arc<str>>,
-    /// Who is asked first for every key.
+    /// The node that is tried first for every key.
     neighbour: Option<NodeId>,
     places: Mutex<AHashMap<Target, Place>>,
     /// Addresses that could not be reached or kept silent.
@@ -184,7 +184,8 @@ impl Pool {
         if let Some(rejection) = self.rejection(&target.address) {
             return Err(rejection);
         }
-        // Whoever held the place has just tried. If all who waited for him did so too, the last would wait for ever.
+        // The previous holder of the slot has just failed to connect. If every waiting caller tried too, the last would wait for all of
+        // their timeouts.
         if !was_shunned && self.is_shunned(&target.address) {
             return Err(unreachable(&target.address, "it could not be reached a moment ago"));
         }

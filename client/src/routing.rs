@@ -85,7 +85,7 @@ impl Routing {
         &self.keyspaces
     }
 
-    /// Who owns what.
+    /// The assignment of virtual nodes to nodes.
     pub fn ring(&self) -> &Ring {
         &self.ring
     }

@@ -71,7 +71,7 @@ async fn a_register_that_has_forgotten_its_writers_counts_a_new_one_once_and_is_
         let added = add(connect(&servers).await).await.expect("a new client looks and asks again");
         assert_eq!(added.value, Some(number.to_string().into()));
     }
-    // Whoever is asked first does not say whether he has done it, and the other one has forgotten.
+    // The first node does not report whether it has applied the write, and the other one has no record of it.
     let routing = connect(&servers).await.routing();
     let key = ObjectKey::new(b"registers", b"seats").expect("a short name");
     let target = routing.targets(routing.ring().vnode(key.token())).next().expect("a member");
@@ -373,7 +373,7 @@ async fn gets_that_are_content_with_an_older_answer_ask_once() {
     assert!(gets.join_all().await.into_iter().all(|got| got.expect("an answer").values == ["v"]));
     assert_eq!(servers[0].requests() - asked_before, 1);
 
-    // Who says nothing, or wants a newer one, asks.
+    // A get without a bound on staleness, or with a tighter one, goes to the server.
     client.get("hot", &options()).await.expect("an answer");
     client.get("hot", &content_with(Duration::from_nanos(1))).await.expect("an answer");
     assert_eq!(servers[0].requests() - asked_before, 3);

@@ -117,7 +117,7 @@ impl<T> RedisSession<T> {
         Ok(requester.map(|tag| Completed { tag, answer: Answer::Data(outcome_of(reply)) }))
     }
 
-    /// Who waits for this reply, if anybody still does.
+    /// The request that this reply belongs to, if it is still waiting.
     fn requester(&mut self, reply: Reply<'_>) -> io::Result<Option<T>> {
         if !self.is_welcome {
             self.take_welcome(reply)?;

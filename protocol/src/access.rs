@@ -1,4 +1,4 @@
-//! Who may do what: the keys by which nodes know each other, and the users with their rights.
+//! Access control: the keys by which nodes know each other, and the users with their rights.
 //!
 //! Users are part of the topology, so all members agree on them. The node that a client is connected to checks each
 //! request. Between nodes nothing is checked again.

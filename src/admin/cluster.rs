@@ -89,7 +89,7 @@ pub(crate) struct RackOrder {
 pub(crate) struct ReplaceOrder {
     /// Whose keys
     old: String,
-    /// Who has joined, and keeps nothing yet
+    /// The node that has joined and stores no keys yet
     new: String,
     /// Also if the old one answers
     #[arg(long)]

@@ -153,7 +153,7 @@ fn peer_said<'a>(peer: &'a PeerStatus, missing: &MissingReplicas<'_>) -> NodeSai
     let Some(MemberSaid { clock_ahead_millis, wounded_vnodes, pairs_behind, troubles, .. }) = peer.said else {
         return NodeSaid { name, troubles: Vec::new(), sync: SyncState::default() };
     };
-    // While somebody is away all others wait to compare with him, which is no fault of theirs.
+    // While a node is unreachable, all others have comparisons with it pending. That does not count against them.
     let comparisons_left = if missing.nodes.is_empty() { pairs_behind } else { 0 };
     let troubles = match troubles {
         Some(troubles) => troubles.iter().collect(),

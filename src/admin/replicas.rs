@@ -22,7 +22,7 @@ pub(crate) struct MissingReplicas<'a> {
     pub(super) are_awaited: bool,
 }
 
-/// Who answers for what at this moment, as this node sees it.
+/// The replicas that answer for each virtual node at this moment, as this node sees it.
 #[derive(Debug)]
 pub(crate) struct Answering<'a> {
     own: NodeId,

@@ -252,7 +252,7 @@ fn describe_node(out: &mut dyn Write, status: &Value) -> std::io::Result<()> {
     if status["sync"]["is_in_sync"] == true { writeln!(out, "in sync") } else { Ok(()) }
 }
 
-/// Who holds up the removal of what was deleted, if that has taken long.
+/// Prints the nodes that block the removal of tombstones, if they have done so for long.
 pub(super) fn print_sweeps(out: &mut dyn Write, sweeps: &Value) -> std::io::Result<()> {
     let long = |blocker: &&Value| SWEEP_WAITS_SECONDS <= blocker.number("seconds");
     for blocker in sweeps.list("waits_for").iter().filter(long) {

@@ -36,7 +36,7 @@ pub(crate) enum Exit {
     Config = 78,
     /// A second signal ended the node at once.
     Interrupted = 130,
-    /// Whoever read the output went away.
+    /// The reader of the output closed the pipe.
     BrokenPipe = 141,
 }
 

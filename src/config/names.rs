@@ -50,7 +50,8 @@ pub(crate) struct ListenAt {
 
 /// Where to listen, for an address that has the right form; `None` for a name that has no address now.
 ///
-/// Of a name that means more than this machine alone the first address counts: nobody is to be reached in more ways than he knows.
+/// If a name resolves to more than loopback, only its first address is used, so that the node is not exposed on addresses that the operator
+/// did not expect.
 pub(super) fn look_up_listener(address: &str) -> Option<ListenAt> {
     let mut found = look_up(address).ok()?.into_iter();
     let first = found.next()?;

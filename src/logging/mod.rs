@@ -20,7 +20,7 @@ use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{Layer, Registry, fmt, reload};
 
-/// Who can be given a level of its own: the crates that say something.
+/// The areas that can have a log level of their own.
 const AREAS: [&str; 5] = ["rondo", "audit", "rondo_driver", "rondo_shards", "rondo_storage"];
 
 /// What a line looks like.

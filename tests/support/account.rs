@@ -1,7 +1,7 @@
 //! What a client was promised, in its own books, and held against whatever it reads later.
 //!
-//! Each key holds the number of its last write. Whoever reads it knows the last number that was acknowledged before he asked:
-//! a lower one is old, none at all is a loss, and one that nobody has tried yet is made up.
+//! Each key holds the number of its last write. A reader knows the last number that was acknowledged before its read. A lower number is
+//! stale, no value is a loss, and a number that was never written is invented.
 
 use std::ops::Range;
 use std::sync::Arc;

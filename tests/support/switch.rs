@@ -1,7 +1,6 @@
 //! Nodes that are each in a network of their own, on one switch that can be taken apart.
 //!
-//! Think of a rack whose cables are moved: what was said before on either side stays said, and nobody is told that the others
-//! do not hear him any more. Needs root; nothing of it can be seen from outside, so tests do not meet.
+//! A partition drops packets silently: no connection is closed. Needs root. The networks are private, so tests do not interfere.
 
 use std::fs::File;
 use std::net::Ipv4Addr;

@@ -1,7 +1,7 @@
 //! The protocol of one connection, without input, output or clock.
 //!
-//! Think of a cloakroom: each request gets a ticket when it is handed in, answers come back in any order, and the ticket
-//! finds whoever waits. A caller who left before the answer came gave the ticket back, so the late answer is recognised.
+//! Each request gets a ticket, which its answer repeats, so answers may arrive in any order. A caller that gives up returns its ticket, and
+//! the late answer is recognised.
 //!
 //! The driver moves bytes: what is appended to `out` goes to the socket, what the socket gives goes to
 //! [`Session::receive`]. Time is the driver's too: it decides when to [`Session::give_up`], and says in its own clock until when a

@@ -3,7 +3,7 @@
 //! It exists in memory only: a new key with each start, signed by the authority of the cluster, or by itself while the cluster has none.
 //! It names all hosts by which clients reach the node, and is issued again when one is added, the authority changes, or a month has passed.
 //!
-//! An operator with an authority of his own gives files instead ([`CertificateFiles`]).
+//! An operator with a certificate authority provides files instead ([`CertificateFiles`]).
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;

@@ -1,4 +1,4 @@
-//! Who becomes a member of a cluster whose nodes have a cluster key.
+//! Admission to a cluster whose nodes have a cluster key.
 
 use core::ops::ControlFlow;
 use std::fs;

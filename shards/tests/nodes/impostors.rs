@@ -166,7 +166,7 @@ fn whoever_takes_the_address_of_a_lost_member_is_told_nothing() {
     assert_eq!(first.stop(LONG).left, 0);
 }
 
-/// Somebody between a new node and a member passes the proof of the one on to the other, on a connection of his own.
+/// A man in the middle relays the proof of a new node to a member, on a connection of its own.
 #[test]
 fn a_proof_of_the_cluster_key_that_is_passed_on_lets_nobody_in() {
     let data = tempdir().expect("a temporary directory");

@@ -38,7 +38,7 @@ pub(super) fn plan(
 ) -> Result<(Change, Value), Refusal> {
     for name in &order.lost {
         place_of(topology, name)?;
-        // Who answers with an empty directory has lost the other one.
+        // A node that answers with an empty directory has lost its previous one.
         let is_as_ever = |peer: &PeerStatus| peer.name == *name && peer.is_up && !has_other_disk(topology, peer);
         if *name == status.name || status.peers.iter().any(is_as_ever) {
             return Err(conflict(format!("{name} answers, so it is not lost: let it leave instead")));

@@ -1,7 +1,7 @@
 //! What is stored, and what may therefore be found.
 //!
-//! A version's value is a function of its key and number: whoever reads some bytes can tell exactly which version he has, or that
-//! nobody ever wrote them.
+//! A version's value is a function of its key and number, so a reader can tell which version some bytes are, or that they were never
+//! written.
 //!
 //! ```text
 //! next(key) = v ──► acknowledged(v) ──► the power goes, or a file rots ──► found: v, or one that was sent after it

@@ -159,7 +159,7 @@ impl DrivenShard {
 
     /// A whole checkpoint of all that was written.
     pub fn checkpoint(&mut self) -> Result<(), String> {
-        // Whoever wants to see everything in the sorted store begins when it is there.
+        // A job that needs everything in the sorted store begins after the checkpoint.
         let begun = Arc::new(AtomicBool::new(false));
         let begins = Arc::clone(&begun);
         let job = ShardJob::new(Arc::default(), move |_| begins.store(true, Ordering::Relaxed));

@@ -1,4 +1,4 @@
-//! Who there is, and where keys live: what the nodes have agreed on, as somebody sees it who knows them all.
+//! The members and the placement of keys that the nodes have agreed on, as an observer of all nodes sees them.
 
 use core::num::NonZeroU16;
 use std::collections::BTreeMap;
@@ -85,7 +85,7 @@ impl Cluster {
         Arc::new(self.epochs[&epoch].view(self.id(seat)).expect("a ring"))
     }
 
-    /// Who belongs to the cluster in its latest epoch.
+    /// The members in the latest epoch.
     pub fn members(&self) -> Vec<Seat> {
         self.seats().filter(|seat| self.latest().member(self.id(*seat)).is_some()).collect()
     }

@@ -17,7 +17,7 @@ pub enum Fault {
     Partition { left: Vec<Seat>, right: Vec<Seat> },
     /// Nothing passes from `from` to `to`; the other way is open.
     OneWay {
-        /// Who is not heard.
+        /// The node whose messages are lost.
         from: Seat,
         to: Seat,
     },
@@ -31,7 +31,7 @@ pub enum Fault {
     LoseKeepers,
     /// Somebody copies the directory of a node that is down.
     Copy { node: Seat },
-    /// He puts that copy in the place of the directory, which is as it was then.
+    /// The operator replaces the directory with that copy.
     PutBack { node: Seat },
     /// These nodes write their memtables to the sorted stores, as before a backup.
     Checkpoint { nodes: Vec<Seat> },

@@ -229,7 +229,7 @@ impl History {
         number.into_iter().chain(filler).collect()
     }
 
-    /// Who wrote `value`: `None` if no put ever did.
+    /// The put that wrote `value`, if any.
     pub fn writer_of(&self, key: Key, value: &[u8]) -> Option<OpId> {
         let number = u64::from_le_bytes(value.get(..8)?.try_into().ok()?);
         let id = OpId(usize::try_from(number).ok()?);

@@ -1,8 +1,7 @@
 //! Connections between shards of different nodes, and what happens to what is said on them.
 //!
-//! Think of telephone lines over a country with storms. A line is laid when one side dials; what is said on it keeps its order
-//! unless the dice say otherwise, may be late, and may never come. When a valley is cut off its lines are silent, and each side
-//! finds that out by itself: who is given up, and when, is decided by the shipped links of the shards.
+//! A connection opens when one side dials. Its messages may be delayed, lost or, if the profile allows it, reordered. In a partition
+//! connections fall silent, and each side detects that by itself: the production code of the links decides when a peer is given up.
 
 use core::time::Duration;
 use std::collections::BTreeMap;

@@ -209,7 +209,7 @@ impl Node {
         self.copy = Some(Copy { disks, sorted, catalogues, durable_state: self.durable_state.clone() });
     }
 
-    /// He puts it back. That the files are others is noticed, so its next life has another name.
+    /// Restores the copy. The node notices that the files are copies, and starts with a new incarnation.
     pub fn put_copy_back(&mut self) {
         let Some(Copy { disks, sorted, catalogues, durable_state }) = self.copy.take() else { return };
         self.catalogues = catalogues;
@@ -222,7 +222,7 @@ impl Node {
         self.identity.is_clean = true;
     }
 
-    /// Who gives its dots in this life.
+    /// The actor of the dots that the node creates in this run.
     pub fn actor(&self) -> ActorId {
         ActorId { node: self.id, incarnation: Incarnation(self.identity.incarnation) }
     }

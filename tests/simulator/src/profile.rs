@@ -1,7 +1,7 @@
 //! The mix of one run, drawn from its seed.
 //!
-//! Think of a swarm: no two runs suffer the same. Half of the misfortunes are switched off in any run, so that those
-//! that stay on meet in combinations that a run with everything switched on would drown.
+//! Swarm testing: each run turns off about half of the kinds of faults. The remaining ones then meet in combinations that a run with all
+//! faults would rarely reach.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -90,7 +90,7 @@ pub struct RegisterMix {
     pub brief: Permille,
     /// Of the changes, those that are edits. Their clients ask only once.
     pub edits: Permille,
-    /// Of all operations, those before which a client forgets who he was.
+    /// The share of operations before which a client begins a new session.
     pub new_sessions: Permille,
     /// Requests, and answers, that come up to a second late.
     pub late: Permille,

@@ -1,7 +1,7 @@
 //! The one source of chance in a simulation.
 //!
-//! Think of a deck of cards shuffled by the seed: whoever draws in the same order draws the same cards. Parts that must
-//! not disturb each other (the network's dice and the workload's) each get a deck of their own by [`Random::fork`].
+//! The same seed and the same order of draws give the same numbers. Parts that must not disturb each other, such as network and workload,
+//! each get their own generator from [`Random::fork`].
 //!
 //! The generator is xoshiro256** seeded by splitmix64, written out here so that no library's next version can change
 //! what a seed means.

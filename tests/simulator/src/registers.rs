@@ -175,7 +175,7 @@ impl Registers {
         }
         let place = self.history.len();
         let is_new = !self.clients[client].seen.contains_key(&key);
-        // Who has seen nothing may have been forgotten, so he looks first.
+        // A client that has seen nothing reads first, because the register may have been purged.
         let change = if is_new && random.happens(Permille(500)) || random.happens(Permille(300)) {
             None
         } else {

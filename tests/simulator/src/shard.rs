@@ -183,8 +183,8 @@ impl SimShard {
         self.turn(now, output, |driver, now, out| driver.tick(now, look, out));
     }
 
-    /// Somebody has dialled this shard. Gives the name of the link and what is said in answer, if he may. What follows from it
-    /// is done by [`SimShard::go_on`].
+    /// Accepts a link from a peer, if the peer is admitted. Returns the ticket of the link and the answer. [`SimShard::go_on`] performs the
+    /// consequences.
     pub fn accept(
         &mut self,
         now: Now,
@@ -210,13 +210,13 @@ impl SimShard {
         self.turn(now, output, |driver, now, _| driver.link_closed(now, link));
     }
 
-    /// Takes in a client who has said `HELLO`. He is answered by [`SimShard::go_on`].
+    /// Accepts a client that has sent `HELLO`. [`SimShard::go_on`] answers it.
     pub fn open_client(&mut self, now: Now, greeting: &ClientGreeting) -> Ticket {
         let hello = self.driver.server_hello(now, greeting.version);
         self.clients.open(greeting, &hello, now.instant)
     }
 
-    /// A turn of a client: he has sent bytes, or goes on.
+    /// One turn for a client that has sent bytes or can continue.
     pub fn serve_client(&mut self, now: Now, client: Ticket, bytes: &[u8], output: &mut Output) {
         self.clients.receive(client, bytes, now.instant);
         // A node postpones the gets that are not the first input of a turn.

@@ -195,7 +195,7 @@ fn check_in_sync(world: &mut World) -> Result<(), Violation> {
     Ok(())
 }
 
-/// Keys arrive where they are to be, and whoever leaves has handed on what he had.
+/// Runs until the keys are on their new replicas and leaving nodes have handed over their data.
 fn end_ring_change(world: &mut World) -> Result<(), Violation> {
     let is_over = |world: &World| {
         let latest = world.cluster.latest();

@@ -155,7 +155,7 @@ fn examine(
         record.acknowledged(&[version]);
     }
     client.checkpoint()?;
-    // Whoever kills strace leaves the shard alive.
+    // Killing strace would leave the shard alive.
     if shard.unreadable.is_some() || dice.random() {
         client.close(process)?
     } else {

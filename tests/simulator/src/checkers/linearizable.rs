@@ -1,8 +1,8 @@
 //! Each operation on a register takes effect at one moment between its first question and its answer, and none takes effect twice.
 //!
-//! Think of a pile of dated receipts from one till: can they be laid in one order that contradicts no date, so that each shows what the
-//! till held then? The search tries what may come next, and remembers where it has been. An operation of unknown outcome may come at any
-//! time after it was asked, or never.
+//! Searches for one order of the operations that respects real time and in which each sees the state that the previous ones left. The
+//! search tries each operation that may come next, and remembers the states that it has visited. An operation of unknown outcome may take
+//! effect at any time after its start, or never.
 
 use core::time::Duration;
 use std::collections::HashSet;

@@ -1,9 +1,8 @@
 //! What a disk holds, in two states at once: as its user sees it, and as a power cut would leave it.
 //!
-//! Think of wet paint. A write is seen at once and stays wet until a sync dries it; a power cut smears each wet piece on
-//! its own: it stays, it is lost, or it is garbled. A sync that failed leaves paint that no later sync dries, though it
-//! says so: the system has forgotten that it is wet. Names in a directory are a journal: a power cut keeps some first part
-//! of it, never less than was synced.
+//! A write is visible at once, and durable after a sync. A power cut keeps, loses or garbles each unsynced piece independently. After a
+//! failed sync, later syncs report success without making those pieces durable. Changes of a directory are a journal: a power cut keeps a
+//! prefix of it, at least the synced part.
 
 #[cfg(test)]
 mod tests;

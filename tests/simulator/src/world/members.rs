@@ -66,7 +66,8 @@ impl World {
         known == Some(self.cluster.latest().epoch)
     }
 
-    /// Do most keepers still have their directories, also if this one loses his? Then they have to know that they are the ones.
+    /// True if a majority of the keepers still have their directories, even if `seat` loses its own. These must know that they are the
+    /// keepers.
     pub(super) fn has_keepers_without(&self, seat: Option<Seat>) -> bool {
         let latest = self.cluster.latest();
         let is_whole = |keeper: &&NodeId| {

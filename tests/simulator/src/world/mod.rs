@@ -1,8 +1,8 @@
 //! The world: everything that exists in a run, and the one loop that lets things happen to it.
 //!
-//! Think of a stage with one actor at a time. The loop takes the next planned thing off the schedule, whoever it concerns
-//! acts, and what follows is planned. `nodes` starts, stops and breaks machines, `shards` lets cores act,
-//! `traffic` carries client bytes, `clients` asks, and `answers` writes down what came of it.
+//! A discrete-event simulation: the loop takes the next event from the schedule, handles it, and schedules its consequences. `nodes`
+//! starts, stops and breaks machines, `shards` runs cores, `traffic` carries client bytes, `clients` sends requests, and `answers` records
+//! their outcomes.
 
 mod answers;
 mod calls;
@@ -69,7 +69,7 @@ pub struct World {
     pub(crate) violation: Option<Violation>,
     /// When nodes lost what they had stored.
     pub(crate) losses: Vec<Instant>,
-    /// Who has lost what he knew of registers, perhaps without knowing that, and may still lack something.
+    /// The nodes that have lost state of registers, perhaps unnoticed, and may still lack some.
     lost_registers: BTreeMap<Seat, bool>,
     /// A majority may have lost what it had agreed on.
     pub(crate) has_lost_majority: bool,
@@ -163,7 +163,7 @@ pub(crate) enum ShardEvent {
     Kept,
     /// How another shard of the node is.
     Part(ShardIndex, Box<NodeState>),
-    /// Whoever was dialled says that the caller is no member any more.
+    /// The dialled node answers that the caller is not a member any more.
     Told(NodeId, Box<PeerAdmitted>),
     /// A disk operation has ended.
     Disk(u64),

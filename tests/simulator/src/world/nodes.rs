@@ -139,8 +139,7 @@ impl World {
         }
     }
 
-    /// The disks of a machine behave otherwise from now on. Whoever starts a machine sees to its disks first, so they go
-    /// wrong only while it serves.
+    /// Changes the behaviour of a machine's disks. A start heals them first, so they fail only while the node serves.
     fn set_mood(&mut self, seat: Seat, mood: Mood) {
         let node = &self.nodes[seat.0];
         if mood != Mood::Well && node.serving().is_none() {

@@ -26,7 +26,7 @@ const KEYS: usize = 4;
 const HOME: u64 = u16::MAX as u64 - 1;
 const VISIT_GAP_MAX: Duration = Duration::from_millis(50);
 
-/// Who was there, and when it went and came.
+/// The visits to the keyspace, and when it was dropped and created again.
 #[derive(Debug, Default)]
 pub(crate) struct Passing {
     /// When each began, and when its number was stored.
@@ -97,7 +97,7 @@ impl World {
                 let (context, value) = (Default::default(), number.to_string().into());
                 DataRequest::Put { key, options: RequestOptions::default(), context, value }
             }
-            // Whoever still has something tells it.
+            // Nodes that still have a version report it.
             false => {
                 DataRequest::Get { key, options: RequestOptions { level: Level::One, ..RequestOptions::default() } }
             }

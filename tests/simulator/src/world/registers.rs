@@ -16,7 +16,7 @@ use crate::registers::Try;
 
 /// Where answers go that belong to no connection.
 const HOME: ShardIndex = ShardIndex(u16::MAX);
-/// Who does as a story says waits so long for his answer.
+/// The timeout of a request in a scripted scenario.
 const STORY_PATIENCE: Duration = Duration::from_secs(2);
 
 impl World {

@@ -27,7 +27,7 @@ pub struct Connection {
     target: Target,
     /// The shard that works for it.
     shard: ShardIndex,
-    /// The shard's name for it, once the client has said who he is.
+    /// The shard's ticket for the connection, once the client has sent its greeting.
     place: Option<Ticket>,
     /// Bytes that nobody has read yet.
     unread: BytesMut,
@@ -101,7 +101,7 @@ impl World {
         }
     }
 
-    /// The first frame: who is it, and which shard does he want?
+    /// Handles the first frame, which names the client and the shard that it wants.
     fn greet(&mut self, of: ShardLife, number: u64) {
         let node = &mut self.nodes[of.seat.0];
         let Some(connection) = node.connections.get_mut(&number) else { return };
