@@ -35,7 +35,7 @@ enum Chore {
     Dist,
     /// Measure CPU per operation, latency and memory of the shipped binary, beside a plain TCP echo in the same run.
     Bench(bench::BenchOptions),
-    /// Measure the storage: durable puts of both engines beside plain sled and fjall, reads during checkpoints, recovery.
+    /// Measure the log: durable puts that share no sync, and the recovery after a crash.
     BenchStorage(bench::storage::StorageOptions),
     /// Count the instructions of a request, and fail if they have grown by more than 15 % (needs valgrind).
     Instructions(instructions::InstructionsOptions),

@@ -1,9 +1,9 @@
-//! Reads that only the sorted store can answer. They are gathered during a turn and sent to the store thread at its end.
+//! Requests to the store thread, and its answers: scans, bulk fills, and the gets that [`crate::device_reads`] cannot finish. They are
+//! gathered during a turn and sent at its end.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use rondo_protocol::Event;
 use rondo_protocol::event::LoadResult;
 use rondo_protocol::now::Now;
@@ -14,7 +14,7 @@ use rondo_storage::limits::COLD_READS_MAX;
 use rondo_storage::{ColdFound, ColdRead, Delivery, FrozenTable, Scan, StoreAnswer, StoreRequest, Wound, WoundCause};
 
 use crate::output::{Output, Outputs};
-use crate::shard::Shard;
+use crate::shard::{Phase, Shard};
 
 /// Requests that wait for the store thread, and the thread's state.
 #[derive(Debug, Default)]
@@ -26,6 +26,8 @@ pub(crate) struct ColdReads {
     scans: Vec<Scan>,
     /// Objects to ingest past the log.
     given: Option<Arc<FrozenTable>>,
+    /// The current filter was requested, and has not come yet.
+    awaits_filter: bool,
     /// The store thread has ended: only memory can be read.
     pub(crate) has_ended: bool,
     /// Why checkpoints cannot be written at present, or why the store thread has ended.
@@ -33,14 +35,6 @@ pub(crate) struct ColdReads {
 }
 
 impl ColdReads {
-    /// Requests a key at the end of the turn.
-    pub(crate) fn ask(&mut self, ticket: Ticket, key: &ObjectKey) {
-        self.unanswered.insert(ticket.to_u64());
-        // Copied: on a slow disk the read must not keep the buffer in which the request came.
-        let routed = Bytes::copy_from_slice(key.routed());
-        self.waiting.push(ColdRead { tag: ticket.to_u64(), token: key.token().0, routed });
-    }
-
     /// Requests a page at the end of the turn.
     pub(crate) fn scan(&mut self, scan: Scan) {
         self.scans.push(scan);
@@ -64,6 +58,24 @@ impl ColdReads {
 }
 
 impl Shard {
+    /// Has the store thread search the summaries for a key.
+    pub(crate) fn ask_store_thread(&mut self, now: Now, read: ColdRead, out: &mut Outputs) {
+        if self.cold_reads.has_ended {
+            let found = self.unreadable();
+            return self.handle(now, Event::Loaded { ticket: Ticket::from_u64(read.tag), found }, out);
+        }
+        self.cold_reads.unanswered.insert(read.tag);
+        self.cold_reads.waiting.push(read);
+    }
+
+    /// Requests the current filter after a merge. Until it has come, the files that the merge has replaced keep their space.
+    pub(crate) fn refresh_filter(&mut self, out: &mut Outputs) {
+        let is_due = self.store.is_filter_outdated() && !self.cold_reads.has_ended && self.phase != Phase::Stopping;
+        if is_due && !core::mem::replace(&mut self.cold_reads.awaits_filter, true) {
+            out.push(Output::Store(StoreRequest::Filter));
+        }
+    }
+
     /// Takes back a request for which the store thread has no room. It is sent again at the end of the next turn, unless the thread has
     /// ended. Reads and scans are dropped if their operation has ended: so no more of them wait than there are operations.
     pub fn take_back(&mut self, request: StoreRequest) {
@@ -86,6 +98,7 @@ impl Shard {
                 self.cold_reads.scans.push(scan);
             }
             StoreRequest::Scan(_) => {}
+            StoreRequest::Filter => self.cold_reads.awaits_filter = false,
             StoreRequest::Ingest(table) => self.cold_reads.given = Some(table),
             StoreRequest::Checkpoint(table) => self.checkpoint.wanted = Some(table),
             StoreRequest::Run(job) => self.jobs.take_back(job),
@@ -98,9 +111,15 @@ impl Shard {
         let shard = self.index.0;
         match answer {
             StoreAnswer::Got(answers) => {
-                answers.into_iter().for_each(|(read, found)| self.take_cold(now, read, found, out))
+                for (read, found) in answers {
+                    self.cold_reads.unanswered.remove(&read.tag);
+                    self.take_cold(now, read, found, out);
+                }
             }
-            StoreAnswer::Filter(filter) => self.store.take_filter(filter),
+            StoreAnswer::Filter(filter) => {
+                self.cold_reads.awaits_filter = false;
+                self.store.take_filter(filter);
+            }
             StoreAnswer::Scanned(scanned) => self.take_scanned(now, scanned, out),
             StoreAnswer::Ingested { is_whole } => {
                 self.store.ingested();
@@ -122,8 +141,7 @@ impl Shard {
         }
     }
 
-    fn take_cold(&mut self, now: Now, read: ColdRead, found: ColdFound, out: &mut Outputs) {
-        self.cold_reads.unanswered.remove(&read.tag);
+    pub(crate) fn take_cold(&mut self, now: Now, read: ColdRead, found: ColdFound, out: &mut Outputs) {
         let found = match self.store.loaded(read.token, &read.routed, found) {
             Delivery::Object { is_doubtful: true, .. } | Delivery::Absent { is_doubtful: true }
                 if self.log.has_unrecorded_loss

@@ -22,6 +22,7 @@ mod checkpoint;
 pub mod clients;
 mod cold_reads;
 mod control;
+mod device_reads;
 mod disk;
 mod histogram;
 pub mod jobs;
@@ -43,6 +44,7 @@ mod shard;
 mod sweeps;
 mod troubles;
 
+pub use device_reads::ReadId;
 pub use disk::DiskLook;
 pub use histogram::Histogram;
 pub use jobs::{JobStart, ShardJob};

@@ -44,3 +44,7 @@ pub const READMIT_AFTER: Duration = Duration::from_secs(5);
 pub const SEND_DELAY_BUSY_PERCENT_MIN: u8 = 50;
 /// Unsent bytes of one link that end this wait. A little less than TLS seals for one send.
 pub const SEND_DELAY_BYTES_MAX: usize = 56 * 1024;
+/// Gets that wait for a read of the device. Twice what the device is given at once, so that it never idles.
+pub const DEVICE_READS_MAX: usize = 128;
+/// With more gets behind these, those whose operations have ended are dropped.
+pub const DEVICE_READS_QUEUED: usize = 1024;

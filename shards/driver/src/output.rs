@@ -6,9 +6,10 @@ use rondo_protocol::effect::{Holding, RequestTimings};
 use rondo_protocol::ticket::Origin;
 use rondo_protocol::topology::{DurableState, Topology, Undecided};
 use rondo_protocol::wire::reply::{DataReply, Refusal};
-use rondo_storage::StoreRequest;
+use rondo_storage::{PageRead, StoreRequest};
 
 use crate::calls::{CallAnswer, CallFailure, CallerTicket};
+use crate::device_reads::ReadId;
 use crate::log::LogTask;
 
 /// The outputs of one step, in order for each kind. The caller owns and reuses the buffer.
@@ -25,6 +26,8 @@ pub enum Output {
     /// Perform this with [`ShardLog::perform`](crate::ShardLog::perform) and pass the result to
     /// [`Shard::log_done`](crate::Shard::log_done). At most one task is in progress.
     Log(LogTask),
+    /// Read these pages, and pass them to [`Shard::read_done`](crate::Shard::read_done). Reads may end in any order.
+    Read { id: ReadId, pages: PageRead },
     /// Send this to the store thread. Its answers go to [`Shard::store_answered`](crate::Shard::store_answered), and a request that it has
     /// no room for to [`Shard::take_back`](crate::Shard::take_back).
     Store(StoreRequest),

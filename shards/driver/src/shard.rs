@@ -33,6 +33,7 @@ use crate::catalogue::CatalogueJobs;
 use crate::checkpoint::Checkpoint;
 use crate::cold_reads::ColdReads;
 use crate::control::{Control, Rate};
+use crate::device_reads::DeviceReads;
 use crate::disk::DiskLook;
 use crate::jobs::{Jobs, ranges_of};
 use crate::limits::IDLE_TICK_INTERVAL;
@@ -47,6 +48,7 @@ pub struct Shard {
     pub(crate) index: ShardIndex,
     pub(crate) core: ShardCore,
     pub(crate) store: ShardStore,
+    pub(crate) device_reads: DeviceReads,
     pub(crate) cold_reads: ColdReads,
     pub(crate) log: LogState,
     pub(crate) checkpoint: Checkpoint,
@@ -148,6 +150,7 @@ impl Shard {
             index,
             core,
             store,
+            device_reads: DeviceReads::default(),
             cold_reads: ColdReads::default(),
             log: LogState::default(),
             checkpoint: Checkpoint { finished_at: now, ..Checkpoint::default() },
@@ -222,6 +225,7 @@ impl Shard {
             self.perform_all(now, out);
         }
         self.look_at_links(now, out);
+        self.refresh_filter(out);
         self.maintain(now, out);
         self.tick_catalogue(now);
     }
@@ -239,6 +243,7 @@ impl Shard {
     pub fn end_turn(&mut self, now: Now, out: &mut Outputs) {
         self.perform_all(now, out);
         self.notify_overload(now, out);
+        self.begin_gets(now, out);
         self.cold_reads.flush(out);
         self.relieve_disk(now);
         self.begin_checkpoint_if_due(now, out);
@@ -370,11 +375,11 @@ impl Shard {
         let found = self.store.lookup(key.token().0, key.routed());
         match self.load_result_of(key, found) {
             Some(found) => self.follow_ups.push_back(Event::Loaded { ticket, found }),
-            None => self.cold_reads.ask(ticket, key),
+            None => self.device_reads.ask(ticket, key),
         }
     }
 
-    /// Converts the result of a lookup in memory. `None`: only the store thread can tell.
+    /// Converts the result of a lookup in memory. `None`: only the sorted store can tell.
     pub(crate) fn load_result_of(&mut self, key: &ObjectKey, found: Option<Delivery>) -> Option<LoadResult> {
         Some(match found {
             Some(Delivery::Object { is_doubtful: true, .. } | Delivery::Absent { is_doubtful: true })

@@ -4,7 +4,6 @@
 //! can be replaced here. All `unsafe` code is in [`raw`].
 
 mod alarm;
-#[cfg_attr(not(test), expect(dead_code, reason = "the store does not issue its reads here yet"))]
 mod device_reader;
 mod event_loop;
 mod executor;
@@ -30,8 +29,7 @@ mod timers;
 
 use core::time::Duration;
 
-#[expect(unused_imports, reason = "the store does not issue its reads here yet")]
-pub(crate) use device_reader::{Completions, DeviceReader, QueueFull};
+pub(crate) use device_reader::{DeviceReader, QueueFull};
 pub(crate) use event_loop::{spawn as spawn_detached, yield_if_needed};
 pub(crate) use executor::Executor;
 pub(crate) use listener::Listener;

@@ -72,6 +72,7 @@ pub(crate) async fn run_shard(parts: ExecutorParts) -> bool {
 
     spawn_detached(tick_loop(reactor.clone()));
     spawn_detached(answer_pump(reactor.clone()));
+    spawn_detached(super::device_reads::read_pump(reactor.clone()));
     spawn_detached(reply_pump(reactor.clone(), inbox.clone()));
     spawn_detached(work_pump(reactor.clone(), inbox));
     spawn_detached(dial_loop(reactor.clone()));

@@ -1,5 +1,6 @@
 //! One shard at run time: its executor, its event loop, and the tasks around them.
 
+mod device_reads;
 pub(crate) mod executor;
 pub(crate) mod free_space;
 pub(crate) mod load;

@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 use flume::Sender;
 use rondo_driver::clients::{Clients, Destination, NodeFacts, busy};
-use rondo_driver::{LogTask, Output, Outputs};
+use rondo_driver::{LogTask, Output, Outputs, ReadId};
 use rondo_protocol::ClientRequest;
 use rondo_protocol::Event;
 use rondo_protocol::causality::Hlc;
@@ -32,7 +32,7 @@ use crate::node::local_node::LocalNode;
 use crate::node::scripts::ScriptThread;
 use crate::node::threads::WaitingThreads;
 use crate::node::topology::{ChangeOutcome, TopologyTask};
-use crate::runtime::Notify;
+use crate::runtime::{DeviceReader, Notify};
 use crate::shard::free_space::FreeSpace;
 use crate::shard::load::Load;
 use crate::shard::losses::Losses;
@@ -53,6 +53,7 @@ pub(crate) struct Reactor {
     pub(crate) watches: Vec<Arc<ShardWatch>>,
     pub(crate) driver: rondo_driver::Shard,
     pub(crate) store_thread: StoreThread,
+    pub(super) device_reader: DeviceReader<ReadId>,
     pub(crate) maintenance: Maintenance,
     pub(crate) mesh: Mesh,
     pub(crate) arrivals: Arrivals,
@@ -89,7 +90,7 @@ pub(crate) struct Reactor {
     pub(crate) log_notify: Rc<Notify>,
     /// True during a call into the driver. A panic then is fatal for the shard, not just for the connection.
     pub(crate) is_inside_core: bool,
-    outputs: Outputs,
+    pub(super) outputs: Outputs,
     /// Sockets with messages for peers, to be flushed at the end of a turn: see [`rondo_driver::SendDelay`].
     listed: Vec<Rc<Socket>>,
     refused: Vec<ClientRequest>,
@@ -178,6 +179,8 @@ impl Reactor {
             rules: parts.local.redis_rules,
             cluster: Arc::default(),
         });
+        let device_reader = DeviceReader::new(&format!("read-{}", parts.index.0))
+            .unwrap_or_else(|error| panic!("the shard cannot read from its disk: {error}"));
         SharedReactor(Rc::new(RefCell::new(Reactor {
             index: parts.index,
             peers: Peers::default(),
@@ -187,6 +190,7 @@ impl Reactor {
             watches: parts.watches,
             driver,
             store_thread,
+            device_reader,
             maintenance,
             mesh: parts.mesh,
             arrivals: Arrivals::default(),
@@ -244,6 +248,7 @@ impl Reactor {
         self.process_postponed();
         (self.received, self.begun) = (0, 0);
         self.drive(|driver, now, out| driver.end_turn(now, out));
+        self.device_reader.submit();
         self.flush_mesh();
         if self.peers.send_delay.take_due(self.driver.store().has_pending()) {
             self.listed.drain(..).for_each(|socket| socket.flush());
@@ -320,6 +325,7 @@ impl Reactor {
                 self.log_task = Some(task);
                 self.log_notify.notify();
             }
+            Output::Read { id, pages } => self.read_pages(id, pages),
             Output::Store(request) => self.ask_store(request),
             Output::Measure => self.measure_files(),
             // The thread lives as long as the node.

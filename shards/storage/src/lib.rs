@@ -1,17 +1,15 @@
-//! What one shard keeps, and how it is found again.
+//! Storage of one shard: write-ahead log, memtable, object cache and sorted runs.
 //!
-//! Think of a shop: the log is the till roll (in order, never rewritten), the memtable the counter (today's goods),
-//! the sorted store the warehouse, the object cache the shelf behind the counter. A checkpoint carries the counter
-//! into the warehouse, and only then may the till roll be torn off.
+//! A checkpoint writes the memtable as a run. Log segments are deleted only after that run is durable.
 //!
 //! ```text
-//! append ─► ShardStore (memtable) ─► Batch ─► WalWriter ─► Disk          durable, then said
-//! lookup ─► memtable ─► object cache ─► filter ─► StoreThread ─► SortedStore         never waits on an executor
-//! freeze ─► StoreThread: SortedStore::checkpoint ─► Manifest ─► old segments go ─► checkpointed
+//! append ─► ShardStore (memtable) ─► Batch ─► WalWriter ─► Disk          acknowledged when durable
+//! lookup ─► memtable ─► object cache ─► filter ─► ColdGet: one read      never blocks an executor
+//! freeze ─► StoreThread: SortedStore::checkpoint ─► Manifest ─► old segments are deleted ─► checkpointed
 //! ```
 //!
 //! Knows neither the runtime nor the protocol: keys are a token and routed bytes, objects are bytes, and the only way
-//! to a disk is the [`Disk`] trait (the engines that keep the index of the sorted store apart).
+//! to a disk is the [`Disk`] trait (apart from the engine of the catalogue).
 
 #[cfg(test)]
 #[macro_use]
@@ -24,6 +22,7 @@ pub mod catalogue;
 mod checked_json;
 mod checkpoint;
 mod cluster_keys;
+mod cold_get;
 mod disk;
 mod disk_health;
 mod error;
@@ -58,13 +57,14 @@ mod wounds;
 
 pub use checkpoint::{finish_checkpoint, seal_log, write_checkpoint};
 pub use cluster_keys::{ClusterKey, ClusterKeys, KeyFileError, Keyring};
+pub use cold_get::{ColdGet, ColdStep, PageRead};
 pub use disk::{DataFile, Disk, DiskFile, DiskSpace, MissingKey, StdDisk, run_ready};
 pub use disk_health::{Attempt, DiskCondition, DiskHealth, DiskReport, Room, Takes};
 pub use error::{DirectoryError, DiskTrouble, StorageError, may_pass};
 pub use filter::KeyFilter;
 pub use gone::set_purge_rule;
 pub use job_progress::JobProgress;
-pub use limits::{StoreLimits, WalLimits};
+pub use limits::{RunLimits, StoreLimits, WalLimits};
 pub use manifest::Manifest;
 pub use node_dir::{
     Hold, HoldState, Identity, NodeDir, NodeDirOptions, cluster_key_is_beside, disk_number, node_key, read_topology,
@@ -74,7 +74,7 @@ pub use open_shard::{OpenShard, open_shard};
 pub use record::{LogRecord, Lsn};
 pub use recovery::{RecoverOptions, Recovered, RecoveryReport, recover};
 pub use relayout::{RelayoutError, RelayoutOptions, RelayoutReport, relayout};
-pub use runs::{RunDisk, RunStore};
+pub use runs::{Accept, Compacted, RunDisk, RunStore, token_span};
 pub use scan::{Scan, Scanned};
 pub use set_aside::{SetAside, is_set_aside, set_aside};
 pub use shard_store::{Delivery, FETCHED_TOGETHER_MAX, Kept, Present, Purpose, ShardStore};

@@ -34,6 +34,20 @@ pub const TOMBSTONE_BYTES_MAX: usize = 1024;
 pub const COLD_READS_MAX: usize = 1024;
 /// Bytes of objects with which an answer leaves before all its reads are done: the shard passes them on meanwhile.
 pub const COLD_BYTES_WANTED: usize = 1024 * 1024;
+/// The most bytes that an executor reads for one get; the store thread reads more. Checking them takes some tenths of a millisecond.
+pub const COLD_WINDOW_BYTES_MAX: u64 = 1024 * 1024 + 64 * 1024;
+/// The most bytes of summary in one run that a merge or a backup writes, because these are held in memory.
+pub const RUN_SUMMARY_BYTES_MAX: usize = 32 << 20;
+/// The largest run of a backup, in bytes.
+pub const BACKUP_RUN_BYTES_MAX: u64 = 1 << 30;
+/// Bytes that a merge, a backup or a scrub reads ahead in each input.
+pub const MERGE_AHEAD_BYTES: usize = 256 << 10;
+/// Bytes that a scan reads ahead in each run.
+pub const SCAN_AHEAD_BYTES: usize = 256 << 10;
+/// Scans whose read-ahead buffers are kept for their next page.
+pub const SCANS_REMEMBERED: usize = 8;
+/// Memory for these buffers, in bytes.
+pub const SCAN_BUFFERS_BYTES_MAX: usize = 8 << 20;
 /// Keys that one page of a scan has from the sorted store: about a millisecond, in which reads wait.
 pub const SCAN_ENTRIES_MAX: usize = 512;
 /// Keys that could be read in the time that it takes to find the first one of a range, in each of a dozen runs.
@@ -85,8 +99,6 @@ pub const BACKUP_MANIFEST_BYTES_MAX: u64 = 256 * 1024 * 1024;
 pub const BACKUP_LOSSES_MAX: usize = 1000;
 /// Longest segment that a scrub reads into memory, in bytes: what is longer was not written by us.
 pub const SCRUB_SEGMENT_BYTES_MAX: u64 = 4 * SEGMENT_BYTES;
-/// Longest seal of an index, in bytes: some dozen bytes for each run.
-pub const SEAL_BYTES_MAX: u64 = 64 * 1024 * 1024;
 /// Files of a data directory that are looked at in one go; a shard has a few hundred.
 pub const DIRECTORY_FILES_MAX: usize = 100_000;
 /// Keys in a file of cluster keys: one for each change that old files and backups have outlived. Each is tried on files that the ones
@@ -144,6 +156,30 @@ impl Default for StoreLimits {
             log_bytes_max: 4 * SEGMENT_BYTES,
             pending_bytes_max: 32 << 20,
         }
+    }
+}
+
+/// The sizes of the runs of a store.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct RunLimits {
+    /// The largest piece that a merge writes, in bytes: some seconds of work, for which other merges wait.
+    pub piece_bytes: u64,
+    /// So many runs of similar size are merged.
+    pub runs_merged: usize,
+    /// Bytes of entries in one stretch of a summary, which is what a search without fences reads.
+    pub stretch_bytes: usize,
+}
+
+impl RunLimits {
+    /// Runs with fewer bytes than this all count as equal: merging them costs next to nothing.
+    pub(crate) fn small_run_bytes(&self) -> u64 {
+        (self.piece_bytes / 512).max(1)
+    }
+}
+
+impl Default for RunLimits {
+    fn default() -> RunLimits {
+        RunLimits { piece_bytes: 512 << 20, runs_merged: 12, stretch_bytes: 8 << 10 }
     }
 }
 

@@ -1,6 +1,6 @@
 //! A shard's directory, from its path to a shard that can go on: sorted store, manifest, log, in this order.
 //!
-//! What is read before the shard serves: of each run its directory (less than a byte for each key) and its filter (some three bytes), and the
+//! What is read before the shard serves: of each run its directory, filter and fences (some four bytes for each key), and the
 //! log since the last checkpoint, at most what two memtables hold. Filters that are missing or outgrow their memory are left to the background
 //! work of [`crate::runs`].
 //!
@@ -47,7 +47,7 @@ pub(crate) fn open_disk(path: &Path, keyring: &Keyring) -> Result<StdDisk, Stora
     StdDisk::open(path, keyring).map_err(StorageError::io("open", &path.display().to_string()))
 }
 
-/// The runs of a shard that nobody has open, without an index.
+/// The runs of a shard that nobody has open, without a compaction thread.
 pub(crate) fn open_runs(shard_path: &Path, keyring: &Keyring) -> Result<RunStore, StorageError> {
     let path = shard_path.join(STORE_DIR);
     RunStore::on(open_disk(&path, keyring)?).map_err(StorageError::io("open", &path.display().to_string()))

@@ -34,6 +34,16 @@ pub enum Planted {
     FillBypassesCatalogue,
     /// A catalogue that has returned to an earlier state is taken for current.
     OutdatedCatalogueCounts,
+    /// A read that began before a checkpoint is believed after it, and enters the cache.
+    StaleReadCached,
+    /// A get does not verify the records before and behind its key.
+    PassedRecordUnchecked,
+    /// A piece of a merge replaces its inputs beyond its last record.
+    CutLeavesGap,
+    /// A merge purges a delete though an older run has the key.
+    PurgeUncoversOlder,
+    /// A backup omits the objects of bulk fills.
+    BackupSkipsFills,
 }
 
 #[cfg(feature = "planted")]

@@ -20,11 +20,12 @@ use crate::node_dir::NodeDir;
 use crate::open_shard::{found_shard, open_disk, open_runs};
 use crate::record::Lsn;
 use crate::recovery::{RecoverOptions, recover};
-use crate::runs::{RunName, Share, Shared, filter_name};
-use crate::sorted_store::STORE_DIR;
+use crate::runs::{Area, RunName, Share, Shared, index_files};
+use crate::sorted_store::{STORE_DIR, SortedStore};
 use crate::wounds::{Wound, WoundCause, Wounds};
 use core::ops::ControlFlow;
 use core::sync::atomic::{AtomicU32, Ordering};
+use std::collections::BTreeSet;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -179,31 +180,41 @@ fn link(
 ) -> Result<(), StorageError> {
     let upto = sources.iter().map(|source| source.upto).max().unwrap_or_default();
     let hlc_bound = sources.iter().map(|source| source.hlc_bound).max().unwrap_or(0);
-    let (store, mut wounds, mut place) = (path.join(STORE_DIR), Wounds::default(), 0);
+    let (store, mut wounds, mut positions, mut number) = (path.join(STORE_DIR), Wounds::default(), 0, 0);
     let disk = open_disk(&store, keyring)?;
     for source in sources {
         let Some(common) = source.share.and(&share) else { continue };
+        // The runs of this source keep their order, above those of the sources before it.
+        let borders = source.runs.iter().flat_map(|run| [run.area.first - 1, run.area.last]);
+        let borders: Vec<u32> = borders.collect::<BTreeSet<u32>>().into_iter().collect();
+        let position = |border: u32| positions + borders.partition_point(|other| *other < border) as u32;
         for run in &source.runs {
             // What has not counted in the old shard is older than what another one has.
             let counts = run.shared.map_or(Some(common), |shared| shared.share.and(&common));
             let Some(share) = counts else { continue };
-            place += 1;
-            let name = RunName { first: place, last: place, number: place, shared: Some(Shared { share, upto }) };
+            number += 1;
+            let area = Area { first: position(run.area.first - 1) + 1, last: position(run.area.last), ..run.area };
+            let name = RunName { area, number, shared: Some(Shared { share, upto }) };
             let old = source.store.join(run.to_string());
             fs::hard_link(&old, store.join(name.to_string()))
                 .map_err(StorageError::io("link", &old.display().to_string()))?;
-            // Its filter tells of all its keys. If it has none, the new shard makes one.
-            match fs::hard_link(source.store.join(filter_name(run)), store.join(filter_name(&name))) {
-                Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                    return Err(StorageError::io("link the filter of", &old.display().to_string())(error));
+            // They cover all keys of the run. If one is missing, the new shard builds it.
+            for (from, to) in index_files(run).into_iter().zip(index_files(&name)) {
+                match fs::hard_link(source.store.join(&from), store.join(to)) {
+                    Err(error) if error.kind() != io::ErrorKind::NotFound => {
+                        return Err(StorageError::io("link", &source.store.join(from).display().to_string())(error));
+                    }
+                    Ok(()) | Err(_) => {}
                 }
-                Ok(()) | Err(_) => {}
             }
         }
+        positions += borders.len().saturating_sub(1) as u32;
         wounds.extend(source.wounds.iter().flat_map(|wound| parts(wound, common)));
     }
     let failed = |error: io::Error| StorageError::io("sync", &store.display().to_string())(error);
     run_ready(disk.sync_dir("")).map_err(failed)?;
+    // Empty runs take the place of those that were not linked.
+    open_runs(path, keyring)?.forget_losses()?;
     found_shard(path, keyring, Manifest { upto, end: upto, hlc_bound, ..manifest }, &wounds)
 }
 

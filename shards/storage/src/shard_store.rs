@@ -15,7 +15,7 @@ mod reads;
 
 use crate::cache::ObjectCache;
 use crate::catalogue::RecentKeys;
-use crate::filter::{FilterBuilder, KeyFilter, RunFilter};
+use crate::filter::{FilterBuilder, KeyFilter};
 use crate::limits::{
     BATCH_BYTES_WANTED, OBJECT_BYTES_MAX, ROUTED_BYTES_MAX, StoreLimits, TABLE_BYTES_EACH, TABLE_KEYS_AHEAD_MAX,
 };
@@ -54,7 +54,7 @@ pub struct ShardStore {
     hlc_bound: u64,
     sorted_is_empty: bool,
     /// Objects on their way into the sorted store past the log, and the filter of their keys.
-    given: Option<(Arc<FrozenTable>, RunFilter)>,
+    given: Option<(Arc<FrozenTable>, KeyFilter)>,
     wounds: Wounds,
     /// Is an object well-formed? See [`ShardStore::check_objects`].
     check: fn(&Bytes) -> bool,
@@ -105,10 +105,12 @@ impl ShardStore {
     /// Takes the filter of the sorted store. Must be called before [`ShardStore::checkpointed`] and [`ShardStore::ingested`], with a filter that
     /// knows the written keys; the answers of the store thread have this order.
     pub fn take_filter(&mut self, filter: KeyFilter) {
-        self.filter = match &self.given {
-            Some((_, given)) => filter.with(given.clone()),
-            None => filter,
-        };
+        self.filter = filter;
+    }
+
+    /// True if the sorted store has a newer filter, and waits for this one to be dropped: send [`crate::StoreRequest::Filter`].
+    pub fn is_filter_outdated(&self) -> bool {
+        self.filter.is_outdated()
     }
 
     /// Puts `record` into the memtable and queues it for the log.
@@ -206,9 +208,7 @@ impl ShardStore {
         // From here on the store may have them, which only it can tell.
         let mut filter = FilterBuilder::default();
         table.table.entries_in(&[(0, u128::MAX)]).for_each(|entry| filter.add(entry.token));
-        let filter = filter.finish(0);
-        self.filter = self.filter.with(filter.clone());
-        self.given = Some((Arc::clone(&table), filter));
+        self.given = Some((Arc::clone(&table), KeyFilter::of_filters(vec![filter.finish(0)])));
         table
     }
 

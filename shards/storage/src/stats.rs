@@ -22,6 +22,10 @@ pub struct StoreStats {
     pub cache_hits_total: u64,
     /// Counter: lookups that must ask the sorted store.
     pub cold_total: u64,
+    /// Counter: reads of the device that the executor has issued for them.
+    pub device_reads_total: u64,
+    /// Counter: lookups that the store thread has repeated by the summaries.
+    pub slow_gets_total: u64,
     /// Counter: lookups that the filter answered: the key is absent, and no disk was asked.
     pub filter_denied_total: u64,
     /// Counter: lookups of absent keys that the filter let through to the sorted store. Of all such lookups this is the

@@ -43,6 +43,8 @@ pub type ColdFound = Result<Option<Stored>, SortedStoreError>;
 pub enum StoreRequest {
     /// Read these keys (at most [`crate::limits::COLD_READS_MAX`]).
     Get(Vec<ColdRead>),
+    /// Send the current filter.
+    Filter,
     /// Look at stretches of the ring, one page of them.
     Scan(Scan),
     /// Write this table and make it durable. One at a time.
@@ -57,6 +59,7 @@ pub enum StoreRequest {
 
 /// What is answered, in the order in which things happened to the store.
 #[derive(Debug)]
+#[expect(clippy::large_enum_variant, reason = "each answer stands for a read of the disk, beside which moving it costs nothing")]
 pub enum StoreAnswer {
     /// The outcomes of one `Get`, in its order, each for [`crate::ShardStore::loaded`]. Large objects come in several such answers.
     Got(Vec<(ColdRead, ColdFound)>),
@@ -97,10 +100,8 @@ impl Checkpoint {
     }
 }
 
-/// The worker of one shard's sorted store: does whatever is most urgent, one piece at a time.
-///
-/// Think of a shop with one clerk: who stands at the counter is served first, then the delivery goes onto the shelves, a crate at a
-/// time. What means waiting in front of a door he leaves to an errand boy. Time is counted from any moment that his owner likes.
+/// Schedules work on the sorted store, one step at a time. Reads come first; scans alternate with checkpoints and jobs. Flushes are returned
+/// as tasks for another thread. Time counts from any moment that its owner chooses.
 ///
 /// ```text
 /// loop: ask, task_done ──► step ──► take_answer, take_task ──► next_step: how long nothing is due
@@ -220,6 +221,7 @@ impl StoreWorker {
         self.tell_filter();
         match self.requests.pop_front() {
             Some(StoreRequest::Get(reads)) => self.serve(reads),
+            Some(StoreRequest::Filter) => self.answers.push_back(StoreAnswer::Filter(self.filter.clone())),
             Some(StoreRequest::Scan(scan)) => self.scans.push_back(scan),
             Some(StoreRequest::Checkpoint(table)) => {
                 assert!(self.checkpoint.is_none(), "one checkpoint at a time");
@@ -259,7 +261,7 @@ impl StoreWorker {
         }
     }
 
-    /// The next piece of what nobody waits for at the counter.
+    /// The next piece of background work.
     fn proceed(&mut self, now: Duration) {
         let is_their_turn = core::mem::take(&mut self.has_just_scanned) && self.next_piece(now) == Some(Duration::ZERO);
         if !is_their_turn && let Some(scan) = self.scans.pop_front() {

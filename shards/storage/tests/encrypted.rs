@@ -9,6 +9,7 @@ mod engines;
 mod full_disk;
 mod lost_files;
 mod new_directory;
+mod ranges;
 mod read_errors;
 mod recovery;
 mod relayout;

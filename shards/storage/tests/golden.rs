@@ -94,6 +94,7 @@ fn the_files_are_written_as_they_were() {
     let beside = beside_runs();
     let files = [
         ("filter-v1.hex", beside.content("filter-00000001-00000001-00000001")),
+        ("outline-v1.hex", beside.content("outline-00000001-00000001-00000001")),
         ("replaced-v1.hex", beside.content("replaced")),
         ("segment-v3.hex", disk.content(SEGMENT)),
         ("manifest-v5.hex", disk.content("manifest")),
@@ -116,8 +117,11 @@ fn the_files_beside_runs_are_read_as_they_were_written() {
         disk.steps() - before
     };
     assert_eq!(changes(&disk), 0);
-    for (name, golden_name) in [("filter-00000001-00000001-00000001", "filter-v1.hex"), ("replaced", "replaced-v1.hex")]
-    {
+    for (name, golden_name) in [
+        ("filter-00000001-00000001-00000001", "filter-v1.hex"),
+        ("outline-00000001-00000001-00000001", "outline-v1.hex"),
+        ("replaced", "replaced-v1.hex"),
+    ] {
         disk.put_file(name, &golden(golden_name, &disk.content(name)));
         assert_eq!(changes(&disk), 0, "{name}");
         disk.spoil(name, |bytes| bytes[40] ^= 1);

@@ -13,6 +13,7 @@ mod lost_files;
 mod new_directory;
 mod node_dir;
 mod planted;
+mod ranges;
 mod read_errors;
 mod recovery;
 mod relayout;

@@ -52,6 +52,31 @@ impl SortedStore for Moody {
     fn ingest(&mut self, table: &Arc<FrozenTable>) -> FlushTask {
         self.inner.ingest(table)
     }
+    fn scan_since(
+        &self,
+        first: u128,
+        last: u128,
+        limits: PageLimits,
+        whole: bool,
+        since: Lsn,
+    ) -> Result<ScanPage, SortedStoreError> {
+        self.inner.scan_since(first, last, limits, whole, since)
+    }
+    fn export(
+        &self,
+        first: u128,
+        last: u128,
+        bytes_max: usize,
+        keep: &dyn Fn(u128, &[u8]) -> bool,
+    ) -> Result<(Bytes, Option<u128>), SortedStoreError> {
+        self.inner.export(first, last, bytes_max, keep)
+    }
+    fn import(&mut self, chunks: Vec<Bytes>, accept: rondo_storage::Accept) -> FlushTask {
+        self.inner.import(chunks, accept)
+    }
+    fn drop_ranges(&mut self, ranges: &[(u128, u128)]) -> FlushTask {
+        self.inner.drop_ranges(ranges)
+    }
     fn write_deletes(&mut self, deletes: &Arc<FrozenTable>) -> Result<(), SortedStoreError> {
         self.inner.write_deletes(deletes)
     }

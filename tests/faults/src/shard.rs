@@ -34,8 +34,8 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(20);
 const NAME: &str = "faults";
 /// The ring has 2^8 virtual nodes.
 const VNODE_BITS: u8 = 8;
-/// Memory for some of the filters: the store also has an index.
-const FILTER_BYTES: usize = 512;
+/// Memory for all fences and most filters.
+const FILTER_BYTES: usize = 2048;
 
 pub struct DrivenShard {
     directory: NodeDir,
@@ -222,6 +222,10 @@ impl DrivenShard {
                 }
                 self.shard.log_done(self.now(), done, &mut self.outputs);
             }
+            Output::Read { id, pages } => match pages.perform() {
+                Ok(mut bytes) => self.shard.read_done(self.now(), id, Ok(&mut bytes), &mut self.outputs),
+                Err(error) => self.shard.read_done(self.now(), id, Err(error), &mut self.outputs),
+            },
             Output::Store(request) => {
                 self.store_thread.ask(request).map_err(|_| "the store thread does not listen".to_owned())?;
             }

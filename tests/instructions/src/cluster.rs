@@ -190,6 +190,7 @@ impl Node {
             }
             // All that a shard does besides: nothing here depends on it.
             Output::Link(_)
+            | Output::Read { .. }
             | Output::Store(_)
             | Output::Keep(_)
             | Output::Adopt(_)

@@ -349,6 +349,7 @@ impl SimShard {
             Driver::KeyInspected { .. } => output.broken = Some("a roll call that nobody asked for".to_owned()),
             Driver::Link(action) => self.perform_link(now, action),
             Driver::Log(task) => self.begin_log(task),
+            Driver::Read { .. } => unreachable!("a store in memory has no pages"),
             Driver::Store(request) if self.worker.waiting() < STORE_QUEUE_MAX => self.worker.ask(request),
             Driver::Store(request) => self.driver.take_back(request),
             Driver::Measure => {

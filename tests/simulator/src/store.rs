@@ -12,18 +12,9 @@ use rondo_storage::{
 
 use crate::random::{Permille, Random};
 
-/// Memory for the filter of a store. With some dozen keys, parts of the ring have to do without.
-const FILTER_BYTES: usize = 512;
-
 /// A sorted store that outlives the lives of its node.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct SharedStore(Arc<Mutex<MemorySortedStore>>);
-
-impl Default for SharedStore {
-    fn default() -> SharedStore {
-        SharedStore(Arc::new(Mutex::new(MemorySortedStore::with_filter_bytes(FILTER_BYTES))))
-    }
-}
 
 impl SharedStore {
     /// A power cut: each change that was not flushed is kept or lost on its own.
@@ -63,6 +54,31 @@ impl SortedStore for SharedStore {
     }
     fn ingest(&mut self, table: &Arc<FrozenTable>) -> FlushTask {
         self.store().ingest(table)
+    }
+    fn scan_since(
+        &self,
+        first: u128,
+        last: u128,
+        limits: PageLimits,
+        whole: bool,
+        since: Lsn,
+    ) -> Result<ScanPage, SortedStoreError> {
+        self.store().scan_since(first, last, limits, whole, since)
+    }
+    fn export(
+        &self,
+        first: u128,
+        last: u128,
+        bytes_max: usize,
+        keep: &dyn Fn(u128, &[u8]) -> bool,
+    ) -> Result<(Bytes, Option<u128>), SortedStoreError> {
+        self.store().export(first, last, bytes_max, keep)
+    }
+    fn import(&mut self, chunks: Vec<Bytes>, accept: rondo_storage::Accept) -> FlushTask {
+        self.store().import(chunks, accept)
+    }
+    fn drop_ranges(&mut self, ranges: &[(u128, u128)]) -> FlushTask {
+        self.store().drop_ranges(ranges)
     }
     fn write_deletes(&mut self, deletes: &Arc<FrozenTable>) -> Result<(), SortedStoreError> {
         self.store().write_deletes(deletes)

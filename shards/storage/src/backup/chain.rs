@@ -7,7 +7,7 @@ use super::repository::Repository;
 use crate::cluster_keys::Keyring;
 use crate::disk::StdDisk;
 use crate::limits::BACKUP_CHAIN_MAX;
-use crate::runs::{Run, RunName};
+use crate::runs::{Run, RunName, Source, Tokens};
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -64,15 +64,14 @@ impl Chain {
     }
 
     /// What all of them have of a shard, the oldest first.
-    pub(super) fn runs(&self, shard: u16) -> Result<Vec<Arc<Run<StdDisk>>>, BackupError> {
+    pub(super) fn runs(&self, shard: u16) -> Result<Vec<Source<StdDisk>>, BackupError> {
         let mut runs = Vec::new();
         for (directory, manifest) in &self.links {
             let disk = StdDisk::open(directory, &self.keyring).map_err(BackupError::io("open", directory))?;
             for file in &manifest.shards[usize::from(shard)].runs {
-                let number = runs.len() as u32 + 1;
-                let name = RunName { first: number, last: number, number, shared: None };
-                let run = Run::open(&disk, &file.name, name);
-                runs.push(Arc::new(run.map_err(BackupError::io("open", &directory.join(&file.name)))?));
+                let run = Run::open(&disk, &file.name, RunName::at(runs.len() as u32 + 1));
+                let run = Arc::new(run.map_err(BackupError::io("open", &directory.join(&file.name)))?);
+                runs.push(Source { run, tokens: vec![Tokens { from: file.from, to: file.to }] });
             }
         }
         Ok(runs)

@@ -11,23 +11,26 @@ use super::verify::checksum;
 use crate::cluster_keys::Keyring;
 use crate::disk::StdDisk;
 use crate::job_progress::JobProgress;
+use crate::limits::{BACKUP_RUN_BYTES_MAX, MERGE_AHEAD_BYTES, RunLimits};
+use crate::planted::{Planted, is_planted};
 use crate::record::Lsn;
-use crate::runs::{CompactionSignal, Kind, Merged, Newest, Run, RunWriter, look};
+use crate::runs::{CompactionSignal, Kind, Merged, Newest, RunDisk, RunWriter, Source, look};
 use crate::set_aside::unix_seconds;
 use crate::sorted_store::{STORE_DIR, split_stored_key, token_at};
 use crate::wounds::Wound;
+use bytes::Bytes;
 use core::sync::atomic::{AtomicBool, Ordering};
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
 /// What the store of a shard holds at one moment. It stays readable whatever the shard writes, merges and removes afterwards.
-pub struct ShardSnapshot(Vec<Arc<Run<StdDisk>>>);
+pub struct ShardSnapshot(Vec<Source<StdDisk>>);
 
 impl ShardSnapshot {
     /// That of the shard in `shard_path`, which may be running.
     pub fn take(shard: u16, shard_path: &Path, keyring: &Keyring) -> Result<ShardSnapshot, BackupError> {
-        let runs = look(&shard_path.join(STORE_DIR), keyring);
+        let runs = StdDisk::open(shard_path.join(STORE_DIR), keyring).and_then(|disk| look(&disk));
         runs.map(ShardSnapshot).map_err(|error| BackupError::Store { shard, what: error.to_string() })
     }
 }
@@ -44,34 +47,57 @@ pub fn copy_shard(
     progress: &JobProgress,
     is_cancelled: &AtomicBool,
 ) -> Result<ShardPart, BackupError> {
-    let unread = |error: io::Error| BackupError::Store { shard: part.shard, what: error.to_string() };
-    let (mut lost, rate_limiter) = (Vec::new(), CompactionSignal::default());
-    let mut files = Files { to, part: &part, writer: None, done: Vec::new() };
     let known = parents.map_or(Ok(Vec::new()), |parents| parents.runs(part.shard))?;
-    let mut known = Merged::new(&known, b"")
-        .and_then(|mut merged| Ok(Known { next: merged.next()?, merged, same: None }))
-        .map_err(unread)?;
-    let mut merged = Merged::new(&snapshot.0, b"").map_err(unread)?;
-    loop {
-        let newest = merged.next().map_err(unread)?;
-        while let Some(key) = known.missing_before(newest.as_ref().map(|newest| &newest.key[..])).map_err(unread)? {
-            files.append(&key, Lsn(part.upto), Kind::Removed, &[])?;
-        }
-        let Some(newest) = newest else { break };
+    let disk = StdDisk::open(to.path(), to.keyring()).map_err(BackupError::io("open", to.path()))?;
+    let (rate_limiter, shard) = (CompactionSignal::new(Some(Arc::default())), part.shard);
+    let mut part = copy_records(snapshot.0.clone(), known, part, prefix, (&disk, to.path()), &|token, bytes| {
         if is_cancelled.load(Ordering::Acquire) {
             return Err(BackupError::Cut);
         }
-        rate_limiter.tick().map_err(unread)?;
+        progress.advance(1, bytes.into(), (token >> 112) as u64, JobProgress::WHOLE);
+        rate_limiter.tick().map_err(|error| BackupError::Store { shard, what: error.to_string() })
+    })?;
+    for file in &mut part.runs {
+        (file.bytes, file.crc32c) = checksum(&to.path().join(&file.name), &mut |_| ())?;
+    }
+    progress.advance(0, 0, 1, 1);
+    Ok(part)
+}
+
+/// The same on any disk, without the checksums of the files. `to`: the directory, and its path for messages. `on_key` gets the token of each
+/// key, and the bytes that are copied of it.
+pub(crate) fn copy_records<D: RunDisk>(
+    store: Vec<Source<D>>,
+    parents: Vec<Source<D>>,
+    part: ShardPart,
+    prefix: &[u8],
+    to: (&D, &Path),
+    on_key: &dyn Fn(u128, u32) -> Result<(), BackupError>,
+) -> Result<ShardPart, BackupError> {
+    let unread = |error: io::Error| BackupError::Store { shard: part.shard, what: error.to_string() };
+    let (mut files, mut lost) = (Files { to, part: &part, writer: None, done: Vec::new() }, Vec::new());
+    let mut parents = Merged::new(parents, MERGE_AHEAD_BYTES);
+    let mut known = Known { next: parents.next().map_err(unread)?, merged: parents, same: None };
+    let mut merged = Merged::new(store, MERGE_AHEAD_BYTES);
+    loop {
+        let newest = merged.next().map_err(unread)?;
+        while let Some(key) = known.missing_before(newest.as_ref().map(|newest| &newest.key[..])).map_err(unread)? {
+            files.append(&key, |writer| writer.append(&key, Lsn(part.upto), Kind::Removed, &[]))?;
+        }
+        let Some(newest) = newest else { break };
         let Some((token, routed)) = split_stored_key(&newest.key) else { continue };
         let lsn = newest.entry.lsn;
-        let is_new = Lsn(part.after) < lsn || newest.entry.spot.kind != Kind::Removed && !known.has(&newest);
+        let is_unknown = newest.entry.spot.kind != Kind::Removed && !known.has(&newest);
+        let is_new = Lsn(part.after) < lsn || is_unknown && !is_planted(Planted::BackupSkipsFills);
         if !is_new || !routed.starts_with(prefix) || part.wounds.doubt(token, lsn) {
-            progress.advance(1, 0, (token >> 112) as u64, JobProgress::WHOLE);
+            on_key(token, 0)?;
             continue;
         }
-        progress.advance(1, newest.entry.spot.bytes.into(), (token >> 112) as u64, JobProgress::WHOLE);
-        match newest.run.read(&newest.key, newest.entry.spot) {
-            Ok(record) if record.kind != Kind::Lost => files.append(&newest.key, lsn, record.kind, &record.object)?,
+        on_key(token, newest.entry.spot.bytes)?;
+        match merged.record(&newest) {
+            Ok(record) if record.kind() != Kind::Lost => {
+                files.append(&newest.key, |writer| writer.copy(&record, &newest.entry))?;
+            }
             Err(error) if error.kind() != io::ErrorKind::InvalidData => return Err(unread(error)),
             Ok(_) | Err(_) => {
                 let what = "an object was unreadable when the backup was made";
@@ -80,7 +106,6 @@ pub fn copy_shard(
         }
     }
     files.finish()?;
-    progress.advance(0, 0, 1, 1);
     let runs = files.done;
     let mut wounds = part.wounds.clone();
     wounds.extend(lost.into_iter().chain(merged.gaps));
@@ -88,19 +113,19 @@ pub fn copy_shard(
 }
 
 /// The keys that the parents of a backup have.
-struct Known {
-    merged: Merged<StdDisk>,
-    next: Option<Newest<StdDisk>>,
+struct Known<D: RunDisk> {
+    merged: Merged<D>,
+    next: Option<Newest>,
     /// Their entry of the key that was passed last.
-    same: Option<Newest<StdDisk>>,
+    same: Option<Newest>,
 }
 
-impl Known {
+impl<D: RunDisk> Known<D> {
     /// The next one that comes before `key`, which is the next that the shard has: it was deleted, and the delete is forgotten.
-    fn missing_before(&mut self, key: Option<&[u8]>) -> io::Result<Option<Vec<u8>>> {
+    fn missing_before(&mut self, key: Option<&[u8]>) -> io::Result<Option<Bytes>> {
         while let Some(known) = self.next.take_if(|known| key.is_none_or(|key| &known.key[..] <= key)) {
             self.next = self.merged.next()?;
-            if key != Some(&known.key) && known.entry.spot.kind == Kind::Object {
+            if key != Some(&known.key[..]) && known.entry.spot.kind == Kind::Object {
                 return Ok(Some(known.key));
             }
             self.same = Some(known);
@@ -109,7 +134,7 @@ impl Known {
     }
 
     /// True if the parents have this record. Its number alone cannot tell: all objects of a bulk fill have the number 0.
-    fn has(&self, record: &Newest<StdDisk>) -> bool {
+    fn has(&self, record: &Newest) -> bool {
         self.same.as_ref().is_some_and(|Newest { key, entry, .. }| {
             let is_same_object = entry.spot.kind == Kind::Object && entry.digest == record.entry.digest;
             *key == record.key && entry.lsn == record.entry.lsn && (entry.lsn != Lsn(0) || is_same_object)
@@ -117,38 +142,48 @@ impl Known {
     }
 }
 
-/// The runs of a shard's part, one after the other on the ring, none larger than a merge makes them.
-struct Files<'a> {
-    to: &'a Partial,
+/// The runs of a shard's part, one after the other on the ring.
+struct Files<'a, D: RunDisk> {
+    to: (&'a D, &'a Path),
     part: &'a ShardPart,
-    writer: Option<(RunWriter<StdDisk>, RunFile)>,
+    writer: Option<(RunWriter<D>, RunFile)>,
     done: Vec<RunFile>,
 }
 
-impl Files<'_> {
-    fn append(&mut self, key: &[u8], lsn: Lsn, kind: Kind, object: &[u8]) -> Result<(), BackupError> {
-        if self.writer.as_ref().is_some_and(|(writer, _)| writer.is_full()) {
+impl<D: RunDisk> Files<'_, D> {
+    /// Has `write` append the record of `key`.
+    fn append(
+        &mut self,
+        key: &[u8],
+        write: impl FnOnce(&mut RunWriter<D>) -> io::Result<()>,
+    ) -> Result<(), BackupError> {
+        let token = token_at(key);
+        let is_full =
+            |(writer, file): &(RunWriter<D>, RunFile)| 1.0 <= writer.fill(0, BACKUP_RUN_BYTES_MAX) && file.to < token;
+        if self.writer.as_ref().is_some_and(is_full) {
             self.finish()?;
         }
-        let name = RunFile::name(self.part.shard, self.done.len());
-        let failed = |error| BackupError::io("write", &self.to.path().join(&name))(error);
-        if self.writer.is_none() {
-            let disk = StdDisk::open(self.to.path(), self.to.keyring()).map_err(failed)?;
-            let writer = RunWriter::create(&disk, &name).map_err(failed)?;
-            self.writer = Some((writer, RunFile { name: name.clone(), from: token_at(key), ..RunFile::default() }));
-        }
-        let (writer, file) = self.writer.as_mut().expect("it was made a line ago");
-        (file.records, file.to) = (file.records + 1, token_at(key));
-        writer.append(key, lsn, kind, object).map_err(failed)
+        let (disk, path) = self.to;
+        let (writer, file) = match &mut self.writer {
+            Some(open) => open,
+            none => {
+                let name = RunFile::name(self.part.shard, self.done.len());
+                let writer = RunWriter::create(disk, &name, &RunLimits::default());
+                let writer = writer.map_err(BackupError::io("write", &path.join(&name)))?;
+                none.insert((writer, RunFile { name, from: token, ..RunFile::default() }))
+            }
+        };
+        (file.records, file.to) = (file.records + 1, token);
+        write(writer).map_err(|error| BackupError::io("write", &path.join(&file.name))(error))
     }
 
     fn finish(&mut self) -> Result<(), BackupError> {
-        let Some((writer, mut file)) = self.writer.take() else { return Ok(()) };
-        let path = self.to.path().join(&file.name);
-        // Whoever misses the run before knows by this one how far that went.
+        let Some((writer, file)) = self.writer.take() else { return Ok(()) };
+        // If the run before this one is lost, this tells how far it went.
         let since = if self.done.is_empty() { self.part.after } else { self.part.upto };
-        writer.finish(Lsn(since), Lsn(self.part.upto)).map_err(BackupError::io("write", &path))?;
-        (file.bytes, file.crc32c) = checksum(&path, &mut |_| ())?;
+        writer
+            .finish(Lsn(since), Lsn(self.part.upto))
+            .map_err(BackupError::io("write", &self.to.1.join(&file.name)))?;
         self.done.push(file);
         Ok(())
     }

@@ -221,6 +221,9 @@ impl BackupManifest {
             if let Some((_, file)) = names.find(|(place, file)| file.name != RunFile::name(part.shard, *place)) {
                 return Err(format!("shard {} has a file called {:?}", part.shard, file.name));
             }
+            if !part.runs.is_sorted_by(|file, next| file.from < next.from) {
+                return Err(format!("the files of shard {} are not in ring order", part.shard));
+            }
         }
         Ok(())
     }

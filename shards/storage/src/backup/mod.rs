@@ -17,6 +17,8 @@ mod repository;
 mod verify;
 
 pub use chain::Chain;
+#[cfg(any(test, feature = "testing"))]
+pub(crate) use copy::copy_records;
 pub use copy::{ShardSnapshot, copy_shard};
 pub use error::BackupError;
 pub use manifest::{BackupManifest, Cover, CoverKeyspace, CoverMember, KeyspaceRule, RunFile, ShardPart};

@@ -1,17 +1,18 @@
-//! The runs of a chain become those of a data directory: stores that a node opens as its own, with an index made at its start.
+//! The runs of a chain become those of a data directory: stores that a node opens as its own. It builds their filters and fences.
 
 use super::chain::Chain;
 use super::error::BackupError;
+use super::manifest::RunFile;
 use super::reader::Losses;
 use super::verify::checksum;
 use crate::error::sync_directory;
 use crate::manifest::Manifest;
 use crate::node_dir::NodeDir;
-use crate::open_shard::found_shard;
+use crate::open_shard::{found_shard, open_runs};
 use crate::record::Lsn;
-use crate::runs::RunName;
+use crate::runs::{Area, RunName, Tokens};
 use crate::set_aside::unix_seconds;
-use crate::sorted_store::STORE_DIR;
+use crate::sorted_store::{STORE_DIR, SortedStore};
 use crate::wounds::Wound;
 use std::fs::{self, File};
 use std::io;
@@ -28,15 +29,16 @@ pub fn place(
 ) -> Result<Losses, BackupError> {
     let mut is_damaged = false;
     for (at, part) in chain.newest().shards.iter().enumerate() {
-        let (store, mut place) = (directory.shard_path(part.shard).join(STORE_DIR), 0);
+        let (store, mut number) = (directory.shard_path(part.shard).join(STORE_DIR), 0);
         fs::create_dir_all(&store).map_err(BackupError::io("create", &store))?;
-        for (source, run) in chain
-            .links()
-            .iter()
-            .flat_map(|(source, manifest)| manifest.shards[at].runs.iter().map(move |run| (source, run)))
-        {
+        let links = chain.links().iter().map(|(source, manifest)| (source, &manifest.shards[at].runs));
+        let links = (1..).zip(links.filter(|(_, runs)| !runs.is_empty()));
+        for (source, run, area) in links.flat_map(|(position, (source, runs))| {
+            runs.iter().zip(areas_of(runs, position)).map(move |(run, area)| (source, run, area))
+        }) {
             let from = source.join(&run.name);
-            let name = RunName { first: place + 1, last: place + 1, number: place + 1, shared: None };
+            number += 1;
+            let name = RunName { area, number, shared: None };
             let to = store.join(name.to_string());
             let mut copy = File::create(&to).map_err(BackupError::io("create", &to))?;
             if let Err(error) = File::open(&from).and_then(|mut from| io::copy(&mut from, &mut copy)) {
@@ -46,7 +48,6 @@ pub fn place(
                 continue;
             }
             copy.sync_all().map_err(BackupError::io("sync", &to))?;
-            place += 1;
             is_damaged |= checksum(&to, progress)? != (run.bytes, run.crc32c);
         }
         sync_directory(&store)?;
@@ -59,8 +60,21 @@ pub fn place(
         let (shard, mut wounds) = (part.shard, wounds.clone());
         wounds.add(Wound::of_new_directory(unix_seconds()));
         let manifest = Manifest { hlc_bound, ..Manifest::new(shard, lineage ^ u64::from(shard), Lsn(part.upto)) };
+        if is_damaged {
+            // The wounds say what the missing files held.
+            let runs = open_runs(&directory.shard_path(shard), directory.keyring());
+            let filled = runs.and_then(|mut runs| Ok(runs.forget_losses()?));
+            filled.map_err(|error| BackupError::Store { shard, what: error.to_string() })?;
+        }
         let founded = found_shard(&directory.shard_path(shard), directory.keyring(), manifest, &wounds);
         founded.map_err(|error| BackupError::Store { shard, what: error.to_string() })?;
     }
     Ok(reader.losses().clone())
+}
+
+/// The areas of the files of one backup, which share a position and divide the ring.
+fn areas_of(runs: &[RunFile], position: u32) -> impl Iterator<Item = Area> {
+    let borders = || runs.iter().skip(1).map(|run| run.from);
+    let ranges = [0].into_iter().chain(borders()).zip(borders().map(|next| next - 1).chain([u128::MAX]));
+    ranges.map(move |(from, to)| Area { tokens: Tokens { from, to }, ..Area::at(position) })
 }

@@ -6,8 +6,9 @@
 use super::chain::Chain;
 use super::error::BackupError;
 use crate::disk::StdDisk;
+use crate::limits::SCAN_AHEAD_BYTES;
 use crate::record::Lsn;
-use crate::runs::{Merged, Run, RunName, shard_of};
+use crate::runs::{Merged, Run, RunName, Source, Tokens, shard_of};
 use crate::set_aside::unix_seconds;
 use crate::sorted_store::{ScanEntry, split_stored_key};
 use crate::wounds::{Wound, Wounds};
@@ -62,9 +63,10 @@ impl ChainReader {
             for (shard, part) in manifest.shards.iter().enumerate() {
                 for file in &part.runs {
                     let (path, number) = (directory.join(&file.name), files.len() as u32);
-                    let name = RunName { first: number + 1, last: number + 1, number, shared: None };
+                    let (name, tokens) =
+                        (RunName { number, ..RunName::at(1) }, Tokens { from: file.from, to: file.to });
                     match Run::open(&disk, &file.name, name) {
-                        Ok(run) => runs.push(Arc::new(run)),
+                        Ok(run) => runs.push(Source { run: Arc::new(run), tokens: vec![tokens] }),
                         Err(error) => {
                             let what = BackupError::io("open", &path)(error).damage()?;
                             let (tokens, keys) = ((file.from, file.to), Some(file.records));
@@ -78,7 +80,7 @@ impl ChainReader {
         }
         let (vnode_bits, path) = (newest.vnode_bits, chain.directory().to_owned());
         let wounds = newest.shards.iter().map(|part| part.wounds.clone()).collect();
-        let merged = Merged::new(&runs, b"").map_err(BackupError::io("read", &path))?;
+        let merged = Merged::new(runs, SCAN_AHEAD_BYTES);
         let mut reader = ChainReader { path, merged, files, vnode_bits, wounds, losses: Losses::default() };
         missing.into_iter().for_each(|(shard, wound)| reader.lose(shard, wound));
         Ok(reader)
@@ -115,18 +117,18 @@ impl ChainReader {
                 self.lose(self.shard_of(gap.from), gap);
             }
             let Some(newest) = newest else { return Ok(None) };
-            let (lsn, file) = (newest.entry.lsn, &self.files[newest.run.name.number as usize]);
+            let (lsn, file) = (newest.entry.lsn, &self.files[self.merged.run_of(&newest).name.number as usize]);
             let Some((token, routed)) = split_stored_key(&newest.key) else { continue };
             let shard = self.shard_of(token);
             if self.wounds[shard].doubt(token, lsn) {
                 self.losses.withheld += 1;
                 continue;
             }
-            match newest.run.object(&newest.key, newest.entry.spot) {
+            match self.merged.object(&newest) {
                 Ok(None) => {}
                 Ok(Some(record)) => {
                     let (routed, digest) = (Bytes::copy_from_slice(routed), Some(newest.entry.digest));
-                    let (object, gone) = (Some(record.object), newest.entry.gone);
+                    let (object, gone) = (Some(Bytes::copy_from_slice(&record.object())), newest.entry.gone);
                     let object_bytes = object.as_ref().map_or(0, |object| object.len() as u32);
                     return Ok(Some(ScanEntry { token, routed, digest, object, object_bytes, lsn, gone }));
                 }

@@ -7,8 +7,8 @@ use super::repository::{Repository, names_in};
 use crate::cluster_keys::Keyring;
 use crate::disk::StdDisk;
 use crate::limits::BACKUP_LOSSES_MAX;
-use crate::runs::{Run, RunName};
-use crate::scrub::{Scrubbed, check_stretch};
+use crate::runs::{Run, RunName, Tokens};
+use crate::scrub::{Scrubbed, StretchCheck};
 use serde::Serialize;
 use std::fs::File;
 use std::io::Read;
@@ -98,12 +98,11 @@ impl Verified {
         let what = format!("{} bytes with checksum {:08x}, expected {bytes} with {crc32c:08x}", found.0, found.1);
         self.problems.push(BackupError::damaged(&path, what).to_string());
         let mut scrubbed = Scrubbed::default();
-        let name = RunName { first: 1, last: 1, number: 1, shared: None };
-        let looked =
-            StdDisk::open(directory, keyring).and_then(|disk| Run::open(&disk, &file.name, name)).and_then(|run| {
-                (0..run.stretches().len())
-                    .try_for_each(|at| check_stretch(&run, at, &path, &mut scrubbed, &|_, _| false))
-            });
+        let run = StdDisk::open(directory, keyring).and_then(|disk| Run::open(&disk, &file.name, RunName::at(1)));
+        let looked = run.and_then(|run| {
+            let mut check = StretchCheck::new(&run, path.clone());
+            (0..run.stretches().len()).try_for_each(|at| check.check(at, Tokens::ALL, &mut scrubbed, &|_, _| false))
+        });
         self.problems.extend(scrubbed.damage.into_iter().map(|damage| format!("{}: {}", damage.place, damage.what)));
         self.problems.extend(looked.err().map(|error| format!("{}: {error}", path.display())));
     }

@@ -5,9 +5,11 @@ use super::ranges::{WHOLE_RING, ranges_of};
 use crate::filter::KeyFilter;
 use crate::planted::{Planted, is_planted};
 use crate::record::Lsn;
+use crate::runs::{Accept, token_span};
 use crate::sorted_store::{FlushTask, PageLimits, ScanPage, SortedStore, SortedStoreError, StoreSizes, Stored};
 use crate::table::FrozenTable;
 use crate::wounds::Wound;
+use bytes::Bytes;
 use std::sync::Arc;
 
 impl CataloguedStore {
@@ -52,6 +54,36 @@ impl SortedStore for CataloguedStore {
 
     fn ingest(&mut self, table: &Arc<FrozenTable>) -> FlushTask {
         self.change(&ranges_of(table), |store| store.ingest(table))
+    }
+
+    fn scan_since(
+        &self,
+        first: u128,
+        last: u128,
+        limits: PageLimits,
+        whole: bool,
+        since: Lsn,
+    ) -> Result<ScanPage, SortedStoreError> {
+        self.store.scan_since(first, last, limits, whole, since)
+    }
+
+    fn export(
+        &self,
+        first: u128,
+        last: u128,
+        bytes_max: usize,
+        keep: &dyn Fn(u128, &[u8]) -> bool,
+    ) -> Result<(Bytes, Option<u128>), SortedStoreError> {
+        self.store.export(first, last, bytes_max, keep)
+    }
+
+    fn import(&mut self, chunks: Vec<Bytes>, accept: Accept) -> FlushTask {
+        let ranges: Vec<_> = chunks.iter().filter_map(|chunk| token_span(core::slice::from_ref(chunk))).collect();
+        self.change(&ranges, |store| store.import(chunks, accept))
+    }
+
+    fn drop_ranges(&mut self, ranges: &[(u128, u128)]) -> FlushTask {
+        self.change(ranges, |store| store.drop_ranges(ranges))
     }
 
     fn write_deletes(&mut self, deletes: &Arc<FrozenTable>) -> Result<(), SortedStoreError> {

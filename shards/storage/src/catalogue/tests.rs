@@ -45,6 +45,31 @@ impl SortedStore for Watched {
     fn ingest(&mut self, table: &Arc<FrozenTable>) -> FlushTask {
         self.store().ingest(table)
     }
+    fn scan_since(
+        &self,
+        first: u128,
+        last: u128,
+        limits: PageLimits,
+        whole: bool,
+        since: Lsn,
+    ) -> Result<ScanPage, SortedStoreError> {
+        self.store().scan_since(first, last, limits, whole, since)
+    }
+    fn export(
+        &self,
+        first: u128,
+        last: u128,
+        bytes_max: usize,
+        keep: &dyn Fn(u128, &[u8]) -> bool,
+    ) -> Result<(Bytes, Option<u128>), SortedStoreError> {
+        self.store().export(first, last, bytes_max, keep)
+    }
+    fn import(&mut self, chunks: Vec<Bytes>, accept: crate::Accept) -> FlushTask {
+        self.store().import(chunks, accept)
+    }
+    fn drop_ranges(&mut self, ranges: &[(u128, u128)]) -> FlushTask {
+        self.store().drop_ranges(ranges)
+    }
     fn write_deletes(&mut self, deletes: &Arc<FrozenTable>) -> Result<(), SortedStoreError> {
         self.store().write_deletes(deletes)
     }

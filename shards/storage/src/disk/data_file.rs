@@ -107,7 +107,8 @@ impl<F: RawFile> DataFile<F> {
         Ok(self.file.length()?.saturating_sub(self.head_bytes()))
     }
 
-    fn head_bytes(&self) -> u64 {
+    /// Bytes that are stored before the content.
+    pub fn head_bytes(&self) -> u64 {
         if self.is_encrypted() { HEAD_BYTES as u64 } else { 0 }
     }
 
@@ -147,6 +148,11 @@ impl<F: RawFile> DataFile<F> {
         Ok(read)
     }
 
+    /// Turns whole pages as they are stored into the content from `offset` on.
+    pub fn decrypt(&self, offset: u64, pages: &mut [u8]) {
+        self.cipher.iter().for_each(|cipher| cipher.decrypt(offset / PAGE, pages));
+    }
+
     /// Reads up to `bytes` bytes from any offset; fewer only at the end of the file.
     pub fn read(&self, offset: u64, bytes: usize) -> io::Result<Vec<u8>> {
         let skipped = if self.is_encrypted() { (offset % PAGE) as usize } else { 0 };
@@ -181,22 +187,11 @@ impl<F: RawFile> DataFile<F> {
     }
 }
 
-/// Replaces the content of a small file. An encrypted one is padded with zeros. Syncs nothing.
-pub(crate) fn write_file(path: &Path, keyring: &Keyring, mut bytes: Vec<u8>) -> io::Result<()> {
-    let file = File::options().read(true).write(true).create(true).truncate(true).open(path)?;
-    DataFile::begin(file, keyring)?.write(&mut bytes, 0)
-}
-
 /// Reads a whole file, or its first `bytes_max` bytes.
 pub(crate) fn read_file(path: &Path, keyring: &Keyring, bytes_max: u64) -> io::Result<Vec<u8>> {
     let file = DataFile::resume(File::open(path)?, keyring)?;
     let bytes = file.content_bytes()?.min(bytes_max);
     file.read(0, usize::try_from(bytes).map_err(io::Error::other)?)
-}
-
-/// A text without the zeros that fill the last page of an encrypted file.
-pub(crate) fn without_padding(text: &[u8]) -> &[u8] {
-    &text[..text.iter().rposition(|&byte| byte != 0).map_or(0, |last| last + 1)]
 }
 
 /// What the head of a file says. A page that the disk cannot return counts as damaged.

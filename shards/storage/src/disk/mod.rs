@@ -9,11 +9,12 @@
 
 mod cipher;
 mod data_file;
+mod direct;
 mod raw_file;
 mod std_disk;
 
 pub use data_file::{DataFile, MissingKey};
-pub(crate) use data_file::{Wrapped, read_file, without_padding, wrap_again, wrapped, write_file};
+pub(crate) use data_file::{Wrapped, read_file, wrap_again, wrapped};
 #[cfg(any(test, feature = "testing"))]
 pub use raw_file::RawFile;
 pub(crate) use std_disk::StdFile;
@@ -21,6 +22,7 @@ pub use std_disk::{StdDisk, run_ready};
 
 use core::ops::DerefMut;
 use std::io;
+use std::os::fd::BorrowedFd;
 
 /// A handle on one directory.
 #[expect(async_fn_in_trait, reason = "one thread per shard: no future here needs to be Send")]
@@ -93,6 +95,22 @@ pub trait DiskFile: 'static {
     fn awaits_encryption(&self) -> bool {
         false
     }
+    /// Has reads and writes bypass the page cache, where the file system allows that.
+    fn use_direct_io(&mut self) {}
+    /// The descriptor of a file of the system.
+    fn descriptor(&self) -> Option<BorrowedFd<'_>> {
+        None
+    }
+    /// Bytes that are stored before the content.
+    fn head_bytes(&self) -> u64 {
+        0
+    }
+    /// Reads whole pages as they are stored; `offset` includes the head.
+    async fn read_stored(&self, offset: u64, bytes: usize) -> io::Result<Vec<u8>> {
+        self.read_at(offset, bytes).await
+    }
+    /// Turns stored pages into the content from `offset` on.
+    fn decrypt(&self, _offset: u64, _pages: &mut [u8]) {}
     /// Closes the file. Syncs nothing.
     async fn close(self) -> io::Result<()>
     where

@@ -1,7 +1,7 @@
 //! A disk that blocks: for recovery at the start, for tools and for tests.
 
 use super::data_file::DataFile;
-use super::{Disk, DiskFile, DiskSpace};
+use super::{Disk, DiskFile, DiskSpace, direct};
 use crate::cluster_keys::Keyring;
 use crate::limits::PAGE_BYTES;
 use core::future::Future;
@@ -9,6 +9,7 @@ use core::pin::pin;
 use core::task::{Context, Poll, Waker};
 use std::fs::{self, File, OpenOptions};
 use std::io;
+use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -26,7 +27,16 @@ pub struct StdDisk {
 
 /// An open file of a [`StdDisk`].
 #[derive(Debug)]
-pub struct StdFile(pub(crate) DataFile);
+pub struct StdFile {
+    pub(crate) data: DataFile,
+    is_direct: bool,
+}
+
+impl From<DataFile> for StdFile {
+    fn from(data: DataFile) -> StdFile {
+        StdFile { data, is_direct: false }
+    }
+}
 
 /// Runs a future that never waits.
 ///
@@ -69,9 +79,9 @@ impl Disk for StdDisk {
     async fn create(&self, path: &str) -> io::Result<StdFile> {
         let path = self.path(path);
         let file = OpenOptions::new().read(true).write(true).create_new(true).open(&path)?;
-        let Some(keyring) = &self.keyring else { return Ok(StdFile(DataFile::plain(file))) };
+        let Some(keyring) = &self.keyring else { return Ok(DataFile::plain(file).into()) };
         // A file without a head would count as plain.
-        DataFile::begin(file, keyring).map(StdFile).inspect_err(|_| drop(fs::remove_file(path)))
+        DataFile::begin(file, keyring).map(StdFile::from).inspect_err(|_| drop(fs::remove_file(path)))
     }
 
     async fn open(&self, path: &str) -> io::Result<StdFile> {
@@ -85,8 +95,8 @@ impl Disk for StdDisk {
             }
             opened => opened?,
         };
-        let Some(keyring) = &self.keyring else { return Ok(StdFile(DataFile::plain(file))) };
-        DataFile::resume(file, keyring).map(StdFile)
+        let Some(keyring) = &self.keyring else { return Ok(DataFile::plain(file).into()) };
+        DataFile::resume(file, keyring).map(StdFile::from)
     }
 
     async fn rename(&self, from: &str, to: &str) -> io::Result<()> {
@@ -122,44 +132,68 @@ impl DiskFile for StdFile {
     type Buffer = Vec<u8>;
 
     async fn write_at(&self, mut buffer: Vec<u8>, offset: u64) -> io::Result<()> {
-        self.0.write(&mut buffer, offset)
+        if self.is_direct {
+            direct::write(&self.data, &mut buffer, offset)
+        } else {
+            self.data.write(&mut buffer, offset)
+        }
     }
 
     async fn read_at(&self, offset: u64, bytes: usize) -> io::Result<Vec<u8>> {
         let mut bytes = bytes;
         if MANY_BYTES < bytes {
             // A length that has rotted may be any. One more than there are, so that a file that only says it is empty is asked as well.
-            let available = self.0.content_bytes()?.saturating_sub(offset);
+            let available = self.data.content_bytes()?.saturating_sub(offset);
             bytes = bytes.min(usize::try_from(available).unwrap_or(usize::MAX).saturating_add(1));
         }
-        self.0.read(offset, bytes)
+        if self.is_direct { direct::read(&self.data, offset, bytes) } else { self.data.read(offset, bytes) }
     }
 
     async fn sync_data(&self) -> io::Result<()> {
-        self.0.file().sync_data()
+        self.data.file().sync_data()
     }
 
     async fn preallocate(&self, bytes: u64) -> io::Result<()> {
-        self.0.preallocate(bytes)
+        self.data.preallocate(bytes)
     }
 
     async fn punch(&self, offset: u64, bytes: u64) -> io::Result<()> {
-        let file = self.0.file();
+        let file = self.data.file();
         if file.metadata()?.nlink() != 1 {
             return Err(io::Error::new(io::ErrorKind::ResourceBusy, "the file has other names"));
         }
         file.try_lock().map_err(io::Error::from)?;
-        let punched = self.0.punch(offset, bytes);
+        let punched = self.data.punch(offset, bytes);
         file.unlock()?;
         punched
     }
 
     async fn len(&self) -> io::Result<u64> {
-        self.0.content_bytes()
+        self.data.content_bytes()
     }
 
     fn awaits_encryption(&self) -> bool {
-        self.0.awaits_encryption()
+        self.data.awaits_encryption()
+    }
+
+    fn use_direct_io(&mut self) {
+        self.is_direct = direct::enable(self.data.file());
+    }
+
+    fn descriptor(&self) -> Option<BorrowedFd<'_>> {
+        Some(self.data.file().as_fd())
+    }
+
+    fn head_bytes(&self) -> u64 {
+        self.data.head_bytes()
+    }
+
+    async fn read_stored(&self, offset: u64, bytes: usize) -> io::Result<Vec<u8>> {
+        direct::read_stored(self.data.file(), offset, bytes)
+    }
+
+    fn decrypt(&self, offset: u64, pages: &mut [u8]) {
+        self.data.decrypt(offset, pages);
     }
 
     async fn close(self) -> io::Result<()> {

@@ -15,12 +15,6 @@ const SALTS: [u32; 8] =
 #[rkyv(attr(repr(align(32))))]
 pub(super) struct Block([u32; 8]);
 
-impl From<&ArchivedBlock> for Block {
-    fn from(block: &ArchivedBlock) -> Block {
-        Block(block.0.map(|word| word.to_native()))
-    }
-}
-
 /// A filter for these keys with so many bits for each.
 pub(super) fn blocks_of(hashes: &[u64], bits_each: usize) -> Vec<Block> {
     let mut blocks = vec![Block([0; 8]); (hashes.len() * bits_each).div_ceil(BLOCK_BITS)];

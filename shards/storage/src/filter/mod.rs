@@ -1,40 +1,56 @@
-//! Which runs may have a key: a *no* is certain, and spares the disk a read.
+//! The runs of a store as an executor sees them: which ones may have a key, and where to read. A *no* is certain, and spares the disk a read.
 //!
 //! ```text
-//! token │ 4 bits: the slice │ … │ 32 bits: which block │ 32 bits: which bits of it │
-//!             └─► RunFilter of each run, the newest first ─► the runs that may have the key
+//! token ─► the runs of its column, the newest first ─► the filter of each ─► its fences
 //! ```
-//! Each run has an immutable filter, written with it and read in place ([`run_filter`]). The token is a hash already; its bits are used as they
-//! are. With their 20 to 28 bits for each key, the filters of all runs together let through about one absent key in a hundred.
-//!
-//! Bounded: if the filters outgrow their memory, they give up the last slice of the ring, and further ones as they grow. There any key may be in
-//! any run.
+//! Each run has an immutable Bloom filter, written with it and read in place ([`run_filter`]). The token is a hash already; its bits are used
+//! as they are. The filters of all runs together let through one or two absent keys in a hundred.
 
 mod block;
 mod run_filter;
 
+use crate::cold_get::RunFile;
+use crate::runs::{Fences, Layout, RunName, Share};
 use block::Hash;
 use core::fmt;
+use core::sync::atomic::{AtomicBool, Ordering};
 pub(crate) use run_filter::{FilterBuilder, RunFilter};
 #[cfg(any(test, feature = "testing"))]
 pub(crate) use run_filter::{HEAD_BYTES as FILTER_HEAD_BYTES, seal};
 use run_filter::{SLICES, hash_of, slice_of};
 use std::sync::{Arc, LazyLock};
 
-/// With more runs than this, an index is faster than asking the filter of each.
-const RUNS_MAX: usize = 256;
+/// What memory holds of one run.
+pub(crate) struct RunView {
+    pub(crate) filter: RunFilter,
+    /// `None`: only the store thread can read the run.
+    pub(crate) records: Option<(Fences, Arc<dyn RunFile>)>,
+    /// Set if only some of its virtual nodes count.
+    pub(crate) share: Option<Share>,
+    pub(crate) directory_bytes: usize,
+}
 
-/// The filters of all runs of a store at one moment. Clones share their memory.
+impl RunView {
+    fn may_have(&self, token: u128, hash: &Hash) -> bool {
+        self.filter.may_have(slice_of(token), hash) && self.share.is_none_or(|share| share.has_token(token))
+    }
+}
+
+/// The filters and fences of all runs of a store at one moment. Clones share their memory, and keep the files of the runs open.
 #[derive(Clone)]
-pub struct KeyFilter {
-    /// In the order of the runs, the oldest first.
-    filters: Arc<[RunFilter]>,
-    /// A bit for each slice in which any key may be there.
+pub struct KeyFilter(Arc<Snapshot>);
+
+struct Snapshot {
+    layout: Arc<Layout>,
+    runs: Box<[RunView]>,
+    /// Grows whenever the store gets other keys or objects. Compaction leaves it as it is.
+    generation: u64,
+    /// The store has a newer snapshot.
+    is_outdated: AtomicBool,
+    /// Set by each get from the disk; compaction resets it.
+    was_read: Arc<AtomicBool>,
+    /// A bit for each slice of the ring in which some run has no filter.
     open: u16,
-    /// Memory for all of them.
-    bytes_max: usize,
-    /// The first so many slices fit into it.
-    slices: usize,
     bytes: usize,
     keys: u64,
 }
@@ -43,107 +59,134 @@ const _: () = assert!(SLICES == u16::BITS as usize);
 
 impl fmt::Debug for KeyFilter {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let KeyFilter { filters, open, bytes, keys, .. } = self;
-        write!(f, "KeyFilter {{ runs: {}, open: {open:016b}, bytes: {bytes}, keys: {keys} }}", filters.len())
+        let Snapshot { runs, open, bytes, keys, .. } = &*self.0;
+        write!(f, "KeyFilter {{ runs: {}, open: {open:016b}, bytes: {bytes}, keys: {keys} }}", runs.len())
     }
 }
 
 impl KeyFilter {
-    /// The filter of a store without runs. Those of its later runs may take `bytes_max` bytes.
-    pub fn new(bytes_max: usize) -> KeyFilter {
-        KeyFilter { filters: Arc::new([]), open: 0, bytes_max, slices: SLICES, bytes: 0, keys: 0 }
-    }
-
     /// A filter that knows nothing: any key may be there.
     pub fn unknown() -> KeyFilter {
-        static UNKNOWN: LazyLock<KeyFilter> = LazyLock::new(|| KeyFilter::new(0).of_runs(vec![RunFilter::Missing]));
+        static UNKNOWN: LazyLock<KeyFilter> = LazyLock::new(|| KeyFilter::of_filters(vec![RunFilter::Missing]));
         UNKNOWN.clone()
     }
 
     /// The filter of these keys, which ascend. For stores in memory.
     #[cfg(any(test, feature = "testing"))]
-    pub(crate) fn of_tokens(tokens: impl IntoIterator<Item = u128>, bytes_max: usize) -> KeyFilter {
+    pub(crate) fn of_tokens(tokens: impl IntoIterator<Item = u128>) -> KeyFilter {
         let mut builder = FilterBuilder::default();
         tokens.into_iter().for_each(|token| builder.add(token));
-        KeyFilter::new(bytes_max).of_runs(vec![builder.finish(0)])
+        KeyFilter::of_filters(vec![builder.finish(0)])
     }
 
-    /// The filters of other runs, within the same memory.
-    pub(crate) fn of_runs(&self, mut filters: Vec<RunFilter>) -> KeyFilter {
-        let bytes = |slices: usize| filters.iter().map(|filter| filter.bytes(slices)).sum::<usize>();
-        let mut slices = self.slices;
-        while 0 < slices && self.bytes_max < bytes(slices) {
-            slices -= 1;
-        }
-        let bytes = bytes(slices);
-        if slices < SLICES {
-            filters.iter_mut().for_each(|filter| *filter = filter.with_slices(slices));
-        }
-        let is_open = |slice: &usize| RUNS_MAX < filters.len() || filters.iter().any(|filter| filter.is_open(*slice));
-        let open = (0..SLICES).filter(is_open).fold(0, |open, slice| open | 1 << slice);
-        let keys = filters.iter().map(RunFilter::keys).sum();
-        KeyFilter { filters: filters.into(), open, bytes_max: self.bytes_max, slices, bytes, keys }
+    /// Filters for the whole ring without files behind them, the oldest first.
+    pub(crate) fn of_filters(filters: Vec<RunFilter>) -> KeyFilter {
+        let names: Vec<RunName> = (1..=filters.len() as u32).map(RunName::at).collect();
+        let runs = filters.into_iter().map(|filter| RunView { filter, records: None, share: None, directory_bytes: 0 });
+        KeyFilter::of_runs(Arc::new(Layout::of(&names, &[])), runs.collect(), 0, Arc::default())
     }
 
-    /// The same filter with one for further keys.
-    pub(crate) fn with(&self, more: RunFilter) -> KeyFilter {
-        self.of_runs(self.filters.iter().cloned().chain([more]).collect())
+    /// `runs`: those that the indexes of `layout` refer to.
+    pub(crate) fn of_runs(
+        layout: Arc<Layout>,
+        runs: Box<[RunView]>,
+        generation: u64,
+        was_read: Arc<AtomicBool>,
+    ) -> KeyFilter {
+        let mut open = 0;
+        for (tokens, stack) in layout.columns() {
+            let is_open = |slice: &usize| stack.iter().any(|run| runs[*run as usize].filter.is_open(*slice));
+            (slice_of(tokens.from)..=slice_of(tokens.to)).filter(is_open).for_each(|slice| open |= 1 << slice);
+        }
+        let fence_bytes = |run: &RunView| run.records.as_ref().map_or(0, |(fences, _)| fences.memory_bytes());
+        let bytes = runs.iter().map(|run| run.filter.memory_bytes() + fence_bytes(run) + run.directory_bytes).sum();
+        let (keys, is_outdated) = (runs.iter().map(|run| run.filter.keys()).sum(), AtomicBool::new(false));
+        KeyFilter(Arc::new(Snapshot { layout, runs, generation, is_outdated, was_read, open, bytes, keys }))
     }
 
     /// False: no run has the key.
     pub fn contains(&self, token: u128) -> bool {
-        self.is_open(token) || self.runs_with(token).next().is_some()
+        self.runs_with(token).next().is_some()
     }
 
-    /// True if [`contains`](KeyFilter::contains) is true for every key near this one: their filters are missing, or there is no memory for them.
+    /// True if a run near this token has no filter in memory.
     pub fn is_open(&self, token: u128) -> bool {
-        self.open & 1 << slice_of(token) != 0
+        self.0.open & 1 << slice_of(token) != 0
     }
 
-    /// The places of the runs that may have the key, the newest first.
+    /// The indexes of the runs that may have the key, the newest first.
     pub(crate) fn runs_with(&self, token: u128) -> impl Iterator<Item = usize> + '_ {
-        let (slice, hash) = (slice_of(token), Hash::of(hash_of(token)));
-        let may_have = move |(_, filter): &(usize, &RunFilter)| filter.may_have(slice, &hash);
-        self.filters.iter().enumerate().rev().filter(may_have).map(|(place, _)| place)
+        let (stack, hash) = (self.stack(token).iter().rev(), Hash::of(hash_of(token)));
+        stack.map(|index| *index as usize).filter(move |index| self.0.runs[*index].may_have(token, &hash))
     }
 
-    pub(crate) fn filters(&self) -> &[RunFilter] {
-        &self.filters
+    /// False: the run with this index lacks the key.
+    pub(crate) fn may_have(&self, index: usize, token: u128) -> bool {
+        self.0.runs[index].may_have(token, &Hash::of(hash_of(token)))
     }
 
-    /// True if there is memory for all filters, and they are few enough to be asked one by one. Otherwise, an index is needed.
-    pub(crate) fn suffices(&self) -> bool {
-        self.slices == SLICES && self.filters.len() <= RUNS_MAX
+    /// The indexes of the runs that count for a token, the oldest first.
+    pub(crate) fn stack(&self, token: u128) -> &[u32] {
+        self.0.layout.stack(token)
     }
 
-    /// True if the filters alone find each key quickly.
-    pub(crate) fn is_complete(&self) -> bool {
-        self.suffices() && !self.filters.iter().any(RunFilter::is_missing)
+    pub(crate) fn run(&self, index: usize) -> &RunView {
+        &self.0.runs[index]
     }
 
-    /// True if both are of the same runs.
+    pub(crate) fn generation(&self) -> u64 {
+        self.0.generation
+    }
+
+    pub(crate) fn was_read(&self) -> &Arc<AtomicBool> {
+        &self.0.was_read
+    }
+
+    pub(crate) fn note_read(&self) {
+        // A load leaves the cache line shared.
+        if !self.0.was_read.load(Ordering::Relaxed) {
+            self.0.was_read.store(true, Ordering::Relaxed);
+        }
+    }
+
+    /// True if the store has a newer snapshot. It frees the space of replaced runs only when this one is dropped.
+    pub fn is_outdated(&self) -> bool {
+        self.0.is_outdated.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_outdated(&self) {
+        self.0.is_outdated.store(true, Ordering::Relaxed);
+    }
+
+    /// True if there is no clone of it.
+    pub(crate) fn is_unshared(&self) -> bool {
+        Arc::strong_count(&self.0) == 1
+    }
+
+    /// True if both are the same snapshot.
     pub(crate) fn is_same(&self, other: &KeyFilter) -> bool {
-        Arc::ptr_eq(&self.filters, &other.filters)
+        Arc::ptr_eq(&self.0, &other.0)
     }
 
+    /// Memory of filters, fences and directories.
     pub fn bytes(&self) -> usize {
-        self.bytes
+        self.0.bytes
     }
 
-    /// Keys in all runs: one that several runs have counts as often.
+    /// Keys in all filters: one that several runs have counts as often.
     pub fn keys(&self) -> u64 {
-        self.keys
+        self.0.keys
     }
 
-    /// How many of the ring's `2^vnode_bits` virtual nodes lie in slices in which any key may be there, at least in part.
+    /// How many of the ring's `2^vnode_bits` virtual nodes lie in slices in which some run has no filter, at least in part.
     pub fn vnodes_open(&self, vnode_bits: u8) -> u32 {
-        let open = self.open.count_ones();
+        let open = self.0.open;
         match u32::from(vnode_bits).checked_sub(SLICES.ilog2()) {
-            Some(bits) => open << bits,
+            Some(bits) => open.count_ones() << bits,
             None => {
                 let slices = SLICES >> vnode_bits;
                 let is_open =
-                    |vnode: &usize| (vnode * slices..(vnode + 1) * slices).any(|slice| self.open & 1 << slice != 0);
+                    |vnode: &usize| (vnode * slices..(vnode + 1) * slices).any(|slice| open & 1 << slice != 0);
                 (0..1 << vnode_bits).filter(is_open).count() as u32
             }
         }
@@ -182,36 +225,29 @@ mod tests {
             keys += size;
             filter_of(&tokens(keys - size..keys))
         });
-        let filter = KeyFilter::new(usize::MAX).of_runs(runs.collect());
+        let filter = KeyFilter::of_filters(runs.collect());
         let rate = let_through(&filter, keys..keys + 100_000);
         let bytes = filter.bytes() as f64 / keys as f64;
         assert!(rate < 0.01 && bytes < 3.0, "{rate}, {bytes} bytes a key");
-        assert_eq!((filter.keys(), filter.vnodes_open(10), filter.suffices()), (keys, 0, true));
+        assert_eq!((filter.keys(), filter.vnodes_open(10)), (keys, 0));
     }
 
     #[test]
     fn a_filter_finds_the_runs_of_a_key_the_newest_first() {
         let runs = [0..1000, 500..1500, 0..1000].map(|keys| filter_of(&tokens(keys)));
-        let filter = KeyFilter::new(usize::MAX).of_runs(runs.into());
+        let filter = KeyFilter::of_filters(runs.into());
         let mut found = tokens(0..500).into_iter().map(|token| filter.runs_with(token).collect::<Vec<_>>());
         assert!(found.all(|places| places == [2, 0] || places == [2, 1, 0]));
         assert_eq!(filter.runs_with(tokens(700..701)[0]).collect::<Vec<_>>(), [2, 1, 0]);
     }
 
     #[test]
-    fn filters_that_outgrow_their_memory_give_up_slices_of_the_ring_and_keep_the_others() {
-        let all = tokens(0..20_000);
-        let runs = [filter_of(&tokens(0..10_000)), filter_of(&tokens(10_000..20_000))];
-        let whole = KeyFilter::new(usize::MAX).of_runs(runs.to_vec()).bytes();
-        let half = KeyFilter::new(whole / 2).of_runs(runs.to_vec());
-        assert!(half.bytes() <= whole / 2 && !half.suffices());
-        assert!((7 << 6..=9 << 6).contains(&half.vnodes_open(10)), "{}", half.vnodes_open(10));
-        assert_eq!((half.vnodes_open(0), half.vnodes_open(2)), (1, 3));
-        assert!(all.iter().all(|&token| half.contains(token)));
-        let rate = let_through(&half, 20_000..40_000);
-        assert!((0.4..0.6).contains(&rate), "{rate}");
-        let none = KeyFilter::new(0).of_runs(runs.to_vec());
-        assert!(none.vnodes_open(10) == 1024 && all.iter().all(|&token| none.contains(token)));
+    fn the_filter_of_an_oldest_run_takes_a_byte_and_a_half_a_key() {
+        let mut builder = FilterBuilder::small();
+        tokens(0..100_000).into_iter().for_each(|token| builder.add(token));
+        let filter = KeyFilter::of_filters(vec![builder.finish(7)]);
+        let rate = let_through(&filter, 100_000..200_000);
+        assert!(rate < 0.01 && filter.bytes() < 155_000, "{rate}, {filter:?}");
     }
 
     #[test]
@@ -220,9 +256,10 @@ mod tests {
         builder.add(1);
         builder.open(3 << 124, (5 << 124) - 1);
         builder.add(5 << 124 | 8);
-        let filter = KeyFilter::new(usize::MAX).of_runs(vec![builder.finish(7)]);
+        let filter = KeyFilter::of_filters(vec![builder.finish(7)]);
         let is_open = [0, 1, 2, 3, 4, 5, 6].map(|slice: u128| filter.contains(slice << 124 | 12_345));
         assert_eq!(is_open, [false, false, false, true, true, false, false]);
+        assert_eq!((filter.vnodes_open(10), filter.vnodes_open(2), filter.vnodes_open(0)), (128, 2, 1));
         assert!(filter.contains(1) && filter.contains(5 << 124 | 8));
     }
 
@@ -251,12 +288,11 @@ mod tests {
     proptest! {
         #[test]
         fn it_never_denies_a_key_of_a_run(
-            bytes_max in prop::sample::select(vec![0usize, 1_000, 10_000, usize::MAX]),
             runs in prop::collection::vec(prop::collection::btree_set(any::<u128>(), 0..300), 0..5),
             clustered in prop::collection::btree_set(0u128..1 << 24, 0..600),
         ) {
             let runs: Vec<Vec<u128>> = runs.into_iter().chain([clustered]).map(|run| run.into_iter().collect()).collect();
-            let filter = KeyFilter::new(bytes_max).of_runs(runs.iter().map(|run| filter_of(run)).collect());
+            let filter = KeyFilter::of_filters(runs.iter().map(|run| filter_of(run)).collect());
             for (place, run) in runs.iter().enumerate() {
                 prop_assert!(run.iter().all(|&token| filter.contains(token)));
                 prop_assert!(run.iter().all(|&token| filter.runs_with(token).any(|found| found == place)));

@@ -18,7 +18,7 @@ use self_cell::self_cell;
 use std::sync::Arc;
 use xxhash_rust::xxh3::Xxh3;
 
-/// The ring is cut into so many equal slices. A filter that is too large for its memory does without some of them.
+/// The ring is cut into so many equal slices. A slice whose keys are unknown has no blocks.
 pub(super) const SLICES: usize = 16;
 const SLICE_BITS: u32 = SLICES.ilog2();
 /// Bits for each key: one absent key in 2,400 is let through.
@@ -27,6 +27,9 @@ const BITS_EACH: usize = 20;
 const MANY_KEYS: usize = 1 << 16;
 /// One absent key in 14,000 is let through.
 const BITS_EACH_OF_FEW: usize = 28;
+
+/// Bits for each key of a run with no older one: one absent key in 180 is let through.
+const BITS_EACH_OF_OLDEST: usize = 12;
 
 const MAGIC: [u8; 8] = *b"RONDOFIL";
 const VERSION: u16 = 1;
@@ -57,7 +60,7 @@ self_cell!(
 /// The filter of one run. Clones share their memory.
 #[derive(Clone)]
 pub(crate) enum RunFilter {
-    /// It has not been read or built yet: any key may be there.
+    /// It is not read or built yet, or there is no memory for it: any key may be there.
     Missing,
     Known(Arc<Checked>),
 }
@@ -162,20 +165,8 @@ impl RunFilter {
         self.content().map_or(0, |content| content.keys.to_native())
     }
 
-    /// Bytes that it takes with its first `slices` slices alone.
-    pub(super) fn bytes(&self, slices: usize) -> usize {
-        let blocks = |slice| self.blocks(slice).map_or(0, <[ArchivedBlock]>::len);
-        (0..slices).map(blocks).sum::<usize>() * size_of::<ArchivedBlock>() + size_of::<Checked>()
-    }
-
-    /// The same filter without its slices from `slices` on.
-    pub(super) fn with_slices(&self, slices: usize) -> RunFilter {
-        let Some(content) = self.content().filter(|_| (slices..SLICES).any(|slice| !self.is_open(slice))) else {
-            return self.clone();
-        };
-        let kept = |slice| self.blocks(slice).filter(|_| slice < slices).map(|blocks| blocks.iter().map(Block::from));
-        let slices = (0..SLICES).map(|slice| kept(slice).map(Iterator::collect)).collect();
-        RunFilter::of(&Content { run: content.run.to_native(), keys: content.keys.to_native(), slices })
+    pub(crate) fn memory_bytes(&self) -> usize {
+        self.encoded().map_or(0, <[u8]>::len)
     }
 }
 
@@ -203,9 +194,15 @@ pub(crate) struct FilterBuilder {
     /// The keys of the slice that is being built.
     hashes: Vec<u64>,
     is_open: bool,
+    is_small: bool,
 }
 
 impl FilterBuilder {
+    /// The builder of a filter with [`BITS_EACH_OF_OLDEST`].
+    pub(crate) fn small() -> FilterBuilder {
+        FilterBuilder { is_small: true, ..FilterBuilder::default() }
+    }
+
     pub(crate) fn add(&mut self, token: u128) {
         self.reach(slice_of(token));
         self.keys += 1;
@@ -224,7 +221,8 @@ impl FilterBuilder {
     fn reach(&mut self, slice: usize) {
         while self.slices.len() < slice {
             // Sized by the whole run only roughly: the number of its keys is known at the end.
-            let bits = if self.hashes.len() < MANY_KEYS / SLICES { BITS_EACH_OF_FEW } else { BITS_EACH };
+            let bits_of_many = if self.is_small { BITS_EACH_OF_OLDEST } else { BITS_EACH };
+            let bits = if self.hashes.len() < MANY_KEYS / SLICES { BITS_EACH_OF_FEW } else { bits_of_many };
             let blocks = blocks_of(&self.hashes, bits);
             self.hashes.clear();
             self.slices.push((!core::mem::take(&mut self.is_open)).then_some(blocks));

@@ -95,7 +95,7 @@ fn visit<B>(directories: &[PathBuf], look: &mut dyn FnMut(&Path) -> ControlFlow<
         let Some(path) = left.pop() else { break };
         let Ok(about) = path.symlink_metadata() else { continue };
         let name = path.file_name().unwrap_or_default().to_string_lossy();
-        let is_plain = PLAIN.iter().any(|plain| name.starts_with(plain)) && name != "index.seal";
+        let is_plain = PLAIN.iter().any(|plain| name.starts_with(plain));
         if about.is_dir() && !is_plain {
             left.extend(list(&path));
         } else if about.is_file() && !is_plain {

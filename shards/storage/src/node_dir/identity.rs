@@ -99,7 +99,7 @@ impl Identity {
     pub(super) fn write(&self, directory: &Path, keyring: &Keyring) -> Result<(), DirectoryError> {
         let written = |file: &StdFile| {
             // Without a birthmark it is going to be taken for a copy.
-            let birthmark = Birthmark::of(file.0.file()).unwrap_or_default();
+            let birthmark = Birthmark::of(file.data.file()).unwrap_or_default();
             Written { identity: self.clone(), birthmark }
         };
         run_ready(FILE.write_each(&disk(directory)?, keyring, written)).map_err(DirectoryError::within(directory))

@@ -1,209 +1,258 @@
-//! Selects the neighbouring runs to merge next.
+//! Size-tiered compaction by range: selects the areas to merge next. A function of names and sizes, without I/O.
 //!
-//! While the disk accepts writes, a merge must leave enough space for them. On a full disk only deletes are written, so merges may use all
-//! the space that is left. They begin with the run that frees the most bytes per byte written.
+//! The runs that overlap a range form *layers*: groups with overlapping positions. A merge takes neighbouring layers, and its range is that of
+//! its newest input. It never takes a part of a wider, newer run: the rest of that run would be merged at another time in each range, which
+//! multiplies the files.
 
-use super::RunDisk;
-use super::run::Run;
-use crate::disk::DiskSpace;
-use crate::limits::PAGE_BYTES;
-use core::ops::Range;
+use super::name::{Area, Tokens};
+use super::usage::Weight;
+use crate::limits::RunLimits;
+use std::collections::BTreeSet;
 
-/// The most bytes that a merge writes, hence the free space that a disk needs beside its data.
-pub(super) const MERGED_BYTES_MAX: u64 = 1 << 30;
-/// The most bytes of summary that a merge writes, because these are held in memory.
-pub(super) const MERGED_SUMMARY_BYTES_MAX: u64 = 32 << 20;
-/// This many neighbours of similar size are merged into one; fewer if one run cannot hold more.
-const RUNS_MERGED: usize = 16;
-/// Bytes that a merge leaves free while the disk accepts puts, beside as much as it writes: with less, a node refuses puts.
-const MERGE_FREE_BYTES: u64 = 256 << 20;
-/// On a small disk that space is this fraction of the disk, as for the node's own limit.
-const FREE_PART: u64 = 8;
+/// The most runs of one column in a merge: each has two read buffers.
+const INPUTS_MAX: usize = 64;
 /// Bytes that a run must free on a full disk to be worth rewriting.
 const GAIN_MIN_BYTES: u64 = 64 << 10;
 /// The most bytes rewritten on a full disk per byte freed: a gigabyte for four megabytes.
 const LIVE_MOVED_MAX: u64 = 256;
-/// With fewer free bytes no run moves in parts, because each part adds some pages of its own.
-const MOVE_ROOM_MIN_BYTES: u64 = 256 << 10;
-/// Bytes of the pages around the records of a run.
-const HEAD_BYTES: u64 = 8 * PAGE_BYTES as u64;
 
-/// The size of a run in bytes: live records, replaced records, summary.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(super) struct Weight {
-    pub(super) live: u64,
-    pub(super) dead: u64,
-    summary: u64,
+/// A range for which a run counts.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Segment {
+    /// The run's positions, and that range.
+    pub(super) area: Area,
+    /// Its run, for the function that weighs.
+    pub(super) run: usize,
+    /// A merge has taken other tokens of the run.
+    pub(super) is_remainder: bool,
+    /// There is no memory for the filter of the run.
+    pub(super) lacks_filter: bool,
+    /// The file is plain though new ones are encrypted.
+    pub(super) awaits_encryption: bool,
 }
 
-impl Weight {
-    /// `gone`: bytes of objects that may be purged.
-    pub(super) fn of<D: RunDisk>(run: &Run<D>, gone: u64) -> Weight {
-        let footer = run.footer();
-        // Records fill whole pages.
-        let dead = run.dead_bytes() + gone.next_multiple_of(PAGE_BYTES as u64);
-        let records = footer.summary_at - PAGE_BYTES as u64;
-        Weight { live: records.saturating_sub(dead), dead, summary: footer.directory_at - footer.summary_at }
-    }
+/// Why a merge is due, the most urgent first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) enum Reason {
+    /// Nothing in it is live.
+    Spent,
+    /// Many runs of similar size, or much that is replaced or expired.
+    Tier,
+    /// The range has too many runs, though not of similar size.
+    Crowded,
+    /// The disk is full, and it frees something.
+    FullDisk,
+    /// Runs without a filter cost each get a read.
+    Memory,
+    Encryption,
 }
 
-/// True if the runs can be merged into one. A single run can always be rewritten.
-fn fit(runs: &[Weight]) -> bool {
-    let sum = |of: fn(&Weight) -> u64| runs.iter().map(of).sum::<u64>();
-    runs.len() == 1 || sum(|run| run.live) <= MERGED_BYTES_MAX && sum(|run| run.summary) <= MERGED_SUMMARY_BYTES_MAX
-}
-
-/// Selects the neighbours to merge next, if it is worth it: first runs that are mostly dead, otherwise the smallest group of similar size.
-fn choose(runs: &[Weight]) -> Option<Range<usize>> {
-    // At least half dead, or empty.
-    let is_spent = |run: &Weight| run.live <= run.dead;
-    for first in 0..runs.len() {
-        let ends = (first + 1..=runs.len()).take_while(|&end| is_spent(&runs[end - 1]) && fit(&runs[first..end]));
-        let spent = first..ends.last().unwrap_or(first);
-        if 1 < spent.len() || runs[spent.clone()].iter().any(|run| 0 < run.dead) {
-            return Some(spent);
-        }
-    }
-    let live = |window: &Range<usize>| runs[window.clone()].iter().map(|run| run.live).sum::<u64>();
-    let is_of_one_size = |window: &Range<usize>| runs[window.clone()].iter().all(|run| 2 * run.live <= live(window));
-    let window = |first: usize| {
-        let ends = (first + 1..=runs.len()).take(RUNS_MERGED).take_while(|&end| fit(&runs[first..end]));
-        first..ends.last().unwrap_or(first)
-    };
-    // A smaller group suffices if the next run does not fit into it. Otherwise small objects would leave ever more files.
-    let is_full = |window: &Range<usize>| window.len() == RUNS_MERGED || window.end < runs.len();
-    (0..runs.len()).map(window).filter(|window| is_full(window) && is_of_one_size(window)).min_by_key(live)
-}
-
-/// The space available to merges.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct MergeRoom {
-    /// Free bytes.
-    free: u64,
-    /// Free bytes that merges must leave.
-    kept: u64,
-    /// The disk accepts no puts.
+pub(super) struct Merge {
+    pub(super) area: Area,
+    pub(super) weight: Weight,
+    pub(super) reason: Reason,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Layer {
+    first: u32,
+    last: u32,
+    weight: Weight,
+    /// The most runs of it that one column can have.
+    depth: usize,
+    /// Its only segment, if that has exactly the range in question. Only such a layer is the newest one of a merge.
+    own: Option<Segment>,
+}
+
+/// The merges that are due, the most urgent first. `weigh` returns the weight of a run within some tokens.
+pub(super) fn due_merges(
+    segments: &[Segment],
+    weigh: impl Fn(usize, Tokens) -> Weight,
+    limits: &RunLimits,
     is_full: bool,
-}
-
-impl MergeRoom {
-    pub(super) fn of(space: DiskSpace, is_full: bool) -> MergeRoom {
-        let kept = if is_full { 0 } else { MERGE_FREE_BYTES.min(space.total_bytes / FREE_PART) };
-        MergeRoom { free: space.free_bytes, kept, is_full }
-    }
-
-    /// True if a run can be written again without a need for it: the disk accepts puts, and goes on to.
-    pub(super) fn has_for(&self, run: &Weight) -> bool {
-        !self.is_full && self.takes(run.live)
-    }
-
-    /// True if a merge may write `live` bytes of records.
-    fn takes(&self, live: u64) -> bool {
-        2 * live + HEAD_BYTES + self.kept <= self.free
-    }
-}
-
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) enum Due {
-    Nothing,
-    Merge(Range<usize>),
-    /// Move this run part by part: the disk has no space to rewrite it as a whole.
-    MoveInParts(usize),
-    /// There is work, but no space for it.
-    NoRoom,
-}
-
-/// Selects the next work within the available space; `None` if that is unknown.
-pub(super) fn choose_within(runs: &[Weight], room: Option<MergeRoom>) -> Due {
-    let due = choose(runs);
-    let Some(room) = room else { return due.map_or(Due::Nothing, Due::Merge) };
-    let is_waiting = due.is_some();
-    let has_room = |group: &Range<usize>| {
-        let live = runs[group.clone()].iter().map(|run| run.live).sum::<u64>();
-        // Runs without live records are always removed.
-        if live == 0 { HEAD_BYTES <= room.free } else { room.takes(live) }
-    };
-    if let Some(group) = due.filter(has_room) {
-        return Due::Merge(group);
-    }
-    let is_worth_it = |(_, run): &(usize, Weight)| {
-        room.is_full && GAIN_MIN_BYTES <= run.dead && run.live / LIVE_MOVED_MAX <= run.dead
-    };
-    let worthy: Vec<(usize, Weight)> = runs.iter().copied().enumerate().filter(is_worth_it).collect();
-    let summary = |run: &Weight| if run.live == 0 { 0 } else { run.summary };
-    let fits = |(_, run): &&(usize, Weight)| run.live + summary(run) + HEAD_BYTES <= room.free;
-    // Bytes freed per byte written.
-    let gain = |(_, run): &(usize, Weight)| run.dead as f64 / (run.live + HEAD_BYTES) as f64;
-    let by_gain = |a: &&(usize, Weight), b: &&(usize, Weight)| gain(a).total_cmp(&gain(b));
-    match (worthy.iter().filter(fits).max_by(by_gain), worthy.iter().max_by(by_gain)) {
-        (Some(&(place, _)), _) => Due::Merge(place..place + 1),
-        (None, Some(&(place, _))) if MOVE_ROOM_MIN_BYTES <= room.free => Due::MoveInParts(place),
-        (None, Some(_)) => Due::NoRoom,
-        (None, None) => {
-            if is_waiting {
-                Due::NoRoom
-            } else {
-                Due::Nothing
+) -> Vec<Merge> {
+    let mut merges = Vec::new();
+    for tokens in segments.iter().map(|segment| segment.area.tokens).collect::<BTreeSet<_>>() {
+        let layers = layers_of(segments, tokens, &weigh);
+        let depth: usize = layers.iter().map(|layer| layer.depth).sum();
+        let mut add = |window: &[Layer], reason| {
+            let area = Area { first: window[0].first, last: window[window.len() - 1].last, tokens };
+            let weight: Weight = window.iter().map(|layer| layer.weight).sum();
+            merges.push(Merge { area, weight, reason: if weight.live == 0 { Reason::Spent } else { reason } });
+        };
+        let own = || layers.iter().enumerate().rev().filter_map(|(top, layer)| Some((&layers[..=top], layer.own?)));
+        let similar = own().find_map(|(stack, segment)| similar(stack, segment.is_remainder, limits));
+        let spent = own().find_map(|(stack, _)| spent(stack, tokens));
+        similar.into_iter().chain(spent).for_each(|window| add(window, Reason::Tier));
+        for (stack, segment) in own() {
+            let (top, older) = (&stack[stack.len() - 1..], stack[0].weight.live);
+            let Weight { live, dead } = top[0].weight;
+            if 4 * limits.runs_merged <= depth && limits.runs_merged.div_ceil(2) <= stack.len() {
+                add(&stack[stack.len() - limits.runs_merged.div_ceil(2)..], Reason::Crowded);
+            }
+            if is_full && GAIN_MIN_BYTES <= dead && live / LIVE_MOVED_MAX <= dead {
+                add(top, Reason::FullDisk);
+            }
+            let newer: u64 = stack[1..].iter().map(|layer| layer.weight.live).sum();
+            if !is_full && segment.lacks_filter && 1 < stack.len() && stack.len() <= INPUTS_MAX && older <= 8 * newer {
+                add(stack, Reason::Memory);
+            }
+            if !is_full && segment.awaits_encryption {
+                add(top, Reason::Encryption);
             }
         }
     }
+    merges.sort_by_key(|merge| (merge.reason, cost(merge), merge.area));
+    merges
+}
+
+/// Orders merges with the same reason.
+fn cost(Merge { area, weight, reason }: &Merge) -> u64 {
+    match reason {
+        // The lowest tier first: checkpoints add to it all the time.
+        Reason::Spent | Reason::Tier => (area.last - area.first).into(),
+        Reason::Crowded | Reason::Encryption => weight.live,
+        // Bytes written for a kilobyte freed.
+        Reason::FullDisk => (weight.live << 10) / weight.dead,
+        Reason::Memory => (u32::MAX - area.last).into(),
+    }
+}
+
+/// The layers of a range, the oldest first.
+fn layers_of(segments: &[Segment], tokens: Tokens, weigh: impl Fn(usize, Tokens) -> Weight) -> Vec<Layer> {
+    let mut within: Vec<&Segment> =
+        segments.iter().filter(|segment| segment.area.tokens.and(tokens).is_some()).collect();
+    within.sort_unstable_by_key(|segment| (segment.area.first, segment.area.last, segment.run));
+    within.dedup_by_key(|segment| segment.run);
+    // For each layer, the length of the longest chain of disjoint positions that ends with each run.
+    let (mut layers, mut chains): (Vec<Layer>, Vec<(u32, usize)>) = Default::default();
+    for segment in within {
+        let (Area { first, last, .. }, weight) = (segment.area, weigh(segment.run, tokens));
+        let Some(layer) = layers.last_mut().filter(|layer| first <= layer.last) else {
+            let own = (segment.area.tokens == tokens).then_some(*segment);
+            layers.push(Layer { first, last, weight, depth: 1, own });
+            chains = vec![(last, 1)];
+            continue;
+        };
+        let depth = 1 + chains.iter().filter(|(end, _)| *end < first).map(|(_, depth)| *depth).max().unwrap_or(0);
+        if !chains.contains(&(last, depth)) {
+            chains.push((last, depth));
+        }
+        (layer.last, layer.depth) = (layer.last.max(last), layer.depth.max(depth));
+        layer.weight = [layer.weight, weight].into_iter().sum();
+    }
+    layers
+}
+
+/// The most layers at the top of `stack` that are enough for a merge, and of which none is much larger than the others. So a record is
+/// rewritten once for each ninefold growth of its run.
+fn similar<'a>(stack: &'a [Layer], is_remainder: bool, limits: &RunLimits) -> Option<&'a [Layer]> {
+    // A merge that has begun goes on, even if the rest of its inputs is a little uneven.
+    let growth = (limits.runs_merged * if is_remainder { 2 } else { 3 }).div_ceil(4).max(2) as u64;
+    let (mut depth, mut total, mut largest, mut window) = (0, 0, 0, None);
+    for (bottom, layer) in stack.iter().enumerate().rev() {
+        let bytes = layer.weight.live.max(limits.small_run_bytes());
+        (depth, total, largest) = (depth + layer.depth, total + bytes, largest.max(bytes));
+        if INPUTS_MAX < depth {
+            break;
+        }
+        if limits.runs_merged <= depth && growth * largest <= total {
+            window = Some(&stack[bottom..]);
+        }
+    }
+    window
+}
+
+/// The layers at the top of `stack` that are at least a quarter dead, if one of them is half dead or a third of the whole stack is.
+fn spent(stack: &[Layer], tokens: Tokens) -> Option<&[Layer]> {
+    let is_dead = |Weight { live, dead }: Weight, percent: u64| (live + dead) * percent <= dead * 100;
+    let mut depth = 0;
+    let joins = |layer: &&Layer| {
+        depth += layer.depth;
+        is_dead(layer.weight, 25) && depth <= INPUTS_MAX
+    };
+    let window = &stack[stack.len() - stack.iter().rev().take_while(joins).count()..];
+    let dead = || window.iter().filter(|layer| 0 < layer.weight.dead);
+    // Each range has its own threshold, so that they are not all due at once.
+    let percent = 30 + xxhash_rust::xxh3::xxh3_64(&tokens.to.to_le_bytes()) % 8;
+    let is_due = dead().any(|layer| is_dead(layer.weight, 50))
+        || dead().next().is_some() && is_dead(stack.iter().map(|layer| layer.weight).sum(), percent)
+        || 1 < window.len() && window.iter().all(|layer| layer.weight.total() == 0);
+    is_due.then_some(window)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn chosen(runs: &[(u64, u64)]) -> Option<Range<usize>> {
-        let weight = |&(live, dead): &(u64, u64)| Weight { live: live << 20, dead: dead << 20, summary: live << 16 };
-        choose(&runs.iter().map(weight).collect::<Vec<_>>())
+    const MIB: u64 = 1 << 20;
+
+    /// The merges for runs with these areas, and live and dead mebibytes.
+    fn due(runs: &[(Area, u64, u64)], is_full: bool) -> Vec<Area> {
+        let segment = |(run, (area, ..)): (usize, &(Area, u64, u64))| Segment {
+            area: *area,
+            run,
+            is_remainder: false,
+            lacks_filter: false,
+            awaits_encryption: false,
+        };
+        let weigh = |run: usize, _| Weight { live: runs[run].1 * MIB, dead: runs[run].2 * MIB };
+        let segments: Vec<Segment> = runs.iter().enumerate().map(segment).collect();
+        due_merges(&segments, weigh, &RunLimits::default(), is_full).iter().map(|merge| merge.area).collect()
     }
 
-    /// Chooses on a disk of 100 GiB with `free` MiB left.
-    fn chosen_within(runs: &[(u64, u64)], free: u64, is_full: bool) -> Due {
-        let weight = |&(live, dead): &(u64, u64)| Weight { live: live << 20, dead: dead << 20, summary: live << 16 };
-        let space = DiskSpace { free_bytes: free << 20, total_bytes: 100 << 30 };
-        choose_within(&runs.iter().map(weight).collect::<Vec<_>>(), Some(MergeRoom::of(space, is_full)))
-    }
-
-    #[test]
-    fn while_the_disk_takes_puts_a_merge_leaves_room_for_them() {
-        let runs = [(30, 2), (100, 110)];
-        assert_eq!(chosen_within(&runs, 457, false), Due::Merge(1..2));
-        assert_eq!(chosen_within(&runs, 455, false), Due::NoRoom);
-        assert_eq!(chosen_within(&[(100, 99)], 10, false), Due::Nothing, "half of it is of use");
-    }
-
-    #[test]
-    fn on_a_full_disk_the_run_that_gives_back_most_and_fits_is_written_again() {
-        let runs = [(900, 124), (30, 2), (100, 110), (20, 12), (31, 0)];
-        assert_eq!(chosen_within(&runs, 250, true), Due::Merge(2..3));
-        assert_eq!(chosen_within(&runs, 60, true), Due::Merge(3..4), "what does not fit waits");
-        assert_eq!(chosen_within(&runs, 10, true), Due::MoveInParts(2), "nothing fits as a whole");
-        assert_eq!(chosen_within(&runs, 0, true), Due::NoRoom);
-        assert_eq!(chosen_within(&[(30, 2), (0, 32)], 1, true), Due::Merge(1..2), "nothing has to be written again");
-        assert_eq!(chosen_within(&[(0, 32), (2, 3)], 1, true), Due::Merge(0..1), "its neighbour can wait");
-        assert_eq!(chosen_within(&[(900, 0), (31, 0)], 250, true), Due::Nothing);
+    /// The positions of the first merge of runs for the whole ring.
+    fn chosen(runs: &[(u64, u64)], is_full: bool) -> Option<(u32, u32)> {
+        let runs: Vec<_> = (1..).zip(runs).map(|(at, &(live, dead))| (Area::at(at), live, dead)).collect();
+        due(&runs, is_full).first().map(|area| (area.first, area.last))
     }
 
     #[test]
     fn neighbours_that_are_spent_are_merged_together() {
-        assert_eq!(chosen(&[]), None);
-        assert_eq!(chosen(&[(30, 2), (30, 29), (0, 0)]), None);
-        assert_eq!(chosen(&[(30, 2), (10, 22), (0, 32), (30, 2), (0, 32)]), Some(1..3));
-        assert_eq!(chosen(&[(600, 600), (600, 600)]), Some(0..1), "the room on the disk is bounded");
-        assert_eq!(chosen(&[(0, 0), (30, 2), (0, 0), (0, 0)]), Some(2..4), "what is empty goes");
+        assert_eq!(chosen(&[], false), None);
+        assert_eq!(chosen(&[(300, 2), (30, 29), (0, 0)], false), None);
+        assert_eq!(chosen(&[(300, 2), (10, 22), (0, 32), (30, 2)], false), Some((2, 3)));
+        assert_eq!(chosen(&[(0, 0), (30, 2), (0, 0), (0, 0)], false), Some((3, 4)), "empty runs become one");
+        assert_eq!(chosen(&[(600, 400), (30, 0)], false), Some((1, 1)), "a third of the range is dead");
+        assert_eq!(chosen(&[(750, 250), (30, 0)], false), None);
     }
 
     #[test]
     fn many_small_runs_become_one_and_a_large_one_is_left_alone() {
-        let large = [(500, 0)];
-        let small = [(30, 1); 16];
-        assert_eq!(chosen(&small[..15]), None);
-        assert_eq!(chosen(&small), Some(0..16));
-        assert_eq!(chosen(&[&large[..], &small[..15]].concat()), None);
-        assert_eq!(chosen(&[&large[..], &small[..]].concat()), Some(1..17));
-        assert_eq!(chosen(&[(0, 0); 16]), Some(0..16), "runs without records are many small ones, too");
-        assert_eq!(chosen(&[(130, 0); 4]), Some(0..3), "three have as many keys as one may have");
-        assert_eq!(chosen(&[(390, 0), (130, 0)]), None, "and are not written again");
+        let (large, small) = ([(500, 0)], [(30, 1); 12]);
+        assert_eq!(chosen(&small[..11], false), None);
+        assert_eq!(chosen(&small, false), Some((1, 12)));
+        assert_eq!(chosen(&[&large[..], &small[..11]].concat(), false), None);
+        assert_eq!(chosen(&[&large[..], &small[..]].concat(), false), Some((2, 13)));
+        assert_eq!(chosen(&[(450, 0); 600], false), Some((537, 600)), "a store of version 0.1.0");
+    }
+
+    #[test]
+    fn on_a_full_disk_the_run_that_frees_most_for_each_byte_comes_first() {
+        assert_eq!(chosen(&[(900, 124), (30, 2), (20, 6), (31, 0)], true), Some((3, 3)));
+        assert_eq!(chosen(&[(900, 0), (31, 0)], true), None);
+    }
+
+    #[test]
+    fn a_dead_piece_is_rewritten_without_the_wider_runs_above_it() {
+        let piece = |from, to| Area { first: 1, last: 9, tokens: Tokens { from, to } };
+        let runs = [(piece(0, 99), 200, 200), (piece(100, u128::MAX), 4000, 0), (Area::at(10), 30, 0)];
+        assert_eq!(due(&runs, false), [piece(0, 99)]);
+    }
+
+    #[test]
+    fn loading_a_terabyte_keeps_few_runs_and_writes_each_byte_at_most_five_times() {
+        let (mut runs, mut written, mut deepest) = (Vec::<(Area, u64, u64)>::new(), 0, 0);
+        for position in 1..=10_000 {
+            runs.push((Area::at(position), 100, 0));
+            (written, deepest) = (written + 100, deepest.max(runs.len()));
+            while let Some(&area) = due(&runs, false).first() {
+                let live = runs.extract_if(.., |run| area.first <= run.0.first).map(|run| run.1).sum();
+                runs.push((area, live, 0));
+                written += live;
+            }
+        }
+        assert!(deepest <= 40 && written <= 5 * 100 * 10_000, "{deepest} runs, {written} MiB");
     }
 }

@@ -1,86 +1,114 @@
-//! Schedules the background work on runs, and limits its speed.
+//! Wakes the compaction thread, and performs the waits that [`super::pace`] decides on.
 
+use super::pace::{checkpoint_delay, rest};
+use super::state::lock;
+use core::sync::atomic::{AtomicBool, Ordering};
 use core::time::Duration;
 use std::io;
-use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::time::Instant;
 
-/// Length of a stretch of work, followed by a pause of the same length: half of one core, and half of the disk's time.
+/// Length of a stretch of work, which a rest follows.
 const WORK_INTERVAL: Duration = Duration::from_millis(2);
-/// Delay before work without enough disk space is tried again: other processes may have freed some.
-const ROOM_LOOK_INTERVAL: Duration = Duration::from_secs(2);
+/// A piece with fewer bytes says little about the speed of compaction.
+const MEASURED_BYTES_MIN: u64 = 8 << 20;
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct CompactionSignal {
     state: Mutex<State>,
     changed: Condvar,
+    /// Set by each get that reads from the disk. `None`: the work has no thread of its own, and never waits.
+    was_read: Option<Arc<AtomicBool>>,
 }
 
 #[derive(Debug, Default)]
 struct State {
     is_due: bool,
-    /// When work is due without a call of [`CompactionSignal::wake`].
-    due_at: Option<Instant>,
     is_working: bool,
     is_stopping: bool,
     since: Option<Instant>,
+    pressure: f64,
+    seconds_a_byte: f64,
 }
 
 impl CompactionSignal {
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    pub(crate) fn new(was_read: Option<Arc<AtomicBool>>) -> CompactionSignal {
+        CompactionSignal { state: Mutex::default(), changed: Condvar::new(), was_read }
     }
 
     /// Signals that there may be work.
     pub(super) fn wake(&self) {
-        self.state().is_due = true;
+        lock(&self.state).is_due = true;
         self.changed.notify_all();
-    }
-
-    /// Schedules another attempt after a while, for work that was not possible.
-    pub(super) fn look_again(&self) {
-        self.state().due_at = Some(Instant::now() + ROOM_LOOK_INTERVAL);
     }
 
     /// Ends the background work.
     pub(super) fn stop(&self) {
-        self.state().is_stopping = true;
+        lock(&self.state).is_stopping = true;
         self.changed.notify_all();
     }
 
-    /// Waits for work. Returns false once the work has to end.
-    pub(super) fn wait(&self) -> bool {
-        self.state().is_working = false;
+    /// Waits for work, at most for `timeout`. Returns false once the work has to end.
+    pub(super) fn wait(&self, timeout: Option<Duration>) -> bool {
+        let mut state = lock(&self.state);
+        (state.is_working, state.pressure) = (false, 0.0);
         self.changed.notify_all();
-        let mut state = self.state();
-        while !state.is_due && !state.is_stopping {
-            let left = state.due_at.map(|at| at.saturating_duration_since(Instant::now()));
-            state = match left {
-                Some(Duration::ZERO) => break,
-                Some(left) => self.changed.wait_timeout(state, left).unwrap_or_else(PoisonError::into_inner).0,
-                None => self.changed.wait(state).unwrap_or_else(PoisonError::into_inner),
-            };
-        }
-        (state.is_due, state.due_at, state.is_working, state.since) = (false, None, true, None);
+        let is_idle = |state: &mut State| !state.is_due && !state.is_stopping;
+        state = match timeout {
+            Some(left) => {
+                self.changed.wait_timeout_while(state, left, is_idle).unwrap_or_else(PoisonError::into_inner).0
+            }
+            None => self.changed.wait_while(state, is_idle).unwrap_or_else(PoisonError::into_inner),
+        };
+        (state.is_due, state.is_working, state.since) = (false, true, None);
         !state.is_stopping
     }
 
     /// Waits until there is no work left.
     pub(super) fn settle(&self) {
         let is_busy = |state: &mut State| state.is_due || state.is_working;
-        drop(self.changed.wait_while(self.state(), is_busy).unwrap_or_else(PoisonError::into_inner));
+        drop(self.changed.wait_while(lock(&self.state), is_busy).unwrap_or_else(PoisonError::into_inner));
     }
 
-    /// To be called at each small step of the work: pauses when it is time to.
+    /// True while compaction has work.
+    pub(super) fn is_busy(&self) -> bool {
+        let state = lock(&self.state);
+        self.was_read.is_some() && (state.is_due || state.is_working)
+    }
+
+    pub(super) fn set_pressure(&self, pressure: f64) {
+        lock(&self.state).pressure = pressure;
+    }
+
+    /// Records that compaction has written `bytes` bytes in `time`.
+    pub(super) fn note_speed(&self, bytes: u64, time: Duration) {
+        if MEASURED_BYTES_MIN <= bytes {
+            lock(&self.state).seconds_a_byte = time.as_secs_f64() / bytes as f64;
+        }
+    }
+
+    /// Delays a checkpoint of `bytes` bytes while compaction is far behind. Returns the delay.
+    pub(super) fn delay_checkpoint(&self, bytes: u64) -> Duration {
+        let state = lock(&self.state);
+        let delay = checkpoint_delay(state.pressure, bytes, state.seconds_a_byte);
+        if !delay.is_zero() {
+            drop(self.changed.wait_timeout_while(state, delay, |state| !state.is_stopping));
+        }
+        delay
+    }
+
+    /// To be called at each small step of the work: rests when it is time to.
     ///
     /// # Errors
     /// `Interrupted`: the work has to end.
     pub(crate) fn tick(&self) -> io::Result<()> {
-        let mut state = self.state();
+        let Some(was_read) = &self.was_read else { return Ok(()) };
+        let mut state = lock(&self.state);
         let worked = state.since.get_or_insert_with(Instant::now).elapsed();
         if WORK_INTERVAL <= worked {
-            let rest = self.changed.wait_timeout_while(state, worked, |state| !state.is_stopping);
-            state = rest.unwrap_or_else(PoisonError::into_inner).0;
+            let pause = worked.mul_f64(rest(state.pressure, was_read.swap(false, Ordering::Relaxed)));
+            let rested = self.changed.wait_timeout_while(state, pause, |state| !state.is_stopping);
+            state = rested.unwrap_or_else(PoisonError::into_inner).0;
             state.since = None;
         }
         if state.is_stopping { Err(io::Error::new(io::ErrorKind::Interrupted, "the store is closed")) } else { Ok(()) }

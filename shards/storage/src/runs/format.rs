@@ -148,11 +148,6 @@ pub(super) fn write_entry(summary: &mut Vec<u8>, key: &[u8], entry: &Entry) {
     entry.append_to(summary);
 }
 
-/// The size of an entry in a summary.
-pub(super) fn entry_bytes(key: &[u8], entry: &Entry) -> u64 {
-    (2 + key.len() + entry.encoded_bytes()) as u64
-}
-
 /// The first entry of a summary, and the offset of the next one; `None` at its end.
 pub(super) fn read_entry(summary: &[u8]) -> Option<(&[u8], Entry, usize)> {
     let key_end = 2 + usize::from(u16_at(summary.get(..2)?, 0));

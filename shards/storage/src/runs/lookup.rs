@@ -2,40 +2,40 @@
 
 use super::RunDisk;
 use super::format::read_entry;
+use super::name::Area;
+use super::read_ahead::ReadAhead;
 use super::record::Entry;
 use super::run::Run;
 use super::run_set::RunSet;
+use crate::limits::SCAN_AHEAD_BYTES;
 use crate::sorted_store::token_at;
-use core::ops::Range;
+use bytes::Bytes;
 use std::io;
-use std::sync::Arc;
 
-/// A record of a key, and the run that has it.
-type Found<'a, D> = (&'a Arc<Run<D>>, Entry);
-
-pub(super) struct Lookup<D: RunDisk> {
-    run_set: Arc<RunSet<D>>,
-    /// One for each run.
-    positions: Vec<Position>,
+pub(super) struct Lookup<'a, D: RunDisk> {
+    run_set: &'a RunSet<D>,
+    /// The positions in those runs that were read and reach up to the last key.
+    cursors: Vec<Cursor>,
 }
 
 /// The read position in one run.
-#[derive(Default)]
-struct Position {
+struct Cursor {
+    /// The index of the run in its set.
+    run: usize,
     /// The stretch that is loaded; `None` before the first one.
     stretch: Option<usize>,
-    summary: Vec<u8>,
+    summary: Bytes,
     /// Where the next entry begins.
     at: usize,
+    buffer: ReadAhead,
 }
 
-impl Position {
-    /// The entry of `key`. Leaves the position there.
+impl Cursor {
+    /// The entry of `key`. Leaves the cursor there.
     fn find<D: RunDisk>(&mut self, run: &Run<D>, key: &[u8]) -> io::Result<Option<Entry>> {
-        let stretch = run.stretch_of(token_at(key));
-        let Some(place) = stretch else { return Ok(None) };
-        if self.stretch != stretch {
-            *self = Position { stretch, summary: run.summary(place)?, at: 0 };
+        let Some(stretch) = run.stretch_of(token_at(key)) else { return Ok(None) };
+        if self.stretch != Some(stretch) {
+            (self.summary, self.stretch, self.at) = (run.summary(stretch, &mut self.buffer)?, Some(stretch), 0);
         }
         while let Some((found, entry, bytes)) = read_entry(&self.summary[self.at..]) {
             if key <= found {
@@ -47,25 +47,33 @@ impl Position {
     }
 }
 
-impl<D: RunDisk> Lookup<D> {
-    pub(super) fn new(run_set: Arc<RunSet<D>>) -> Lookup<D> {
-        let positions = run_set.runs.iter().map(|_| Position::default()).collect();
-        Lookup { run_set, positions }
+impl<'a, D: RunDisk> Lookup<'a, D> {
+    pub(super) fn new(run_set: &'a RunSet<D>) -> Lookup<'a, D> {
+        Lookup { run_set, cursors: Vec::new() }
     }
 
-    /// The newest record of a key in the runs at these places.
-    pub(super) fn find(&mut self, key: &[u8], places: Range<usize>) -> io::Result<Option<Found<'_, D>>> {
-        for (place, run) in self.run_set.with(key).filter(|(place, _)| places.contains(place)) {
-            if let Some(entry) = self.positions[place].find(run, key)? {
+    /// The newest entry of a key among the runs whose areas `is_wanted` accepts, and its run.
+    pub(super) fn find(
+        &mut self,
+        key: &[u8],
+        is_wanted: impl Fn(&Area) -> bool,
+    ) -> io::Result<Option<(&'a Run<D>, Entry)>> {
+        let (token, RunSet { parts, layout, view, .. }) = (token_at(key), self.run_set);
+        for index in layout.stack(token).iter().rev().map(|index| *index as usize) {
+            let run = &*parts[index].run;
+            if !is_wanted(&run.name.area) || !view.may_have(index, token) {
+                continue;
+            }
+            let at = self.cursors.iter().position(|cursor| cursor.run == index).unwrap_or_else(|| {
+                self.cursors.retain(|cursor| token <= parts[cursor.run].run.name.area.tokens.to);
+                let buffer = ReadAhead::new(SCAN_AHEAD_BYTES);
+                self.cursors.push(Cursor { run: index, stretch: None, summary: Bytes::new(), at: 0, buffer });
+                self.cursors.len() - 1
+            });
+            if let Some(entry) = self.cursors[at].find(run, key)? {
                 return Ok(Some((run, entry)));
             }
         }
         Ok(None)
-    }
-
-    /// The places of the runs that are newer than `run`.
-    pub(super) fn after(&self, run: &Run<D>) -> Range<usize> {
-        let runs = &self.run_set.runs;
-        runs.partition_point(|other| other.name.first <= run.name.last)..runs.len()
     }
 }

@@ -1,97 +1,188 @@
-//! Merges the summaries of several runs in ring order, and returns the newest entry of each key.
+//! K-way merge of the summaries of several runs: returns the newest entry of each key, in ring order.
 
 use super::RunDisk;
 use super::format::read_entry;
-use super::record::Entry;
+use super::name::Tokens;
+use super::read_ahead::ReadAhead;
+use super::record::{Entry, Record};
 use super::run::Run;
 use crate::sorted_store::token_at;
 use crate::wounds::Wound;
+use bytes::Bytes;
 use core::cmp::Reverse;
-use std::collections::BinaryHeap;
+use core::ops::Range;
+use std::collections::{BTreeMap, BinaryHeap};
 use std::io;
 use std::sync::Arc;
 
-/// The newest entry of a key.
-pub(crate) struct Newest<D: RunDisk> {
-    pub(crate) key: Vec<u8>,
+/// A run, and the ascending ranges of tokens to read from it.
+pub(crate) struct Source<D: RunDisk> {
     pub(crate) run: Arc<Run<D>>,
+    pub(crate) tokens: Vec<Tokens>,
+}
+
+#[cfg(any(test, feature = "testing"))]
+impl<D: RunDisk> Source<D> {
+    pub(crate) fn whole(run: Arc<Run<D>>) -> Source<D> {
+        Source { run, tokens: vec![Tokens::ALL] }
+    }
+}
+
+impl<D: RunDisk> Clone for Source<D> {
+    fn clone(&self) -> Source<D> {
+        Source { run: self.run.clone(), tokens: self.tokens.clone() }
+    }
+}
+
+/// The newest entry of a key.
+pub(crate) struct Newest {
+    pub(crate) token: u128,
+    pub(crate) key: Bytes,
     pub(crate) entry: Entry,
+    /// The index of its source.
+    source: usize,
+}
+
+/// The buffers of one run: for its summary, and for its records.
+type RunBuffers = (ReadAhead, ReadAhead);
+
+/// The read-ahead buffers of a merge, by the numbers of their runs. The next page of a scan begins with them.
+#[derive(Debug, Default)]
+pub(super) struct Buffers(BTreeMap<u32, RunBuffers>);
+
+impl Buffers {
+    pub(super) fn memory_bytes(&self) -> usize {
+        self.0.values().map(|(summary, records)| summary.memory_bytes() + records.memory_bytes()).sum()
+    }
 }
 
 /// The read position in one run.
 struct Reader<D: RunDisk> {
     run: Arc<Run<D>>,
-    /// The stretch after the one that is loaded.
-    next: usize,
-    summary: Vec<u8>,
+    /// The ranges that are not finished, the next one last.
+    ranges: Vec<Tokens>,
+    /// The stretches of the next range that are not loaded yet.
+    stretches: Range<usize>,
+    summary: Bytes,
     at: usize,
+    buffers: RunBuffers,
 }
 
-/// Iterates over all keys of some runs.
+/// The next entry of a reader. The heap returns the lowest key first, and of equal keys the newest.
+type Head = (Reverse<(u128, Bytes)>, usize, Entry);
+
 pub(crate) struct Merged<D: RunDisk> {
-    /// The oldest run first.
     readers: Vec<Reader<D>>,
-    /// The next key of each reader, with the reader's position. For equal keys the newest entry comes first.
-    heads: BinaryHeap<(Reverse<Vec<u8>>, usize, Entry)>,
+    /// The readers that have not begun, with their first tokens, the next one last. So only the runs of one column take memory.
+    waiting: Vec<(u128, usize)>,
+    heads: BinaryHeap<Head>,
+    /// Readers that have ended. Their buffers are freed when the caller has read its record.
+    ended: Vec<usize>,
     /// Ranges in which neither entries nor records can be read: some keys are missing.
     pub(crate) gaps: Vec<Wound>,
+    /// Bytes of the records that were passed over for a newer one.
+    pub(super) replaced_bytes: u64,
 }
 
 impl<D: RunDisk> Merged<D> {
-    /// Starts at the stored key `from`. `runs`: the oldest first.
-    pub(crate) fn new(runs: &[Arc<Run<D>>], from: &[u8]) -> io::Result<Merged<D>> {
-        let open = |run: &Arc<Run<D>>| Reader {
-            next: run.stretch_of(token_at(from)).unwrap_or(0),
-            run: run.clone(),
-            summary: Vec::new(),
-            at: 0,
-        };
-        let readers: Vec<Reader<D>> = runs.iter().map(open).collect();
-        let mut merged = Merged { readers, heads: BinaryHeap::new(), gaps: Vec::new() };
-        for place in 0..runs.len() {
-            merged.advance(place, from)?;
-        }
-        Ok(merged)
+    /// `sources`: of those for one token, the oldest first. `ahead_bytes`: the most bytes to read ahead in each.
+    pub(crate) fn new(sources: impl IntoIterator<Item = Source<D>>, ahead_bytes: usize) -> Merged<D> {
+        Merged::resume(sources, ahead_bytes, Buffers::default())
     }
 
-    /// Adds the next entry of a reader, not before the key `from`, to the heads.
-    fn advance(&mut self, place: usize, from: &[u8]) -> io::Result<()> {
-        let reader = &mut self.readers[place];
-        loop {
+    /// The same with the buffers of an earlier merge.
+    pub(super) fn resume(
+        sources: impl IntoIterator<Item = Source<D>>,
+        ahead_bytes: usize,
+        mut buffers: Buffers,
+    ) -> Merged<D> {
+        let open = |Source { run, tokens: mut ranges }: Source<D>| {
+            ranges.reverse();
+            let fresh = || (ReadAhead::new(ahead_bytes), ReadAhead::new(ahead_bytes));
+            let buffers = buffers.0.remove(&run.name.number).unwrap_or_else(fresh);
+            let stretches = ranges.last().map_or(0..0, |range| run.stretches_in(*range));
+            Reader { run, ranges, stretches, summary: Bytes::new(), at: 0, buffers }
+        };
+        let readers: Vec<Reader<D>> = sources.into_iter().map(open).collect();
+        let first = |(index, reader): (usize, &Reader<D>)| Some((reader.ranges.last()?.from, index));
+        let mut waiting: Vec<(u128, usize)> = readers.iter().enumerate().filter_map(first).collect();
+        waiting.sort_unstable_by_key(|waiting| Reverse(*waiting));
+        Merged { readers, waiting, heads: BinaryHeap::new(), ended: Vec::new(), gaps: Vec::new(), replaced_bytes: 0 }
+    }
+
+    pub(crate) fn next(&mut self) -> io::Result<Option<Newest>> {
+        while let Some(&(token, reader)) = self.waiting.last()
+            && self.heads.peek().is_none_or(|(Reverse((next, _)), ..)| token <= *next)
+        {
+            for ended in self.ended.drain(..) {
+                (self.readers[ended].buffers, self.readers[ended].summary) = Default::default();
+            }
+            self.waiting.pop();
+            self.advance(reader)?;
+        }
+        let Some((Reverse((token, key)), source, entry)) = self.heads.pop() else { return Ok(None) };
+        self.advance(source)?;
+        while self.heads.peek().is_some_and(|(Reverse((next, other)), ..)| *next == token && *other == key) {
+            let Some((_, older, replaced)) = self.heads.pop() else { break };
+            self.replaced_bytes += u64::from(replaced.spot.bytes);
+            self.advance(older)?;
+        }
+        Ok(Some(Newest { token, key, entry, source }))
+    }
+
+    /// Adds the next entry of a reader to the heads.
+    fn advance(&mut self, index: usize) -> io::Result<()> {
+        let reader = &mut self.readers[index];
+        while let Some(&range) = reader.ranges.last() {
             while let Some((key, entry, bytes)) = read_entry(&reader.summary[reader.at..]) {
                 reader.at += bytes;
-                if from <= key {
-                    self.heads.push((Reverse(key.to_vec()), place, entry));
+                let token = token_at(key);
+                if range.contains(token) {
+                    self.heads.push((Reverse((token, reader.summary.slice_ref(key))), index, entry));
                     return Ok(());
                 }
             }
-            if reader.run.stretches().len() <= reader.next {
-                return Ok(());
-            }
-            match reader.run.summary(reader.next) {
+            let Some(stretch) = reader.stretches.next() else {
+                reader.ranges.pop();
+                reader.stretches = reader.ranges.last().map_or(0..0, |range| reader.run.stretches_in(*range));
+                continue;
+            };
+            match reader.run.summary(stretch, &mut reader.buffers.0) {
                 Ok(summary) => (reader.summary, reader.at) = (summary, 0),
                 Err(error) if error.kind() == io::ErrorKind::InvalidData => {
-                    self.gaps.push(reader.run.lost_stretch(reader.next, &error));
+                    self.gaps.push(reader.run.lost_stretch(stretch, range, &error));
                 }
                 Err(error) => return Err(error),
             }
-            reader.next += 1;
         }
+        self.ended.push(index);
+        Ok(())
     }
 
-    pub(crate) fn next(&mut self) -> io::Result<Option<Newest<D>>> {
-        let Some((Reverse(key), place, entry)) = self.heads.pop() else { return Ok(None) };
-        self.advance(place, b"")?;
-        while self.heads.peek().is_some_and(|(Reverse(other), ..)| *other == key) {
-            let Some((_, older, _)) = self.heads.pop() else { break };
-            self.advance(older, b"")?;
-        }
-        Ok(Some(Newest { key, run: self.readers[place].run.clone(), entry }))
+    pub(crate) fn run_of(&self, newest: &Newest) -> &Run<D> {
+        &self.readers[newest.source].run
+    }
+
+    /// Reads the record of an entry: see [`Run::read`].
+    pub(crate) fn record(&mut self, newest: &Newest) -> io::Result<Record> {
+        let reader = &mut self.readers[newest.source];
+        reader.run.read(&newest.key, newest.entry.spot, &mut reader.buffers.1)
+    }
+
+    /// Reads the record of an entry unless it is a removal: see [`Run::object`].
+    pub(crate) fn object(&mut self, newest: &Newest) -> io::Result<Option<Record>> {
+        let reader = &mut self.readers[newest.source];
+        reader.run.object(&newest.key, newest.entry.spot, &mut reader.buffers.1)
     }
 
     /// Fails if some keys could not be read.
     pub(crate) fn none_missing(&self) -> io::Result<()> {
         let missing = |gap: &Wound| Err(io::Error::other(format!("keys cannot be read: {}", gap.what)));
         self.gaps.first().map_or(Ok(()), missing)
+    }
+
+    pub(super) fn into_buffers(self) -> Buffers {
+        let used = self.readers.into_iter().filter(|reader| 0 < reader.buffers.0.memory_bytes());
+        Buffers(used.map(|reader| (reader.run.name.number, reader.buffers)).collect())
     }
 }

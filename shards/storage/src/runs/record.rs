@@ -20,7 +20,7 @@ const KEY_BYTES_MAX: usize = TOKEN_BYTES + ROUTED_BYTES_MAX;
 /// Longest record, in bytes.
 const RECORD_BYTES_MAX: usize = HEAD_BYTES + KEY_BYTES_MAX + OBJECT_BYTES_MAX;
 /// Size of an encoded spot.
-pub(super) const SPOT_BYTES: usize = 13;
+const SPOT_BYTES: usize = 13;
 /// Size of an entry, and of one whose object may be purged.
 const ENTRY_BYTES: usize = SPOT_BYTES + 16;
 const MORTAL_ENTRY_BYTES: usize = ENTRY_BYTES + 8;
@@ -81,10 +81,6 @@ impl Entry {
         }
     }
 
-    pub(super) fn encoded_bytes(&self) -> usize {
-        if self.gone == 0 { ENTRY_BYTES } else { MORTAL_ENTRY_BYTES }
-    }
-
     pub(super) fn append_to(&self, out: &mut Vec<u8>) {
         let is_mortal = self.gone != 0;
         let spot = self.spot.encode();
@@ -128,14 +124,35 @@ impl Spot {
 /// A record whose checksum was verified.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Record {
-    pub(crate) kind: Kind,
-    pub(crate) lsn: Lsn,
-    pub(crate) key: Bytes,
-    pub(crate) object: Bytes,
+    kind: Kind,
+    bytes: Bytes,
+}
+
+impl Record {
+    /// All of it, as it is stored.
+    pub(crate) fn bytes(&self) -> &[u8] {
+        &self.bytes
+    }
+
+    pub(crate) fn kind(&self) -> Kind {
+        self.kind
+    }
+
+    pub(crate) fn lsn(&self) -> Lsn {
+        Lsn(u64_at(&self.bytes, 8))
+    }
+
+    pub(crate) fn key(&self) -> &[u8] {
+        key_of(&self.bytes)
+    }
+
+    pub(crate) fn object(&self) -> Bytes {
+        self.bytes.slice(HEAD_BYTES + self.key().len()..)
+    }
 }
 
 /// Appends a record to `out`, and returns its entry. `base`: the offset in the run at which `out` begins.
-pub(super) fn write_record(out: &mut Vec<u8>, base: u64, key: &[u8], lsn: Lsn, kind: Kind, object: &[u8]) -> Entry {
+pub(crate) fn write_record(out: &mut Vec<u8>, base: u64, key: &[u8], lsn: Lsn, kind: Kind, object: &[u8]) -> Entry {
     assert!((TOKEN_BYTES..=KEY_BYTES_MAX).contains(&key.len()), "a stored key of {} bytes", key.len());
     assert!(object.len() <= OBJECT_BYTES_MAX, "an object of {} bytes", object.len());
     let begin = out.len();
@@ -157,7 +174,7 @@ pub(super) fn damaged(what: String) -> io::Error {
 }
 
 /// The length of the record at the start of `bytes`, according to its head.
-pub(super) fn length_of(bytes: &[u8]) -> io::Result<usize> {
+pub(crate) fn length_of(bytes: &[u8]) -> io::Result<usize> {
     let Some(head) = bytes.get(..HEAD_BYTES) else {
         return Err(damaged(format!("{} bytes are too few for a record", bytes.len())));
     };
@@ -168,21 +185,31 @@ pub(super) fn length_of(bytes: &[u8]) -> io::Result<usize> {
     Err(damaged(format!("a record with a key of {key_bytes} bytes and an object of {object_bytes}")))
 }
 
-/// Decodes and verifies the record at the start of `bytes`, and returns its length.
+/// The stored key of a record that has the length which [`length_of`] returns. It is not verified.
+pub(crate) fn key_of(record: &[u8]) -> &[u8] {
+    &record[HEAD_BYTES..HEAD_BYTES + usize::from(u16_at(record, 18))]
+}
+
+/// Verifies the record at the start of `bytes`, and returns its kind, number and object.
 ///
 /// # Errors
 /// `InvalidData` describes the damage.
-pub(super) fn read_record(bytes: &Bytes) -> io::Result<(Record, usize)> {
-    let (head, end) = (bytes, length_of(bytes)?);
-    let Some(body) = bytes.get(4..end) else {
+pub(crate) fn parse_record(bytes: &[u8]) -> io::Result<(Kind, Lsn, &[u8])> {
+    let end = length_of(bytes)?;
+    let Some(record) = bytes.get(..end) else {
         return Err(damaged(format!("{} bytes of a record of {end}", bytes.len())));
     };
-    let (found, expected) = (rondo_checksum::crc32c(body), u32_at(head, 0));
+    let (found, expected) = (rondo_checksum::crc32c(&record[4..]), u32_at(record, 0));
     if found != expected && !is_planted(Planted::StoredIsTrusted) {
         return Err(damaged(format!("checksum {found:08x}, expected {expected:08x}")));
     }
-    let Some(kind) = Kind::of(head[16]) else { return Err(damaged(format!("a record of kind {}", head[16]))) };
-    let key_end = HEAD_BYTES + usize::from(u16_at(head, 18));
-    let (key, object) = (bytes.slice(HEAD_BYTES..key_end), bytes.slice(key_end..end));
-    Ok((Record { kind, lsn: Lsn(u64_at(head, 8)), key, object }, end))
+    let Some(kind) = Kind::of(record[16]) else { return Err(damaged(format!("a record of kind {}", record[16]))) };
+    Ok((kind, Lsn(u64_at(record, 8)), &record[HEAD_BYTES + key_of(record).len()..]))
+}
+
+/// The same for a record that keeps its bytes.
+pub(super) fn read_record(mut bytes: Bytes) -> io::Result<Record> {
+    let (kind, ..) = parse_record(&bytes)?;
+    bytes.truncate(length_of(&bytes)?);
+    Ok(Record { kind, bytes })
 }

@@ -1,239 +1,164 @@
-//! The set of runs that make up a store, ordered by age.
-//!
-//! Each run occupies a range of positions. A checkpoint adds a run at the end; a merge writes neighbouring runs into one, which takes over
-//! their positions. The file name contains the positions (`run-FIRST-LAST-NUMBER`), so the directory listing defines the set. Of two runs
-//! for one position the one with the higher number counts, and an unoccupied position shows a lost run. If several shards share a run, its
-//! name also says which part counts for this shard (`…-BITS-OF-REST-UPTO`).
+//! The runs that make up a store at one moment. A set never changes: each change makes a new one, and readers keep the one they have.
 
 use super::RunDisk;
-use super::filter_file::{read_filter, run_of_filter};
+use super::fences::Fences;
+use super::layout::Layout;
+use super::merged::Source;
+use super::name::{Area, RunName, Tokens};
+use super::residency::Residency;
 use super::run::Run;
-use super::share::Share;
-use crate::cluster_keys::Keyring;
-use crate::disk::{StdDisk, run_ready};
-use crate::filter::{KeyFilter, RunFilter};
+use crate::cold_get::RunFile;
+use crate::filter::{KeyFilter, RunFilter, RunView};
 use crate::record::Lsn;
-use crate::set_aside::{set_aside, unix_seconds};
-use crate::sorted_store::token_at;
-use core::fmt;
-use std::io;
-use std::path::Path;
+use core::sync::atomic::AtomicBool;
 use std::sync::Arc;
 
-/// Prefix of files that are being written.
-pub(super) const NEW: &str = "new-";
-/// Prefix of the names of runs.
-pub(super) const PREFIX: &str = "run-";
-
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct RunName {
-    /// The positions that the run occupies; the first position is 1.
-    pub(crate) first: u32,
-    pub(crate) last: u32,
-    /// Unique: the index refers to the run by it.
-    pub(crate) number: u32,
-    /// Set if only a part of the run counts, because it was written for another number of shards.
-    pub(crate) shared: Option<Shared>,
+/// What finds a key of a run without its summary.
+#[derive(Clone, Debug)]
+pub(super) struct RunIndex {
+    pub(super) filter: RunFilter,
+    pub(super) fences: Option<Fences>,
+    /// The filter is missing for lack of memory.
+    pub(super) is_filter_dropped: bool,
 }
 
-/// The part that counts of a run shared with other shards.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Shared {
-    pub(crate) share: Share,
-    /// The store had all records up to this one when it received the run. Replaces the footer's value, which refers to the original set of
-    /// runs.
-    pub(crate) upto: Lsn,
-}
+impl RunIndex {
+    pub(super) const MISSING: RunIndex =
+        RunIndex { filter: RunFilter::Missing, fences: None, is_filter_dropped: false };
 
-impl fmt::Display for RunName {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{PREFIX}{:08x}-{:08x}-{:08x}", self.first, self.last, self.number)?;
-        let Some(Shared { share: Share { vnode_bits, of, rest }, upto }) = self.shared else { return Ok(()) };
-        write!(f, "-{vnode_bits:02x}-{of:05x}-{rest:05x}-{:016x}", upto.0)
-    }
-}
-
-impl RunName {
-    /// Parses the name of a file; `None` if it is not a run's.
-    pub(super) fn parse(name: &str) -> Option<RunName> {
-        let numbers = name.strip_prefix(PREFIX)?.split('-').map(|number| u64::from_str_radix(number, 16));
-        let numbers = numbers.collect::<Result<Vec<u64>, _>>().ok()?;
-        let (&[first, last, number], shared) = numbers.split_first_chunk()?;
-        let shared = match *shared {
-            [bits @ 1..=16, of, rest, upto] if 0 < of => {
-                let share = Share { vnode_bits: bits as u8, of: of as u32, rest: rest as u32 };
-                Some(Shared { share, upto: Lsn(upto) })
-            }
-            _ => None,
-        };
-        let run = RunName { first: first as u32, last: last as u32, number: number as u32, shared };
-        // Rejects numbers that were truncated, and surplus ones.
-        (run.to_string() == name && 0 < run.first && run.first <= run.last).then_some(run)
-    }
-
-    fn is_replaced_by(&self, other: &RunName) -> bool {
-        self.number < other.number && other.first <= self.first && self.last <= other.last
-    }
-}
-
-/// The names of the runs that count, the oldest first.
-pub(crate) fn standing<D: RunDisk>(disk: &D) -> io::Result<Vec<RunName>> {
-    let names: Vec<RunName> = run_ready(disk.list(""))?.iter().filter_map(|name| RunName::parse(name)).collect();
-    let is_standing = |name: &&RunName| !names.iter().any(|other| name.is_replaced_by(other));
-    let mut standing: Vec<RunName> = names.iter().filter(is_standing).copied().collect();
-    standing.sort_unstable_by_key(|name| (name.first, name.number));
-    Ok(standing)
-}
-
-/// Opens a consistent set of the runs in `path` while another process or thread changes it. The runs stay readable when their files are
-/// removed.
-pub(crate) fn look(path: &Path, keyring: &Keyring) -> io::Result<Vec<Arc<Run<StdDisk>>>> {
-    let disk = StdDisk::open(path, keyring)?;
-    loop {
-        let names = standing(&disk)?;
-        let open = |name: &RunName| {
-            let run = Run::open(&disk, &name.to_string(), *name)?;
-            // This comes before the names are read again: records moved out of the run earlier are then in a run that the names include.
-            run.keep_whole();
-            Ok(Arc::new(run))
-        };
-        match names.iter().map(open).collect() {
-            // A merge has changed the set meanwhile.
-            Err(error) if io::Error::kind(&error) == io::ErrorKind::NotFound => {}
-            Ok(_) if standing(&disk)? != names => {}
-            runs => return runs,
+    pub(super) fn residency(&self) -> Residency {
+        Residency {
+            has_filter: !self.filter.is_missing(),
+            thinning: self.fences.as_ref().map(|fences| fences.thinning),
         }
     }
 }
 
-/// The runs that count. Each reader has an immutable copy.
+/// A run as a member of a set.
+pub(super) struct Part<D: RunDisk> {
+    pub(super) run: Arc<Run<D>>,
+    /// The tokens for which it counts, ascending; never empty.
+    pub(super) live: Vec<Tokens>,
+    pub(super) index: RunIndex,
+}
+
+impl<D: RunDisk> Part<D> {
+    /// True if the run counts for some of these tokens.
+    pub(super) fn counts_in(&self, tokens: Tokens) -> bool {
+        let next = self.live.get(self.live.partition_point(|live| live.to < tokens.from));
+        next.is_some_and(|live| live.from <= tokens.to)
+    }
+
+    /// The part of it that lies in `ranges`, which ascend.
+    pub(super) fn source(&self, ranges: &[Tokens]) -> Source<D> {
+        let within = |range: &Tokens| self.live.iter().filter_map(|live| live.and(*range)).collect::<Vec<_>>();
+        Source { run: self.run.clone(), tokens: ranges.iter().flat_map(within).collect() }
+    }
+}
+
 pub(super) struct RunSet<D: RunDisk> {
-    /// The oldest first.
-    pub(super) runs: Vec<Arc<Run<D>>>,
-    /// Replaced runs to which the index still refers.
-    pub(super) leaving: Vec<Arc<Run<D>>>,
-    /// The last assigned number; 0 if there is none.
-    pub(super) newest: u32,
-    /// The filters of `runs`, in the same order.
-    pub(super) filter: KeyFilter,
-}
-
-impl<D: RunDisk> Clone for RunSet<D> {
-    fn clone(&self) -> RunSet<D> {
-        RunSet {
-            runs: self.runs.clone(),
-            leaving: self.leaving.clone(),
-            newest: self.newest,
-            filter: self.filter.clone(),
-        }
-    }
+    /// Of the runs that count for one token, the older one comes first.
+    pub(super) parts: Vec<Part<D>>,
+    /// Runs whose files are missing, until empty runs take their place.
+    pub(super) lost: Vec<RunName>,
+    /// Its indexes refer to `parts`.
+    pub(super) layout: Arc<Layout>,
+    /// The same set, for the executor.
+    pub(super) view: KeyFilter,
 }
 
 impl<D: RunDisk> RunSet<D> {
-    /// Opens the runs in the directory. Removes replaced and unfinished files, and sets aside those that cannot be opened. `filter_bytes`: the
-    /// memory for the filters. Those that do not fit are left to the background work, so that a start reads no more than that.
-    pub(super) fn open(disk: &D, filter_bytes: usize) -> io::Result<RunSet<D>> {
-        let files = run_ready(disk.list(""))?;
-        let names: Vec<RunName> = files.iter().filter_map(|name| RunName::parse(name)).collect();
-        let newest = names.iter().map(|name| name.number).max().unwrap_or(0);
-        let standing = standing(disk)?;
-        let replaced = names.iter().filter(|name| !standing.contains(name));
-        let is_left =
-            |name: &String| name.starts_with(NEW) || run_of_filter(name).is_some_and(|run| !standing.contains(&run));
-        let left = files.iter().filter(|name| is_left(name));
-        for name in replaced.map(RunName::to_string).chain(left.cloned()) {
-            run_ready(disk.remove(&name))?;
+    /// The set of those among `runs` that are not replaced entirely. `generation`, `was_read`: see [`KeyFilter`].
+    pub(super) fn new(
+        mut runs: Vec<(Arc<Run<D>>, RunIndex)>,
+        mut lost: Vec<RunName>,
+        generation: u64,
+        was_read: Arc<AtomicBool>,
+    ) -> RunSet<D> {
+        runs.sort_unstable_by_key(|(run, _)| (run.name.area.last, run.name.number));
+        let mut names: Vec<RunName> = runs.iter().map(|(run, _)| run.name).collect();
+        if !lost.is_empty() {
+            let all = [&names[..], &lost].concat();
+            let mut live = Layout::of(&all, &[]).live(all.len()).into_iter().skip(names.len());
+            lost.retain(|_| live.next().is_some_and(|live| !live.is_empty()));
         }
-        let (mut runs, mut filters, mut bytes) = (Vec::new(), Vec::new(), 0);
-        for name in standing {
-            match Run::open(disk, &name.to_string(), name) {
-                Ok(run) => {
-                    let filter = if bytes < filter_bytes { read_filter(disk, &run) } else { RunFilter::Missing };
-                    bytes += filter.encoded().map_or(0, <[u8]>::len);
-                    runs.push(Arc::new(run));
-                    filters.push(filter);
-                }
-                Err(error) if error.kind() == io::ErrorKind::InvalidData => {
-                    tracing::error!(run = %name, %error, "a run cannot be opened; it is set aside");
-                    let aside = run_ready(set_aside(disk, &name.to_string(), "unusable", unix_seconds()));
-                    aside.map_err(io::Error::other)?;
-                }
-                Err(error) => return Err(error),
-            }
+        let mut layout = Layout::of(&names, &lost);
+        let parts = runs.into_iter().zip(layout.live(names.len())).filter(|(_, live)| !live.is_empty());
+        let parts: Vec<Part<D>> = parts.map(|((run, index), live)| Part { run, live, index }).collect();
+        if parts.len() < names.len() {
+            names = parts.iter().map(|part| part.run.name).collect();
+            layout = Layout::of(&names, &lost);
         }
-        let filter = KeyFilter::new(filter_bytes).of_runs(filters);
-        Ok(RunSet { runs, leaving: Vec::new(), newest, filter })
+        RunSet::assemble(parts, lost, Arc::new(layout), generation, was_read)
     }
 
-    /// Unoccupied positions before the last run, each with the record up to which the store went there.
-    pub(super) fn gaps(&self) -> Vec<(u32, u32, Lsn)> {
-        let ends = core::iter::once(0).chain(self.runs.iter().map(|run| run.name.last));
-        let neighbours = ends.zip(&self.runs).filter(|(end, next)| end + 1 < next.name.first);
-        neighbours.map(|(end, next)| (end + 1, next.name.first - 1, next.footer().since)).collect()
+    fn assemble(
+        parts: Vec<Part<D>>,
+        lost: Vec<RunName>,
+        layout: Arc<Layout>,
+        generation: u64,
+        was_read: Arc<AtomicBool>,
+    ) -> RunSet<D> {
+        let view_of = |Part { run, index, .. }: &Part<D>| RunView {
+            filter: index.filter.clone(),
+            records: index.fences.clone().map(|fences| (fences, run.clone() as Arc<dyn RunFile>)),
+            share: run.name.shared.map(|shared| shared.share),
+            directory_bytes: size_of_val(run.stretches()),
+        };
+        let view = KeyFilter::of_runs(layout.clone(), parts.iter().map(view_of).collect(), generation, was_read);
+        RunSet { parts, lost, layout, view }
     }
 
-    /// Adds a run at its positions. The runs that it replaces can still be found by number.
-    pub(super) fn place(&mut self, run: Arc<Run<D>>, filter: RunFilter) {
-        let filters = self.filter.filters().iter().cloned();
-        let (replaced, staying): (Vec<_>, Vec<_>) =
-            self.runs.drain(..).zip(filters).partition(|(other, _)| other.name.is_replaced_by(&run.name));
-        self.leaving.extend(replaced.into_iter().map(|(run, _)| run));
-        let (mut runs, mut filters): (Vec<_>, Vec<_>) = staying.into_iter().unzip();
-        let at = runs.partition_point(|other: &Arc<Run<D>>| other.name.first < run.name.first);
-        self.newest = self.newest.max(run.name.number);
-        runs.insert(at, run);
-        filters.insert(at, filter);
-        (self.runs, self.filter) = (runs, self.filter.of_runs(filters));
+    /// The set with one more run. `changes_keys`: gets find something else than in this set.
+    pub(super) fn with_run(&self, run: Arc<Run<D>>, index: RunIndex, changes_keys: bool) -> RunSet<D> {
+        let runs = self.parts.iter().map(|part| (part.run.clone(), part.index.clone())).chain([(run, index)]);
+        let generation = self.view.generation() + u64::from(changes_keys);
+        RunSet::new(runs.collect(), self.lost.clone(), generation, self.view.was_read().clone())
     }
 
-    /// Gives a run its filter, unless the run has been replaced.
-    pub(super) fn set_filter(&mut self, run: &RunName, filter: RunFilter) {
-        let Some(at) = self.runs.iter().position(|other| other.name == *run) else { return };
-        let mut filters = self.filter.filters().to_vec();
-        filters[at] = filter;
-        self.filter = self.filter.of_runs(filters);
+    /// The set with other indexes for the runs with these numbers.
+    pub(super) fn with_indexes(&self, changed: Vec<(u32, RunIndex)>) -> RunSet<D> {
+        let mut changed: std::collections::BTreeMap<u32, RunIndex> = changed.into_iter().collect();
+        let part = |Part { run, live, index }: &Part<D>| Part {
+            run: run.clone(),
+            live: live.clone(),
+            index: changed.remove(&run.name.number).unwrap_or_else(|| index.clone()),
+        };
+        let (parts, view) = (self.parts.iter().map(part).collect(), &self.view);
+        RunSet::assemble(parts, self.lost.clone(), self.layout.clone(), view.generation(), view.was_read().clone())
     }
 
-    /// The runs that may have a key, the newest first, with their places.
-    pub(super) fn with(&self, key: &[u8]) -> impl Iterator<Item = (usize, &Arc<Run<D>>)> {
-        self.filter.runs_with(token_at(key)).map(|place| (place, &self.runs[place]))
-    }
-
-    pub(super) fn numbered(&self, number: u32) -> Option<&Arc<Run<D>>> {
-        self.runs.iter().chain(&self.leaving).find(|run| run.name.number == number)
+    /// The newest position; 0 if there is no run.
+    pub(super) fn last_position(&self) -> u32 {
+        self.parts.iter().map(|part| &part.run.name).chain(&self.lost).map(|name| name.area.last).max().unwrap_or(0)
     }
 
     /// The store durably holds all records up to this one.
     pub(super) fn upto(&self) -> Lsn {
-        self.runs.last().map(|run| run.footer().upto).unwrap_or_default()
+        self.parts.iter().map(|part| part.run.footer().upto).max().unwrap_or_default()
     }
-}
 
-#[cfg(test)]
-mod tests {
-    use super::*;
+    /// The areas of lost runs, each with the record up to which the store went there.
+    pub(super) fn gaps(&self) -> Vec<(Area, Lsn)> {
+        let run = |index: u32| &self.parts[index as usize].run;
+        let gaps = self.layout.gaps(|index| run(index).name.area, self.last_position());
+        gaps.into_iter().map(|(area, next)| (area, next.map_or(self.upto(), |next| run(next).footer().since))).collect()
+    }
 
-    #[test]
-    fn a_name_says_which_places_a_run_fills_and_whom_it_replaces() {
-        let [old, merged, newer] = [(3, 3, 7), (2, 4, 9), (5, 5, 8)].map(|(first, last, number)| RunName {
-            first,
-            last,
-            number,
-            shared: None,
-        });
-        let shared = Some(Shared { share: Share::of_shard(10, 3, 5), upto: Lsn(1 << 40) });
-        for name in [merged, RunName { shared, ..merged }] {
-            assert_eq!(RunName::parse(&name.to_string()), Some(name));
-        }
-        assert!(old.is_replaced_by(&merged) && !merged.is_replaced_by(&old) && !newer.is_replaced_by(&merged));
-        for foreign in [
-            "run-1-1-1",
-            "run-00000002-00000001-00000009",
-            "new-flush",
-            "run-00000001-00000001",
-            "run-00000001-00000001-00000001-0a",
-        ] {
-            assert_eq!(RunName::parse(foreign), None, "{foreign}");
-        }
+    /// The runs that count somewhere in an area.
+    pub(super) fn within(&self, area: Area) -> impl Iterator<Item = &Part<D>> {
+        self.parts.iter().filter(move |part| {
+            let own = part.run.name.area;
+            area.first <= own.last && own.first <= area.last && part.counts_in(area.tokens)
+        })
+    }
+
+    /// The runs that may have a key with this token, the newest first, with their indexes.
+    pub(super) fn with(&self, token: u128) -> impl Iterator<Item = (usize, &Arc<Run<D>>)> {
+        self.view.runs_with(token).map(|index| (index, &self.parts[index].run))
+    }
+
+    pub(super) fn directory_bytes(&self) -> usize {
+        self.parts.iter().map(|part| size_of_val(part.run.stretches())).sum()
     }
 }

@@ -1,7 +1,9 @@
 //! Parts of a run, for [`crate::testing::Format`].
 
 use super::format::{FOOTER_BYTES, Footer};
-use super::record::{self, Kind, write_record};
+use super::name::Tokens;
+use super::outline::{Outline, OutlineBuilder};
+use super::record::{self, Entry, Kind, Spot, write_record};
 use crate::filter::{FILTER_HEAD_BYTES, FilterBuilder, KeyFilter, RunFilter, seal};
 use crate::gone::Purgeable;
 use crate::record::Lsn;
@@ -30,9 +32,9 @@ pub(crate) fn record() -> Vec<u8> {
 
 /// Reads a record and writes it again.
 pub(crate) fn read_record(bytes: &[u8]) -> Option<Vec<u8>> {
-    let (record, _) = record::read_record(&Bytes::copy_from_slice(bytes)).ok()?;
+    let record = record::read_record(Bytes::copy_from_slice(bytes)).ok()?;
     let mut written = Vec::new();
-    write_record(&mut written, 0, &record.key, record.lsn, record.kind, &record.object);
+    write_record(&mut written, 0, record.key(), record.lsn(), record.kind(), &record.object());
     Some(written)
 }
 
@@ -57,8 +59,42 @@ pub(crate) fn read_filter(bytes: &[u8]) -> Option<Vec<u8>> {
     aligned.extend_from_slice(bytes);
     let filter = RunFilter::decode(aligned).ok()?;
     let written = filter.encoded()?.to_vec();
-    let filter = KeyFilter::new(usize::MAX).of_runs(vec![filter]);
+    let filter = KeyFilter::of_filters(vec![filter]);
     let strangers = (0..1000_u128).map(|key| key.wrapping_mul(0x9E37_79B9_7F4A_7C15_F39C_C060_5CED_C835));
     core::hint::black_box(strangers.filter(|&token| filter.contains(token)).count());
     Some(written)
+}
+
+/// An outline with some fences and buckets.
+pub(crate) fn outline() -> Vec<u8> {
+    let mut outline = OutlineBuilder::new(Tokens { from: 1 << 100, to: 9 << 100 });
+    for key in 1..=9 {
+        let spot = Spot { kind: Kind::Object, bytes: 3000, offset: 1096 + 3000 * key };
+        outline.add(u128::from(key) << 100, &Entry { spot, lsn: Lsn(key), digest: 0, gone: key % 3 });
+    }
+    outline.finish(7, 1 << 20).encode()
+}
+
+/// Where the checksum of an outline is stored.
+pub(crate) fn outline_checksum_at(bytes: &[u8]) -> Option<usize> {
+    Outline::checksum_at(bytes)
+}
+
+/// Reads an outline, and gives what it would write. Its windows must not be empty.
+pub(crate) fn read_outline(bytes: &[u8]) -> Option<Vec<u8>> {
+    let outline = Outline::decode(bytes).ok()?;
+    let Tokens { from, to } = outline.fences.tokens;
+    let windows = [from, from.midpoint(to), to].map(|token| outline.fences.thinned(1).window(token));
+    assert!(windows.iter().flatten().all(|window| !window.is_empty()), "{windows:?}");
+    Some(outline.encode())
+}
+
+pub(crate) fn name() -> Vec<u8> {
+    format!("run-00000002-00000005-00000009-0a-00003-00001-{:016x}.{:032x}-{:032x}", 77, 1_u128 << 100, 1_u128 << 120)
+        .into()
+}
+
+/// Parses the name of a run and writes it again.
+pub(crate) fn read_name(bytes: &[u8]) -> Option<Vec<u8>> {
+    Some(super::RunName::parse(core::str::from_utf8(bytes).ok()?)?.to_string().into())
 }

@@ -34,6 +34,11 @@ impl Share {
         vnode % self.of == self.rest
     }
 
+    pub(crate) fn has_token(&self, token: u128) -> bool {
+        let vnode = token >> (u128::BITS - u32::from(self.vnode_bits));
+        self.has(vnode as u32) || is_planted(Planted::ForeignVnodesCount)
+    }
+
     /// The intersection of both shares; `None` if it is empty.
     pub(crate) fn and(&self, other: &Share) -> Option<Share> {
         // Any common multiple will do; the search finds the smallest one.
@@ -52,8 +57,7 @@ impl Share {
     /// The entries of a summary that belong to the share.
     pub(super) fn filter(&self, summary: &[u8]) -> Vec<u8> {
         let mut own = Vec::with_capacity(summary.len());
-        let shift = u128::BITS - u32::from(self.vnode_bits);
-        let is_own = |key: &[u8]| self.has((token_at(key) >> shift) as u32) || is_planted(Planted::ForeignVnodesCount);
+        let is_own = |key: &[u8]| self.has_token(token_at(key));
         entries(summary).filter(|(key, _)| is_own(key)).for_each(|(key, entry)| write_entry(&mut own, key, &entry));
         own
     }

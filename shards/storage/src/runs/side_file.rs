@@ -1,7 +1,7 @@
 //! Files beside the runs whose content can be made again: each is replaced as a whole, and read as a whole.
 
 use super::RunDisk;
-use super::run_set::NEW;
+use super::name::NEW;
 use crate::disk::{DiskFile, run_ready};
 use crate::filter::RunFilter;
 use crate::limits::PAGE_BYTES;
@@ -30,7 +30,7 @@ pub(super) fn read_side_file<D: RunDisk>(
     }
 }
 
-/// Writes a file, which takes the place of an older one when all of it is durable. The caller holds the lock on changes.
+/// Writes a file, which takes the place of an older one when all of it is durable. No two threads may write the same one.
 pub(super) fn write_side_file<D: RunDisk>(disk: &D, name: &str, bytes: &[u8]) -> io::Result<()> {
     let new = format!("{NEW}{name}");
     let write = || -> io::Result<()> {

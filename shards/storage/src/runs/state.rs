@@ -1,40 +1,48 @@
-//! The runs and their index, shared by the store, its flushes and the background work.
+//! The current set of runs, shared by the store, its flushes and compaction; how a run joins it, and how files leave the disk.
 //!
-//! The summaries of the runs are authoritative. A key is searched for in the runs that may have it according to their filters, the newest
-//! first. An index only speeds that up where the filters do not suffice. A run counts as soon as its name is durable.
+//! ```text
+//! written ──renamed, directory synced──► published ──replaced──► file removed ──no reader left──► closed
+//!                                            └──partly replaced──no reader of an older set left──► holes
+//! ```
+//! Closing a removed file blocks, so an executor must never drop the last handle of a run. Each set that was ever published therefore stays
+//! here until it has no other holder.
 
 use super::RunDisk;
 use super::compaction_signal::CompactionSignal;
-use super::derived::Replaced;
-use super::filter_file::{filter_name, write_filter};
-use super::format::entries;
-use super::index::{Index, Indexes, Place, asking};
-use super::record::{Entry, Record};
-use super::run::{Run, WrittenRun};
-use super::run_set::{RunName, RunSet};
+use super::directory::open_runs;
+use super::index_files::{index_files, write_filter, write_outline};
+use super::name::{Area, RunName};
+use super::read_ahead::ReadAhead;
+use super::record::Record;
+use super::replaced::{Replaced, read_replaced};
+use super::run::Run;
+use super::run_set::{Part, RunIndex, RunSet};
 use super::side_file::remove_file;
-use super::writer::RunWriter;
+use super::writer::{RunWriter, WrittenRun};
 use crate::disk::run_ready;
+use crate::limits::RunLimits;
 use crate::record::Lsn;
+use crate::sorted_store::token_at;
 use core::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::collections::BTreeSet;
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 pub(super) struct StoreState<D: RunDisk> {
     pub(super) disk: D,
-    /// `None`: the store never has an index.
-    pub(super) indexes: Option<Indexes>,
-    run_set: RwLock<Arc<RunSet<D>>>,
-    /// `None` while it is being built, or if there is no need for one.
-    pub(super) index: RwLock<Option<Arc<dyn Index>>>,
-    /// Locked shared while records are read.
-    pub(super) reading: RwLock<()>,
-    /// Locked for changes of the run set or the index.
-    changing: Mutex<()>,
+    pub(super) limits: RunLimits,
+    /// Memory for directories, filters and fences.
+    pub(super) index_bytes_max: usize,
+    run_set: Mutex<Arc<RunSet<D>>>,
+    retired: Mutex<Retired<D>>,
+    /// Locked for changes of the run set: the last number that a run was given.
+    changing: Mutex<u32>,
     pub(super) signal: CompactionSignal,
     /// Size of all runs written since the store was opened.
     pub(super) written_bytes: AtomicU64,
-    /// Objects whose [`Entry::gone`] is at most this (and not 0) may be purged.
+    /// The part of them that compaction has written.
+    pub(super) merged_bytes: AtomicU64,
+    /// Objects whose purge time is at most this (and not 0) may be purged.
     pub(super) horizon: AtomicU64,
     /// The disk accepts no puts until there is more space.
     pub(super) is_full: AtomicBool,
@@ -42,206 +50,204 @@ pub(super) struct StoreState<D: RunDisk> {
     pub(super) replaced: Mutex<Replaced>,
 }
 
-fn current<T: Clone>(lock: &RwLock<T>) -> T {
-    lock.read().unwrap_or_else(PoisonError::into_inner).clone()
+/// What readers may still use.
+struct Retired<D: RunDisk> {
+    /// Earlier sets, the oldest first.
+    sets: Vec<Arc<RunSet<D>>>,
+    /// Runs that are not in the current set.
+    runs: Vec<Arc<Run<D>>>,
 }
 
-pub(super) fn replace<T>(lock: &RwLock<T>, value: T) -> T {
-    core::mem::replace(&mut *lock.write().unwrap_or_else(PoisonError::into_inner), value)
+/// What a new run does to the store.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Placement {
+    /// It adds records at the next position.
+    Newest,
+    /// It holds what the runs in its area hold.
+    Merged(Area),
+    /// It gives its area another content.
+    Rewritten(Area),
+}
+
+pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl<D: RunDisk> StoreState<D> {
-    pub(super) fn open(disk: D, indexes: Option<Indexes>, filter_bytes: usize) -> io::Result<StoreState<D>> {
-        let run_set = RwLock::new(Arc::new(RunSet::open(&disk, filter_bytes)?));
-        let (index, reading, changing, signal, written_bytes, horizon, is_full, replaced) = Default::default();
+    /// `is_paced`: compaction has a thread of its own, which rests between its steps.
+    pub(super) fn open(
+        disk: D,
+        limits: RunLimits,
+        index_bytes_max: usize,
+        is_paced: bool,
+    ) -> io::Result<StoreState<D>> {
+        let replaced = read_replaced(&disk);
+        let (run_set, newest) = open_runs(&disk, replaced.keys().filter_map(|name| RunName::parse(name)))?;
+        for Part { run, live, .. } in &run_set.parts {
+            // The saved count refers to the part of the run that counts. Compaction repeats a measurement that fails.
+            if let (Ok(()), Some(bytes)) = (run.measure(live), replaced.get(&run.name.to_string())) {
+                let mut usage = run.usage();
+                (usage.dead_bytes, usage.is_counted) = (*bytes, true);
+            }
+        }
+        let signal = CompactionSignal::new(is_paced.then(|| run_set.view.was_read().clone()));
+        let (written_bytes, merged_bytes, horizon, is_full) = Default::default();
         let state = StoreState {
             disk,
-            indexes,
-            run_set,
-            index,
-            reading,
-            changing,
+            limits,
+            index_bytes_max,
+            run_set: Mutex::new(Arc::new(run_set)),
+            retired: Mutex::new(Retired { sets: Vec::new(), runs: Vec::new() }),
+            changing: Mutex::new(newest),
             signal,
             written_bytes,
+            merged_bytes,
             horizon,
             is_full,
-            replaced,
+            replaced: Mutex::new(replaced),
         };
-        state.read_replaced();
+        state.fit_indexes(false)?;
         Ok(state)
     }
 
     pub(super) fn run_set(&self) -> Arc<RunSet<D>> {
-        current(&self.run_set)
+        lock(&self.run_set).clone()
     }
 
-    pub(super) fn index(&self) -> Option<Arc<dyn Index>> {
-        current(&self.index)
+    pub(super) fn change(&self) -> MutexGuard<'_, u32> {
+        lock(&self.changing)
     }
 
-    /// Must be held from the look-up in run set or index until the record has been read.
-    pub(super) fn read(&self) -> RwLockReadGuard<'_, ()> {
-        self.reading.read().unwrap_or_else(PoisonError::into_inner)
+    pub(super) fn is_full(&self) -> bool {
+        self.is_full.load(Ordering::Relaxed)
     }
 
-    pub(super) fn change(&self) -> MutexGuard<'_, ()> {
-        self.changing.lock().unwrap_or_else(PoisonError::into_inner)
+    /// True if there is space for `bytes`, or if the file system does not report it.
+    pub(super) fn has_room(&self, bytes: u64) -> bool {
+        self.disk.space().is_none_or(|space| bytes <= space.free_bytes)
     }
 
-    /// Reads the record of a key; `None` if it is absent or removed.
+    /// Reads the record of a key by the summaries; `None` if it is absent or removed.
     ///
     /// # Errors
     /// `InvalidData`: the record exists and is damaged.
     pub(super) fn get(&self, key: &[u8]) -> io::Result<Option<Record>> {
-        let _reading = self.read();
-        if let Some(index) = self.index() {
-            let found = asking(|| {
-                let Some(place) = index.get(key)? else { return Ok(None) };
-                // If the run is gone, its records have moved meanwhile.
-                let run_set = self.run_set();
-                let run = run_set.numbered(place.run).ok_or(io::ErrorKind::NotFound)?;
-                run.object(key, place.spot)
-            });
-            match found {
-                Err(error) if error.kind() == io::ErrorKind::InvalidData => self.judge(key, &index, &error)?,
-                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-                found => return found,
-            }
-        }
-        match self.search(key)? {
-            Some((run, entry)) => run.object(key, entry.spot),
-            None => Ok(None),
-        }
-    }
-
-    /// Called when the index led to damaged data or the wrong record. Drops the index if the summaries disagree with it; otherwise the
-    /// record itself is damaged.
-    fn judge(&self, key: &[u8], index: &Arc<dyn Index>, error: &io::Error) -> io::Result<()> {
-        let truth = self.search(key)?.map(|(run, entry)| Place { run: run.name.number, spot: entry.spot });
-        if asking(|| index.get(key)).ok() != Some(truth) {
-            self.give_up(index, error);
-        }
-        Ok(())
-    }
-
-    /// Finds a key without an index.
-    fn search(&self, key: &[u8]) -> io::Result<Option<(Arc<Run<D>>, Entry)>> {
-        for (_, run) in self.run_set().with(key) {
+        for (_, run) in self.run_set().with(token_at(key)) {
             if let Some(entry) = run.find(key)? {
-                return Ok(Some((run.clone(), entry)));
+                return run.object(key, entry.spot, &mut ReadAhead::default());
             }
         }
         Ok(None)
     }
 
-    /// Drops an index that has failed. The background work builds a new one.
-    pub(super) fn give_up(&self, index: &Arc<dyn Index>, error: &io::Error) {
-        let mut current = self.index.write().unwrap_or_else(PoisonError::into_inner);
-        if current.as_ref().is_some_and(|current| Arc::ptr_eq(current, index)) {
-            tracing::warn!(%error, "the index of a sorted store is of no use any more; it is made again");
-            *current = None;
-            self.signal.wake();
+    /// Calls `write` with a writer of the temporary file `name`. Afterwards no such file is left.
+    pub(super) fn write_run<T>(&self, name: &str, write: impl FnOnce(RunWriter<D>) -> io::Result<T>) -> io::Result<T> {
+        let outcome = RunWriter::create(&self.disk, name, &self.limits).and_then(write);
+        if let Err(error) = remove_file(&self.disk, name) {
+            tracing::debug!(name, %error, "a half-written run stays until the next start");
         }
+        outcome
     }
 
     /// Finishes a run and adds it as the newest one.
     pub(super) fn add(&self, name: &str, writer: RunWriter<D>, upto: Lsn) -> io::Result<()> {
-        let since = self.run_set().upto();
-        let parts = writer.finish(since, upto.max(since))?;
-        let _changing = self.change();
-        let place = self.run_set().runs.last().map_or(1, |last| last.name.last + 1);
-        let run = self.place(name, parts, place, place)?;
-        if let Some(index) = self.index()
-            && let Err(error) = asking(|| self.enter(&*index, &run))
-        {
-            self.give_up(&index, &error);
-        }
-        Ok(())
-    }
-
-    /// Removes an incomplete file. If that fails, the next start does it.
-    pub(super) fn discard(&self, name: &str) {
-        if let Err(error) = run_ready(self.disk.remove(name))
-            && error.kind() != io::ErrorKind::NotFound
-        {
-            tracing::debug!(name, %error, "a half-written run stays until the next start");
-        }
-    }
-
-    /// Gives a run its name, upon which it counts and replaces the runs at positions `first` to `last`. The caller holds the lock on
-    /// changes.
-    pub(super) fn place(&self, name: &str, written: WrittenRun<D>, first: u32, last: u32) -> io::Result<Arc<Run<D>>> {
-        let mut run_set = RunSet::clone(&self.run_set());
-        let run = RunName { first, last, number: run_set.newest + 1, shared: None };
-        let (run, filter) = Run::new(run, written);
-        let run = Arc::new(run);
-        // If the next steps fail, a file with this number may exist, so the number must not be reused.
-        run_set.newest = run.name.number;
-        self.publish(run_set.clone());
-        // On a full disk merges need the space more. The next start builds the filter.
-        if !self.is_full.load(Ordering::Relaxed) {
-            write_filter(&self.disk, &run.name, &filter);
-        }
-        run_ready(self.disk.rename(name, &run.name.to_string()))?;
-        run_ready(self.disk.sync_dir(""))?;
-        self.written_bytes.fetch_add(run.file_bytes(), Ordering::Relaxed);
-        tracing::debug!(run = %run.name, bytes = run.file_bytes(), "a run was written");
-        run_set.place(run.clone(), filter);
-        self.publish(run_set);
-        Ok(run)
-    }
-
-    /// Has readers use another set of runs. The caller holds the lock on changes.
-    pub(super) fn publish(&self, run_set: RunSet<D>) {
-        replace(&self.run_set, Arc::new(run_set));
-    }
-
-    /// Removes the files of replaced runs.
-    pub(super) fn remove_replaced(&self) -> io::Result<()> {
-        let _changing = self.change();
-        let mut run_set = RunSet::clone(&self.run_set());
-        let replaced = core::mem::take(&mut run_set.leaving);
-        self.publish(run_set);
-        replaced.iter().try_for_each(|run| {
-            run_ready(self.disk.remove(&run.name.to_string()))?;
-            remove_file(&self.disk, &filter_name(&run.name))
-        })
-    }
-
-    /// Adds a run to an index that knows only older ones. The caller holds the lock on changes.
-    pub(super) fn enter(&self, index: &dyn Index, run: &Run<D>) -> io::Result<()> {
         let run_set = self.run_set();
-        for stretch in 0..run.stretches().len() {
-            for (key, entry) in entries(&run.summary(stretch)?) {
-                let before = index.set(key, &Place { run: run.name.number, spot: entry.spot })?;
-                if let Some((older, before)) = before.and_then(|before| Some((run_set.numbered(before.run)?, before))) {
-                    older.count_dead(before.spot.bytes);
-                }
-            }
-        }
-        run.set_counted();
-        Ok(())
+        let written = writer.finish(run_set.upto(), upto.max(run_set.upto()))?;
+        self.place(name, written, Placement::Newest, &run_set).map(drop)
     }
 
-    /// Closes the index so that the next start can use it, unless it is still in use.
-    pub(super) fn close_index(&self) -> io::Result<()> {
-        let _changing = self.change();
-        let (index, runs) = (replace(&self.index, None), &self.run_set().runs);
-        match index.zip(self.indexes.as_ref()) {
-            Some((index, indexes)) if Arc::strong_count(&index) == 1 => {
-                indexes.close(index, runs.iter().map(|run| (run.name.to_string(), run.dead_bytes())).collect())
-            }
-            Some(_) | None => Ok(()),
+    /// Gives the temporary file `name` the name of a run, upon which it counts. Returns `None` and changes nothing if its area has other runs
+    /// than in the set `base`, from which it was made.
+    pub(super) fn place(
+        &self,
+        name: &str,
+        written: WrittenRun<D>,
+        placement: Placement,
+        base: &RunSet<D>,
+    ) -> io::Result<Option<Arc<Run<D>>>> {
+        let mut number = self.change();
+        let run_set = self.run_set();
+        let area = match placement {
+            Placement::Newest => Area::at(run_set.last_position() + 1),
+            Placement::Merged(area) | Placement::Rewritten(area) => area,
+        };
+        if !base.within(area).map(|part| part.run.name).eq(run_set.within(area).map(|part| part.run.name)) {
+            return Ok(None);
         }
+        debug_assert!(
+            run_set
+                .within(area)
+                .all(|part| area.first <= part.run.name.area.first && part.run.name.area.last <= area.last),
+            "a run replaces whole runs of each column"
+        );
+        // If the next steps fail, a file with this number may exist, so the number must not be reused.
+        *number += 1;
+        let WrittenRun { content, filter, outline } = written;
+        let run = Arc::new(Run::new(RunName { area, number: *number, shared: None }, content));
+        run.note_index(&filter, Some(&outline));
+        run.usage().is_counted = placement != Placement::Newest;
+        self.write_index_file(|disk| write_filter(disk, &run, &filter));
+        self.write_index_file(|disk| write_outline(disk, &run, &outline));
+        run_ready(self.disk.rename(name, &run.name.to_string()))?;
+        if let Err(error) = run_ready(self.disk.sync_dir("")) {
+            // A later run may take a part of its positions, and the next start must not find both.
+            let _ = remove_file(&self.disk, &run.name.to_string());
+            return Err(error);
+        }
+        self.written_bytes.fetch_add(run.file_bytes(), Ordering::Relaxed);
+        let is_merged = matches!(placement, Placement::Merged(_));
+        self.merged_bytes.fetch_add(u64::from(is_merged) * run.file_bytes(), Ordering::Relaxed);
+        tracing::debug!(run = %run.name, bytes = run.file_bytes(), "a run was written");
+        let index = RunIndex { filter, fences: Some(outline.fences), is_filter_dropped: false };
+        self.publish(run_set.with_run(run.clone(), index, !is_merged));
+        Ok(Some(run))
     }
 
-    /// Puts empty runs at unoccupied positions.
+    /// Has readers use another set of runs, and removes the files that it lacks. The caller holds the lock on changes.
+    pub(super) fn publish(&self, run_set: RunSet<D>) {
+        let numbers: BTreeSet<u32> = run_set.parts.iter().map(|part| part.run.name.number).collect();
+        let before = core::mem::replace(&mut *lock(&self.run_set), Arc::new(run_set));
+        before.view.set_outdated();
+        let replaced = before.parts.iter().map(|part| &part.run).filter(|run| !numbers.contains(&run.name.number));
+        let replaced: Vec<Arc<Run<D>>> = replaced.cloned().collect();
+        for file in replaced.iter().flat_map(|run| [run.name.to_string()].into_iter().chain(index_files(&run.name))) {
+            if let Err(error) = remove_file(&self.disk, &file) {
+                tracing::debug!(file, %error, "a replaced file stays until the next start");
+            }
+        }
+        let mut retired = lock(&self.retired);
+        retired.runs.extend(replaced);
+        retired.sets.push(before);
+    }
+
+    /// Closes replaced runs and punches holes into partly replaced ones, as far as no reader needs them. Returns false if one does.
+    pub(super) fn release(&self) -> bool {
+        let (oldest, is_done, unused) = {
+            let _changing = self.change();
+            let mut retired = lock(&self.retired);
+            let is_unused = |set: &mut Arc<RunSet<D>>| Arc::strong_count(set) == 1 && set.view.is_unshared();
+            retired.sets.retain_mut(|set| !is_unused(set));
+            let unused: Vec<_> = retired.runs.extract_if(.., |run| Arc::strong_count(run) == 1).collect();
+            let is_done = retired.sets.is_empty() && retired.runs.is_empty();
+            (retired.sets.first().cloned().unwrap_or_else(|| self.run_set()), is_done, unused)
+        };
+        drop(unused);
+        for part in &oldest.parts {
+            if let Err(error) = part.run.punch(&part.live) {
+                tracing::trace!(run = %part.run.name, %error, "the replaced part of a run stays on the disk");
+            }
+        }
+        is_done
+    }
+
+    /// Puts empty runs in the place of lost ones.
     pub(super) fn fill_gaps(&self) -> io::Result<()> {
         const NAME: &str = "new-gap";
-        let _changing = self.change();
-        for (first, last, upto) in self.run_set().gaps() {
-            let parts = RunWriter::create(&self.disk, NAME)?.finish(upto, upto)?;
-            self.place(NAME, parts, first, last)?;
+        for (area, upto) in self.run_set().gaps() {
+            let place = |writer: RunWriter<D>| {
+                self.place(NAME, writer.finish(upto, upto)?, Placement::Rewritten(area), &self.run_set())
+            };
+            self.write_run(NAME, place)?;
         }
         self.signal.wake();
         Ok(())

@@ -1,34 +1,40 @@
 //! Writes one run, from its first record to its footer.
 //!
-//! The file has a temporary name until all of it is durable ([`super::run_set`]). A writer dropped earlier leaves a file that the next
-//! writer replaces.
+//! The file has a temporary name until all of it is durable. A writer dropped earlier leaves a file that the next writer replaces.
 
 use super::RunDisk;
-use super::choice::{MERGED_BYTES_MAX, MERGED_SUMMARY_BYTES_MAX};
-use super::format::{FOOTER_BYTES, Footer, Stretch, encode_directory, identity_of, write_entry};
-use super::record::{Entry, Kind, write_record};
-use super::run::WrittenRun;
+use super::format::{FOOTER_BYTES, Footer, Stretch, encode_directory, entries, identity_of, write_entry};
+use super::name::Tokens;
+use super::outline::{Outline, OutlineBuilder};
+use super::record::{Entry, Kind, Record, Spot, write_record};
+use super::run::RunContent;
 use super::side_file::remove_file;
 use crate::disk::{DiskFile, run_ready};
-use crate::filter::FilterBuilder;
+use crate::filter::{FilterBuilder, RunFilter};
 use crate::gone::Purgeable;
-use crate::limits::PAGE_BYTES;
+use crate::limits::{PAGE_BYTES, RUN_SUMMARY_BYTES_MAX, RunLimits};
 use crate::planted::{Planted, is_planted};
 use crate::record::Lsn;
 use crate::sorted_store::token_at;
 use std::io;
 
-/// Bytes that are gathered for one write: few enough to be still in the processor's cache.
-const WRITE_BYTES: usize = 128 << 10;
-/// Bytes between two syncs: few enough that other users of the disk do not wait long.
-const SYNC_BYTES: u64 = 512 << 10;
-/// A stretch ends after this many bytes of entries, which is what a search for one key reads.
-const STRETCH_SUMMARY_BYTES: usize = 4096;
+/// Bytes of one write: a get that queues behind it waits for about a millisecond.
+const WRITE_BYTES: usize = 512 << 10;
+/// Bytes between two syncs: few enough that a sync of the log does not wait long for the cache of the disk.
+const SYNC_BYTES: u64 = 4 << 20;
+
+/// The result of a writer: a durable run without a name.
+pub(crate) struct WrittenRun<D: RunDisk> {
+    pub(super) content: RunContent<D>,
+    pub(super) filter: RunFilter,
+    pub(super) outline: Outline,
+}
 
 /// A run that is being written.
 pub(crate) struct RunWriter<D: RunDisk> {
     disk: D,
     file: D::File,
+    stretch_bytes: usize,
     /// The offset of `pending`, and the one at which the next sync is due.
     at: u64,
     sync_at: u64,
@@ -42,38 +48,70 @@ pub(crate) struct RunWriter<D: RunDisk> {
 
 impl<D: RunDisk> RunWriter<D> {
     /// Creates the file `name`, replacing one that an earlier attempt has left behind.
-    pub(crate) fn create(disk: &D, name: &str) -> io::Result<RunWriter<D>> {
+    pub(crate) fn create(disk: &D, name: &str, limits: &RunLimits) -> io::Result<RunWriter<D>> {
         remove_file(disk, name)?;
-        let file = run_ready(disk.create(name))?;
-        let (disk, at, sync_at) = (disk.clone(), PAGE_BYTES as u64, SYNC_BYTES);
+        let mut file = run_ready(disk.create(name))?;
+        file.use_direct_io();
+        let (disk, stretch_bytes, at, sync_at) = (disk.clone(), limits.stretch_bytes, PAGE_BYTES as u64, SYNC_BYTES);
         let (pending, summary, stretches, last_key, purgeable, filter) = Default::default();
-        Ok(RunWriter { disk, file, at, sync_at, pending, summary, stretches, last_key, purgeable, filter })
+        Ok(RunWriter {
+            disk,
+            file,
+            stretch_bytes,
+            at,
+            sync_at,
+            pending,
+            summary,
+            stretches,
+            last_key,
+            purgeable,
+            filter,
+        })
     }
 
-    /// True if the run has reached its maximum size.
-    pub(crate) fn is_full(&self) -> bool {
-        MERGED_BYTES_MAX <= self.at || MERGED_SUMMARY_BYTES_MAX <= self.summary.len() as u64
+    /// Gives the run a smaller filter. No older run has its tokens, so a false positive costs a read for absent keys only.
+    pub(super) fn set_oldest(&mut self) {
+        self.filter = FilterBuilder::small();
+    }
+
+    /// How full the run would be with `more` bytes, if it may have `bytes_max`: it is full at 1.
+    pub(crate) fn fill(&self, more: u32, bytes_max: u64) -> f64 {
+        let bytes = self.at - PAGE_BYTES as u64 + (self.pending.len() + self.summary.len()) as u64 + u64::from(more);
+        (bytes as f64 / bytes_max as f64).max(self.summary.len() as f64 / RUN_SUMMARY_BYTES_MAX as f64)
+    }
+
+    /// The token of the last record.
+    pub(crate) fn last_token(&self) -> Option<u128> {
+        (!self.last_key.is_empty()).then(|| token_at(&self.last_key))
     }
 
     pub(crate) fn append(&mut self, key: &[u8], lsn: Lsn, kind: Kind, object: &[u8]) -> io::Result<()> {
-        assert!(self.last_key.as_slice() < key, "records of a run lie in ring order");
         let entry = write_record(&mut self.pending, self.at, key, lsn, kind, object);
-        self.enter(key, &entry);
+        self.enter(key, &entry)
+    }
+
+    /// Appends a record of another run, where it had the entry `entry`.
+    pub(crate) fn copy(&mut self, record: &Record, entry: &Entry) -> io::Result<()> {
+        let spot = Spot { offset: self.at + self.pending.len() as u64, ..entry.spot };
+        self.pending.extend_from_slice(record.bytes());
+        self.enter(record.key(), &Entry { spot, ..*entry })
+    }
+
+    fn enter(&mut self, key: &[u8], entry: &Entry) -> io::Result<()> {
+        assert!(self.last_key.as_slice() < key, "records of a run lie in ring order");
+        let token = token_at(key);
+        let is_full = |last: &Stretch| self.stretch_bytes <= self.summary.len() - last.summary_at as usize;
+        if self.stretches.last().is_none_or(|last| is_full(last) && token_at(&self.last_key) < token) {
+            self.end_stretch();
+            let (records_at, summary_at) = (entry.spot.offset, self.summary.len() as u64);
+            self.stretches.push(Stretch { token, records_at, summary_at, ..Stretch::default() });
+        }
+        write_entry(&mut self.summary, key, entry);
+        self.filter.add(token);
         self.purgeable.add(entry.gone, entry.spot.bytes);
         self.last_key.clear();
         self.last_key.extend_from_slice(key);
         if self.pending.len() < WRITE_BYTES { Ok(()) } else { self.write_pages() }
-    }
-
-    fn enter(&mut self, key: &[u8], entry: &Entry) {
-        let is_full = |last: &Stretch| STRETCH_SUMMARY_BYTES <= self.summary.len() - last.summary_at as usize;
-        if self.stretches.last().is_none_or(|last| is_full(last) && token_at(&self.last_key) < token_at(key)) {
-            self.end_stretch();
-            let (token, records_at, summary_at) = (token_at(key), entry.spot.offset, self.summary.len() as u64);
-            self.stretches.push(Stretch { token, records_at, summary_at, ..Stretch::default() });
-        }
-        write_entry(&mut self.summary, key, entry);
-        self.filter.add(token_at(key));
     }
 
     fn end_stretch(&mut self) {
@@ -108,9 +146,14 @@ impl<D: RunDisk> RunWriter<D> {
     /// Writes a part that begins on a page of its own, and returns its offset.
     fn write_part(&mut self, part: &[u8]) -> io::Result<u64> {
         self.pending.resize(self.pending.len().next_multiple_of(PAGE_BYTES), 0);
-        self.write_pages()?;
-        self.pending.extend_from_slice(part);
-        Ok(self.at)
+        let offset = self.at + self.pending.len() as u64;
+        for piece in part.chunks(WRITE_BYTES) {
+            if WRITE_BYTES <= self.pending.len() {
+                self.write_pages()?;
+            }
+            self.pending.extend_from_slice(piece);
+        }
+        Ok(offset)
     }
 
     /// Writes summary, directory and footers, and makes the file durable except for its name.
@@ -142,7 +185,10 @@ impl<D: RunDisk> RunWriter<D> {
             run_ready(self.file.sync_data())?;
         }
         let identity = identity_of(&footer, &directory);
-        let filter = self.filter.finish(identity);
-        Ok(WrittenRun { file: self.file, footer, stretches: self.stretches, identity, filter })
+        let from = self.stretches.first().map_or(0, |first| first.token);
+        let mut outline = OutlineBuilder::new(Tokens { from, to: token_at(&self.last_key) });
+        entries(&summary).for_each(|(key, entry)| outline.add(token_at(key), &entry));
+        let content = RunContent { file: self.file, footer, stretches: self.stretches, identity };
+        Ok(WrittenRun { content, filter: self.filter.finish(identity), outline: outline.finish(identity, summary_at) })
     }
 }

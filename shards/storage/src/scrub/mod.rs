@@ -8,8 +8,8 @@ mod files;
 mod store;
 
 pub use files::{check_shard_files, check_shard_log};
+pub(crate) use store::StretchCheck;
 pub use store::check_shard_store;
-pub(crate) use store::check_stretch;
 
 use crate::limits::BACKUP_LOSSES_MAX;
 use crate::wounds::Wound;

@@ -4,14 +4,15 @@ use super::Scrubbed;
 use crate::cluster_keys::Keyring;
 use crate::disk::StdDisk;
 use crate::job_progress::JobProgress;
+use crate::limits::MERGE_AHEAD_BYTES;
 use crate::record::Lsn;
-use crate::runs::{Kind, Run, entries, look, standing};
+use crate::runs::{Kind, ReadAhead, Run, Source, Tokens, entries, look, standing};
 use crate::set_aside::unix_seconds;
 use crate::sorted_store::{STORE_DIR, split_stored_key, token_at};
 use crate::wounds::{Wound, Wounds};
 use core::sync::atomic::{AtomicBool, Ordering};
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::Instant;
 
@@ -29,7 +30,7 @@ pub fn check_shard_store(
     let mut check = || -> io::Result<()> {
         let disk = StdDisk::open(&path, keyring)?;
         let names = standing(&disk)?;
-        for (place, name) in (0..).zip(&names) {
+        for (place, (name, _)) in (0..).zip(&names) {
             let run = match Run::open(&disk, &name.to_string(), *name) {
                 // It was merged, and so read, meanwhile.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
@@ -40,14 +41,17 @@ pub fn check_shard_store(
                 run => run?,
             };
             found.files += 1;
-            for stretch in 0..run.stretches().len() {
+            // The other parts may be holes. No further ones come after the lock.
+            run.keep_whole();
+            let live = standing(&disk)?.into_iter().find(|(other, _)| other == name).map(|(_, live)| live);
+            let mut check = StretchCheck::new(&run, path.join(name.to_string()));
+            let stretches = |tokens: Tokens| run.stretches_in(tokens).map(move |stretch| (stretch, tokens));
+            for (stretch, tokens) in live.into_iter().flatten().flat_map(stretches) {
                 if is_cancelled.load(Ordering::Acquire) {
                     return Ok(());
                 }
                 let (began, before) = (Instant::now(), (found.objects, found.bytes));
-                check_stretch(&run, stretch, &path.join(name.to_string()), &mut found, &|key, lsn| {
-                    has_newer(&path, keyring, key, lsn)
-                })?;
+                check.check(stretch, tokens, &mut found, &|key, lsn| has_newer(&disk, key, lsn))?;
                 progress.advance(found.objects - before.0, found.bytes - before.1, place, names.len() as u64);
                 thread::sleep(began.elapsed() * rest_times);
             }
@@ -63,59 +67,66 @@ pub fn check_shard_store(
 }
 
 /// Was the record replaced? Then nobody misses it, and a merge is going to leave it behind.
-fn has_newer(store: &Path, keyring: &Keyring, key: &[u8], lsn: Lsn) -> bool {
-    let newer = |run: &Run<StdDisk>| run.find(key).is_ok_and(|entry| entry.is_some_and(|entry| lsn < entry.lsn));
-    look(store, keyring).is_ok_and(|runs| runs.iter().any(|run| newer(run)))
+fn has_newer(disk: &StdDisk, key: &[u8], lsn: Lsn) -> bool {
+    let counts = |source: &&Source<StdDisk>| source.tokens.iter().any(|tokens| tokens.contains(token_at(key)));
+    let is_newer = |source: &Source<StdDisk>| matches!(source.run.find(key), Ok(Some(entry)) if lsn < entry.lsn);
+    look(disk).is_ok_and(|sources| sources.iter().filter(counts).any(is_newer))
 }
 
-/// Reads a stretch of the run in `file`: its summary, and every record that `is_replaced` does not know to be of no use.
-///
-/// # Errors
-/// The system refused.
-pub(crate) fn check_stretch(
-    run: &Run<StdDisk>,
-    stretch: usize,
-    file: &Path,
-    found: &mut Scrubbed,
-    is_replaced: &dyn Fn(&[u8], Lsn) -> bool,
-) -> io::Result<()> {
-    if let Err(error) = run.written_summary(stretch) {
-        found.note(file.display().to_string(), error.to_string());
+/// Checks the stretches of one run, in ascending order.
+pub(crate) struct StretchCheck<'a> {
+    run: &'a Run<StdDisk>,
+    file: PathBuf,
+    summaries: ReadAhead,
+    records: ReadAhead,
+}
+
+impl<'a> StretchCheck<'a> {
+    pub(crate) fn new(run: &'a Run<StdDisk>, file: PathBuf) -> StretchCheck<'a> {
+        let (summaries, records) = (ReadAhead::new(MERGE_AHEAD_BYTES), ReadAhead::new(MERGE_AHEAD_BYTES));
+        StretchCheck { run, file, summaries, records }
     }
-    let summary = match run.summary(stretch) {
-        Err(error) if error.kind() == io::ErrorKind::InvalidData => {
-            found.wounds.push(run.lost_stretch(stretch, &error));
-            return Ok(());
+
+    /// Reads the summary of a stretch, and its records among `tokens`. Damage counts unless the record `is_replaced`.
+    ///
+    /// # Errors
+    /// The system refused.
+    pub(crate) fn check(
+        &mut self,
+        stretch: usize,
+        tokens: Tokens,
+        found: &mut Scrubbed,
+        is_replaced: &dyn Fn(&[u8], Lsn) -> bool,
+    ) -> io::Result<()> {
+        let (run, file) = (self.run, self.file.display());
+        if let Err(error) = run.written_summary(stretch, &mut self.summaries) {
+            found.note(file.to_string(), error.to_string());
         }
-        summary => summary?,
-    };
-    for (key, entry) in entries(&summary) {
-        found.objects += 1;
-        found.bytes += u64::from(entry.spot.bytes);
-        let what = match run.read(key, entry.spot) {
-            Ok(record) if record.kind != Kind::Lost => continue,
-            Ok(_) => "it was damaged before it came there".to_owned(),
-            Err(error) if error.kind() == io::ErrorKind::InvalidData => error.to_string(),
-            Err(error) => return Err(error),
+        let summary = match run.summary(stretch, &mut self.summaries) {
+            Err(error) if error.kind() == io::ErrorKind::InvalidData => {
+                found.wounds.push(run.lost_stretch(stretch, tokens, &error));
+                return Ok(());
+            }
+            summary => summary?,
         };
-        if is_replaced(key, entry.lsn) {
-            continue;
+        for (key, entry) in entries(&summary).filter(|(key, _)| tokens.contains(token_at(key))) {
+            found.objects += 1;
+            found.bytes += u64::from(entry.spot.bytes);
+            let what = match run.read(key, entry.spot, &mut self.records) {
+                Ok(record) if record.kind() != Kind::Lost => continue,
+                Ok(_) => "it was damaged before it came there".to_owned(),
+                Err(error) if error.kind() == io::ErrorKind::InvalidData => error.to_string(),
+                Err(error) => return Err(error),
+            };
+            if is_replaced(key, entry.lsn) {
+                continue;
+            }
+            let (token, routed) = split_stored_key(key).unwrap_or((token_at(key), &[]));
+            let (offset, key) = (entry.spot.offset, routed.escape_ascii());
+            found.note(format!("{file} at byte {offset}: token {token:032x}, key {key}"), what);
+            let what = "a stored object is damaged";
+            found.wounds.push(Wound::of_store((token, token), entry.lsn, Some(1), what, unix_seconds()));
         }
-        let (token, routed) = split_stored_key(key).unwrap_or((token_at(key), &[]));
-        let place = format!(
-            "{} at byte {}: token {token:032x}, key {}",
-            file.display(),
-            entry.spot.offset,
-            routed.escape_ascii()
-        );
-        found.note(place, what);
-        found.wounds.push(Wound::of_store(
-            (token, token),
-            entry.lsn,
-            Some(1),
-            "a stored object is damaged",
-            unix_seconds(),
-        ));
+        Ok(())
     }
-    Ok(())
 }

@@ -3,14 +3,18 @@
 
 use super::ShardStore;
 use super::checkpoint::Frozen;
+use crate::cold_get::{ColdGet, ColdStep};
+use crate::filter::KeyFilter;
+use crate::planted::{Planted, is_planted};
 use crate::record::Lsn;
 use crate::scan::{Scan, Scanned};
 use crate::sorted_store::{SortedStoreError, Stored};
-use crate::store_worker::ColdFound;
+use crate::store_worker::{ColdFound, ColdRead};
 use crate::table::{Entry, HashedKey, Table};
 use crate::wounds::Wounds;
 use bytes::Bytes;
 use core::sync::atomic::{AtomicU32, AtomicU64};
+use std::io;
 use std::sync::Arc;
 
 /// The result of a read.
@@ -73,9 +77,13 @@ fn deliver(entry: &Entry, check: fn(&Bytes) -> bool, wounds: &Wounds) -> Deliver
     Delivery::of(entry.object.clone(), entry.lsn, wounds.doubt(entry.token, entry.lsn))
 }
 
+/// True if an object with this token may be on its way into the sorted store.
+fn is_ingesting<T>(ingest: &Option<(T, KeyFilter)>, token: u128) -> bool {
+    ingest.as_ref().is_some_and(|(_, filter)| filter.contains(token))
+}
+
 impl ShardStore {
-    /// Finds the newest object of a key without blocking. `None`: only the sorted store can tell; ask the store thread, then call
-    /// [`ShardStore::loaded`].
+    /// Finds the newest object of a key without blocking. `None`: only the sorted store can tell; call [`ShardStore::begin_get`].
     pub fn lookup(&mut self, token: u128, routed: &[u8]) -> Option<Delivery> {
         let found = self.in_memory(token, routed);
         self.stats.cold_total += u64::from(found.is_none());
@@ -104,12 +112,39 @@ impl ShardStore {
                 kept: Some(Kept { sum: &known.sum, digest: &known.digest }),
             });
         }
-        let is_denied = !self.filter.contains(token);
+        let is_denied = !self.filter.contains(token) && !is_ingesting(&self.given, token);
         if self.sorted_is_empty || is_denied {
             self.stats.filter_denied_total += u64::from(is_denied && !self.sorted_is_empty);
             return Some(Present { found: Delivery::of(None, Lsn(0), self.wounds.doubt(token, Lsn(0))), kept: None });
         }
         None
+    }
+
+    /// Begins a get from the runs. After [`ColdStep::Done`], or when the store thread has answered a [`ColdStep::Slow`] one, call
+    /// [`ShardStore::loaded`].
+    pub fn begin_get(&mut self, read: ColdRead) -> (ColdGet, ColdStep) {
+        let mut get = ColdGet::new(read, self.filter.clone());
+        let step = get.next_run();
+        let step = self.checked(&get, step);
+        (get, step)
+    }
+
+    /// Goes on with the result of the read that a get has asked for.
+    pub fn continue_get(&mut self, get: &mut ColdGet, pages: io::Result<&mut [u8]>) -> ColdStep {
+        let step = get.on_pages(pages);
+        self.checked(get, step)
+    }
+
+    /// Passes a get to the store thread if its runs are outdated, and counts the step.
+    fn checked(&mut self, get: &ColdGet, step: ColdStep) -> ColdStep {
+        let is_stale = get.view.generation() != self.filter.generation() && !is_planted(Planted::StaleReadCached);
+        let step = if is_stale || is_ingesting(&self.given, get.read.token) { ColdStep::Slow } else { step };
+        match step {
+            ColdStep::Read(_) => self.stats.device_reads_total += 1,
+            ColdStep::Slow => self.stats.slow_gets_total += 1,
+            ColdStep::Done(_) => {}
+        }
+        step
     }
 
     /// Takes the result of a read from the sorted store into the cache, and returns what to deliver. Read results and checkpoints must be

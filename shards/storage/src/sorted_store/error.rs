@@ -16,13 +16,13 @@ pub enum SortedStoreError {
 }
 
 impl SortedStoreError {
-    pub(crate) fn failed(engine: &str, path: &str, error: &io::Error) -> SortedStoreError {
+    pub(crate) fn failed(path: &str, error: &io::Error) -> SortedStoreError {
         let remedy = match error.kind() {
             io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => "Make room on its disk; it goes on by itself",
             _ if is_damage(error) => "Its files are damaged; restart the node, which then says what is lost",
             _ => "Look at the disk and the kernel's log; it is tried again",
         };
-        SortedStoreError::Failed(format!("the sorted store {engine} at {path} failed: {error}. {remedy}"))
+        SortedStoreError::Failed(format!("the sorted store at {path} failed: {error}. {remedy}"))
     }
 }
 

@@ -5,8 +5,10 @@
 use crate::catalogue::CataloguedStore;
 use crate::filter::KeyFilter;
 use crate::record::Lsn;
+use crate::runs::Accept;
 use crate::table::FrozenTable;
 use crate::wounds::Wound;
+use bytes::Bytes;
 use std::sync::Arc;
 
 mod error;
@@ -20,13 +22,36 @@ pub use page::{PageLimits, ScanEntry, ScanPage, SortedEntry, StoreSizes, Stored}
 /// The slow part of a checkpoint: writes and syncs. May run on another thread.
 pub type FlushTask = Box<dyn FnOnce() -> Result<(), SortedStoreError> + Send>;
 
-/// A sorted store. Its methods block, and one thread (the store thread) calls them. They catch panics of an engine.
+/// A sorted store. Its methods block, and one thread (the store thread) calls them.
 pub trait SortedStore: Send {
     /// The object of a key, unless it is absent or removed.
     fn get(&self, token: u128, routed: &[u8]) -> Result<Option<Stored>, SortedStoreError>;
     /// Returns up to one page of the entries whose tokens lie in this range, bounds included. A page never ends within a token. Unless
     /// `whole` asks for the objects, damage in them may go unnoticed.
     fn scan(&self, first: u128, last: u128, limits: PageLimits, whole: bool) -> Result<ScanPage, SortedStoreError>;
+    /// Like [`SortedStore::scan`], for the entries that records after `since` have written. Reads only the runs that may have some.
+    fn scan_since(
+        &self,
+        first: u128,
+        last: u128,
+        limits: PageLimits,
+        whole: bool,
+        since: Lsn,
+    ) -> Result<ScanPage, SortedStoreError>;
+    /// Returns the newest objects of a range as records for [`SortedStore::import`], and the token at which the next page begins. It passes
+    /// about `bytes_max` bytes of records, and leaves out damaged ones and those whose token and routed key `keep` refuses.
+    fn export(
+        &self,
+        first: u128,
+        last: u128,
+        bytes_max: usize,
+        keep: &dyn Fn(u128, &[u8]) -> bool,
+    ) -> Result<(Bytes, Option<u128>), SortedStoreError>;
+    /// Like [`SortedStore::ingest`], for the output of [`SortedStore::export`]. The task verifies each record, and fails if one is damaged. It
+    /// takes those whose token, routed key and object `accept` agrees to.
+    fn import(&mut self, chunks: Vec<Bytes>, accept: Accept) -> FlushTask;
+    /// Removes all entries in these ranges of tokens, bounds included, without reading them. A task like that of a checkpoint.
+    fn drop_ranges(&mut self, ranges: &[(u128, u128)]) -> FlushTask;
     /// Writes a table, replacing older entries. A removal is kept as an entry without an object. The returned task does the slow part and
     /// may run on another thread while this store is read; nothing else may be written until it has ended. Then the entries are durable,
     /// and so is the mark that the store covers all records up to the last one of the table. After an error the whole table must be written

@@ -78,7 +78,7 @@ pub struct StoreConfig {
     pub engine: Engine,
     /// The cache of the index, in bytes.
     pub cache_bytes: u64,
-    /// Memory for the filters of the runs, in bytes. A store that needs more has an index.
+    /// Memory for the filters, fences and directories of the runs, in bytes. A store that needs more reads more.
     pub filter_bytes: usize,
     pub keyring: Keyring,
 }

@@ -75,11 +75,19 @@ pub struct StoreSizes {
     pub disk_bytes: u64,
     /// Bytes of `disk_bytes` that no newer record has replaced.
     pub live_bytes: u64,
-    /// Bytes written since the store was opened, without those of its index.
+    /// Bytes written since the store was opened.
     pub written_bytes_total: u64,
     pub runs: u64,
+    /// The most runs that may hold one key.
+    pub runs_per_key: u64,
+    /// Compaction has work.
+    pub is_compacting: bool,
+    /// How long checkpoints have waited for compaction since the store was opened.
+    pub checkpoints_delayed_micros: u64,
+    /// Memory of the filters, fences and directories of the runs.
+    pub memory_bytes: u64,
     /// Approximate number of stored objects that can be purged once the horizon has passed them.
     pub dead_objects: u64,
-    /// Whether the index is complete. Until then reads search the files themselves, which takes longer.
+    /// All runs have their fences. Until then gets search the summaries, which takes longer.
     pub is_indexed: bool,
 }

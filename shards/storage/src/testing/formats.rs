@@ -39,6 +39,10 @@ pub enum Format {
     RunRecord,
     /// The file with the filter of a run.
     RunFilter,
+    /// The file with the fences of a run.
+    RunOutline,
+    /// The name of a run's file.
+    RunName,
     /// The header of a log segment: one that is new, was a spare, or was the reserve.
     SegmentHeader,
     /// The manifest of a backup.
@@ -46,7 +50,7 @@ pub enum Format {
 }
 
 impl Format {
-    pub const ALL: [Format; 8] = [
+    pub const ALL: [Format; 10] = [
         Format::Manifest,
         Format::Identity,
         Format::Wounds,
@@ -55,6 +59,8 @@ impl Format {
         Format::RunFilter,
         Format::SegmentHeader,
         Format::BackupManifest,
+        Format::RunOutline,
+        Format::RunName,
     ];
 
     /// Good bytes, with something in every field.
@@ -66,6 +72,8 @@ impl Format {
             Format::RunFooter => samples::footer(),
             Format::RunRecord => samples::record(),
             Format::RunFilter => samples::filter(),
+            Format::RunOutline => samples::outline(),
+            Format::RunName => samples::name(),
             Format::SegmentHeader => SEGMENT.encode(&SegmentHeader {
                 shard: 2,
                 first_lsn: Lsn(1),
@@ -84,6 +92,11 @@ impl Format {
             Format::RunFooter => put_crc(bytes, 76, |bytes| rondo_checksum::crc32c(&bytes[..76])),
             Format::RunRecord => put_crc(bytes, 0, |bytes| rondo_checksum::crc32c(&bytes[4..])),
             Format::RunFilter => samples::seal_filter(bytes),
+            Format::RunOutline => {
+                let at = samples::outline_checksum_at(bytes).unwrap_or(bytes.len());
+                put_crc(bytes, at, |bytes| rondo_checksum::crc32c(&bytes[..at]));
+            }
+            Format::RunName => {}
             Format::Manifest | Format::Identity | Format::Wounds | Format::SegmentHeader | Format::BackupManifest => {
                 let end = bytes.trim_ascii_end().len();
                 let line = bytes[..end].iter().rposition(|&byte| byte == b'\n').map_or(0, |at| at + 1);
@@ -103,6 +116,8 @@ impl Format {
             Format::RunFooter => samples::read_footer(bytes),
             Format::RunRecord => samples::read_record(bytes),
             Format::RunFilter => samples::read_filter(bytes),
+            Format::RunOutline => samples::read_outline(bytes),
+            Format::RunName => samples::read_name(bytes),
             Format::SegmentHeader => reread::<SegmentHeader>(SEGMENT, bytes),
             Format::BackupManifest => Some(BackupManifest::decode(bytes).ok()?.encode()),
         }

@@ -5,6 +5,7 @@
 use crate::filter::KeyFilter;
 use crate::gone::gone;
 use crate::record::Lsn;
+use crate::runs::{Accept, Kind, imported_records, write_record};
 use crate::sorted_store::{
     FlushTask, PageLimits, ScanEntry, ScanPage, SortedEntry, SortedStore, SortedStoreError, StoreSizes, Stored,
     split_stored_key, stored_key, token_at,
@@ -44,8 +45,6 @@ pub struct MemorySortedStore {
     seen: BTreeMap<Vec<u8>, Kept>,
     /// That of `seen`; `None`: it has changed since.
     filter: Mutex<Option<KeyFilter>>,
-    /// Memory for it; `None`: as much as it needs.
-    filter_bytes: Option<usize>,
     horizon: u64,
     platter: Arc<Mutex<Platter>>,
 }
@@ -56,7 +55,6 @@ impl Clone for MemorySortedStore {
         MemorySortedStore {
             seen: self.seen.clone(),
             filter: Mutex::default(),
-            filter_bytes: self.filter_bytes,
             horizon: self.horizon,
             platter: Arc::new(Mutex::new(self.platter().clone())),
         }
@@ -71,11 +69,6 @@ impl MemorySortedStore {
     /// An empty store.
     pub fn new() -> MemorySortedStore {
         MemorySortedStore::default()
-    }
-
-    /// An empty store whose filter may take so many bytes.
-    pub fn with_filter_bytes(bytes: usize) -> MemorySortedStore {
-        MemorySortedStore { filter_bytes: Some(bytes), ..MemorySortedStore::default() }
     }
 
     fn platter(&self) -> MutexGuard<'_, Platter> {
@@ -167,6 +160,59 @@ impl SortedStore for MemorySortedStore {
         Ok(page)
     }
 
+    fn scan_since(
+        &self,
+        first: u128,
+        last: u128,
+        limits: PageLimits,
+        whole: bool,
+        since: Lsn,
+    ) -> Result<ScanPage, SortedStoreError> {
+        let mut page = self.scan(first, last, limits, whole)?;
+        page.entries.retain(|entry| since < entry.lsn);
+        Ok(page)
+    }
+
+    fn export(
+        &self,
+        first: u128,
+        last: u128,
+        bytes_max: usize,
+        keep: &dyn Fn(u128, &[u8]) -> bool,
+    ) -> Result<(Bytes, Option<u128>), SortedStoreError> {
+        let page = self.scan(first, last, PageLimits { entries_max: usize::MAX, bytes_max: bytes_max.max(1) }, true)?;
+        let mut records = Vec::new();
+        for ScanEntry { token, routed, object, lsn, .. } in page.entries {
+            if let Some(object) = object.filter(|_| keep(token, &routed)) {
+                write_record(&mut records, 0, &stored_key(token, &routed), lsn, Kind::Object, &object);
+            }
+        }
+        Ok((records.into(), page.next))
+    }
+
+    fn import(&mut self, chunks: Vec<Bytes>, mut accept: Accept) -> FlushTask {
+        let records = match imported_records(&chunks, &mut accept) {
+            Ok(records) => records,
+            Err(error) => return Box::new(move || Err(SortedStoreError::Failed(error.to_string()))),
+        };
+        let objects: Vec<Bytes> = records.iter().map(|record| record.object()).collect();
+        let entries = records.iter().zip(&objects).filter_map(|(record, object)| {
+            let (token, routed) = split_stored_key(record.key())?;
+            Some(SortedEntry { token, routed, object: Some(object), lsn: Lsn(0) })
+        });
+        self.ingest(&super::table_of(entries, Lsn(0)))
+    }
+
+    fn drop_ranges(&mut self, ranges: &[(u128, u128)]) -> FlushTask {
+        let stays =
+            |key: &Vec<u8>, _: &mut Kept| !ranges.iter().any(|&(first, last)| (first..=last).contains(&token_at(key)));
+        self.seen.retain(stays);
+        let mut platter = lock(&self.platter);
+        platter.durable.retain(stays);
+        platter.changed.retain(stays);
+        Box::new(|| Ok(()))
+    }
+
     fn checkpoint(&mut self, table: &Arc<FrozenTable>) -> FlushTask {
         table.in_ring_order().for_each(|entry| self.apply(&entry));
         self.flush_task(table.last_lsn())
@@ -193,7 +239,7 @@ impl SortedStore for MemorySortedStore {
     fn filter(&self) -> KeyFilter {
         let mut filter = self.filter.lock().unwrap_or_else(PoisonError::into_inner);
         let tokens = self.seen.keys().map(|key| token_at(key));
-        filter.get_or_insert_with(|| KeyFilter::of_tokens(tokens, self.filter_bytes.unwrap_or(usize::MAX))).clone()
+        filter.get_or_insert_with(|| KeyFilter::of_tokens(tokens)).clone()
     }
 
     fn durable_upto(&self) -> Result<Lsn, SortedStoreError> {

@@ -4,8 +4,8 @@ use bytes::Bytes;
 use rondo_storage::sorted_store::ScanEntry;
 use rondo_storage::testing::table_of;
 use rondo_storage::{
-    Engine, FrozenTable, Lsn, PageLimits, RunStore, STORE_DIR, SortedEntry, SortedStore, StoreConfig, open_store,
-    write_checkpoint,
+    ColdFound, ColdRead, ColdStep, Engine, FrozenTable, Lsn, PageLimits, RunStore, STORE_DIR, ShardStore, SortedEntry,
+    SortedStore, StoreConfig, StoreLimits, open_store, write_checkpoint,
 };
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -33,13 +33,13 @@ pub fn set_purge_rule() {
 /// A directory with a store in it.
 pub struct Home {
     pub engine: Engine,
-    /// Memory for the filters; without any the store always has an index.
+    /// Memory for filters and fences; without any, gets search the summaries.
     pub filter_bytes: usize,
     pub dir: TempDir,
 }
 
 impl Home {
-    /// A store with an index in `engine`.
+    /// A store without memory for filters, whose catalogue is in `engine`.
     pub fn new(engine: Engine) -> Home {
         Home { engine, filter_bytes: 0, dir: TempDir::new().expect("a directory") }
     }
@@ -118,5 +118,25 @@ pub fn all_entries(store: &dyn SortedStore) -> Vec<ScanEntry> {
         entries.extend(page.entries);
         let Some(next) = page.next else { return entries };
         from = next;
+    }
+}
+
+/// Gets a key as a shard does: by the fences, and after any doubt by the summaries. Also returns the number of reads by the fences, or
+/// `None` if these did not suffice.
+pub fn cold_get(store: &dyn SortedStore, token: u128, routed: &[u8]) -> (ColdFound, Option<usize>) {
+    let limits = StoreLimits { memtable_bytes_max: 0, cache_bytes_max: 0, ..StoreLimits::default() };
+    let (mut memory, mut reads) = (ShardStore::new(limits, 1, Lsn(0), 0, false), 0);
+    memory.take_filter(store.filter());
+    let (mut get, mut step) = memory.begin_get(ColdRead { tag: 0, token, routed: Bytes::copy_from_slice(routed) });
+    loop {
+        step = match step {
+            ColdStep::Read(pages) => match pages.perform() {
+                Ok(mut bytes) => memory.continue_get(&mut get, Ok(&mut bytes)),
+                Err(error) => memory.continue_get(&mut get, Err(error)),
+            },
+            ColdStep::Done(stored) => return (Ok(stored), Some(reads)),
+            ColdStep::Slow => return (store.get(token, routed), None),
+        };
+        reads += 1;
     }
 }

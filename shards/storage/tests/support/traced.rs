@@ -385,6 +385,21 @@ impl DiskFile for TracedFile {
         self.0.content_bytes()
     }
 
+    fn head_bytes(&self) -> u64 {
+        self.0.head_bytes()
+    }
+
+    async fn read_stored(&self, offset: u64, bytes: usize) -> io::Result<Vec<u8>> {
+        let mut pages = vec![0; bytes];
+        let read = self.0.file().read_at(&mut pages, offset)?;
+        pages.truncate(read);
+        Ok(pages)
+    }
+
+    fn decrypt(&self, offset: u64, pages: &mut [u8]) {
+        self.0.decrypt(offset, pages);
+    }
+
     fn awaits_encryption(&self) -> bool {
         self.0.awaits_encryption()
     }

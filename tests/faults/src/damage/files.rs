@@ -13,23 +13,19 @@ pub enum FileKind {
     Identity,
     Manifest,
     Wounds,
-    IndexSeal,
     Replaced,
     Filter,
+    Outline,
     // From here on they are longer than a page.
     LogSegment,
     LogReserve,
     Run,
-    Index,
     Catalogue,
 }
 
 impl FileKind {
     /// What the file at `path` (relative to the node's directory) is for.
     fn of(path: &Path) -> Option<FileKind> {
-        if path.iter().any(|part| part.to_string_lossy().starts_with("index-")) {
-            return Some(FileKind::Index);
-        }
         if path.iter().any(|part| part == rondo_storage::catalogue::CATALOGUE_DIR) {
             return Some(FileKind::Catalogue);
         }
@@ -38,9 +34,9 @@ impl FileKind {
         Some(match (directory.as_ref(), name.as_ref()) {
             ("wal", "reserve" | "spare") => FileKind::LogReserve,
             ("wal", _) => FileKind::LogSegment,
-            ("runs", "index.seal") => FileKind::IndexSeal,
             ("runs", "replaced") => FileKind::Replaced,
             ("runs", name) if name.starts_with("filter-") => FileKind::Filter,
+            ("runs", name) if name.starts_with("outline-") => FileKind::Outline,
             ("runs", name) if name.starts_with("run-") => FileKind::Run,
             (_, "identity" | "identity.copy") => FileKind::Identity,
             (_, "manifest" | "manifest.copy") => FileKind::Manifest,

@@ -9,13 +9,9 @@ use rand::RngExt;
 use rondo_storage::Engine;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::thread;
-use std::time::Duration;
 
 /// Small, because each fault copies the directory.
 const SEGMENT_BYTES: u64 = 128 << 10;
-/// How often a shard is run until it has made its index, each time 10 ms longer.
-const INDEX_TRIES: u64 = 50;
 
 /// How a directory came to be.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
@@ -71,10 +67,7 @@ impl Template {
             }
         }
         match past {
-            Past::Checkpointed => {
-                client.close(process)?;
-                template.seal_index()?;
-            }
+            Past::Checkpointed => client.close(process)?,
             Past::Stopped => template.write(&mut client, 12, seed).and_then(|()| client.close(process))?,
             Past::Killed | Past::LogOnly => template.write(&mut client, 25, seed).map(|()| drop(process))?,
             Past::Wounded => {
@@ -86,19 +79,6 @@ impl Template {
         }
         template.listing = Listing::of(&template.shard.data)?;
         Ok(template)
-    }
-
-    /// The index is made in the background: runs the shard until a clean stop has left one.
-    fn seal_index(&self) -> Result<(), String> {
-        for wait in 0..INDEX_TRIES {
-            if Listing::of(&self.shard.data)?.files.iter().any(|(kind, _)| *kind == FileKind::IndexSeal) {
-                return Ok(());
-            }
-            let (process, client) = self.shard.open()?;
-            thread::sleep(Duration::from_millis(10 * wait));
-            client.close(process)?;
-        }
-        Err("the shard makes no index".to_owned())
     }
 
     /// Its files of one kind.

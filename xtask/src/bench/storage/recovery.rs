@@ -2,16 +2,16 @@
 
 use std::process::Command;
 
-use super::{StorageOptions, VALUE_BYTES, cluster_of, fill, output};
-use crate::bench::say;
-use crate::proc::resident_bytes;
+use super::StorageOptions;
+use crate::bench::{VALUE_BYTES, cluster, fill, say};
+use crate::proc::{output, resident_bytes};
 use crate::servers::Cluster;
 
 /// A gigabyte in log and store, `kill -9`, and the time until the node is ready again.
-pub fn measure(options: &StorageOptions, engine: &str) -> Result<(), String> {
-    let mut cluster = cluster_of(engine)?;
+pub fn measure(options: &StorageOptions) -> Result<(), String> {
+    let mut cluster = cluster(1, &[])?;
     let keys = options.recovery_keys();
-    say(&format!("recovery of {keys} keys on {engine}"));
+    say(&format!("recovery of {keys} keys"));
     fill(&cluster, keys, "--connections 16 --depth 16 --retry-for 120s")?;
     let resident = resident_bytes(cluster.nodes[0].pid())?;
     let long_turns = cluster.metric("rondo_shard_long_turns_total{shard=\"0\"}");
@@ -20,7 +20,7 @@ pub fn measure(options: &StorageOptions, engine: &str) -> Result<(), String> {
     let again = cluster.restart_killed(0..1)?;
     let payload = keys as f64 * VALUE_BYTES as f64;
     println!(
-        "\n{engine}, {keys} keys of 1 KB: {:.2} x their bytes on disk, {:.2} x resident; turns above 1 ms while they were written as fast as it goes: {long_turns:.0}; ready {:.2} s after kill -9, {:.2} s after another one",
+        "\n{keys} keys of 1 KB: {:.2} x their bytes on disk, {:.2} x resident; turns above 1 ms while they were written as fast as it goes: {long_turns:.0}; ready {:.2} s after kill -9, {:.2} s after another one",
         disk_bytes(&cluster)? as f64 / payload,
         resident as f64 / payload,
         took.as_secs_f64(),

@@ -1,0 +1,89 @@
+//! Gets from the runs: the shard has their pages read from the device, many at once and in any order.
+//!
+//! ```text
+//! load ─► queued ──a free slot──► Output::Read ──read_done──► the next run, the result, or the store thread
+//! ```
+
+use std::collections::VecDeque;
+use std::io;
+
+use bytes::Bytes;
+use rondo_protocol::now::Now;
+use rondo_protocol::ring::ObjectKey;
+use rondo_protocol::ticket::Ticket;
+use rondo_storage::{ColdGet, ColdRead, ColdStep};
+
+use crate::limits::{DEVICE_READS_MAX, DEVICE_READS_QUEUED};
+use crate::output::{Output, Outputs};
+use crate::shard::Shard;
+
+/// Names a read until its result has come.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct ReadId(usize);
+
+#[derive(Debug, Default)]
+pub(crate) struct DeviceReads {
+    /// Gets that have not begun. Those of operations that have ended are dropped when the queue grows long, so it is bounded by the
+    /// operations that the core takes.
+    queued: VecDeque<ColdRead>,
+    /// The length of the queue after that was done last.
+    awaited: usize,
+    /// The gets that wait for a read, by its id.
+    slots: Vec<Option<ColdGet>>,
+    free: Vec<usize>,
+}
+
+impl DeviceReads {
+    /// Gets a key at the end of the turn.
+    pub(crate) fn ask(&mut self, ticket: Ticket, key: &ObjectKey) {
+        // Copied: on a slow disk the read must not keep the buffer in which the request came.
+        let routed = Bytes::copy_from_slice(key.routed());
+        self.queued.push_back(ColdRead { tag: ticket.to_u64(), token: key.token().0, routed });
+    }
+
+    fn has_slot(&self) -> bool {
+        self.slots.len() - self.free.len() < DEVICE_READS_MAX
+    }
+}
+
+impl Shard {
+    /// Begins queued gets as long as there are free slots.
+    pub(crate) fn begin_gets(&mut self, now: Now, out: &mut Outputs) {
+        while self.device_reads.has_slot()
+            && let Some(read) = self.device_reads.queued.pop_front()
+        {
+            let (get, step) = self.store.begin_get(read);
+            self.follow(now, get, step, out);
+        }
+        let reads = &mut self.device_reads;
+        reads.awaited = reads.awaited.min(reads.queued.len());
+        if DEVICE_READS_QUEUED.max(2 * reads.awaited) < reads.queued.len() {
+            reads.queued.retain(|read| self.core.awaits(Ticket::from_u64(read.tag)));
+            reads.awaited = reads.queued.len();
+        }
+    }
+
+    /// Takes the result of an [`Output::Read`]: the pages as they are stored, which it may change. Call [`Shard::end_turn`] after it.
+    pub fn read_done(&mut self, now: Now, id: ReadId, pages: io::Result<&mut [u8]>, out: &mut Outputs) {
+        let mut get = self.device_reads.slots[id.0].take().expect("each read ends once");
+        self.device_reads.free.push(id.0);
+        let step = self.store.continue_get(&mut get, pages);
+        self.follow(now, get, step, out);
+    }
+
+    fn follow(&mut self, now: Now, get: ColdGet, step: ColdStep, out: &mut Outputs) {
+        match step {
+            ColdStep::Read(pages) => {
+                let DeviceReads { slots, free, .. } = &mut self.device_reads;
+                let slot = free.pop().unwrap_or_else(|| {
+                    slots.push(None);
+                    slots.len() - 1
+                });
+                slots[slot] = Some(get);
+                out.push(Output::Read { id: ReadId(slot), pages });
+            }
+            ColdStep::Done(stored) => self.take_cold(now, get.read, Ok(stored), out),
+            ColdStep::Slow => self.ask_store_thread(now, get.read, out),
+        }
+    }
+}

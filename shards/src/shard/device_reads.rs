@@ -1,0 +1,37 @@
+//! Performs the reads of the driver on the device, and passes their results back.
+
+use std::io;
+
+use rondo_driver::ReadId;
+use rondo_storage::PageRead;
+
+use super::reactor::{Reactor, SharedReactor};
+use crate::runtime::{QueueFull, yield_if_needed};
+
+/// Handles finished reads for as long as the shard runs.
+pub(crate) async fn read_pump(reactor: SharedReactor) {
+    let completions = reactor.with(|reactor| reactor.device_reader.completions());
+    loop {
+        completions.wait().await;
+        reactor.turn(Reactor::take_reads);
+        yield_if_needed().await;
+    }
+}
+
+impl Reactor {
+    /// Queues a read; the end of the turn submits it.
+    pub(super) fn read_pages(&mut self, id: ReadId, pages: PageRead) {
+        let (offset, bytes) = (pages.offset, pages.bytes);
+        if let Err(QueueFull(id)) = self.device_reader.read(pages, offset, bytes, id) {
+            self.drive(|driver, now, out| driver.read_done(now, id, Err(io::ErrorKind::WouldBlock.into()), out));
+        }
+    }
+
+    fn take_reads(&mut self) {
+        let Reactor { device_reader, driver, now, outputs, is_inside_core, .. } = self;
+        *is_inside_core = true;
+        device_reader.completed(|id, pages| driver.read_done(*now, id, pages, outputs));
+        // Performs the outputs.
+        self.drive(|_, _, _| ());
+    }
+}

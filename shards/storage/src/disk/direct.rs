@@ -1,0 +1,55 @@
+//! Direct I/O for the files of runs: offsets, lengths and addresses must be whole pages.
+
+use super::data_file::DataFile;
+use crate::limits::PAGE_BYTES;
+use core::ops::Range;
+use rustix::fs::{OFlags, fcntl_getfl, fcntl_setfl};
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::FileExt;
+
+/// Switches a file to direct I/O. Returns false if it stays in the page cache: its file system refuses, or it was cut within a page.
+pub(super) fn enable(file: &File) -> bool {
+    let add = |flag| fcntl_getfl(file).and_then(|flags| fcntl_setfl(file, flags | flag)).is_ok();
+    // An update of the access time could wait for the journal. Only the owner of a file may switch it off.
+    add(OFlags::NOATIME);
+    file.metadata().is_ok_and(|about| about.len().is_multiple_of(PAGE_BYTES as u64)) && add(OFlags::DIRECT)
+}
+
+/// Memory with `bytes` bytes that begin at a page, and where these are.
+fn aligned(bytes: usize) -> (Vec<u8>, Range<usize>) {
+    let memory = vec![0; bytes + PAGE_BYTES];
+    let start = memory.as_ptr().align_offset(PAGE_BYTES);
+    (memory, start..start + bytes)
+}
+
+fn cut_to(mut memory: Vec<u8>, part: Range<usize>) -> Vec<u8> {
+    memory.truncate(part.end);
+    memory.drain(..part.start.min(memory.len()));
+    memory
+}
+
+/// Reads up to `bytes` bytes of content from any offset.
+pub(super) fn read(file: &DataFile, offset: u64, bytes: usize) -> io::Result<Vec<u8>> {
+    let skipped = (offset % PAGE_BYTES as u64) as usize;
+    let (mut memory, pages) = aligned((skipped + bytes).next_multiple_of(PAGE_BYTES));
+    let read = file.read_pages(&mut memory[pages.clone()], offset - skipped as u64, skipped + bytes)?;
+    Ok(cut_to(memory, pages.start + skipped..pages.start + read.min(skipped + bytes)))
+}
+
+/// Reads whole pages as they are stored.
+pub(super) fn read_stored(file: &File, offset: u64, bytes: usize) -> io::Result<Vec<u8>> {
+    let (mut memory, pages) = aligned(bytes);
+    let read = file.read_at(&mut memory[pages.clone()], offset)?;
+    Ok(cut_to(memory, pages.start..pages.start + read))
+}
+
+/// Writes whole pages of content.
+pub(super) fn write(file: &DataFile, bytes: &mut [u8], offset: u64) -> io::Result<()> {
+    if bytes.as_ptr().align_offset(PAGE_BYTES) == 0 {
+        return file.write(bytes, offset);
+    }
+    let (mut memory, pages) = aligned(bytes.len());
+    memory[pages.clone()].copy_from_slice(bytes);
+    file.write(&mut memory[pages], offset)
+}

@@ -1,0 +1,100 @@
+//! The directory of a store: finds the runs that count, and removes the files that do not.
+
+use super::RunDisk;
+use super::index_files::run_of_index_file;
+use super::layout::Layout;
+use super::merged::Source;
+use super::name::{NEW, RunName, Tokens};
+use super::run::Run;
+use super::run_set::{RunIndex, RunSet};
+use crate::disk::{StdDisk, run_ready};
+use crate::set_aside::{set_aside, unix_seconds};
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+
+/// The runs that count, each with the tokens for which it does. Of the runs of one token the older one comes first.
+pub(crate) fn standing<D: RunDisk>(disk: &D) -> io::Result<Vec<(RunName, Vec<Tokens>)>> {
+    Ok(counting(run_ready(disk.list(""))?.iter().filter_map(|name| RunName::parse(name)).collect(), &[]))
+}
+
+fn counting(mut names: Vec<RunName>, lost: &[RunName]) -> Vec<(RunName, Vec<Tokens>)> {
+    names.sort_unstable_by_key(|name| (name.area.last, name.number));
+    let live = Layout::of(&names, lost).live(names.len());
+    names.into_iter().zip(live).filter(|(_, live)| !live.is_empty()).collect()
+}
+
+/// Opens a consistent set of runs while another process or thread changes the directory. They stay readable and get no holes as long as
+/// they are open.
+pub(crate) fn look(disk: &StdDisk) -> io::Result<Vec<Source<StdDisk>>> {
+    let (mut open, mut names) = (BTreeMap::new(), standing(disk)?);
+    loop {
+        for (name, _) in &names {
+            if open.contains_key(&name.number) {
+                continue;
+            }
+            match Run::open(disk, &name.to_string(), *name) {
+                // A merge has replaced it meanwhile.
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                run => open.entry(name.number).or_insert(Arc::new(run?)).keep_whole(),
+            }
+        }
+        // The names are read again after the locks were taken, so they include every piece that has led to a hole.
+        let before = core::mem::replace(&mut names, standing(disk)?);
+        if before == names && names.iter().all(|(name, _)| open.contains_key(&name.number)) {
+            return Ok(names
+                .into_iter()
+                .map(|(name, tokens)| Source { run: open[&name.number].clone(), tokens })
+                .collect());
+        }
+    }
+}
+
+/// Opens the runs in the directory, without their indexes, and returns the highest number in use. Removes replaced and unfinished files,
+/// and sets aside those that cannot be opened.
+///
+/// `known`: runs that existed earlier. The loss of a piece would go unnoticed without them, as long as all of its inputs are there.
+pub(super) fn open_runs<D: RunDisk>(disk: &D, known: impl Iterator<Item = RunName>) -> io::Result<(RunSet<D>, u32)> {
+    let files = run_ready(disk.list(""))?;
+    let names: Vec<RunName> = files.iter().filter_map(|name| RunName::parse(name)).collect();
+    let numbers: BTreeSet<u32> = names.iter().map(|name| name.number).collect();
+    let is_piece = |name: &RunName| name.area.tokens != Tokens::ALL;
+    let mut lost: Vec<RunName> = known.filter(|name| is_piece(name) && !numbers.contains(&name.number)).collect();
+    let newest = names.iter().chain(&lost).map(|name| name.number).max().unwrap_or(0);
+    let standing = counting(names, &lost);
+    let numbers: BTreeSet<u32> = standing.iter().map(|(name, _)| name.number).collect();
+    for file in &files {
+        let run = RunName::parse(file).or_else(|| run_of_index_file(file));
+        if file.starts_with(NEW) || run.is_some_and(|run| !numbers.contains(&run.number)) {
+            run_ready(disk.remove(file))?;
+        }
+    }
+    let mut runs = Vec::new();
+    for (name, _) in standing {
+        match Run::open(disk, &name.to_string(), name) {
+            Ok(run) => runs.push((Arc::new(run), RunIndex::MISSING)),
+            Err(error) if error.kind() == io::ErrorKind::InvalidData => {
+                tracing::error!(run = %name, %error, "a run cannot be opened; it is set aside");
+                run_ready(set_aside(disk, &name.to_string(), "unusable", unix_seconds())).map_err(io::Error::other)?;
+                lost.extend(Some(name).filter(is_piece));
+            }
+            Err(error) => return Err(error),
+        }
+    }
+    Ok((RunSet::new(runs, lost, 0, Arc::default()), newest))
+}
+
+/// Removes the index of all keys that version 0.1.0 keeps beside the runs of a large store.
+pub(super) fn remove_old_index(path: &Path) -> io::Result<()> {
+    for entry in fs::read_dir(path)? {
+        let entry = entry?;
+        match entry.file_name().to_string_lossy() {
+            name if name == "index.seal" => fs::remove_file(entry.path())?,
+            name if name.starts_with("index-") => fs::remove_dir_all(entry.path())?,
+            _ => {}
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,51 @@
+//! Histogram of the bytes of a run that may be purged, by time. With it, a few long-lived values do not hide many expired ones.
+
+/// Buckets of a histogram. Each has about the same number of bytes, so at most this fraction of them is noticed late.
+pub(super) const BUCKETS_MAX: usize = 64;
+
+/// From the horizon `at` on, so many objects with so many bytes may be purged in all.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(super) struct Bucket {
+    pub(super) at: u64,
+    pub(super) objects: u64,
+    pub(super) bytes: u64,
+}
+
+/// The buckets ascend.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(crate) struct Expiry(pub(super) Vec<Bucket>);
+
+impl Expiry {
+    /// `records`: the purge time and the size of each record that has a purge time.
+    pub(super) fn of(mut records: Vec<(u64, u32)>) -> Expiry {
+        records.sort_unstable();
+        let total: u64 = records.iter().map(|(_, bytes)| u64::from(*bytes)).sum();
+        let (mut buckets, mut sum) = (Vec::new(), Bucket::default());
+        for (at, bytes) in records {
+            sum = Bucket { at, objects: sum.objects + 1, bytes: sum.bytes + u64::from(bytes) };
+            if (buckets.len() as u64 + 1) * total <= sum.bytes * BUCKETS_MAX as u64 {
+                buckets.push(sum);
+            }
+        }
+        Expiry(buckets)
+    }
+
+    /// A lower bound of what may be purged at this horizon.
+    pub(super) fn due(&self, horizon: u64) -> Bucket {
+        self.0.iter().take_while(|bucket| bucket.at <= horizon).last().copied().unwrap_or_default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_few_long_lived_values_do_not_hide_the_expired_ones() {
+        let expiry = Expiry::of((0..50_000).map(|n| (100 + n % 3, 1000)).chain([(1 << 50, 1000); 350]).collect());
+        assert!(expiry.0.len() <= BUCKETS_MAX);
+        assert_eq!(expiry.due(99), Bucket::default());
+        assert!((49_000..=50_000).contains(&expiry.due(102).objects), "{:?}", expiry.due(102));
+        assert_eq!(expiry.due(1 << 50).bytes, 50_350_000);
+    }
+}

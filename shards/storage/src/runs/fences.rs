@@ -1,0 +1,159 @@
+//! Sparse index of a run: for about each page of records, some bits of the first token and its offset.
+//!
+//! A get finds the last fence that is not above its token, and reads the bytes up to the next one. Tokens are hashes, so 32 bits of them
+//! tell the pages of a run apart, regardless of the length of the keys.
+
+use crate::limits::PAGE_BYTES;
+use core::ops::Range;
+use std::sync::Arc;
+
+use super::name::Tokens;
+use super::record::Spot;
+
+const PAGE: u64 = PAGE_BYTES as u64;
+/// Size of a fence, in memory and in a file.
+pub(super) const FENCE_BYTES: usize = size_of::<Fence>();
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) struct Fence {
+    /// All records before `offset` have a lower key, and all others have at least this one.
+    pub(super) key: u32,
+    pub(super) offset: u32,
+}
+
+/// The fences of one run. Clones share their memory.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct Fences {
+    /// The run has no record outside these tokens.
+    pub(super) tokens: Tokens,
+    /// The offset behind the last record.
+    pub(super) end: u64,
+    /// Ascending; the first one has the key 0. None if the run is empty.
+    pub(super) fences: Arc<[Fence]>,
+    /// How often every second fence was removed.
+    pub(super) thinning: u8,
+}
+
+/// The 32 bits that tell the tokens of a range apart.
+fn key_of(tokens: Tokens, token: u128) -> u32 {
+    let shift = (u128::BITS - (tokens.to - tokens.from).leading_zeros()).saturating_sub(u32::BITS);
+    ((token - tokens.from) >> shift) as u32
+}
+
+impl Fences {
+    /// The bytes that contain the records with this token, from the start of a record to the end of one. `None`: there is no such record.
+    pub(crate) fn window(&self, token: u128) -> Option<Range<u64>> {
+        let key = self.tokens.contains(token).then(|| key_of(self.tokens, token))?;
+        let next = self.fences.partition_point(|fence| fence.key <= key);
+        let end = self.fences.get(next).map_or(self.end, |next| next.offset.into());
+        Some(self.fences[next.checked_sub(1)?].offset.into()..end)
+    }
+
+    pub(crate) fn memory_bytes(&self) -> usize {
+        size_of_val(&*self.fences)
+    }
+
+    /// The same fences with a higher `thinning`.
+    pub(super) fn thinned(&self, thinning: u8) -> Fences {
+        if thinning == self.thinning {
+            return self.clone();
+        }
+        let fences = self.fences.iter().copied().step_by(1 << (thinning - self.thinning)).collect();
+        Fences { fences, thinning, ..*self }
+    }
+}
+
+/// Builds the fences of a run from its entries, in their order.
+pub(super) struct FenceBuilder {
+    tokens: Tokens,
+    fences: Vec<Fence>,
+    /// The key and the end of the last record; `None` if that record is unknown.
+    previous: Option<(u32, u64)>,
+}
+
+impl FenceBuilder {
+    /// `tokens`: the run has no record outside them.
+    pub(super) fn new(tokens: Tokens) -> FenceBuilder {
+        FenceBuilder { tokens, fences: Vec::new(), previous: None }
+    }
+
+    pub(super) fn add(&mut self, token: u128, spot: Spot) {
+        let (key, last) = (key_of(self.tokens, token), self.last());
+        // A large record gets a window of its own, so that gets of its neighbours do not read it.
+        let is_due = u64::from(last.offset) / PAGE < spot.offset / PAGE || PAGE < spot.bytes.into();
+        let is_border = self.previous.is_some_and(|(previous, _)| previous < key);
+        if let Ok(offset) = u32::try_from(spot.offset)
+            && is_due
+            && is_border
+        {
+            self.fences.push(Fence { key, offset });
+        }
+        self.previous = Some((key, spot.offset + u64::from(spot.bytes)));
+    }
+
+    /// Some records follow whose entries are unknown. They become a part of the current window.
+    pub(super) fn skip(&mut self) {
+        self.last();
+        self.previous = None;
+    }
+
+    fn last(&mut self) -> Fence {
+        if self.fences.is_empty() {
+            self.fences.push(Fence { key: 0, offset: PAGE as u32 });
+        }
+        self.fences[self.fences.len() - 1]
+    }
+
+    /// `summary_at`: the offset of the run's summary.
+    pub(super) fn finish(self, summary_at: u64) -> Fences {
+        let end = self.previous.map_or(summary_at, |(_, end)| end);
+        Fences { tokens: self.tokens, end, fences: self.fences.into(), thinning: 0 }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::record::Kind;
+    use super::*;
+    use proptest::prelude::*;
+
+    fn fences_of(records: &[(u128, u32)]) -> (Fences, Vec<Range<u64>>) {
+        let mut builder = FenceBuilder::new(Tokens { from: records[0].0, to: records[records.len() - 1].0 });
+        let (mut offset, mut places) = (PAGE, Vec::new());
+        for &(token, bytes) in records {
+            builder.add(token, Spot { kind: Kind::Object, bytes, offset });
+            places.push(offset..offset + u64::from(bytes));
+            offset += u64::from(bytes);
+        }
+        (builder.finish(offset), places)
+    }
+
+    #[test]
+    fn a_get_of_a_kilobyte_reads_two_pages_and_never_a_large_neighbour() {
+        let records: Vec<_> = (0..4000).map(|n| (n << 110, if n % 500 == 7 { 1 << 20 } else { 1133 })).collect();
+        let (fences, _) = fences_of(&records);
+        for (token, _) in records.iter().filter(|(_, bytes)| *bytes == 1133) {
+            let window = fences.window(*token).expect("it is there");
+            assert!(window.end.div_ceil(PAGE) - window.start / PAGE <= 2, "{window:?}");
+        }
+        assert!(fences.memory_bytes() * 10 < records.len() * 23, "{} bytes", fences.memory_bytes());
+    }
+
+    proptest! {
+        #[test]
+        fn the_window_of_a_token_has_its_records_and_ends_between_records(
+            mut records in prop::collection::vec((prop_oneof![any::<u128>(), 0u128..50], 36u32..9000), 1..200),
+            thinning in 0u8..5,
+        ) {
+            records.sort_unstable();
+            let (fences, places) = fences_of(&records);
+            let fences = fences.thinned(thinning);
+            for ((token, _), place) in records.iter().zip(&places) {
+                let window = fences.window(*token).expect("it is there");
+                prop_assert!(window.start <= place.start && place.end <= window.end);
+                prop_assert!(places.iter().any(|place| place.start == window.start));
+                prop_assert!(places.iter().any(|place| place.end == window.end));
+            }
+        }
+    }
+}

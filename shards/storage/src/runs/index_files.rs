@@ -1,0 +1,81 @@
+//! The files with the filter and the outline of a run: `filter-…` and `outline-…` beside `run-…`.
+//!
+//! Nothing depends on them: a missing or damaged one is rebuilt from the summary of its run. An empty run has neither.
+
+use super::RunDisk;
+use super::name::{PREFIX, RunName};
+use super::outline::{Outline, OutlineBuilder};
+use super::run::Run;
+use super::side_file::{read_side_file, write_side_file};
+use crate::filter::{FilterBuilder, RunFilter};
+use crate::planted::{Planted, is_planted};
+use rkyv::util::AlignedVec;
+
+/// Prefixes of the names, in place of that of the runs.
+const FILTER: &str = "filter-";
+const OUTLINE: &str = "outline-";
+
+fn name_of(prefix: &str, run: &RunName) -> String {
+    run.to_string().replacen(PREFIX, prefix, 1)
+}
+
+/// The names of both files of a run.
+pub(crate) fn index_files(run: &RunName) -> [String; 2] {
+    [FILTER, OUTLINE].map(|prefix| name_of(prefix, run))
+}
+
+/// The run that the file `name` belongs to; `None` if it is neither a filter nor an outline.
+pub(super) fn run_of_index_file(name: &str) -> Option<RunName> {
+    let rest = name.strip_prefix(FILTER).or_else(|| name.strip_prefix(OUTLINE))?;
+    RunName::parse(&format!("{PREFIX}{rest}"))
+}
+
+/// Reads the filter of a run; `None` if there is no good one.
+pub(super) fn read_filter<D: RunDisk>(disk: &D, run: &Run<D>) -> Option<RunFilter> {
+    if run.stretches().is_empty() {
+        return Some(FilterBuilder::default().finish(run.identity));
+    }
+    let is_its = |filter: &RunFilter| filter.is_of(run.identity) || is_planted(Planted::ForeignFilterCounts);
+    read(disk, &name_of(FILTER, &run.name), RunFilter::decode, is_its)
+}
+
+/// Reads the outline of a run; `None` if there is no good one.
+pub(super) fn read_outline<D: RunDisk>(disk: &D, run: &Run<D>) -> Option<Outline> {
+    if run.stretches().is_empty() {
+        return Some(OutlineBuilder::new(run.name.area.tokens).finish(run.identity, run.footer().summary_at));
+    }
+    read(disk, &name_of(OUTLINE, &run.name), |bytes| Outline::decode(&bytes), |outline| outline.run == run.identity)
+}
+
+fn read<D: RunDisk, T>(
+    disk: &D,
+    name: &str,
+    decode: impl FnOnce(AlignedVec<{ RunFilter::ALIGNMENT }>) -> Result<T, String>,
+    is_its: impl FnOnce(&T) -> bool,
+) -> Option<T> {
+    let damage = match read_side_file(disk, name).transpose()?.map_err(|error| error.to_string()).and_then(decode) {
+        Ok(content) if is_its(&content) => return Some(content),
+        Ok(_) => "it belongs to another run".to_owned(),
+        Err(damage) => damage,
+    };
+    tracing::warn!(file = name, damage, "an index file cannot be used; it is rebuilt");
+    None
+}
+
+pub(super) fn write_filter<D: RunDisk>(disk: &D, run: &Run<D>, filter: &RunFilter) {
+    filter.encoded().into_iter().for_each(|bytes| write(disk, FILTER, run, bytes));
+}
+
+pub(super) fn write_outline<D: RunDisk>(disk: &D, run: &Run<D>, outline: &Outline) {
+    write(disk, OUTLINE, run, &outline.encode());
+}
+
+/// If this fails, the next start rebuilds the file.
+fn write<D: RunDisk>(disk: &D, prefix: &str, run: &Run<D>, bytes: &[u8]) {
+    let name = name_of(prefix, &run.name);
+    if !run.stretches().is_empty()
+        && let Err(error) = write_side_file(disk, &name, bytes)
+    {
+        tracing::debug!(file = name, %error, "an index file was not written; the next start rebuilds it");
+    }
+}

@@ -1,0 +1,140 @@
+//! Keeps the filters and fences of the runs in memory, as far as [`super::residency`] allows: loads them, rebuilds missing ones from the
+//! summaries, and drops others.
+
+use super::RunDisk;
+use super::format::entries;
+use super::index_files::{read_filter, read_outline, write_filter, write_outline};
+use super::name::Tokens;
+use super::outline::{Outline, OutlineBuilder};
+use super::read_ahead::ReadAhead;
+use super::residency::{IndexNeed, Residency, fit};
+use super::run::Run;
+use super::run_set::{Part, RunIndex, RunSet};
+use super::state::StoreState;
+use crate::filter::{FilterBuilder, RunFilter};
+use crate::limits::MERGE_AHEAD_BYTES;
+use crate::sorted_store::token_at;
+use std::io;
+
+impl<D: RunDisk> RunSet<D> {
+    /// What each run is to have in memory. The directories of the runs always stay.
+    fn residency(&self, bytes_max: usize) -> Vec<Residency> {
+        let need = |part: &Part<D>| {
+            let (filter, fences) = part.run.index_bytes();
+            IndexNeed { filter, fences, is_oldest: part.run.name.area.first == 1 }
+        };
+        let needs: Vec<IndexNeed> = self.parts.iter().map(need).collect();
+        fit(&needs, bytes_max.saturating_sub(self.directory_bytes()))
+    }
+}
+
+impl<D: RunDisk> StoreState<D> {
+    /// Gives each run the filter and the fences that there is memory for. Unless it `may_build`, it only reads their files.
+    pub(super) fn fit_indexes(&self, may_build: bool) -> io::Result<()> {
+        let run_set = self.run_set();
+        let (mut changed, mut outcome) = (Vec::new(), Ok(()));
+        for (part, wanted) in run_set.parts.iter().zip(run_set.residency(self.index_bytes_max)) {
+            if part.index.residency() == wanted && part.run.expiry().is_some() {
+                continue;
+            }
+            match self.load_index(part, wanted, may_build) {
+                Ok((index, was_built)) => {
+                    changed.push((part.run.name.number, index));
+                    // Building takes long, and gets should not wait for the other runs.
+                    if was_built {
+                        self.set_indexes(core::mem::take(&mut changed));
+                    }
+                }
+                Err(error) => {
+                    outcome = Err(error);
+                    break;
+                }
+            }
+        }
+        self.set_indexes(changed);
+        outcome
+    }
+
+    fn set_indexes(&self, changed: Vec<(u32, RunIndex)>) {
+        if !changed.is_empty() {
+            let _changing = self.change();
+            self.publish(self.run_set().with_indexes(changed));
+        }
+    }
+
+    /// Also returns true if the summary had to be read.
+    fn load_index(&self, part: &Part<D>, wanted: Residency, may_build: bool) -> io::Result<(RunIndex, bool)> {
+        let (run, RunIndex { filter, fences, .. }) = (&*part.run, part.index.clone());
+        let mut filter = match wanted.has_filter {
+            true => Some(filter).filter(|filter| !filter.is_missing()).or_else(|| read_filter(&self.disk, run)),
+            false => Some(RunFilter::Missing),
+        };
+        let fences = fences.filter(|fences| wanted.thinning.is_some_and(|wanted| fences.thinning <= wanted));
+        let needs_outline = run.expiry().is_none() || wanted.thinning.is_some() && fences.is_none();
+        let mut outline = needs_outline.then(|| read_outline(&self.disk, run)).flatten();
+        let is_built = may_build && (filter.is_none() || needs_outline && outline.is_none());
+        if is_built {
+            let (new_filter, new_outline) = self.build_index(part)?;
+            if filter.is_none() {
+                self.write_index_file(|disk| write_filter(disk, run, &new_filter));
+                filter = Some(new_filter);
+            }
+            if needs_outline && outline.is_none() {
+                self.write_index_file(|disk| write_outline(disk, run, &new_outline));
+                outline = Some(new_outline);
+            }
+        }
+        let filter = filter.unwrap_or(RunFilter::Missing);
+        run.note_index(&filter, outline.as_ref());
+        let fences = outline.map(|outline| outline.fences).or(fences);
+        let fences = fences.zip(wanted.thinning).map(|(fences, thinning)| fences.thinned(thinning));
+        Ok((RunIndex { filter, fences, is_filter_dropped: !wanted.has_filter }, is_built))
+    }
+
+    /// On a full disk merges need the space more. The next start rebuilds the file.
+    pub(super) fn write_index_file(&self, write: impl FnOnce(&D)) {
+        if !self.is_full() {
+            write(&self.disk);
+        }
+    }
+
+    /// Reads the summary of a run. The result covers the keys of other shards, too, so that their links to the files stay valid.
+    fn build_index(&self, part: &Part<D>) -> io::Result<(RunFilter, Outline)> {
+        let run = &*part.run;
+        let mut filter = FilterBuilder::default();
+        let mut outline = OutlineBuilder::new(token_span(part));
+        let mut buffer = ReadAhead::new(MERGE_AHEAD_BYTES);
+        for at in 0..run.stretches().len() {
+            self.signal.tick()?;
+            let tokens = run.tokens_of(at);
+            if !part.counts_in(tokens) {
+                outline.skip();
+                continue;
+            }
+            match run.whole_summary(at, &mut buffer) {
+                Ok(summary) => entries(&summary).for_each(|(key, entry)| {
+                    filter.add(token_at(key));
+                    outline.add(token_at(key), &entry);
+                }),
+                Err(error) if error.kind() == io::ErrorKind::InvalidData => {
+                    filter.open(tokens.from, tokens.to);
+                    outline.skip();
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        Ok((filter.finish(run.identity), outline.finish(run.identity, run.footer().summary_at)))
+    }
+}
+
+/// The narrowest known range that contains all records of a run.
+fn token_span<D: RunDisk>(part: &Part<D>) -> Tokens {
+    let run: &Run<D> = &part.run;
+    let (Some(first), Some(last)) = (run.stretches().first(), run.stretches().len().checked_sub(1)) else {
+        return run.name.area.tokens;
+    };
+    let is_readable = part.counts_in(run.tokens_of(last));
+    let summary = is_readable.then(|| run.whole_summary(last, &mut ReadAhead::default()).ok()).flatten();
+    let to = summary.and_then(|summary| entries(&summary).last().map(|(key, _)| token_at(key)));
+    Tokens { from: first.token, to: to.unwrap_or(u128::MAX) }
+}

@@ -1,0 +1,142 @@
+//! Which runs count for which tokens, computed from their names alone.
+//!
+//! ```text
+//! position
+//!    5  │ checkpoint                                │
+//!    4  │ checkpoint                                │
+//!    3  │              │ rest of the inputs         │      a merge of positions 2 and 3
+//!    2  │ first piece  │ rest of the inputs         │      has written one piece
+//!    1  │ piece   │ piece    │ empty run  │ piece   │
+//!       0 ──────────────── tokens ───────────────► max
+//! ```
+//! The borders of all runs cut the ring into *columns*. The runs that count in a column form its *stack*, and a key has the record of
+//! the newest run of its stack that has the key.
+//!
+//! A merge of a large range cannot replace its inputs at once: that would need as much free space as the inputs take, and would block
+//! all other merges for minutes. So it writes pieces in ring order, and each piece counts as soon as its name is durable. There is no
+//! manifest of runs and no state of a merge in progress: after a crash the names say everything.
+//!
+//! Invariants:
+//! 1. In a column, a run is replaced by a run with a higher number that has all of its positions.
+//! 2. The positions of a stack do not overlap. A merge therefore takes whole runs of each column, and is discarded if they change before
+//!    it is placed.
+//! 3. Each stack has all positions from 1 to the last one, also where the shard keeps no key. A missing position is a lost file.
+//! 4. The tokens for which a run counts only shrink. So the records of other tokens may become holes.
+
+use super::name::{Area, RunName, Tokens};
+
+#[derive(Debug)]
+pub(crate) struct Layout {
+    /// The first token of each column; the first one is 0.
+    starts: Box<[u128]>,
+    /// For each column the indexes of its runs, the oldest first.
+    stacks: Box<[Vec<u32>]>,
+}
+
+impl Layout {
+    /// `lost`: runs whose files are missing. They replace others, and leave gaps.
+    pub(crate) fn of(names: &[RunName], lost: &[RunName]) -> Layout {
+        let all: Vec<&RunName> = names.iter().chain(lost).collect();
+        let borders = all.iter().flat_map(|name| [name.area.tokens.from, name.area.tokens.to.wrapping_add(1)]);
+        let mut starts: Vec<u128> = borders.chain([0]).collect();
+        starts.sort_unstable();
+        starts.dedup();
+        let mut order: Vec<u32> = (0..all.len() as u32).collect();
+        order.sort_unstable_by_key(|&index| all[index as usize].number);
+        let area = |index: &u32| &all[*index as usize].area;
+        let mut stacks = vec![Vec::new(); starts.len()];
+        for index in order {
+            let Area { first, last, tokens } = *area(&index);
+            let columns = starts.partition_point(|start| *start < tokens.from)
+                ..starts.partition_point(|start| *start <= tokens.to);
+            for stack in &mut stacks[columns] {
+                stack.retain(|other| area(other).first < first || last < area(other).last);
+                stack.insert(stack.partition_point(|other| area(other).last <= last), index);
+            }
+        }
+        stacks.iter_mut().for_each(|stack| stack.retain(|index| (*index as usize) < names.len()));
+        Layout { starts: starts.into(), stacks: stacks.into() }
+    }
+
+    /// The indexes of the runs that count for a token, the oldest first.
+    pub(crate) fn stack(&self, token: u128) -> &[u32] {
+        &self.stacks[self.starts.partition_point(|start| *start <= token) - 1]
+    }
+
+    pub(crate) fn columns(&self) -> impl Iterator<Item = (Tokens, &[u32])> {
+        let ends = self.starts[1..].iter().map(|next| next - 1).chain([u128::MAX]);
+        self.starts.iter().zip(ends).zip(&self.stacks).map(|((&from, to), stack)| (Tokens { from, to }, &stack[..]))
+    }
+
+    /// The most runs that may hold one key.
+    pub(super) fn depth(&self) -> usize {
+        self.stacks.iter().map(Vec::len).max().unwrap_or(0)
+    }
+
+    /// For each of the `runs` runs the tokens for which it counts, ascending.
+    pub(super) fn live(&self, runs: usize) -> Vec<Vec<Tokens>> {
+        let mut live = vec![Vec::<Tokens>::new(); runs];
+        for (tokens, stack) in self.columns() {
+            for &index in stack {
+                let ranges = &mut live[index as usize];
+                match ranges.last_mut().filter(|last| last.to + 1 == tokens.from) {
+                    Some(last) => last.to = tokens.to,
+                    None => ranges.push(tokens),
+                }
+            }
+        }
+        live
+    }
+
+    /// The areas up to position `last` that no run covers, each with the index of the run that follows it.
+    pub(super) fn gaps(&self, area_of: impl Fn(u32) -> Area, last: u32) -> Vec<(Area, Option<u32>)> {
+        let mut gaps: Vec<(Area, Option<u32>)> = Vec::new();
+        for (tokens, stack) in self.columns() {
+            let mut covered = 0;
+            for next in stack.iter().copied().map(Some).chain([None]) {
+                let gap = Area { first: covered + 1, last: next.map_or(last, |next| area_of(next).first - 1), tokens };
+                covered = next.map_or(covered, |next| area_of(next).last);
+                if gap.last < gap.first {
+                    continue;
+                }
+                let continues = |(left, _): &&mut (Area, Option<u32>)| {
+                    (left.first, left.last, left.tokens.to.checked_add(1)) == (gap.first, gap.last, Some(tokens.from))
+                };
+                match gaps.iter_mut().rev().find(continues) {
+                    Some((left, _)) => left.tokens.to = tokens.to,
+                    None => gaps.push((gap, next)),
+                }
+            }
+        }
+        gaps
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MAX: u128 = u128::MAX;
+
+    fn name(first: u32, last: u32, number: u32, from: u128, to: u128) -> RunName {
+        RunName { area: Area { first, last, tokens: Tokens { from, to } }, number, shared: None }
+    }
+
+    #[test]
+    fn a_piece_replaces_its_inputs_for_its_tokens_alone() {
+        let names = [RunName::at(1), RunName::at(2), RunName::at(3), name(1, 2, 4, 0, 99), name(1, 2, 5, 100, 199)];
+        let layout = Layout::of(&names, &[]);
+        assert_eq!([99, 100, 200].map(|token| layout.stack(token)), [&[3, 2][..], &[4, 2], &[0, 1, 2]]);
+        let live = layout.live(names.len());
+        assert_eq!((&live[0][..], &live[2][..]), (&[Tokens { from: 200, to: MAX }][..], &[Tokens::ALL][..]));
+        assert_eq!((layout.depth(), layout.gaps(|index| names[index as usize].area, 3)), (3, Vec::new()));
+    }
+
+    #[test]
+    fn a_lost_piece_leaves_a_gap_in_its_range_and_its_inputs_stay_replaced() {
+        let (names, lost) = ([RunName::at(1), RunName::at(2), name(1, 1, 4, 50, 59)], name(1, 2, 5, 0, 99));
+        let layout = Layout::of(&names, &[lost]);
+        assert_eq!((layout.stack(55), layout.stack(100)), (&[][..], &[0, 1][..]));
+        assert_eq!(layout.gaps(|index| names[index as usize].area, 2), [(lost.area, None)]);
+    }
+}

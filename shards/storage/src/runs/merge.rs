@@ -1,0 +1,139 @@
+//! Writes one piece of a merge: the live records of an area in ring order, up to a cut.
+
+use super::RunDisk;
+use super::choice::{Merge, Reason};
+use super::lookup::Lookup;
+use super::merged::{Merged, Newest};
+use super::name::{Area, Tokens};
+use super::record::Kind;
+use super::run_set::RunSet;
+use super::state::{Placement, StoreState};
+use super::writer::RunWriter;
+use crate::limits::MERGE_AHEAD_BYTES;
+use crate::planted::{Planted, is_planted};
+use crate::record::Lsn;
+use std::io;
+
+/// Temporary name of the run that a merge writes.
+const NEW_MERGE: &str = "new-merge";
+
+/// Decides where a piece ends. It prefers round tokens, such as the borders of virtual nodes: later merges then cut at the same places.
+struct Cut {
+    tokens: Tokens,
+    /// A round end was chosen, because the piece is half full.
+    is_planned: bool,
+}
+
+impl Cut {
+    /// True if the piece ends before `token`. `last`: its last token so far. `fill`: how full it would be with the next record.
+    fn is_before(&mut self, token: u128, last: Option<u128>, fill: f64) -> bool {
+        let Some(last) = last.filter(|last| *last < token) else { return false };
+        if 1.0 < fill && token <= self.tokens.to {
+            self.tokens.to = last | ((1 << (last ^ token).ilog2()) - 1);
+        } else if 0.5 < fill && !core::mem::replace(&mut self.is_planned, true) {
+            let width = 1 << (token - self.tokens.from).ilog2();
+            self.tokens.to = self.tokens.to.min(token | (width - 1));
+        }
+        self.tokens.to < token
+    }
+}
+
+impl<D: RunDisk> StoreState<D> {
+    /// Writes at most about `bytes_max` bytes.
+    pub(super) fn merge_piece(
+        &self,
+        run_set: &RunSet<D>,
+        merge: &Merge,
+        bytes_max: u64,
+        horizon: u64,
+    ) -> io::Result<()> {
+        let Merge { area, weight, reason } = *merge;
+        // Asking the newer runs for each key is dear. Where they replace little, the next merge does it.
+        let drops_replaced = weight.total() <= 8 * weight.dead || reason == Reason::FullDisk;
+        let mut merged = Merged::new(run_set.within(area).map(|part| part.source(&[area.tokens])), MERGE_AHEAD_BYTES);
+        let mut lookup = Lookup::new(run_set);
+        let mut cut = Cut { tokens: area.tokens, is_planned: weight.live <= bytes_max * 7 / 8 };
+        self.write_run(NEW_MERGE, |mut writer| {
+            if area.first == 1 {
+                writer.set_oldest();
+            }
+            while let Some(newest) = merged.next()? {
+                self.signal.tick()?;
+                if cut.is_before(newest.token, writer.last_token(), writer.fill(newest.entry.spot.bytes, bytes_max)) {
+                    break;
+                }
+                if drops_replaced && matches!(lookup.find(&newest.key, |other| area.last < other.first), Ok(Some(_))) {
+                    continue;
+                }
+                if newest.entry.spot.kind != Kind::Removed && !(1..=horizon).contains(&newest.entry.gone) {
+                    copy_record(&mut merged, &newest, &mut writer)?;
+                } else if !matches!(lookup.find(&newest.key, |other| other.last < area.first), Ok(None))
+                    && !is_planted(Planted::PurgeUncoversOlder)
+                {
+                    // A removed key must stay hidden while an older run has it.
+                    writer.append(&newest.key, newest.entry.lsn, Kind::Removed, &[])?;
+                }
+            }
+            merged.gaps.retain(|gap| gap.from <= cut.tokens.to);
+            merged.none_missing()?;
+            // The planted bug: the piece claims the tokens up to the end of the merge.
+            let area =
+                Area { tokens: if is_planted(Planted::CutLeavesGap) { area.tokens } else { cut.tokens }, ..area };
+            let (since, upto) = records_of(run_set, area);
+            let dead: u64 = run_set.within(area).map(|part| part.run.weight(area.tokens, 0).dead).sum();
+            let piece = self.place(NEW_MERGE, writer.finish(since, upto)?, Placement::Merged(area), run_set)?;
+            if let Some(piece) = piece.filter(|_| !drops_replaced) {
+                piece.usage().dead_bytes = dead.saturating_sub(merged.replaced_bytes);
+            }
+            Ok(())
+        })
+    }
+}
+
+/// Copies a record. One that is damaged leaves a mark, so that no older version of its key takes its place.
+pub(super) fn copy_record<D: RunDisk>(
+    merged: &mut Merged<D>,
+    newest: &Newest,
+    writer: &mut RunWriter<D>,
+) -> io::Result<()> {
+    match merged.record(newest) {
+        Ok(record) => writer.copy(&record, &newest.entry),
+        Err(error) if error.kind() == io::ErrorKind::InvalidData => {
+            tracing::warn!(run = %merged.run_of(newest).name, %error, "a record cannot be read; it is marked as lost");
+            writer.append(&newest.key, newest.entry.lsn, Kind::Lost, &[])
+        }
+        Err(error) => Err(error),
+    }
+}
+
+/// The records up to which the store goes without and with the runs of an area.
+pub(super) fn records_of<D: RunDisk>(run_set: &RunSet<D>, area: Area) -> (Lsn, Lsn) {
+    let oldest = run_set.within(area).filter(|part| part.run.name.area.first == area.first);
+    let since = oldest.map(|part| part.run.footer().since).max().unwrap_or_default();
+    (since, run_set.within(area).map(|part| part.run.footer().upto).max().unwrap_or_default())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The end of a piece that begins at `from` and takes `capacity` of the records with these tokens.
+    fn end_of(from: u128, tokens: impl Iterator<Item = u128>, capacity: f64) -> u128 {
+        let (mut cut, mut last) = (Cut { tokens: Tokens { from, to: u128::MAX }, is_planned: false }, None);
+        for (count, token) in (1..).zip(tokens) {
+            if cut.is_before(token, last, f64::from(count) / capacity) {
+                break;
+            }
+            last = Some(token);
+        }
+        cut.tokens.to
+    }
+
+    #[test]
+    fn pieces_end_at_round_tokens_and_never_within_a_token() {
+        let even = |from: u128| (0..10_000).map(move |n| from + n * 1000);
+        assert_eq!(end_of(0, even(0), 700.0), (1 << 19) - 1);
+        assert_eq!(end_of(1 << 19, even(1 << 19), 700.0), (1 << 20) - 1);
+        assert_eq!(end_of(0, [5, 5, 5, 5, 5, 9].into_iter(), 2.0), 7);
+    }
+}

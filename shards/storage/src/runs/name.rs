@@ -1,0 +1,161 @@
+//! The name of a run: the tokens and positions that it covers.
+//!
+//! ```text
+//! run-FIRST-LAST-NUMBER[-BITS-OF-REST-UPTO][.FROM-TO]
+//! ```
+//! Positions order the runs by age. A checkpoint takes the next position for the whole ring, and a merge takes over the positions of its
+//! inputs for a range of tokens.
+
+use super::share::Share;
+use crate::record::Lsn;
+use core::fmt;
+
+/// Prefix of files that are being written.
+pub(super) const NEW: &str = "new-";
+/// Prefix of the names of runs.
+pub(super) const PREFIX: &str = "run-";
+
+/// A range of tokens, both ends included.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) struct Tokens {
+    pub(crate) from: u128,
+    pub(crate) to: u128,
+}
+
+impl Tokens {
+    pub(crate) const ALL: Tokens = Tokens { from: 0, to: u128::MAX };
+
+    pub(crate) fn contains(self, token: u128) -> bool {
+        self.from <= token && token <= self.to
+    }
+
+    /// The intersection; `None` if it is empty.
+    pub(crate) fn and(self, other: Tokens) -> Option<Tokens> {
+        let (from, to) = (self.from.max(other.from), self.to.min(other.to));
+        (from <= to).then_some(Tokens { from, to })
+    }
+
+    /// The parts of this range outside `ranges`, which ascend and are disjoint.
+    pub(crate) fn without(self, ranges: &[Tokens]) -> Vec<Tokens> {
+        let (mut rest, mut from) = (Vec::new(), Some(self.from));
+        for range in ranges.iter().filter_map(|range| range.and(self)) {
+            rest.extend(from.filter(|from| *from < range.from).map(|from| Tokens { from, to: range.from - 1 }));
+            from = range.to.checked_add(1);
+        }
+        rest.extend(from.filter(|from| *from <= self.to).map(|from| Tokens { from, to: self.to }));
+        rest
+    }
+}
+
+/// A range of positions for a range of tokens.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) struct Area {
+    /// The first position of a store is 1.
+    pub(crate) first: u32,
+    pub(crate) last: u32,
+    pub(crate) tokens: Tokens,
+}
+
+impl Area {
+    /// One position for the whole ring.
+    pub(crate) fn at(position: u32) -> Area {
+        Area { first: position, last: position, tokens: Tokens::ALL }
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct RunName {
+    pub(crate) area: Area,
+    /// Unique in a store. Where the areas of two runs overlap, the one with the higher number counts.
+    pub(crate) number: u32,
+    /// Set if only some virtual nodes count, because the run was written for another number of shards.
+    pub(crate) shared: Option<Shared>,
+}
+
+/// The part that counts of a run shared with other shards.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct Shared {
+    pub(crate) share: Share,
+    /// The store had all records up to this one when it received the run. Replaces the footer's value, which refers to the original set of
+    /// runs.
+    pub(crate) upto: Lsn,
+}
+
+impl fmt::Display for RunName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Area { first, last, tokens } = self.area;
+        write!(f, "{PREFIX}{first:08x}-{last:08x}-{:08x}", self.number)?;
+        if let Some(Shared { share: Share { vnode_bits, of, rest }, upto }) = self.shared {
+            write!(f, "-{vnode_bits:02x}-{of:05x}-{rest:05x}-{:016x}", upto.0)?;
+        }
+        if tokens == Tokens::ALL { Ok(()) } else { write!(f, ".{:032x}-{:032x}", tokens.from, tokens.to) }
+    }
+}
+
+impl RunName {
+    /// The name of a run for the whole ring whose position is its number.
+    pub(crate) fn at(position: u32) -> RunName {
+        RunName { area: Area::at(position), number: position, shared: None }
+    }
+
+    /// Parses the name of a file; `None` if it is not a run's.
+    pub(crate) fn parse(name: &str) -> Option<RunName> {
+        let (numbers, tokens) = match name.split_once('.') {
+            None => (name, Tokens::ALL),
+            Some((numbers, tokens)) => {
+                let (from, to) = tokens.split_once('-')?;
+                (numbers, Tokens { from: u128::from_str_radix(from, 16).ok()?, to: u128::from_str_radix(to, 16).ok()? })
+            }
+        };
+        let numbers = numbers.strip_prefix(PREFIX)?.split('-').map(|number| u64::from_str_radix(number, 16));
+        let numbers = numbers.collect::<Result<Vec<u64>, _>>().ok()?;
+        let (&[first, last, number], shared) = numbers.split_first_chunk()?;
+        let shared = match *shared {
+            [bits @ 1..=16, of, rest, upto] if 0 < of => {
+                let share = Share { vnode_bits: bits as u8, of: of as u32, rest: rest as u32 };
+                Some(Shared { share, upto: Lsn(upto) })
+            }
+            _ => None,
+        };
+        let area = Area { first: first as u32, last: last as u32, tokens };
+        let run = RunName { area, number: number as u32, shared };
+        // Rejects numbers that were truncated, and surplus ones.
+        let is_canonical = run.to_string() == name;
+        (is_canonical && 0 < area.first && area.first <= area.last && tokens.from <= tokens.to).then_some(run)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_are_parsed_back_and_other_files_are_not_taken_for_runs() {
+        let shared = Some(Shared { share: Share::of_shard(10, 3, 5), upto: Lsn(1 << 40) });
+        let piece = Area { first: 2, last: 4, tokens: Tokens { from: 7, to: 1 << 100 } };
+        for (area, shared) in [(Area::at(3), None), (Area::at(3), shared), (piece, None), (piece, shared)] {
+            let name = RunName { area, number: 9, shared };
+            assert_eq!(RunName::parse(&name.to_string()), Some(name));
+            assert_eq!(RunName::parse(&format!("{name}.damaged-1-unusable")), None);
+        }
+        assert_eq!(RunName::at(3).to_string(), "run-00000003-00000003-00000003");
+        let backwards = format!("{}.{:032x}-{:032x}", RunName::at(1), 2, 1);
+        for foreign in [
+            "run-1-1-1",
+            "run-00000002-00000001-00000009",
+            "new-flush",
+            "run-00000001-00000001",
+            "run-00000001-00000001-00000001-0a",
+            &backwards,
+        ] {
+            assert_eq!(RunName::parse(foreign), None, "{foreign}");
+        }
+    }
+
+    #[test]
+    fn a_range_without_others_keeps_what_is_between_them() {
+        let ranges = |ends: &[(u128, u128)]| ends.iter().map(|&(from, to)| Tokens { from, to }).collect::<Vec<_>>();
+        assert_eq!(Tokens::ALL.without(&ranges(&[(0, 4), (5, 6), (9, u128::MAX)])), ranges(&[(7, 8)]));
+        assert_eq!(Tokens { from: 3, to: 9 }.without(&ranges(&[(0, 1), (5, 5)])), ranges(&[(3, 4), (6, 9)]));
+    }
+}

@@ -1,0 +1,140 @@
+//! Reads ranges of the store a page at a time: entries for scans, and whole records for other replicas.
+
+use super::RunDisk;
+use super::merged::{Buffers, Merged};
+use super::name::Tokens;
+use super::state::{StoreState, lock};
+use crate::limits::{SCAN_AHEAD_BYTES, SCAN_BUFFERS_BYTES_MAX, SCANS_REMEMBERED};
+use crate::record::Lsn;
+use crate::sorted_store::{PageLimits, ScanEntry, ScanPage};
+use bytes::Bytes;
+use std::collections::VecDeque;
+use std::io;
+use std::sync::Mutex;
+
+/// The buffers that the last pages have left, each with the token at which its page ended, the oldest first. Several scans take turns, and
+/// each moves forward.
+#[derive(Debug, Default)]
+pub(super) struct PageBuffers(Mutex<VecDeque<(u128, Buffers)>>);
+
+impl PageBuffers {
+    /// Takes the buffers that end closest before `token`.
+    fn take(&self, token: u128) -> Buffers {
+        let mut kept = lock(&self.0);
+        let closest = (0..kept.len()).filter(|at| kept[*at].0 <= token).max_by_key(|at| kept[*at].0);
+        // Another scan may still need them, unless there is no free place.
+        let closest = closest.filter(|at| token - kept[*at].0 <= 1 || kept.len() == SCANS_REMEMBERED);
+        closest.and_then(|at| kept.remove(at)).map(|(_, buffers)| buffers).unwrap_or_default()
+    }
+
+    fn put(&self, token: u128, buffers: Buffers) {
+        let mut kept = lock(&self.0);
+        kept.push_back((token, buffers));
+        let bytes = |kept: &VecDeque<(u128, Buffers)>| kept.iter().map(|(_, kept)| kept.memory_bytes()).sum::<usize>();
+        while SCANS_REMEMBERED < kept.len() || SCAN_BUFFERS_BYTES_MAX < bytes(&kept) {
+            kept.pop_front();
+        }
+    }
+}
+
+impl<D: RunDisk> StoreState<D> {
+    /// Calls `read` with a merge of the runs that may have records after `since`. It returns the token at which the next page begins.
+    fn read_page(
+        &self,
+        buffers: &PageBuffers,
+        tokens: Tokens,
+        since: Option<Lsn>,
+        read: impl FnOnce(&mut Merged<D>) -> io::Result<Option<u128>>,
+    ) -> io::Result<Option<u128>> {
+        // Held to the end, so that the runs get no holes meanwhile.
+        let run_set = self.run_set();
+        let parts = run_set.parts.iter().filter(|part| part.counts_in(tokens) && since < Some(part.run.footer().upto));
+        let sources = parts.map(|part| part.source(&[tokens]));
+        let mut merged = Merged::resume(sources, SCAN_AHEAD_BYTES, buffers.take(tokens.from));
+        let next = read(&mut merged)?;
+        buffers.put(next.unwrap_or(tokens.to), merged.into_buffers());
+        Ok(next)
+    }
+
+    /// See [`crate::SortedStore::scan_since`]; without `since`, all entries.
+    pub(super) fn scan(
+        &self,
+        buffers: &PageBuffers,
+        tokens: Tokens,
+        limits: PageLimits,
+        whole: bool,
+        since: Option<Lsn>,
+    ) -> io::Result<ScanPage> {
+        let mut page = ScanPage::default();
+        page.next = self.read_page(buffers, tokens, since, |merged| {
+            let (mut bytes, mut passed, mut reached, mut next) = (0, 0, None, None);
+            while let Some(newest) = merged.next()? {
+                // Old entries cost less, but a page must end among them, too.
+                let entries = page.entries.len() + page.unreadable.len() + passed / 16;
+                let (token, entry) = (newest.token, newest.entry);
+                if reached.replace(token) != Some(token) && (limits.entries_max <= entries || limits.bytes_max <= bytes)
+                {
+                    next = Some(token);
+                    break;
+                }
+                if Some(entry.lsn) <= since {
+                    passed += 1;
+                    continue;
+                }
+                let record = if whole { merged.object(&newest) } else { Ok(None) };
+                match record.and_then(|record| Ok((record, entry.digest()?))) {
+                    Ok((record, digest)) => {
+                        // Copies, so that an entry does not keep a buffer alive.
+                        let routed = Bytes::copy_from_slice(&newest.key[size_of::<u128>()..]);
+                        let object = record.map(|record| Bytes::copy_from_slice(&record.object()));
+                        let object_bytes = entry.spot.object_bytes(&newest.key);
+                        let entry =
+                            ScanEntry { token, routed, digest, object, object_bytes, lsn: entry.lsn, gone: entry.gone };
+                        bytes += entry.bytes();
+                        page.entries.push(entry);
+                    }
+                    Err(error) if error.kind() == io::ErrorKind::InvalidData => {
+                        page.unreadable.push(newest.key.to_vec())
+                    }
+                    Err(error) => return Err(error),
+                }
+            }
+            // Readers look ahead, further than this page goes.
+            page.gaps = merged.gaps.extract_if(.., |gap| gap.from <= next.unwrap_or(tokens.to)).collect();
+            Ok(next)
+        })?;
+        Ok(page)
+    }
+
+    /// See [`crate::SortedStore::export`].
+    pub(super) fn export(
+        &self,
+        buffers: &PageBuffers,
+        tokens: Tokens,
+        bytes_max: usize,
+        keep: &dyn Fn(u128, &[u8]) -> bool,
+    ) -> io::Result<(Bytes, Option<u128>)> {
+        let mut records = Vec::new();
+        let next = self.read_page(buffers, tokens, None, |merged| {
+            let (mut bytes, mut reached) = (0, None);
+            while let Some(newest) = merged.next()? {
+                if reached.replace(newest.token).is_some_and(|last| last != newest.token) && bytes_max <= bytes {
+                    return Ok(Some(newest.token));
+                }
+                bytes += newest.entry.spot.bytes as usize;
+                // Below a stretch that cannot be read, a record may be outdated.
+                let is_doubtful = merged.gaps.iter().any(|gap| (gap.from..=gap.to).contains(&newest.token));
+                if is_doubtful || !keep(newest.token, &newest.key[size_of::<u128>()..]) {
+                    continue;
+                }
+                match merged.object(&newest) {
+                    Ok(Some(record)) => records.extend_from_slice(record.bytes()),
+                    Err(error) if error.kind() != io::ErrorKind::InvalidData => return Err(error),
+                    Ok(None) | Err(_) => {}
+                }
+            }
+            Ok(None)
+        })?;
+        Ok((records.into(), next))
+    }
+}

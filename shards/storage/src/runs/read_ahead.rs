@@ -1,0 +1,47 @@
+//! Read-ahead buffer for one reader of a file. Runs are read with direct I/O, so the kernel does not read ahead.
+
+use crate::disk::{DiskFile, run_ready};
+use bytes::Bytes;
+use std::io;
+
+/// Size of the first read ahead, in bytes. Each further one doubles it.
+const AHEAD_BYTES_MIN: usize = 16 << 10;
+/// A reader that skips fewer bytes than this still counts as sequential: a second read would cost more.
+const SKIP_BYTES_MAX: u64 = 32 << 10;
+
+#[derive(Debug, Default)]
+pub(crate) struct ReadAhead {
+    /// The most bytes to read ahead; 0: exact reads only.
+    bytes_max: usize,
+    /// The offset of `bytes`.
+    at: u64,
+    bytes: Bytes,
+}
+
+impl ReadAhead {
+    pub(crate) fn new(bytes_max: usize) -> ReadAhead {
+        ReadAhead { bytes_max, ..ReadAhead::default() }
+    }
+
+    pub(super) fn memory_bytes(&self) -> usize {
+        self.bytes.len()
+    }
+
+    /// Reads `bytes` bytes at `offset`; fewer only at the end of the file. Reads ahead up to the offset `end`.
+    pub(super) fn read(&mut self, file: &impl DiskFile, offset: u64, bytes: usize, end: u64) -> io::Result<Bytes> {
+        let buffered = self.at + self.bytes.len() as u64;
+        if offset < self.at || buffered < offset.saturating_add(bytes as u64) {
+            let is_sequential = !self.bytes.is_empty() && (self.at..=buffered + SKIP_BYTES_MAX).contains(&offset);
+            let ahead = if is_sequential { AHEAD_BYTES_MIN.max(2 * self.bytes.len()).min(self.bytes_max) } else { 0 };
+            let wanted = bytes.max(end.saturating_sub(offset).min(ahead as u64) as usize);
+            let read = match run_ready(file.read_at(offset, wanted)) {
+                // The unreadable page may be one that nobody has asked for yet.
+                Err(_) if bytes < wanted => run_ready(file.read_at(offset, bytes)),
+                read => read,
+            };
+            (self.at, self.bytes) = (offset, read?.into());
+        }
+        let start = (offset - self.at) as usize;
+        Ok(self.bytes.slice(start..self.bytes.len().min(start + bytes)))
+    }
+}

@@ -1,0 +1,96 @@
+//! Estimates how much of each run newer records have replaced, and keeps these counts in a file. Compaction selects runs by them.
+//!
+//! Finding the predecessor of a record costs a read, so only a sample of each new run is looked up.
+
+use super::RunDisk;
+use super::lookup::Lookup;
+use super::merged::Merged;
+use super::name::Tokens;
+use super::run_set::{Part, RunSet};
+use super::side_file::{read_side_file, write_side_file};
+use super::state::{StoreState, lock};
+use crate::checked_json::CheckedJson;
+use crate::limits::MERGE_AHEAD_BYTES;
+use std::collections::BTreeMap;
+use std::io;
+
+const REPLACED: &str = "replaced";
+const FORMAT: CheckedJson = CheckedJson { name: "replaced", version: 1, encrypted: None };
+/// Records of a new run that are looked up: the estimate errs by some 4 % of the bytes that the run replaces.
+const SAMPLE_RECORDS: u64 = 512;
+/// The usual size of an entry in a summary, in bytes.
+const ENTRY_BYTES: u64 = 72;
+
+/// The bytes of the replaced records of each run, by its name.
+pub(super) type Replaced = BTreeMap<String, u64>;
+
+/// Reads what was counted before this start.
+pub(super) fn read_replaced<D: RunDisk>(disk: &D) -> Replaced {
+    let Ok(Some(bytes)) = read_side_file(disk, REPLACED) else { return Replaced::new() };
+    FORMAT.decode(&bytes).unwrap_or_else(|_| {
+        tracing::warn!(file = REPLACED, "the counts of replaced records are damaged; they are rebuilt");
+        Replaced::new()
+    })
+}
+
+impl<D: RunDisk> StoreState<D> {
+    /// Brings the usage of all runs of a set up to date.
+    pub(super) fn count_replaced(&self, run_set: &RunSet<D>) -> io::Result<()> {
+        run_set.parts.iter().try_for_each(|part| part.run.measure(&part.live))?;
+        for part in run_set.parts.iter().filter(|part| !part.run.usage().is_counted) {
+            self.count_replaced_by(part, run_set)?;
+            part.run.usage().is_counted = true;
+        }
+        Ok(())
+    }
+
+    fn count_replaced_by(&self, part: &Part<D>, run_set: &RunSet<D>) -> io::Result<()> {
+        let (name, footer) = (part.run.name, part.run.footer());
+        if name.area.first == 1 && name.shared.is_none() {
+            return Ok(());
+        }
+        // On a full disk every byte matters.
+        let records = (footer.directory_at - footer.summary_at) / ENTRY_BYTES;
+        let each = if self.is_full() { 1 } else { (records / SAMPLE_RECORDS).max(1) };
+        let mut merged = Merged::new([part.source(&[Tokens::ALL])], MERGE_AHEAD_BYTES);
+        let (mut lookup, mut own_bytes) = (Lookup::new(run_set), 0);
+        while let Some(newest) = merged.next()? {
+            own_bytes += u64::from(newest.entry.spot.bytes);
+            // Each run samples other keys, so that the errors cancel out.
+            let hash = (newest.token as u64 ^ (newest.token >> 64) as u64 ^ part.run.identity).to_le_bytes();
+            if !xxhash_rust::xxh3::xxh3_64(&hash).is_multiple_of(each) {
+                continue;
+            }
+            self.signal.tick()?;
+            match lookup.find(&newest.key, |area| area.last < name.area.first) {
+                Ok(Some((older, entry))) => older.usage().dead_bytes += each * u64::from(entry.spot.bytes),
+                Err(error) if error.kind() != io::ErrorKind::InvalidData => return Err(error),
+                Ok(None) | Err(_) => {}
+            }
+        }
+        if name.shared.is_some() {
+            // The records of other shards count as replaced.
+            let mut usage = part.run.usage();
+            usage.dead_bytes += usage.bytes().saturating_sub(own_bytes);
+        }
+        Ok(())
+    }
+
+    /// Writes the counts for the next start. If that fails, the next start counts again. The file keeps the names of lost runs until they
+    /// are replaced.
+    pub(super) fn write_replaced(&self) {
+        let mut written = lock(&self.replaced);
+        let run_set = self.run_set();
+        let usage = run_set.parts.iter().map(|part| (part.run.name, part.run.usage().clone()));
+        let counted = usage.filter(|(_, usage)| usage.is_counted).map(|(name, usage)| (name, usage.dead_bytes));
+        let lost = run_set.lost.iter().map(|name| (*name, 0));
+        let replaced: Replaced = counted.chain(lost).map(|(name, bytes)| (name.to_string(), bytes)).collect();
+        if *written == replaced {
+            return;
+        }
+        match write_side_file(&self.disk, REPLACED, &FORMAT.encode(&replaced)) {
+            Ok(()) => *written = replaced,
+            Err(error) => tracing::debug!(%error, "the counts of replaced records were not written"),
+        }
+    }
+}

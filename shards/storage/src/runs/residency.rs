@@ -1,0 +1,80 @@
+//! Decides which filters and fences stay in memory when not all of them fit.
+//!
+//! The store gives up, run by run and in this order:
+//! 1. the filters of the oldest runs: only a get of an absent key costs a read more;
+//! 2. every second fence, up to [`THINNING_MAX`] times: reads get longer;
+//! 3. the other filters, the oldest first: each costs gets of older keys a read, until a merge joins the run with the oldest one;
+//! 4. the remaining fences: the store thread searches the summaries.
+
+use super::fences::FENCE_BYTES;
+
+/// With so many halvings, a get reads some 64 KiB.
+const THINNING_MAX: u8 = 4;
+
+/// The bytes that a run needs for its whole filter and for all of its fences.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) struct IndexNeed {
+    pub(super) filter: usize,
+    pub(super) fences: usize,
+    /// No run is older for its tokens.
+    pub(super) is_oldest: bool,
+}
+
+/// What a run has in memory.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) struct Residency {
+    pub(super) has_filter: bool,
+    /// How often every second fence is removed; `None`: no fences.
+    pub(super) thinning: Option<u8>,
+}
+
+impl Residency {
+    fn bytes(self, need: &IndexNeed) -> usize {
+        usize::from(self.has_filter) * need.filter
+            + self.thinning.map_or(0, |times| need.fences.div_ceil(FENCE_BYTES << times) * FENCE_BYTES)
+    }
+}
+
+/// Fits the runs, which are ordered by age, into `bytes_max` bytes.
+pub(super) fn fit(needs: &[IndexNeed], bytes_max: usize) -> Vec<Residency> {
+    let mut plan = vec![Residency { has_filter: true, thinning: Some(0) }; needs.len()];
+    let mut bytes: usize = needs.iter().map(|need| need.filter + need.fences).sum();
+    let mut reduce = |change: &dyn Fn(&mut Residency, &IndexNeed)| {
+        for (residency, need) in plan.iter_mut().zip(needs) {
+            if bytes <= bytes_max {
+                return;
+            }
+            bytes -= residency.bytes(need);
+            change(residency, need);
+            bytes += residency.bytes(need);
+        }
+    };
+    reduce(&|residency, need| residency.has_filter = !need.is_oldest);
+    (1..=THINNING_MAX).for_each(|times| reduce(&|residency, _| residency.thinning = Some(times)));
+    reduce(&|residency, _| residency.has_filter = false);
+    reduce(&|residency, _| residency.thinning = None);
+    plan
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn less_memory_costs_one_step_after_the_other_and_is_never_exceeded() {
+        let needs = [(1000, true), (100, false), (10, false)].map(|(size, is_oldest)| IndexNeed {
+            filter: 16 * size,
+            fences: 16 * size,
+            is_oldest,
+        });
+        let plan = |bytes| fit(&needs, bytes).iter().map(|run| (run.has_filter, run.thinning)).collect::<Vec<_>>();
+        assert_eq!(plan(35_520), [(true, Some(0)); 3]);
+        assert_eq!(plan(35_519), [(false, Some(0)), (true, Some(0)), (true, Some(0))]);
+        assert_eq!(plan(12_000), [(false, Some(1)), (true, Some(0)), (true, Some(0))]);
+        assert_eq!(plan(2000), [(false, Some(4)), (false, Some(4)), (true, Some(4))]);
+        for bytes_max in (0..36_000).step_by(97) {
+            let bytes: usize = fit(&needs, bytes_max).iter().zip(&needs).map(|(run, need)| run.bytes(need)).sum();
+            assert!(bytes <= bytes_max && (bytes_max < 2000 || bytes_max / 2 < bytes), "{bytes} of {bytes_max}");
+        }
+    }
+}

@@ -1,0 +1,70 @@
+//! The disk space that a merge may use.
+//!
+//! While the disk accepts writes, a merge must leave enough space for them. On a full disk only deletes are written, so a merge may use all
+//! that is left. A merge that does not fit writes smaller pieces, and the holes in its inputs make room for the next one.
+
+use crate::disk::DiskSpace;
+use crate::limits::{PAGE_BYTES, RunLimits};
+
+/// Bytes that a merge leaves free while the disk accepts puts, beside as much as it writes: with less, a node refuses puts.
+const MERGE_FREE_BYTES: u64 = 256 << 20;
+/// On a small disk that space is this fraction of the disk, as for the node's own limit.
+const FREE_PART: u64 = 8;
+/// With fewer free bytes no piece is cut on a full disk, because each one adds some pages of its own.
+const CUT_FREE_BYTES_MIN: u64 = 256 << 10;
+/// Bytes of the pages around the records of a run, the head of an encrypted file included.
+const HEAD_BYTES: u64 = 8 * PAGE_BYTES as u64;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Fit {
+    /// There is space for the whole output beside the inputs.
+    Whole,
+    /// There is space for a piece of so many bytes, if the inputs can get holes.
+    Piece(u64),
+    None,
+}
+
+/// `bytes`: the estimated size of the output. `space`: `None` if the file system does not report it.
+pub(super) fn fit(bytes: u64, space: Option<DiskSpace>, is_full: bool, limits: &RunLimits) -> Fit {
+    let Some(DiskSpace { free_bytes, total_bytes }) = space else { return Fit::Whole };
+    let Some(free) = free_bytes.checked_sub(HEAD_BYTES) else { return Fit::None };
+    let (whole_max, piece, piece_min) = match is_full {
+        // Deletes and the other shards on this disk need space, too.
+        true => (free, free_bytes / 2, CUT_FREE_BYTES_MIN / 2),
+        false => {
+            let half = free.saturating_sub(MERGE_FREE_BYTES.min(total_bytes / FREE_PART)) / 2;
+            (half, half, (limits.piece_bytes / 16).max(1))
+        }
+    };
+    if bytes <= whole_max {
+        Fit::Whole
+    } else if piece_min <= piece {
+        Fit::Piece(piece.min(limits.piece_bytes))
+    } else {
+        Fit::None
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// On a disk of 100 GiB, in mebibytes.
+    fn fits(bytes: u64, free: u64, is_full: bool) -> Fit {
+        let space = DiskSpace { free_bytes: free << 20, total_bytes: 100 << 30 };
+        fit(bytes << 20, Some(space), is_full, &RunLimits::default())
+    }
+
+    #[test]
+    fn while_the_disk_takes_puts_a_merge_leaves_room_for_them() {
+        assert_eq!(fits(100, 457, false), Fit::Whole);
+        assert!(matches!(fits(100, 455, false), Fit::Piece(bytes) if bytes < 100 << 20));
+        assert_eq!(fits(20_000, 5000, false), Fit::Piece(RunLimits::default().piece_bytes));
+        assert_eq!([fits(100, 300, false), fits(0, 1, false)], [Fit::None, Fit::Whole]);
+    }
+
+    #[test]
+    fn on_a_full_disk_a_merge_uses_what_is_left() {
+        assert_eq!([101, 10, 0].map(|free| fits(100, free, true)), [Fit::Whole, Fit::Piece(5 << 20), Fit::None]);
+    }
+}

@@ -1,0 +1,313 @@
+//! [`RunStore`]: the interface of the runs to the rest of the storage, and the compaction thread.
+
+use super::RunDisk;
+use super::compaction::Compacted;
+use super::directory::remove_old_index;
+use super::name::{RunName, Tokens};
+use super::pages::PageBuffers;
+use super::record::Kind;
+use super::run_set::Part;
+use super::state::StoreState;
+use super::transfer::{Accept, imported_records};
+use crate::disk::StdDisk;
+use crate::filter::KeyFilter;
+use crate::limits::{PAGE_BYTES, RunLimits};
+use crate::record::Lsn;
+use crate::set_aside::unix_seconds;
+use crate::sorted_store::{
+    FlushTask, PageLimits, STORE_DIR, ScanPage, SortedEntry, SortedStore, SortedStoreError, StoreConfig, StoreSizes,
+    Stored, is_damage, panic_text, stored_key,
+};
+use crate::table::FrozenTable;
+use crate::wounds::Wound;
+use bytes::Bytes;
+use core::sync::atomic::{AtomicU64, Ordering};
+use core::time::Duration;
+use std::io;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::path::Path;
+use std::sync::Arc;
+use std::thread::{self, JoinHandle};
+use std::time::Instant;
+
+/// The nice value of the compaction thread: on a busy core it gets a quarter of the time.
+const NICE: i32 = 5;
+/// Delay before compaction checks again whether readers have left replaced runs.
+const READERS_LOOK_INTERVAL: Duration = Duration::from_millis(50);
+/// Delay before work that failed or lacked space is tried again: other processes may have freed some.
+const RETRY_INTERVAL: Duration = Duration::from_secs(2);
+/// Temporary name of the run that a checkpoint writes.
+const NEW_RUN: &str = "new-run";
+
+/// The sorted store of one shard.
+pub struct RunStore<D: RunDisk = StdDisk> {
+    /// For error messages.
+    path: Arc<str>,
+    pub(super) state: Arc<StoreState<D>>,
+    buffers: PageBuffers,
+    /// How long checkpoints have waited for compaction, in microseconds.
+    delayed_micros: Arc<AtomicU64>,
+    background: Option<JoinHandle<()>>,
+}
+
+impl RunStore {
+    /// Opens or creates the store in the directory `path`, with a compaction thread. Reads only the directories and indexes of the runs.
+    pub fn open(path: &Path, config: &StoreConfig) -> Result<RunStore, SortedStoreError> {
+        let name: Arc<str> = path.display().to_string().into();
+        let failed = |error: io::Error| SortedStoreError::failed(&name, &error);
+        let disk = StdDisk::open(path, &config.keyring).map_err(failed)?;
+        remove_old_index(path).map_err(failed)?;
+        let state = Arc::new(StoreState::open(disk, RunLimits::default(), config.filter_bytes, true).map_err(failed)?);
+        state.signal.wake();
+        let shared = state.clone();
+        let background = thread::Builder::new().name("rondo-runs".to_owned()).spawn(move || compaction_loop(&shared));
+        Ok(RunStore::new(name.clone(), state, Some(background.map_err(failed)?)))
+    }
+}
+
+fn compaction_loop<D: RunDisk>(state: &StoreState<D>) {
+    if let Err(error) = rustix::process::setpriority_process(None, NICE) {
+        tracing::debug!(%error, "compaction keeps its priority");
+    }
+    let mut timeout = None;
+    while state.signal.wait(timeout) {
+        timeout = loop {
+            let (began, written) = (Instant::now(), state.merged_bytes.load(Ordering::Relaxed));
+            let step = catch_unwind(AssertUnwindSafe(|| state.compact_step()));
+            match step.unwrap_or_else(|panic| Err(io::Error::other(format!("it panicked: {}", panic_text(&*panic))))) {
+                Ok(Compacted::Piece) => {
+                    state.signal.note_speed(state.merged_bytes.load(Ordering::Relaxed) - written, began.elapsed());
+                }
+                Ok(Compacted::Idle) => break None,
+                Ok(Compacted::AwaitsReaders) => break Some(READERS_LOOK_INTERVAL),
+                Ok(Compacted::NoRoom) => break Some(RETRY_INTERVAL),
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => break None,
+                Err(error) => {
+                    tracing::warn!(%error, "compaction failed; it is tried again after the next checkpoint");
+                    break state.is_full().then_some(RETRY_INTERVAL);
+                }
+            }
+        };
+    }
+}
+
+impl<D: RunDisk> RunStore<D> {
+    fn new(path: Arc<str>, state: Arc<StoreState<D>>, background: Option<JoinHandle<()>>) -> RunStore<D> {
+        RunStore { path, state, buffers: PageBuffers::default(), delayed_micros: Arc::default(), background }
+    }
+
+    /// Opens the store on any kind of disk, without a thread: [`compact`](RunStore::compact) does its work. For tests and tools.
+    pub fn on(disk: D) -> io::Result<RunStore<D>> {
+        RunStore::with_limits(disk, RunLimits::default(), usize::MAX)
+    }
+
+    /// The same with other limits. `index_bytes`: memory for directories, filters and fences.
+    pub fn with_limits(disk: D, limits: RunLimits, index_bytes: usize) -> io::Result<RunStore<D>> {
+        Ok(RunStore::new(STORE_DIR.into(), Arc::new(StoreState::open(disk, limits, index_bytes, false)?), None))
+    }
+
+    /// The runs that count, in the order of their numbers.
+    pub(crate) fn names(&self) -> Vec<RunName> {
+        let mut names: Vec<RunName> = self.state.run_set().parts.iter().map(|part| part.run.name).collect();
+        names.sort_unstable_by_key(|name| name.number);
+        names
+    }
+
+    /// The runs as a backup reads them.
+    #[cfg(any(test, feature = "testing"))]
+    pub(crate) fn sources(&self) -> Vec<super::Source<D>> {
+        self.state.run_set().parts.iter().map(|part| part.source(&[Tokens::ALL])).collect()
+    }
+
+    /// Does one step of compaction.
+    pub fn compact_step(&self) -> io::Result<Compacted> {
+        self.state.compact_step()
+    }
+
+    /// Does all compaction that is due and possible.
+    pub fn compact(&self) -> io::Result<()> {
+        while self.compact_step()? == Compacted::Piece {}
+        Ok(())
+    }
+
+    /// Waits until the compaction thread has no work left. For tests and for measurements.
+    pub fn settle(&self) {
+        self.state.signal.settle();
+    }
+
+    fn failed(&self, error: &io::Error) -> SortedStoreError {
+        SortedStoreError::failed(&self.path, error)
+    }
+
+    /// A task that changes the runs, on any thread.
+    fn task(&self, change: impl FnOnce(&StoreState<D>) -> io::Result<()> + Send + 'static) -> FlushTask {
+        let (state, path) = (self.state.clone(), self.path.clone());
+        Box::new(move || {
+            let changed = change(&state);
+            state.signal.wake();
+            changed.map_err(|error| SortedStoreError::failed(&path, &error))
+        })
+    }
+
+    /// Writes a memtable as a run. `is_ingest`: the objects bypass the log, and only those of keys without an object are written.
+    fn write(&self, table: &Arc<FrozenTable>, is_ingest: bool) -> FlushTask {
+        let (table, delayed_micros) = (table.clone(), self.delayed_micros.clone());
+        self.task(move |state| {
+            if table.is_empty() && table.last_lsn() <= state.run_set().upto() {
+                return Ok(());
+            }
+            // An incomplete run would only take space that the log needs.
+            if !state.has_room(table.bytes()) {
+                return Err(io::Error::new(io::ErrorKind::StorageFull, "there is no room for another run"));
+            }
+            let delay = state.signal.delay_checkpoint(table.bytes());
+            delayed_micros.fetch_add(delay.as_micros() as u64, Ordering::Relaxed);
+            state.write_run(NEW_RUN, |mut writer| {
+                for SortedEntry { token, routed, object, lsn } in table.in_ring_order() {
+                    let key = stored_key(token, routed);
+                    if !is_ingest || state.lacks(&key)? {
+                        let kind = if object.is_some() { Kind::Object } else { Kind::Removed };
+                        writer.append(&key, lsn, kind, object.map(Bytes::as_ref).unwrap_or_default())?;
+                    }
+                }
+                state.add(NEW_RUN, writer, table.last_lsn())
+            })
+        })
+    }
+
+    fn page(
+        &self,
+        tokens: Tokens,
+        limits: PageLimits,
+        whole: bool,
+        since: Option<Lsn>,
+    ) -> Result<ScanPage, SortedStoreError> {
+        self.state.scan(&self.buffers, tokens, limits, whole, since).map_err(|error| self.failed(&error))
+    }
+}
+
+impl<D: RunDisk> SortedStore for RunStore<D> {
+    fn get(&self, token: u128, routed: &[u8]) -> Result<Option<Stored>, SortedStoreError> {
+        // Damage affects only this object; any other error affects the whole store.
+        let record = self.state.get(&stored_key(token, routed)).map_err(|error| match is_damage(&error) {
+            true => SortedStoreError::Unreadable { what: error.to_string() },
+            false => self.failed(&error),
+        })?;
+        // A copy, so that the cache does not keep the pages around the object.
+        Ok(record.map(|record| Stored { object: Bytes::copy_from_slice(&record.object()), lsn: record.lsn() }))
+    }
+
+    fn scan(&self, first: u128, last: u128, limits: PageLimits, whole: bool) -> Result<ScanPage, SortedStoreError> {
+        self.page(Tokens { from: first, to: last }, limits, whole, None)
+    }
+
+    fn scan_since(
+        &self,
+        first: u128,
+        last: u128,
+        limits: PageLimits,
+        whole: bool,
+        since: Lsn,
+    ) -> Result<ScanPage, SortedStoreError> {
+        self.page(Tokens { from: first, to: last }, limits, whole, Some(since))
+    }
+
+    fn export(
+        &self,
+        first: u128,
+        last: u128,
+        bytes_max: usize,
+        keep: &dyn Fn(u128, &[u8]) -> bool,
+    ) -> Result<(Bytes, Option<u128>), SortedStoreError> {
+        let tokens = Tokens { from: first, to: last };
+        self.state.export(&self.buffers, tokens, bytes_max, keep).map_err(|error| self.failed(&error))
+    }
+
+    fn checkpoint(&mut self, table: &Arc<FrozenTable>) -> FlushTask {
+        self.write(table, false)
+    }
+
+    fn ingest(&mut self, table: &Arc<FrozenTable>) -> FlushTask {
+        self.write(table, true)
+    }
+
+    fn import(&mut self, chunks: Vec<Bytes>, mut accept: Accept) -> FlushTask {
+        self.task(move |state| {
+            // The files of this store are not to blame for these bytes.
+            let records = imported_records(&chunks, &mut accept);
+            state.import(&records.map_err(|error| io::Error::other(format!("a peer sent damaged records: {error}")))?)
+        })
+    }
+
+    fn drop_ranges(&mut self, ranges: &[(u128, u128)]) -> FlushTask {
+        let ranges = ranges.iter().map(|&(from, to)| Tokens { from, to }).collect();
+        self.task(move |state| state.drop_ranges(ranges))
+    }
+
+    fn write_deletes(&mut self, deletes: &Arc<FrozenTable>) -> Result<(), SortedStoreError> {
+        self.write(deletes, false)()
+    }
+
+    fn durable_upto(&self) -> Result<Lsn, SortedStoreError> {
+        Ok(self.state.run_set().upto())
+    }
+
+    fn filter(&self) -> KeyFilter {
+        self.state.run_set().view.clone()
+    }
+
+    fn set_horizon(&mut self, horizon: u64) {
+        self.state.horizon.store(horizon, Ordering::Relaxed);
+        self.state.signal.wake();
+    }
+
+    fn set_full(&mut self, is_full: bool) {
+        if self.state.is_full.swap(is_full, Ordering::Relaxed) != is_full {
+            self.state.signal.wake();
+        }
+    }
+
+    /// The keys of a missing run are unknown, so its loss covers all of its tokens.
+    fn losses(&self) -> Vec<Wound> {
+        let what = "a file of the sorted store is gone, or its ends are damaged";
+        let wound = |tokens: Tokens, upto| Wound::of_store((tokens.from, tokens.to), upto, None, what, unix_seconds());
+        self.state.run_set().gaps().into_iter().map(|(area, upto)| wound(area.tokens, upto)).collect()
+    }
+
+    /// Puts empty runs where some are missing.
+    fn forget_losses(&mut self) -> Result<(), SortedStoreError> {
+        self.state.fill_gaps().map_err(|error| self.failed(&error))
+    }
+
+    fn sizes(&self) -> StoreSizes {
+        let (run_set, horizon) = (self.state.run_set(), self.state.horizon.load(Ordering::Relaxed));
+        let sum = |of: &dyn Fn(&Part<D>) -> u64| run_set.parts.iter().map(of).sum::<u64>();
+        // Its share of the file is that of its records.
+        let live_bytes = |Part { run, .. }: &Part<D>| {
+            let records = run.footer().summary_at.saturating_sub(PAGE_BYTES as u64).max(1);
+            (run.file_bytes() as f64 * run.weight(Tokens::ALL, 0).live as f64 / records as f64) as u64
+        };
+        StoreSizes {
+            disk_bytes: sum(&|part| part.run.file_bytes() - part.run.usage().punched_bytes),
+            live_bytes: sum(&live_bytes),
+            written_bytes_total: self.state.written_bytes.load(Ordering::Relaxed),
+            runs: run_set.parts.len() as u64,
+            runs_per_key: run_set.layout.depth() as u64,
+            is_compacting: self.state.signal.is_busy(),
+            checkpoints_delayed_micros: self.delayed_micros.load(Ordering::Relaxed),
+            memory_bytes: run_set.view.bytes() as u64,
+            dead_objects: sum(&|part| part.run.objects_awaiting_purge(horizon)),
+            is_indexed: run_set.parts.iter().all(|part| part.run.expiry().is_some()),
+        }
+    }
+}
+
+impl<D: RunDisk> Drop for RunStore<D> {
+    fn drop(&mut self) {
+        self.state.signal.stop();
+        if let Some(background) = self.background.take() {
+            // The thread catches its panics, so the result has no content.
+            let _ = background.join();
+        }
+    }
+}

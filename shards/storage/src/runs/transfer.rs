@@ -1,0 +1,177 @@
+//! Changes whole ranges of the store without the log: imports the records of another replica, and drops ranges that have moved away.
+//!
+//! Both rewrite their range over all positions, so the result is one finished run that compaction need not touch.
+
+use super::RunDisk;
+use super::merge::{copy_record, records_of};
+use super::merged::Merged;
+use super::name::{Area, Tokens};
+use super::record::{Kind, Record, key_of, length_of, read_record};
+use super::run_set::RunSet;
+use super::state::{Placement, StoreState};
+use super::writer::RunWriter;
+use crate::limits::MERGE_AHEAD_BYTES;
+use crate::record::Lsn;
+use crate::sorted_store::token_at;
+use bytes::Bytes;
+use std::io;
+
+/// Temporary name of the run that is written.
+const NEW_RANGE: &str = "new-range";
+/// Attempts to rewrite a range whose runs compaction replaces meanwhile.
+const ATTEMPTS_MAX: usize = 16;
+
+/// Decides whether an imported object is taken: see [`crate::SortedStore::import`].
+pub type Accept = Box<dyn FnMut(u128, &[u8], &Bytes) -> bool + Send>;
+
+/// The lowest and the highest token in the output of [`crate::SortedStore::export`]. Checks nothing but the lengths.
+pub fn token_span(chunks: &[Bytes]) -> Option<(u128, u128)> {
+    let tokens = chunks.iter().flat_map(|chunk| {
+        let mut rest = &chunk[..];
+        core::iter::from_fn(move || {
+            let record = rest.split_off(..length_of(rest).ok()?)?;
+            Some(token_at(key_of(record)))
+        })
+    });
+    tokens.fold(None, |span, token| {
+        Some(span.map_or((token, token), |(from, to): (u128, u128)| (from.min(token), to.max(token))))
+    })
+}
+
+/// Checks exported records, and returns the accepted objects in ring order, each key once.
+pub(crate) fn imported_records(chunks: &[Bytes], accept: &mut Accept) -> io::Result<Vec<Record>> {
+    let mut records = Vec::new();
+    for mut rest in chunks.iter().cloned() {
+        while !rest.is_empty() {
+            let record = read_record(rest.split_to(length_of(&rest)?.min(rest.len())))?;
+            let (token, routed) = (token_at(record.key()), &record.key()[size_of::<u128>()..]);
+            if record.kind() == Kind::Object && accept(token, routed, &record.object()) {
+                records.push(record);
+            }
+        }
+    }
+    records.sort_by(|one, other| one.key().cmp(other.key()));
+    records.dedup_by(|one, other| one.key() == other.key());
+    Ok(records)
+}
+
+impl<D: RunDisk> StoreState<D> {
+    /// Adds `records`, which ascend, under the number 0. Keys that have an object keep it.
+    pub(super) fn import(&self, records: &[Record]) -> io::Result<()> {
+        let (Some(first), Some(last)) = (records.first(), records.last()) else { return Ok(()) };
+        let tokens = Tokens { from: token_at(first.key()), to: token_at(last.key()) };
+        let bytes = records.iter().map(|record| record.bytes().len() as u64).sum::<u64>();
+        if !self.has_room(2 * bytes) {
+            return Err(io::Error::new(io::ErrorKind::StorageFull, "there is no room for another run"));
+        }
+        // Few records, or few among many stored ones, are not worth a range of their own.
+        if self.limits.piece_bytes / 64 <= bytes && stored_bytes(&self.run_set(), tokens) <= bytes {
+            if self.run_set().parts.is_empty() {
+                // An empty run gives the other tokens their first position.
+                self.write_run(NEW_RANGE, |writer| self.add(NEW_RANGE, writer, Lsn(0)))?;
+            }
+            return self.rewrite(tokens, &[tokens], records);
+        }
+        self.write_run(NEW_RANGE, |mut writer| {
+            for record in records {
+                if self.lacks(record.key())? {
+                    writer.append(record.key(), Lsn(0), Kind::Object, &record.object())?;
+                }
+            }
+            self.add(NEW_RANGE, writer, Lsn(0))
+        })
+    }
+
+    /// True if a key has no object, not even a damaged one.
+    pub(super) fn lacks(&self, key: &[u8]) -> io::Result<bool> {
+        match self.get(key) {
+            Err(error) if error.kind() != io::ErrorKind::InvalidData => Err(error),
+            found => Ok(matches!(found, Ok(None))),
+        }
+    }
+
+    /// Drops all records with tokens in `ranges`.
+    pub(super) fn drop_ranges(&self, mut ranges: Vec<Tokens>) -> io::Result<()> {
+        ranges.sort_unstable();
+        let (ranges, run_set) = (disjoint(ranges), self.run_set());
+        let mut groups: Vec<(Tokens, u64)> = Vec::new();
+        for range in ranges.iter().filter(|range| has_records(&run_set, **range)) {
+            // Copying a few records between two ranges is cheaper than one more file.
+            let between =
+                groups.last().and_then(|(group, _)| Tokens { from: group.to + 1, to: range.from - 1 }.and(Tokens::ALL));
+            let more = between.map_or(0, |between| stored_bytes(&run_set, between));
+            let may_join = |(_, kept): &&mut (Tokens, u64)| {
+                more == 0
+                    || !self.is_full() && more <= self.limits.small_run_bytes() && *kept <= self.limits.piece_bytes / 2
+            };
+            match groups.last_mut().filter(may_join) {
+                Some((group, kept)) => (group.to, *kept) = (range.to, *kept + more),
+                None => groups.push((*range, 0)),
+            }
+        }
+        drop(run_set);
+        groups.into_iter().try_for_each(|(group, _)| self.rewrite(group, &group.without(&ranges), &[]))
+    }
+
+    /// Replaces all runs for `tokens` by one with their records in the ranges `kept`, and with those of `imported` whose keys have no object.
+    fn rewrite(&self, tokens: Tokens, kept: &[Tokens], imported: &[Record]) -> io::Result<()> {
+        for _ in 0..ATTEMPTS_MAX {
+            let run_set = self.run_set();
+            if !run_set.gaps().is_empty() {
+                return Err(io::Error::other("a lost run is not recorded yet"));
+            }
+            let area = Area { first: 1, last: run_set.last_position(), tokens };
+            let merged = Merged::new(run_set.within(area).map(|part| part.source(kept)), MERGE_AHEAD_BYTES);
+            let placed = self.write_run(NEW_RANGE, |mut writer| {
+                writer.set_oldest();
+                join(merged, imported, &mut writer)?;
+                let (since, upto) = records_of(&run_set, area);
+                self.place(NEW_RANGE, writer.finish(since, upto)?, Placement::Rewritten(area), &run_set)
+            })?;
+            if placed.is_some() {
+                self.write_replaced();
+                return Ok(());
+            }
+        }
+        Err(io::Error::other("compaction replaced the runs of the range again and again"))
+    }
+}
+
+/// Writes the stored and the imported records in ring order.
+fn join<D: RunDisk>(mut stored: Merged<D>, imported: &[Record], writer: &mut RunWriter<D>) -> io::Result<()> {
+    let mut imported = imported.iter().peekable();
+    loop {
+        let newest = stored.next()?;
+        let is_before = |record: &&Record| newest.as_ref().is_none_or(|newest| record.key() < &newest.key[..]);
+        while let Some(record) = imported.next_if(is_before) {
+            writer.append(record.key(), Lsn(0), Kind::Object, &record.object())?;
+        }
+        let Some(newest) = newest else { return stored.none_missing() };
+        if newest.entry.spot.kind != Kind::Removed {
+            imported.next_if(|record| record.key() == newest.key);
+            copy_record(&mut stored, &newest, writer)?;
+        }
+    }
+}
+
+/// Estimates the bytes of the records with these tokens.
+fn stored_bytes<D: RunDisk>(run_set: &RunSet<D>, tokens: Tokens) -> u64 {
+    run_set.parts.iter().filter(|part| part.counts_in(tokens)).map(|part| part.run.weight(tokens, 0).total()).sum()
+}
+
+/// False if the runs certainly have no record with these tokens.
+fn has_records<D: RunDisk>(run_set: &RunSet<D>, tokens: Tokens) -> bool {
+    let sources = run_set.parts.iter().filter(|part| part.counts_in(tokens)).map(|part| part.source(&[tokens]));
+    let mut merged = Merged::new(sources, 0);
+    !matches!(merged.next(), Ok(None)) || !merged.gaps.is_empty()
+}
+
+/// Joins the overlapping ones among ascending ranges.
+fn disjoint(mut ranges: Vec<Tokens>) -> Vec<Tokens> {
+    ranges.dedup_by(|next, last| {
+        let overlaps = next.from <= last.to;
+        last.to = if overlaps { last.to.max(next.to) } else { last.to };
+        overlaps
+    });
+    ranges
+}

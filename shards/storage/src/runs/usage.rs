@@ -1,0 +1,165 @@
+//! How much of a run is still in use, and the holes that free the rest.
+
+use super::RunDisk;
+use super::format::entries;
+use super::name::Tokens;
+use super::read_ahead::ReadAhead;
+use super::run::Run;
+use crate::disk::{DiskFile, run_ready};
+use crate::limits::PAGE_BYTES;
+use crate::sorted_store::token_at;
+use core::ops::Range;
+use std::io;
+
+const PAGE: u64 = PAGE_BYTES as u64;
+
+#[derive(Clone, Debug)]
+pub(super) struct Usage {
+    /// The ranges for which the run counts, each with the offsets of its records.
+    extents: Vec<(Tokens, Range<u64>)>,
+    /// Estimated bytes of those records that newer runs have replaced.
+    pub(super) dead_bytes: u64,
+    /// The records of older runs that this one replaces are counted there.
+    pub(super) is_counted: bool,
+    /// The ranges that counted when holes were punched last.
+    unpunched: Vec<Tokens>,
+    pub(super) punched_bytes: u64,
+}
+
+impl Usage {
+    pub(super) fn whole(tokens: Tokens, records: Range<u64>) -> Usage {
+        let (extents, unpunched) = (vec![(tokens, records)], vec![tokens]);
+        Usage { extents, dead_bytes: 0, is_counted: false, unpunched, punched_bytes: 0 }
+    }
+
+    /// Bytes of the records in the ranges for which the run counts.
+    pub(super) fn bytes(&self) -> u64 {
+        self.extents.iter().map(|(_, records)| records.end.saturating_sub(records.start)).sum()
+    }
+}
+
+/// Bytes of records: those that count, and those that a merge would drop.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(super) struct Weight {
+    pub(super) live: u64,
+    pub(super) dead: u64,
+}
+
+impl Weight {
+    pub(super) fn total(self) -> u64 {
+        self.live + self.dead
+    }
+}
+
+impl core::iter::Sum for Weight {
+    fn sum<I: Iterator<Item = Weight>>(weights: I) -> Weight {
+        weights.fold(Weight::default(), |sum, more| Weight { live: sum.live + more.live, dead: sum.dead + more.dead })
+    }
+}
+
+fn scaled(bytes: u64, part: u64, whole: u64) -> u64 {
+    (u128::from(bytes) * u128::from(part) / u128::from(whole.max(1))) as u64
+}
+
+impl<D: RunDisk> Run<D> {
+    /// Finds the records of the ranges for which the run counts. Replaced records are taken to be spread evenly.
+    pub(super) fn measure(&self, live: &[Tokens]) -> io::Result<()> {
+        let extents = self.extents_of(live)?;
+        let mut usage = self.usage();
+        let before = usage.bytes();
+        usage.extents = extents;
+        usage.dead_bytes = scaled(usage.dead_bytes, usage.bytes(), before);
+        Ok(())
+    }
+
+    fn extents_of(&self, live: &[Tokens]) -> io::Result<Vec<(Tokens, Range<u64>)>> {
+        let known = self.usage().extents.clone();
+        let extent = |tokens: &Tokens| match known.binary_search_by_key(tokens, |(tokens, _)| *tokens) {
+            Ok(at) => Ok(known[at].clone()),
+            Err(_) => self.records_of(*tokens).map(|records| (*tokens, records)),
+        };
+        live.iter().map(extent).collect()
+    }
+
+    /// The offsets of the records with these tokens; a few more where a summary is damaged.
+    fn records_of(&self, tokens: Tokens) -> io::Result<Range<u64>> {
+        let stretches = self.stretches_in(tokens);
+        if stretches.is_empty() {
+            return Ok(PAGE..PAGE);
+        }
+        let first_offset = |at: usize, is_wanted: &dyn Fn(u128) -> bool, if_damaged: usize| {
+            let summary = match self.whole_summary(at, &mut ReadAhead::default()) {
+                Err(error) if error.kind() == io::ErrorKind::InvalidData => return Ok(self.records_at(if_damaged)),
+                summary => summary?,
+            };
+            let found = entries(&summary).find(|(key, _)| is_wanted(token_at(key)));
+            io::Result::Ok(found.map_or(self.records_at(at + 1), |(_, entry)| entry.spot.offset))
+        };
+        let start = first_offset(stretches.start, &|token| tokens.from <= token, stretches.start)?;
+        Ok(start..first_offset(stretches.end - 1, &|token| tokens.to < token, stretches.end)?)
+    }
+
+    fn records_at(&self, stretch: usize) -> u64 {
+        self.stretches().get(stretch).map_or(self.footer().summary_at, |stretch| stretch.records_at)
+    }
+
+    /// Estimates the offset of a token's record from the directory.
+    fn estimate_offset(&self, token: u128) -> u64 {
+        let Some(at) = self.stretch_of(token) else { return PAGE };
+        let (Tokens { from, to }, start) = (self.tokens_of(at), self.records_at(at));
+        let part = ((token - from) as f64 / (to.saturating_sub(from) as f64).max(1.0)).min(1.0);
+        start + (part * self.records_at(at + 1).saturating_sub(start) as f64) as u64
+    }
+
+    /// Estimates the weight of the records with these tokens, as far as the run counts for them.
+    pub(super) fn weight(&self, tokens: Tokens, horizon: u64) -> Weight {
+        let usage = self.usage();
+        let extents = &usage.extents[usage.extents.partition_point(|(extent, _)| extent.to < tokens.from)..];
+        let bytes_of = |(extent, records): &(Tokens, Range<u64>)| {
+            let start = if tokens.from <= extent.from { records.start } else { self.estimate_offset(tokens.from) };
+            let end = if extent.to <= tokens.to { records.end } else { self.estimate_offset(tokens.to) };
+            end.min(records.end).saturating_sub(start.max(records.start))
+        };
+        let bytes: u64 = extents.iter().take_while(|(extent, _)| extent.from <= tokens.to).map(bytes_of).sum();
+        // Records fill whole pages.
+        let purgeable = self.expiry().map_or(0, |expiry| expiry.due(horizon).bytes).next_multiple_of(PAGE);
+        let purgeable = scaled(purgeable, bytes, self.footer().summary_at.saturating_sub(PAGE));
+        let dead = bytes.min(scaled(usage.dead_bytes, bytes, usage.bytes()) + purgeable);
+        Weight { live: bytes - dead, dead }
+    }
+
+    /// Estimates the objects that wait for a later horizon.
+    pub(super) fn objects_awaiting_purge(&self, horizon: u64) -> u64 {
+        let all = self.footer().purgeable.waiting(horizon);
+        all.saturating_sub(self.expiry().map_or(0, |expiry| expiry.due(horizon).objects))
+    }
+
+    /// True if the file system can punch holes into the file. False while a backup reads it, or if it has a second name.
+    pub(super) fn may_punch(&self) -> bool {
+        run_ready(self.file().punch(self.file_bytes().next_multiple_of(PAGE) + 2 * PAGE, PAGE)).is_ok()
+    }
+
+    /// Frees the records and entries outside the ranges `live`. No reader may need them any more.
+    pub(super) fn punch(&self, live: &[Tokens]) -> io::Result<()> {
+        if self.usage().unpunched == live || self.stretches().is_empty() {
+            return Ok(());
+        }
+        let summary_at = |at: usize| self.stretches().get(at).map_or(self.footer().directory_at, |row| row.summary_at);
+        let summaries = live.iter().map(|tokens| self.stretches_in(*tokens));
+        let summaries = summaries.map(|stretches| summary_at(stretches.start)..summary_at(stretches.end));
+        let records = self.extents_of(live)?.into_iter().map(|(_, records)| records);
+        let end = self.footer().directory_at;
+        let (mut free_from, mut punched_bytes) = (PAGE, 0);
+        for used in records.chain(summaries).filter(|used| !used.is_empty()).chain(core::iter::once(end..end)) {
+            let hole = free_from.next_multiple_of(PAGE)..used.start / PAGE * PAGE;
+            if !hole.is_empty() {
+                run_ready(self.file().punch(hole.start, hole.end - hole.start))?;
+                punched_bytes += hole.end - hole.start;
+            }
+            free_from = free_from.max(used.end);
+        }
+        let mut usage = self.usage();
+        (usage.unpunched, usage.punched_bytes) = (live.to_vec(), punched_bytes);
+        Ok(())
+    }
+}

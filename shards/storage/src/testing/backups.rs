@@ -1,0 +1,59 @@
+//! Chains of backups on any disk, without manifests: for the simulator.
+
+use crate::backup::{ShardPart, copy_records};
+use crate::record::Lsn;
+use crate::runs::{Merged, Run, RunDisk, RunName, RunStore, Source};
+use crate::sorted_store::{SortedStore, Stored, split_stored_key};
+use crate::wounds::Wounds;
+use std::collections::BTreeMap;
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+
+/// A full backup of one store, and its increments.
+pub struct BackupChain<D: RunDisk> {
+    runs: Vec<Source<D>>,
+    upto: Lsn,
+}
+
+impl<D: RunDisk> Default for BackupChain<D> {
+    fn default() -> BackupChain<D> {
+        BackupChain { runs: Vec::new(), upto: Lsn(0) }
+    }
+}
+
+impl<D: RunDisk> BackupChain<D> {
+    /// Writes the next backup into the empty directory `to`. Returns what the store could not read.
+    pub fn back_up(&mut self, store: &RunStore<D>, to: &D) -> io::Result<Wounds> {
+        let upto = store.durable_upto().map_err(io::Error::other)?;
+        let part = ShardPart { upto: upto.0, after: self.upto.0, ..ShardPart::default() };
+        let copied = copy_records(store.sources(), self.runs.clone(), part, b"", (to, Path::new("")), &|_, _| Ok(()));
+        let part = copied.map_err(io::Error::other)?;
+        for file in &part.runs {
+            let run = Run::open(to, &file.name, RunName::at(self.runs.len() as u32 + 1))?;
+            self.runs.push(Source::whole(Arc::new(run)));
+        }
+        self.upto = upto;
+        Ok(part.wounds)
+    }
+
+    /// What a restore would find, by token and routed key.
+    pub fn objects(&self) -> io::Result<BTreeMap<(u128, Vec<u8>), Stored>> {
+        let (mut merged, mut objects) = (Merged::new(self.runs.clone(), 0), BTreeMap::new());
+        while let Some(newest) = merged.next()? {
+            if let (Some(record), Some((token, routed))) = (merged.object(&newest)?, split_stored_key(&newest.key)) {
+                objects.insert((token, routed.to_vec()), Stored { object: record.object(), lsn: record.lsn() });
+            }
+        }
+        Ok(objects)
+    }
+}
+
+/// The file and the offset of the newest record of a key, if that is an object.
+pub fn locate<D: RunDisk>(store: &RunStore<D>, token: u128, routed: &[u8]) -> Option<(String, u64)> {
+    let key = crate::sorted_store::stored_key(token, routed);
+    let mut counting =
+        store.sources().into_iter().rev().filter(|source| source.tokens.iter().any(|live| live.contains(token)));
+    let (name, entry) = counting.find_map(|Source { run, .. }| Some((run.name, run.find(&key).ok()??)))?;
+    (entry.spot.kind == crate::runs::Kind::Object).then(|| (name.to_string(), entry.spot.offset))
+}
