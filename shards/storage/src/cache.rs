@@ -113,6 +113,12 @@ impl ObjectCache {
         self.entries.get(key)
     }
 
+    /// Like [`ObjectCache::get`], but that does not count as a read.
+    #[cfg(any(test, feature = "testing"))]
+    pub(crate) fn peek(&self, key: &HashedKey<'_>) -> Option<&Known> {
+        self.entries.peek(key)
+    }
+
     /// The object that a key with this token has, if it is here. That does not count as a read.
     #[inline]
     pub(crate) fn guess(&self, token: u128) -> Option<&Bytes> {

@@ -35,6 +35,7 @@ pub(crate) trait RunFile: Send + Sync {
 }
 
 /// Whole pages to read from a file. Keeps the file open.
+#[derive(Clone)]
 pub struct PageRead {
     file: Arc<dyn RunFile>,
     /// The offset in the file as it is stored.

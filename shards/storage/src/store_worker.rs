@@ -59,7 +59,10 @@ pub enum StoreRequest {
 
 /// What is answered, in the order in which things happened to the store.
 #[derive(Debug)]
-#[expect(clippy::large_enum_variant, reason = "each answer stands for a read of the disk, beside which moving it costs nothing")]
+#[expect(
+    clippy::large_enum_variant,
+    reason = "each answer stands for a read of the disk, beside which moving it costs nothing"
+)]
 pub enum StoreAnswer {
     /// The outcomes of one `Get`, in its order, each for [`crate::ShardStore::loaded`]. Large objects come in several such answers.
     Got(Vec<(ColdRead, ColdFound)>),

@@ -28,6 +28,9 @@ pub struct Coverage {
     pub dots: u64,
     pub messages: u64,
     pub checkpoints: u64,
+    /// Reads of runs for gets, and pieces that compaction has written.
+    pub device_reads: u64,
+    pub pieces_merged: u64,
     /// Recoveries that replayed at least one record.
     pub recoveries: u64,
     /// Requests that some core passed on to a replica.
@@ -94,6 +97,8 @@ impl Coverage {
         self.dots += other.dots;
         self.messages += other.messages;
         self.checkpoints += other.checkpoints;
+        self.device_reads += other.device_reads;
+        self.pieces_merged += other.pieces_merged;
         self.recoveries += other.recoveries;
         self.forwards += other.forwards;
         self.mismatches += other.mismatches;
@@ -137,6 +142,9 @@ impl Coverage {
         }
         if self.sends_delayed == 0 {
             return empty(format!("no shard delayed its copies in {} runs", self.runs));
+        }
+        if self.device_reads == 0 || self.pieces_merged == 0 {
+            return empty(format!("no get read a run, or no run was merged, in {} runs", self.runs));
         }
         if self.expired == 0 {
             return empty(format!("no read came after the time of a value in {} runs", self.runs));
@@ -186,6 +194,7 @@ impl fmt::Display for Coverage {
             self.registers_undecided,
             self.sweeps
         )?;
+        writeln!(f, "{} reads of runs, {} pieces merged", self.device_reads, self.pieces_merged)?;
         write!(f, "faults that had an effect:")?;
         for (kind, times) in &self.effects {
             write!(f, " {kind:?} {times}")?;
@@ -205,6 +214,8 @@ mod tests {
             reads_answered: ANSWERS_MIN * runs,
             reads_shared: 1,
             sends_delayed: 1,
+            device_reads: 1,
+            pieces_merged: 1,
             expired: 1,
             sweeps: runs,
             ..Coverage::default()

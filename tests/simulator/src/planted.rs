@@ -46,7 +46,7 @@ pub enum Hunt {
 }
 
 impl Bug {
-    pub const ALL: [Bug; 58] = [
+    pub const ALL: [Bug; 63] = [
         Bug::Protocol(ProtocolBug::AckBeforeDurable),
         Bug::Protocol(ProtocolBug::CopyServedBeforeDurable),
         Bug::Protocol(ProtocolBug::AckOneShort),
@@ -100,6 +100,11 @@ impl Bug {
         Bug::Storage(StorageBug::SkipDirSync),
         Bug::Storage(StorageBug::SkipCrc),
         Bug::Storage(StorageBug::DropLogEarly),
+        Bug::Storage(StorageBug::StaleReadCached),
+        Bug::Storage(StorageBug::PassedRecordUnchecked),
+        Bug::Storage(StorageBug::CutLeavesGap),
+        Bug::Storage(StorageBug::PurgeUncoversOlder),
+        Bug::Storage(StorageBug::BackupSkipsFills),
         Bug::Storage(StorageBug::TornManifestAccepted),
         Bug::Storage(StorageBug::OutdatedFilterKept),
         Bug::Storage(StorageBug::KeptOutlivesObject),
@@ -125,8 +130,20 @@ impl Bug {
         profile.workload.timeout = MILLI * 600;
         profile.workload.pause = MILLI * 15;
         profile.step_gap = MILLI * 300;
-        profile.sweep_interval = SWEEP_INTERVAL;
+        (profile.sweep_interval, profile.is_cold) = (SWEEP_INTERVAL, false);
         match self {
+            Bug::Storage(
+                StorageBug::StaleReadCached | StorageBug::PassedRecordUnchecked | StorageBug::CutLeavesGap,
+            ) => {
+                (profile.steps, profile.is_cold, profile.workload.keys) = (StepWeights::default(), true, 6);
+                (profile.workload.default_level, profile.workload.value_bytes_max) = (Permille(0), 200);
+            }
+            Bug::Storage(StorageBug::PurgeUncoversOlder) => {
+                (profile.steps, profile.is_cold, profile.workload.keys) = (StepWeights::default(), true, 6);
+                (profile.sweep_interval, profile.workload.brief) = (MILLI * 50, Permille(400));
+                (profile.workload.ttl_max, profile.workload.pause) = (MILLI * 100, MILLI * 400);
+            }
+            Bug::Storage(StorageBug::BackupSkipsFills) => profile.steps = StepWeights::of([(FaultKind::LostDisk, 1)]),
             Bug::Protocol(ProtocolBug::AckBeforeDurable)
             | Bug::Storage(StorageBug::SkipSync | StorageBug::SkipDirSync) => {
                 profile.steps = StepWeights::of([(FaultKind::CrashAll, 1)]);

@@ -38,6 +38,8 @@ pub struct Profile {
     /// What the clients of registers do.
     pub registers: RegisterMix,
     pub sweep_interval: Duration,
+    /// Checkpoints are frequent, so that runs are merged all the time and many gets read from them, some of them late.
+    pub is_cold: bool,
 }
 
 /// What may happen to a message on its way.
@@ -158,6 +160,7 @@ impl Profile {
             registers: RegisterMix::draw(random),
             loses_nothing: false,
             sweep_interval: SWEEP_INTERVAL,
+            is_cold: false,
         };
         if joining == 0 {
             profile.steps.set(FaultKind::Replaced, 0);
@@ -173,6 +176,7 @@ impl Profile {
         if random.happens(Permille(150)) {
             profile.change_epochs();
         }
+        profile.is_cold = random.happens(Permille(500));
         profile
     }
 
@@ -217,6 +221,7 @@ impl Profile {
                 ..RegisterMix::draw(&mut Random::from_seed(0))
             },
             sweep_interval: SWEEP_INTERVAL,
+            is_cold: false,
         }
     }
 

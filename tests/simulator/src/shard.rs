@@ -51,6 +51,7 @@ pub struct SimShard {
     pub worker: StoreWorker,
     /// What is done beside the worker.
     task: Option<FlushTask>,
+    pub is_compaction_planned: bool,
     sorted: SharedStore,
     disk: SimDisk,
     outputs: Outputs,
@@ -87,6 +88,7 @@ pub struct Output {
     pub requests: Vec<ClientRequest>,
     /// Bytes for own clients.
     pub told: Vec<(Ticket, Bytes)>,
+    pub reads: Vec<(rondo_driver::ReadId, rondo_storage::PageRead)>,
     /// What the node is to keep of what it knows and has promised of the topology.
     pub keep: Option<Box<DurableState>>,
     /// What it is to work by from now on.
@@ -127,6 +129,7 @@ impl SimShard {
             log_work: None,
             worker: StoreWorker::new(Box::new(catalogue::open(sorted.clone(), home))),
             task: None,
+            is_compaction_planned: false,
             sorted,
             disk,
             outputs: Outputs::new(),
@@ -275,6 +278,11 @@ impl SimShard {
         is_new
     }
 
+    /// Performs the task beside the worker as far as the power lasts. Nobody learns its outcome.
+    pub fn interrupt_store_task(&mut self) {
+        drop(self.task.take().map(|task| task()));
+    }
+
     /// The task beside the worker is done.
     pub fn end_store_task(&mut self, now: Now, output: &mut Output) {
         let Some(task) = self.task.take() else { return };
@@ -349,7 +357,7 @@ impl SimShard {
             Driver::KeyInspected { .. } => output.broken = Some("a roll call that nobody asked for".to_owned()),
             Driver::Link(action) => self.perform_link(now, action),
             Driver::Log(task) => self.begin_log(task),
-            Driver::Read { .. } => unreachable!("a store in memory has no pages"),
+            Driver::Read { id, pages } => output.reads.push((id, pages)),
             Driver::Store(request) if self.worker.waiting() < STORE_QUEUE_MAX => self.worker.ask(request),
             Driver::Store(request) => self.driver.take_back(request),
             Driver::Measure => {

@@ -1,35 +1,88 @@
-//! A shard's sorted store, without files: it loses in a power cut what it had not flushed.
+//! A shard's sorted store: the runs that ship, with limits of some hundred bytes, on a simulated disk.
 //!
-//! The worker that reads and writes it is the shipped one.
+//! Compaction has no thread here. The world calls it one step at a time, and each step is checked.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use rondo_storage::sorted_store::{FlushTask, ScanPage, StoreSizes};
+use rondo_storage::testing::{BackupChain, locate};
 use rondo_storage::{
-    FrozenTable, KeyFilter, Lsn, MemorySortedStore, PageLimits, SortedStore, SortedStoreError, Stored,
+    Accept, Compacted, FrozenTable, KeyFilter, Lsn, PageLimits, RunLimits, RunStore, SortedStore, SortedStoreError,
+    Stored, Wound,
 };
 
-use crate::random::{Permille, Random};
+use crate::checkers::runs::{self, Content};
+use crate::disk::{CrashDamage, RunDirectory};
+use crate::profile::DiskMix;
+use crate::random::Random;
+
+const LIMITS: RunLimits = RunLimits { piece_bytes: 700, runs_merged: 3, stretch_bytes: 150 };
+/// Memory for filters and fences in one life after the other: all that they need, a part of it, or none.
+const INDEX_BYTES: [usize; 4] = [usize::MAX, 1500, usize::MAX, 0];
+/// Checkpoints between two backups. Each bulk change is followed by one.
+const BACKUP_EVERY: u32 = 4;
 
 /// A sorted store that outlives the lives of its node.
-#[derive(Clone, Debug, Default)]
-pub struct SharedStore(Arc<Mutex<MemorySortedStore>>);
+#[derive(Clone)]
+pub struct SharedStore(Arc<Mutex<State>>);
+
+struct State {
+    directory: RunDirectory,
+    runs: RunStore<RunDirectory>,
+    lives: usize,
+    horizon: u64,
+    backups: BackupChain<RunDirectory>,
+    changes_since_backup: u32,
+    is_compaction_due: bool,
+}
+
+impl State {
+    fn open(directory: RunDirectory, lives: usize) -> State {
+        rondo_driver::teach_storage();
+        let runs = RunStore::with_limits(directory.clone(), LIMITS, INDEX_BYTES[lives % INDEX_BYTES.len()]);
+        let runs = runs.expect("a disk that works opens, whatever a power cut has left");
+        let backups = BackupChain::default();
+        State { directory, runs, lives, horizon: 0, backups, changes_since_backup: 0, is_compaction_due: true }
+    }
+}
+
+impl Default for SharedStore {
+    fn default() -> SharedStore {
+        SharedStore(Arc::new(Mutex::new(State::open(RunDirectory::default(), 0))))
+    }
+}
 
 impl SharedStore {
-    /// A power cut: each change that was not flushed is kept or lost on its own.
-    pub fn crash(&self, kept: Permille, random: &mut Random) {
-        self.store().crash(|_| random.happens(kept));
+    pub fn directory(&self) -> RunDirectory {
+        self.state().directory.clone()
+    }
+
+    /// A power cut. It may come in the middle of a step of compaction.
+    pub fn crash(&self, mix: &DiskMix, random: &mut Random) -> CrashDamage {
+        let mut state = self.state();
+        // It ends with an error if the power fails first.
+        let _ = state.runs.compact_step();
+        let damage = state.directory.crash(mix, random);
+        *state = State::open(state.directory.clone(), state.lives + 1);
+        damage
     }
 
     /// Another one with the same in it.
     pub fn copy(&self) -> SharedStore {
-        SharedStore(Arc::new(Mutex::new(self.store().clone())))
+        let state = self.state();
+        SharedStore(Arc::new(Mutex::new(State::open(state.directory.copy(), state.lives))))
     }
 
-    /// The object of a key is no longer what was written. False if there is none.
+    /// A byte changes in the key of the newest record of a key. False if that is no object.
     pub fn rot(&self, token: u128, routed: &[u8]) -> bool {
-        self.store().damage(token, routed)
+        /// The last byte of the token in a record.
+        const AT: u64 = 35;
+        let mut state = self.state();
+        let found = locate(&state.runs, token, routed);
+        found.iter().for_each(|(file, offset)| state.directory.rot(file, offset + AT));
+        state.backups = BackupChain::default();
+        found.is_some()
     }
 
     /// The object stored under a key.
@@ -37,23 +90,62 @@ impl SharedStore {
         self.get(token, routed).ok().flatten().map(|stored| stored.object)
     }
 
-    fn store(&self) -> MutexGuard<'_, MemorySortedStore> {
+    /// All objects that can be read and may not be purged.
+    pub fn content(&self) -> Content {
+        let state = self.state();
+        runs::content(&state.runs, state.horizon)
+    }
+
+    pub fn is_compaction_due(&self) -> bool {
+        self.state().is_compaction_due
+    }
+
+    /// Does one step of compaction, and a backup if one is due. `None`: the disk has failed.
+    ///
+    /// # Errors
+    /// Describes what either has done wrong.
+    pub fn compact(&self) -> Result<Option<Compacted>, String> {
+        let state = &mut *self.state();
+        let before = runs::content(&state.runs, state.horizon);
+        let step = state.runs.compact_step().ok();
+        state.is_compaction_due = step != Some(Compacted::Idle);
+        if step.is_none_or(|step| step == Compacted::Piece) {
+            runs::check_compaction(&before, &runs::content(&state.runs, state.horizon), &state.runs.losses())?;
+        }
+        if BACKUP_EVERY <= state.changes_since_backup {
+            state.changes_since_backup = 0;
+            let lost =
+                state.backups.back_up(&state.runs, &RunDirectory::default()).map_err(|error| error.to_string())?;
+            runs::check_backup(&state.runs, &state.backups)?;
+            if !lost.is_empty() {
+                state.backups = BackupChain::default();
+            }
+        }
+        Ok(step)
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Has the task that `begin` returns count as `changes` changes when it ends.
+    fn task(&self, changes: u32, begin: impl FnOnce(&mut RunStore<RunDirectory>) -> FlushTask) -> FlushTask {
+        let (task, store) = (begin(&mut self.state().runs), self.clone());
+        Box::new(move || {
+            let outcome = task();
+            let mut state = store.state();
+            (state.changes_since_backup, state.is_compaction_due) = (state.changes_since_backup + changes, true);
+            outcome
+        })
     }
 }
 
 impl SortedStore for SharedStore {
     fn get(&self, token: u128, routed: &[u8]) -> Result<Option<Stored>, SortedStoreError> {
-        self.store().get(token, routed)
+        self.state().runs.get(token, routed)
     }
     fn scan(&self, first: u128, last: u128, limits: PageLimits, whole: bool) -> Result<ScanPage, SortedStoreError> {
-        self.store().scan(first, last, limits, whole)
-    }
-    fn checkpoint(&mut self, table: &Arc<FrozenTable>) -> FlushTask {
-        self.store().checkpoint(table)
-    }
-    fn ingest(&mut self, table: &Arc<FrozenTable>) -> FlushTask {
-        self.store().ingest(table)
+        self.state().runs.scan(first, last, limits, whole)
     }
     fn scan_since(
         &self,
@@ -63,7 +155,7 @@ impl SortedStore for SharedStore {
         whole: bool,
         since: Lsn,
     ) -> Result<ScanPage, SortedStoreError> {
-        self.store().scan_since(first, last, limits, whole, since)
+        self.state().runs.scan_since(first, last, limits, whole, since)
     }
     fn export(
         &self,
@@ -72,27 +164,46 @@ impl SortedStore for SharedStore {
         bytes_max: usize,
         keep: &dyn Fn(u128, &[u8]) -> bool,
     ) -> Result<(Bytes, Option<u128>), SortedStoreError> {
-        self.store().export(first, last, bytes_max, keep)
+        self.state().runs.export(first, last, bytes_max, keep)
     }
-    fn import(&mut self, chunks: Vec<Bytes>, accept: rondo_storage::Accept) -> FlushTask {
-        self.store().import(chunks, accept)
+    fn checkpoint(&mut self, table: &Arc<FrozenTable>) -> FlushTask {
+        self.task(1, |runs| runs.checkpoint(table))
+    }
+    fn ingest(&mut self, table: &Arc<FrozenTable>) -> FlushTask {
+        self.task(BACKUP_EVERY, |runs| runs.ingest(table))
+    }
+    fn import(&mut self, chunks: Vec<Bytes>, accept: Accept) -> FlushTask {
+        self.task(BACKUP_EVERY, |runs| runs.import(chunks, accept))
     }
     fn drop_ranges(&mut self, ranges: &[(u128, u128)]) -> FlushTask {
-        self.store().drop_ranges(ranges)
+        self.task(BACKUP_EVERY, |runs| runs.drop_ranges(ranges))
     }
     fn write_deletes(&mut self, deletes: &Arc<FrozenTable>) -> Result<(), SortedStoreError> {
-        self.store().write_deletes(deletes)
+        let mut state = self.state();
+        state.is_compaction_due = true;
+        state.runs.write_deletes(deletes)
     }
     fn filter(&self) -> KeyFilter {
-        self.store().filter()
+        self.state().runs.filter()
     }
     fn durable_upto(&self) -> Result<Lsn, SortedStoreError> {
-        self.store().durable_upto()
+        self.state().runs.durable_upto()
     }
     fn set_horizon(&mut self, horizon: u64) {
-        self.store().set_horizon(horizon);
+        let mut state = self.state();
+        (state.horizon, state.is_compaction_due) = (state.horizon.max(horizon), true);
+        state.runs.set_horizon(horizon);
+    }
+    fn set_full(&mut self, is_full: bool) {
+        self.state().runs.set_full(is_full);
+    }
+    fn losses(&self) -> Vec<Wound> {
+        self.state().runs.losses()
+    }
+    fn forget_losses(&mut self) -> Result<(), SortedStoreError> {
+        self.state().runs.forget_losses()
     }
     fn sizes(&self) -> StoreSizes {
-        self.store().sizes()
+        self.state().runs.sizes()
     }
 }

@@ -120,6 +120,12 @@ impl ShardStore {
         None
     }
 
+    /// The cache's entry of a key: its object, or `None` if it is known to be absent. For checkers.
+    #[cfg(any(test, feature = "testing"))]
+    pub fn cached(&self, token: u128, routed: &[u8]) -> Option<Option<Bytes>> {
+        self.cache.peek(&HashedKey::new(&self.seeds, token, routed)).map(|known| known.object.clone())
+    }
+
     /// Begins a get from the runs. After [`ColdStep::Done`], or when the store thread has answered a [`ColdStep::Slow`] one, call
     /// [`ShardStore::loaded`].
     pub fn begin_get(&mut self, read: ColdRead) -> (ColdGet, ColdStep) {

@@ -15,6 +15,7 @@ pub mod linearizable;
 pub mod liveness;
 pub mod lww;
 pub mod new_ring;
+pub mod runs;
 pub mod shown;
 pub mod siblings;
 #[cfg(test)]

@@ -6,6 +6,7 @@
 //! has come ([`SimDisk::complete`]); what a crash leaves behind is [`contents`]' business.
 
 pub mod contents;
+mod runs;
 
 use core::future::Future;
 use core::pin::Pin;
@@ -24,6 +25,7 @@ use crate::profile::DiskMix;
 use crate::random::{Permille, Random};
 pub use contents::CrashDamage;
 use contents::{Contents, FileId};
+pub use runs::RunDirectory;
 
 /// A handle on one shard's directory.
 #[derive(Clone, Debug)]
@@ -139,6 +141,10 @@ impl SimDisk {
             Mood::Full => Room::Little { free_bytes: 0 },
             Mood::Well | Mood::Failing | Mood::FullUnseen | Mood::Hung => Room::Enough { free_bytes: 1 << 40 },
         }
+    }
+
+    pub fn is_hung(&self) -> bool {
+        self.state.borrow().mood == Mood::Hung
     }
 
     pub fn trouble(&self) -> Trouble {

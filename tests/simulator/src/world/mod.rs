@@ -12,6 +12,7 @@ mod members;
 mod nodes;
 mod passing;
 mod registers;
+mod runs;
 mod shards;
 mod traffic;
 
@@ -173,6 +174,10 @@ pub(crate) enum ShardEvent {
     StoreStep,
     /// What is done beside the store worker is done.
     StoreTask,
+    /// A read of a run has ended.
+    Read(rondo_driver::ReadId, rondo_storage::PageRead),
+    /// Compaction does one step.
+    Compact,
     /// A request for a key that the shard owns.
     Request(ClientRequest),
     /// A reply for a connection that the shard has.

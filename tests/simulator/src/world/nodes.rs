@@ -29,6 +29,8 @@ const STORE_LIMITS: StoreLimits = StoreLimits {
     log_bytes_max: 256 * 1024,
     pending_bytes_max: 1024 * 1024,
 };
+/// A checkpoint after every few writes, and a cache for a few small objects.
+const COLD_STORE_LIMITS: StoreLimits = StoreLimits { cache_bytes_max: 4 * 1024, log_bytes_max: 1500, ..STORE_LIMITS };
 const WAL_LIMITS: WalLimits = WalLimits { segment_bytes: 128 * 1024, reserve_bytes: 64 * 1024 };
 /// How often a stopping node is looked at.
 const DRAIN_LOOK: Duration = Duration::from_millis(5);
@@ -146,6 +148,9 @@ impl World {
             return;
         }
         node.disks.iter().for_each(|disk| disk.set_mood(mood));
+        for sorted in &node.sorted {
+            sorted.directory().set_failing((mood == Mood::Failing).then(|| self.random.fork()));
+        }
         let now = self.now();
         for of in self.lives(seat) {
             self.plan_disk(of);
@@ -175,11 +180,13 @@ impl World {
         let node = &mut self.nodes[seat.0];
         node.durable_state = Some(durable_state);
         node.disks.iter().for_each(|disk| disk.set_mood(Mood::Well));
+        node.sorted.iter().for_each(|sorted| sorted.directory().set_failing(None));
         let actor = node.begin_life(instant);
         let lacks_nothing = is_founding || self.profile.loses_nothing && !self.lost_registers.contains_key(&seat);
+        let store_limits = if self.profile.is_cold { COLD_STORE_LIMITS } else { STORE_LIMITS };
         let recover = |shard: u16| {
             let place = usize::from(shard);
-            let (unix_seconds, store, wal) = (0, STORE_LIMITS, WAL_LIMITS);
+            let (unix_seconds, store, wal) = (0, store_limits, WAL_LIMITS);
             let options = RecoverOptions { shard, salt, unix_seconds, vnode_bits, lacks_nothing, store, wal };
             let disk = node.disks[place].clone();
             let mut sorted = catalogue::open(node.sorted[place].clone(), &node.catalogues[place]);
@@ -275,12 +282,15 @@ impl World {
         self.count_before_the_end(seat);
         self.forget_what_is_being_kept(seat);
         let node = &mut self.nodes[seat.0];
+        // Checkpoints and merges get as far as a random change of their files.
+        node.sorted.iter().for_each(|sorted| sorted.directory().cut_power_after(self.random.index(30)));
+        node.shards_mut().iter_mut().for_each(SimShard::interrupt_store_task);
         // Futures go before the disks do.
         node.state = NodeState::Down;
-        let (kept, random) = (self.profile.disk.kept, &mut self.random);
+        let random = &mut self.random;
         for (disk, sorted) in node.disks.iter().zip(&node.sorted) {
             let damage = disk.crash();
-            sorted.crash(kept, random);
+            sorted.crash(&self.profile.disk, random);
             self.coverage.met_times(FaultKind::LostBytes, damage.lost + damage.garbled + damage.names_lost);
             self.coverage
                 .met_times(FaultKind::TornWrite, if damage.lost > 0 { damage.kept } else { 0 } + damage.garbled);

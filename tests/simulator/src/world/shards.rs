@@ -82,8 +82,14 @@ impl World {
             ShardEvent::StoreStep => {
                 self.nodes[of.seat.0].store_steps[usize::from(of.shard.0)] = None;
                 self.act(of, "store", SimShard::store_step);
+                self.plan_compaction(of);
             }
-            ShardEvent::StoreTask => self.act(of, "store-task", SimShard::end_store_task),
+            ShardEvent::StoreTask => {
+                self.act(of, "store-task", SimShard::end_store_task);
+                self.plan_compaction(of);
+            }
+            ShardEvent::Read(id, pages) => self.read_ended(of, id, pages),
+            ShardEvent::Compact => self.compact(of),
             ShardEvent::Tick => self.tick(of),
         }
     }
@@ -140,6 +146,7 @@ impl World {
                 self.broken(violation.checker, violation.what);
             }
         }
+        output.reads.into_iter().for_each(|(id, pages)| self.plan_read(of, id, pages));
         if let Some(durable_state) = output.keep {
             self.keep(of, *durable_state);
         }

@@ -1,0 +1,59 @@
+//! The runs of one shard: compaction changes no object, a backup holds every live key, and the cache agrees with the runs.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use rondo_storage::sorted_store::ScanEntry;
+use rondo_storage::testing::BackupChain;
+use rondo_storage::{PageLimits, RunDisk, ShardStore, SortedStore, Wound};
+
+/// Objects by token and routed key.
+pub type Content = BTreeMap<(u128, Bytes), Bytes>;
+
+/// The objects of a store that can be read, without those that may be purged at `horizon`.
+pub fn content(store: &dyn SortedStore, horizon: u64) -> Content {
+    let page = store.scan(0, u128::MAX, PageLimits { entries_max: usize::MAX, bytes_max: usize::MAX }, true);
+    let entries = page.expect("reads of the simulated disk do not fail").entries.into_iter();
+    let entries = entries.filter(|entry| !(1..=horizon).contains(&entry.gone));
+    entries.filter_map(|ScanEntry { token, routed, object, .. }| Some(((token, routed), object?))).collect()
+}
+
+fn name((_, routed): &(u128, Bytes)) -> String {
+    routed.escape_ascii().to_string()
+}
+
+/// `losses`: those that the store reports afterwards.
+pub fn check_compaction(before: &Content, after: &Content, losses: &[Wound]) -> Result<(), String> {
+    if let Some(key) = before.keys().chain(after.keys()).find(|key| before.get(key) != after.get(key)) {
+        return Err(format!("compaction has changed the object of {}", name(key)));
+    }
+    losses.first().map_or(Ok(()), |loss| Err(format!("compaction has left a gap: {loss:?}")))
+}
+
+/// A restore of the backups yields each object that the store can read, and none of a key that it lacks.
+pub fn check_backup<D: RunDisk>(store: &dyn SortedStore, backups: &BackupChain<D>) -> Result<(), String> {
+    let restored = backups.objects().map_err(|error| format!("a backup cannot be read: {error}"))?;
+    let has = |(token, routed): &(u128, Bytes)| restored.get(&(*token, routed.to_vec())).map(|stored| &stored.object);
+    if let Some((key, _)) = content(store, 0).iter().find(|(key, object)| has(key) != Some(object)) {
+        return Err(format!("a backup lacks the object of {}", name(key)));
+    }
+    // A merge turns an object that may be purged into a removal with the same number, which no increment repeats.
+    let is_surplus = |(token, routed): &(u128, Vec<u8>), object: &Bytes| {
+        store.get(*token, routed) == Ok(None) && rondo_protocol::object::gone(object).is_none()
+    };
+    match restored.iter().find(|(key, stored)| is_surplus(key, &stored.object)) {
+        Some(((_, routed), _)) => Err(format!("a backup has {}, which its store lacks", routed.escape_ascii())),
+        None => Ok(()),
+    }
+}
+
+/// No cache entry hides another object of the runs.
+pub fn check_cache(memory: &ShardStore, stored: &Content) -> Result<(), String> {
+    let is_hidden = |(token, routed): &(u128, Bytes), object| {
+        memory.cached(*token, routed).is_some_and(|cached| cached.as_ref() != Some(object))
+    };
+    match stored.iter().find(|(key, object)| is_hidden(key, *object)) {
+        Some((key, _)) => Err(format!("the cache has another object of {} than the runs", name(key))),
+        None => Ok(()),
+    }
+}

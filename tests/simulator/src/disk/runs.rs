@@ -1,0 +1,167 @@
+//! The directory of a shard's runs: blocking, as the threads of a store see their disk. A power cut treats it like the log's.
+
+use std::io;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use rondo_storage::{Disk, DiskFile};
+
+use super::contents::{Contents, CrashDamage, FileId};
+use crate::profile::DiskMix;
+use crate::random::{Permille, Random};
+
+/// Of the changes on a failing disk, those that fail. A run takes a dozen.
+const FAILING: Permille = Permille(60);
+
+#[derive(Clone, Debug, Default)]
+pub struct RunDirectory(Arc<Mutex<State>>);
+
+#[derive(Debug)]
+pub struct RunFile {
+    directory: RunDirectory,
+    file: FileId,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    contents: Contents,
+    /// The power fails after so many further changes.
+    changes_left: Option<usize>,
+    /// Set while the disk fails now and then.
+    failing: Option<Random>,
+}
+
+impl RunDirectory {
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Makes a change, unless the disk fails.
+    fn change<T>(&self, change: impl FnOnce(&mut Contents) -> io::Result<T>) -> io::Result<T> {
+        let state = &mut *self.state();
+        if let Some(left) = &mut state.changes_left {
+            *left = left.checked_sub(1).ok_or_else(|| io::Error::other("the power is off"))?;
+        }
+        if state.failing.as_mut().is_some_and(|random| random.happens(FAILING)) {
+            return Err(io::Error::other("the simulated disk fails"));
+        }
+        change(&mut state.contents)
+    }
+
+    /// Another directory with the same files.
+    pub fn copy(&self) -> RunDirectory {
+        RunDirectory(Arc::new(Mutex::new(State { contents: self.state().contents.clone(), ..State::default() })))
+    }
+
+    /// `Some`: from now on some changes fail.
+    pub fn set_failing(&self, failing: Option<Random>) {
+        self.state().failing = failing;
+    }
+
+    /// All changes after the next `changes` fail, until [`RunDirectory::crash`].
+    pub fn cut_power_after(&self, changes: usize) {
+        self.state().changes_left = Some(changes);
+    }
+
+    pub fn crash(&self, mix: &DiskMix, random: &mut Random) -> CrashDamage {
+        let state = &mut *self.state();
+        (state.changes_left, state.failing) = (None, None);
+        state.contents.crash(mix, random)
+    }
+
+    /// Changes a byte of a file for good.
+    pub fn rot(&self, path: &str, offset: u64) {
+        let contents = &mut self.state().contents;
+        let Ok(file) = contents.open(path) else { return };
+        let rotten = contents.read(file, offset, 1).iter().map(|byte| byte.wrapping_add(1)).collect();
+        contents.write(file, offset, rotten);
+        contents.sync(file, contents.written(file));
+    }
+}
+
+impl Disk for RunDirectory {
+    type File = RunFile;
+    type Buffer = Vec<u8>;
+
+    fn buffer(&self, bytes: usize) -> Vec<u8> {
+        vec![0xA5; bytes]
+    }
+
+    async fn create(&self, path: &str) -> io::Result<RunFile> {
+        self.change(|contents| contents.create(path)).map(|file| RunFile { directory: self.clone(), file })
+    }
+
+    async fn open(&self, path: &str) -> io::Result<RunFile> {
+        self.state().contents.open(path).map(|file| RunFile { directory: self.clone(), file })
+    }
+
+    async fn rename(&self, from: &str, to: &str) -> io::Result<()> {
+        self.change(|contents| contents.rename(from, to))
+    }
+
+    async fn remove(&self, path: &str) -> io::Result<()> {
+        self.state().contents.open(path)?;
+        self.change(|contents| contents.remove(path))
+    }
+
+    async fn list(&self, dir: &str) -> io::Result<Vec<String>> {
+        self.state().contents.list(dir)
+    }
+
+    async fn create_dir(&self, dir: &str) -> io::Result<()> {
+        self.state().contents.create_dir(dir);
+        Ok(())
+    }
+
+    async fn sync_dir(&self, dir: &str) -> io::Result<()> {
+        self.change(|contents| {
+            contents.sync_dir(dir, contents.journal_end(dir));
+            Ok(())
+        })
+    }
+}
+
+impl RunFile {
+    fn change(&self, change: impl FnOnce(&mut Contents, FileId)) -> io::Result<()> {
+        self.directory.change(|contents| {
+            change(contents, self.file);
+            Ok(())
+        })
+    }
+}
+
+impl DiskFile for RunFile {
+    type Buffer = Vec<u8>;
+
+    async fn write_at(&self, buffer: Vec<u8>, offset: u64) -> io::Result<()> {
+        self.change(|contents, file| contents.write(file, offset, buffer))
+    }
+
+    async fn read_at(&self, offset: u64, bytes: usize) -> io::Result<Vec<u8>> {
+        Ok(self.directory.state().contents.read(self.file, offset, bytes))
+    }
+
+    async fn sync_data(&self) -> io::Result<()> {
+        self.change(|contents, file| contents.sync(file, contents.written(file)))
+    }
+
+    async fn preallocate(&self, bytes: u64) -> io::Result<()> {
+        self.change(|contents, file| contents.preallocate(file, bytes))
+    }
+
+    async fn punch(&self, offset: u64, bytes: u64) -> io::Result<()> {
+        self.change(|contents, file| {
+            let bytes = bytes.min(contents.len(file).saturating_sub(offset));
+            if 0 < bytes {
+                contents.write(file, offset, vec![0; bytes as usize]);
+            }
+        })
+    }
+
+    async fn len(&self) -> io::Result<u64> {
+        Ok(self.directory.state().contents.len(self.file))
+    }
+
+    async fn close(self) -> io::Result<()> {
+        Ok(())
+    }
+}
