@@ -19,6 +19,8 @@ pub(crate) struct CheckedJson {
     pub(crate) version: u16,
     /// The version in a directory with encrypted files, if it is another one: programs that do not know these refuse it by name.
     pub(crate) encrypted: Option<u16>,
+    /// Earlier versions that are still read.
+    pub(crate) earlier: &'static [u16],
 }
 
 /// Why bytes are not accepted.
@@ -33,6 +35,11 @@ pub(crate) enum Fault {
 }
 
 impl CheckedJson {
+    /// A format with one version.
+    pub(crate) const fn new(name: &'static str, version: u16) -> CheckedJson {
+        CheckedJson { name, version, encrypted: None, earlier: &[] }
+    }
+
     pub(crate) fn encode(self, value: &impl Serialize) -> Vec<u8> {
         self.encode_in(&Keyring::PLAIN, value)
     }
@@ -63,7 +70,7 @@ impl CheckedJson {
     }
 
     fn knows(self, version: &str) -> bool {
-        [Some(self.version), self.encrypted].into_iter().flatten().any(|known| version == known.to_string())
+        self.earlier.iter().chain(&self.encrypted).chain([&self.version]).any(|known| version == known.to_string())
     }
 }
 

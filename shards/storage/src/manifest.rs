@@ -11,8 +11,7 @@ use crate::planted::{Planted, is_planted};
 use crate::record::Lsn;
 use serde::{Deserialize, Serialize};
 
-pub(crate) const FILE: MirroredFile =
-    MirroredFile { format: CheckedJson { name: "manifest", version: 5, encrypted: None }, growth_bytes: None };
+pub(crate) const FILE: MirroredFile = MirroredFile { format: CheckedJson::new("manifest", 5), growth_bytes: None };
 const REMEDY: &str = "Start the node: it rebuilds what can be rebuilt and says what is lost; or restore a backup";
 
 /// What a shard's directory says about itself: replaced atomically at each checkpoint.

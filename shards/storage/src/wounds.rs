@@ -242,8 +242,7 @@ impl Extend<Wound> for Wounds {
     }
 }
 
-pub(crate) const FILE: MirroredFile =
-    MirroredFile { format: CheckedJson { name: "wounds", version: 2, encrypted: None }, growth_bytes: None };
+pub(crate) const FILE: MirroredFile = MirroredFile { format: CheckedJson::new("wounds", 2), growth_bytes: None };
 
 impl Wounds {
     /// Reads the wounds of the shard in `disk`; none if there is no file.

@@ -256,11 +256,11 @@ fn another_version_is_refused_by_name() {
     for name in NAMES {
         let text = fs::read_to_string(dir.path().join(name)).expect("text");
         let (body, _) = text.rsplit_once("crc32c ").expect("it ends with a checksum");
-        let body = body.replace("RONDO identity 5", "RONDO identity 9");
+        let body = body.replace("RONDO identity 7", "RONDO identity 9");
         let text = format!("{body}crc32c {:08x}\n", crc32c::crc32c(body.as_bytes()));
         fs::write(dir.path().join(name), text).expect("writable");
     }
-    assert!(refusal(dir.path(), &options()).contains("identity: format version 9, this program knows 6"));
+    assert!(refusal(dir.path(), &options()).contains("identity: format version 9, this program knows 7"));
 }
 
 /// Copies the files of the top of a directory, as `cp` does.

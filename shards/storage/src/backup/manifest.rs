@@ -12,7 +12,7 @@ use std::path::Path;
 
 /// The manifest's name in the directory of a backup.
 pub(super) const MANIFEST: &str = "manifest";
-const FORMAT: CheckedJson = CheckedJson { name: "backup", version: 3, encrypted: None };
+const FORMAT: CheckedJson = CheckedJson::new("backup", 3);
 
 /// What a backup is and what it holds.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]

@@ -21,8 +21,7 @@ use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 /// Holds the cluster, in hexadecimal digits.
-const MARK: MirroredFile =
-    MirroredFile { format: CheckedJson { name: "repository", version: 2, encrypted: None }, growth_bytes: None };
+const MARK: MirroredFile = MirroredFile { format: CheckedJson::new("repository", 2), growth_bytes: None };
 const PARTIAL: &str = ".partial";
 
 /// A directory that holds the backups of one cluster.

@@ -19,7 +19,7 @@ const ONE_MISSING: &str = "one of the files identity and identity.copy was missi
 pub(super) const NAME_BYTES_MAX: usize = 255;
 /// Its version is that of the whole data directory.
 pub(crate) const FILE: MirroredFile =
-    MirroredFile { format: CheckedJson { name: "identity", version: 5, encrypted: Some(6) }, growth_bytes: Some(0) };
+    MirroredFile { format: CheckedJson { earlier: &[5, 6], ..CheckedJson::new("identity", 7) }, growth_bytes: Some(0) };
 
 /// Who a data directory belongs to.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]

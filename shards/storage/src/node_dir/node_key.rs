@@ -12,8 +12,7 @@ use crate::disk::run_ready;
 use crate::error::DirectoryError;
 use crate::mirrored_file::MirroredFile;
 
-pub(super) const FILE: MirroredFile =
-    MirroredFile { format: CheckedJson { name: "node-key", version: 1, encrypted: None }, growth_bytes: Some(0) };
+pub(super) const FILE: MirroredFile = MirroredFile { format: CheckedJson::new("node-key", 1), growth_bytes: Some(0) };
 
 /// The private key in `directory`. If there is none, or neither copy can be used, `draw` makes another one: to the other
 /// nodes the directory is a new one then.

@@ -16,13 +16,12 @@ use std::path::Path;
 /// Room for some dozen members or keyspaces more, in bytes, should the disk be full when they come.
 const GROWTH_BYTES: usize = 8 << 10;
 const FILE: MirroredFile = MirroredFile {
-    format: CheckedJson { name: "topology", version: 1, encrypted: Some(3) },
+    format: CheckedJson { encrypted: Some(3), ..CheckedJson::new("topology", 1) },
     growth_bytes: Some(GROWTH_BYTES),
 };
 
 /// Names the data directory until a topology does. Thus it is called the same after a crash in which it has become a member's.
-pub(super) const DISK: MirroredFile =
-    MirroredFile { format: CheckedJson { name: "disk", version: 1, encrypted: None }, growth_bytes: Some(0) };
+pub(super) const DISK: MirroredFile = MirroredFile { format: CheckedJson::new("disk", 1), growth_bytes: Some(0) };
 
 /// The number of a data directory that belongs to no cluster yet: `drawn`, if it has none. It is created if it is not there.
 pub fn disk_number(path: &Path, drawn: u64) -> Result<u64, DirectoryError> {

@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 use std::io;
 
 const REPLACED: &str = "replaced";
-const FORMAT: CheckedJson = CheckedJson { name: "replaced", version: 1, encrypted: None };
+const FORMAT: CheckedJson = CheckedJson::new("replaced", 1);
 /// Records of a new run that are looked up: the estimate errs by some 4 % of the bytes that the run replaces.
 const SAMPLE_RECORDS: u64 = 512;
 /// The usual size of an entry in a summary, in bytes.

@@ -14,7 +14,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 /// The format version of segments with their content.
-pub(crate) const SEGMENT: CheckedJson = CheckedJson { name: "segment", version: 3, encrypted: None };
+pub(crate) const SEGMENT: CheckedJson = CheckedJson::new("segment", 3);
 /// Offset of the first batch: two pages with a copy of the header each come first.
 pub(crate) const DATA_AT: usize = 2 * PAGE_BYTES;
 const BATCH_MAGIC: u32 = u32::from_le_bytes(*b"RBAT");
