@@ -139,6 +139,14 @@ tests:
       - { expr: *all, eval_time: 25m, exp_samples: [] }
       - { expr: *all, eval_time: 35m, exp_samples: [{ labels: '{alertname="RondoDiskFills"}', value: 2 }] }
 
+  - name: compaction stays behind
+    interval: 15s
+    input_series:
+      - { series: 'rondo_trouble{instance="n1", trouble="merge-backlog"}', values: "1x100" }
+    promql_expr_test:
+      - { expr: *all, eval_time: 12m, exp_samples: [] }
+      - { expr: *all, eval_time: 20m, exp_samples: [{ labels: '{alertname="RondoCompactionBacklog"}', value: 1 }] }
+
   - name: a disk is full, another fails, a third hangs
     interval: 15s
     input_series:

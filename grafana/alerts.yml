@@ -137,6 +137,15 @@ groups:
           description: "Less than 2 GiB are left, or what is left will be gone within a day."
           runbook: docs/operations.md#a-disk-fills
 
+      - alert: RondoCompactionBacklog
+        expr: rondo_trouble{trouble="merge-backlog"} == 1
+        for: 15m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $labels.instance }}: compaction is far behind"
+          description: "More than 48 files may hold one key, and writes are slowed down."
+          runbook: docs/operations.md#compaction-is-behind
+
       - alert: RondoDiskRefusesWrites
         expr: rondo_disk_condition{condition!="writable"} == 1
         for: 1m
@@ -157,7 +166,7 @@ groups:
 
       # What has no alert of its own. Troubles of later versions are among them.
       - alert: RondoTrouble
-        expr: rondo_trouble{trouble!~"behind|clock-apart|disk-.*|out-of-reach|shard-silent|stopping"} == 1
+        expr: rondo_trouble{trouble!~"behind|clock-apart|disk-.*|merge-backlog|out-of-reach|shard-silent|stopping"} == 1
         for: 10m
         labels: { severity: ticket }
         annotations:

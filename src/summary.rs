@@ -141,6 +141,11 @@ fn describe(trouble: Trouble, names: &Names<'_>, absent: &Names<'_>, time_left: 
             format!("{} being filled and {} no vote on registers yet.", names.are(), if names.0.len() == 1 { "has" } else { "have" }),
             "Wait, and restart no other node meanwhile.".into(),
         ),
+        Trouble::MergeBacklog => (
+            format!("Compaction on {list} is far behind, and writes are slowed down."),
+            "It ends by itself after a bulk load, an upgrade or a change of shards. If it lasts, free disk space, write less, or add nodes."
+                .into(),
+        ),
         Trouble::ScriptsStuck => (
             format!("The script thread of {list} is stuck: scripts of Redis clients are refused there."),
             "Other commands work. If it stays so, restart that node, and report the script that was running.".into(),

@@ -37,6 +37,8 @@ numbered! {
         Behind = 12,
         /// The thread that runs the scripts of Redis clients makes no progress.
         ScriptsStuck = 13,
+        /// Compaction has been far behind for minutes, and writes are slowed down.
+        MergeBacklog = 14,
         /// A trouble that this version of rondo does not know.
         Unknown = 63,
     }
@@ -57,6 +59,7 @@ impl Trouble {
             Trouble::Stopping => "stopping",
             Trouble::NonVoting => "non-voting",
             Trouble::Behind => "behind",
+            Trouble::MergeBacklog => "merge-backlog",
             Trouble::ScriptsStuck => "scripts-stuck",
             Trouble::Unknown => "unknown",
         }

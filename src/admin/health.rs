@@ -130,6 +130,7 @@ fn holds_up_moves(trouble: Trouble) -> bool {
         | Trouble::NonVoting
         | Trouble::Behind
         | Trouble::ScriptsStuck
+        | Trouble::MergeBacklog
         | Trouble::Unknown => false,
     }
 }

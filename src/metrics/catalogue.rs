@@ -528,13 +528,13 @@ const MEMORY: &[Family] = &[
     ),
     gauge(
         "rondo_filter_bytes",
-        "Bytes of the filters that keep look-ups of absent keys from the disk",
+        "Memory of the filters, fences and directories of the sorted store's files",
         Shard(|s| s.store.filter_bytes),
     ),
     gauge("rondo_filter_keys", "Keys that the filter knows", Shard(|s| s.report.store.filter_keys)),
     gauge(
         "rondo_filter_vnodes_bypassed",
-        "Virtual nodes whose filter lets every key through: no room, or their keys are not known (after an upgrade: not yet)",
+        "Virtual nodes in which a file has no filter in memory: memory is short, or the filter is being rebuilt",
         Shard(|s| s.report.store.filter_vnodes_open),
     ),
     counter(
@@ -572,8 +572,33 @@ const STORE: &[Family] = &[
     ),
     gauge("rondo_store_runs", "Files that hold the objects of the sorted store", Shard(|s| s.store.runs)),
     gauge(
+        "rondo_store_runs_per_key",
+        "The most files that may hold one key; above 39 writes are slowed down, above 48 compaction has a backlog",
+        Shard(|s| s.report.files.sizes.store.runs_per_key),
+    ),
+    gauge(
+        "rondo_store_compacting",
+        "1 if compaction had work when the files were last measured",
+        Shard(|s| u64::from(s.report.files.sizes.store.is_compacting)),
+    ),
+    counter(
+        "rondo_checkpoint_delay_milliseconds_total",
+        "Time for which checkpoints, and with them writes, have waited for compaction",
+        Shard(|s| s.report.files.sizes.store.checkpoints_delayed_micros / 1000),
+    ),
+    counter(
+        "rondo_store_device_reads_total",
+        "Reads of the device for look-ups that memory could not answer",
+        Shard(|s| s.report.store.device_reads_total),
+    ),
+    counter(
+        "rondo_store_slow_lookups_total",
+        "Look-ups that the store thread repeated: after damage, across a checkpoint, or in a file without fences",
+        Shard(|s| s.report.store.slow_gets_total),
+    ),
+    gauge(
         "rondo_store_indexed",
-        "1 while the filters or the index of the sorted store are complete; 0 while they are made again, when reads take longer",
+        "1 while all files of the sorted store have their fences; 0 while these are rebuilt, when reads take longer",
         Shard(|s| u64::from(s.store.is_indexed)),
     ),
     counter("rondo_checkpoints_total", "Checkpoints finished", Shard(|s| s.store.checkpoints)),

@@ -48,3 +48,7 @@ pub const SEND_DELAY_BYTES_MAX: usize = 56 * 1024;
 pub const DEVICE_READS_MAX: usize = 128;
 /// With more gets behind these, those whose operations have ended are dropped.
 pub const DEVICE_READS_QUEUED: usize = 1024;
+/// With more runs than this that may hold one key, compaction has a backlog. Without one there are at most some forty.
+pub const BACKLOG_RUNS_PER_KEY: u64 = 48;
+/// A backlog that lasts this long is a trouble. A burst of writes causes a shorter one.
+pub const BACKLOG_TROUBLE_AFTER: Duration = Duration::from_secs(300);

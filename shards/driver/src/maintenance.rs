@@ -3,7 +3,7 @@
 use rondo_protocol::now::{Instant, Now};
 use rondo_storage::ShardSizes;
 
-use crate::limits::SIZES_INTERVAL;
+use crate::limits::{BACKLOG_RUNS_PER_KEY, BACKLOG_TROUBLE_AFTER, SIZES_INTERVAL};
 use crate::output::{Output, Outputs};
 use crate::shard::{Phase, Shard};
 
@@ -22,6 +22,8 @@ pub(crate) struct Maintenance {
     written_before: u64,
     is_measuring: bool,
     measured_at: Option<Instant>,
+    /// Since when each measurement has found a backlog of compaction.
+    backlog_since: Option<Instant>,
     /// A checkpoint was finished after the last measurement.
     pub(crate) is_stale: bool,
 }
@@ -45,6 +47,8 @@ impl Shard {
         let maintenance = &mut self.maintenance;
         maintenance.is_measuring = false;
         let Some(sizes) = sizes else { return };
+        let since = maintenance.backlog_since.or(maintenance.measured_at);
+        maintenance.backlog_since = since.filter(|_| BACKLOG_RUNS_PER_KEY < sizes.store.runs_per_key);
         let report = &mut maintenance.report;
         // A reopened store counts from zero.
         if sizes.store.written_bytes_total < report.sizes.store.written_bytes_total {
@@ -52,6 +56,11 @@ impl Shard {
         }
         report.sizes = sizes;
         report.store_written_total = maintenance.written_before + sizes.store.written_bytes_total;
+    }
+
+    /// True if compaction has been far behind for long.
+    pub(crate) fn has_lasting_backlog(&self, now: Now) -> bool {
+        self.maintenance.backlog_since.is_some_and(|since| BACKLOG_TROUBLE_AFTER <= now.instant - since)
     }
 
     pub fn maintenance_report(&self) -> MaintenanceReport {

@@ -78,7 +78,12 @@ fn refuses_requests(trouble: Trouble) -> bool {
         | Trouble::StoreDown
         | Trouble::OutOfReach
         | Trouble::Stopping => true,
-        Trouble::LossWaits | Trouble::NonVoting | Trouble::Behind | Trouble::ScriptsStuck | Trouble::Unknown => false,
+        Trouble::LossWaits
+        | Trouble::NonVoting
+        | Trouble::Behind
+        | Trouble::ScriptsStuck
+        | Trouble::MergeBacklog
+        | Trouble::Unknown => false,
     }
 }
 

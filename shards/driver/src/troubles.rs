@@ -16,8 +16,9 @@ impl Shard {
             DiskCondition::Stalled => Some(Trouble::DiskStalled),
         };
         let store = self.store_trouble().map(|_| Trouble::StoreDown);
+        let backlog = self.has_lasting_backlog(now).then_some(Trouble::MergeBacklog);
         // The core does not distinguish a failing disk from a hung one.
         let is_told = |trouble: &Trouble| disk.is_none() || *trouble != Trouble::DiskFailing;
-        core.filter(is_told).chain(disk).chain(store).collect()
+        core.filter(is_told).chain(disk).chain(store).chain(backlog).collect()
     }
 }

@@ -153,3 +153,22 @@ fn a_stored_copy_keeps_no_buffer_of_its_link() {
         assert!(received.is_unique(), "a value of {value_bytes} bytes");
     }
 }
+
+#[test]
+fn a_backlog_of_compaction_is_a_trouble_once_it_has_lasted_and_until_it_ends() {
+    use rondo_protocol::trouble::Trouble::MergeBacklog;
+    let directory = tempfile::tempdir().expect("a directory");
+    let (mut shard, _log) = open(directory.path(), &["a"], &[]);
+    let mut now = NOW;
+    let mut is_trouble_after_a_while = |runs_per_key| {
+        now.instant = now.instant + rondo_driver::limits::BACKLOG_TROUBLE_AFTER * 6 / 10;
+        shard.tick(now, DiskLook::default(), &mut Outputs::new());
+        let store = rondo_storage::sorted_store::StoreSizes { runs_per_key, ..Default::default() };
+        shard.measured(Some(rondo_storage::ShardSizes { store, ..Default::default() }));
+        shard.troubles(now).contains(MergeBacklog)
+    };
+    assert_eq!(
+        [55, 55, 30, 55, 55, 55, 30].map(&mut is_trouble_after_a_while),
+        [false, false, false, false, false, true, false]
+    );
+}
