@@ -281,6 +281,11 @@ impl Shard {
         &self.store
     }
 
+    /// See [`ShardStore::resize_cache`].
+    pub fn resize_cache(&mut self, bytes_max: usize) -> bool {
+        self.store.resize_cache(bytes_max)
+    }
+
     pub fn counters(&self) -> &Counters {
         &self.counters
     }

@@ -1,9 +1,11 @@
-//! The objects that are read again and again, and the keys that are known to have none.
+//! Scan-resistant cache of objects, and of keys that are known to have none.
 //!
-//! Who was read since he came may stay; a crowd of strangers that nobody asks for again passes through without pushing out the
-//! regulars. Bounded in bytes, overhead included. Knows nothing of versions: its owner takes a key out when it is written.
+//! It is bounded in bytes, overhead included, and the bound may change at any time. It knows nothing of versions: its owner removes a key
+//! when that is written.
+//!
+//! A large cache consists of segments, so that no single step (a growing table, an eviction, a clearing) holds up the executor for long.
 
-use crate::limits::TABLE_BYTES_EACH;
+use crate::limits::{CACHE_SEGMENT_BYTES, CACHE_SEGMENTS_MAX, CACHE_TRIM_BYTES, TABLE_BYTES_EACH};
 use crate::table::HashedKey;
 use ahash::RandomState;
 use bytes::Bytes;
@@ -72,9 +74,14 @@ pub(crate) struct Known {
     pub(crate) digest: AtomicU64,
 }
 
-/// What an object costs here.
+/// The memory of an entry in bytes.
 fn charge(routed: &[u8], object: Option<&Bytes>) -> usize {
-    ENTRY_OVERHEAD_BYTES + routed.len() + object.map_or(0, Bytes::len)
+    ENTRY_OVERHEAD_BYTES + allocated(routed.len()) + allocated(object.map_or(0, Bytes::len))
+}
+
+/// The size of the allocator's block for `bytes`. It has four sizes between two powers of two.
+fn allocated(bytes: usize) -> usize {
+    bytes.next_multiple_of((bytes.next_power_of_two() / 8).max(1))
 }
 
 #[derive(Debug)]
@@ -86,31 +93,35 @@ impl Weighter<Key, Known> for Charge {
     }
 }
 
+type Segment = Cache<Key, Known, Charge, RandomState>;
+
+/// One part in so many of a segment is for entries that were not read again. Capacities are multiples of it, because `quick_cache` derives
+/// the share anew at each change of the capacity, and rounding errors would add up.
+const PROBATION_PARTS: u64 = 32;
+
 /// The cache of one shard.
 #[derive(Debug)]
 pub(crate) struct ObjectCache {
-    entries: Cache<Key, Known, Charge, RandomState>,
-    /// Came in, and were not taken out.
+    /// A power of two of them, selected by the low bits of the token.
+    segments: Box<[Segment]>,
+    /// The capacity that each segment has, or approaches by [`ObjectCache::trim`].
+    segment_bytes_max: u64,
+    /// Cleared segments, whose memory is not freed yet.
+    discarded: Vec<Segment>,
+    /// Entries that were inserted and not removed.
     admitted: u64,
 }
 
 impl ObjectCache {
     pub(crate) fn new(bytes_max: usize) -> ObjectCache {
-        let options = OptionsBuilder::new()
-            .estimated_items_capacity(bytes_max / TABLE_BYTES_EACH)
-            .weight_capacity(bytes_max as u64)
-            // To remember who has left takes more room and time than it wins.
-            .ghost_allocation(0.0)
-            .build()
-            .expect("all that is needed was said");
-        ObjectCache {
-            entries: Cache::with_options(options, Charge, RandomState::new(), Default::default()),
-            admitted: 0,
-        }
+        let count = bytes_max.div_ceil(CACHE_SEGMENT_BYTES).next_power_of_two().min(CACHE_SEGMENTS_MAX);
+        let segment_bytes_max = whole_parts((bytes_max / count) as u64);
+        let segments = (0..count).map(|_| new_segment(segment_bytes_max)).collect();
+        ObjectCache { segments, segment_bytes_max, discarded: Vec::new(), admitted: 0 }
     }
 
     pub(crate) fn get(&self, key: &HashedKey<'_>) -> Option<&Known> {
-        self.entries.get(key)
+        self.segments[self.index_of(key.token)].get(key)
     }
 
     /// Like [`ObjectCache::get`], but that does not count as a read.
@@ -122,34 +133,84 @@ impl ObjectCache {
     /// The object that a key with this token has, if it is here. That does not count as a read.
     #[inline]
     pub(crate) fn guess(&self, token: u128) -> Option<&Bytes> {
-        self.entries.peek(&AnyKeyOf(token))?.object.as_ref()
+        self.segments[self.index_of(token)].peek(&AnyKeyOf(token))?.object.as_ref()
     }
 
-    /// Takes in an object (or its absence), replacing what the key had. What would take more than an eighth of the cache stays outside.
+    /// Inserts an object or its absence, replacing the key's entry. An object above an eighth of a segment is not cached.
     pub(crate) fn insert(&mut self, key: &HashedKey<'_>, routed: Arc<[u8]>, object: Option<Bytes>) {
         self.remove(key);
-        if charge(&routed, object.as_ref()) as u64 <= self.entries.capacity() / 8 {
+        if charge(&routed, object.as_ref()) as u64 <= self.segment_bytes_max / 8 {
             self.admitted += 1;
-            self.entries.insert(
+            self.segments[self.index_of(key.token)].insert(
                 Key { token: key.token, routed },
                 Known { object, sum: AtomicU32::new(0), digest: AtomicU64::new(0) },
             );
         }
     }
 
-    /// Takes a key out, because it is written or replaced.
+    /// Removes a key, because it is written or replaced.
     pub(crate) fn remove(&mut self, key: &HashedKey<'_>) {
-        self.admitted -= u64::from(self.entries.remove(key).is_some());
+        self.admitted -= u64::from(self.segments[self.index_of(key.token)].remove(key).is_some());
+    }
+
+    /// Removes all keys. [`ObjectCache::trim`] frees the memory of all segments but one.
+    pub(crate) fn clear(&mut self) {
+        self.admitted = self.evictions();
+        for segment in &mut self.segments {
+            let cleared = core::mem::replace(segment, new_segment(self.segment_bytes_max));
+            self.discarded.extend(Some(cleared).filter(|cleared| !cleared.is_empty()));
+        }
+        self.discarded.pop();
+    }
+
+    /// Changes the bound. It takes effect by [`ObjectCache::trim`].
+    pub(crate) fn set_limit(&mut self, bytes_max: usize) {
+        self.segment_bytes_max = whole_parts((bytes_max / self.segments.len()) as u64);
+    }
+
+    /// Frees one cleared segment, or about [`CACHE_TRIM_BYTES`] above the bound. Returns true if more remains to be freed.
+    pub(crate) fn trim(&mut self) -> bool {
+        if self.discarded.pop().is_some() {
+            return true;
+        }
+        let (wanted, step) = (self.segment_bytes_max, (CACHE_TRIM_BYTES / self.segments.len()) as u64);
+        let mut is_above = false;
+        for segment in self.segments.iter_mut().filter(|segment| segment.capacity() != wanted) {
+            segment.set_capacity(wanted.max(whole_parts(segment.weight().saturating_sub(step))));
+            is_above |= segment.capacity() != wanted;
+        }
+        is_above
     }
 
     pub(crate) fn bytes(&self) -> usize {
-        self.entries.weight() as usize
+        self.segments.iter().chain(&self.discarded).map(Segment::weight).sum::<u64>() as usize
     }
 
-    /// How many had to leave for want of room.
+    /// Entries that were evicted for lack of space.
     pub(crate) fn evictions(&self) -> u64 {
-        self.admitted - self.entries.len() as u64
+        self.admitted - self.segments.iter().map(Segment::len).sum::<usize>() as u64
     }
+
+    #[inline]
+    fn index_of(&self, token: u128) -> usize {
+        token as usize & (self.segments.len() - 1)
+    }
+}
+
+fn whole_parts(bytes: u64) -> u64 {
+    bytes - bytes % PROBATION_PARTS
+}
+
+fn new_segment(bytes_max: u64) -> Segment {
+    let options = OptionsBuilder::new()
+        .estimated_items_capacity(bytes_max as usize / TABLE_BYTES_EACH)
+        .weight_capacity(bytes_max)
+        .hot_allocation(1.0 - 1.0 / PROBATION_PARTS as f64)
+        // Remembering evicted keys costs more memory and time than it saves.
+        .ghost_allocation(0.0)
+        .build()
+        .expect("all required options are set");
+    Cache::with_options(options, Charge, RandomState::new(), Default::default())
 }
 
 #[cfg(test)]
@@ -183,7 +244,48 @@ mod tests {
         for token in 0..700u128 {
             cache.remove(&key(&token));
         }
-        assert_eq!((cache.bytes(), cache.entries.len()), (0, 0));
+        assert_eq!((cache.bytes(), cache.segments[0].len()), (0, 0));
+    }
+
+    /// Four segments with 1,000 objects of 16 KiB.
+    fn large_cache() -> ObjectCache {
+        let mut cache = ObjectCache::new(4 * CACHE_SEGMENT_BYTES);
+        (0..1000).for_each(|token| insert(&mut cache, token, 16 << 10));
+        assert!(cache.segments.iter().map(Segment::len).eq([250; 4]));
+        cache
+    }
+
+    #[test]
+    fn a_lower_limit_is_reached_in_bounded_steps_and_a_higher_one_at_once() {
+        let mut cache = large_cache();
+        cache.set_limit(1 << 20);
+        let mut is_above = true;
+        while is_above {
+            let before = cache.bytes();
+            is_above = cache.trim();
+            assert!((1..CACHE_TRIM_BYTES + (80 << 10)).contains(&(before - cache.bytes())));
+        }
+        assert!((900 << 10..=1 << 20).contains(&cache.bytes()), "{} bytes", cache.bytes());
+        cache.set_limit(32 << 20);
+        assert!(!cache.trim());
+        (0..1000).for_each(|token| insert(&mut cache, token, 16 << 10));
+        assert!((0..1000).all(|token| cache.get(&key(&token)).is_some()));
+    }
+
+    #[test]
+    fn a_cleared_cache_answers_nothing_at_once_and_frees_its_memory_in_steps() {
+        let mut cache = large_cache();
+        let full = cache.bytes();
+        cache.clear();
+        assert!((0..1000).all(|token| cache.get(&key(&token)).is_none()));
+        assert_eq!((cache.bytes(), cache.evictions()), (full / 4 * 3, 0));
+        assert_eq!([(); 4].map(|()| cache.trim()), [true, true, true, false]);
+        assert_eq!(cache.bytes(), 0);
+    }
+
+    #[test]
+    fn an_object_is_charged_with_the_block_that_holds_it() {
+        assert_eq!([0, 1, 100, 1024, 1025, 1100, 1800].map(allocated), [0, 1, 112, 1024, 1280, 1280, 2048]);
     }
 
     #[test]

@@ -24,6 +24,12 @@ pub const AHEAD_BYTES: u64 = 256 * 1024;
 pub const AHEAD_BATCH_BYTES_MAX: u64 = AHEAD_BYTES / 8;
 /// A first memtable has room for one key in so many bytes that it may grow to: objects of a kilobyte with all their overhead.
 pub const TABLE_BYTES_EACH: usize = 1024;
+/// Bytes of one segment of the object cache. Its table grows in some milliseconds, and it is freed in about ten.
+pub const CACHE_SEGMENT_BYTES: usize = 128 << 20;
+/// Segments of one object cache. Those of a larger cache exceed [`CACHE_SEGMENT_BYTES`].
+pub const CACHE_SEGMENTS_MAX: usize = 256;
+/// Bytes that a shrinking object cache evicts in one step, which takes about a millisecond.
+pub const CACHE_TRIM_BYTES: usize = 2 << 20;
 /// Keys that a first memtable has room for at most, however large it may grow: twelve megabytes, which are not touched yet.
 pub const TABLE_KEYS_AHEAD_MAX: usize = 1 << 17;
 /// Entries of a written checkpoint that move into the cache with each append, so that no turn pays for all of them.

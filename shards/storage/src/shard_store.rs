@@ -172,6 +172,13 @@ impl ShardStore {
         routed
     }
 
+    /// Moves the object cache one bounded step towards `bytes_max`, which is at most the limit that the store was created with. Returns true
+    /// if further steps are needed.
+    pub fn resize_cache(&mut self, bytes_max: usize) -> bool {
+        self.cache.set_limit(bytes_max.min(self.limits.cache_bytes_max));
+        self.cache.trim()
+    }
+
     pub fn wounds(&self) -> &Wounds {
         &self.wounds
     }
@@ -182,7 +189,7 @@ impl ShardStore {
         let before = self.wounds.clone();
         self.wounds.extend(wounds);
         if self.wounds != before {
-            self.cache = ObjectCache::new(self.limits.cache_bytes_max);
+            self.cache.clear();
             if let Frozen::Settling(_) = self.frozen {
                 self.frozen = Frozen::None;
             }
