@@ -3,6 +3,7 @@
 //! The token space is divided into 2^b equal virtual nodes, each with an owner. The replicas of a key are the owner of
 //! its virtual node and the next distinct nodes on the ring, from distinct racks as far as possible.
 
+mod even_shards;
 mod next_ring;
 pub mod object_key;
 mod plan;
@@ -14,6 +15,7 @@ mod topology;
 pub mod vnode;
 mod vnode_assignment;
 
+pub use even_shards::bits_for_even_shards;
 pub use next_ring::NextRing;
 pub use object_key::{KeyRef, ObjectKey};
 pub use plan::{CopyMove, PlannedShare, RingPlan, UnevenRack, plan};

@@ -120,7 +120,7 @@ impl Ring {
         self.nodes.get(self.place(id)?)
     }
 
-    fn place(&self, id: NodeId) -> Option<usize> {
+    pub(super) fn place(&self, id: NodeId) -> Option<usize> {
         let place = self.by_number.binary_search_by_key(&id, |(number, _)| *number).ok()?;
         Some(self.by_number[place].1.into())
     }

@@ -8,6 +8,9 @@
 //! nodes of one other rack gets a copy of all their keys. And the cycle is shifted by one vnode several times around
 //! the ring. Otherwise a node would own only vnodes of a few remainders, and because vnodes are assigned to shards by
 //! remainder, some of its shards would own nothing.
+//!
+//! The result must never change. Data directories that are restored from backups found their cluster again, and each
+//! must get the vnodes that it had. [`super::bits_for_even_shards`] evens out the copies of shards instead.
 
 use super::{RingNode, VNodeBits};
 
