@@ -187,6 +187,9 @@ fn announce(settings: &Settings, lifecycle: &Lifecycle) {
     let node = &settings.node;
     let status = lifecycle.with_node(|node| node.status());
     let bound = MemoryBound::of(node);
+    if let Some(memory) = rondo_shards::memory_of_machine().filter(|memory| *memory < bound.total()) {
+        tracing::warn!(memory_mib = memory >> 20, %bound, "at its fullest the node exceeds the machine: lower cache-mib or filter-mib");
+    }
     let (clients, peers, redis) = status.map_or((node.listen, node.peer_listen, None), |status| {
         (status.listen, status.peer_listen, status.redis_listen)
     });

@@ -1,11 +1,15 @@
-//! More data than memory: a node with small caches serves ten times as much, and stays within its bound.
+//! More data than memory: a node with small caches serves ten times as much and stays within its bound, and nodes without
+//! settings share their machine.
+
+use std::fs;
+use std::path::PathBuf;
 
 use rondo_client::blocking::Client;
 use rondo_client::{Operation, Options, Outcome};
 
-use crate::support::{SMALL, TestCluster, eventually, http_get, metric, metric_in};
+use crate::support::{SMALL, TestCluster, eventually, http_get, metric, metric_in, skip};
 
-const KEYS: u64 = 40_000;
+const KEYS: u64 = 52_000;
 const VALUE_BYTES: usize = 8 * 1024;
 /// Operations sent at once.
 const BATCH: u64 = 100;
@@ -116,4 +120,64 @@ fn sled_serves_ten_times_its_caches_within_the_memory_bound() {
 #[ignore = "second tier: writes hundreds of megabytes"]
 fn the_lsm_serves_ten_times_its_caches_within_the_memory_bound() {
     check("lsm");
+}
+
+/// A control group with a memory limit. It is removed when dropped, which must be after the end of its processes.
+struct MemoryGroup(PathBuf);
+
+impl MemoryGroup {
+    /// `None` without the right to create one.
+    fn create(bytes: u64) -> Option<MemoryGroup> {
+        let versions = [("/sys/fs/cgroup/memory", "memory.limit_in_bytes"), ("/sys/fs/cgroup", "memory.max")];
+        versions.into_iter().find_map(|(root, limit)| {
+            let group = MemoryGroup(PathBuf::from(format!("{root}/rondo-test-{}", std::process::id())));
+            fs::create_dir(&group.0).ok()?;
+            let limit = Some(group.0.join(limit)).filter(|limit| limit.exists())?;
+            fs::write(limit, bytes.to_string()).ok().map(|()| group)
+        })
+    }
+}
+
+impl Drop for MemoryGroup {
+    fn drop(&mut self) {
+        let _ = fs::remove_dir(&self.0);
+    }
+}
+
+#[test]
+#[ignore = "second tier: needs root, for a control group, and reads 2 GB"]
+fn nodes_without_memory_settings_share_a_machine_that_their_bounds_exceed() {
+    const MACHINE_BYTES: u64 = 2 << 30;
+    const NODES: usize = 4;
+    const LARGE_KEYS: u64 = 8_000;
+    const LARGE_BYTES: usize = 63 << 10;
+    let Some(group) = MemoryGroup::create(MACHINE_BYTES) else { return skip("no control group can be created") };
+    let enter = format!("echo $$ > {}/cgroup.procs && exec \"$@\"", group.0.display());
+    let mut clusters = [(); NODES].map(|()| TestCluster::lay_out(1, 1));
+    for cluster in &mut clusters {
+        cluster.configure("# No setting for memory.\n");
+        cluster.node(0).launch_under(&["sh", "-c", &enter, "sh"]);
+        cluster.node(0).wait_until_ready();
+    }
+    let of_all = |name: &str| clusters.each_ref().map(|cluster| metric(cluster.nodes()[0].admin, name));
+    assert_eq!(of_all("rondo_memory_bound_bytes").map(|bytes| (bytes / f64::from(1 << 20)).round()), [1024.0; NODES]);
+
+    let mut first_alone = 0.0;
+    for (index, cluster) in clusters.iter().enumerate() {
+        let (client, value) = (cluster.connect(), vec![7; LARGE_BYTES]);
+        run(&client, 0..LARGE_KEYS, |key| Operation::put(format!("key-{key}"), value.clone()));
+        for from in (0..LARGE_KEYS).step_by(BATCH as usize) {
+            let found = run(&client, from..from + BATCH, |key| Operation::get(format!("key-{key}")));
+            assert_eq!(found.len() as u64, BATCH);
+        }
+        if index == 0 {
+            first_alone = of_all("rondo_cache_bytes")[0];
+        }
+    }
+    let (caches, resident) = (of_all("rondo_cache_bytes"), of_all("process_resident_memory_bytes"));
+    let state = format!("caches {caches:?}, the first alone {first_alone}, resident {resident:?}");
+    eprintln!("{state}");
+    assert!(f64::from(400 << 20) < first_alone, "a node that is alone uses its half: {state}");
+    assert!(caches[0] < 0.9 * first_alone, "the first node yields to the others: {state}");
+    assert!(resident.iter().sum::<f64>() < 0.9 * MACHINE_BYTES as f64, "{state}");
 }

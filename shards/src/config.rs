@@ -48,6 +48,8 @@ pub struct NodeConfig {
     pub join: Vec<String>,
     /// b: the ring has 2^b virtual nodes. Used when a cluster is founded.
     pub vnode_bits: VNodeBits,
+    /// A new cluster may get more virtual nodes than `vnode_bits` says, so that its shards are even.
+    pub may_raise_vnode_bits: bool,
     /// The keyspaces of a newly founded cluster.
     pub keyspaces: Vec<Keyspace>,
     /// Executors, each with its own virtual nodes, log and store.
@@ -57,11 +59,12 @@ pub struct NodeConfig {
     pub cores: Vec<usize>,
     /// Memtable size at which a checkpoint starts, in bytes per shard.
     pub memtable_bytes: usize,
-    /// Object cache, in bytes per shard.
+    /// Object cache, in bytes per shard. It may get more or less: see `cache_sizing`.
     pub cache_bytes: usize,
+    pub cache_sizing: CacheSizing,
     /// Cache of the sorted store, in bytes per shard.
     pub store_cache_bytes: usize,
-    /// Filter in front of the sorted store, in bytes per shard.
+    /// Filters, fences and directories of the sorted store, in bytes per shard.
     pub filter_bytes: usize,
     /// The engine that stores the index of the objects.
     pub engine: Engine,
@@ -88,6 +91,16 @@ impl NodeConfig {
     pub fn keyring(&self) -> Keyring {
         Keyring::new(self.cluster_keys.clone())
     }
+}
+
+/// How the size of the object cache follows from [`NodeConfig::cache_bytes`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum CacheSizing {
+    Fixed,
+    /// The cache also gets the part of [`NodeConfig::filter_bytes`] that is unused.
+    Borrowing,
+    /// Like `Borrowing`, and the cache shrinks while the machine is short of memory.
+    Yielding,
 }
 
 /// Where clients connect that speak the Redis protocol.

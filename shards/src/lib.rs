@@ -25,14 +25,16 @@ mod security;
 mod shard;
 pub mod status;
 
-pub use config::{NodeConfig, RedisPort};
+pub use config::{CacheSizing, NodeConfig, RedisPort};
 pub use join::FoundingOrder;
 pub use net::notice_vanished_peers;
 pub use node::calls::IncomingCall;
 pub use node::control_group::cores_of_quota;
 pub use node::directory::{OnStep, StartStep};
 pub use node::key_inspection::KeyInspected;
-pub use node::memory::{HTTP_BYTES_MAX, MemoryBound, memory_of_machine};
+pub use node::machine_memory::memory_of_machine;
+pub use node::memory::{HTTP_BYTES_MAX, MemoryBound};
+pub use node::memory_budget::MemorySettings;
 pub use node::preflight::{PreflightError, preflight};
 pub use node::repair::RepairView;
 pub use node::start_error::{ShardFailure, StartError};

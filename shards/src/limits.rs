@@ -69,6 +69,14 @@ pub const SLOW_REQUESTS_INTERVAL: Duration = Duration::from_secs(1);
 pub const PART_INTERVAL: Duration = Duration::from_millis(250);
 /// Descriptors that a node needs beside connections and links: for rings, logs, stores and listeners.
 pub const DESCRIPTORS_BESIDE_CONNECTIONS: u64 = 512;
+/// Descriptors that each shard reserves for its runs: one for each, so 1.3 TB of them, or half of that during a backup.
+pub const RUN_DESCRIPTORS: u64 = 4096;
+/// Memory for the object cache of a shard, and as much for its filters, on a machine whose half does not allow more. In bytes.
+pub const MEMORY_PART_BYTES_SMALL: usize = 64 << 20;
+/// Least memory for the object cache and the filters of a shard together, in bytes.
+pub const MEMORY_SHARED_BYTES_MIN: usize = 16 << 20;
+/// Time between two checks of the machine's available memory.
+pub const MEMORY_LOOK_INTERVAL: Duration = Duration::from_millis(500);
 /// Reads that one shard has at the device at once. An SSD reaches most of its rate at this depth.
 pub const DEVICE_READS_IN_FLIGHT_MAX: usize = 64;
 /// Bytes of those reads together. A larger read runs alone.
@@ -82,7 +90,7 @@ pub const DEVICE_READ_RETRIES_MAX: u8 = 16;
 /// Threads that read for one shard where io_uring is unavailable.
 pub const DEVICE_READ_THREADS: usize = 8;
 /// A submission to io_uring that takes longer has waited for the disk; 64 reads take a third of a millisecond.
-pub const SUBMISSION_BLOCKED_AFTER: Duration = Duration::from_millis(20);
+pub const SUBMISSION_BLOCKED_AFTER: Duration = Duration::from_millis(50);
 /// How long the kernel's worker threads issue all reads after such a submission.
 pub const SUBMISSION_DELEGATED_FOR: Duration = Duration::from_secs(2);
 /// Pause before a submission that the kernel refused for lack of memory is repeated.

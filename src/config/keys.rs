@@ -37,11 +37,12 @@ pub(crate) struct Keys {
     pub(crate) tls_key: Option<String>,
     pub(crate) shards: Option<i64>,
     pub(crate) cores: Option<Vec<i64>>,
-    pub(crate) vnode_bits: i64,
+    pub(crate) vnode_bits: Option<i64>,
+    pub(crate) memory_mib: Option<i64>,
     pub(crate) memtable_mib: i64,
-    pub(crate) cache_mib: i64,
+    pub(crate) cache_mib: Option<i64>,
     pub(crate) store_cache_mib: i64,
-    pub(crate) filter_mib: i64,
+    pub(crate) filter_mib: Option<i64>,
     pub(crate) engine: String,
     pub(crate) disk_free_min_mib: i64,
     pub(crate) repair_mib_per_second: i64,
@@ -96,11 +97,12 @@ impl Default for Keys {
             tls_key: None,
             shards: None,
             cores: None,
-            vnode_bits: 10,
+            vnode_bits: None,
+            memory_mib: None,
             memtable_mib: 32,
-            cache_mib: 64,
+            cache_mib: None,
             store_cache_mib: 64,
-            filter_mib: 64,
+            filter_mib: None,
             // Sled takes twice what it holds as a rule, and more after deletes.
             engine: "sled".to_owned(),
             disk_free_min_mib: 256,
@@ -125,12 +127,9 @@ impl Default for Keys {
 impl Keys {
     /// Complains of whole numbers that are out of bounds, and goes on with the nearest that is not.
     pub(super) fn check_numbers(&mut self, problems: &mut Problems) {
-        let numbers: [(&str, &mut i64, RangeInclusive<i64>); 14] = [
-            ("vnode-bits", &mut self.vnode_bits, 1..=16),
+        let numbers: [(&str, &mut i64, RangeInclusive<i64>); _] = [
             ("memtable-mib", &mut self.memtable_mib, 1..=4096),
-            ("cache-mib", &mut self.cache_mib, 0..=1 << 20),
             ("store-cache-mib", &mut self.store_cache_mib, 8..=1 << 20),
-            ("filter-mib", &mut self.filter_mib, 1..=1 << 20),
             ("disk-free-min-mib", &mut self.disk_free_min_mib, 0..=1 << 20),
             ("repair-mib-per-second", &mut self.repair_mib_per_second, 1..=1 << 16),
             ("hint-mib", &mut self.hint_mib, 0..=1 << 20),
@@ -141,7 +140,14 @@ impl Keys {
             ("scrub-share-percent", &mut self.scrub_share_percent, 1..=100),
             ("slow-request-millis", &mut self.slow_request_millis, 0..=60_000),
         ];
-        for (key, number, bounds) in numbers {
+        let optional = [
+            ("vnode-bits", &mut self.vnode_bits, 1..=16),
+            ("memory-mib", &mut self.memory_mib, 1..=1 << 26),
+            ("cache-mib", &mut self.cache_mib, 0..=1 << 20),
+            ("filter-mib", &mut self.filter_mib, 1..=1 << 20),
+        ];
+        let set = optional.into_iter().filter_map(|(key, number, bounds)| Some((key, number.as_mut()?, bounds)));
+        for (key, number, bounds) in set.chain(numbers) {
             let (min, max) = bounds.into_inner();
             if !(min..=max).contains(number) {
                 problems.add(key, format!("{key} is {number}"), format!("choose {min} to {max}"));

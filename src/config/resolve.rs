@@ -13,9 +13,10 @@ use rondo_command_line::expand_home;
 use rondo_protocol::repair::RepairLimits;
 use rondo_protocol::ring::VNodeBits;
 use rondo_shards::{
-    CertificateFiles, Engine, MemoryBound, NodeConfig, RedisPort, RedisRules, ServerCertificate, UnknownEngine,
+    CacheSizing, CertificateFiles, Engine, MemoryBound, MemorySettings, NodeConfig, RedisPort, RedisRules,
+    ServerCertificate, UnknownEngine,
 };
-use rondo_storage::ClusterKeys;
+use rondo_storage::{ClusterKeys, Identity};
 
 use super::Settings;
 use super::flags::ServeFlags;
@@ -68,7 +69,7 @@ pub(crate) fn resolve(
     let (shards, cores) = resolve_shards(&keys, machine, &mut problems);
     let cluster_keys = resolve_cluster_keys(&keys, &mut problems);
     let mib = |mib: i64| (mib as usize) << 20;
-    let node = NodeConfig {
+    let mut node = NodeConfig {
         name: keys.name.clone(),
         rack: keys.rack.clone(),
         data: resolve_data(&keys, &mut problems),
@@ -88,13 +89,16 @@ pub(crate) fn resolve(
         cluster: keys.cluster.clone(),
         keyspaces: resolve_keyspaces(&keys.keyspace, &mut problems),
         join: keys.join.clone(),
-        vnode_bits: VNodeBits::new(keys.vnode_bits as u8).expect("it is within its bounds"),
+        vnode_bits: keys.vnode_bits.and_then(|bits| VNodeBits::new(bits as u8)).unwrap_or(VNodeBits::DEFAULT),
+        may_raise_vnode_bits: keys.vnode_bits.is_none(),
         shards,
         cores,
         memtable_bytes: mib(keys.memtable_mib),
-        cache_bytes: mib(keys.cache_mib),
+        // These three are set by `resolve_memory`.
+        cache_bytes: 0,
+        cache_sizing: CacheSizing::Fixed,
+        filter_bytes: 0,
         store_cache_bytes: mib(keys.store_cache_mib),
-        filter_bytes: mib(keys.filter_mib),
         engine: keys.engine.parse().unwrap_or_else(|error: UnknownEngine| {
             problems.add("engine", error, "leave it out for sled, or choose lsm");
             Engine::default()
@@ -115,6 +119,7 @@ pub(crate) fn resolve(
             millis => Duration::from_millis(millis as u64),
         },
     };
+    resolve_memory(&mut node, &keys, machine);
     check_memory(&node, machine.memory, &keys, &mut problems);
     problems.none_or(Settings {
         drain_limit: Duration::from_secs(keys.drain_seconds as u64),
@@ -304,10 +309,24 @@ fn check_http_hosts(keys: &Keys, problems: &mut Problems) {
     }
 }
 
+/// Sets the memory of caches and filters. Without settings for shards and memory, a small machine gets fewer shards than it has cores.
+fn resolve_memory(node: &mut NodeConfig, keys: &Keys, machine: &Machine) {
+    let settings = [keys.memory_mib, keys.cache_mib, keys.filter_mib].map(|mib| Some((mib? as usize) << 20));
+    if let (Some(memory), [None, None, None], None, None) = (machine.memory, settings, keys.shards, &keys.cores) {
+        node.fit_shards(memory, Identity::read(&node.data).ok().map(|identity| identity.shards));
+    }
+    let [total, cache, filter] = settings;
+    node.divide_memory(MemorySettings { total, cache, filter }, machine.memory);
+}
+
 /// All that the node may hold at once has to fit into the machine.
 fn check_memory(node: &NodeConfig, memory: Option<u64>, keys: &Keys, problems: &mut Problems) {
     let bound = MemoryBound::of(node);
-    let Some(memory) = memory.filter(|memory| *memory < bound.total()) else { return };
+    if let Some(allowed) = keys.memory_mib.filter(|mib| (*mib as u64) << 20 < bound.total()) {
+        let what = format!("memory-mib is {allowed}, and the node may take {bound} (for {} shards)", node.shards);
+        problems.add("memory-mib", what, "raise it, or lower shards or the other settings that end in -mib");
+    }
+    let Some(memory) = memory.filter(|memory| *memory < MemoryBound::required(node)) else { return };
     let (has, shards) = (memory >> 20, node.shards);
     let what =
         format!("the node may take {bound} (for {shards} shards), and this machine or control group has {has} MiB");
@@ -315,14 +334,15 @@ fn check_memory(node: &NodeConfig, memory: Option<u64>, keys: &Keys, problems: &
     let shares = [
         (keys.memtable_mib, "memtable-mib"),
         (keys.store_cache_mib, "store-cache-mib"),
-        (keys.filter_mib, "filter-mib"),
-        (keys.cache_mib, "cache-mib"),
+        (keys.filter_mib.unwrap_or_default(), "filter-mib"),
+        (keys.cache_mib.unwrap_or_default(), "cache-mib"),
+        (keys.memory_mib.unwrap_or_default(), "memory-mib"),
     ];
     let largest = shares.into_iter().max_by_key(|&(mib, _)| mib).map_or("cache-mib", |(_, key)| key);
     problems.add(
         largest,
         what,
-        "lower cache-mib, store-cache-mib, memtable-mib or filter-mib (each is per shard), or shards, or give it more memory",
+        "lower cache-mib, store-cache-mib, memtable-mib or filter-mib (each is per shard), or memory-mib or shards, or give it more memory",
     );
 }
 
@@ -341,5 +361,65 @@ mod tests {
         assert_eq!(shards(""), (2, vec![0, 1]));
         assert_eq!(shards("shards = 3\n"), (3, vec![0, 1, 2]));
         assert_eq!(shards("cores = [1, 2, 3]\n"), (3, vec![1, 2, 3]));
+    }
+
+    /// Cache, filters and bound in MiB of a node of `shards` shards, on a machine with `machine_mib`.
+    fn memory(shards: usize, machine_mib: u64, text: &str) -> Option<(usize, CacheSizing, usize, u64)> {
+        let machine = Machine { cores: (0..shards).collect(), quota: None, memory: Some(machine_mib << 20) };
+        let text = format!("data = \"d\"\n{text}");
+        let node = resolve(&ServeFlags::default(), "rondo.toml".into(), text, &machine).ok()?.node;
+        let bound = MemoryBound::of(&node).total().div_ceil(1 << 20);
+        Some((node.cache_bytes >> 20, node.cache_sizing, node.filter_bytes >> 20, bound))
+    }
+
+    #[test]
+    fn without_settings_a_node_takes_half_of_its_machine() {
+        let (cache, sizing, filter, bound) = memory(16, 64 << 10, "join = [\"a:1\"]").expect("it fits");
+        assert_eq!((sizing, bound, filter / cache), (CacheSizing::Yielding, 32 << 10, 7));
+        assert!(125_000_000 * 5 < filter << 20, "{filter} MiB do not hold the filters of 125 million keys");
+    }
+
+    #[test]
+    fn a_small_machine_gives_more_than_half_and_a_tiny_one_what_it_has() {
+        let (cache, _, filter, bound) = memory(1, 1024, "").expect("it fits");
+        assert!((cache, filter) == (16, 112) && bound < 768, "{cache}, {filter}, {bound}");
+        let (cache, _, filter, tiny_bound) = memory(1, bound - 64, "").expect("it fits");
+        assert!(cache + filter <= 65 && tiny_bound == bound - 64, "{cache}, {filter}, {tiny_bound}");
+        assert_eq!(memory(1, 256, ""), None);
+    }
+
+    #[test]
+    fn explicit_settings_win() {
+        let of = |text| memory(1, 16 << 10, text).expect("it fits");
+        assert!(matches!(of("cache-mib = 100\nfilter-mib = 50"), (100, CacheSizing::Fixed, 50, _)));
+        assert!(matches!(of("cache-mib = 100"), (100, CacheSizing::Fixed, _, 8192)));
+        assert!(matches!(of("cache-mib = 12000"), (12000, CacheSizing::Fixed, 64, _)));
+        assert!(matches!(of("filter-mib = 50"), (_, CacheSizing::Yielding, 50, 8192)));
+        assert!(matches!(of("memory-mib = 14000"), (_, CacheSizing::Borrowing, _, 14000)));
+        for refused in ["memory-mib = 100", "memory-mib = 20000", "memory-mib = 2000\ncache-mib = 2000"] {
+            assert_eq!(memory(1, 16 << 10, refused), None, "{refused}");
+        }
+    }
+
+    #[test]
+    fn the_smallest_machines_of_version_0_1_0_still_suffice() {
+        for settings in ["", "cache-mib = 64\nfilter-mib = 64"] {
+            assert!(memory(1, 571, settings).is_some(), "{settings:?}");
+            assert!(memory(16, 9660, &format!("shards = 16\njoin = [\"a:1\"]\n{settings}")).is_some(), "{settings:?}");
+        }
+    }
+
+    #[test]
+    fn a_small_machine_gets_fewer_shards_unless_its_data_directory_can_stay() {
+        let settings = |machine_mib: u64, text: &str| {
+            let machine = Machine { cores: (0..4).collect(), quota: None, memory: Some(machine_mib << 20) };
+            resolve(&ServeFlags::default(), "rondo.toml".into(), format!("data = \"d\"\n{text}"), &machine)
+        };
+        let shards = |machine_mib, text| settings(machine_mib, text).ok().map(|settings| settings.node.cores.len());
+        assert_eq!([shards(1024, ""), shards(2100, ""), shards(4096, "")], [Some(1), Some(3), Some(4)]);
+        assert_eq!(shards(1024, "shards = 4"), None);
+        let mut node = settings(4096, "").expect("it fits").node;
+        node.fit_shards(2100 << 20, Some(4));
+        assert_eq!(node.shards.get(), 4);
     }
 }

@@ -219,7 +219,7 @@ impl Plan {
             "listen": node.client, "peer-listen": node.peer, "admin-listen": node.admin,
             "http-listen": node.http,
             "redis-listen": node.redis.map(|address| address.to_string()).unwrap_or_default(),
-            "redis-flush": true, "cores": node.cores, "join": join,
+            "redis-flush": true, "cores": node.cores, "join": join, "cache-mib": 64, "filter-mib": 64,
             "keyspace": [{ "name": "carts", "policy": "siblings" }, { "name": "registers", "policy": "register" }],
         });
         let settings = toml::to_string(&settings).expect("they are plain values");

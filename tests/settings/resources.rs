@@ -55,6 +55,13 @@ fn each_cache_adds_its_size_to_the_bound_of_memory() {
     }
 }
 
+/// Settings: `memory-mib`
+#[test]
+fn the_bound_of_memory_is_what_is_set() {
+    let mut cluster = started(1, "memory-mib = 900\n");
+    assert_eq!(metric(cluster.node(0).admin, "rondo_memory_bound_bytes") as u64, 900 * MIB);
+}
+
 /// Settings: `engine`
 #[test]
 fn the_data_directory_has_the_engine_that_is_set() {

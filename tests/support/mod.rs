@@ -42,6 +42,8 @@ pub const REGISTERS: &str = "[[keyspace]]\nname = \"registers\"\npolicy = \"regi
 
 /// Settings of a node of 24 MiB of memtables and caches, which may take little more than what its few clients may.
 pub const SMALL: &str = "memtable-mib = 4\ncache-mib = 8\nstore-cache-mib = 8\nfilter-mib = 4\nconnections-max = 100\n";
+/// The memory of nodes whose test does not set it. They would take half of the machine.
+const MODEST: &str = "cache-mib = 64\nfilter-mib = 64\n";
 
 /// Virtual nodes of a cluster of several nodes, unless its settings name `vnode-bits`. Nodes compare each one before they are in sync.
 pub const VNODES: u32 = 32;
@@ -138,7 +140,7 @@ impl TestCluster {
         let join: Vec<String> = (0..count).map(|index| addresses(index)[1].to_string()).collect();
         let config = directory.path().join("keyspaces.toml");
         let ring = if 1 < count { small_ring() } else { String::new() };
-        std::fs::write(&config, ring + "[[keyspace]]\nname = \"carts\"\npolicy = \"siblings\"\n")
+        std::fs::write(&config, ring + MODEST + "[[keyspace]]\nname = \"carts\"\npolicy = \"siblings\"\n")
             .expect("config is written");
         let nodes = (0..count)
             .map(|index| {
@@ -179,6 +181,9 @@ impl TestCluster {
         let mut keyspaces = std::fs::read_to_string(&config).expect("config is there");
         if settings.contains("vnode-bits") {
             keyspaces = keyspaces.replace(&small_ring(), "");
+        }
+        if ["cache-mib", "filter-mib", "memory"].iter().any(|key| settings.contains(key)) {
+            keyspaces = keyspaces.replace(MODEST, "");
         }
         std::fs::write(&config, format!("{settings}{keyspaces}")).expect("config is written");
     }

@@ -20,9 +20,10 @@ use std::time::Instant;
 use flume::{Receiver, Sender};
 use rondo_protocol::access::Access;
 use rondo_protocol::cluster::handshake::name_cluster;
+use rondo_protocol::ring::{RingNode, VNodeBits, bits_for_even_shards};
 use rondo_protocol::topology::{Member, Topology};
 use rondo_protocol::wire::{PeerJoin, PeerReject, RejectReason};
-use rondo_storage::disk_number;
+use rondo_storage::{Identity, disk_number};
 
 use crate::config::NodeConfig;
 use crate::limits::{JOIN_AGAIN_AFTER, NAME_FREE_WITHIN};
@@ -88,8 +89,22 @@ pub(crate) fn enter(
 fn found(config: &NodeConfig, cluster_id: Option<u64>, members: Vec<Member>) -> Result<Topology, String> {
     let cluster = (cluster_id.unwrap_or_default(), config.cluster.as_str());
     let access = if config.cluster_keys.is_some() { Access::closed() } else { Access::default() };
-    let topology = Topology::found(cluster, config.vnode_bits, members, config.keyspaces.clone(), access);
+    let topology = Topology::found(cluster, founding_bits(config, &members), members, config.keyspaces.clone(), access);
     topology.map_err(|error| error.to_string())
+}
+
+/// The number of virtual nodes of a new cluster, whose members are taken to have as many shards as this one.
+fn founding_bits(config: &NodeConfig, members: &[Member]) -> VNodeBits {
+    if !config.may_raise_vnode_bits {
+        return config.vnode_bits;
+    }
+    // A directory restored from a backup keeps its virtual nodes.
+    let restored = Identity::read(&config.data).ok().and_then(|identity| VNodeBits::new(identity.vnode_bits));
+    restored.unwrap_or_else(|| {
+        let nodes: Vec<_> = members.iter().map(|member| RingNode::new(&member.name, &member.rack)).collect();
+        let copies = config.keyspaces.iter().map(|keyspace| keyspace.replicas).max().unwrap_or(1);
+        bits_for_even_shards(config.vnode_bits, &nodes, config.shards, copies)
+    })
 }
 
 /// Random, and never 0.

@@ -1,7 +1,6 @@
 //! The upper bound of a node's memory: the sum of what its parts can hold at their fullest, regardless of clients and peers.
 
 use core::fmt;
-use std::fs;
 
 use rondo_driver::clients::limits::{CLIENTS_BYTES_MAX, CONNECTION_BYTES_IDLE};
 use rondo_protocol::limits::{
@@ -12,21 +11,19 @@ use rondo_script::limits::INTERPRETER_BYTES_MAX;
 use rondo_storage::StoreLimits;
 use rondo_storage::limits::BATCH_BYTES_MAX;
 
-use crate::config::NodeConfig;
+use crate::config::{CacheSizing, NodeConfig};
 use crate::limits::OUTBOXES_BYTES_MAX;
-use crate::node::control_group::{Limit, limit_files, own_groups, read_limit};
 
-/// Memory of a sorted store besides the cache of its index, in bytes: buffers, the entries of a run being written (twice, as one may be a
-/// merge), and the directories of all runs.
-const ENGINE_BYTES_BESIDE_CACHE: u64 = 64 << 20;
+/// Memory of a sorted store besides its caches and filters, in bytes: 96 MiB for a merge, 16 for scans and 8 for cold reads.
+const ENGINE_BYTES_BESIDE_CACHE: u64 = 120 << 20;
+/// The part of that which only the largest merges use.
+const ENGINE_PEAK_BYTES: u64 = 56 << 20;
 /// An executor with its rings, read buffers and counters, in bytes.
 const SHARD_BYTES: u64 = 16 << 20;
 /// REST and gRPC requests in progress with their bodies and answers, in bytes. The HTTP server enforces it.
 pub const HTTP_BYTES_MAX: usize = 64 << 20;
 /// The program, its HTTP threads, the interpreter of scripts, and what the allocator retains, in bytes.
 const PROCESS_BYTES: u64 = (48 << 20) + (HTTP_BYTES_MAX + INTERPRETER_BYTES_MAX) as u64;
-
-const MEMORY: Limit = Limit { controller: "memory", unified: "memory.max", legacy: "memory.limit_in_bytes" };
 
 /// Memory of repair between replicas, in bytes. One object of the largest size may exceed the usual size of an answer. Ingestion counts
 /// twice: while one batch is ingested, the next one gathers. The Merkle trees are included.
@@ -42,8 +39,9 @@ pub struct MemoryBound {
     pub log: u64,
     /// Two memtables per shard: one fills while the other is written to the sorted store.
     pub memtables: u64,
+    /// The object caches, without what they borrow from `filter`.
     pub cache: u64,
-    /// The filters in front of the sorted stores.
+    /// Filters, fences and directories of the sorted stores.
     pub filter: u64,
     /// The engines: their caches with 30 % for what they do not count, and their buffers.
     pub engine: u64,
@@ -66,7 +64,7 @@ impl MemoryBound {
         MemoryBound {
             log: shards * (limits.pending_bytes_max + BATCH_BYTES_MAX) as u64,
             memtables: shards * 2 * limits.memtable_bytes_max as u64,
-            cache: shards * limits.cache_bytes_max as u64,
+            cache: shards * config.cache_bytes as u64,
             filter: shards * config.filter_bytes as u64,
             engine: shards * engine,
             clients: shards * (CLIENTS_BYTES_MAX + config.connections_max * CONNECTION_BYTES_IDLE) as u64,
@@ -81,6 +79,14 @@ impl MemoryBound {
     pub fn total(&self) -> u64 {
         let MemoryBound { log, memtables, cache, filter, engine, clients, peers, repair, fixed } = *self;
         log + memtables + cache + filter + engine + clients + peers + repair + fixed
+    }
+
+    /// The memory below which a node with `config` is refused, in bytes: the bound without the peaks of merges, repair, HTTP and scripts.
+    /// These are short and seldom coincide, and a machine that sufficed for an earlier version must not be refused for them.
+    pub fn required(config: &NodeConfig) -> u64 {
+        let bound = MemoryBound::of(config);
+        let merges = u64::from(config.shards.get()) * ENGINE_PEAK_BYTES;
+        bound.total() - merges - bound.repair - (HTTP_BYTES_MAX + INTERPRETER_BYTES_MAX) as u64
     }
 }
 
@@ -111,37 +117,13 @@ impl NodeConfig {
         let defaults = StoreLimits::default();
         StoreLimits {
             memtable_bytes_max: self.memtable_bytes,
-            cache_bytes_max: self.cache_bytes,
+            cache_bytes_max: match self.cache_sizing {
+                CacheSizing::Fixed => self.cache_bytes,
+                CacheSizing::Borrowing | CacheSizing::Yielding => self.cache_bytes + self.filter_bytes,
+            },
             // Otherwise more than a memtable of records would wait for a log that does not progress.
             pending_bytes_max: defaults.pending_bytes_max.min(self.memtable_bytes),
             ..defaults
         }
-    }
-}
-
-/// Memory available to the process in bytes: that of the machine or of its control group. `None` if the system does not say.
-pub fn memory_of_machine() -> Option<u64> {
-    let machine = fs::read_to_string("/proc/meminfo").ok().and_then(|text| kib_of(&text, "MemTotal:"));
-    let files = limit_files(&own_groups(), &MEMORY);
-    let limits = files.into_iter().filter_map(|file| read_limit(&file)?.parse().ok());
-    machine.into_iter().chain(limits).min()
-}
-
-/// The value of the line `name` in bytes; the file has KiB.
-fn kib_of(text: &str, name: &str) -> Option<u64> {
-    let line = text.lines().find_map(|line| line.strip_prefix(name))?;
-    let kib: u64 = line.trim().strip_suffix(" kB")?.trim().parse().ok()?;
-    Some(kib << 10)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_machine_is_asked() {
-        let meminfo = "MemTotal:       16384 kB\nMemFree: 1 kB\n";
-        assert_eq!(kib_of(meminfo, "MemTotal:"), Some(16384 << 10));
-        assert!(memory_of_machine().is_some_and(|bytes| bytes > 1 << 20));
     }
 }

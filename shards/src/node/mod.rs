@@ -7,7 +7,9 @@ pub(crate) mod directory;
 pub(crate) mod hold_watch;
 pub(crate) mod key_inspection;
 pub(crate) mod local_node;
+pub(crate) mod machine_memory;
 pub(crate) mod memory;
+pub(crate) mod memory_budget;
 pub(crate) mod preflight;
 pub(crate) mod repair;
 pub(crate) mod scripts;
@@ -35,6 +37,7 @@ use crate::join::FoundingOrder;
 use crate::limits::STOP_WITHIN;
 use crate::net::{ListenerKind, Port};
 use crate::runtime::{Executor, ThreadDisk};
+use crate::shard::cache_limit::CacheLimit;
 use crate::shard::executor::{ExecutorParts, run_shard};
 use crate::shard::free_space::SpaceWatch;
 use crate::shard::mesh::{Inbox, Mesh, WaitForRoom};
@@ -45,6 +48,7 @@ use boot::OpenShard;
 use directory::{OnStep, StartStep};
 use hold_watch::HoldWatch;
 use local_node::LocalNode;
+use machine_memory::MemoryWatch;
 use memory::MemoryBound;
 use preflight::{check_descriptors, preflight};
 use rondo_driver::ShardJob;
@@ -93,6 +97,10 @@ pub struct Node {
     spaces: Vec<SpaceWatch>,
     /// Its thread checks the directory's lock until this is dropped.
     _hold_watch: HoldWatch,
+    /// Its thread checks the machine's memory until this is dropped.
+    _memory_watch: MemoryWatch,
+    /// The initial limit of each shard's object cache.
+    cache_limit: CacheLimit,
     life: Arc<Life>,
     /// Upper bound of the node's memory, in bytes.
     pub(crate) memory_bound: u64,
@@ -162,6 +170,7 @@ impl Node {
         let shared_spaces = spaces.iter().map(|watch| Arc::clone(&watch.space)).collect();
         let hold_watch = HoldWatch::start(Arc::clone(directory.hold()), shared_spaces, failed.clone());
         let _hold_watch = hold_watch.map_err(StartError::Thread)?;
+        let memory_watch = MemoryWatch::start(config.cache_sizing).map_err(StartError::Thread)?;
         let outlook = Arc::new(Outlook::new(view, Arc::clone(&config.certificate)));
         let (tasks, wanted) = flume::unbounded();
         let (data, shared, ways) =
@@ -193,6 +202,8 @@ impl Node {
             failures,
             spaces,
             _hold_watch,
+            cache_limit: CacheLimit::new(&config, Arc::clone(&memory_watch.headroom)),
+            _memory_watch: memory_watch,
             life: Arc::default(),
             memory_bound: MemoryBound::of(&config).total(),
             outlook,
@@ -338,6 +349,7 @@ impl Node {
                 tasks: self.tasks.clone(),
                 scripts: self.scripts.clone(),
                 space: Arc::clone(&self.spaces[usize::from(index)].space),
+                cache_limit: self.cache_limit.clone(),
             };
             let parts = ExecutorParts {
                 reactor,

@@ -1,5 +1,6 @@
 //! One shard at run time: its executor, its event loop, and the tasks around them.
 
+pub(crate) mod cache_limit;
 mod device_reads;
 pub(crate) mod executor;
 pub(crate) mod free_space;

@@ -33,6 +33,7 @@ use crate::node::scripts::ScriptThread;
 use crate::node::threads::WaitingThreads;
 use crate::node::topology::{ChangeOutcome, TopologyTask};
 use crate::runtime::{DeviceReader, Notify};
+use crate::shard::cache_limit::CacheLimit;
 use crate::shard::free_space::FreeSpace;
 use crate::shard::load::Load;
 use crate::shard::losses::Losses;
@@ -73,6 +74,7 @@ pub(crate) struct Reactor {
     /// Requests of clients begun in the present turn.
     pub(crate) begun: usize,
     pub(crate) space: Arc<FreeSpace>,
+    pub(crate) cache_limit: CacheLimit,
     pub(crate) scripts: ScriptThread,
     pub(crate) catch_up: CatchUp,
     pub(crate) losses: Losses,
@@ -108,6 +110,7 @@ pub(crate) struct ReactorParts {
     pub(crate) mesh: Mesh,
     pub(crate) tasks: Sender<TopologyTask>,
     pub(crate) space: Arc<FreeSpace>,
+    pub(crate) cache_limit: CacheLimit,
     pub(crate) scripts: ScriptThread,
 }
 
@@ -203,6 +206,7 @@ impl Reactor {
             received: 0,
             begun: 0,
             space: parts.space,
+            cache_limit: parts.cache_limit,
             scripts: parts.scripts,
             catch_up: CatchUp::default(),
             losses: Losses::default(),

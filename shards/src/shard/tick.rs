@@ -37,6 +37,7 @@ pub(crate) struct Ticks {
     last_report: Instant,
     last_part: Instant,
     last_slow: Instant,
+    is_cache_shrinking: bool,
     /// The time for which an idle shard skips ticks. Any input ends it.
     pub(crate) rest: Rc<Rest>,
 }
@@ -112,13 +113,16 @@ impl Reactor {
                 self.driver.set_load(busy_percent);
                 self.peers.send_delay.note_load(busy_percent);
             }
+            self.cache_limit.update(&self.driver.store().stats());
             self.report();
         }
+        self.ticks.is_cache_shrinking = self.driver.resize_cache(self.cache_limit.bytes());
     }
 
     /// How long no tick is needed if there is no input.
     fn idle_time(&self) -> Duration {
-        let longest = if self.clients.has_repeated() { TICK_INTERVAL } else { IDLE_BEAT_INTERVAL };
+        let has_work = self.clients.has_repeated() || self.ticks.is_cache_shrinking;
+        let longest = if has_work { TICK_INTERVAL } else { IDLE_BEAT_INTERVAL };
         (self.driver.next_tick(self.now) - self.now.instant).min(longest)
     }
 

@@ -5,9 +5,10 @@ use std::sync::mpsc;
 use std::thread;
 use std::time::Instant;
 
+use rondo_protocol::ring::VNodeBits;
 use rondo_protocol::wire::reply::Refusal;
 use rondo_protocol::wire::{BatchKind, ClientReply, DataAnswer};
-use rondo_shards::{Node, Phase, RequestKind, ShardReport};
+use rondo_shards::{Node, NodeConfig, Phase, RequestKind, ShardReport};
 use tempfile::tempdir;
 
 use crate::raw::{RawClient, delete, get, put, value_of};
@@ -174,4 +175,23 @@ fn one_core_that_does_not_exist_ends_the_start_with_a_reason() {
     thread::spawn(move || answer.send(Node::start(config).err().map(|error| error.to_string())));
     let error = answers.recv_timeout(LONG).expect("the start ends").expect("it fails");
     assert!(error.contains("shard 1"), "{error}");
+}
+
+#[test]
+fn a_new_cluster_gets_vnodes_for_even_shards_and_a_restored_directory_keeps_its_own() {
+    let data = tempdir().expect("a temporary directory");
+    let bits_with = |least| {
+        let (vnode_bits, config) =
+            (VNodeBits::new(least).expect("a size"), config("a", free_address(), &[], data.path(), 3));
+        let node = Node::start(NodeConfig { vnode_bits, may_raise_vnode_bits: true, ..config }).expect("it starts");
+        let bits = node.status().view.ring.bits().get();
+        node.stop(LONG);
+        bits
+    };
+    assert_eq!(bits_with(2), 5, "three shards keep 6, 5 and 5 of 16 vnodes, and 11, 11 and 10 of 32");
+    let files = std::fs::read_dir(data.path().join("a")).expect("it exists").flatten();
+    for file in files.filter(|file| file.file_name().to_string_lossy().starts_with("topology")) {
+        std::fs::remove_file(file.path()).expect("it can be removed");
+    }
+    assert_eq!(bits_with(7), 5);
 }

@@ -1,0 +1,129 @@
+//! The memory of the machine and of the control groups of this process: how much there is, and how much is available.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
+use std::{fs, io, thread};
+
+use flume::{RecvTimeoutError, Sender};
+
+use super::control_group::{Limit, limit_files, own_groups, read_limit};
+use crate::config::CacheSizing;
+use crate::limits::MEMORY_LOOK_INTERVAL;
+
+const MEMORY: Limit = Limit { controller: "memory", unified: "memory.max", legacy: "memory.limit_in_bytes" };
+/// Caches leave one part in so many of the memory available, for the other parts of all nodes and for other programs.
+const RESERVE_PARTS: u64 = 4;
+
+/// Memory available to the process in bytes: that of the machine or of its control group. `None` if the system does not say.
+pub fn memory_of_machine() -> Option<u64> {
+    scopes().map(|scope| scope.total).min()
+}
+
+/// Publishes the headroom. Its thread ends when this is dropped.
+#[derive(Debug)]
+pub(crate) struct MemoryWatch {
+    /// Available bytes beyond the reserve; negative if the machine is short. `i64::MAX` if unknown or of no concern.
+    pub(crate) headroom: Arc<AtomicI64>,
+    _alive: Sender<()>,
+}
+
+impl MemoryWatch {
+    pub(crate) fn start(sizing: CacheSizing) -> io::Result<MemoryWatch> {
+        let ((alive, ended), headroom) = (flume::bounded::<()>(0), Arc::new(AtomicI64::new(i64::MAX)));
+        if sizing == CacheSizing::Yielding {
+            let published = Arc::clone(&headroom);
+            let look = move || {
+                let least = scopes().filter_map(Scope::headroom).min();
+                published.store(least.unwrap_or(i64::MAX), Ordering::Relaxed);
+            };
+            look();
+            thread::Builder::new().name("memory".to_owned()).spawn(move || {
+                while ended.recv_timeout(MEMORY_LOOK_INTERVAL) == Err(RecvTimeoutError::Timeout) {
+                    look();
+                }
+            })?;
+        }
+        Ok(MemoryWatch { headroom, _alive: alive })
+    }
+}
+
+/// The machine, or a control group with a limit. In bytes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+struct Scope {
+    total: u64,
+    /// Free memory and page cache.
+    available: Option<u64>,
+}
+
+impl Scope {
+    fn of_machine(meminfo: &str) -> Option<Scope> {
+        let bytes = |name| number_of(meminfo, name).map(|kib| kib << 10);
+        Some(Scope { total: bytes("MemTotal:")?, available: bytes("MemAvailable:") })
+    }
+
+    /// The group whose limit is stored in `limit_file`. `None` unless that is below `machine_bytes`.
+    fn of_group(limit_file: &str, machine_bytes: u64) -> Option<Scope> {
+        let total: u64 = read_limit(limit_file)?.parse().ok().filter(|limit| *limit < machine_bytes)?;
+        let (usage, prefix) = match limit_file.ends_with(MEMORY.legacy) {
+            true => ("memory.usage_in_bytes", "total_"),
+            false => ("memory.current", ""),
+        };
+        let read = |name| fs::read_to_string(Path::new(limit_file).with_file_name(name)).ok();
+        let available = || {
+            let (used, statistics) = (read(usage)?.trim().parse().ok()?, read("memory.stat")?);
+            let page_cache = |list| number_of(&statistics, &format!("{prefix}{list}_file"));
+            Some((total + page_cache("active")? + page_cache("inactive")?).saturating_sub(used))
+        };
+        Some(Scope { total, available: available() })
+    }
+
+    fn headroom(self) -> Option<i64> {
+        self.available?.checked_signed_diff(self.total / RESERVE_PARTS)
+    }
+}
+
+fn scopes() -> impl Iterator<Item = Scope> {
+    let machine = fs::read_to_string("/proc/meminfo").ok().and_then(|text| Scope::of_machine(&text));
+    let machine_bytes = machine.map_or(1 << 60, |machine| machine.total);
+    let groups = limit_files(&own_groups(), &MEMORY).into_iter();
+    groups.filter_map(move |file| Scope::of_group(&file, machine_bytes)).chain(machine)
+}
+
+/// The number behind the word `name`, which begins a line of `text`.
+fn number_of(text: &str, name: &str) -> Option<u64> {
+    let mut lines = text.lines().map(str::split_whitespace);
+    lines.find_map(|mut words| words.next().filter(|first| *first == name).and(words.next()))?.parse().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_quarter_of_the_machine_is_reserved() {
+        let headroom = |meminfo| Scope::of_machine(meminfo).and_then(Scope::headroom);
+        assert_eq!(headroom("MemTotal:   4000 kB\nMemFree: 1 kB\nMemAvailable: 1500 kB\n"), Some(500 << 10));
+        assert_eq!(headroom("MemTotal:   4000 kB\nMemAvailable: 900 kB\n"), Some(-100 << 10));
+        assert_eq!(headroom("MemTotal:   4000 kB\nMemAvailable: much\n"), None);
+        assert!(memory_of_machine().is_some_and(|bytes| bytes > 1 << 20));
+    }
+
+    #[test]
+    fn the_page_cache_of_a_control_group_counts_as_available() -> io::Result<()> {
+        for (limit, usage, statistics) in [
+            (MEMORY.unified, "memory.current", "anon 600\ninactive_file 200\nactive_file 100\n"),
+            (MEMORY.legacy, "memory.usage_in_bytes", "active_file 1\ntotal_inactive_file 200\ntotal_active_file 100\n"),
+        ] {
+            let group = tempfile::tempdir()?;
+            let of_group = |machine| Scope::of_group(&group.path().join(limit).to_string_lossy(), machine);
+            fs::write(group.path().join(limit), "1000\n")?;
+            assert_eq!(of_group(2000), Some(Scope { total: 1000, available: None }));
+            fs::write(group.path().join(usage), "900\n")?;
+            fs::write(group.path().join("memory.stat"), statistics)?;
+            assert_eq!(of_group(2000), Some(Scope { total: 1000, available: Some(400) }));
+            assert_eq!(of_group(1000), None, "the machine limits it");
+        }
+        Ok(())
+    }
+}

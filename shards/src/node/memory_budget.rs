@@ -1,0 +1,68 @@
+//! Divides a node's memory between the filters and the object caches of its shards.
+//!
+//! The two share what the other parts of the [bound](MemoryBound) leave of the node's memory. Filters come first, because a byte of them
+//! saves more reads than a byte of cached objects: they may take seven eighths, and the cache gets all that they do not use.
+
+use core::num::NonZeroU16;
+
+use super::memory::MemoryBound;
+use crate::config::{CacheSizing, NodeConfig};
+use crate::limits::{MEMORY_PART_BYTES_SMALL, MEMORY_SHARED_BYTES_MIN};
+
+/// The filters leave one part in so many to the object cache.
+const CACHE_PARTS: usize = 8;
+
+/// The memory settings that an operator has made, in bytes.
+#[derive(Clone, Copy, Debug)]
+pub struct MemorySettings {
+    /// For the whole node.
+    pub total: Option<usize>,
+    /// Per shard.
+    pub cache: Option<usize>,
+    /// Per shard.
+    pub filter: Option<usize>,
+}
+
+impl NodeConfig {
+    /// Lowers the number of shards until the bound fits into `machine` with modest caches and filters, or to one. It stays at `existing`,
+    /// the number in the data directory, if the node can start with that: a change would move all data.
+    pub fn fit_shards(&mut self, machine: u64, existing: Option<u16>) {
+        (self.cache_bytes, self.filter_bytes) = (MEMORY_PART_BYTES_SMALL, MEMORY_PART_BYTES_SMALL);
+        while let Some(fewer) = NonZeroU16::new(self.shards.get() - 1) {
+            let is_existing = existing == Some(self.shards.get());
+            if machine >= if is_existing { MemoryBound::required(self) } else { MemoryBound::of(self).total() } {
+                break;
+            }
+            self.shards = fewer;
+        }
+        self.cores.truncate(self.shards.get().into());
+    }
+
+    /// Sets the memory of object cache and filters, from `settings` and the bytes of the `machine` or control group, if those are known.
+    /// The resulting bound may exceed either: the caller checks it.
+    pub fn divide_memory(&mut self, settings: MemorySettings, machine: Option<u64>) {
+        (self.cache_bytes, self.filter_bytes) = (0, 0);
+        let (others, shards) = (MemoryBound::of(self).total(), u64::from(self.shards.get()));
+        let left_by = |bytes: u64| usize::try_from(bytes.saturating_sub(others) / shards).unwrap_or(usize::MAX);
+        let small = 2 * MEMORY_PART_BYTES_SMALL;
+        let shared = match (settings.total, machine) {
+            (Some(total), _) => left_by(total as u64),
+            (None, Some(machine)) => left_by(machine / 2).max(small.min(left_by(machine))),
+            (None, None) => small,
+        };
+        let shared = shared.max(MEMORY_SHARED_BYTES_MIN);
+        // A large setting for one part does not starve the other.
+        let beside = |set: usize| shared.saturating_sub(set).max((shared / 2).min(MEMORY_PART_BYTES_SMALL));
+        (self.cache_bytes, self.filter_bytes) = match (settings.cache, settings.filter) {
+            (Some(cache), Some(filter)) => (cache, filter),
+            (Some(cache), None) => (cache, beside(cache)),
+            (None, Some(filter)) => (beside(filter), filter),
+            (None, None) => (shared / CACHE_PARTS, shared - shared / CACHE_PARTS),
+        };
+        self.cache_sizing = match (settings.cache, settings.total) {
+            (Some(_), _) => CacheSizing::Fixed,
+            (None, Some(_)) => CacheSizing::Borrowing,
+            (None, None) => CacheSizing::Yielding,
+        };
+    }
+}

@@ -1,0 +1,132 @@
+//! The current limit of a shard's object cache: what the filters leave, and less while the machine is short of memory.
+//!
+//! Nodes without settings each plan with half of the machine, and know neither of each other nor of other programs. They see only the
+//! *headroom*: the available memory beyond a reserve. Each node moves its caches towards a multiple of the headroom, as switches share
+//! their buffers between ports (dynamic thresholds):
+//!
+//! 1. Caches grow only while there is headroom, so together they never take the reserve.
+//! 2. They shrink when others take memory.
+//! 3. All nodes see the same headroom, so they end with equal caches. A rule that only stops growth would leave all to the first node.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
+
+use rondo_storage::StoreStats;
+
+use crate::config::{CacheSizing, NodeConfig};
+use crate::limits::MEMORY_PART_BYTES_SMALL;
+
+/// The caches of a node approach this multiple of the headroom. A lone node reaches half of the machine long before.
+const HEADROOM_MULTIPLE: i64 = 8;
+/// An update uses one part in so many of the excess headroom. Other nodes use the same, and it is measured only at every fifth update.
+const GROWTH_PARTS: i64 = 32;
+/// An update returns one part in so many of the missing headroom.
+const SHRINK_PARTS: i64 = 8;
+
+#[derive(Clone, Debug)]
+pub(crate) struct CacheLimit {
+    own_bytes: usize,
+    /// The memory for filters, if the cache may use what they leave.
+    borrowable_bytes: usize,
+    shards: i64,
+    headroom: Arc<AtomicI64>,
+    bytes: usize,
+}
+
+impl CacheLimit {
+    pub(crate) fn new(config: &NodeConfig, headroom: Arc<AtomicI64>) -> CacheLimit {
+        let borrowable_bytes = match config.cache_sizing {
+            CacheSizing::Fixed => 0,
+            CacheSizing::Borrowing | CacheSizing::Yielding => config.filter_bytes,
+        };
+        let (own_bytes, shards) = (config.cache_bytes, config.shards.get().into());
+        CacheLimit { own_bytes, borrowable_bytes, shards, headroom, bytes: own_bytes }
+    }
+
+    pub(crate) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// To be called about ten times a second.
+    pub(crate) fn update(&mut self, store: &StoreStats) {
+        let budget = self.own_bytes + self.borrowable_bytes.saturating_sub(store.filter_bytes as usize);
+        let cached = store.cache_bytes as i64;
+        let excess = self.headroom.load(Ordering::Relaxed) / self.shards - cached / HEADROOM_MULTIPLE;
+        let allowed = cached + excess / if excess < 0 { SHRINK_PARTS } else { GROWTH_PARTS };
+        self.bytes = usize::try_from(allowed).unwrap_or(0).max(MEMORY_PART_BYTES_SMALL).min(budget);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MIB: u64 = 1 << 20;
+
+    fn limit(own_mib: usize, borrowable_mib: usize, headroom: &Arc<AtomicI64>) -> CacheLimit {
+        let (own_bytes, borrowable_bytes) = (own_mib << 20, borrowable_mib << 20);
+        CacheLimit { own_bytes, borrowable_bytes, shards: 1, headroom: Arc::clone(headroom), bytes: 0 }
+    }
+
+    #[test]
+    fn the_cache_gets_what_the_filters_leave() {
+        let headroom = Arc::new(AtomicI64::new(i64::MAX));
+        for (borrowable, filters, expected) in [(700, 0, 800), (700, 300, 500), (700, 900, 100), (0, 300, 100)] {
+            let mut limit = limit(100, borrowable, &headroom);
+            limit.update(&StoreStats { filter_bytes: filters * MIB, ..StoreStats::default() });
+            assert_eq!(limit.bytes() as u64, expected * MIB);
+        }
+    }
+
+    /// A machine of 16 GiB whose nodes fill their caches at 200 MiB a second.
+    struct Machine {
+        headroom: Arc<AtomicI64>,
+        nodes: Vec<(CacheLimit, u64)>,
+        /// Memory of other programs.
+        foreign: u64,
+    }
+
+    impl Machine {
+        const BYTES: u64 = 16 << 30;
+
+        fn add_node(&mut self) {
+            self.nodes.push((limit(1000, 7000, &self.headroom), 0));
+        }
+
+        /// Runs for a minute. Returns the caches in MiB, and the most memory that was in use.
+        fn run(&mut self) -> (Vec<u64>, u64) {
+            let mut peak = 0;
+            for update in 0..600 {
+                let used = self.foreign + self.nodes.iter().map(|(_, cached)| cached + 200 * MIB).sum::<u64>();
+                peak = peak.max(used);
+                if update % 5 == 0 {
+                    self.headroom.store((Machine::BYTES / 4 * 3) as i64 - used as i64, Ordering::Relaxed);
+                }
+                for (limit, cached) in &mut self.nodes {
+                    limit.update(&StoreStats { cache_bytes: *cached, ..StoreStats::default() });
+                    *cached = (limit.bytes() as u64).clamp(cached.saturating_sub(40 * MIB), *cached + 20 * MIB);
+                }
+            }
+            (self.nodes.iter().map(|(_, cached)| cached / MIB).collect(), peak)
+        }
+    }
+
+    #[test]
+    fn nodes_share_a_machine_equally_and_yield_to_other_programs() {
+        let mut machine = Machine { headroom: Arc::default(), nodes: Vec::new(), foreign: 0 };
+        machine.add_node();
+        assert_eq!(machine.run().0, [8000], "a lone node gets its budget");
+
+        (0..7).for_each(|_| machine.add_node());
+        let (_, peak) = machine.run();
+        assert!(peak < Machine::BYTES / 5 * 4, "{} MiB in use", peak / MIB);
+        machine.run();
+        let (caches, _) = machine.run();
+        assert!(caches.iter().all(|cache| (1150..1450).contains(cache)), "{caches:?}");
+
+        machine.foreign = 13 << 30;
+        assert_eq!(machine.run().0, [64; 8]);
+        machine.foreign = 0;
+        assert!(machine.run().0.iter().all(|cache| 1150 < *cache));
+    }
+}
