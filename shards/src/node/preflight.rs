@@ -1,16 +1,21 @@
 //! Checks what the machine must allow, before a start changes anything.
 
+use std::fs;
 use std::net::SocketAddr;
+use std::os::unix::ffi::OsStrExt;
+use std::path::Path;
 
 use rondo_storage::may_pass;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use crate::config::NodeConfig;
-use crate::limits::{DESCRIPTORS_BESIDE_CONNECTIONS, PENDING};
+use crate::limits::{DESCRIPTORS_BESIDE_CONNECTIONS, PENDING, RUN_DESCRIPTORS};
 use crate::node::boot::bind_patiently;
 
 /// Connections per shard without which a node does not start.
 const CONNECTIONS_AT_LEAST: u64 = 128;
+/// Levels of directories in a data directory that may contain runs.
+const DATA_DEPTH_MAX: usize = 5;
 
 /// The machine does not allow what a node needs. Nothing was changed; the message names the remedy.
 #[derive(Debug, thiserror::Error)]
@@ -45,30 +50,80 @@ pub fn preflight(config: &NodeConfig) -> Result<(), PreflightError> {
 
 /// Client connections that each shard may hold within the descriptor limit.
 pub(crate) fn connections_max(config: &NodeConfig, members: usize) -> usize {
-    let limit = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
-    let each = limit.saturating_sub(descriptors_beside_clients(config, members)) / u64::from(config.shards.get());
-    config.connections_max.min(usize::try_from(each).unwrap_or(usize::MAX))
+    DescriptorNeeds::of(config, members).connections_max(getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX))
 }
 
-/// Descriptors for everything else: unidentified connections at both ports, and the links. Every shard has one link to each other node, if
-/// all nodes have equally many shards.
-fn descriptors_beside_clients(config: &NodeConfig, members: usize) -> u64 {
-    let peers = members.saturating_sub(1) as u64;
-    DESCRIPTORS_BESIDE_CONNECTIONS + 2 * PENDING.room as u64 + peers * u64::from(config.shards.get())
-}
-
-/// Checks the descriptor limit for a cluster of `members` nodes, and raises the soft limit as far as possible.
+/// Raises the soft descriptor limit to the hard one, and checks it for a cluster of `members` nodes.
 pub(crate) fn check_descriptors(config: &NodeConfig, members: usize) -> Result<(), PreflightError> {
-    let shards = u64::from(config.shards.get());
-    let beside = descriptors_beside_clients(config, members);
-    let wanted = beside + shards * config.connections_max as u64;
-    // Fewer connections than configured do not prevent the start; see `connections_max`.
-    let needed = beside + shards * (config.connections_max as u64).min(CONNECTIONS_AT_LEAST);
-    let found = raise(Resource::Nofile, wanted);
+    let needs = DescriptorNeeds::of(config, members);
+    let (found, needed, wanted) = (raise(Resource::Nofile, u64::MAX), needs.least(), needs.wanted());
     if found < needed {
         return Err(PreflightError::Descriptors { found, needed });
     }
+    if found < wanted {
+        let (connections_max, runs) = (needs.connections_max(found), needs.for_runs(found));
+        tracing::info!(
+            found,
+            wanted,
+            connections_max,
+            runs,
+            "the limit of open files bounds connections and runs: see ulimit -n"
+        );
+    }
     Ok(())
+}
+
+/// The descriptors that a node uses.
+struct DescriptorNeeds {
+    shards: u64,
+    /// Client connections of each shard, as configured.
+    connections: u64,
+    /// The runs in the data directory.
+    runs: u64,
+    /// Unidentified connections at both ports, links, logs and listeners.
+    others: u64,
+}
+
+impl DescriptorNeeds {
+    fn of(config: &NodeConfig, members: usize) -> DescriptorNeeds {
+        let shards = u64::from(config.shards.get());
+        // Every shard has one link to each other node, if all nodes have equally many shards.
+        let links = members.saturating_sub(1) as u64 * shards;
+        let others = DESCRIPTORS_BESIDE_CONNECTIONS + 2 * PENDING.room as u64 + links;
+        let runs = count_runs(&config.data, DATA_DEPTH_MAX);
+        DescriptorNeeds { shards, connections: config.connections_max as u64, runs, others }
+    }
+
+    /// The limit without which the node does not start.
+    fn least(&self) -> u64 {
+        self.others + self.runs + self.shards * self.connections.min(CONNECTIONS_AT_LEAST)
+    }
+
+    /// The limit at which nothing is cut.
+    fn wanted(&self) -> u64 {
+        self.others + self.runs + self.shards * (RUN_DESCRIPTORS + self.connections)
+    }
+
+    /// Descriptors that clients cannot take from the runs. Further runs get a quarter of what `limit` leaves, or what clients do not need.
+    fn for_runs(&self, limit: u64) -> u64 {
+        let quarter = limit.saturating_sub(self.least()) / 4;
+        let unused = limit.saturating_sub(self.others + self.runs + self.shards * self.connections);
+        self.runs + quarter.min(self.shards * RUN_DESCRIPTORS).max(unused)
+    }
+
+    fn connections_max(&self, limit: u64) -> usize {
+        (limit.saturating_sub(self.others + self.for_runs(limit)) / self.shards).min(self.connections) as usize
+    }
+}
+
+/// Unreadable directories count as empty: opening the store reports them.
+fn count_runs(directory: &Path, depth: usize) -> u64 {
+    let count = |entry: fs::DirEntry| match entry.file_name().as_bytes().starts_with(b"run-") {
+        true => 1,
+        false if depth != 0 => count_runs(&entry.path(), depth - 1),
+        false => 0,
+    };
+    fs::read_dir(directory).into_iter().flatten().flatten().map(count).sum()
 }
 
 /// Raises the soft limit towards `wanted`, bounded by the hard limit, and returns the result.
@@ -89,4 +144,32 @@ fn check_port(purpose: &'static str, address: SocketAddr) -> Result<(), Prefligh
     // Bound without `SO_REUSEPORT`: a shared port would hide that a second node runs.
     let probe = bind_patiently(address).map(drop);
     probe.map_err(|error| PreflightError::Port { purpose, address, error })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn clients_never_get_the_descriptors_of_runs() {
+        let needs = DescriptorNeeds { shards: 16, connections: 10_000, runs: 5000, others: 3000 };
+        let divided = |limit| (needs.for_runs(limit), needs.connections_max(limit));
+        assert_eq!(divided(needs.least()), (5000, 128));
+        assert_eq!(divided(65_536), (18_872, 2729));
+        assert_eq!(divided(needs.wanted()), (5000 + 16 * RUN_DESCRIPTORS, 10_000));
+        assert_eq!(divided(u64::MAX).1, 10_000);
+    }
+
+    #[test]
+    fn the_runs_of_all_shards_are_counted() -> std::io::Result<()> {
+        let data = tempfile::tempdir()?;
+        for shard in ["layout/shard-000/store", "layout/shard-001/store"] {
+            let store = data.path().join(shard);
+            fs::create_dir_all(&store)?;
+            ["run-1", "run-2", "filter-1"].iter().try_for_each(|name| fs::write(store.join(name), ""))?;
+        }
+        assert_eq!(count_runs(data.path(), DATA_DEPTH_MAX), 4);
+        assert_eq!(count_runs(&data.path().join("absent"), DATA_DEPTH_MAX), 0);
+        Ok(())
+    }
 }
