@@ -4,6 +4,7 @@
 //! (all its threads, all its nodes), and each figure is given as a ratio to an echo of the same bytes at the same depth in the same run.
 
 mod beside;
+mod big;
 pub mod exercise;
 mod generator;
 mod growth;
@@ -26,7 +27,7 @@ use std::process::Command;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use clap::Args;
+use clap::{Args, FromArgMatches};
 use serde_json::Value;
 
 use crate::echo;
@@ -62,6 +63,8 @@ pub struct BenchOptions {
     /// of it takes at the same time is the budget of ours.
     #[arg(long, value_name = "PROGRAM")]
     beside: Option<PathBuf>,
+    #[command(flatten)]
+    big: big::BigOptions,
 }
 
 /// What can be measured by itself.
@@ -85,9 +88,16 @@ enum Part {
     Growth,
     /// Ten minutes at full load while nodes are killed: is every acknowledged write there? Not in the table of all.
     Kills,
+    /// Data many times the memory, beside Kvrocks. Needs root, 30 GB of disk and an hour or more. Not in the table of all.
+    Big,
 }
 
 impl BenchOptions {
+    fn of_flags(flags: &[&str]) -> BenchOptions {
+        let command = BenchOptions::augment_args(clap::Command::new("bench").no_binary_name(true));
+        BenchOptions::from_arg_matches(&command.get_matches_from(flags)).expect("the command has parsed them")
+    }
+
     fn seconds(&self) -> u64 {
         if self.quick { 1 } else { 10 }
     }
@@ -95,7 +105,8 @@ impl BenchOptions {
 
 /// Builds the optimised binaries, runs every case, prints the report.
 pub fn run(options: &BenchOptions) -> Result<(), String> {
-    if !options.as_built {
+    let has_programs = matches!(options.only, Some(Part::Big)) && options.big.names_programs();
+    if !options.as_built && !has_programs {
         build(&[])?;
     }
     let mut report = Report::default();
@@ -115,6 +126,7 @@ fn measure(options: &BenchOptions, report: &mut Report) -> Result<(), String> {
         Some(Part::Tails) => tails::measure(options, report),
         Some(Part::Growth) => growth::measure(options, report),
         Some(Part::Kills) => kills::measure(options, report),
+        Some(Part::Big) => big::measure(options, report),
         None if let Some(other) = &options.beside => beside::measure(other, options, report),
         None => {
             measure_echo(options, report)?;

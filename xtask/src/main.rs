@@ -34,7 +34,7 @@ enum Chore {
     /// Build the programs for a release: twice, with a benchmark in between that shows the compiler what runs most.
     Dist,
     /// Measure CPU per operation, latency and memory of the shipped binary, beside a plain TCP echo in the same run.
-    Bench(bench::BenchOptions),
+    Bench(Box<bench::BenchOptions>),
     /// Measure the log: durable puts that share no sync, and the recovery after a crash.
     BenchStorage(bench::storage::StorageOptions),
     /// Count the instructions of a request, and fail if they have grown by more than 15 % (needs valgrind).

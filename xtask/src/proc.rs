@@ -55,7 +55,7 @@ pub fn written_bytes(pid: u32) -> Result<u64, String> {
 }
 
 /// What stands behind `name` in a file that the kernel keeps of process `pid`.
-fn number(pid: u32, file: &str, name: &str) -> Result<u64, String> {
+pub fn number(pid: u32, file: &str, name: &str) -> Result<u64, String> {
     let path = format!("/proc/{pid}/{file}");
     let text = fs::read_to_string(&path).map_err(|error| format!("{path}: {error}"))?;
     let found = text.lines().find_map(|line| line.strip_prefix(name)?.split_whitespace().next()?.parse().ok());

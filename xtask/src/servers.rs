@@ -266,7 +266,7 @@ impl Cluster {
     }
 
     /// Adds to an error what each node has logged last.
-    fn with_logs(&self, error: String) -> String {
+    pub fn with_logs(&self, error: String) -> String {
         let mut lines = vec![error];
         for (index, command) in self.commands.iter().enumerate() {
             let log = std::fs::read_to_string(self.log_of(index)).unwrap_or_default();
@@ -297,7 +297,7 @@ impl Cluster {
     }
 }
 
-fn spawn(command: &mut Command, address: SocketAddr) -> Result<Server, String> {
+pub fn spawn(command: &mut Command, address: SocketAddr) -> Result<Server, String> {
     spawn_if_installed(command, address)?.ok_or_else(|| format!("{} is missing", command.get_program().display()))
 }
 
@@ -311,7 +311,7 @@ fn spawn_if_installed(command: &mut Command, address: SocketAddr) -> Result<Opti
 }
 
 /// The whole answer of an admin port, head included.
-fn http_get(admin: SocketAddr, path: &str) -> std::io::Result<String> {
+pub fn http_get(admin: SocketAddr, path: &str) -> std::io::Result<String> {
     ask(admin, &format!("GET {path}"))
 }
 
@@ -329,7 +329,7 @@ fn wait_for(what: &str, is_there: impl FnMut() -> bool) -> Result<(), String> {
     wait_within(what, READY_WITHIN, is_there)
 }
 
-fn wait_within(what: &str, bound: Duration, mut is_there: impl FnMut() -> bool) -> Result<(), String> {
+pub fn wait_within(what: &str, bound: Duration, mut is_there: impl FnMut() -> bool) -> Result<(), String> {
     let start = Instant::now();
     while !is_there() {
         if start.elapsed() > bound {

@@ -6,7 +6,7 @@ use crate::ports::free_address;
 
 /// Runs the programs as they are built, and ignores the figures.
 pub fn run() -> Result<(), String> {
-    let options = BenchOptions { quick: true, as_built: true, json: None, only: None, beside: None };
+    let options = BenchOptions::of_flags(&["--quick", "--as-built"]);
     let mut ignored = Report::default();
     rondo::measure(&options, &mut ignored)?;
     shards::measure(&options, &mut ignored)?;

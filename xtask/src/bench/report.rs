@@ -5,6 +5,8 @@ use std::path::Path;
 use serde::Serialize;
 use serde_json::Value;
 
+use super::big::table::{Row, markdown};
+
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct Figure {
     pub case: String,
@@ -73,6 +75,8 @@ pub struct Report {
     figures: Vec<Figure>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     comparisons: Vec<Comparison>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    rows: Vec<Row>,
     amounts: Vec<Amount>,
     notes: Vec<String>,
 }
@@ -84,6 +88,12 @@ impl Report {
 
     pub fn add_comparison(&mut self, comparison: Comparison) {
         self.comparisons.push(comparison);
+    }
+
+    /// Adds a row of `--only big`, and shows it at once, because the whole run is long.
+    pub fn add_row(&mut self, row: Row) {
+        eprintln!("{}", row.line());
+        self.rows.push(row);
     }
 
     /// Adds a figure that is no rate, and what the budget allows, in the same unit.
@@ -137,6 +147,7 @@ impl Report {
             );
         }
         table += &self.comparisons();
+        table += &markdown(&self.rows);
         if !self.amounts.is_empty() {
             table += "\n| amount | measured | budget |\n|---|--:|--:|\n";
         }

@@ -1,0 +1,97 @@
+//! Runs the load generator against one target.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use serde_json::Value;
+
+use super::{Setup, check_interrupt};
+use crate::bench::number;
+
+pub(super) struct LoadGenerator {
+    program: PathBuf,
+    /// The flag that names the target, and its value.
+    target: [String; 2],
+    keys: u64,
+    value_bytes: usize,
+}
+
+impl LoadGenerator {
+    pub(super) fn new(setup: &Setup<'_>, target: [String; 2], keys: u64, value_bytes: usize) -> LoadGenerator {
+        LoadGenerator { program: setup.loadgen.clone(), target, keys, value_bytes }
+    }
+
+    /// Writes each key once.
+    pub(super) fn load(&self) -> Result<Value, String> {
+        let mut command = self.writing("load");
+        without_failures(result_of(command.args(["--connections=16", "--depth=32", "--retry-for=120s"]))?)
+    }
+
+    /// Sends one request at a time on each connection, as fast as the answers come. All must succeed.
+    pub(super) fn closed_loop(&self, reads: f64, connections: usize, seconds: u64) -> Result<Value, String> {
+        without_failures(result_of(self.timed(reads, connections, seconds).arg("--depth=1"))?)
+    }
+
+    /// Sends `rate` requests a second. Some may fail.
+    pub(super) fn open_loop(&self, reads: f64, connections: usize, seconds: u64, rate: u64) -> Result<Value, String> {
+        result_of(self.timed(reads, connections, seconds).arg(format!("--rate={rate}")))
+    }
+
+    /// A closed loop that outlasts a restart of the server, and notes its writes in `record`.
+    pub(super) fn recorded(
+        &self,
+        reads: f64,
+        connections: usize,
+        seconds: u64,
+        record: &Path,
+    ) -> Result<Value, String> {
+        result_of(
+            self.timed(reads, connections, seconds).args(["--depth=1", "--retry-for=120s", "--record"]).arg(record),
+        )
+    }
+
+    /// Checks that all keys hold an intact value, or that the keys of `record` hold their last acknowledged write.
+    pub(super) fn verify(&self, record: Option<&Path>) -> Result<Value, String> {
+        let mut command = self.command("verify");
+        command.args(["--connections=8", "--depth=16", "--retry-for=120s"]);
+        result_of(command.args(record.into_iter().flat_map(|record| [Path::new("--record"), record])))
+    }
+
+    fn timed(&self, reads: f64, connections: usize, seconds: u64) -> Command {
+        // A repeated seed would ask for the keys that the last run has left in the cache.
+        let seed = std::time::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis();
+        let mut command = self.writing("run");
+        command.args([format!("--reads={reads}"), format!("--connections={connections}"), format!("--seed={seed}")]);
+        command.args(["--warmup=0s", &format!("--duration={seconds}s")]);
+        command
+    }
+
+    fn writing(&self, verb: &str) -> Command {
+        let mut command = self.command(verb);
+        command.arg(format!("--value-size={}", self.value_bytes));
+        command
+    }
+
+    fn command(&self, verb: &str) -> Command {
+        let mut command = Command::new(&self.program);
+        command.arg(verb).args(&self.target).args(["--quiet", "--json=-", &format!("--keys={}", self.keys)]);
+        command.env_remove("RONDO_ADDR");
+        command
+    }
+}
+
+/// The exit status is ignored, because the result says what has failed.
+fn result_of(command: &mut Command) -> Result<Value, String> {
+    check_interrupt()?;
+    let output = command.output().map_err(|error| format!("cannot start the load generator: {error}"))?;
+    check_interrupt()?;
+    serde_json::from_slice(&output.stdout).map_err(|_| String::from_utf8_lossy(&output.stderr).into_owned())
+}
+
+fn without_failures(result: Value) -> Result<Value, String> {
+    let [done, failed, not_found] = ["done", "failed", "not_found"].map(|field| number(&result, field));
+    if 0.0 < done && failed + not_found == 0.0 {
+        return Ok(result);
+    }
+    Err(format!("{}: {done} done, {not_found} keys not found, {failed} failed: {}", result["what"], result["failures"]))
+}

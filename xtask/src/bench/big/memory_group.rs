@@ -1,0 +1,45 @@
+//! A control group with a memory limit, of version 1 or 2.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+const LEGACY_ROOT: &str = "/sys/fs/cgroup/memory";
+const UNIFIED_ROOT: &str = "/sys/fs/cgroup";
+
+/// Removed when dropped, which must be after the end of its processes.
+pub(super) struct MemoryGroup {
+    path: PathBuf,
+}
+
+impl MemoryGroup {
+    pub(super) fn create(mib: u64) -> Result<MemoryGroup, String> {
+        let (root, limit, no_swap) = match Path::new(LEGACY_ROOT).is_dir() {
+            true => (LEGACY_ROOT, "memory.limit_in_bytes", "memory.swappiness"),
+            false => (UNIFIED_ROOT, "memory.max", "memory.swap.max"),
+        };
+        let path = Path::new(root).join(format!("rondo-bench-{}", std::process::id()));
+        let failed = |error| format!("cannot limit the memory with {}: {error}; that needs root", path.display());
+        fs::create_dir(&path).map_err(failed)?;
+        let group = MemoryGroup { path: path.clone() };
+        fs::write(path.join(limit), (mib << 20).to_string()).map_err(failed)?;
+        // A kernel without swap has no such file.
+        let _ = fs::write(path.join(no_swap), "0");
+        Ok(group)
+    }
+
+    /// A command whose process is in the group before `program` starts.
+    pub(super) fn command(&self, program: &Path) -> Command {
+        let mut command = Command::new("sh");
+        command.args(["-c", r#"echo $$ > "$0" && exec "$@""#]).arg(self.path.join("cgroup.procs")).arg(program);
+        command
+    }
+}
+
+impl Drop for MemoryGroup {
+    fn drop(&mut self) {
+        if let Err(error) = fs::remove_dir(&self.path) {
+            eprintln!("cannot remove {}: {error}", self.path.display());
+        }
+    }
+}

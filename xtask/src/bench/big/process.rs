@@ -1,0 +1,80 @@
+//! What processes and the disk have done so far, and the wait until merges have settled.
+
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+use std::time::{Duration, Instant};
+use std::{fs, thread};
+
+use rustix::fs::{major, minor};
+
+use super::check_interrupt;
+use crate::proc::number;
+
+/// Servers have settled when they were quiet for this time. rondo publishes the sizes of its stores every ten seconds.
+const QUIET_FOR: Duration = Duration::from_secs(12);
+const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+/// What a quiet process may use and write in [`LOOK_INTERVAL`].
+const QUIET_CPU_MICROS: f64 = 100_000.0;
+const QUIET_WRITTEN_BYTES: f64 = 1e6;
+/// The unit of CPU time in `/proc/PID/stat`.
+const TICK_MICROS: f64 = 10_000.0;
+
+/// The sum for some processes since their start.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Usage {
+    /// Of all threads, also those that have ended.
+    pub(super) cpu_micros: f64,
+    pub(super) written_bytes: f64,
+    /// From files, through the page cache or past it.
+    pub(super) read_bytes: f64,
+}
+
+impl Usage {
+    pub(super) fn of(pids: &[u32]) -> Result<Usage, String> {
+        let mut sum = Usage::default();
+        for &pid in pids {
+            let stat = fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
+            // Behind the name: the state, ten other fields, then user and system time.
+            let fields: Vec<&str> = stat.rsplit(')').next().unwrap_or_default().split_whitespace().collect();
+            if fields.first().is_none_or(|state| *state == "Z") {
+                return Err("the server has ended".to_owned());
+            }
+            let ticks = fields.iter().skip(11).take(2).filter_map(|ticks| ticks.parse::<f64>().ok());
+            sum.cpu_micros += ticks.sum::<f64>() * TICK_MICROS;
+            sum.written_bytes += number(pid, "io", "write_bytes:")? as f64;
+            sum.read_bytes += number(pid, "io", "read_bytes:")?.max(number(pid, "io", "rchar:")?) as f64;
+        }
+        Ok(sum)
+    }
+}
+
+/// Reads of all processes from the device under `directory`. Not a number if it has no block device.
+pub(super) fn device_reads(directory: &Path) -> f64 {
+    let reads = || {
+        let device = fs::metadata(directory).ok()?.dev();
+        let stat = fs::read_to_string(format!("/sys/dev/block/{}:{}/stat", major(device), minor(device))).ok()?;
+        stat.split_whitespace().next()?.parse().ok()
+    };
+    reads().unwrap_or(f64::NAN)
+}
+
+/// Waits until the processes neither compute nor write. Returns when they last did.
+pub(super) fn settle(pids: &[u32], limit: Duration) -> Result<Instant, String> {
+    let began = Instant::now();
+    let (mut busy_at, mut before, count) = (began, Usage::of(pids)?, pids.len() as f64);
+    while busy_at.elapsed() < QUIET_FOR {
+        check_interrupt()?;
+        if limit < busy_at - began {
+            return Err(format!("merges have not settled after {} s; see --wait-seconds", limit.as_secs()));
+        }
+        thread::sleep(LOOK_INTERVAL);
+        let now = Usage::of(pids)?;
+        if QUIET_CPU_MICROS * count < now.cpu_micros - before.cpu_micros
+            || QUIET_WRITTEN_BYTES * count < now.written_bytes - before.written_bytes
+        {
+            busy_at = Instant::now();
+        }
+        before = now;
+    }
+    Ok(busy_at)
+}

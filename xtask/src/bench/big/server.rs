@@ -1,0 +1,135 @@
+//! One rondo node or one Kvrocks, under a memory limit and with a directory of its own.
+
+use std::fs::{self, File};
+use std::io::{Read, Write};
+use std::net::{SocketAddr, TcpStream};
+use std::path::Path;
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+use tempfile::TempDir;
+
+use super::load_generator::LoadGenerator;
+use super::memory_group::MemoryGroup;
+use super::process::Usage;
+use super::{Setup, check_interrupt};
+use crate::ports::free_address;
+use crate::servers::{Server, http_get, spawn, wait_within};
+
+const READY_WITHIN: Duration = Duration::from_secs(600);
+/// The last lines of the log that an error quotes.
+const QUOTED_LOG_LINES: usize = 5;
+
+/// The fields are dropped in this order: the process, its group, its files.
+pub(super) struct LimitedServer {
+    process: Server,
+    command: Command,
+    /// `None` for Kvrocks.
+    admin: Option<SocketAddr>,
+    _group: MemoryGroup,
+    pub(super) directory: TempDir,
+}
+
+impl LimitedServer {
+    /// `settings`: lines for its configuration, beside the data directory and addresses.
+    pub(super) fn rondo(program: &Path, memory_mib: u64, settings: &str) -> Result<LimitedServer, String> {
+        let (clients, admin) = (free_address()?, free_address()?);
+        let mut settings = format!("{settings}listen = \"{clients}\"\nadmin-listen = \"{admin}\"\n");
+        for key in ["peer-listen", "http-listen", "redis-listen"] {
+            settings += &format!("{key} = \"{}\"\n", free_address()?);
+        }
+        let configure = |data: &Path| format!("{settings}data = {}\n", toml::Value::from(data.display().to_string()));
+        LimitedServer::start((program, &["serve", "--config"]), memory_mib, (clients, Some(admin)), configure)
+    }
+
+    /// With a quarter of the memory for its block cache, and without compression, as the values are random.
+    pub(super) fn kvrocks(program: &Path, memory_mib: u64) -> Result<LimitedServer, String> {
+        let clients = free_address()?;
+        let (host, port, cache) = (clients.ip(), clients.port(), memory_mib / 4);
+        let configure = |data: &Path| {
+            let data = data.display();
+            format!(
+                "bind {host}\nport {port}\ndir \"{data}\"\nrocksdb.block_cache_size {cache}\nrocksdb.compression no\n"
+            )
+        };
+        LimitedServer::start((program, &["-c"]), memory_mib, (clients, None), configure)
+    }
+
+    fn start(
+        (program, arguments): (&Path, &[&str]),
+        memory_mib: u64,
+        (clients, admin): (SocketAddr, Option<SocketAddr>),
+        configure: impl Fn(&Path) -> String,
+    ) -> Result<LimitedServer, String> {
+        let failed = |error| format!("cannot create the files of a server: {error}");
+        let (directory, group) = (TempDir::new().map_err(failed)?, MemoryGroup::create(memory_mib)?);
+        let [settings, data, log] = ["settings", "data", "log"].map(|name| directory.path().join(name));
+        fs::write(&settings, configure(&data)).map_err(failed)?;
+        let log = File::create(log).map_err(failed)?;
+        let mut command = group.command(program);
+        command.args(arguments).arg(settings).stdout(log.try_clone().map_err(failed)?).stderr(log);
+        let server = LimitedServer { process: spawn(&mut command, clients)?, command, admin, _group: group, directory };
+        server.wait_until_ready()?;
+        Ok(server)
+    }
+
+    pub(super) fn pids(&self) -> [u32; 1] {
+        [self.process.pid()]
+    }
+
+    pub(super) fn load_generator(&self, setup: &Setup<'_>, keys: u64, value_bytes: usize) -> LoadGenerator {
+        let target = match self.admin {
+            Some(_) => ["--addr".to_owned(), self.process.address.to_string()],
+            None => ["--target".to_owned(), format!("redis://{}", self.process.address)],
+        };
+        LoadGenerator::new(setup, target, keys, value_bytes)
+    }
+
+    /// The series of one of rondo's metrics. None for Kvrocks.
+    pub(super) fn series(&self, name: &str) -> Vec<f64> {
+        self.admin.map_or_else(Vec::new, |admin| series(admin, name))
+    }
+
+    /// Sends SIGKILL and starts it again. Returns the time until it is ready.
+    pub(super) fn kill_and_restart(&mut self) -> Result<Duration, String> {
+        Usage::of(&self.pids())?;
+        self.process.kill();
+        let began = Instant::now();
+        self.process = spawn(&mut self.command, self.process.address)?;
+        self.wait_until_ready()?;
+        Ok(began.elapsed())
+    }
+
+    /// Adds the end of the log to an error, and whether the server still runs.
+    pub(super) fn explain(&self, error: &str) -> String {
+        let state = if Usage::of(&self.pids()).is_ok() { "runs" } else { "has ended, perhaps for lack of memory" };
+        let log = fs::read_to_string(self.directory.path().join("log")).unwrap_or_default();
+        let last: Vec<&str> = log.lines().skip(log.lines().count().saturating_sub(QUOTED_LOG_LINES)).collect();
+        format!("{error}\nthe server {state}; its log ends:\n    {}", last.join("\n    "))
+    }
+
+    fn wait_until_ready(&self) -> Result<(), String> {
+        let is_ready = || match self.admin {
+            Some(admin) => http_get(admin, "/health/ready").is_ok_and(|answer| answer.starts_with("HTTP/1.1 200")),
+            None => answers_ping(self.process.address).unwrap_or(false),
+        };
+        let is_alive = || check_interrupt().and_then(|()| Usage::of(&self.pids())).map(drop);
+        let waited = wait_within("the server", READY_WITHIN, || is_alive().is_err() || is_ready());
+        waited.and_then(|()| is_alive()).map_err(|error| self.explain(&error))
+    }
+}
+
+/// The values of a metric of the node at `admin`, one for each set of labels.
+pub(super) fn series(admin: SocketAddr, name: &str) -> Vec<f64> {
+    let text = http_get(admin, "/metrics").unwrap_or_default();
+    let lines = text.lines().filter_map(|line| line.strip_prefix(name)).filter(|rest| rest.starts_with([' ', '{']));
+    lines.filter_map(|rest| rest.rsplit(' ').next()?.parse().ok()).collect()
+}
+
+fn answers_ping(address: SocketAddr) -> std::io::Result<bool> {
+    let (mut stream, mut answer) = (TcpStream::connect(address)?, [0; 5]);
+    stream.set_read_timeout(Some(Duration::from_secs(5)))?;
+    stream.write_all(b"PING\r\n")?;
+    stream.read_exact(&mut answer)?;
+    Ok(&answer == b"+PONG")
+}

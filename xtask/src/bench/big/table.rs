@@ -1,0 +1,99 @@
+//! The rows of the benchmark, with their goals, as a Markdown table.
+
+use serde::Serialize;
+
+#[derive(Debug, Serialize)]
+pub struct Row {
+    what: String,
+    unit: &'static str,
+    rondo: f64,
+    kvrocks: Option<f64>,
+    goal: Option<Goal>,
+}
+
+#[derive(Clone, Copy, Debug, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Goal {
+    AtMost(f64),
+    AtLeast(f64),
+    KvrocksTimesAtMost(f64),
+    KvrocksTimesAtLeast(f64),
+}
+
+impl Row {
+    pub(super) fn new(what: impl Into<String>, rondo: f64, unit: &'static str) -> Row {
+        Row { what: what.into(), unit, rondo, kvrocks: None, goal: None }
+    }
+
+    pub(super) fn beside(self, kvrocks: Option<f64>) -> Row {
+        Row { kvrocks, ..self }
+    }
+
+    pub(super) fn with_goal(self, goal: Goal) -> Row {
+        Row { goal: Some(goal), ..self }
+    }
+
+    pub fn line(&self) -> String {
+        let (rondo, kvrocks) = (self.amount(self.rondo), self.kvrocks.map(|amount| self.amount(amount)));
+        let goal = self.goal.map(|goal| self.verdict(goal));
+        format!("| {} | {rondo} | {} | {} |", self.what, kvrocks.unwrap_or_default(), goal.unwrap_or_default())
+    }
+
+    fn verdict(&self, goal: Goal) -> String {
+        let ratio = self.rondo / self.kvrocks.unwrap_or(f64::NAN);
+        let (text, judged, is_met) = match goal {
+            Goal::AtMost(most) => (format!("at most {}", self.amount(most)), self.rondo, self.rondo <= most),
+            Goal::AtLeast(least) => (format!("at least {}", self.amount(least)), self.rondo, least <= self.rondo),
+            Goal::KvrocksTimesAtMost(most) => (format!("at most {most} x Kvrocks"), ratio, ratio <= most),
+            Goal::KvrocksTimesAtLeast(least) => (format!("at least {least} x Kvrocks"), ratio, least <= ratio),
+        };
+        match (judged.is_nan(), is_met) {
+            (true, _) => format!("{text}: not measured"),
+            (false, true) => format!("{text}: met"),
+            (false, false) => format!("{text}: **missed**"),
+        }
+    }
+
+    /// With three significant digits at least.
+    fn amount(&self, value: f64) -> String {
+        let number = match value.abs() {
+            size if size.is_nan() => return "unknown".to_owned(),
+            1000.0.. => grouped(value as i64),
+            size if 100.0 <= size || size.fract() == 0.0 => format!("{value:.0}"),
+            10.0.. => format!("{value:.1}"),
+            _ => format!("{value:.2}"),
+        };
+        format!("{number} {}", self.unit).trim_end().to_owned()
+    }
+}
+
+/// Empty without rows.
+pub fn markdown(rows: &[Row]) -> String {
+    let head = rows.first().map(|_| "| | rondo | Kvrocks | goal |\n|---|--:|--:|---|".to_owned());
+    head.into_iter().chain(rows.iter().map(Row::line)).map(|line| line + "\n").collect()
+}
+
+/// With commas between the thousands.
+pub(super) fn grouped(number: i64) -> String {
+    match number / 1000 {
+        0 => number.to_string(),
+        thousands => format!("{},{:03}", grouped(thousands), (number % 1000).abs()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_goal_is_met_missed_or_not_measured() {
+        let rate =
+            |kvrocks| Row::new("gets", 1_030_400.5, "/s").beside(kvrocks).with_goal(Goal::KvrocksTimesAtLeast(2.5));
+        assert_eq!(rate(Some(12.34)).line(), "| gets | 1,030,400 /s | 12.3 /s | at least 2.5 x Kvrocks: met |");
+        assert!(rate(Some(500_000.0)).line().ends_with(": **missed** |"));
+        assert_eq!(rate(None).line(), "| gets | 1,030,400 /s |  | at least 2.5 x Kvrocks: not measured |");
+        let reads = |reads| Row::new("reads", reads, "").with_goal(Goal::AtMost(1.1)).line();
+        assert_eq!(reads(1.5), "| reads | 1.50 |  | at most 1.10: **missed** |");
+        assert_eq!(reads(f64::NAN), "| reads | unknown |  | at most 1.10: not measured |");
+    }
+}
