@@ -75,13 +75,9 @@ fn a_repair_compares_everything_now_and_says_what_it_did() {
     let mut cluster = TestCluster::start(3, 2);
     put(&cluster, 0..50, "value");
     let report = json_of(&repair(&mut cluster, 0, &["--json"]));
-    assert_eq!(
-        (&report["compared"], &report["result"]["comparisons&format!("]),
-        (&json!(true), &json!(2 * { VNODES })),
-        "){report}"
-    );
+    assert_eq!((&report["compared"], &report["result"]["comparisons"]), (&json!(true), &json!(2 * VNODES)), "{report}");
     let report = json_of(&repair(&mut cluster, 0, &["--json", "--node", "n1", "--keyspace", "carts"]));
-    assert_eq!(report["result"]["comparisons&format!("], { VNODES }, "){report}");
+    assert_eq!(report["result"]["comparisons"], VNODES, "{report}");
     let report = repair(&mut cluster, 0, &[]);
     assert!(text(&report.stdout).starts_with("2048 comparisons of a virtual node"), "{report:?}");
 
