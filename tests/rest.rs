@@ -227,7 +227,7 @@ fn a_body_that_is_too_large_is_refused_before_it_is_taken() {
     let server = cluster.node(0).http;
     let put = "PUT /v1/kv/default/k HTTP/1.1\r\nhost: localhost\r\n";
     let too_large = (413, "too_large".to_owned(), "no".to_owned());
-    // Who asks first is told to go on, or not to.
+    // A client that sends `Expect` learns whether to continue.
     let mut polite = Http::connect(server);
     polite.send(format!("{put}expect: 100-continue\r\ncontent-length: 5\r\n\r\n").as_bytes());
     assert_eq!(polite.answer(false).status, 100);
@@ -235,10 +235,10 @@ fn a_body_that_is_too_large_is_refused_before_it_is_taken() {
     assert_eq!(polite.answer(false).status, 201);
     polite.send(format!("{put}expect: 100-continue\r\ncontent-length: 1048577\r\n\r\n").as_bytes());
     assert_eq!(polite.answer(false).problem(), too_large);
-    // Who does not ask is heard out for a while, so that he hears the answer.
+    // Without `Expect` the server drains the body for a while, so that the client receives the answer.
     let mut hasty = Http::connect(server);
     assert_eq!(hasty.ask("PUT /v1/kv/default/k", "", &vec![0; 3 << 20]).problem(), too_large);
-    // Who never ends is told so, too.
+    // A client with an endless body gets the same answer.
     let mut endless = Http::connect(server);
     endless.send(format!("{put}transfer-encoding: chunked\r\n\r\n").as_bytes());
     let chunk = [&b"10000\r\n"[..], &[7; 0x10000], b"\r\n"].concat();

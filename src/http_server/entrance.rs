@@ -62,7 +62,7 @@ pub(crate) struct HttpEntrance {
     refused: RefusedLogins,
 }
 
-/// The path of the orders about users. Who asks which clients have no login is not listed among them.
+/// The path of the commands about users. Requests to it do not count as clients without a login.
 pub(crate) const USERS_PATH: &str = "/admin/users";
 
 /// The header `WWW-Authenticate` of answers with status 401. A browser asks for user and password then.

@@ -1,7 +1,7 @@
 //! What a shard knows of its disk: what it takes, why not more, and when to try again.
 //!
-//! Think of a harbour master: he looks at the water (free space), at the ship that should have been unloaded by now (a
-//! write under way), and at what the last one reported (an error); from these he says which ships may come in.
+//! The condition follows from the free space, the age of a write in progress, and the error of the last one. It decides which writes the
+//! shard accepts.
 //!
 //! ```text
 //! writable ──little room, ENOSPC──► full ──room, and the reserve is there again──► writable

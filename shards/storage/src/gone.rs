@@ -1,6 +1,6 @@
 //! Objects that may go.
 //!
-//! An object is bytes here. Whoever can read them says once from when on one of them may be removed ([`set_purge_rule`]): when the horizon
+//! An object is bytes here. The crate that can decode them sets once from when on one of them may be removed ([`set_purge_rule`]): when the horizon
 //! of a store has reached that number, nobody asks for the object any more, and merges leave it behind.
 
 use std::sync::OnceLock;

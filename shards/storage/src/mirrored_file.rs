@@ -1,7 +1,7 @@
 //! Small files that are kept twice, so that no single fault costs what they say.
 //!
 //! `NAME` and `NAME.copy` hold the same value with a sequence number. Each is replaced as a whole: the new one is written
-//! and synced beside it, takes its name, and the directory is synced; first the main one, then the copy. Who reads them takes
+//! and synced beside it, takes its name, and the directory is synced; first the main one, then the copy. A reader takes
 //! the valid one with the higher number.
 
 use crate::checked_json::{CheckedJson, Fault};

@@ -67,7 +67,7 @@ pub enum RelayoutError {
         layout: &'static str,
         error: StorageError,
     },
-    /// Whoever asked for it has stopped it.
+    /// The caller has stopped it.
     #[error("interrupted; the old layout stays in force, and the next call begins again")]
     Interrupted,
     /// The directory as a whole.

@@ -152,7 +152,7 @@ impl StoreWorker {
         }
     }
 
-    /// Takes a request; a later step works it off. Whoever asks bounds how many wait.
+    /// Takes a request; a later step works it off. The caller bounds how many wait.
     pub fn ask(&mut self, request: StoreRequest) {
         self.requests.push_back(request);
     }

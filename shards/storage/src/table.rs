@@ -98,7 +98,7 @@ impl Entry {
     }
 
     pub(crate) fn mark_read(&self) {
-        // Whoever only looks leaves the cache line as it is.
+        // A load leaves the cache line clean.
         if !self.was_read() {
             self.was_read.store(true, Ordering::Relaxed);
         }

@@ -116,7 +116,7 @@ fn every_step_may_fail_and_nothing_acknowledged_is_lost_and_no_number_left_out()
     assert!(failed * stride() > 100, "{failed} steps");
 }
 
-/// A checkpoint is over when the manifest says so. Whoever does it again would not see any more that a new store counts.
+/// A checkpoint is complete when the manifest records it. A recovery that repeated it would not notice that the store was replaced.
 #[test]
 fn segments_that_cannot_be_removed_do_not_keep_a_checkpoint_from_its_end() {
     let mut life = Life::begin();

@@ -345,7 +345,7 @@ fn rot(directory: &Path, marker: &[u8], behind: usize) -> bool {
     })
 }
 
-/// Who is unreadable among all keys; the others must hold what is expected.
+/// The keys that are unreadable; the others must hold what is expected.
 fn unreadable(path: &Path, objects: &Objects) -> Vec<u64> {
     let mut node = Shards::open(open_directory(path));
     let mut found = Vec::new();

@@ -21,7 +21,7 @@ pub(super) const NAME_BYTES_MAX: usize = 255;
 pub(crate) const FILE: MirroredFile =
     MirroredFile { format: CheckedJson { earlier: &[5, 6], ..CheckedJson::new("identity", 7) }, growth_bytes: Some(0) };
 
-/// Who a data directory belongs to.
+/// The node that a data directory belongs to.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Identity {

@@ -27,7 +27,7 @@ use crate::sorted_store::Engine;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// Who wants to use a data directory.
+/// Describes the node that opens a data directory.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct NodeDirOptions {
     pub cluster_id: u128,
@@ -108,7 +108,7 @@ impl NodeDir {
         held.open_as(identity, unix_seconds)
     }
 
-    /// Who it belongs to, with the incarnation to use.
+    /// The node that it belongs to, with the incarnation to use.
     pub fn identity(&self) -> &Identity {
         &self.identity
     }
