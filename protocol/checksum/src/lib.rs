@@ -1,7 +1,8 @@
 //! CRC32C, also of few bytes, and of values that are sent again and again.
 //!
 //! The library `crc32c` is made for long input. It takes some 10 ns to begin, several times for each request, and 81 ns for a
-//! kilobyte, where 58 are enough. It serves processors that lack the instructions used here.
+//! kilobyte, where 58 are enough. It serves processors that lack the instructions used here. The library `crc-fast` is slower too: 8 ns
+//! instead of 4 for 20 bytes, and 101 instead of 52 for a kilobyte.
 
 #![cfg_attr(
     target_arch = "x86_64",
