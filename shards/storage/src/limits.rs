@@ -112,8 +112,9 @@ pub const DIRECTORY_FILES_MAX: usize = 100_000;
 pub const CLUSTER_KEYS_MAX: usize = 16;
 /// Longest file of cluster keys, in bytes: what is longer is another file.
 pub const KEY_FILE_BYTES_MAX: u64 = 64 * 1024;
-/// Memory that a name takes in the catalogue beside its key, in bytes: as measured in sled's cache.
-pub const CATALOGUE_NAME_BYTES: u64 = 256;
+/// Memory that a name takes in sled beside its key, in bytes, as measured. sled's cache counts a fifth of that, so it is the number of
+/// names that bounds the memory.
+pub const CATALOGUE_NAME_BYTES: u64 = 512;
 /// A keyspace is small beside so many times its keys in other keyspaces. A scan for a larger one reads at most nine times its size.
 pub const CATALOGUE_SMALL_BESIDE: i64 = 4;
 /// A sample that has shrunk to this part of its limit is taken again: with 128 names it errs by a tenth.
@@ -220,7 +221,7 @@ pub struct CatalogueLimits {
 }
 
 impl CatalogueLimits {
-    /// The limits of a catalogue that fits into an engine's cache of this size. A step takes some ten milliseconds.
+    /// The limits of a catalogue whose engine has this much memory. A step takes some ten milliseconds.
     pub fn with_cache(cache_bytes: u64) -> CatalogueLimits {
         CatalogueLimits {
             space_bytes: cache_bytes,

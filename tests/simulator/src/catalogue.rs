@@ -12,7 +12,7 @@ use crate::random::Random;
 
 /// With some dozen keys, some keyspaces are sampled, and a scan takes several steps.
 const LIMITS: CatalogueLimits =
-    CatalogueLimits { space_bytes: 16 << 10, tiny_keys_max: 24, sample_max: 16, step_keys: 32, step_names: 16 };
+    CatalogueLimits { space_bytes: 32 << 10, tiny_keys_max: 24, sample_max: 16, step_keys: 32, step_names: 16 };
 const ALL: PageLimits = PageLimits { entries_max: usize::MAX, bytes_max: usize::MAX };
 
 pub fn open(store: impl SortedStore + 'static, home: &MemoryHome) -> CataloguedStore {

@@ -30,7 +30,7 @@ impl Codec {
         self.hasher.hash(name).as_bytes()
     }
 
-    /// `plain` must not be empty.
+    /// Under a cluster key `plain` must not be empty.
     pub(super) fn protect(&self, plain: &[u8]) -> Vec<u8> {
         let Some(cipher) = &self.cipher else { return [plain, &crc32c(plain).to_le_bytes()].concat() };
         let mut stored = vec![0; plain.len().next_multiple_of(IV_LEN) + IV_LEN];

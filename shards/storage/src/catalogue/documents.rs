@@ -6,6 +6,7 @@
 use super::engine::damaged;
 use super::names::NameTable;
 use super::ranges::TokenRanges;
+use super::sampling::LEVEL_MAX;
 use crate::record::Lsn;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -39,15 +40,30 @@ pub(super) struct CatalogueHeader {
     pub(super) sampled: Vec<(Vec<u8>, u8, u8)>,
 }
 
+impl CatalogueHeader {
+    pub(super) fn encode(&self) -> Vec<u8> {
+        serde_json::to_vec(self).expect("it has only numbers and lists")
+    }
+
+    pub(super) fn decode(bytes: &[u8]) -> io::Result<CatalogueHeader> {
+        let header: CatalogueHeader = serde_json::from_slice(bytes)?;
+        if header.version != VERSION {
+            return Err(damaged(format!("its header has version {}, not {VERSION}", header.version)));
+        }
+        let is_level = |(_, level, counted_level): &(_, u8, u8)| level <= counted_level && *counted_level <= LEVEL_MAX;
+        let is_valid = header.stale.is_in_order() && header.sampled.iter().all(is_level);
+        if is_valid { Ok(header) } else { Err(damaged("its header has impossible ranges or levels")) }
+    }
+}
+
 impl NameTable {
     pub(super) fn header(&self) -> io::Result<CatalogueHeader> {
         let pieces = self.engine.range(&[HEADER], &[VALUE]).map(|pair| Ok(pair?.1)).collect::<io::Result<Vec<_>>>()?;
-        let header: CatalogueHeader = serde_json::from_slice(&self.codec.verify(&pieces.concat())?)?;
-        if header.version == VERSION { Ok(header) } else { Err(damaged("another version of rondo has written it")) }
+        CatalogueHeader::decode(&self.codec.verify(&pieces.concat())?)
     }
 
     pub(super) fn put_header(&self, header: &CatalogueHeader) -> io::Result<()> {
-        self.put_pieces(&[HEADER], &self.codec.protect(&serde_json::to_vec(header)?))
+        self.put_pieces(&[HEADER], &self.codec.protect(&header.encode()))
     }
 
     /// The values that are whole.

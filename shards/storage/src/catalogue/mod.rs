@@ -30,6 +30,8 @@ mod ranges;
 mod recent;
 mod refresh;
 mod report;
+#[cfg(any(test, feature = "testing"))]
+pub(crate) mod samples;
 mod sampling;
 mod tally;
 #[cfg(test)]

@@ -47,12 +47,12 @@ impl KeyName {
         xxh3_64(&self.encode())
     }
 
-    fn encode(&self) -> Vec<u8> {
+    pub(super) fn encode(&self) -> Vec<u8> {
         [&self.token.to_be_bytes()[..], &self.gone.to_le_bytes(), &self.object_bytes.to_le_bytes(), &self.routed]
             .concat()
     }
 
-    fn decode(bytes: &[u8]) -> Option<KeyName> {
+    pub(super) fn decode(bytes: &[u8]) -> Option<KeyName> {
         let (token, bytes) = bytes.split_first_chunk()?;
         let (gone, bytes) = bytes.split_first_chunk()?;
         let (object_bytes, routed) = bytes.split_first_chunk()?;

@@ -31,6 +31,11 @@ impl TokenRanges {
         self.0 = self.0.iter().flat_map(rest).collect();
     }
 
+    /// False only for ranges that were read from a damaged header.
+    pub(super) fn is_in_order(&self) -> bool {
+        self.0.iter().all(|(first, last)| first <= last) && self.0.is_sorted_by(|one, next| one.1 < next.0)
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }

@@ -3,7 +3,7 @@
 use super::documents::{CatalogueHeader, VERSION};
 use super::names::{KeyName, NameTable, keyspace_of};
 use super::ranges::{TokenRanges, WHOLE_RING, ranges_of};
-use super::sampling::{KeyspaceSample, LEVEL_MAX, Samples, rank_of};
+use super::sampling::{KeyspaceSample, Samples, rank_of};
 use crate::limits::{CATALOGUE_REST_STEPS_MAX, CatalogueLimits, SCAN_BYTES_MAX, SCAN_ENTRIES_MAX};
 use crate::record::Lsn;
 use crate::sorted_store::{PageLimits, ScanEntry, SortedStore};
@@ -64,7 +64,6 @@ impl OpenCatalogue {
         let CatalogueHeader { seal, upto, names, checksum, stale, entering_from, sampled, .. } = table.header()?;
         let mut open = OpenCatalogue { seal, stale, entering_from, ..OpenCatalogue::new(table.clone(), limits, upto) };
         for (keyspace, level, counted_level) in sampled {
-            let [level, counted_level] = [level, counted_level].map(|level| level.min(LEVEL_MAX));
             let sample = KeyspaceSample { level, counted_level, untidy_from: Some(0), ..KeyspaceSample::default() };
             open.samples.keyspaces.insert(keyspace, sample);
         }
@@ -97,7 +96,7 @@ impl OpenCatalogue {
     }
 
     /// Enters the sampled keys of a checkpoint.
-    pub(super) fn enter(&mut self, table: &FrozenTable) -> io::Result<()> {
+    pub(super) fn enter(&mut self, table: &FrozenTable, horizon: u64) -> io::Result<()> {
         let entries = || table.table.entries().iter().filter_map(|entry| Some((keyspace_of(&entry.routed)?, entry)));
         self.samples
             .thin(&keys_by_keyspace(entries().filter(|(_, entry)| entry.object.is_some()).map(|(name, _)| name)));
@@ -110,11 +109,20 @@ impl OpenCatalogue {
             self.replace(stored.as_ref(), KeyName::of(entry).as_ref())?;
             entered += 1;
             if entered % self.limits.step_names == 0 {
-                self.samples.thin(&BTreeMap::new());
+                self.keep_within_space(horizon)?;
             }
         }
-        self.samples.thin(&BTreeMap::new());
+        self.keep_within_space(horizon)?;
         self.samples.forget_empty();
+        Ok(())
+    }
+
+    /// Names that leave a sample are left to later steps, unless checkpoints enter new ones faster.
+    fn keep_within_space(&mut self, horizon: u64) -> io::Result<()> {
+        self.samples.thin(&BTreeMap::new());
+        while self.samples.is_overfull() {
+            self.tidy(horizon)?;
+        }
         Ok(())
     }
 

@@ -120,6 +120,12 @@ impl Samples {
         self.keyspaces.values_mut().for_each(|sample| sample.counted_level = sample.level);
     }
 
+    /// True if the names that wait for their deletion take the engine well beyond its space.
+    pub(super) fn is_overfull(&self) -> bool {
+        let space: i64 = self.keyspaces.values().map(|sample| sample.tally.sample(0).space).sum();
+        self.limits.space() < space - space / 8 && self.keyspaces.values().any(|sample| sample.untidy_from.is_some())
+    }
+
     pub(super) fn forget_empty(&mut self) {
         self.keyspaces.retain(|_, sample| 0 < sample.counted_level || 0 < sample.tally.sample(0).names);
     }

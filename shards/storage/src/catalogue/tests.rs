@@ -13,20 +13,26 @@ use std::path::{Path, PathBuf};
 use xxhash_rust::xxh3::xxh3_128;
 
 const LIMITS: CatalogueLimits =
-    CatalogueLimits { space_bytes: 320 << 10, tiny_keys_max: 40, sample_max: 256, step_keys: 256, step_names: 64 };
+    CatalogueLimits { space_bytes: 640 << 10, tiny_keys_max: 40, sample_max: 256, step_keys: 256, step_names: 64 };
 const ALL: PageLimits = PageLimits { entries_max: usize::MAX, bytes_max: usize::MAX };
 
-/// A store that outlives its catalogues, and counts the keys that scans read.
+/// A store that outlives its catalogues.
 #[derive(Clone, Default)]
-struct Watched(Arc<(Mutex<MemorySortedStore>, AtomicUsize)>);
+struct Watched {
+    store: Arc<Mutex<MemorySortedStore>>,
+    /// The keys that scans have read.
+    scanned: Arc<AtomicUsize>,
+    /// A range that scans cannot read.
+    gap: Arc<Mutex<Option<(u128, u128)>>>,
+}
 
 impl Watched {
     fn store(&self) -> MutexGuard<'_, MemorySortedStore> {
-        lock(&self.0.0)
+        lock(&self.store)
     }
 
     fn take_scanned(&self) -> usize {
-        self.0.1.swap(0, Ordering::Relaxed)
+        self.scanned.swap(0, Ordering::Relaxed)
     }
 }
 
@@ -35,8 +41,12 @@ impl SortedStore for Watched {
         self.store().get(token, routed)
     }
     fn scan(&self, first: u128, last: u128, limits: PageLimits, whole: bool) -> Result<ScanPage, SortedStoreError> {
-        let page = self.store().scan(first, last, limits, whole)?;
-        self.0.1.fetch_add(page.entries.len(), Ordering::Relaxed);
+        let mut page = self.store().scan(first, last, limits, whole)?;
+        if let Some(gap) = lock(&self.gap).filter(|gap| gap.0 <= page.next.unwrap_or(last) && first <= gap.1) {
+            page.entries.retain(|entry| !(gap.0..=gap.1).contains(&entry.token));
+            page.gaps.push(crate::Wound::of_store(gap, Lsn(0), None, "unreadable", 0));
+        }
+        self.scanned.fetch_add(page.entries.len(), Ordering::Relaxed);
         Ok(page)
     }
     fn checkpoint(&mut self, table: &Arc<FrozenTable>) -> FlushTask {
@@ -168,6 +178,11 @@ fn the_names_of_many_keyspaces_stay_within_their_space() {
     let runs = Watched::default();
     let mut store = open(&runs, MemoryHome::default());
     (0..60).for_each(|number| write(&mut store, &format!("k{number}"), 0..35, "value"));
+    let names = store.catalogue.write(|writer| writer.report(0, None)).names;
+    assert!(
+        names * crate::limits::CATALOGUE_NAME_BYTES <= LIMITS.space_bytes * 8 / 7,
+        "{names} names without any step"
+    );
     let report = settle(&store);
     assert!(report.names * crate::limits::CATALOGUE_NAME_BYTES <= LIMITS.space_bytes, "{} names", report.names);
     assert_eq!(report.keyspaces.len(), 60);
@@ -235,6 +250,21 @@ fn a_full_disk_is_not_written_to() {
     settle(&store);
     let store = open(&runs, home);
     assert_eq!((listed(&store, "a"), &store.values()["cursors"][..]), (Some(stored(&runs, "a")), &b"kept"[..]));
+}
+
+#[test]
+fn a_range_that_cannot_be_read_stays_stale_until_it_can() {
+    let runs = Watched::default();
+    let mut store = open(&runs, MemoryHome::default());
+    write(&mut store, "a", 0..30, "value");
+    *lock(&runs.gap) = Some((1 << 126, 1 << 127));
+    store.scan(0, u128::MAX, ALL, false).expect("read");
+    assert!((0..1000).all(|_| !store.step(0, None).is_complete));
+    assert!(runs.take_scanned() < 100, "it rests between attempts");
+    let before = store.list(b"a", 0, u128::MAX, ALL).expect("the range before it is listed");
+    assert_eq!((before.next, listed(&store, "a")), (Some(1 << 126), None));
+    *lock(&runs.gap) = None;
+    assert_eq!((count(&settle(&store), "a").keys, listed(&store, "a")), (30, Some(stored(&runs, "a"))));
 }
 
 #[derive(Clone, Debug)]

@@ -156,13 +156,13 @@ impl CatalogueWriter {
     /// Enters the keys of a checkpoint that the store has.
     pub(super) fn enter(&mut self, table: &FrozenTable) {
         self.recent.clear();
-        let is_full = self.is_full;
+        let (is_full, horizon) = (self.is_full, self.horizon);
         self.attempt(|open| {
             open.upto = open.upto.max(table.last_lsn());
             if is_full {
                 open.skip(table)
             } else {
-                open.enter(table)?
+                open.enter(table, horizon)?
             }
             Ok(())
         });

@@ -1,4 +1,4 @@
-//! The engines for the index of a sorted store, and how a store is opened.
+//! The settings of a sorted store and its catalogue, and how a store is opened.
 
 use super::{SortedStore, SortedStoreError};
 use crate::cluster_keys::Keyring;
@@ -11,15 +11,14 @@ use std::path::Path;
 /// The directory of the sorted store inside its shard's.
 pub const STORE_DIR: &str = "runs";
 
-/// An engine for the index of a sorted store. The objects lie in files of our own, independent of the engine, so another engine can rebuild
-/// its index from them.
+/// An engine for the [`crate::catalogue`]. Objects are stored in runs whatever the engine, so another one can rebuild the catalogue.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Engine {
-    /// sled 0.34: a B-tree over a log of pages. The fastest as long as the index fits into its cache.
+    /// sled 0.34: a B-tree over a log of pages.
     #[default]
     Sled,
-    /// The `lsm-tree` crate: sorted tables. Needs little memory, regardless of the number of keys.
+    /// The `lsm-tree` crate: sorted tables.
     Lsm,
     /// RocksDB, the system's library: like `Lsm`. Only in builds with the cargo feature `rocksdb`.
     RocksDb,
@@ -76,7 +75,7 @@ impl FromStr for Engine {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct StoreConfig {
     pub engine: Engine,
-    /// The cache of the index, in bytes.
+    /// Memory for the catalogue, in bytes.
     pub cache_bytes: u64,
     /// Memory for the filters, fences and directories of the runs, in bytes. A store that needs more reads more.
     pub filter_bytes: usize,

@@ -7,6 +7,7 @@
 //! The batches of the log have their own entrance: [`segment_around`] and [`crate::wal::check_segment`].
 
 use crate::backup::{BackupManifest, KeyspaceRule, RunFile, ShardPart};
+use crate::catalogue;
 use crate::checked_json::CheckedJson;
 use crate::limits::PAGE_BYTES;
 use crate::manifest::{self, Manifest};
@@ -47,10 +48,14 @@ pub enum Format {
     SegmentHeader,
     /// The manifest of a backup.
     BackupManifest,
+    /// A key name in a catalogue.
+    CatalogueName,
+    /// The header of a catalogue.
+    CatalogueHeader,
 }
 
 impl Format {
-    pub const ALL: [Format; 10] = [
+    pub const ALL: [Format; 12] = [
         Format::Manifest,
         Format::Identity,
         Format::Wounds,
@@ -61,6 +66,8 @@ impl Format {
         Format::BackupManifest,
         Format::RunOutline,
         Format::RunName,
+        Format::CatalogueName,
+        Format::CatalogueHeader,
     ];
 
     /// Good bytes, with something in every field.
@@ -83,6 +90,8 @@ impl Format {
                 is_reused: true,
             }),
             Format::BackupManifest => sample_backup().encode(),
+            Format::CatalogueName => catalogue::samples::name(),
+            Format::CatalogueHeader => catalogue::samples::header(),
         }
     }
 
@@ -104,6 +113,7 @@ impl Format {
                 let crc = format!("crc32c {:08x}\n", rondo_checksum::crc32c(bytes));
                 bytes.extend_from_slice(crc.as_bytes());
             }
+            Format::CatalogueName | Format::CatalogueHeader => catalogue::samples::seal(bytes),
         }
     }
 
@@ -120,6 +130,8 @@ impl Format {
             Format::RunName => samples::read_name(bytes),
             Format::SegmentHeader => reread::<SegmentHeader>(SEGMENT, bytes),
             Format::BackupManifest => Some(BackupManifest::decode(bytes).ok()?.encode()),
+            Format::CatalogueName => catalogue::samples::read_name(bytes),
+            Format::CatalogueHeader => catalogue::samples::read_header(bytes),
         }
     }
 }
