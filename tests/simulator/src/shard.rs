@@ -287,7 +287,13 @@ impl SimShard {
     pub fn end_store_task(&mut self, now: Now, output: &mut Output) {
         let Some(task) = self.task.take() else { return };
         self.worker.task_done(task(), since_start(now));
+        self.check_catalogue(output);
         self.on_worker_answers(now, output);
+    }
+
+    fn check_catalogue(&self, output: &mut Output) {
+        let unlisted = catalogue::find_unlisted(self.worker.store(), self.driver.view().sweeps.horizon.time.0);
+        output.broken = output.broken.take().or(unlisted);
     }
 
     fn on_worker_answers(&mut self, now: Now, output: &mut Output) {
@@ -361,8 +367,7 @@ impl SimShard {
             Driver::Store(request) if self.worker.waiting() < STORE_QUEUE_MAX => self.worker.ask(request),
             Driver::Store(request) => self.driver.take_back(request),
             Driver::Measure => {
-                let unlisted = catalogue::find_unlisted(self.worker.store(), self.driver.view().sweeps.horizon.time.0);
-                output.broken = output.broken.take().or(unlisted);
+                self.check_catalogue(output);
                 let store = self.sorted.sizes();
                 self.driver.measured(Some(ShardSizes { store, ..ShardSizes::default() }));
             }
