@@ -127,7 +127,7 @@ impl ObjectCache {
     /// Like [`ObjectCache::get`], but that does not count as a read.
     #[cfg(any(test, feature = "testing"))]
     pub(crate) fn peek(&self, key: &HashedKey<'_>) -> Option<&Known> {
-        self.entries.peek(key)
+        self.segments[self.index_of(key.token)].peek(key)
     }
 
     /// The object that a key with this token has, if it is here. That does not count as a read.
