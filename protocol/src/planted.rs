@@ -72,6 +72,14 @@ pub enum Planted {
     EditMadeTwice,
     /// Of the changes of a register that are made together, only the first one waits for a majority.
     ToldBeforeMajority,
+    /// The commands of a Redis connection on one key are sent without waiting for each other.
+    CommandsOvertake,
+    /// The commands of a Redis transaction on several keys are sent together.
+    TransactionUnordered,
+    /// The rest of a Redis transaction is dropped when its client has gone.
+    TransactionAbandoned,
+    /// `WATCH` misses a value that was set and deleted again.
+    WriteLeavesNoTrace,
     /// A list goes on behind keys that a replica had no room for.
     ListSkipsKeys,
     /// Replicas that have missed a change of a register are not repaired.

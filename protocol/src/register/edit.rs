@@ -16,6 +16,9 @@ use crate::causality::{Ballot, Hlc};
 use crate::limits::VALUE_BYTES_MAX;
 use crate::planted::{Planted, is_planted};
 
+/// In the entry of a coordinator's edits: none of them has written. Zero is left to coordinators that do not tell.
+const NEVER_WRITTEN: i64 = -1;
+
 /// The content of a register.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Held {
@@ -27,6 +30,11 @@ pub struct Held {
     /// ignored. It may compare it with one that a get has told, but not tell it: a value that is replaced in the same
     /// attempt gets another version.
     pub version: Ballot,
+    /// See [`RegisterRecord::write_trace`]. Only given while there is no value, whose version would tell more. What an edit
+    /// returns here is ignored.
+    pub write_trace: u64,
+    /// Set by an edit that counts as a write even if it leaves the same content, such as one that sets and deletes a value.
+    pub is_written: bool,
 }
 
 /// A change that depends on what the register holds.
@@ -34,8 +42,9 @@ pub trait Edit: Debug + Send + Sync {
     /// Returns what the register holds afterwards, and the answer for the requester. `now` is the coordinator's wall
     /// clock; `held` has not expired by then.
     ///
-    /// A returned value that is the same buffer with the same expiry is no change, and keeps its version. An expiry that
-    /// is not later than `now` deletes the value. A value that is too long is refused, and changes nothing.
+    /// A returned value that is the same buffer with the same expiry is no change, and keeps its version, unless
+    /// [`Held::is_written`] is set. An expiry that is not later than `now` deletes the value. A value that is too long is
+    /// refused, and changes nothing.
     ///
     /// The edit may be applied again to another state, so it must not keep anything between calls.
     fn apply(&self, now: Hlc, held: Held) -> (Held, Bytes);
@@ -95,15 +104,21 @@ impl RegisterRecord {
 
     /// Makes the edit under `ballot`. If its value is too long, nothing changes.
     pub(crate) fn edit(&mut self, ballot: Ballot, now: Hlc, edit: &dyn Edit) -> Result<Edited, Rejection> {
-        let held = Held { value: self.value.clone(), expires_at: self.expires_at, version: self.written };
-        let (Held { value, expires_at, .. }, answer) = edit.apply(now, held);
+        let held = Held {
+            value: self.value.clone(),
+            expires_at: self.expires_at,
+            version: self.written,
+            write_trace: if self.value.is_none() { self.write_trace() } else { 0 },
+            is_written: false,
+        };
+        let (Held { value, expires_at, is_written, .. }, answer) = edit.apply(now, held);
         if value.as_ref().is_some_and(|value| VALUE_BYTES_MAX < value.len()) {
             return Err(Rejection::TooLong);
         }
         // Records have whole milliseconds.
         let expires_at = expires_at.filter(|_| value.is_some()).map(|expiry| Hlc::from_millis(expiry.millis()));
         let place = |value: &Option<Bytes>| value.as_ref().map(|value| (value.as_ptr(), value.len()));
-        let is_written = place(&value) != place(&self.value) || expires_at != self.expires_at;
+        let is_written = is_written || place(&value) != place(&self.value) || expires_at != self.expires_at;
         if is_written {
             self.written = if value.is_some() { ballot } else { Ballot::default() };
             (self.value, self.expires_at) = (value, expires_at);
@@ -112,10 +127,39 @@ impl RegisterRecord {
         Ok(Edited { answer, is_written })
     }
 
-    /// Notes that the edits of `id` were made under `ballot`.
-    pub(crate) fn remember_edits(&mut self, id: EditId, ballot: Ballot, older: &mut OlderOutcomes) {
+    /// Notes that edits of `id` were made under `ballot`. Edits have no sum, so that field keeps the time of the last ballot
+    /// under which one of this coordinator has written.
+    pub(crate) fn remember_edits(&mut self, id: EditId, ballot: Ballot, is_written: bool, older: &mut OlderOutcomes) {
         let (client, number) = (id.editor(), id.number());
-        self.remember(Remembered { client, number, ballot, verdict: Verdict::Done, sum: 0 }, older);
+        let sum = match self.remembered.iter().find(|outcome| outcome.client == client) {
+            _ if is_written && !is_planted(Planted::WriteLeavesNoTrace) => ballot.dot.hlc.0 as i64,
+            Some(last) => last.written_at().map_or(NEVER_WRITTEN, |time| time as i64),
+            None => NEVER_WRITTEN,
+        };
+        self.remember(Remembered { client, number, ballot, verdict: Verdict::Done, sum }, older);
+    }
+
+    /// A number that changes with each write, also with one that leaves no value and therefore no version. It is 0 for a
+    /// register that was never written, or whose record a sweep has removed.
+    ///
+    /// Reads and edits that only look leave it as it is. It may change without a write: with a client's change that fails,
+    /// and when an outcome is forgotten.
+    pub fn write_trace(&self) -> u64 {
+        let traces = self.remembered.iter().filter_map(|outcome| {
+            outcome.written_at().map(|time| xxh3_64_with_seed(&time.to_le_bytes(), outcome.client))
+        });
+        traces.fold(self.forgotten.dot.hlc.0, u64::wrapping_add)
+    }
+}
+
+impl Remembered {
+    /// The time of the last ballot under which this client may have written.
+    fn written_at(&self) -> Option<u64> {
+        match (self.verdict, self.sum) {
+            (Verdict::Done, NEVER_WRITTEN) => None,
+            (Verdict::Done, 0) | (Verdict::Added | Verdict::Conflict, _) => Some(self.ballot.dot.hlc.0),
+            (Verdict::Done, time) => Some(time as u64),
+        }
     }
 }
 
@@ -136,7 +180,7 @@ mod tests {
     impl Edit for Replace {
         fn apply(&self, _: Hlc, held: Held) -> (Held, Bytes) {
             let answer = held.value.clone().unwrap_or_default();
-            (Held { value: self.0.clone(), expires_at: self.1, version: held.version }, answer)
+            (Held { value: self.0.clone(), expires_at: self.1, ..held }, answer)
         }
 
         fn bytes(&self) -> usize {
@@ -161,7 +205,12 @@ mod tests {
 
     fn edit(record: &mut RegisterRecord, round: u64, edit: &dyn Edit) -> Result<Bytes, Rejection> {
         let edited = record.edit(ballot(round, 1), Hlc(round), edit)?;
-        record.remember_edits(EditId(ballot(round, 1)), ballot(round, 1), &mut OlderOutcomes::since(Ballot::default()));
+        record.remember_edits(
+            EditId(ballot(round, 1)),
+            ballot(round, 1),
+            edited.is_written,
+            &mut OlderOutcomes::since(Ballot::default()),
+        );
         Ok(edited.answer)
     }
 
@@ -183,6 +232,23 @@ mod tests {
     }
 
     #[test]
+    fn a_value_that_was_set_and_deleted_leaves_a_trace_and_a_look_leaves_none() {
+        let mut record = RegisterRecord::default();
+        assert!(edit(&mut record, 1, &Look).is_ok());
+        assert_eq!(record.write_trace(), 0);
+        let mut traces = vec![0];
+        for round in [2, 5] {
+            assert!(edit(&mut record, round, &Replace(Some("plum".into()), None)).is_ok());
+            assert!(edit(&mut record, round + 1, &Replace(None, None)).is_ok());
+            let trace = record.write_trace();
+            assert!(!traces.contains(&trace));
+            assert!(edit(&mut record, round + 2, &Look).is_ok());
+            assert_eq!(RegisterRecord::of(&record.encode()).map(|stored| stored.write_trace()), Some(trace));
+            traces.push(trace);
+        }
+    }
+
+    #[test]
     fn an_expiry_has_whole_milliseconds_and_one_in_the_past_deletes() {
         let mut record = RegisterRecord::default();
         let fraction = Hlc(Hlc::from_millis(7).0 + 5);
@@ -197,16 +263,17 @@ mod tests {
     fn a_later_attempt_finds_under_which_ballot_the_edit_was_made() {
         let (mut record, first) = (RegisterRecord::default(), EditId(ballot(1, 1)));
         assert_eq!(record.find_edit(first), Ok(None));
-        record.remember_edits(first, ballot(5, 1), &mut OlderOutcomes::since(Ballot::default()));
+        record.remember_edits(first, ballot(5, 1), true, &mut OlderOutcomes::since(Ballot::default()));
         assert_eq!(record.find_edit(first), Ok(Some(ballot(5, 1))));
         assert_eq!(record.find_edit(EditId(ballot(1, 2))), Ok(None), "the edit of another coordinator");
         assert_eq!(record.find_edit(EditId(ballot(6, 1))), Ok(None));
-        record.remember_edits(EditId(ballot(6, 1)), ballot(6, 1), &mut OlderOutcomes::since(Ballot::default()));
+        record.remember_edits(EditId(ballot(6, 1)), ballot(6, 1), true, &mut OlderOutcomes::since(Ballot::default()));
         assert_eq!(record.find_edit(first), Err(Rejection::GoneOn));
         for other in 2..2 + REGISTER_CLIENTS_MAX as u64 {
             record.remember_edits(
                 EditId(ballot(7, other)),
                 ballot(7, other),
+                true,
                 &mut OlderOutcomes::since(Ballot::default()),
             );
         }

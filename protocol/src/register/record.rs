@@ -47,7 +47,7 @@ pub struct Remembered {
     /// The ballot under which the change took effect or failed.
     pub ballot: Ballot,
     pub verdict: Verdict,
-    /// The sum if an addition took effect, else 0.
+    /// The sum if an addition took effect, else 0. For edits see [`RegisterRecord::write_trace`].
     pub sum: i64,
 }
 

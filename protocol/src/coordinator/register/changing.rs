@@ -148,8 +148,8 @@ impl Register {
     /// Applies all requests in their order. Those that cannot be made are answered and removed.
     fn apply(&mut self, ballot: Ballot, record: &mut RegisterRecord, mut older: OlderOutcomes, cx: &mut Context<'_>) {
         let edits_made: EditsMade = self.first_sent.map_or(Ok(None), |first| record.find_edit(EditId(first)));
-        // The last request that has written, and whether there were edits.
-        let (mut writer, mut has_edited, mut place) = (None, false, 0);
+        // The last request that has written.
+        let (mut writer, mut place) = (None, 0);
         while let Some(request) = self.requests.get_mut(place) {
             let effect = match request.apply((record, &mut older), ballot, edits_made, cx.now) {
                 Ok(effect) => effect,
@@ -159,16 +159,17 @@ impl Register {
                     continue;
                 }
             };
-            has_edited |= request.is_edit() && effect != Effect::Nothing;
+            // At once, so that the next edit of the attempt finds the trace of a write.
+            if request.is_edit() && effect != Effect::Nothing {
+                let id = EditId(self.first_sent.unwrap_or(ballot));
+                record.remember_edits(id, ballot, effect == Effect::Written, &mut older);
+            }
             if effect == Effect::Written
                 && let Some(replaced) = writer.replace(place)
             {
                 self.requests[replaced].lose_version(record, ballot);
             }
             place += 1;
-        }
-        if has_edited {
-            record.remember_edits(EditId(self.first_sent.unwrap_or(ballot)), ballot, &mut older);
         }
         self.older = Some(older);
     }

@@ -103,5 +103,5 @@ pub(super) fn held_of(state: KeyState, before: Held) -> Held {
         before.value.as_ref().is_some_and(|known| (known.as_ptr(), known.len()) == (value.as_ptr(), value.len()))
     };
     let value = state.value.map(|value| if is_same(&value) { value } else { Bytes::copy_from_slice(&value) });
-    Held { value, expires_at: state.expires_at.map(Hlc::from_millis), version: before.version }
+    Held { value, expires_at: state.expires_at.map(Hlc::from_millis), ..before }
 }
