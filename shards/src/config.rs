@@ -112,4 +112,6 @@ pub struct RedisPort {
     /// If the address is taken, the node goes on without Redis clients.
     pub is_optional: bool,
     pub rules: RedisRules,
+    /// The names under which clients of a Sentinel find the node, beside that of the cluster.
+    pub master_names: Vec<String>,
 }

@@ -41,7 +41,7 @@ pub use node::start_error::{ShardFailure, StartError};
 pub use node::topology::{has_left, stored_access};
 pub use node::{Node, Stopped};
 pub use rondo_driver::calls::{CallAnswer, CallFailure};
-pub use rondo_driver::clients::{KeyspaceAnswers, Outcome, RedisRules, RequestKind};
+pub use rondo_driver::clients::{KeyspaceAnswers, Outcome, RedisRules, RequestKind, database_of};
 pub use rondo_driver::{Histogram, JobStart, ShardJob};
 pub use rondo_storage::DiskCondition;
 pub use rondo_storage::{Engine, sorted_store::UnknownEngine};

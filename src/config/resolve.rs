@@ -82,6 +82,7 @@ pub(crate) fn resolve(
             beside,
             is_optional: first == SocketAddr::from((Ipv4Addr::LOCALHOST, REDIS_PORT)),
             rules,
+            master_names: keys.redis_master_names.clone(),
         }),
         peer_addr: keys.peer_advertise.clone(),
         advertise: keys.advertise.clone(),

@@ -9,7 +9,7 @@ use core::ops::Range;
 use crate::arguments::Arguments;
 use crate::commands::{CommandError, KeyList, ListReply};
 use crate::decimal::integer;
-use crate::info::{ClientFacts, NodeFacts};
+use crate::facts::{ClientFacts, NodeFacts};
 use crate::reply::Reply;
 use crate::slots::{SLOTS, share, slot_of};
 
@@ -148,7 +148,8 @@ fn list_nodes(cluster: &ClusterNodes, client: &ClientFacts, node: &NodeFacts) ->
     for member in &cluster.nodes {
         let (host, port) = member.address(client, node);
         let flags = match (member.id == cluster.me, member.takes_requests) {
-            (true, _) => "myself,master",
+            (true, true) => "myself,master",
+            (true, false) => "myself,master,fail",
             (false, true) => "master",
             (false, false) => "master,fail",
         };

@@ -2,6 +2,8 @@
 //!
 //! A hash is stored as one value: `u32 length | name | u32 length | value` for each field.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use bytes::{BufMut, Bytes, BytesMut};
 
 use crate::commands::CommandError;
@@ -9,7 +11,7 @@ use crate::decimal;
 use crate::expiry::Moment;
 use crate::glob::matches;
 use crate::key_state::KeyState;
-use crate::limits::VALUE_BYTES_MAX;
+use crate::limits::{COMMAND_BYTES_MAX, VALUE_BYTES_MAX};
 use crate::random_fields::RandomFields;
 use crate::reply::Reply;
 
@@ -93,8 +95,9 @@ impl HashCommand {
         match self {
             HashCommand::Get(name) => append_value(fields.get(name), reply),
             HashCommand::GetMany(names) => {
-                reply.array(names.len());
-                names.iter().for_each(|name| append_value(fields.get(name), reply));
+                let values = fields.get_many(names)?;
+                reply.array(values.len());
+                values.iter().for_each(|value| append_value(value.as_ref(), reply));
             }
             HashCommand::All { names, values } => {
                 match *names && *values {
@@ -122,7 +125,7 @@ impl HashCommand {
             HashCommand::Length(name) => reply.integer(fields.get(name).map_or(0, Bytes::len) as i64),
             HashCommand::Random(drawn) => drawn.apply(&fields.0, reply)?,
             HashCommand::Set { fields: new, says_ok } => {
-                let created = new.iter().filter(|(name, value)| fields.set(name, value.clone())).count();
+                let created = fields.set_many(new);
                 fields.store(moment, state)?;
                 if *says_ok { reply.ok() } else { reply.integer(created as i64) }
             }
@@ -136,7 +139,7 @@ impl HashCommand {
             }
             HashCommand::Delete(names) => reply.integer(fields.delete(names, moment, state)? as i64),
             HashCommand::GetAndDelete(names) => {
-                let values: Vec<Option<Bytes>> = names.iter().map(|name| fields.get(name).cloned()).collect();
+                let values = fields.get_many(names)?;
                 fields.delete(names, moment, state)?;
                 reply.array(values.len());
                 values.iter().for_each(|value| append_value(value.as_ref(), reply));
@@ -185,21 +188,49 @@ impl Fields {
         self.0.iter().find(|(known, _)| known == name).map(|(_, value)| value)
     }
 
-    /// True if the field is new.
-    fn set(&mut self, name: &Bytes, value: Bytes) -> bool {
+    fn set(&mut self, name: &Bytes, value: Bytes) {
         match self.0.iter_mut().find(|(known, _)| known == name) {
             Some((_, known)) => *known = value,
-            None => {
-                self.0.push((name.clone(), value));
-                return true;
+            None => self.0.push((name.clone(), value)),
+        }
+    }
+
+    /// The values of these fields, if they fit a reply. A name may be repeated.
+    fn get_many(&self, names: &[Bytes]) -> Result<Vec<Option<Bytes>>, CommandError> {
+        let indexes = self.indexes(names.iter());
+        let values: Vec<_> = names.iter().map(|name| indexes[&name[..]].map(|index| self.0[index].1.clone())).collect();
+        let bytes: usize = values.iter().flatten().map(Bytes::len).sum();
+        if COMMAND_BYTES_MAX < bytes { Err(CommandError::REPLY_TOO_LONG) } else { Ok(values) }
+    }
+
+    /// Returns how many of the fields are new.
+    fn set_many(&mut self, new: &[(Bytes, Bytes)]) -> usize {
+        let (mut indexes, before) = (self.indexes(new.iter().map(|(name, _)| name)), self.0.len());
+        for (name, value) in new {
+            match indexes.entry(name).or_default() {
+                Some(index) => self.0[*index].1 = value.clone(),
+                absent => {
+                    *absent = Some(self.0.len());
+                    self.0.push((name.clone(), value.clone()));
+                }
             }
         }
-        false
+        self.0.len() - before
+    }
+
+    /// The indexes of the fields with these names, found in one pass: a command may name thousands, and a hash have as many.
+    fn indexes<'a>(&self, names: impl Iterator<Item = &'a Bytes>) -> BTreeMap<&'a [u8], Option<usize>> {
+        let mut indexes: BTreeMap<&[u8], Option<usize>> = names.map(|name| (&name[..], None)).collect();
+        for (index, (name, _)) in self.0.iter().enumerate() {
+            indexes.get_mut(&name[..]).into_iter().for_each(|found| *found = Some(index));
+        }
+        indexes
     }
 
     /// Deletes these fields, and returns how many there were.
     fn delete(mut self, names: &[Bytes], moment: &Moment, state: &mut KeyState) -> Result<usize, CommandError> {
         let before = self.0.len();
+        let names: BTreeSet<&Bytes> = names.iter().collect();
         self.0.retain(|(name, _)| !names.contains(name));
         let deleted = before - self.0.len();
         if deleted != 0 {

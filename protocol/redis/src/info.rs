@@ -1,84 +1,65 @@
 //! What a node tells of itself: `INFO`, `CONFIG GET`, `COMMAND` and `CLIENT INFO`.
 
 use core::fmt::Write;
-use core::net::SocketAddr;
-use std::sync::Arc;
 
 use crate::arguments::Arguments;
-use crate::cluster::ClusterNodes;
 use crate::commands::{COMMANDS, CommandError, CommandInfo, CommandKind, find};
+use crate::facts::{ClientFacts, NodeFacts, NodeState};
 use crate::glob::matches;
 use crate::reply::Reply;
+use crate::slots::SLOTS;
 
 /// The version of Redis whose commands are imitated. Clients choose commands by it.
 pub(crate) const REDIS_VERSION: &str = "7.2.0";
-/// Databases that can be chosen by number.
-pub(crate) const DATABASES: u8 = 16;
-
-/// Facts about the node.
-#[derive(Clone, Debug, Default)]
-pub struct NodeFacts {
-    pub version: &'static str,
-    pub port: u16,
-    pub process_id: u32,
-    /// Milliseconds of Unix time.
-    pub started_at: u64,
-    pub rules: RedisRules,
-    /// The nodes that cluster clients are told, if the rules have any told.
-    pub cluster: Arc<ClusterNodes>,
-}
-
-/// The operator's settings for Redis clients.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct RedisRules {
-    /// They may empty databases.
-    pub may_flush: bool,
-    /// A transaction may name one key only, so that all are atomic in registers.
-    pub has_atomic_multi: bool,
-    /// Cluster clients are served.
-    pub is_cluster: bool,
-}
-
-impl RedisRules {
-    /// The mode in which clients take the node to run.
-    pub(crate) fn mode(&self) -> &'static str {
-        if self.is_cluster { "cluster" } else { "standalone" }
-    }
-}
-
-/// Facts about a connection.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct ClientFacts {
-    /// Unique among the connections of the node.
-    pub id: i64,
-    pub from: SocketAddr,
-    pub to: SocketAddr,
-    /// Milliseconds of Unix time.
-    pub since: u64,
-}
-
 /// The text of `INFO`. No `sections`: all of them.
 pub(crate) fn info(node: &NodeFacts, now: u64, sections: &[String]) -> String {
     let uptime = now.saturating_sub(node.started_at) / 1000;
     let server = format!(
         "redis_version:{REDIS_VERSION}\r\nrondo_version:{}\r\nredis_mode:{}\r\nos:{}\r\narch_bits:{}\r\nprocess_id:{}\r\n\
-         tcp_port:{}\r\nserver_time_usec:{}\r\nuptime_in_seconds:{uptime}\r\nuptime_in_days:{}\r\n",
+         run_id:{:08x}{:032x}\r\n         tcp_port:{}\r\nserver_time_usec:{}\r\nuptime_in_seconds:{uptime}\r\nuptime_in_days:{}\r\n",
         node.version,
         node.rules.mode(),
         std::env::consts::OS,
         usize::BITS,
         node.process_id,
+        node.process_id,
+        node.started_at,
         node.port,
         now * 1000,
         uptime / 86_400,
     );
     let cluster = format!("cluster_enabled:{}\r\n", u8::from(node.rules.is_cluster));
-    let all: [(&str, &str); 5] = [
+    let NodeState {
+        connected_clients,
+        resident_bytes,
+        connections_opened,
+        connections_refused,
+        commands,
+        bytes_in,
+        bytes_out,
+        ..
+    } = *node.state;
+    let clients =
+        format!("connected_clients:{connected_clients}\r\nmaxclients:{}\r\nblocked_clients:0\r\n", node.clients_max);
+    let memory = format!(
+        "used_memory:{resident_bytes}\r\nused_memory_human:{:.2}M\r\nused_memory_rss:{resident_bytes}\r\nmaxmemory:0\r\n\
+         maxmemory_policy:noeviction\r\n",
+        resident_bytes as f64 / f64::from(1 << 20),
+    );
+    let stats = format!(
+        "total_connections_received:{connections_opened}\r\ntotal_commands_processed:{commands}\r\ntotal_net_input_bytes:{bytes_in}\r\n\
+         total_net_output_bytes:{bytes_out}\r\nrejected_connections:{connections_refused}\r\nevicted_keys:0\r\n"
+    );
+    let keyspace = keyspace_lines(node);
+    let all: [(&str, &str); 8] = [
         ("Server", &server),
-        ("Memory", "maxmemory:0\r\nmaxmemory_policy:noeviction\r\n"),
+        ("Clients", &clients),
+        ("Memory", &memory),
         ("Persistence", "loading:0\r\naof_enabled:1\r\n"),
+        ("Stats", &stats),
         ("Replication", "role:master\r\nconnected_slaves:0\r\n"),
         ("Cluster", &cluster),
+        ("Keyspace", &keyspace),
     ];
     let is_wanted = |name: &str| {
         let matches = |section: &String| {
@@ -88,6 +69,20 @@ pub(crate) fn info(node: &NodeFacts, now: u64, sections: &[String]) -> String {
     };
     let wanted = all.iter().filter(|(name, _)| is_wanted(name));
     wanted.map(|(name, text)| format!("# {name}\r\n{text}")).collect::<Vec<_>>().join("\r\n")
+}
+
+/// A line for each database that exists. One without keys is not left out as in Redis: the counts are some seconds old, and a tool that
+/// copies databases must not miss one.
+fn keyspace_lines(node: &NodeFacts) -> String {
+    // Cluster clients add up what all nodes tell, as with `DBSIZE`.
+    let slots = if node.rules.is_cluster { node.cluster.own_slots().len() as u64 } else { SLOTS.into() };
+    let line = |database: &u8| {
+        let counts = node.state.databases[usize::from(*database)];
+        let [keys, expires] =
+            [counts.keys, counts.expiring].map(|count| count.saturating_mul(slots).div_ceil(SLOTS.into()));
+        format!("db{database}:keys={keys},expires={expires},avg_ttl=0\r\n")
+    };
+    node.databases.iter().map(line).collect()
 }
 
 /// Answers `TIME`: seconds of Unix time, and microseconds.

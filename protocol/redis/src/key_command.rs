@@ -171,12 +171,29 @@ impl KeyCommand {
     }
 
     /// Changes `state`, and appends the reply. After an error the state is as before.
-    pub fn apply(&self, moment: &Moment, state: &mut KeyState, reply: &mut Reply<'_>) {
+    ///
+    /// Returns whether the key was written, which `WATCH` notices even if the key holds the same as before.
+    pub fn apply(&self, moment: &Moment, state: &mut KeyState, reply: &mut Reply<'_>) -> bool {
         if state.expires_at.is_some_and(|at| at <= moment.now) {
             state.delete();
         }
-        if let Err(error) = self.try_apply(moment, state, reply) {
-            reply.error(&error.to_string());
+        let (before, rewrites) = (state.identity(), self.rewrites(state));
+        match self.try_apply(moment, state, reply) {
+            Ok(()) => rewrites || state.identity() != before,
+            Err(error) => {
+                reply.error(&error.to_string());
+                false
+            }
+        }
+    }
+
+    /// True for a write that may leave the same buffer and expiry: all empty strings are the same buffer.
+    fn rewrites(&self, state: &KeyState) -> bool {
+        match self {
+            KeyCommand::Set(set) => set.condition.holds(state).unwrap_or(false),
+            KeyCommand::ExpireAt(at, condition) => state.value.is_some() && condition.holds(state.expires_at, *at),
+            KeyCommand::GetAndExpire(Some(_)) | KeyCommand::Append(_) => state.value.is_some(),
+            _ => false,
         }
     }
 
@@ -252,6 +269,18 @@ impl KeyCommand {
             KeyCommand::Hash(command) => command.apply(moment, state, reply)?,
         }
         Ok(())
+    }
+}
+
+impl SetCondition {
+    pub(crate) fn holds(&self, state: &KeyState) -> Result<bool, CommandError> {
+        Ok(match self {
+            SetCondition::Always => true,
+            SetCondition::Absent => state.value.is_none(),
+            SetCondition::Present => state.value.is_some(),
+            SetCondition::Equal(value) => state.text()? == Some(value),
+            SetCondition::Different(value) => state.text()? != Some(value),
+        })
     }
 }
 

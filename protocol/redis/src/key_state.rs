@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use crate::commands::CommandError;
-use crate::stored::{fields_of, seal_fields, seal_text, text_of};
+use crate::stored::{encode_hash, encode_string, fields_of, text_of};
 
 /// What a key holds. The default: nothing.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -41,12 +41,23 @@ impl KeyState {
 
     /// Replaces the hash. The expiry stays.
     pub(crate) fn put_hash(&mut self, fields: &[u8]) {
-        self.value = Some(seal_fields(fields));
+        self.value = Some(encode_hash(fields));
     }
 
     /// Replaces the string. The expiry stays.
     pub(crate) fn put_text(&mut self, text: impl Into<Bytes>) {
-        self.value = Some(seal_text(text.into()));
+        self.value = Some(encode_string(text.into()));
+    }
+
+    /// The buffer of the value and its expiry. A command that only reads leaves them the same.
+    pub(crate) fn identity(&self) -> (Option<(*const u8, usize)>, Option<u64>) {
+        (self.value.as_ref().map(|value| (value.as_ptr(), value.len())), self.expires_at)
+    }
+
+    /// The time at which a command that began at `now` sees this state. The replicas have found the value alive, and only they
+    /// may decide that it has expired, so the time is before its expiry.
+    pub fn time_of_reading(&self, now: u64) -> u64 {
+        self.expires_at.map_or(now, |at| now.min(at.saturating_sub(1)))
     }
 
     pub(crate) fn delete(&mut self) {

@@ -16,13 +16,11 @@ pub const COMMAND_BYTES_BEFORE_LOGIN_MAX: usize = 16 * 1024;
 pub const VALUE_BYTES_MAX: usize = 1024 * 1024;
 /// Bytes of a key.
 pub const KEY_BYTES_MAX: usize = 4096;
-/// Bytes of a name that a client gives itself.
-pub const CLIENT_NAME_BYTES_MAX: usize = 64;
+/// Bytes of a name that a client gives itself or its library: a host name of 253 bytes with service, process and thread.
+pub const CLIENT_NAME_BYTES_MAX: usize = 1024;
 /// Channels, and patterns of them, that a connection subscribes to. A Sentinel has some 30 events.
 pub const SUBSCRIPTIONS_MAX: usize = 64;
-/// Commands between `MULTI` and `EXEC`.
-pub const TRANSACTION_COMMANDS_MAX: usize = 1024;
-/// Bytes of the commands between `MULTI` and `EXEC`.
+/// Bytes of the commands between `MULTI` and `EXEC`, as they are sent: some 150,000 `DEL`.
 pub const TRANSACTION_BYTES_MAX: usize = COMMAND_BYTES_MAX;
 /// Bytes of a script.
 pub const SCRIPT_BYTES_MAX: usize = 64 * 1024;

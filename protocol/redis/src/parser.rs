@@ -122,6 +122,12 @@ impl Parser {
         Arguments { bytes, places: core::mem::take(&mut self.places) }
     }
 
+    /// Forgets the beginning of a command that the caller has removed from the input by itself.
+    pub fn restart(&mut self) {
+        (self.missing, self.read) = (None, 0);
+        self.places.clear();
+    }
+
     /// Takes the memory of handled arguments back for the next command.
     pub fn reuse(&mut self, arguments: Arguments) {
         if self.places.capacity() == 0 && arguments.places.capacity() <= 64 {

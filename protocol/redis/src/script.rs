@@ -60,6 +60,8 @@ pub struct ScriptKey {
     pub moment: Moment,
     /// The error for commands that write; `None`: they are allowed.
     pub write_error: Option<CommandError>,
+    /// A command of the script has written the key, perhaps with what it held before.
+    pub is_written: bool,
 }
 
 impl ScriptTask {
@@ -130,20 +132,29 @@ impl ScriptKey {
             Some(error) if request.items().any(|(_, command)| !command.is_read()) => {
                 return Err(error.clone());
             }
-            Some(_) | None => request.apply(&self.moment, &mut self.state, Protocol::Resp2, out),
+            Some(_) | None => self.apply(&request, Protocol::Resp2, out),
         }
         Ok(())
+    }
+
+    /// Carries out a command on the key, and appends the reply.
+    pub fn apply(&mut self, request: &KeyRequest, protocol: Protocol, out: &mut Vec<u8>) {
+        self.is_written |= request.apply(&self.moment, &mut self.state, protocol, out);
     }
 }
 
 impl KeyRequest {
-    /// Changes `state` by all commands, whose key holds it, and appends the reply.
-    pub fn apply(&self, moment: &Moment, state: &mut KeyState, protocol: Protocol, out: &mut Vec<u8>) {
+    /// Changes `state` by all commands, whose key holds it, and appends the reply. Returns whether the key was written.
+    pub fn apply(&self, moment: &Moment, state: &mut KeyState, protocol: Protocol, out: &mut Vec<u8>) -> bool {
         match self {
             KeyRequest::One(_, command) => command.apply(moment, state, &mut Reply::new(out, protocol)),
-            KeyRequest::Many(items, joined) => joined.join(items.len(), protocol, out, |index, out| {
-                items[index].1.apply(moment, state, &mut Reply::new(out, protocol));
-            }),
+            KeyRequest::Many(items, joined) => {
+                let mut is_written = false;
+                joined.join(items.len(), protocol, out, |index, out| {
+                    is_written |= items[index].1.apply(moment, state, &mut Reply::new(out, protocol));
+                });
+                is_written
+            }
         }
     }
 }
@@ -154,7 +165,7 @@ mod tests {
 
     fn key(write_error: Option<CommandError>) -> ScriptKey {
         let moment = Moment { now: 1_000_000, ..Moment::default() };
-        ScriptKey { key: Some("k".into()), state: KeyState::default(), moment, write_error }
+        ScriptKey { key: Some("k".into()), moment, write_error, ..ScriptKey::default() }
     }
 
     fn call(key: &mut ScriptKey, line: &str) -> String {

@@ -1,15 +1,12 @@
 //! Answers clients that ask a Sentinel where the master is.
 //!
-//! Each node takes writes, so the master is the node that is asked, at the address that the client has reached. Clients that know several
-//! nodes as Sentinels go on with another one when theirs is gone.
+//! Each node takes writes, so the master is the node that is asked. Clients that know several nodes as Sentinels go on with another one
+//! when theirs is gone, or names no master because it takes no writes.
 
 use crate::arguments::Arguments;
 use crate::commands::CommandError;
-use crate::info::{ClientFacts, NodeFacts};
+use crate::facts::{ClientFacts, NodeFacts};
 use crate::reply::Reply;
-
-/// The name of the master for clients that list all of them.
-const MASTER_NAME: &[u8] = b"mymaster";
 
 /// Answers `SENTINEL` with its arguments. Any name of a master is right.
 pub(crate) fn sentinel(
@@ -18,17 +15,20 @@ pub(crate) fn sentinel(
     node: &NodeFacts,
     reply: &mut Reply<'_>,
 ) -> Result<(), CommandError> {
-    let (ip, port) = (client.to.ip().to_canonical().to_string(), node.port.to_string());
+    let (ip, port) = node.advertised.clone().unwrap_or_else(|| (client.to.ip().to_canonical().to_string(), node.port));
+    let port = port.to_string();
+    let flags = if node.state.refuses_writes { "s_down,master" } else { "master" };
     match (&arguments[1].to_ascii_uppercase()[..], arguments.len()) {
+        (b"GET-MASTER-ADDR-BY-NAME", 3) if node.state.refuses_writes => reply.null_array(),
         (b"GET-MASTER-ADDR-BY-NAME", 3) => {
             reply.array(2);
             reply.bulk(ip.as_bytes());
             reply.bulk(port.as_bytes());
         }
-        (b"MASTER", 3) => describe(&arguments[2], &ip, &port, reply),
+        (b"MASTER", 3) => describe(&arguments[2], (&ip, &port), flags, reply),
         (b"MASTERS", 2) => {
-            reply.array(1);
-            describe(MASTER_NAME, &ip, &port, reply);
+            reply.array(node.master_names.len());
+            node.master_names.iter().for_each(|name| describe(name.as_bytes(), (&ip, &port), flags, reply));
         }
         (b"SENTINELS" | b"REPLICAS" | b"SLAVES", 3) => reply.array(0),
         _ => return Err(CommandError::subcommand("SENTINEL", &arguments[1])),
@@ -36,12 +36,12 @@ pub(crate) fn sentinel(
     Ok(())
 }
 
-fn describe(name: &[u8], ip: &str, port: &str, reply: &mut Reply<'_>) {
+fn describe(name: &[u8], (ip, port): (&str, &str), flags: &str, reply: &mut Reply<'_>) {
     let facts: [(&str, &[u8]); 8] = [
         ("name", name),
         ("ip", ip.as_bytes()),
         ("port", port.as_bytes()),
-        ("flags", b"master"),
+        ("flags", flags.as_bytes()),
         ("role-reported", b"master"),
         ("num-slaves", b"0"),
         ("num-other-sentinels", b"0"),

@@ -2,6 +2,8 @@
 
 mod client;
 mod step;
+mod transaction;
+mod watch;
 
 use std::sync::Arc;
 
@@ -9,18 +11,20 @@ use bytes::Bytes;
 
 use crate::arguments::Arguments;
 use crate::cluster::cluster;
-use crate::commands::{CommandError, ConnectionCommand, Hello, KeyList, ListReply, Request, parse};
+use crate::commands::{CommandError, ConnectionCommand, Hello, KeyAccess, KeyList, ListReply, Request, parse};
 use crate::expiry::Moment;
-use crate::info::{self, ClientFacts, DATABASES, NodeFacts};
-use crate::limits::{TRANSACTION_BYTES_MAX, TRANSACTION_COMMANDS_MAX};
+use crate::facts::{ClientFacts, DATABASES, NodeFacts};
+use crate::info;
 use crate::reply::{Protocol, Reply};
 use crate::sentinel::sentinel;
 use crate::subscriptions::Subscriptions;
 use client::check_name;
-pub use step::{Queued, Step, Watched};
+pub use step::{Queued, Step};
+pub use transaction::{Transaction, TransactionScope};
+pub use watch::Watch;
 
 /// The state of one connection.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Session {
     facts: ClientFacts,
     protocol: Protocol,
@@ -32,18 +36,9 @@ pub struct Session {
     is_closed: bool,
     /// Only `AUTH` and the like are allowed.
     needs_login: bool,
-    transaction: Option<Transaction>,
-    watched: Vec<Watched>,
+    transaction: Option<Box<Transaction>>,
+    watch: Watch,
     subscriptions: Subscriptions,
-}
-
-/// The commands since `MULTI`.
-#[derive(Debug, Default)]
-struct Transaction {
-    queued: Vec<Queued>,
-    bytes: usize,
-    /// One of them was refused, so `EXEC` refuses all.
-    is_broken: bool,
 }
 
 impl Session {
@@ -58,7 +53,7 @@ impl Session {
             is_closed,
             needs_login: is_closed,
             transaction: None,
-            watched: Vec::new(),
+            watch: Watch::Nothing,
             subscriptions: Subscriptions::default(),
         }
     }
@@ -85,42 +80,68 @@ impl Session {
         self.needs_login
     }
 
-    /// True if commands are gathered for `EXEC`, so none may be answered at once.
-    pub fn is_in_transaction(&self) -> bool {
-        self.transaction.is_some()
+    /// True if a read is carried out at once, so that the caller may answer one without [`Session::handle`].
+    pub fn takes_plain_reads(&self) -> bool {
+        !self.needs_login && self.transaction.is_none() && !self.is_subscriber()
+    }
+
+    /// Bytes of an open transaction.
+    pub fn transaction_bytes(&self) -> usize {
+        self.transaction.as_ref().map_or(0, |transaction| transaction.size())
+    }
+
+    /// Forgets an open transaction, because no `EXEC` can come.
+    pub fn abandon_transaction(&mut self) {
+        self.transaction = None;
     }
 
     /// True if the command depends on the replies to all earlier ones, or ends what they belong to.
-    pub fn waits_for_all(arguments: &Arguments) -> bool {
-        let names = [
-            "EXEC",
-            "WAIT",
-            "QUIT",
-            "RESET",
-            "AUTH",
-            "HELLO",
-            "SCAN",
-            "KEYS",
-            "DBSIZE",
-            "SCRIPT",
-            "FLUSHDB",
-            "FLUSHALL",
-            "RANDOMKEY",
-            "CLUSTER",
-        ];
-        !arguments.is_empty() && names.iter().any(|name| arguments.is(0, name))
+    pub fn waits_for_all(&self, arguments: &Arguments) -> bool {
+        let is_among = |names: &[&str]| !arguments.is_empty() && names.iter().any(|name| arguments.is(0, name));
+        if self.transaction.is_some() {
+            return is_among(&["QUIT", "RESET"]) || self.watch.is_being_read() && is_among(&["EXEC"]);
+        }
+        is_among(&["QUIT", "RESET", "AUTH", "HELLO", "WAIT", "SCRIPT"])
+            || is_among(&["SCAN", "KEYS", "DBSIZE", "RANDOMKEY", "CLUSTER", "FLUSHDB", "FLUSHALL"])
     }
 
     /// Handles a command, which has at least one argument. Appends the reply to `out` if the step is [`Step::Replied`], [`Step::Quit`] or
     /// [`Step::Reset`].
-    pub fn handle(&mut self, arguments: &Arguments, moment: &Moment, node: &NodeFacts, out: &mut Vec<u8>) -> Step {
-        let step = self.try_handle(arguments, moment, node, out);
-        step.unwrap_or_else(|error| {
-            // These two are carried out at once, so the transaction goes on without them.
-            let is_outside = [CommandError::NESTED_MULTI, CommandError::WATCH_IN_MULTI].contains(&error);
-            if let Some(transaction) = &mut self.transaction {
-                transaction.is_broken |= !is_outside;
+    ///
+    /// `is_allowed` tells whether the user may use a keyspace. It is asked for the commands of a transaction while they are queued;
+    /// the caller checks all others.
+    pub fn handle(
+        &mut self,
+        arguments: &Arguments,
+        (moment, node): (&Moment, &NodeFacts),
+        is_allowed: impl Fn(&str, KeyAccess) -> bool,
+        out: &mut Vec<u8>,
+    ) -> Step {
+        let step = match parse(arguments, moment) {
+            // A client that may do nothing learns nothing of the commands.
+            ref parsed if self.needs_login && !parsed.as_ref().is_ok_and(is_for_all) => {
+                Err(CommandError::NOT_LOGGED_IN)
             }
+            Err(error) if arguments.is(0, "EXEC") => {
+                (self.transaction, self.watch) = (None, Watch::Nothing);
+                let why = error.to_string().replacen("ERR ", "", 1);
+                Err(CommandError::new(format!("EXECABORT Transaction discarded because of: {why}")))
+            }
+            parsed => match &mut self.transaction {
+                Some(transaction) if !parsed.as_ref().is_ok_and(ends_transaction) => {
+                    let queued = transaction.queue(arguments, parsed, node.rules, is_allowed);
+                    queued.map(|()| Reply::new(out, self.protocol).simple("QUEUED")).map(|()| Step::Replied)
+                }
+                Some(_) | None => parsed.and_then(|request| {
+                    self.check_subscriber(&request, arguments)?;
+                    match request {
+                        Request::Keys(request) => Ok(Step::Keys(request)),
+                        Request::Connection(command) => self.perform(command, moment, node, out),
+                    }
+                }),
+            },
+        };
+        step.unwrap_or_else(|error| {
             Reply::new(out, self.protocol).error(&error.to_string());
             Step::Replied
         })
@@ -139,62 +160,13 @@ impl Session {
         self.keyspace = keyspace;
     }
 
-    /// Has `EXEC` do nothing if a key has changed since.
-    pub fn watch(&mut self, watched: Watched) {
-        self.watched.push(watched);
+    pub fn is_watching(&self) -> bool {
+        self.watch != Watch::Nothing
     }
 
-    fn try_handle(
-        &mut self,
-        arguments: &Arguments,
-        moment: &Moment,
-        node: &NodeFacts,
-        out: &mut Vec<u8>,
-    ) -> Result<Step, CommandError> {
-        let request = match parse(arguments, moment) {
-            // A client that may do nothing learns nothing of the commands.
-            Err(_) if self.needs_login => return Err(CommandError::NOT_LOGGED_IN),
-            parsed => parsed?,
-        };
-        self.check_subscriber(&request, arguments)?;
-        let command = match request {
-            Request::Keys(_) if self.needs_login => return Err(CommandError::NOT_LOGGED_IN),
-            Request::Keys(request) if self.transaction.is_some() => return self.queue(Queued::Keys(request), out),
-            Request::Keys(request) => return Ok(Step::Keys(request)),
-            Request::Connection(command) => command,
-        };
-        let is_for_all = matches!(
-            command,
-            ConnectionCommand::Auth(_)
-                | ConnectionCommand::Hello(_)
-                | ConnectionCommand::Quit
-                | ConnectionCommand::Reset
-        );
-        if self.needs_login && !is_for_all {
-            return Err(CommandError::NOT_LOGGED_IN);
-        }
-        let ends_transaction = matches!(
-            command,
-            ConnectionCommand::Exec | ConnectionCommand::Discard | ConnectionCommand::Quit | ConnectionCommand::Reset
-        );
-        if self.transaction.is_none() || ends_transaction {
-            return self.perform(command, moment, node, out);
-        }
-        match command {
-            ConnectionCommand::Multi => return Err(CommandError::NESTED_MULTI),
-            ConnectionCommand::Watch(_) => return Err(CommandError::WATCH_IN_MULTI),
-            ConnectionCommand::Subscribe(_) => return Err(CommandError::NOT_IN_MULTI),
-            ConnectionCommand::Script(task) => return self.queue(Queued::Script(Arc::new(task)), out),
-            _ => {}
-        }
-        let mut answer = Vec::new();
-        match self.perform(command, moment, node, &mut answer)? {
-            Step::Replied => self.queue(Queued::Answered(answer.into()), out),
-            _ => {
-                let name = arguments[0].to_ascii_lowercase();
-                Err(CommandError::new(format!("ERR '{}' inside MULTI is not allowed by rondo", name.escape_ascii())))
-            }
-        }
+    /// What the next `EXEC` depends on.
+    pub fn watch(&mut self) -> &mut Watch {
+        &mut self.watch
     }
 
     /// True if the connection takes messages, which version 2 of the protocol cannot tell from replies.
@@ -219,18 +191,6 @@ impl Session {
             (arguments[0].to_ascii_lowercase(), "(P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET");
         let name = name.escape_ascii();
         Err(CommandError::new(format!("ERR Can't execute '{name}': only {allowed} are allowed in this context")))
-    }
-
-    fn queue(&mut self, queued: Queued, out: &mut Vec<u8>) -> Result<Step, CommandError> {
-        let transaction = self.transaction.get_or_insert_default();
-        transaction.bytes += queued.size();
-        if TRANSACTION_COMMANDS_MAX <= transaction.queued.len() || TRANSACTION_BYTES_MAX < transaction.bytes {
-            transaction.queued.clear();
-            return Err(CommandError::TRANSACTION_TOO_LONG);
-        }
-        transaction.queued.push(queued);
-        Reply::new(out, self.protocol).simple("QUEUED");
-        Ok(Step::Replied)
     }
 
     fn perform(
@@ -307,38 +267,42 @@ impl Session {
             }
             ConnectionCommand::List(list) => return Ok(Step::List(list)),
             ConnectionCommand::Flush(flushed) if node.rules.may_flush => return Ok(Step::Flush(flushed)),
-            ConnectionCommand::Flush(flushed) => {
-                let command = flushed.command();
-                return Err(CommandError::new(format!("ERR {command} is off here; set redis-flush = true")));
-            }
+            ConnectionCommand::Flush(flushed) => return Err(flushed.refusal()),
             ConnectionCommand::Script(task) => return Ok(Step::Script(Arc::new(task))),
             ConnectionCommand::Wait => return Ok(Step::Wait),
             ConnectionCommand::Multi => {
-                self.transaction = Some(Transaction::default());
+                self.transaction = Some(Box::new(Transaction::new(Arc::clone(&self.keyspace))));
                 reply.ok();
             }
             ConnectionCommand::Exec => {
                 let transaction = self.transaction.take().ok_or(CommandError::EXEC_WITHOUT_MULTI)?;
-                let watched = core::mem::take(&mut self.watched);
-                if transaction.is_broken {
-                    return Err(CommandError::ABORTED);
-                }
-                return Ok(Step::Execute(transaction.queued, watched));
+                return transaction.close(core::mem::take(&mut self.watch)).map(Step::Execute);
             }
             ConnectionCommand::Discard => {
                 self.transaction.take().ok_or(CommandError::DISCARD_WITHOUT_MULTI)?;
-                self.watched.clear();
+                self.watch = Watch::Nothing;
                 reply.ok();
             }
             ConnectionCommand::Watch(keys) => return Ok(Step::Watch(keys)),
             ConnectionCommand::Subscribe(subscription) => self.subscriptions.change(&subscription, &mut reply)?,
             ConnectionCommand::Unwatch => {
-                self.watched.clear();
+                self.watch = Watch::Nothing;
                 reply.ok();
             }
         }
         Ok(Step::Replied)
     }
+}
+
+/// True for the commands that need no login.
+fn is_for_all(request: &Request) -> bool {
+    use ConnectionCommand::{Auth, Hello, Quit, Reset};
+    matches!(request, Request::Connection(Auth(_) | Hello(_) | Quit | Reset))
+}
+
+fn ends_transaction(request: &Request) -> bool {
+    use ConnectionCommand::{Discard, Exec, Quit, Reset};
+    matches!(request, Request::Connection(Exec | Discard | Quit | Reset))
 }
 
 /// The keyspace of a database.

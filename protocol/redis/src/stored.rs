@@ -12,7 +12,7 @@ const HASH: &[u8] = &[1, 0];
 pub(crate) const HEADER_BYTES: usize = MARK.len() + HASH.len();
 
 /// The value to store for a string.
-pub fn seal_text(text: Bytes) -> Bytes {
+pub fn encode_string(text: Bytes) -> Bytes {
     if !text.starts_with(MARK) {
         return text;
     }
@@ -33,7 +33,7 @@ pub fn text_of(value: &[u8]) -> Option<&[u8]> {
 }
 
 /// The value to store for the fields of a hash.
-pub(crate) fn seal_fields(fields: &[u8]) -> Bytes {
+pub(crate) fn encode_hash(fields: &[u8]) -> Bytes {
     [MARK, HASH, fields].concat().into()
 }
 
@@ -49,7 +49,7 @@ mod tests {
     #[test]
     fn each_string_comes_back_and_most_are_stored_as_they_are() {
         for text in [&b""[..], b"hello", b"\xff", b"\xffrondo", b"\xffrondo\x00\x00", b"\xffrondo\x01\x00hash"] {
-            let stored = seal_text(Bytes::copy_from_slice(text));
+            let stored = encode_string(Bytes::copy_from_slice(text));
             assert_eq!(text_of(&stored), Some(text));
             assert_eq!(stored.len() == text.len(), !text.starts_with(MARK));
         }

@@ -5,19 +5,13 @@ use bytes::BytesMut;
 use crate::commands::CommandError;
 use crate::decimal;
 use crate::expiry::Moment;
-use crate::key_command::{Set, SetCondition, SetReply};
+use crate::key_command::{Set, SetReply};
 use crate::key_state::KeyState;
 use crate::limits::VALUE_BYTES_MAX;
 use crate::reply::Reply;
 
 pub(crate) fn set(set: &Set, state: &mut KeyState, reply: &mut Reply<'_>) -> Result<(), CommandError> {
-    let holds = match &set.condition {
-        SetCondition::Always => true,
-        SetCondition::Absent => state.value.is_none(),
-        SetCondition::Present => state.value.is_some(),
-        SetCondition::Equal(value) => state.text()? == Some(value),
-        SetCondition::Different(value) => state.text()? != Some(value),
-    };
+    let holds = set.condition.holds(state)?;
     match set.reply {
         SetReply::Ok if holds => reply.ok(),
         SetReply::Ok => reply.null(),

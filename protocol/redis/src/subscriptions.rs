@@ -22,7 +22,7 @@ pub struct Subscription {
 }
 
 /// The channels and patterns of one connection.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Subscriptions {
     channels: Vec<Bytes>,
     patterns: Vec<Bytes>,

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use rondo_redis::{
-    ClientFacts, ClusterNode, ClusterNodes, KeyCommand, KeyRequest, KeyState, Lifetimes, Moment, NodeFacts, Parser,
-    Protocol, Queued, RedisRules, Reply, Session, Step,
+    Arguments, ClientFacts, ClusterNode, ClusterNodes, DatabaseKeys, KeyCommand, KeyRequest, KeyState, Lifetimes,
+    Moment, NodeFacts, NodeState, Parser, Protocol, RedisRules, Reply, Session, Step, database_of,
 };
 
 /// A node with one client.
@@ -34,24 +34,24 @@ impl Client {
         let (line, mut parser, mut out) = (format!("{line}\r\n"), Parser::default(), Vec::new());
         assert_eq!(parser.next(line.as_bytes()), Ok(Some(line.len())), "{line}");
         let arguments = parser.take(line.into());
-        match self.session.handle(&arguments, &self.moment, &self.node, &mut out) {
-            Step::Keys(request) => self.apply(&request, &mut out),
-            Step::Execute(queued, _) => {
-                Reply::new(&mut out, self.session.protocol()).array(queued.len());
-                queued.iter().for_each(|queued| match queued {
-                    Queued::Answered(reply) => out.extend_from_slice(reply),
-                    Queued::Keys(request) => self.apply(request, &mut out),
-                    Queued::Script(task) => panic!("{task:?} needs an interpreter"),
-                });
+        self.handle(&arguments, &mut out);
+        String::from_utf8(out).expect("text").trim_end().replace("\r\n", " ")
+    }
+
+    fn handle(&mut self, arguments: &Arguments, out: &mut Vec<u8>) {
+        match self.session.handle(arguments, (&self.moment, &self.node), |_, _| true, out) {
+            Step::Keys(request) => self.apply(&request, out),
+            Step::Execute(transaction) => {
+                Reply::new(out, self.session.protocol()).array(transaction.len());
+                transaction.for_each(|arguments| self.handle(&arguments, out));
             }
             Step::Select(name) => {
                 self.session.select(name.into());
-                Reply::new(&mut out, self.session.protocol()).ok();
+                Reply::new(out, self.session.protocol()).ok();
             }
             Step::Replied | Step::Quit | Step::Reset => {}
             step => panic!("{step:?}"),
         }
-        String::from_utf8(out).expect("text").trim_end().replace("\r\n", " ")
     }
 
     fn apply(&mut self, request: &KeyRequest, out: &mut Vec<u8>) {
@@ -317,7 +317,9 @@ fn a_client_that_must_log_in_may_do_nothing_else() {
     assert!(client.ask("HELLO 3").starts_with("-NOAUTH HELLO"));
     let mut out = Vec::new();
     let (words, node) = ([&b"AUTH"[..], b"shop:secret"].into_iter().collect(), NodeFacts::default());
-    let Step::Login(login, None) = client.session.handle(&words, &client.moment, &node, &mut out) else { panic!() };
+    let Step::Login(login, None) = client.session.handle(&words, (&client.moment, &node), |_, _| true, &mut out) else {
+        panic!()
+    };
     assert_eq!((login.user.as_str(), login.password.as_str()), ("shop", "secret"));
     client.session.log_in(None, &node, &mut out);
     assert_eq!((out, client.ask("GET a")), (b"+OK\r\n".to_vec(), "$-1".to_owned()));
@@ -382,4 +384,43 @@ fn commands_that_a_transaction_cannot_hold_leave_it_open() {
         ("NONSENSE", "-ERR unknown command 'NONSENSE', with args beginning with:"),
         ("EXEC", "-EXECABORT Transaction discarded because of previous errors."),
     ]);
+}
+
+#[test]
+fn a_field_may_be_named_again_and_again_as_long_as_the_reply_fits() {
+    let mut client = Client::new();
+    client.check(&[("HSET h a 1 b 2 a 3", ":2"), ("HMGET h a c a", "*3 $1 3 $-1 $1 3"), ("HDEL h a a", ":1")]);
+    assert_eq!(client.ask(&format!("HSET h a {}", "x".repeat(60_000))), ":1");
+    assert!(client.ask(&format!("HMGET h{}", " a".repeat(200))).starts_with("-ERR the reply would be larger"));
+}
+
+#[test]
+fn a_client_may_have_a_long_name() {
+    let name = "checkout-7d9f8b6c5d-x2k4q.production.svc.cluster.local:".repeat(4);
+    let mut client = Client::new();
+    assert_eq!(client.ask(&format!("CLIENT SETNAME {name}")), "+OK");
+    assert!(client.ask("CLIENT GETNAME").ends_with(&name));
+}
+
+#[test]
+fn a_sentinel_names_its_node_by_all_names_as_long_as_it_takes_writes() {
+    let mut client = Client::new();
+    client.node.master_names = vec!["mymaster".to_owned(), "shop".to_owned()];
+    client.node.advertised = Some(("n1.example".to_owned(), 6380));
+    assert_eq!(client.ask("SENTINEL GET-MASTER-ADDR-BY-NAME any"), "*2 $10 n1.example $4 6380");
+    let masters = client.ask("SENTINEL MASTERS");
+    assert!(masters.contains("name $4 shop $2 ip $10 n1.example") && masters.matches("flags $6 master").count() == 2);
+    client.node.state = Arc::new(NodeState { refuses_writes: true, ..NodeState::default() });
+    assert_eq!(client.ask("SENTINEL GET-MASTER-ADDR-BY-NAME any"), "*-1");
+    assert_eq!(client.ask("SENTINEL MASTERS").matches("s_down").count(), 2);
+}
+
+#[test]
+fn info_lists_each_database_that_exists() {
+    let (mut client, mut state) = (Client::new(), NodeState::default());
+    state.databases[3] = DatabaseKeys { keys: 7, expiring: 2 };
+    (client.node.databases, client.node.state) = (vec![0, 3], Arc::new(state));
+    let info = client.ask("INFO keyspace");
+    assert!(info.ends_with("# Keyspace db0:keys=0,expires=0,avg_ttl=0 db3:keys=7,expires=2,avg_ttl=0"), "{info}");
+    assert_eq!(["db15", "db16", "db01", "db+1", "db"].map(database_of), [Some(15), None, None, None, None]);
 }

@@ -54,7 +54,7 @@ pub use outgoing::Outgoing;
 pub use output::{Output, Outputs};
 pub use peers::{ExpectedKey, Introduction};
 pub use receive_buffer::ReceiveBuffer;
-pub use redis_cluster::RedisReach;
+pub use redis_cluster::{RedisReach, host_and_port};
 pub use send_delay::SendDelay;
 pub use shard::{Counters, Phase, Shard, ShardParts};
 pub use sweeps::teach_storage;

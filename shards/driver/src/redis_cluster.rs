@@ -1,13 +1,18 @@
-//! The members of the cluster as cluster clients of the Redis protocol are told of them.
+//! The members of the cluster as Redis clients are told of them: which take writes, and where they are reached.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
 
 use rondo_protocol::cluster::gossip::{MemberView, Standing};
+use rondo_protocol::node::NodeId;
 use rondo_protocol::now::Now;
+use rondo_protocol::ring::VNode;
 use rondo_protocol::trouble::{Trouble, Troubles};
-use rondo_redis::{ClusterNode, ClusterNodes};
+use rondo_protocol::view::{ClusterView, ConflictPolicy, Keyspace};
+use rondo_protocol::wire::request::{Level, QuorumKind};
+use rondo_redis::{ClusterNode, ClusterNodes, database_of};
 
+use crate::clients::database_keyspace;
 use crate::peers::is_loopback;
 use crate::shard::Shard;
 
@@ -44,17 +49,67 @@ impl Shard {
     /// The members with a port for Redis clients, in the ring's order. Only the first shard of a node knows them.
     pub fn redis_nodes(&self, now: Now) -> ClusterNodes {
         let (me, epoch) = (self.view().me, self.view().epoch);
-        let is_reachable = |member: &MemberView| {
-            member.node == me || self.links.is_up(member.node) && member.standing != Standing::Suspected
+        let is_reachable = |member: &MemberView| match member.node == me {
+            true => self.reaches_replicas(),
+            false => self.links.is_up(member.node) && member.standing != Standing::Suspected,
         };
         let nodes = self.members(now).filter_map(|member| {
             let details = member.said.as_ref()?.1.details.as_ref()?;
-            let address = details.redis_addr.as_deref().and_then(split);
+            let address = details.redis_addr.as_deref().and_then(host_and_port);
             let node = ClusterNode { id: member.node.0, address, takes_requests: is_reachable(&member) };
             (member.node == me || node.address.is_some()).then_some((node, details.troubles))
         });
         ClusterNodes { me: me.0, epoch, nodes: without_troubled(nodes.collect()) }
     }
+
+    /// True if a node with these troubles of all its shards fails the writes of Redis clients.
+    pub fn refuses_redis_writes(&self, troubles: Troubles) -> bool {
+        troubles.iter().any(refuses_requests) || !self.reaches_replicas()
+    }
+
+    /// How many keys of a keyspace the cluster has if this node has `own`. Keys lie evenly on the ring.
+    pub fn keys_in_cluster(&self, keyspace: &Keyspace, own: u64) -> u64 {
+        let (view, copies) = (self.view(), usize::from(self.view().copies_of(keyspace)));
+        if own == 0 || view.ring.nodes().len() <= copies {
+            return own;
+        }
+        let is_own = |vnode: &VNode| view.ring.preference_list(*vnode).iter().take(copies).any(|node| *node == view.me);
+        own.saturating_mul(vnodes(view).len() as u64) / vnodes(view).filter(is_own).count().max(1) as u64
+    }
+
+    fn reaches_replicas(&self) -> bool {
+        writes_most_keys(self.view(), |node| node == self.view().me || self.links.is_up(node))
+    }
+}
+
+/// True if the reachable nodes suffice for writes of at least half the keys of some database. If all keys were asked for, no node would be
+/// offered as soon as two nodes of a large cluster fail.
+fn writes_most_keys(view: &ClusterView, is_reachable: impl Fn(NodeId) -> bool) -> bool {
+    let reachable = view.ring.nodes().iter().filter(|node| is_reachable(node.id)).count();
+    if reachable == view.ring.nodes().len() {
+        return true;
+    }
+    let is_written = |keyspace: &Keyspace| {
+        let (copies, is_register) = (view.copies_of(keyspace), keyspace.policy == ConflictPolicy::Register);
+        let level = if is_register { Level::Quorum } else { keyspace.write };
+        let required = usize::from(level.required(copies).unwrap_or(copies));
+        if !is_register && keyspace.quorum != QuorumKind::Strict {
+            return required <= reachable;
+        }
+        let has_quorum = |vnode: &VNode| {
+            let replicas = view.ring.preference_list(*vnode).iter().take(copies.into());
+            let voters: Vec<&NodeId> = replicas.filter(|node| !view.written_off.contains(node)).collect();
+            let required = level.required(voters.len() as u8).map_or(required, usize::from);
+            required <= voters.into_iter().filter(|node| is_reachable(**node)).count()
+        };
+        vnodes(view).len() <= 2 * vnodes(view).filter(has_quorum).count()
+    };
+    let mut databases = view.keyspaces.iter().filter(|keyspace| database_of(&keyspace.name).is_some()).peekable();
+    if databases.peek().is_none() { is_written(&database_keyspace("db0")) } else { databases.any(is_written) }
+}
+
+fn vnodes(view: &ClusterView) -> impl ExactSizeIterator<Item = VNode> {
+    (0..view.ring.bits().count()).map(|vnode| VNode(vnode as u16))
 }
 
 /// Nodes that refuse requests get none, as long as there are others.
@@ -87,7 +142,8 @@ fn refuses_requests(trouble: Trouble) -> bool {
     }
 }
 
-fn split(address: &str) -> Option<(String, u16)> {
+/// The host and port of HOST:PORT.
+pub fn host_and_port(address: &str) -> Option<(String, u16)> {
     let (host, port) = address.rsplit_once(':')?;
     Some((host.trim_matches(['[', ']']).to_owned(), port.parse().ok()?))
 }
@@ -124,6 +180,25 @@ mod tests {
                 "{redis} beside {listen}, {peer}"
             );
         }
+    }
+
+    #[test]
+    fn a_node_takes_writes_if_it_reaches_enough_replicas_of_most_keys() {
+        use rondo_protocol::ring::{Ring, RingNode, VNodeBits};
+        let writes = |nodes: usize, reachable: usize, keyspaces: &[Keyspace]| {
+            let names = &["a", "b", "c", "d", "e"][..nodes];
+            let members = names.iter().map(|name| RingNode::new(name, name)).collect();
+            let ring = Ring::lay_out(VNodeBits::DEFAULT, members).expect("a ring");
+            let view = ClusterView::new(1, 1, NodeId::of_name("a"), ring, keyspaces.to_vec());
+            writes_most_keys(&view, |node| names[..reachable].iter().any(|name| NodeId::of_name(name) == node))
+        };
+        for (nodes, reachable, is_written) in [(1, 1, true), (3, 2, true), (3, 1, false), (5, 3, true), (5, 2, false)] {
+            assert_eq!(writes(nodes, reachable, &[]), is_written, "{reachable} of {nodes}");
+        }
+        let cache = Keyspace::new("db1", 3, ConflictPolicy::Lww);
+        assert!(
+            !writes(3, 1, core::slice::from_ref(&cache)) && writes(3, 1, &[Keyspace { write: Level::One, ..cache }])
+        );
     }
 
     #[test]

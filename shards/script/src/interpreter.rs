@@ -41,17 +41,17 @@ impl Interpreter {
         let mut reply = Reply::new(&mut out, protocol);
         match task {
             ScriptTask::Run(script) => {
-                let before = key.state.clone();
+                let before = (key.state.clone(), key.is_written);
                 if let Err(error) = self.run(script, key, protocol, &mut out) {
-                    key.state = before;
+                    (key.state, key.is_written) = before;
                     out.clear();
                     Reply::new(&mut out, protocol).error(&error);
                 }
             }
             ScriptTask::Transaction(ScriptTransaction { queued, .. }) => {
-                let before = key.state.clone();
+                let before = (key.state.clone(), key.is_written);
                 if let Err(limit) = self.run_all(queued, key, protocol, &mut out) {
-                    key.state = before;
+                    (key.state, key.is_written) = before;
                     out.clear();
                     let error = format!("EXECABORT the transaction has changed nothing: it exceeds {limit}; split it");
                     Reply::new(&mut out, protocol).error(&error);
@@ -89,7 +89,7 @@ impl Interpreter {
         for queued in commands {
             match queued {
                 Queued::Answered(reply) => out.extend_from_slice(reply),
-                Queued::Keys(request) => request.apply(&key.moment, &mut key.state, protocol, out),
+                Queued::Keys(request) => key.apply(request, protocol, out),
                 Queued::Script(task) => {
                     key.key = task.key().cloned();
                     key.write_error = task.is_read_only().then_some(CommandError::READ_ONLY_SCRIPT);

@@ -17,7 +17,7 @@ struct World {
 impl World {
     fn perform(&mut self, task: &ScriptTask) -> String {
         let moment = Moment { now: 1_000_000, ..Moment::default() };
-        let mut key = ScriptKey { key: Some("k".into()), state: self.held.clone(), moment, write_error: None };
+        let mut key = ScriptKey { key: Some("k".into()), state: self.held.clone(), moment, ..ScriptKey::default() };
         let reply = self.interpreter.perform(task, &mut key, Protocol::Resp2);
         self.held = key.state;
         String::from_utf8_lossy(&reply).trim_end().replace("\r\n", " ")

@@ -67,7 +67,7 @@ impl Reactor {
         };
         self.begin_turn();
         match read {
-            Some(Ok(0)) => self.clients.end_of_stream(client),
+            Some(Ok(0)) => self.clients.end_of_stream(client, self.now.instant),
             Some(Ok(count)) => {
                 let is_first = self.received == 0;
                 self.received += count;
@@ -79,7 +79,7 @@ impl Reactor {
                     self.process_postponed();
                 }
             }
-            Some(Err(_)) => self.clients.close(client),
+            Some(Err(_)) => self.clients.close(client, self.now.instant),
             None => {
                 self.clients.receive(client, &[], self.now.instant);
                 self.process_client(client);
@@ -93,7 +93,7 @@ impl Reactor {
         while !self.clients.outgoing(client).is_empty() {
             match socket.poll_send(cx, self.clients.outgoing(client)) {
                 Poll::Ready(Ok(sent)) => self.clients.sent(client, sent, self.local.clock.instant()),
-                Poll::Ready(Err(_)) => self.clients.close(client),
+                Poll::Ready(Err(_)) => self.clients.close(client, self.now.instant),
                 Poll::Pending => return,
             }
         }
@@ -144,11 +144,11 @@ impl Reactor {
     /// At the end of a turn: sends new replies, once per client, and wakes the read tasks that can continue.
     pub(crate) fn flush_clients(&mut self) {
         let now = self.now.instant;
-        while let Some(client) = self.clients.next_listed() {
+        while let Some(client) = self.clients.next_listed(now) {
             let Some(socket) = self.client_sockets.all.get(&client) else { continue };
             match socket.try_send(self.clients.outgoing(client)) {
                 Ok(sent) => self.clients.sent(client, sent, now),
-                Err(_) => self.clients.close(client),
+                Err(_) => self.clients.close(client, self.now.instant),
             }
             let continues = match self.clients.next(client) {
                 clients::Next::Read => socket.is_paused(),
@@ -166,7 +166,6 @@ impl Reactor {
 
     /// A few times a second: closes the connections of stalled clients.
     pub(crate) fn sweep_clients(&mut self) {
-        self.clients.wake_redis();
         let stalled = self.clients.take_stalled(self.now.instant);
         stalled.into_iter().for_each(|client| self.client_sockets.close(client));
     }

@@ -254,7 +254,7 @@ impl Reactor {
             Ok((shard, first, rest)) if shard == self.index => Next::Become(self.accept(socket, first, &rest)),
             Ok((shard, first, rest)) => self.hand_over(shard, &socket, first, rest),
             Err(reply) => {
-                let client = self.clients.refuse(self.now.instant, |_, out| out.extend_from_slice(&reply));
+                let client = self.clients.refuse(self.now.instant, &reply);
                 Next::Become(self.add_client(client, socket, &[]))
             }
         }

@@ -115,7 +115,7 @@ impl Reactor {
         match source {
             Source::Arrival(arrival) => drop(self.arrivals.remove(arrival)),
             Source::Client(client) => {
-                self.clients.close(client);
+                self.clients.close(client, self.now.instant);
                 self.client_sockets.close(client);
             }
             Source::Link(link) => self.close_link(link),

@@ -5,8 +5,9 @@ use core::time::Duration;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use rondo_driver::RedisReach;
-use rondo_driver::clients::RedisRules;
+use rondo_driver::clients::{NodeFacts, RedisRules};
+use rondo_driver::{RedisReach, host_and_port};
+use rondo_protocol::causality::Hlc;
 use rondo_protocol::cluster::KnownAddresses;
 use rondo_protocol::node::NodeId;
 use rondo_protocol::topology::{Member, Topology};
@@ -37,6 +38,9 @@ pub(crate) struct LocalNode {
     /// Where other machines reach that port, if they can.
     pub(crate) redis_addr: Option<Arc<str>>,
     pub(crate) redis_rules: RedisRules,
+    redis_master_names: Vec<String>,
+    /// The operator has set the address that clients are told.
+    has_advertise: bool,
     /// The configured address for peers, and those where other members may be.
     pub(crate) addresses: KnownAddresses,
     /// Received calls for the admin side.
@@ -62,6 +66,23 @@ pub(crate) fn check(config: &NodeConfig) -> Result<(), StartError> {
 }
 
 impl LocalNode {
+    /// The facts for Redis clients that never change.
+    pub(crate) fn redis_facts(&self) -> NodeFacts {
+        let mut master_names = self.redis_master_names.clone();
+        master_names.extend(Some(self.cluster.clone()).filter(|name| !self.redis_master_names.contains(name)));
+        NodeFacts {
+            version: env!("CARGO_PKG_VERSION"),
+            port: self.redis_port,
+            advertised: self.redis_addr.as_deref().filter(|_| self.has_advertise).and_then(host_and_port),
+            master_names,
+            process_id: std::process::id(),
+            started_at: Hlc(self.life).millis(),
+            clients_max: self.connections_max * usize::from(self.shards.get()),
+            rules: self.redis_rules,
+            ..NodeFacts::default()
+        }
+    }
+
     /// For a node that is about to serve. `own` is its entry in the topology, the addresses are those bound for clients and peers.
     pub(crate) fn new(
         config: &NodeConfig,
@@ -90,6 +111,8 @@ impl LocalNode {
             advertised,
             redis_port: redis_listen.map_or(0, |address| address.port()),
             redis_addr,
+            redis_master_names: config.redis.iter().flat_map(|port| port.master_names.clone()).collect(),
+            has_advertise: config.advertise.is_some(),
             redis_rules: config.redis.as_ref().map(|port| port.rules).unwrap_or_default(),
             addresses: KnownAddresses {
                 own: own_addr.map(Into::into),

@@ -171,7 +171,9 @@ impl Outlook {
             // A request that follows from this task reaches each shard behind its view.
             for shard in mesh.shards() {
                 let view = Arc::clone(&current);
-                mesh.run(shard, WaitForRoom::Always, move |reactor| reactor.clients.know_keyspaces(&view.keyspaces));
+                mesh.run(shard, WaitForRoom::Always, move |reactor| {
+                    reactor.clients.know_keyspaces(&view.keyspaces, reactor.now.instant)
+                });
             }
         }
     }

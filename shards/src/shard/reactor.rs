@@ -13,11 +13,10 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use flume::Sender;
-use rondo_driver::clients::{Clients, Destination, NodeFacts, busy};
+use rondo_driver::clients::{Clients, Destination, busy};
 use rondo_driver::{LogTask, Output, Outputs, ReadId};
 use rondo_protocol::ClientRequest;
 use rondo_protocol::Event;
-use rondo_protocol::causality::Hlc;
 use rondo_protocol::effect::RequestTimings;
 use rondo_protocol::node::ShardIndex;
 use rondo_protocol::now::Now;
@@ -171,17 +170,10 @@ impl Reactor {
         maintenance: Maintenance,
     ) -> SharedReactor {
         let mut clients = Clients::new(parts.index, parts.local.connections_max);
-        clients.know_keyspaces(&driver.view().keyspaces);
+        *clients.node_facts() = parts.local.redis_facts();
+        clients.know_keyspaces(&driver.view().keyspaces, parts.local.clock.instant());
         clients.know_layout(driver.view().ring.bits(), parts.local.shards);
         clients.note_slow(parts.local.slow_after);
-        clients.introduce(NodeFacts {
-            version: env!("CARGO_PKG_VERSION"),
-            port: parts.local.redis_port,
-            process_id: std::process::id(),
-            started_at: Hlc(parts.local.life).millis(),
-            rules: parts.local.redis_rules,
-            cluster: Arc::default(),
-        });
         let device_reader = DeviceReader::new(&format!("read-{}", parts.index.0))
             .unwrap_or_else(|error| panic!("the shard cannot read from its disk: {error}"));
         SharedReactor(Rc::new(RefCell::new(Reactor {

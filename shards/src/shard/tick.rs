@@ -7,7 +7,6 @@ use core::time::Duration;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use rondo_driver::clients::ClusterNodes;
 use rondo_driver::{DiskLook, Phase};
 use rondo_protocol::now::Instant;
 use rondo_protocol::trouble::Troubles;
@@ -165,8 +164,9 @@ impl Reactor {
         self.watch.set_troubles(self.driver.troubles(self.now).and(self.scripts.troubles(self.now.instant)));
         let sync = self.watches.iter().map(|watch| watch.sync()).fold(SyncState::default(), SyncState::and);
         let troubles = self.watches.iter().map(|watch| watch.troubles(self.now.instant));
-        self.driver.set_node_state(sync, troubles.fold(Troubles::default(), Troubles::and));
-        let redis_nodes = self.look_at_redis_nodes();
+        let troubles = troubles.fold(Troubles::default(), Troubles::and);
+        self.driver.set_node_state(sync, troubles);
+        let (redis_nodes, redis_state) = self.update_redis_facts(troubles);
         self.watch.publish(ShardReport {
             losses: self.losses.look(self.index, self.driver.store().wounds(), self.driver.core()),
             wounded: self.driver.core().wounded_vnodes().collect(),
@@ -196,19 +196,9 @@ impl Reactor {
             files: self.driver.maintenance_report(),
             catalogue: Arc::clone(self.driver.catalogue_report()),
             redis_nodes,
+            redis_state,
         });
         self.watch.set_in_flight(self.unanswered());
-    }
-
-    /// Returns the nodes that cluster clients are told. The first shard hears of them, and the others read its report.
-    fn look_at_redis_nodes(&mut self) -> Arc<ClusterNodes> {
-        let nodes = match self.index {
-            _ if !self.local.redis_rules.is_cluster => None,
-            FIRST_SHARD => Some(Arc::new(self.driver.redis_nodes(self.now))),
-            _ => self.watches[0].try_report().map(|report| Arc::clone(&report.redis_nodes)),
-        };
-        nodes.iter().for_each(|nodes| self.clients.know_cluster(Arc::clone(nodes)));
-        nodes.unwrap_or_default()
     }
 
     /// Client requests that wait for an answer from this core or another one.

@@ -8,7 +8,7 @@ use core::time::Duration;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use rondo_driver::clients::{Answers, ClientCounters, ClusterNodes};
+use rondo_driver::clients::{Answers, ClientCounters, ClusterNodes, NodeState};
 use rondo_driver::{MaintenanceReport, Phase};
 use rondo_protocol::cluster::gossip::MemberView;
 use rondo_protocol::node::NodeId;
@@ -74,6 +74,8 @@ pub struct ShardReport {
     pub catalogue: Arc<CatalogueReport>,
     /// The nodes that cluster clients of the Redis protocol are told; none if there are no such clients.
     pub redis_nodes: Arc<ClusterNodes>,
+    /// What `INFO` and `SENTINEL` tell of the whole node.
+    pub redis_state: Arc<NodeState>,
 }
 
 /// The state of a peer as this shard knows it.

@@ -94,7 +94,7 @@ impl Cluster {
             }
         }
         let Node { clients, .. } = &mut self.nodes[0];
-        while let Some(client) = clients.next_listed() {
+        while let Some(client) = clients.next_listed(self.now.instant) {
             take(clients.outgoing(client));
             let sent = clients.outgoing(client).len();
             clients.sent(client, sent, self.now.instant);
@@ -146,7 +146,7 @@ impl Node {
             now: now.instant,
         });
         let mut clients = Clients::new(ShardIndex(0), 1);
-        clients.know_keyspaces(&shard.view().keyspaces);
+        clients.know_keyspaces(&shard.view().keyspaces, now.instant);
         Node { shard, log, clients, outputs: Outputs::new(), links: Vec::new(), _directory: directory }
     }
 

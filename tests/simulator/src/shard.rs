@@ -327,7 +327,7 @@ impl SimShard {
             self.driver.log_done(now, done, &mut self.outputs);
         }
         self.outbox.end_turn(self.driver.store().has_pending(), output);
-        while let Some(client) = self.clients.next_listed() {
+        while let Some(client) = self.clients.next_listed(now.instant) {
             let bytes = Bytes::copy_from_slice(self.clients.outgoing(client));
             self.clients.sent(client, bytes.len(), now.instant);
             output.told.push((client, bytes));

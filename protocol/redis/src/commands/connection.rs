@@ -218,7 +218,7 @@ pub(super) fn config(arguments: &Arguments, _: &Moment) -> Parsed {
         return Err(CommandError::subcommand("CONFIG", &arguments[1]));
     }
     let why = "is not for clients of rondo: settings are in its configuration file";
-    Err(CommandError::new(format!("ERR CONFIG {subcommand} {why}")))
+    Err(CommandError::aborting(format!("ERR CONFIG {subcommand} {why}")))
 }
 
 pub(super) fn info(arguments: &Arguments, _: &Moment) -> Parsed {

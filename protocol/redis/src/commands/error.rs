@@ -3,15 +3,20 @@
 use std::borrow::Cow;
 use std::fmt;
 
+use super::KeyAccess;
 use crate::expiry::Moment;
 use crate::limits::{COMMAND_BYTES_MAX, VALUE_BYTES_MAX};
 
 /// Why a command is refused. Nothing has changed.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct CommandError(Cow<'static, str>);
+pub struct CommandError {
+    text: Cow<'static, str>,
+    /// After `MULTI` it is the reply at once, and `EXEC` does nothing. Other errors are items in the reply to `EXEC`.
+    aborts_transaction: bool,
+}
 
 const fn fixed(text: &'static str) -> CommandError {
-    CommandError(Cow::Borrowed(text))
+    CommandError { text: Cow::Borrowed(text), aborts_transaction: false }
 }
 
 impl CommandError {
@@ -43,11 +48,32 @@ impl CommandError {
     pub const ABORTED: CommandError = fixed("EXECABORT Transaction discarded because of previous errors.");
     pub(crate) const NOT_IN_SCRIPT: CommandError = fixed("ERR This Redis command is not allowed from script");
     pub const READ_ONLY_SCRIPT: CommandError = fixed("ERR Write commands are not allowed from read-only scripts.");
-    pub const TRANSACTION_TOO_LONG: CommandError =
-        fixed("ERR a transaction has at most 1024 commands and 8388608 bytes");
+    pub const TRANSACTION_TOO_LONG: CommandError = fixed("ERR a transaction has at most 8388608 bytes");
 
     pub fn new(text: String) -> CommandError {
-        CommandError(text.into())
+        CommandError { text: text.into(), aborts_transaction: false }
+    }
+
+    /// An error that aborts a transaction: a command that Redis would not queue either, or one that only rondo refuses, so that
+    /// the client does not expect the others to take effect without it.
+    pub(crate) fn aborting(text: String) -> CommandError {
+        CommandError::new(text).into_aborting()
+    }
+
+    pub(crate) fn into_aborting(self) -> CommandError {
+        CommandError { aborts_transaction: true, ..self }
+    }
+
+    pub(crate) fn aborts_transaction(&self) -> bool {
+        self.aborts_transaction
+    }
+
+    /// The user lacks a right for the selected keyspace.
+    pub fn no_right(need: KeyAccess) -> CommandError {
+        CommandError::aborting(match need {
+            KeyAccess::Read => "NOPERM this user has no right to read this keyspace".to_owned(),
+            KeyAccess::Write => "NOPERM this user has no right to write to this keyspace".to_owned(),
+        })
     }
 
     pub(crate) fn arity(name: &[u8]) -> CommandError {
@@ -60,7 +86,7 @@ impl CommandError {
 
     pub(crate) fn lives_too_long(longest: u64) -> CommandError {
         let seconds = longest / 1000;
-        CommandError::new(format!("ERR invalid expire time: this keyspace keeps values for at most {seconds} s"))
+        CommandError::aborting(format!("ERR invalid expire time: this keyspace keeps values for at most {seconds} s"))
     }
 
     pub(crate) fn no_eternity(moment: &Moment) -> CommandError {
@@ -75,13 +101,13 @@ impl CommandError {
 
     pub(crate) fn subcommand(command: &str, name: &[u8]) -> CommandError {
         let name = name.escape_ascii();
-        CommandError::new(format!("ERR unknown subcommand '{name}'. Try {command} HELP."))
+        CommandError::aborting(format!("ERR unknown subcommand '{name}'. Try {command} HELP."))
     }
 }
 
 impl fmt::Display for CommandError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
+        f.write_str(&self.text)
     }
 }
 

@@ -15,9 +15,9 @@ type Parsed = Result<Request, CommandError>;
 /// The key at `index`.
 pub(super) fn key_of(arguments: &Arguments, index: usize) -> Result<Bytes, CommandError> {
     match arguments[index].len() {
-        0 => Err(CommandError::new("ERR keys of rondo have at least one byte".to_owned())),
+        0 => Err(CommandError::aborting("ERR keys of rondo have at least one byte".to_owned())),
         length if KEY_BYTES_MAX < length => {
-            Err(CommandError::new(format!("ERR key is longer than {KEY_BYTES_MAX} bytes")))
+            Err(CommandError::aborting(format!("ERR key is longer than {KEY_BYTES_MAX} bytes")))
         }
         _ => Ok(arguments.shared(index)),
     }

@@ -73,6 +73,11 @@ impl Flushed {
             Flushed::Databases => "FLUSHALL",
         }
     }
+
+    /// The error of a node that does not allow it.
+    pub(crate) fn refusal(self) -> CommandError {
+        CommandError::aborting(format!("ERR {} is off here; set redis-flush = true", self.command()))
+    }
 }
 
 type Parsed = Result<Request, CommandError>;
@@ -83,6 +88,9 @@ fn list(list: KeyList) -> Parsed {
 
 pub(super) fn scan(arguments: &Arguments, _: &Moment) -> Parsed {
     let ScanOptions { cursor, pattern, keys_max, type_name, .. } = scan_options(arguments, 1)?;
+    if i64::try_from(cursor).is_err() {
+        return Err(CommandError::new("ERR invalid cursor".to_owned()));
+    }
     list(KeyList { cursor, pattern, slots: None, keys_max, type_name, reply: ListReply::Page })
 }
 

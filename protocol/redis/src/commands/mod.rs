@@ -39,6 +39,13 @@ pub enum KeyRequest {
     Many(Vec<(Bytes, KeyCommand)>, Joined),
 }
 
+/// What a command does to the keys of its database, and so the right that it needs.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum KeyAccess {
+    Read,
+    Write,
+}
+
 /// How the replies for several keys become one. If there are errors, the first one is the reply.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Joined {
@@ -52,8 +59,8 @@ pub enum Joined {
 
 /// Checks a command. It has at least one argument, its name.
 pub(crate) fn parse(arguments: &Arguments, moment: &Moment) -> Result<Request, CommandError> {
-    let Some(info) = find(&arguments[0]) else { return Err(refused::unknown(arguments)) };
-    info.check_arity(arguments)?;
+    let Some(info) = find(&arguments[0]) else { return Err(refused::unknown(arguments).into_aborting()) };
+    info.check_arity(arguments).map_err(CommandError::into_aborting)?;
     (info.parse)(arguments, moment)
 }
 
@@ -101,9 +108,13 @@ impl KeyRequest {
         Items { one, many: many.iter() }
     }
 
+    pub fn access(&self) -> KeyAccess {
+        if self.items().all(|(_, command)| command.is_read()) { KeyAccess::Read } else { KeyAccess::Write }
+    }
+
     /// Bytes that it keeps in memory.
     pub fn size(&self) -> usize {
-        self.items().map(|(key, command)| key.len() + command.size() + size_of::<KeyCommand>()).sum()
+        self.items().map(|(key, command)| key.len() + command.size() + size_of::<(Bytes, KeyCommand)>()).sum()
     }
 }
 

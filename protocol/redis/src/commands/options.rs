@@ -66,5 +66,5 @@ pub(super) fn getex_expiry(arguments: &Arguments, moment: &Moment) -> Result<Opt
 /// A value that is short enough to be stored.
 pub(super) fn value_of(arguments: &Arguments, index: usize) -> Result<Bytes, CommandError> {
     let value = arguments.shared(index);
-    if crate::limits::VALUE_BYTES_MAX < value.len() { Err(CommandError::TOO_LONG) } else { Ok(value) }
+    if crate::limits::VALUE_BYTES_MAX < value.len() { Err(CommandError::TOO_LONG.into_aborting()) } else { Ok(value) }
 }

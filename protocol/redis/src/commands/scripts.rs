@@ -43,7 +43,7 @@ pub(super) fn eval(arguments: &Arguments, _: &Moment) -> Parsed {
         Ok(1) => Some(key_of(arguments, 3)?),
         Ok(keys) => {
             let error = format!("CROSSSLOT a script may name one key in rondo, this one names {keys}");
-            return Err(CommandError::new(error));
+            return Err(CommandError::aborting(error));
         }
     };
     let name = lower(&arguments[0]);
@@ -54,7 +54,7 @@ pub(super) fn eval(arguments: &Arguments, _: &Moment) -> Parsed {
     let rest = 3 + usize::from(key.is_some())..arguments.len();
     if SCRIPT_ARGUMENT_BYTES_MAX < rest.clone().map(|index| arguments[index].len()).sum() {
         let error = format!("ERR the arguments of a script have at most {SCRIPT_ARGUMENT_BYTES_MAX} bytes");
-        return Err(CommandError::new(error));
+        return Err(CommandError::aborting(error));
     }
     let arguments = rest.map(|index| arguments.shared(index)).collect();
     task(ScriptTask::Run(Script { source, key, arguments, is_read_only: name.ends_with("_ro") }))
@@ -62,7 +62,7 @@ pub(super) fn eval(arguments: &Arguments, _: &Moment) -> Parsed {
 
 pub(super) fn script(arguments: &Arguments, _: &Moment) -> Parsed {
     let subcommand = lower(&arguments[1]);
-    let arity = || CommandError::new(format!("ERR wrong number of arguments for 'script|{subcommand}' command"));
+    let arity = || CommandError::aborting(format!("ERR wrong number of arguments for 'script|{subcommand}' command"));
     match (subcommand.as_str(), arguments.len()) {
         ("load", 3) => task(ScriptTask::Load(text_of(arguments, 2)?)),
         ("exists", 3..) => task(ScriptTask::Exists((2..arguments.len()).map(|at| arguments.shared(at)).collect())),
@@ -76,7 +76,7 @@ pub(super) fn script(arguments: &Arguments, _: &Moment) -> Parsed {
 
 fn text_of(arguments: &Arguments, index: usize) -> Result<Bytes, CommandError> {
     if SCRIPT_BYTES_MAX < arguments[index].len() {
-        return Err(CommandError::new(format!("ERR a script has at most {SCRIPT_BYTES_MAX} bytes")));
+        return Err(CommandError::aborting(format!("ERR a script has at most {SCRIPT_BYTES_MAX} bytes")));
     }
     Ok(arguments.shared(index))
 }

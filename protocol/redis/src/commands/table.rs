@@ -50,7 +50,8 @@ const fn number_of(name: &[u8]) -> u128 {
 
 /// The command of this name, in any case.
 pub(crate) fn find(name: &[u8]) -> Option<&'static CommandInfo> {
-    if NAME_BYTES_MAX < name.len() {
+    // Names are padded with zero bytes, so one that ends with them would be taken for a shorter one.
+    if NAME_BYTES_MAX < name.len() || name.last() == Some(&0) {
         return None;
     }
     let number = number_of(name);
@@ -184,6 +185,6 @@ mod tests {
             let upper = info.name.to_ascii_uppercase();
             assert!(find(upper.as_bytes()).is_some_and(|found| found.name == info.name), "{upper}");
         }
-        assert!(find(b"").is_none() && find(&[b'x'; 100]).is_none());
+        assert!(find(b"").is_none() && find(b"get\0").is_none() && find(&[b'x'; 100]).is_none());
     }
 }

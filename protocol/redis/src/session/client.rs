@@ -3,7 +3,8 @@
 use super::Session;
 use crate::commands::{ClientCommand, CommandError, Hello};
 use crate::expiry::Moment;
-use crate::info::{self, NodeFacts, REDIS_VERSION};
+use crate::facts::NodeFacts;
+use crate::info::{self, REDIS_VERSION};
 use crate::limits::CLIENT_NAME_BYTES_MAX;
 use crate::reply::{Protocol, Reply};
 

@@ -4,10 +4,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::Transaction;
 use crate::commands::{Flushed, Hello, KeyList, KeyRequest, Login};
 use crate::script::ScriptTask;
 
-/// A command between `MULTI` and `EXEC`.
+/// A parsed command of a transaction on one key.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Queued {
     /// It names no key, and this is its reply.
@@ -16,17 +17,8 @@ pub enum Queued {
     Script(Arc<ScriptTask>),
 }
 
-/// A key that must be unchanged when the transaction is made.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Watched {
-    pub keyspace: Arc<str>,
-    pub key: Bytes,
-    /// Opaque: equal if nothing has changed.
-    pub version: [u64; 2],
-}
-
 /// The part of a command that the caller carries out.
-#[derive(Clone, PartialEq, Debug)]
+#[derive(Debug)]
 pub enum Step {
     /// Nothing: the reply was appended.
     Replied,
@@ -34,9 +26,9 @@ pub enum Step {
     Quit,
     /// Apply commands to keys, and reply.
     Keys(KeyRequest),
-    /// Carry out these commands, if the watched keys have not changed, and reply with an array.
-    Execute(Vec<Queued>, Vec<Watched>),
-    /// Find out the versions of these keys, call [`Session::watch`](crate::Session::watch), and reply `OK`.
+    /// Carry out these commands, if the watched key has not changed, and reply with an array.
+    Execute(Box<Transaction>),
+    /// Add these keys to [`Session::watch`](crate::Session::watch), and reply `OK`.
     Watch(Vec<Bytes>),
     /// Check that this keyspace exists, call [`Session::select`](crate::Session::select), and reply `OK`.
     Select(String),
@@ -56,22 +48,12 @@ pub enum Step {
 impl Queued {
     /// Bytes that it keeps in memory.
     pub fn size(&self) -> usize {
-        match self {
-            Queued::Answered(reply) => reply.len(),
-            Queued::Keys(request) => request.size(),
-            Queued::Script(task) => task.size(),
-        }
-    }
-
-    /// The keys that it names.
-    pub fn keys(&self) -> impl Iterator<Item = &Bytes> {
-        let (request, task) = match self {
-            Queued::Answered(_) => (None, None),
-            Queued::Keys(request) => (Some(request), None),
-            Queued::Script(task) => (None, Some(task)),
-        };
-        let named = request.into_iter().flat_map(|request| request.items().map(|(key, _)| key));
-        named.chain(task.and_then(|task| task.key()))
+        size_of::<Queued>()
+            + match self {
+                Queued::Answered(reply) => reply.len(),
+                Queued::Keys(request) => request.size(),
+                Queued::Script(task) => task.size(),
+            }
     }
 }
 
@@ -80,7 +62,7 @@ impl Step {
     pub fn size(&self) -> usize {
         match self {
             Step::Keys(request) => request.size(),
-            Step::Execute(queued, _) => queued.iter().map(Queued::size).sum(),
+            Step::Execute(transaction) => transaction.size(),
             Step::Watch(keys) => keys.iter().map(Bytes::len).sum(),
             Step::Script(task) => task.size(),
             Step::Replied

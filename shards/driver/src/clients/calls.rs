@@ -1,5 +1,6 @@
 //! Frames with requests that are not answered yet, and how answers find them.
 
+use rondo_protocol::ClientRequest;
 use rondo_protocol::effect::RequestTimings;
 use rondo_protocol::key_list::KeyQuery;
 use rondo_protocol::limits::{BATCH_ITEMS_MAX, FRAME_BODY_BYTES_MAX};
@@ -79,6 +80,40 @@ pub(super) struct Call {
     pub(super) batch: Option<Box<Batch>>,
     /// The query of which the items of the batch are the parts.
     pub(super) query: Option<Box<KeyQuery>>,
+    /// The requests that have begun, by their items, if they are [repeated](super::retry) while a core is busy.
+    pub(super) kept: Vec<ClientRequest>,
+}
+
+/// The answers to a call of a Redis client, from which its front makes replies.
+#[derive(Debug)]
+pub(super) struct Finished {
+    pub(super) client: Ticket,
+    pub(super) request_id: u32,
+    pub(super) keyspace: KeyspacePlace,
+    pub(super) token: Token,
+    pub(super) answers: CallAnswers,
+}
+
+#[derive(Debug)]
+pub(super) enum CallAnswers {
+    One(DataReply),
+    Batch(Batch),
+}
+
+impl Call {
+    /// A call with one request.
+    #[inline]
+    pub(super) fn new(
+        (client, request_id): (Ticket, u32),
+        asked: RequestKind,
+        (keyspace, token): (KeyspacePlace, Token),
+        bytes: usize,
+        arrived: Instant,
+    ) -> Call {
+        let (timings, kept) = (RequestTimings::at_once(arrived), Vec::new());
+        let (kind, batch, query) = (asked, None, None);
+        Call { client, request_id, arrived, kind, asked, keyspace, token, timings, bytes, batch, query, kept }
+    }
 }
 
 /// The answers of a batch in the order of its items; some may be missing.

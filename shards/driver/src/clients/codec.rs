@@ -1,103 +1,53 @@
-//! The protocol of a connection: decodes commands and encodes replies.
-//!
-//! Accounting, limits and backpressure are the same for every protocol and do not depend on its bytes.
+//! The protocols of client connections, as far as limits and backpressure have to know them.
 
-use bytes::{Bytes, BytesMut};
-use rondo_protocol::key_list::{KeyPage, KeyQuery};
-use rondo_protocol::limits::FRAME_BODY_BYTES_MAX;
-use rondo_protocol::now::Instant;
-use rondo_protocol::wire::reply::{DataReply, Refusal};
-use rondo_protocol::wire::request::DataRequest;
-use rondo_protocol::wire::{
-    BatchRequest, ClientMessage, Decoded, ErrorCode, ErrorReply, Frame, TopologyReply, decode_client,
-    encode_batch_reply, encode_data_reply, encode_keys_reply, encode_own_copy, encode_pong, next_frame,
-};
+use rondo_protocol::ticket::Ticket;
 
-use super::calls::Batch;
-use super::gets::OwnAnswer;
-
-/// A protocol, with its state for one connection. It moves with the connection to another core.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Codec {
-    /// Frames of `docs/spec/wire.md`. Replies may come in any order.
-    Binary,
+pub(super) enum Codec {
+    /// See [`binary`](super::binary).
+    Binary { version: u8 },
+    /// The [`RedisFront`](super::redis::RedisFront) keeps the connection's `state`, and updates `demand` whenever that changes.
+    Redis { state: Ticket, demand: Demand },
 }
 
-/// A decoded command.
-#[derive(Debug)]
-pub(super) struct Received {
-    /// The client's number for the command; the reply repeats it.
-    pub(super) request_id: u32,
-    /// Bytes that the command keeps in memory until it is answered.
+/// What the commands of a Redis client need from its connection.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(super) struct Demand {
+    pub(super) wish: Wish,
+    /// Bytes of input, commands and replies that are kept outside the buffers of the connection.
     pub(super) bytes: usize,
-    pub(super) command: Command,
+    /// Commands were received and are not answered.
+    pub(super) has_work: bool,
+    /// Input is read even while the client leaves its replies unread.
+    pub(super) reads_ahead: bool,
+    pub(super) needs_login: bool,
 }
 
-#[derive(Debug)]
-pub(super) enum Command {
-    Request(DataRequest),
-    Batch(BatchRequest),
-    Keys(KeyQuery),
-    Ping {
-        echo: Bytes,
-    },
-    Topology,
-    /// Well-formed, but not allowed: an empty key, a value that is too long.
-    Refused(Refusal),
-    /// Malformed. The next command can still be read.
-    Invalid(ErrorReply),
-}
-
-#[derive(Debug)]
-pub(super) enum Reply<'a> {
-    Data(&'a DataReply),
-    OwnCopy(&'a OwnAnswer<'a>),
-    Batch(&'a Batch),
-    Keys(&'a KeyPage),
-    Pong { clock: Instant, echo: &'a [u8] },
-    Topology(&'a TopologyReply),
-    Error(&'a ErrorReply),
+/// How a Redis connection would continue if it had no limits.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(super) enum Wish {
+    /// With bytes from the client.
+    #[default]
+    Input,
+    Turn,
+    /// With a turn for which no limit applies: the scripts of others wait for it, or it frees memory.
+    UrgentTurn,
+    /// With an answer, a keyspace or space for requests, which will list the connection.
+    Wait,
 }
 
 impl Codec {
-    /// Removes the next command from `incoming`; `None` if it is incomplete.
-    ///
-    /// # Errors
-    /// The bytes are malformed. The error is the last reply on the connection.
-    pub(super) fn next_command(self, incoming: &mut BytesMut) -> Result<Option<Received>, ErrorReply> {
-        let Codec::Binary = self;
-        let frame = next_frame(incoming, FRAME_BODY_BYTES_MAX).map_err(|error| ErrorReply::of_decode(&error))?;
-        let Some(Frame { header, body }) = frame else { return Ok(None) };
-        let (request_id, bytes) = (header.request_id, body.len());
-        let command = match decode_client(header, body) {
-            Ok(Decoded::Message(ClientMessage::Data(request))) => Command::Request(request),
-            Ok(Decoded::Message(ClientMessage::Batch(batch))) => Command::Batch(batch),
-            Ok(Decoded::Message(ClientMessage::Keys(query))) => Command::Keys(query),
-            Ok(Decoded::Message(ClientMessage::Ping { echo })) => Command::Ping { echo },
-            Ok(Decoded::Message(ClientMessage::Topology)) => Command::Topology,
-            Ok(Decoded::Message(ClientMessage::Hello(_))) => {
-                let message = "HELLO may only be sent once".to_owned();
-                return Err(ErrorReply { code: ErrorCode::HelloExpected, ends_connection: true, message });
-            }
-            Ok(Decoded::Refused(refusal)) => Command::Refused(refusal),
-            Err(error) if error.ends_connection() => return Err(ErrorReply::of_decode(&error)),
-            Err(error) => Command::Invalid(ErrorReply::of_decode(&error)),
-        };
-        Ok(Some(Received { request_id, bytes, command }))
+    /// `None` for the binary protocol.
+    #[inline]
+    pub(super) fn demand(&self) -> Option<&Demand> {
+        match self {
+            Codec::Binary { .. } => None,
+            Codec::Redis { demand, .. } => Some(demand),
+        }
     }
 
-    /// Appends the reply to command `request_id`, which is 0 for an error without a command.
-    pub(super) fn encode(self, request_id: u32, reply: &Reply<'_>, out: &mut Vec<u8>) {
-        let Codec::Binary = self;
-        match reply {
-            Reply::Data(reply) => encode_data_reply(request_id, reply, out),
-            Reply::OwnCopy(OwnAnswer { reply, kept: Some(kept) }) => encode_own_copy(request_id, reply, kept, out),
-            Reply::OwnCopy(OwnAnswer { reply, kept: None }) => encode_data_reply(request_id, reply, out),
-            Reply::Batch(batch) => encode_batch_reply(request_id, batch.replies(), out),
-            Reply::Keys(page) => encode_keys_reply(request_id, page, out),
-            Reply::Pong { clock, echo } => encode_pong(request_id, *clock, echo, out),
-            Reply::Topology(topology) => topology.encode(request_id, out),
-            Reply::Error(error) => error.encode(request_id, out),
-        }
+    #[inline]
+    pub(super) fn is_redis(&self) -> bool {
+        matches!(self, Codec::Redis { .. })
     }
 }

@@ -4,6 +4,7 @@
 //! serving ──malformed frame, or the node stops──► ending (last message sent, input discarded) ──► closed
 //!    └────client closes its sending side────► finishing (requests in progress are answered) ──► closed
 //! ```
+//! A Redis connection that is closed with commands left is *gone*: it has no socket, and stays until they are carried out.
 
 use core::time::Duration;
 use std::vec::IntoIter;
@@ -17,9 +18,8 @@ use rondo_protocol::wire::HEADER_BYTES;
 use rondo_protocol::wire::reply::Refusal;
 use rondo_protocol::wire::request::DataRequest;
 
-use super::codec::Codec;
+use super::codec::{Codec, Wish};
 use super::limits::{ANSWER_BYTES_FIRST, CONNECTION_BYTES_MAX};
-use super::redis::RedisConnection;
 use crate::outgoing::Outgoing;
 
 /// What a connection waits for.
@@ -40,10 +40,6 @@ pub enum Next {
 #[derive(Debug)]
 pub(super) struct Connection {
     pub(super) codec: Codec,
-    /// The version of the client protocol.
-    pub(super) version: u8,
-    /// Its state, if the client speaks the Redis protocol.
-    pub(super) redis: Option<Box<RedisConnection>>,
     /// The user on whose behalf the requests are made.
     pub(super) principal: Principal,
     /// Received bytes that are not processed yet.
@@ -59,12 +55,12 @@ pub(super) struct Connection {
     pub(super) request_bytes: usize,
     /// Expected size of a get's reply, in bytes.
     answer_bytes: usize,
-    /// Bytes of the command of a Redis client that waits.
-    pub(super) held_bytes: usize,
     /// Bytes in its buffers, as included in the total of the shard.
     pub(super) buffered: usize,
     /// Since when they are not empty, or when a request was last begun.
     pub(super) buffered_since: Instant,
+    /// When the client last took some of its replies.
+    pub(super) sent_at: Instant,
     /// The last turn ended with requests left.
     pub(super) is_behind: bool,
     /// [`Clients::next_listed`](super::Clients::next_listed) will return it.
@@ -88,14 +84,13 @@ pub(super) enum ConnectionStage {
     Serving,
     Finishing,
     Ending { until: Instant },
+    Gone,
 }
 
 impl Connection {
-    pub(super) fn new(codec: Codec, version: u8, principal: Principal, now: Instant) -> Connection {
+    pub(super) fn new(codec: Codec, principal: Principal, now: Instant) -> Connection {
         Connection {
             codec,
-            version,
-            redis: None,
             principal,
             incoming: BytesMut::new(),
             outgoing: Outgoing::default(),
@@ -104,9 +99,9 @@ impl Connection {
             gets: 0,
             request_bytes: 0,
             answer_bytes: ANSWER_BYTES_FIRST,
-            held_bytes: 0,
             buffered: 0,
             buffered_since: now,
+            sent_at: now,
             is_behind: false,
             is_listed: false,
             is_held: false,
@@ -115,45 +110,60 @@ impl Connection {
     }
 
     /// True if another request can be begun.
+    #[inline]
     pub(super) fn has_room(&self, is_under_pressure: bool) -> bool {
-        if self.has_script_step() {
-            return true; // A client that reads no replies must not delay the scripts of others.
-        }
         // A batch that has begun must be able to end, whatever it holds already.
-        let is_begun = self.rest.is_some() || self.redis.as_ref().is_some_and(|redis| redis.has_follow_up());
-        let waiting_bytes = self.redis.as_ref().map_or(0, |redis| redis.waiting_bytes());
-        let request_bytes = if is_begun { 0 } else { self.request_bytes + waiting_bytes };
+        let request_bytes = if self.rest.is_some() { 0 } else { self.request_bytes };
         self.in_flight < CONNECTION_IN_FLIGHT_MAX
             && self.outgoing.len() + self.gets * self.answer_bytes + request_bytes < CONNECTION_BYTES_MAX
             && (!is_under_pressure || self.outgoing.is_empty())
     }
 
-    /// True if the script of a Redis client is to go on.
-    pub(super) fn has_script_step(&self) -> bool {
-        self.redis.as_ref().is_some_and(|redis| redis.has_script_step())
+    /// True if no reply reaches the client any more.
+    #[inline]
+    pub(super) fn is_detached(&self) -> bool {
+        matches!(self.stage, ConnectionStage::Ending { .. } | ConnectionStage::Gone)
+    }
+
+    /// True if commands of a Redis client were received and are not answered.
+    pub(super) fn has_work(&self) -> bool {
+        self.codec.demand().is_some_and(|demand| demand.has_work)
     }
 
     pub(super) fn next(&self, is_under_pressure: bool) -> Next {
-        let more = self.redis.as_ref().and_then(|redis| redis.next());
-        match self.stage {
-            ConnectionStage::Ending { .. } if self.outgoing.is_empty() => Next::Farewell,
-            ConnectionStage::Ending { .. } => Next::Read,
-            ConnectionStage::Finishing if more.is_none() && self.in_flight == 0 && self.outgoing.is_empty() => {
-                Next::Nothing
-            }
-            ConnectionStage::Finishing if more.is_none() => Next::Room,
-            ConnectionStage::Finishing | ConnectionStage::Serving if !self.has_room(is_under_pressure) => Next::Room,
-            ConnectionStage::Finishing | ConnectionStage::Serving => match more {
-                Some(next) => next,
-                None if self.is_behind => Next::Turn,
-                None => Next::Read,
-            },
+        let is_done = || self.in_flight == 0 && self.outgoing.is_empty() && !self.has_work();
+        let reads_ahead = || !self.outgoing.is_empty() && self.codec.demand().is_some_and(|demand| demand.reads_ahead);
+        match (self.stage, self.next_work(is_under_pressure)) {
+            (ConnectionStage::Gone, _) => Next::Nothing,
+            (ConnectionStage::Ending { .. }, _) if self.outgoing.is_empty() => Next::Farewell,
+            (ConnectionStage::Ending { .. }, _) => Next::Read,
+            (ConnectionStage::Finishing, _) if is_done() => Next::Nothing,
+            (ConnectionStage::Finishing, Next::Read) => Next::Room,
+            (ConnectionStage::Serving, Next::Room) if reads_ahead() => Next::Read,
+            (ConnectionStage::Finishing | ConnectionStage::Serving, next) => next,
+        }
+    }
+
+    /// What its requests wait for, whatever its stage.
+    pub(super) fn next_work(&self, is_under_pressure: bool) -> Next {
+        let wish = match self.codec.demand() {
+            Some(demand) if self.rest.is_none() || demand.wish == Wish::UrgentTurn => demand.wish,
+            Some(_) => Wish::Turn,
+            None if self.is_behind => Wish::Turn,
+            None => Wish::Input,
+        };
+        match wish {
+            Wish::UrgentTurn => Next::Turn,
+            Wish::Turn if self.has_room(is_under_pressure) => Next::Turn,
+            Wish::Input if self.has_room(is_under_pressure) => Next::Read,
+            Wish::Turn | Wish::Input | Wish::Wait => Next::Room,
         }
     }
 
     /// True if the client has left replies unread or a frame incomplete for longer than `limit`.
     pub(super) fn is_stalled(&self, now: Instant, limit: Duration) -> bool {
-        let waits_for_client = !self.outgoing.is_empty() || (self.buffered != 0 && self.next(false) == Next::Read);
+        let waits_for_client =
+            !self.outgoing.is_empty() || (!self.incoming.is_empty() && self.next(false) == Next::Read);
         waits_for_client && now - self.buffered_since > limit
     }
 

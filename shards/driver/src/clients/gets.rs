@@ -1,4 +1,4 @@
-//! Takes gets from the front of a receive buffer, many at a time.
+//! Takes gets from the front of a receive buffer, many at a time, in either protocol.
 //!
 //! Most gets can be answered at once from this shard's own copies in memory. These are neither split off the buffer nor counted as calls.
 //! The others become requests like all others.
@@ -17,10 +17,10 @@ use rondo_protocol::wire::{GetFrame, HEADER_BYTES};
 use rondo_storage::FETCHED_TOGETHER_MAX;
 
 use super::answers::KeyspacePlace;
+use super::binary::{Command, Received};
 use super::calls::{RequestKind, found_bytes};
-use super::codec::{Command, Received, Reply};
 use super::limits::{ANSWER_BYTES_SMALL, BUFFERED_BYTES_MAX, TURN_REQUESTS_MAX};
-use super::{Answered, Clients};
+use super::{Answered, Connections};
 
 /// The objects of a shard that are in memory.
 pub trait OwnCopies {
@@ -48,40 +48,60 @@ pub struct OwnAnswer<'a> {
     pub kept: Option<&'a AtomicU32>,
 }
 
-impl Clients {
+/// What [`Connections::take_gets`] needs of a protocol.
+pub(super) trait GetCodec {
+    /// True if a get that needs the core becomes a request at once. Otherwise it stays in the receive buffer, and ends the batch.
+    const BEGINS_REQUESTS: bool;
+
+    /// Fills `gets` with those at the front of `input`, and returns their number. Keys that are not routed in `input` are built in `keys`.
+    fn decode<'a>(&self, input: &'a [u8], keys: &'a mut Vec<u8>, gets: &mut [Option<GetFrame<'a>>]) -> usize;
+
+    /// False if the get has to wait for earlier commands.
+    fn may_answer(&self, token: Token) -> bool;
+
+    fn reply(&mut self, request_id: u32, answer: &OwnAnswer<'_>, out: &mut Vec<u8>);
+}
+
+impl Connections {
     /// Takes gets from the front of the receive buffer of `client`. Returns their number. Those that have become requests are in
     /// `self.begun`.
-    pub(super) fn take_gets(&mut self, client: Ticket, now: Now, own: &mut impl OwnCopies) -> usize {
-        let Some(connection) = self.connections.get_mut(client) else { return 0 };
+    pub(super) fn take_gets<C: GetCodec>(
+        &mut self,
+        client: Ticket,
+        codec: &mut C,
+        now: Now,
+        own: &mut impl OwnCopies,
+    ) -> usize {
+        let Some(connection) = self.all.get_mut(client) else { return 0 };
         let mut incoming = core::mem::take(&mut connection.incoming);
-        let (principal, codec, had_replies) = (connection.principal, connection.codec, !connection.outgoing.is_empty());
-        let (mut gets, mut tokens) = ([None; FETCHED_TOGETHER_MAX], [Token::default(); FETCHED_TOGETHER_MAX]);
-        let (mut count, mut end) = (0, 0);
-        while count < self.turn.lookahead.gets().min(TURN_REQUESTS_MAX - self.turn.begun)
-            && let Some(get) = GetFrame::read(&incoming[end..])
-        {
-            end += get.bytes;
-            (gets[count], tokens[count]) = (Some(get), get.key.token());
-            count += 1;
-        }
+        let (principal, had_replies) = (connection.principal, !connection.outgoing.is_empty());
+        let (mut gets, mut keys) = ([None; FETCHED_TOGETHER_MAX], core::mem::take(&mut self.routed_keys));
+        let count_max = self.turn.lookahead.gets().min(TURN_REQUESTS_MAX - self.turn.begun);
+        let count = codec.decode(&incoming, &mut keys, &mut gets[..count_max]);
         if 1 < count {
+            let mut tokens = [Token::default(); FETCHED_TOGETHER_MAX];
+            tokens.iter_mut().zip(gets[..count].iter().flatten()).for_each(|(token, get)| *token = get.key.token());
             own.fetch_ahead(&tokens[..count]);
         }
         let (mut taken, mut taken_bytes, mut answered, mut encoded) = (0, 0, 0, 0);
         let (mut keyspace, mut place): (&[u8], _) = (&[], KeyspacePlace::default());
         let (is_under_pressure, mut awaits_other_shard, mut is_cut) = (self.is_under_pressure(), false, false);
         for get in gets[..count].iter().flatten() {
-            let Some(connection) = self.connections.get_mut(client) else { break };
-            if !connection.has_room(is_under_pressure) {
+            let Some(connection) = self.all.get_mut(client) else { break };
+            if !connection.has_room(is_under_pressure) || !codec.may_answer(get.key.token()) {
                 break;
             }
-            (taken, taken_bytes) = (taken + 1, taken_bytes + get.bytes);
             let mut room = BUFFERED_BYTES_MAX.saturating_sub(self.buffered);
             if connection.outgoing.is_empty() {
                 room = room.max(ANSWER_BYTES_SMALL);
             }
             let answer = own.answer_get(now, principal, get.key, get.options);
             let Some(answer) = answer.as_ref().filter(|answer| found_bytes(&answer.reply) <= room) else {
+                if !C::BEGINS_REQUESTS {
+                    is_cut = true;
+                    break;
+                }
+                (taken, taken_bytes) = (taken + 1, taken_bytes + get.bytes);
                 let request = DataRequest::Get { key: get.key.to_owned(), options: get.options };
                 let (request_id, bytes) = (get.request_id, get.bytes - HEADER_BYTES);
                 let received = Received { request_id, bytes, command: Command::Request(request) };
@@ -99,8 +119,9 @@ impl Clients {
             if connection.outgoing.capacity() == 0 {
                 *connection.outgoing.end() = self.spare.pop().unwrap_or_default();
             }
+            (taken, taken_bytes) = (taken + 1, taken_bytes + get.bytes);
             let before = connection.outgoing.len();
-            codec.encode(get.request_id, &Reply::OwnCopy(answer), connection.outgoing.end());
+            codec.reply(get.request_id, answer, connection.outgoing.end());
             encoded += connection.outgoing.len() - before;
             if get.key.keyspace() != keyspace {
                 self.note_gets(place, answered, now);
@@ -109,9 +130,12 @@ impl Clients {
             answered += 1;
         }
         self.note_gets(place, answered, now);
-        self.turn.lookahead.note_batch(taken - usize::from(is_cut), is_cut);
+        self.turn.lookahead.note_batch(taken - usize::from(is_cut && C::BEGINS_REQUESTS), is_cut);
+        self.turn.begun += taken;
+        keys.clear();
+        self.routed_keys = keys;
         incoming.advance(taken_bytes);
-        let Some(connection) = self.connections.get_mut(client) else { return taken };
+        let Some(connection) = self.all.get_mut(client) else { return taken };
         connection.incoming = incoming;
         if encoded != 0 {
             self.unflushed += encoded;
@@ -126,7 +150,7 @@ impl Clients {
     }
 
     /// Counts gets of one keyspace that have found a value.
-    pub(super) fn note_gets(&mut self, keyspace: KeyspacePlace, count: u32, now: Now) {
+    fn note_gets(&mut self, keyspace: KeyspacePlace, count: u32, now: Now) {
         if count != 0 {
             self.answers.count_found(keyspace, count);
             self.answered.push(Answered { keyspace, kind: RequestKind::Get, arrived: now.instant, count });

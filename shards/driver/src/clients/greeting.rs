@@ -5,8 +5,6 @@ use rondo_protocol::node::ShardIndex;
 use rondo_protocol::wire::hello::{PROTOCOL_VERSION, PROTOCOL_VERSION_MIN};
 use rondo_protocol::wire::{ClientHello, ClientMessage, Decoded, ErrorCode, ErrorReply, Frame, decode_client};
 
-use super::Codec;
-
 /// A client's `HELLO` that was accepted.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ClientGreeting {
@@ -16,7 +14,6 @@ pub struct ClientGreeting {
     pub version: u8,
     /// The shard that the client asks for; `None` for any.
     pub wanted_shard: Option<ShardIndex>,
-    pub codec: Codec,
     pub principal: Principal,
     /// The name that the client gives itself.
     pub client_name: String,
@@ -42,7 +39,6 @@ pub fn greet(
                         request_id,
                         version,
                         wanted_shard: hello.wanted_shard,
-                        codec: Codec::Binary,
                         principal,
                         client_name: hello.client_name,
                     }),

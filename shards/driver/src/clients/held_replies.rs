@@ -6,27 +6,27 @@
 use rondo_protocol::ring::{Token, shard_of};
 use rondo_protocol::ticket::Ticket;
 
-use super::Clients;
+use super::Connections;
 
-impl Clients {
+impl Connections {
     /// True if another shard of this node owns the key.
     pub(super) fn is_elsewhere(&self, token: Token) -> bool {
         let (bits, shards) = self.layout;
         shard_of(bits.vnode(token), shards) != self.shard
     }
 
-    /// Has the replies of `client` sent with its next one, or after [`Clients::release_replies`].
+    /// Has the replies of `client` sent with its next one, or after [`Connections::release_replies`].
     pub(super) fn hold_replies(&mut self, client: Ticket) {
-        let Some(connection) = self.connections.get_mut(client) else { return };
+        let Some(connection) = self.all.get_mut(client) else { return };
         if !core::mem::replace(&mut connection.is_held, true) {
             self.held.push(client);
         }
     }
 
     /// Has all held replies sent. Call it every few milliseconds, so that a slow shard does not delay the replies of this one.
-    pub fn release_replies(&mut self) {
+    pub(super) fn release_replies(&mut self) {
         while let Some(client) = self.held.pop() {
-            let Some(connection) = self.connections.get_mut(client) else { continue };
+            let Some(connection) = self.all.get_mut(client) else { continue };
             connection.is_held = false;
             if !connection.outgoing.is_empty() {
                 self.list(client);

@@ -3,7 +3,8 @@
 use core::time::Duration;
 
 use rondo_protocol::limits::{
-    BATCH_ITEMS_MAX, FRAME_BODY_BYTES_MAX, REGISTER_CLIENTS_MAX, REQUEST_TIMEOUT_DEFAULT, REQUEST_TIMEOUT_MAX,
+    BATCH_ITEMS_MAX, CONNECTION_IN_FLIGHT_MAX, FRAME_BODY_BYTES_MAX, REGISTER_CLIENTS_MAX, REQUEST_TIMEOUT_DEFAULT,
+    REQUEST_TIMEOUT_MAX, VALUE_BYTES_MAX,
 };
 
 use crate::outgoing::KEPT_BYTES_MAX;
@@ -54,6 +55,28 @@ pub const KEYSPACE_CREATED_WITHIN: Duration = REQUEST_TIMEOUT_DEFAULT;
 pub const SCRIPT_CHANGES_MAX: usize = 2 * REGISTER_CLIENTS_MAX;
 /// Scripts of a transaction on one key. The interpreter runs them at once, while those of others wait: 30 ms if each uses up its instructions.
 pub const SCRIPTS_TOGETHER_MAX: usize = 100;
+/// Commands of a transaction on one key that has scripts. The interpreter runs them at once, too.
+pub const SCRIPT_TRANSACTION_COMMANDS_MAX: usize = 1024;
+/// Bytes of the values that the commands of a transaction on one key find, added up. A core copies them in a fraction of a second.
+pub const TRANSACTION_WORK_BYTES_MAX: usize = 1024 * VALUE_BYTES_MAX;
+/// Operations of one Redis connection that wait in lanes or are in progress. Beyond it no further command is parsed.
+pub const LANE_OPERATIONS_MAX: usize = CONNECTION_IN_FLIGHT_MAX;
+/// Bytes of those that are not sent yet: two reads from a socket.
+pub const LANE_BYTES_MAX: usize = 128 * 1024;
+/// Operations on one key that are sent as one request: those of one turn.
+pub const JOINED_OPERATIONS_MAX: usize = TURN_REQUESTS_MAX;
+/// Bytes of their replies, but for the first. Operations that do not fit are left to the next request.
+pub const JOINED_REPLY_BYTES_MAX: usize = 32 * 1024;
+/// Bytes of the values that they find, added up: a few milliseconds of a core.
+pub const JOINED_WORK_BYTES_MAX: usize = 4 * VALUE_BYTES_MAX;
+/// How long a Redis client leaves its replies unread before its input is read ahead: it may be writing a long pipeline.
+pub const READ_AHEAD_AFTER: Duration = Duration::from_millis(50);
+/// Bytes that are read ahead for one connection. One such client alone does not bring the shard under pressure.
+pub const READ_AHEAD_BYTES_MAX: usize = 16 * 1024 * 1024;
+/// Bytes of one piece of them. Under pressure one piece is read ahead, which shows that the client is writing.
+pub const READ_AHEAD_PIECE_BYTES: usize = 64 * 1024;
+/// How long a client may read nothing when no more is read ahead, before the rest of its pipeline is refused. Less than the timeouts of clients.
+pub const PIPELINE_REFUSED_AFTER: Duration = Duration::from_secs(2);
 /// Send buffers kept for reuse, so that an idle connection holds none and a busy one allocates none.
 pub const SPARE_BUFFERS_MAX: usize = 32;
 /// Upper bound of the memory for all clients of one shard in bytes, without [`CONNECTION_BYTES_IDLE`].
@@ -63,3 +86,4 @@ pub const CLIENTS_BYTES_MAX: usize =
 pub const CONNECTION_BYTES_IDLE: usize = 2 * 1024;
 
 const _: () = assert!(FRAME_BODY_BYTES_MAX <= WRITES_BYTES_MAX);
+const _: () = assert!(READ_AHEAD_BYTES_MAX + 2 * CONNECTION_BYTES_MAX < PRESSURE_BYTES);

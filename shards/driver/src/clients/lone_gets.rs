@@ -11,7 +11,7 @@ use rondo_protocol::ticket::Ticket;
 use rondo_protocol::wire::GetFrame;
 use rondo_storage::FETCHED_TOGETHER_MAX;
 
-use super::{Clients, OwnCopies};
+use super::{Connections, OwnCopies};
 
 /// The postponed connections, in the order of their reads.
 #[derive(Debug, Default)]
@@ -21,12 +21,12 @@ pub(super) struct LoneGets {
     tokens: Vec<Token>,
 }
 
-impl Clients {
+impl Connections {
     /// Ends the turn of `client` if it has received a single get and nothing else. Then true is returned, and
-    /// [`Clients::next_postponed`] must be called before replies are sent.
-    pub fn postpone(&mut self, client: Ticket, now: Instant) -> bool {
-        let Some(connection) = self.connections.get_mut(client) else { return false };
-        if connection.redis.is_some() || connection.rest.is_some() {
+    /// [`Connections::next_postponed`] must be called before replies are sent.
+    pub(super) fn postpone(&mut self, client: Ticket, now: Instant) -> bool {
+        let Some(connection) = self.all.get_mut(client) else { return false };
+        if connection.codec.is_redis() || connection.rest.is_some() {
             return false;
         }
         let get = GetFrame::read(&connection.incoming).filter(|get| get.bytes == connection.incoming.len());
@@ -40,22 +40,23 @@ impl Clients {
     }
 
     /// True if the postponed gets make a full batch.
-    pub fn has_many_postponed(&self) -> bool {
+    pub(super) fn has_many_postponed(&self) -> bool {
         FETCHED_TOGETHER_MAX <= self.lone_gets.clients.len()
     }
 
-    /// Begins a turn of the next postponed connection, as [`Clients::receive`] does.
-    pub fn next_postponed(&mut self, now: Instant, own: &impl OwnCopies) -> Option<Ticket> {
+    /// Begins a turn of the next postponed connection, without fresh bytes.
+    pub(super) fn next_postponed(&mut self, now: Instant, own: &impl OwnCopies) -> Option<Ticket> {
         let client = self.lone_gets.clients.pop_front()?;
         if !self.lone_gets.tokens.is_empty() {
             own.fetch_ahead(&self.lone_gets.tokens);
             self.lone_gets.tokens.clear();
         }
-        if let Some(connection) = self.connections.get_mut(client) {
+        if let Some(connection) = self.all.get_mut(client) {
             connection.in_flight -= 1;
             // Its task waits for input, and must learn if the connection has to wait for room, or has ended.
             self.list(client);
-            self.receive(client, &[], now);
+            self.room(client);
+            self.take_received(client, now);
         }
         Some(client)
     }

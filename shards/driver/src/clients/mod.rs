@@ -11,12 +11,17 @@
 //!               answer ─► outgoing ─► sent
 //! ```
 //! The caller has the sockets. It reads, sends and wakes tasks as [`Clients::next`] and [`Clients::next_listed`] say.
+//!
+//! [`Clients`] is a router. `Connections` has the buffers, limits and calls of all connections, and serves the binary protocol.
+//! `RedisFront` has the state of Redis clients, and borrows the connections.
 
 mod answers;
 mod backpressure;
+mod binary;
 mod calls;
 mod codec;
 mod connection;
+mod connections;
 mod gets;
 mod greeting;
 mod held_replies;
@@ -25,114 +30,47 @@ mod lone_gets;
 mod lookahead;
 mod redis;
 mod requests;
+mod retry;
 mod slow;
 #[cfg(test)]
 mod tests;
 
 use core::num::NonZeroU16;
 use core::time::Duration;
-use std::collections::VecDeque;
 
 use bytes::BytesMut;
 use rondo_protocol::ClientRequest;
 use rondo_protocol::access::{Access, LoginError, Principal};
+use rondo_protocol::effect::RequestTimings;
 use rondo_protocol::node::ShardIndex;
 use rondo_protocol::now::{Instant, Now};
 use rondo_protocol::ring::VNodeBits;
-use rondo_protocol::slab::Slab;
-use rondo_protocol::ticket::Ticket;
+use rondo_protocol::ticket::{Origin, Ticket};
 use rondo_protocol::view::Keyspace;
-use rondo_protocol::wire::hello::PROTOCOL_VERSION_MIN;
+use rondo_protocol::wire::reply::DataReply;
 use rondo_protocol::wire::{ErrorCode, ErrorReply, ServerHello, TopologyReply};
 use rondo_redis::{Hello, Login};
 
 pub use answers::{Answers, KeyspaceAnswers, KeyspacePlace, Outcome};
-use calls::Call;
+use binary::Reply;
 pub use calls::{Destination, RequestKind};
-pub use codec::Codec;
-use codec::Reply;
 pub use connection::Next;
 use connection::{Connection, ConnectionStage};
+use connections::{Answered, Connections};
 pub use gets::{OwnAnswer, OwnCopies};
 pub use greeting::{ClientGreeting, greet};
-use limits::TURN_REQUESTS_MAX;
-use lone_gets::LoneGets;
-use lookahead::Lookahead;
+use redis::RedisFront;
+pub(crate) use redis::database_keyspace;
 pub use redis::{RedisGreeting, RefusedLogin, ScriptCall};
-use redis::{RedisProgress, Repeated, ScriptTurns};
 pub use requests::busy;
-pub use rondo_redis::{ClusterNodes, NodeFacts, RedisRules};
+pub use rondo_redis::{ClusterNodes, DatabaseKeys, NodeFacts, NodeState, RedisRules, database_of};
 pub use slow::{SlowRequest, SlowRequests};
-
-use crate::receive_buffer::ReceiveBuffer;
 
 /// The connections that have completed the handshake, and their requests in progress.
 #[derive(Debug)]
 pub struct Clients {
-    shard: ShardIndex,
-    /// The virtual nodes of the ring, and the shards of this node that own them.
-    layout: (VNodeBits, NonZeroU16),
-    connections_max: usize,
-    connections: Slab<Connection>,
-    calls: Slab<Call>,
-    received: ReceiveBuffer,
-    lone_gets: LoneGets,
-    /// Empty send buffers for reuse.
-    spare: Vec<Vec<u8>>,
-    /// The connections that [`Clients::next_listed`] returns next.
-    listed: Vec<Ticket>,
-    /// The connections that have had replies held since the last [`Clients::release_replies`], each once.
-    held: Vec<Ticket>,
-    /// The requests that [`Clients::next_request`] returns next: at most one batch of gets.
-    begun: VecDeque<Asked>,
-    /// Replies whose latency is not recorded yet.
-    answered: Vec<Answered>,
-    answers: Answers,
-    /// Bytes of replies encoded since the last call of [`Clients::next_listed`].
-    unflushed: usize,
-    /// Bytes in the receive and send buffers of all connections.
-    buffered: usize,
-    /// Bytes of requests in progress and of incomplete batch replies.
-    request_bytes: usize,
-    turn: TurnProgress,
-    /// Requests that take at least this long are kept in `slow`.
-    slow_after: Duration,
-    slow: SlowRequests,
-    counters: ClientCounters,
-    /// What Redis clients are told of the node.
-    node: NodeFacts,
-    /// The node drains, and begins no commands of cluster clients.
-    is_leaving: bool,
-    repeated: Vec<Repeated>,
-    /// Redis clients whose next command waits until other requests have left it room.
-    without_room: Vec<Ticket>,
-    turns: ScriptTurns,
-    /// Scripts that wait for their turns, and tasks that the interpreter has.
-    scripts: usize,
-    /// Commands of Redis clients so far.
-    redis_commands: u64,
-    /// Keyspaces that some shards of the node may not know yet.
-    awaited: Vec<String>,
-    /// Keys of the present read in routed form, for reuse of the memory.
-    routed_keys: Vec<u8>,
-    /// The present reply to a Redis client, for reuse of the memory.
-    redis_reply: Vec<u8>,
-}
-
-/// The progress of the present turn, which serves one connection.
-#[derive(Clone, Copy, Debug, Default)]
-struct TurnProgress {
-    begun: usize,
-    lookahead: Lookahead,
-}
-
-/// Replies to frames of one kind that arrived at the same time.
-#[derive(Clone, Copy, Debug)]
-struct Answered {
-    keyspace: KeyspacePlace,
-    kind: RequestKind,
-    arrived: Instant,
-    count: u32,
+    connections: Connections,
+    redis: RedisFront,
 }
 
 /// A request that the caller has to answer.
@@ -163,88 +101,41 @@ pub struct ClientCounters {
     pub malformed: u64,
     /// Connections closed because a frame stayed incomplete or replies unread for too long.
     pub slow: u64,
+    /// Commands of Redis clients.
+    pub redis_commands: u64,
 }
 
+/// Connections and their turns, in the order of the calls.
 impl Clients {
     /// `shard` becomes part of the origin of each request, which routes the answer back.
     pub fn new(shard: ShardIndex, connections_max: usize) -> Clients {
-        Clients {
-            shard,
-            layout: (VNodeBits::DEFAULT, NonZeroU16::MIN),
-            connections_max,
-            connections: Slab::default(),
-            calls: Slab::default(),
-            received: ReceiveBuffer::default(),
-            lone_gets: LoneGets::default(),
-            spare: Vec::new(),
-            listed: Vec::new(),
-            held: Vec::new(),
-            begun: VecDeque::new(),
-            answered: Vec::new(),
-            answers: Answers::default(),
-            unflushed: 0,
-            buffered: 0,
-            request_bytes: 0,
-            turn: TurnProgress::default(),
-            slow_after: Duration::MAX,
-            slow: SlowRequests::default(),
-            counters: ClientCounters::default(),
-            node: NodeFacts::default(),
-            is_leaving: false,
-            repeated: Vec::new(),
-            without_room: Vec::new(),
-            turns: ScriptTurns::default(),
-            scripts: 0,
-            redis_commands: 0,
-            awaited: Vec::new(),
-            routed_keys: Vec::new(),
-            redis_reply: Vec::new(),
-        }
-    }
-
-    pub fn len(&self) -> usize {
-        self.connections.len()
-    }
-
-    pub fn is_empty(&self) -> bool {
-        self.connections.is_empty()
-    }
-
-    /// The number of frames without a reply.
-    pub fn calls(&self) -> usize {
-        self.calls.len() + self.scripts
-    }
-
-    pub fn counters(&self) -> &ClientCounters {
-        &self.counters
+        Clients { connections: Connections::new(shard, connections_max), redis: RedisFront::default() }
     }
 
     /// Registers a client that has sent a valid `HELLO`, and replies to it.
     pub fn open(&mut self, greeting: &ClientGreeting, hello: &ServerHello, now: Instant) -> Ticket {
-        let ClientGreeting { request_id, version, codec, principal, .. } = *greeting;
-        if self.connections.len() >= self.connections_max {
-            self.counters.refused += 1;
-            let message = format!("shard {} has its maximum of {} connections", self.shard.0, self.connections_max);
-            let error = ErrorReply { code: ErrorCode::TooManyConnections, ends_connection: true, message };
-            return self.refuse(now, |codec, out| codec.encode(request_id, &Reply::Error(&error), out));
-        }
-        self.counters.opened += 1;
-        let client = self.connections.insert(Connection::new(codec, version, principal, now));
-        self.send(client, now, |_, out| hello.encode(request_id, out));
-        client
+        self.connections.open_binary(greeting, hello, now)
+    }
+
+    /// Registers a client of the port for Redis.
+    pub fn open_redis(&mut self, greeting: &RedisGreeting, now: Now) -> Ticket {
+        self.redis.open(&mut self.connections, greeting, now)
     }
 
     /// Registers a connection that gets one last message and is then closed.
-    pub fn refuse(&mut self, now: Instant, encode: impl FnOnce(Codec, &mut Vec<u8>)) -> Ticket {
-        let client =
-            self.connections.insert(Connection::new(Codec::Binary, PROTOCOL_VERSION_MIN, Principal::Anonymous, now));
-        self.send_last(client, now, encode);
-        client
+    pub fn refuse(&mut self, now: Instant, message: &[u8]) -> Ticket {
+        self.connections.refuse(now, |out| out.extend_from_slice(message))
+    }
+
+    /// What `client` waits for.
+    pub fn next(&self, client: Ticket) -> Next {
+        let Connections { all, .. } = &self.connections;
+        all.get(client).map_or(Next::Nothing, |connection| connection.next(self.connections.is_under_pressure()))
     }
 
     /// The buffer to which the next bytes of `client` are to be appended. [`Clients::take_received`] takes them.
     pub fn room(&mut self, client: Ticket) -> &mut BytesMut {
-        self.received.room(self.connections.get(client).map_or(&[], |connection| &connection.incoming))
+        self.connections.room(client)
     }
 
     /// Begins a turn of `client` with the received bytes, or with none if earlier ones are left.
@@ -255,153 +146,279 @@ impl Clients {
 
     /// The same for the bytes that were appended to [`Clients::room`].
     pub fn take_received(&mut self, client: Ticket, now: Instant) {
-        self.turn = TurnProgress::default();
-        let Some(connection) = self.connections.get_mut(client) else { return };
-        if matches!(connection.stage, ConnectionStage::Ending { .. }) {
-            return; // Input is read and discarded, because closing a socket with unread input can destroy the last message.
+        let fresh = self.connections.take_received(client, now);
+        if let Some(mut redis) = self.redis.client(&mut self.connections, client, now) {
+            redis.take_input(fresh);
         }
-        self.received.lend(&mut connection.incoming);
-        self.count(client, now);
+    }
+
+    /// Ends the turn of `client` if it has received a single get and nothing else. Then true is returned, and
+    /// [`Clients::next_postponed`] must be called before replies are sent.
+    pub fn postpone(&mut self, client: Ticket, now: Instant) -> bool {
+        self.connections.postpone(client, now)
+    }
+
+    /// True if the postponed gets make a full batch.
+    pub fn has_many_postponed(&self) -> bool {
+        self.connections.has_many_postponed()
+    }
+
+    /// Begins a turn of the next postponed connection, as [`Clients::receive`] does. Connections whose clients have gone get their turns in
+    /// this way, too.
+    pub fn next_postponed(&mut self, now: Instant, own: &impl OwnCopies) -> Option<Ticket> {
+        self.connections.next_postponed(now, own).or_else(|| {
+            let client = self.redis.next_detached(&self.connections)?;
+            self.receive(client, &[], now);
+            Some(client)
+        })
     }
 
     /// Returns the next request of the turn that `own` cannot answer at once. `None` ends the turn; [`Clients::next`] says how the connection
     /// continues.
     pub fn next_request(&mut self, client: Ticket, now: Now, own: &mut impl OwnCopies) -> Option<Asked> {
-        loop {
-            if let Some(asked) = self.begun.pop_front() {
-                return Some(asked);
+        let Some(mut redis) = self.redis.client(&mut self.connections, client, now.instant) else {
+            let asked = self.connections.next_binary(client, now, own);
+            if asked.is_none() {
+                self.connections.end_turn(client, now.instant);
             }
-            let is_under_pressure = self.is_under_pressure();
-            let connection = self.connections.get_mut(client)?;
-            connection.is_behind = self.turn.begun >= TURN_REQUESTS_MAX || !connection.has_room(is_under_pressure);
-            if connection.is_behind {
-                break;
-            }
-            let asked = if connection.rest.is_some() && !connection.has_script_step() {
-                self.next_item(client, now.instant)
-            } else if connection.redis.is_some() {
-                match self.next_redis(client, now, own) {
-                    RedisProgress::Begun(asked) => asked,
-                    RedisProgress::Incomplete | RedisProgress::Waits => break,
-                }
-            } else {
-                let gets = self.take_gets(client, now, own);
-                if gets != 0 {
-                    self.turn.begun += gets;
-                    continue;
-                }
-                let connection = self.connections.get_mut(client)?;
-                match connection.codec.next_command(&mut connection.incoming) {
-                    Ok(Some(received)) => self.handle(client, received, now.instant),
-                    Ok(None) => break,
-                    Err(error) => {
-                        self.end_malformed(client, &error, now.instant);
-                        break;
-                    }
-                }
-            };
-            self.turn.begun += 1;
-            if asked.is_some() {
-                return asked;
-            }
+            return asked;
+        };
+        let asked = redis.next_request(now, own);
+        if asked.is_none() {
+            redis.end_turn();
         }
-        self.end_turn(client, now.instant);
-        None
+        asked
+    }
+
+    /// Has the processor fetch what [`Clients::answer`] needs for this origin.
+    #[inline]
+    pub fn expect_answer(&self, origin: Origin) {
+        self.connections.calls.prefetch(Destination::from_origin(origin).call);
+    }
+
+    /// The same for an answer of another shard, whose object is in the cache of another core.
+    #[inline]
+    pub fn expect_remote_answer(&self, origin: Origin, reply: &DataReply) {
+        self.expect_answer(origin);
+        if let DataReply::Found { object, .. } = reply {
+            rondo_prefetch::for_read(&object.bytes()[..]);
+        }
+    }
+
+    /// Handles the answer to a request, with the times of its stages.
+    pub fn answer(&mut self, origin: Origin, reply: DataReply, timings: RequestTimings, now: Instant) {
+        if let Some(finished) = self.connections.answer(origin, reply, timings, now) {
+            self.redis.wake(&mut self.connections, finished.client, now, |redis| redis.answer(&finished));
+        }
+    }
+
+    /// Handles the reply of the interpreter. `None`: it had no space for the task.
+    pub fn answer_script(&mut self, call: ScriptCall, reply: Option<Vec<u8>>, now: Instant) {
+        self.redis.answer_script(&mut self.connections, call, reply, now);
     }
 
     /// Replies to [`Asked::Topology`].
     pub fn tell_topology(&mut self, client: Ticket, request_id: u32, topology: &TopologyReply, now: Instant) {
-        self.reply(client, request_id, &Reply::Topology(topology), now);
+        self.connections.reply(client, request_id, &Reply::Topology(topology), now);
     }
 
-    /// What `client` waits for.
-    pub fn next(&self, client: Ticket) -> Next {
-        self.connections.get(client).map_or(Next::Nothing, |connection| connection.next(self.is_under_pressure()))
+    /// Answers a login. Returns on whose behalf the client acts from now on. `is_encrypted`: the connection uses TLS.
+    ///
+    /// # Errors
+    /// The login is refused.
+    pub fn log_in_redis(
+        &mut self,
+        client: Ticket,
+        login: RedisLogin,
+        is_encrypted: bool,
+        access: &Access,
+        now: Instant,
+    ) -> Result<Principal, RefusedLogin> {
+        let mut redis = self.redis.client(&mut self.connections, client, now).ok_or(RefusedLogin::GONE)?;
+        redis.log_in(login, is_encrypted, access)
     }
 
+    /// True if the turn should end, so that the encoded replies are sent. Callers with many answers check this before each.
+    pub fn has_much_to_send(&self) -> bool {
+        self.connections.has_much_to_send()
+    }
+
+    /// Returns a connection that has new bytes to send, or space for further requests. Each is returned once until that happens again.
+    pub fn next_listed(&mut self, now: Instant) -> Option<Ticket> {
+        self.redis.give_turns(&mut self.connections, now);
+        self.connections.next_listed()
+    }
+
+    /// The unsent bytes for `client`.
+    pub fn outgoing(&self, client: Ticket) -> &[u8] {
+        self.connections.outgoing(client)
+    }
+
+    /// The kernel has taken the first `bytes` of [`Clients::outgoing`].
+    pub fn sent(&mut self, client: Ticket, bytes: usize, now: Instant) {
+        self.connections.sent(client, bytes, now);
+    }
+
+    /// If the buffers exceed their limit, closes and returns the connection that has held the most for the longest time. Call it at the end
+    /// of a turn after sending, until it returns `None`, and close the socket.
+    pub fn take_largest(&mut self, now: Instant) -> Option<Ticket> {
+        let client = self.connections.largest(now)?;
+        self.evict(client, now);
+        Some(client)
+    }
+
+    /// Records the latency of the replies since the last call. Call it when they have been sent.
+    pub fn measure(&mut self, now: Instant) {
+        self.connections.measure(now);
+    }
+
+    /// The client has closed its sending side. It still gets the replies to its requests.
+    pub fn end_of_stream(&mut self, client: Ticket, now: Instant) {
+        let Some(connection) = self.connections.all.get_mut(client) else { return };
+        match connection.stage {
+            ConnectionStage::Serving => connection.stage = ConnectionStage::Finishing,
+            ConnectionStage::Finishing | ConnectionStage::Ending { .. } | ConnectionStage::Gone => {
+                self.close(client, now)
+            }
+        }
+    }
+
+    /// The socket of `client` is closed. The commands that a Redis client has sent are still carried out.
+    pub fn close(&mut self, client: Ticket, now: Instant) {
+        if !self.redis.wake(&mut self.connections, client, now, |redis| redis.detach()) {
+            self.connections.remove(client);
+        }
+    }
+
+    /// Closes a connection to free its memory. Of a Redis client only the commands and the transaction that have begun are finished.
+    fn evict(&mut self, client: Ticket, now: Instant) {
+        self.redis.wake(&mut self.connections, client, now, |redis| redis.drop_input());
+        self.close(client, now);
+    }
+}
+
+/// Calls that come with time.
+impl Clients {
+    /// Has all held replies sent. Call it every few milliseconds, so that a slow shard does not delay the replies of this one.
+    pub fn release_replies(&mut self) {
+        self.connections.release_replies();
+    }
+
+    /// True if [`Clients::take_repeated`] has something to do.
+    pub fn has_repeated(&self) -> bool {
+        !self.connections.repeated.is_empty() || self.redis.needs_ticks()
+    }
+
+    /// Returns the requests that are due again, for the cores that own their keys. Call it every few milliseconds.
+    pub fn take_repeated(&mut self, now: Instant) -> Vec<ClientRequest> {
+        self.redis.tick(&mut self.connections, now);
+        self.connections.take_repeated(now)
+    }
+
+    /// Closes and returns the connections that are stalled, or that have had time to read their last message, and ends the waits that have
+    /// lasted too long. Call it a few times a second, and close the sockets.
+    pub fn take_stalled(&mut self, now: Instant) -> Vec<Ticket> {
+        self.redis.sweep(&mut self.connections, now);
+        let stalled = self.connections.stalled(now);
+        stalled.iter().for_each(|client| self.evict(*client, now));
+        stalled
+    }
+
+    /// Begins no further commands of cluster clients, and ends the connections that wait for no reply. Call it while the node drains.
+    ///
+    /// Such clients take an error for the result of their command, but a closed connection for a node that is gone: they look for the others,
+    /// and send the command again.
+    pub fn send_cluster_clients_away(&mut self, now: Instant) {
+        if self.redis.begin_leaving() {
+            self.connections.end_all(now, |connection| connection.codec.is_redis());
+        }
+    }
+
+    /// Tells clients without requests in progress that the node stops. Their later requests are not begun, so they can ask another node.
+    pub fn end_idle(&mut self, now: Instant) {
+        self.connections.end_all(now, |_| true);
+    }
+}
+
+/// What the node and the cluster are like.
+impl Clients {
     /// Notes how the node divides the ring between its shards, so that all of them are asked for keys.
     pub fn know_layout(&mut self, bits: VNodeBits, shards: NonZeroU16) {
-        self.layout = (bits, shards);
+        self.connections.layout = (bits, shards);
+    }
+
+    /// What Redis clients are told of the node.
+    pub fn node_facts(&mut self) -> &mut NodeFacts {
+        self.redis.node_facts()
     }
 
     /// Has the commands of Redis clients wait that name keyspaces which are not among the `former`, because other shards may not know them.
     pub fn await_keyspaces(&mut self, keyspaces: &[Keyspace], former: &[Keyspace]) {
         let is_new = |keyspace: &&Keyspace| former.iter().all(|known| known.name != keyspace.name);
-        self.awaited.extend(keyspaces.iter().filter(is_new).map(|keyspace| keyspace.name.clone()));
+        self.redis.await_keyspaces(keyspaces.iter().filter(is_new));
     }
 
     /// All shards of the node know these keyspaces before a request can reach them. The requests for each are counted separately.
-    pub fn know_keyspaces(&mut self, keyspaces: &[Keyspace]) {
-        self.awaited.clear();
-        self.answers.know(keyspaces.iter().map(|keyspace| keyspace.name.as_str()));
-        self.wake_redis();
+    pub fn know_keyspaces(&mut self, keyspaces: &[Keyspace], now: Instant) {
+        self.connections.answers.know(keyspaces.iter().map(|keyspace| keyspace.name.as_str()));
+        let databases = &mut self.redis.node_facts().databases;
+        *databases = keyspaces.iter().filter_map(|keyspace| database_of(&keyspace.name)).collect();
+        databases.sort_unstable();
+        self.redis.keyspaces_arrived(&mut self.connections, now);
     }
 
     /// Ends the connections of users that are gone.
     pub fn know_users(&mut self, access: &Access, now: Instant) {
         let is_gone = |connection: &Connection| {
-            let is_waiting = connection.redis.as_ref().is_some_and(|redis| redis.needs_login());
-            !is_waiting && !access.knows(connection.principal)
+            !connection.codec.demand().is_some_and(|demand| demand.needs_login) && !access.knows(connection.principal)
         };
-        let gone = self.connections.iter_mut().filter(|(_, connection)| is_gone(connection));
+        let gone = self.connections.all.iter_mut().filter(|(_, connection)| is_gone(connection));
         let gone: Vec<Ticket> = gone.map(|(client, _)| client).collect();
         for client in gone {
             let message = LoginError::Needed.to_string();
             let error = ErrorReply { code: ErrorCode::Authentication, ends_connection: true, message };
-            self.end_with(client, &error, now);
-        }
-    }
-
-    /// Counters of the replies.
-    pub fn answers(&self) -> &Answers {
-        &self.answers
-    }
-
-    /// Records the latency of the replies since the last call. Call it when they have been sent.
-    pub fn measure(&mut self, now: Instant) {
-        for Answered { keyspace, kind, arrived, count } in self.answered.drain(..) {
-            self.answers.record(keyspace, kind, now - arrived, count);
+            self.connections.end_with(client, &error, now);
+            self.redis.wake(&mut self.connections, client, now, |redis| redis.drop_input());
         }
     }
 
     /// Keeps requests that take at least `after` for [`Clients::take_slow`]. By default none are kept.
     pub fn note_slow(&mut self, after: Duration) {
-        self.slow_after = after;
+        self.connections.slow_after = after;
+    }
+}
+
+/// Counts.
+impl Clients {
+    pub fn len(&self) -> usize {
+        self.connections.all.len()
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.connections.all.is_empty()
+    }
+
+    /// The number of frames and commands without a reply.
+    pub fn calls(&self) -> usize {
+        self.connections.calls.len().max(self.redis.unanswered())
+    }
+
+    /// True if a client may still have to read its last message.
+    pub fn has_ending(&self) -> bool {
+        self.connections.all.iter().any(|connection| matches!(connection.stage, ConnectionStage::Ending { .. }))
+    }
+
+    pub fn counters(&self) -> &ClientCounters {
+        &self.connections.counters
+    }
+
+    /// Counters of the replies.
+    pub fn answers(&self) -> &Answers {
+        &self.connections.answers
     }
 
     /// Returns the slow requests since the last call.
     pub fn take_slow(&mut self) -> SlowRequests {
-        core::mem::take(&mut self.slow)
-    }
-
-    /// The client has closed its sending side. It still gets the replies to its requests.
-    pub fn end_of_stream(&mut self, client: Ticket) {
-        let Some(connection) = self.connections.get_mut(client) else { return };
-        match connection.stage {
-            ConnectionStage::Serving => connection.stage = ConnectionStage::Finishing,
-            ConnectionStage::Finishing | ConnectionStage::Ending { .. } => self.close(client),
-        }
-    }
-
-    /// Forgets a connection. Answers that still come for it are dropped.
-    pub fn close(&mut self, client: Ticket) {
-        let Some(mut connection) = self.connections.remove(client) else { return };
-        self.buffered -= connection.buffered;
-        if let Some(redis) = &mut connection.redis {
-            self.abandon_script(client, redis);
-        }
-        // The rest of a batch is never begun, so its call would never be complete.
-        let unfinished = connection.rest.and_then(|rest| self.calls.remove(rest.call));
-        self.request_bytes -= unfinished.map_or(0, |call| call.bytes);
-    }
-
-    /// Ends a turn. Unprocessed bytes stay with the connection.
-    fn end_turn(&mut self, client: Ticket, now: Instant) {
-        let Some(connection) = self.connections.get_mut(client) else { return };
-        if self.turn.begun != 0 {
-            connection.buffered_since = now;
-        }
-        self.received.take_back(&mut connection.incoming, self.turn.begun != 0);
-        self.count(client, now);
+        core::mem::take(&mut self.connections.slow)
     }
 }

@@ -10,41 +10,28 @@ use rondo_protocol::wire::reply::{DataReply, Refusal};
 use rondo_protocol::wire::request::DataRequest;
 use rondo_protocol::wire::{BatchRequest, DecodeError, ErrorCode, ErrorReply, KEYS_SINCE_VERSION, Opcode};
 
-use super::calls::{Batch, Call, Destination, RequestKind, found_bytes, refused};
-use super::codec::{Command, Received, Reply};
+use super::binary::{Command, Received, Reply};
+use super::calls::{Batch, Call, CallAnswers, Destination, Finished, RequestKind, found_bytes, refused};
+use super::codec::Codec;
 use super::connection::RestOfBatch;
 use super::limits::{ANSWER_BYTES_SMALL, BUFFERED_BYTES_MAX, REQUESTS_BYTES_MAX, WRITES_BYTES_MAX};
-use super::{Answered, Asked, Clients, SlowRequest};
+use super::{Answered, Asked, Connections, SlowRequest};
 
-impl Clients {
+impl Connections {
     /// Handles a command. Returns what the caller has to answer.
     pub(super) fn handle(&mut self, client: Ticket, received: Received, now: Instant) -> Option<Asked> {
         let Received { request_id, bytes, command } = received;
         match command {
             Command::Request(request) => {
-                let kind = RequestKind::of(&request);
-                let keyspace = self.answers.place_of(request.key().keyspace());
-                let (arrived, asked) = (now, kind);
-                let (token, timings) = (request.key().token(), RequestTimings::at_once(now));
-                let (batch, query) = (None, None);
+                let place = (self.answers.place_of(request.key().keyspace()), request.key().token());
                 let call =
-                    Call { client, request_id, arrived, kind, asked, keyspace, token, timings, bytes, batch, query };
-                let call = self.register(call)?;
-                return self.dispatch(client, call, 0, request, now);
+                    self.register(Call::new((client, request_id), RequestKind::of(&request), place, bytes, now))?;
+                return self.dispatch(client, call, 0, request, now).map(Asked::Request);
             }
-            Command::Batch(BatchRequest { kind: of, items, .. }) => {
-                let first = items.iter().flatten().next();
-                let keyspace = first.map(|request| self.answers.place_of(request.key().keyspace())).unwrap_or_default();
-                let (arrived, kind, asked) = (now, RequestKind::Batch, of.into());
-                let batch = Some(Box::new(Batch::new(items.len())));
-                let (token, timings) = (first.map(|request| request.key().token()), RequestTimings::at_once(now));
-                let token = token.unwrap_or_default();
-                let query = None;
-                let call =
-                    Call { client, request_id, arrived, kind, asked, keyspace, token, timings, bytes, batch, query };
-                let call = self.register(call)?;
-                let rest = RestOfBatch { call, item: 0, requests: items.into_iter() };
-                self.connections.get_mut(client)?.rest = Some(Box::new(rest));
+            Command::Batch(BatchRequest { kind, items, .. }) => {
+                let first = items.iter().flatten().next().map(DataRequest::key);
+                let place = first.map(|key| (self.answers.place_of(key.keyspace()), key.token())).unwrap_or_default();
+                self.begin_batch(Call::new((client, request_id), kind.into(), place, bytes, now), items);
             }
             Command::Keys(query) => self.begin_list(client, (request_id, bytes), query, now),
             Command::Ping { echo } => {
@@ -62,22 +49,25 @@ impl Clients {
 
     /// Begins a query for keys as a batch of one request to each shard.
     fn begin_list(&mut self, client: Ticket, (request_id, bytes): (u32, usize), query: KeyQuery, now: Instant) {
-        let Some(connection) = self.connections.get(client) else { return };
-        if connection.version < KEYS_SINCE_VERSION {
+        let Some(connection) = self.all.get(client) else { return };
+        if matches!(connection.codec, Codec::Binary { version } if version < KEYS_SINCE_VERSION) {
             let error = ErrorReply::of_decode(&DecodeError::UnknownOpcode { found: Opcode::Keys as u8 });
             return self.reply(client, request_id, &Reply::Error(&error), now);
         }
         let (bits, shards) = self.layout;
         let requests: Vec<_> = query.requests(bits, shards).into_iter().map(Ok).collect();
-        let (kind, asked, keyspace) = (RequestKind::Batch, RequestKind::Get, self.answers.place_of(&query.keyspace));
-        let (token, timings) = (query.cursor.token(), RequestTimings::at_once(now));
-        let (batch, query) = (Some(Box::new(Batch::new(requests.len()))), Some(Box::new(query)));
-        let arrived = now;
-        let call = Call { client, request_id, arrived, kind, asked, keyspace, token, timings, bytes, batch, query };
-        if let Some(call) = self.register(call)
-            && let Some(connection) = self.connections.get_mut(client)
+        let place = (self.answers.place_of(&query.keyspace), query.cursor.token());
+        let call = Call::new((client, request_id), RequestKind::Get, place, bytes, now);
+        self.begin_batch(Call { query: Some(Box::new(query)), ..call }, requests);
+    }
+
+    /// Registers a call with several items, which [`Connections::next_item`] begins.
+    pub(super) fn begin_batch(&mut self, call: Call, items: Vec<Result<DataRequest, Refusal>>) {
+        let (client, batch) = (call.client, Some(Box::new(Batch::new(items.len()))));
+        if let Some(call) = self.register(Call { kind: RequestKind::Batch, batch, ..call })
+            && let Some(connection) = self.all.get_mut(client)
         {
-            connection.rest = Some(Box::new(RestOfBatch { call, item: 0, requests: requests.into_iter() }));
+            connection.rest = Some(Box::new(RestOfBatch { call, item: 0, requests: items.into_iter() }));
         }
     }
 
@@ -96,7 +86,7 @@ impl Clients {
 
     /// Begins the next item of the connection's batch.
     pub(super) fn next_item(&mut self, client: Ticket, now: Instant) -> Option<Asked> {
-        let connection = self.connections.get_mut(client)?;
+        let connection = self.all.get_mut(client)?;
         let rest = connection.rest.as_mut()?;
         let (call, item, request) = (rest.call, rest.item, rest.requests.next()?);
         rest.item += 1;
@@ -104,13 +94,8 @@ impl Clients {
             connection.rest = None;
         }
         match request {
-            Ok(request) => {
-                let asked = self.dispatch(client, call, item, request, now);
-                if let Some(Asked::Request(request)) = &asked {
-                    self.keep_item(client, call, request);
-                }
-                asked
-            }
+            Ok(request) if connection.codec.is_redis() => self.dispatch_kept(client, (call, item), request, now),
+            Ok(request) => self.dispatch(client, call, item, request, now).map(Asked::Request),
             Err(refusal) => {
                 let origin = self.count_request(client, call, item);
                 self.answer(origin, refused(refusal), RequestTimings::at_once(now), now);
@@ -122,7 +107,7 @@ impl Clients {
     /// Registers a frame with requests, or refuses it with `Busy` if there is no room.
     pub(super) fn register(&mut self, call: Call) -> Option<Ticket> {
         let has_room = self.has_request_room(call.asked, call.bytes);
-        let connection = self.connections.get_mut(call.client)?;
+        let connection = self.all.get_mut(call.client)?;
         if !has_room {
             let reply = busy();
             self.answers.count(call.keyspace, call.asked, &reply);
@@ -148,54 +133,47 @@ impl Clients {
         item: u16,
         request: DataRequest,
         arrived: Instant,
-    ) -> Option<Asked> {
-        let principal = self.connections.get(client)?.principal;
+    ) -> Option<ClientRequest> {
+        let principal = self.all.get(client)?.principal;
         let origin = self.count_request(client, call, item);
-        Some(Asked::Request(ClientRequest { origin, principal, arrived, request }))
+        Some(ClientRequest { origin, principal, arrived, request })
     }
 
     /// Counts a request as in progress. Returns the origin that its answer carries.
     fn count_request(&mut self, client: Ticket, call: Ticket, item: u16) -> Origin {
-        if let (Some(connection), Some(call)) = (self.connections.get_mut(client), self.calls.get(call)) {
+        if let (Some(connection), Some(call)) = (self.all.get_mut(client), self.calls.get(call)) {
             connection.in_flight += 1;
             connection.gets += usize::from(call.asked == RequestKind::Get);
         }
         Destination { home: self.shard, call, item }.to_origin()
     }
 
-    /// Has the processor fetch what [`Clients::answer`] needs for this origin.
+    /// Handles the answer to a request, with the times of its stages. Returns the answers to a complete call of a Redis client.
     #[inline]
-    pub fn expect_answer(&self, origin: Origin) {
-        self.calls.prefetch(Destination::from_origin(origin).call);
-    }
-
-    /// The same for an answer of another shard, whose object is in the cache of another core.
-    #[inline]
-    pub fn expect_remote_answer(&self, origin: Origin, reply: &DataReply) {
-        self.expect_answer(origin);
-        if let DataReply::Found { object, .. } = reply {
-            rondo_prefetch::for_read(&object.bytes()[..]);
-        }
-    }
-
-    /// Handles the answer to a request, with the times of its stages.
-    pub fn answer(&mut self, origin: Origin, reply: DataReply, timings: RequestTimings, now: Instant) {
+    pub(super) fn answer(
+        &mut self,
+        origin: Origin,
+        reply: DataReply,
+        timings: RequestTimings,
+        now: Instant,
+    ) -> Option<Finished> {
         let Destination { call: ticket, item, .. } = Destination::from_origin(origin);
         if let DataReply::Refused { refusal: Refusal::Busy | Refusal::EpochTooOld, retry_after } = reply
             && self.repeat_later(ticket, item, retry_after, now)
         {
-            return;
+            return None;
         }
         let bytes = found_bytes(&reply);
         // A get has no effects, so it can still be refused. An edit was made, whatever the size of its answer.
         let has_room = matches!(reply, DataReply::Edited { .. }) || bytes <= self.answer_room(ticket);
         // There is room for a small answer as soon as the client has read the earlier ones.
         if !has_room && bytes <= ANSWER_BYTES_SMALL && self.repeat_later(ticket, item, None, now) {
-            return;
+            return None;
         }
-        let Some(call) = self.calls.get_mut(ticket) else { return }; // The connection was closed in the middle of a batch.
+        let call = self.calls.get_mut(ticket)?; // The connection was closed in the middle of a batch.
         call.timings = timings;
-        let mut connection = self.connections.get_mut(call.client);
+        let mut connection = self.all.get_mut(call.client);
+        let is_redis = connection.as_ref().is_some_and(|connection| connection.codec.is_redis());
         if let Some(connection) = &mut connection {
             connection.in_flight -= 1;
             if call.asked == RequestKind::Get {
@@ -205,7 +183,11 @@ impl Clients {
         let reply = if has_room { reply } else { busy() };
         self.answers.count(call.keyspace, call.asked, &reply);
         let Some(batch) = &mut call.batch else {
-            return self.finish(ticket, &Reply::Data(&reply), now);
+            if is_redis {
+                return self.hand_over(ticket, CallAnswers::One(reply), now);
+            }
+            self.finish(ticket, &Reply::Data(&reply), now);
+            return None;
         };
         let kept = batch.record(item, reply);
         call.bytes += kept;
@@ -213,17 +195,19 @@ impl Clients {
         let (client, mut is_behind) = (call.client, false);
         if let Some(connection) = connection {
             connection.request_bytes += kept;
-            is_behind = connection.is_behind;
+            is_behind = connection.is_behind || connection.rest.is_some();
         }
         if batch.is_complete() {
             let (batch, query) = (core::mem::take(batch), call.query.take());
             match query {
                 Some(query) => self.finish_list(ticket, &query, &batch, now),
+                None if is_redis => return self.hand_over(ticket, CallAnswers::Batch(*batch), now),
                 None => self.finish(ticket, &Reply::Batch(&batch), now),
             }
         } else if is_behind {
             self.list(client); // There is nothing to send yet, but the next items may find room.
         }
+        None
     }
 
     /// Bytes that an answer for `call` may have.
@@ -233,7 +217,7 @@ impl Clients {
             Some(_) => REQUESTS_BYTES_MAX.saturating_sub(self.request_bytes),
             None => BUFFERED_BYTES_MAX.saturating_sub(self.buffered),
         };
-        match self.connections.get(call.client) {
+        match self.all.get(call.client) {
             // The kernel takes it at the end of the turn.
             Some(connection) if connection.outgoing.is_empty() => room.max(ANSWER_BYTES_SMALL),
             Some(_) | None => room,
@@ -242,31 +226,34 @@ impl Clients {
 
     /// Removes an answered call and sends its reply.
     fn finish(&mut self, call: Ticket, reply: &Reply<'_>, now: Instant) {
-        let Some(Call { client, request_id, arrived, kind, keyspace, token, timings, bytes, .. }) =
-            self.calls.remove(call)
-        else {
-            return;
-        };
+        if let Some(Call { client, request_id, .. }) = self.end_call(call, now) {
+            self.reply(client, request_id, reply, now);
+        }
+    }
+
+    /// Removes an answered call of a Redis client.
+    fn hand_over(&mut self, call: Ticket, answers: CallAnswers, now: Instant) -> Option<Finished> {
+        let Call { client, request_id, keyspace, token, .. } = self.end_call(call, now)?;
+        Some(Finished { client, request_id, keyspace, token, answers })
+    }
+
+    #[inline]
+    fn end_call(&mut self, call: Ticket, now: Instant) -> Option<Call> {
+        let call = self.calls.remove(call)?;
+        let Call { client, arrived, kind, keyspace, token, timings, bytes, .. } = call;
         if self.slow_after <= now - arrived {
             self.slow.note(SlowRequest::new(kind, token, arrived, timings, now));
         }
         self.request_bytes -= bytes;
         self.answered.push(Answered { keyspace, kind, arrived, count: 1 });
-        let Some(connection) = self.connections.get_mut(client) else { return };
-        connection.request_bytes -= bytes;
-        match reply {
-            Reply::Data(answer) if connection.redis.is_some() => self.answer_redis(client, request_id, answer, now),
-            Reply::Batch(batch) if connection.redis.is_some() => {
-                self.answer_redis_batch(client, request_id, batch.replies(), now);
-            }
-            reply => self.reply(client, request_id, reply, now),
-        }
+        self.all.get_mut(client)?.request_bytes -= bytes;
+        Some(call)
     }
 
     /// Ends a connection with malformed input.
     pub(super) fn end_malformed(&mut self, client: Ticket, error: &ErrorReply, now: Instant) {
         self.counters.malformed += 1;
-        self.send_last(client, now, |codec, out| codec.encode(0, &Reply::Error(error), out));
+        self.send_last(client, now, |out| error.encode(0, out));
     }
 }
 

@@ -18,6 +18,7 @@ use rondo_protocol::wire::reply::{DataReply, Receipt, Refusal};
 use rondo_protocol::wire::request::{DataRequest, RequestOptions};
 use rondo_protocol::wire::{BatchKind, ClientReply, DataAnswer, decode_reply, encode_batch, encode_data, next_frame};
 
+use super::codec::Codec;
 use super::limits::*;
 use super::*;
 
@@ -67,9 +68,8 @@ impl Harness {
 
     /// Returns a client that has completed the handshake.
     fn connect(&mut self) -> Ticket {
-        self.clients.connections.insert(Connection::new(
-            Codec::Binary,
-            PROTOCOL_VERSION,
+        self.clients.connections.all.insert(Connection::new(
+            Codec::Binary { version: PROTOCOL_VERSION },
             Principal::Anonymous,
             self.now,
         ))
@@ -147,13 +147,20 @@ impl Harness {
     /// Closes connections as at the end of a turn.
     fn close_largest(&mut self) -> Vec<Ticket> {
         let gone = core::iter::from_fn(|| self.clients.take_largest(self.now)).collect();
-        assert!(self.clients.buffered <= BUFFERED_BYTES_MAX);
+        assert!(self.clients.connections.buffered <= BUFFERED_BYTES_MAX);
         gone
     }
 
     /// Checks that no request and no buffer is left.
     fn assert_idle(&self) {
-        assert_eq!((self.clients.calls.len(), self.clients.buffered, self.clients.request_bytes), (0, 0, 0));
+        assert_eq!(
+            (
+                self.clients.connections.calls.len(),
+                self.clients.connections.buffered,
+                self.clients.connections.request_bytes
+            ),
+            (0, 0, 0)
+        );
     }
 }
 
@@ -203,7 +210,7 @@ fn keys_are_asked_of_each_shard_and_only_since_version_2() {
     let ClientReply::Keys(page) = harness.reply_of(client) else { panic!("no page") };
     assert!(page.keys.is_empty() && page.next.is_end());
     harness.assert_idle();
-    harness.clients.connections.get_mut(client).expect("it is there").version = 1;
+    harness.clients.connections.all.get_mut(client).expect("it is there").codec = Codec::Binary { version: 1 };
     assert_eq!(harness.turn(client, &frame), 0);
     let ClientReply::Error(error) = harness.reply_of(client) else { panic!("no error") };
     assert_eq!((error.code, error.ends_connection), (ErrorCode::UnknownOpcode, false));
@@ -257,7 +264,7 @@ fn replies_to_many_clients_are_sent_in_several_turns() {
         {
             shard.answer(origin, &get());
         }
-        while let Some(client) = shard.clients.next_listed() {
+        while let Some(client) = shard.clients.next_listed(shard.now) {
             assert!(matches!(shard.answer_of(client), DataAnswer::Found { .. }));
         }
         turns += 1;
@@ -346,7 +353,7 @@ fn no_reply_is_lost_or_repeated_by_backpressure() {
                 shard.answer(origin, &get());
             }
             let left = shard.read(client, random(200_000));
-            is_asleep &= left.is_empty() && shard.clients.next_listed().is_none();
+            is_asleep &= left.is_empty() && shard.clients.next_listed(shard.now).is_none();
             taken.extend_from_slice(&left);
             while let Some(frame) = next_frame(&mut taken, FRAME_BODY_BYTES_MAX).expect("frames") {
                 assert!(expected.remove(&frame.header.request_id), "{} again", frame.header.request_id);
@@ -471,8 +478,8 @@ fn a_batch_of_large_gets_holds_no_more_than_its_reply_can() {
         assert!(shard.begun.len() < CONNECTION_BYTES_MAX / ANSWER_BYTES_FIRST);
         shard.answer(origin, &get());
         answered += 1;
-        assert!(shard.clients.request_bytes <= FRAME_BODY_BYTES_MAX + 100_000);
-        if shard.clients.next_listed().is_some() {
+        assert!(shard.clients.connections.request_bytes <= FRAME_BODY_BYTES_MAX + 100_000);
+        if shard.clients.next_listed(shard.now).is_some() {
             shard.turn(client, &[]);
         }
     }
@@ -493,7 +500,7 @@ fn a_client_that_closes_its_sending_side_still_gets_its_replies() {
     shard.answers_late = true;
     let client = shard.connect();
     shard.turn(client, &frame(1, &get()));
-    shard.clients.end_of_stream(client);
+    shard.clients.end_of_stream(client, shard.now);
     assert_eq!(shard.clients.next(client), Next::Room);
     let origin = shard.begun.remove(0);
     shard.answer(origin, &get());
@@ -527,7 +534,7 @@ fn a_closed_connection_leaves_nothing_behind() {
     let client = shard.connect();
     shard.turn(client, &batch(1, BatchKind::Get, &vec![get(); 400]));
     shard.turn(client, &frame(2, &put(1000))[..500]);
-    shard.clients.close(client);
+    shard.clients.close(client, shard.now);
     for origin in core::mem::take(&mut shard.begun) {
         shard.answer(origin, &get());
     }
@@ -549,7 +556,7 @@ fn a_stopping_node_tells_only_clients_without_requests_in_progress() {
     shard.turn(idle, &frame(1, &put(10)));
     assert_eq!((shard.begun.len(), shard.clients.next(idle)), (1, Next::Farewell), "no further request is begun");
     assert!(shard.clients.has_ending());
-    shard.clients.end_of_stream(idle);
+    shard.clients.end_of_stream(idle, shard.now);
     assert!(!shard.clients.has_ending());
     let origin = shard.begun.remove(0);
     shard.answer(origin, &get());

@@ -161,12 +161,13 @@ impl World {
     /// All connections of a node break; says how many there were.
     pub(super) fn break_connections(&mut self, seat: Seat) -> u64 {
         let broken = core::mem::take(&mut self.nodes[seat.0].connections);
+        let now = self.nodes[seat.0].now(self.now()).instant;
         for (number, connection) in &broken {
             let time = self.random.time(Duration::from_micros(20), Duration::from_millis(5));
             let Connection { client, target, shard, place, .. } = *connection;
             self.schedule.after(time, Occurrence::ToClient { client, target, connection: *number, bytes: None });
             let shard = self.nodes[seat.0].shards_mut().get_mut(usize::from(shard.0));
-            shard.into_iter().for_each(|shard| place.into_iter().for_each(|place| shard.clients.close(place)));
+            shard.into_iter().for_each(|shard| place.into_iter().for_each(|place| shard.clients.close(place, now)));
         }
         broken.len() as u64
     }

@@ -1,9 +1,19 @@
 //! Commands that read and write a register, as the core applies them.
 
 use bytes::Bytes;
-use rondo_protocol::causality::{Dot, Hlc};
-use rondo_protocol::register::{Edit, Held};
+use rondo_protocol::causality::Hlc;
+use rondo_protocol::limits::FRAME_BODY_BYTES_MAX;
+use rondo_protocol::register::{Edit, Held, RegisterRecord};
+use rondo_protocol::wire::reply::DataReply;
 use rondo_redis::{KeyCommand, KeyState, Lifetimes, Moment, Protocol, Queued, Reply};
+
+use crate::clients::limits::{JOINED_REPLY_BYTES_MAX, JOINED_WORK_BYTES_MAX, TRANSACTION_WORK_BYTES_MAX};
+
+/// The answer of a [`ReplaceEdit`] that was made. Otherwise it is empty.
+pub(super) const MADE: &[u8] = b"made";
+
+const TRANSACTION_TOO_LARGE: &str = "EXECABORT Transaction discarded because of: on one key its reply has at most 8 MiB, and its commands \
+                                     go through at most 1 GiB of values";
 
 /// A command on a register.
 #[derive(Debug)]
@@ -13,12 +23,20 @@ pub(super) struct KeyEdit {
     pub(super) protocol: Protocol,
 }
 
+/// Commands of one connection on a register. The answer is that of [`apply_joined`].
+#[derive(Debug)]
+pub(super) struct JoinedEdit {
+    pub(super) commands: Vec<KeyCommand>,
+    pub(super) lifetimes: Lifetimes,
+    pub(super) protocol: Protocol,
+}
+
 /// A transaction on one register.
 #[derive(Debug)]
 pub(super) struct TransactionEdit {
     pub(super) queued: Vec<Queued>,
-    /// The versions that the register had when it was watched. All must be the present one.
-    pub(super) watched: Vec<[u64; 2]>,
+    /// The version that the register must have; `None`: any.
+    pub(super) watched: Option<[u64; 2]>,
     pub(super) lifetimes: Lifetimes,
     pub(super) protocol: Protocol,
 }
@@ -32,15 +50,19 @@ pub(super) struct ReplaceEdit {
     pub(super) watched: Option<[u64; 2]>,
 }
 
-/// The answer of a [`ReplaceEdit`] that was made. Otherwise it is empty.
-pub(super) const MADE: &[u8] = b"made";
+/// What [`apply_joined`] has done.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Applied {
+    pub(super) count: usize,
+    is_written: bool,
+}
 
 impl Edit for KeyEdit {
     fn apply(&self, now: Hlc, held: Held) -> (Held, Bytes) {
         let (mut state, mut reply) = (state_of(&held), Vec::new());
-        let moment = Moment { now: now.millis(), lifetimes: self.lifetimes, ..Moment::default() };
-        self.command.apply(&moment, &mut state, &mut Reply::new(&mut reply, self.protocol));
-        (held_of(state, held), reply.into())
+        let moment = moment_at(now, self.lifetimes);
+        let is_written = self.command.apply(&moment, &mut state, &mut Reply::new(&mut reply, self.protocol));
+        (held_of(state, is_written, held), reply.into())
     }
 
     fn bytes(&self) -> usize {
@@ -48,24 +70,55 @@ impl Edit for KeyEdit {
     }
 }
 
+impl Edit for JoinedEdit {
+    fn apply(&self, now: Hlc, held: Held) -> (Held, Bytes) {
+        let (mut state, mut replies) = (state_of(&held), Vec::new());
+        let applied = apply_joined(
+            self.commands.iter(),
+            (&moment_at(now, self.lifetimes), self.protocol),
+            &mut state,
+            &mut replies,
+        );
+        (held_of(state, applied.is_written, held), replies.into())
+    }
+
+    fn bytes(&self) -> usize {
+        self.commands.iter().map(|command| size_of_val(command) + command.size()).sum()
+    }
+}
+
 impl Edit for TransactionEdit {
     fn apply(&self, now: Hlc, held: Held) -> (Held, Bytes) {
         let (mut state, mut out) = (state_of(&held), Vec::new());
-        if self.watched.iter().any(|version| *version != version_of(held.version.dot)) {
+        if self.watched.is_some_and(|version| version != version_of(&held)) {
             Reply::new(&mut out, self.protocol).null_array();
             return (held, out.into());
         }
-        let moment = Moment { now: now.millis(), lifetimes: self.lifetimes, ..Moment::default() };
+        let (moment, mut is_written, mut work) = (moment_at(now, self.lifetimes), false, 0);
         Reply::new(&mut out, self.protocol).array(self.queued.len());
         for queued in &self.queued {
             match queued {
                 Queued::Answered(reply) => out.extend_from_slice(reply),
-                Queued::Keys(request) => request.apply(&moment, &mut state, self.protocol, &mut out),
+                Queued::Keys(request) => {
+                    // One command may name the key many times.
+                    let bytes = request.items().len() * value_bytes(&state);
+                    work += bytes;
+                    if FRAME_BODY_BYTES_MAX < bytes {
+                        work = usize::MAX;
+                    } else {
+                        is_written |= request.apply(&moment, &mut state, self.protocol, &mut out);
+                    }
+                }
                 // The interpreter carries out transactions with scripts.
                 Queued::Script(_) => {}
             }
+            if FRAME_BODY_BYTES_MAX < out.len() || TRANSACTION_WORK_BYTES_MAX < work {
+                let mut out = Vec::new();
+                Reply::new(&mut out, self.protocol).error(TRANSACTION_TOO_LARGE);
+                return (held, out.into());
+            }
         }
-        (held_of(state, held), out.into())
+        (held_of(state, is_written, held), out.into())
     }
 
     fn bytes(&self) -> usize {
@@ -75,33 +128,96 @@ impl Edit for TransactionEdit {
 
 impl Edit for ReplaceEdit {
     fn apply(&self, _: Hlc, held: Held) -> (Held, Bytes) {
-        let has_version = self.watched.is_none_or(|version| version == version_of(held.version.dot));
+        let has_version = self.watched.is_none_or(|version| version == version_of(&held));
         if !has_version || state_of(&held) != self.before {
             return (held, Bytes::new());
         }
-        (held_of(self.after.clone(), held), Bytes::from_static(MADE))
+        (held_of(self.after.clone(), true, held), Bytes::from_static(MADE))
     }
 
     fn bytes(&self) -> usize {
-        [&self.before, &self.after].into_iter().filter_map(|state| state.value.as_ref()).map(Bytes::len).sum()
+        value_bytes(&self.before) + value_bytes(&self.after)
     }
 }
 
-/// The version of a value, as sessions keep it.
-pub(super) fn version_of(dot: Dot) -> [u64; 2] {
-    [dot.hlc.0, dot.actor.to_u64()]
+/// Applies the first command, and further ones as long as their replies and the values that they find stay small. Appends each reply behind
+/// its length, for [`split_replies`].
+pub(super) fn apply_joined<'a>(
+    commands: impl Iterator<Item = &'a KeyCommand>,
+    (moment, protocol): (&Moment, Protocol),
+    state: &mut KeyState,
+    out: &mut Vec<u8>,
+) -> Applied {
+    let (mut applied, mut work) = (Applied::default(), 0);
+    for command in commands {
+        let (start, mut after) = (out.len(), state.clone());
+        out.extend_from_slice(&[0; 4]);
+        let is_written = command.apply(moment, &mut after, &mut Reply::new(out, protocol));
+        if applied.count != 0 && JOINED_REPLY_BYTES_MAX < out.len() {
+            out.truncate(start);
+            out.shrink_to_fit();
+            break;
+        }
+        let length = (out.len() - start - 4) as u32;
+        out[start..start + 4].copy_from_slice(&length.to_le_bytes());
+        (*state, applied) = (after, Applied { count: applied.count + 1, is_written: applied.is_written || is_written });
+        work += value_bytes(state);
+        if JOINED_WORK_BYTES_MAX <= work {
+            break;
+        }
+    }
+    applied
 }
 
-pub(super) fn state_of(held: &Held) -> KeyState {
+/// The replies that [`apply_joined`] has appended.
+pub(super) fn split_replies(mut replies: &[u8]) -> impl Iterator<Item = &[u8]> {
+    core::iter::from_fn(move || {
+        let (length, rest) = replies.split_first_chunk()?;
+        let (reply, rest) = rest.split_at(u32::from_le_bytes(*length) as usize);
+        replies = rest;
+        Some(reply)
+    })
+}
+
+/// The version of what a get has found, as `WATCH` keeps it: the dot of a value, or else the trace of the writes and 0.
+pub(super) fn version_in(answer: &DataReply) -> [u64; 2] {
+    match answer {
+        DataReply::Found { object, .. } => [object.newest().hlc.0, object.newest().actor.to_u64()],
+        DataReply::NotFound { object: Some(object), .. } => {
+            [RegisterRecord::of(object).map_or(0, |record| record.write_trace()), 0]
+        }
+        _ => [0, 0],
+    }
+}
+
+/// True for the version of a key without a value.
+pub(super) fn is_of_absent_key(version: [u64; 2]) -> bool {
+    version[1] == 0
+}
+
+fn version_of(held: &Held) -> [u64; 2] {
+    let dot = held.version.dot;
+    if held.value.is_some() { [dot.hlc.0, dot.actor.to_u64()] } else { [held.write_trace, 0] }
+}
+
+fn moment_at(now: Hlc, lifetimes: Lifetimes) -> Moment {
+    Moment { now: now.millis(), lifetimes, ..Moment::default() }
+}
+
+fn value_bytes(state: &KeyState) -> usize {
+    state.value.as_ref().map_or(0, Bytes::len)
+}
+
+fn state_of(held: &Held) -> KeyState {
     KeyState { value: held.value.clone(), expires_at: held.expires_at.map(Hlc::millis) }
 }
 
 /// The core takes a value in the same buffer as unchanged. New values are copied: the core remembers them for long, and they would keep the
 /// receive buffer of the connection in memory.
-pub(super) fn held_of(state: KeyState, before: Held) -> Held {
+fn held_of(state: KeyState, is_written: bool, before: Held) -> Held {
     let is_same = |value: &Bytes| {
         before.value.as_ref().is_some_and(|known| (known.as_ptr(), known.len()) == (value.as_ptr(), value.len()))
     };
     let value = state.value.map(|value| if is_same(&value) { value } else { Bytes::copy_from_slice(&value) });
-    Held { value, expires_at: state.expires_at.map(Hlc::from_millis), ..before }
+    Held { value, expires_at: state.expires_at.map(Hlc::from_millis), is_written, ..before }
 }

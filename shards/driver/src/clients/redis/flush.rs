@@ -8,27 +8,22 @@
 //! Pages on which nodes were too busy are repeated. Keys that other clients write meanwhile may stay. The connection's own later commands wait.
 
 use core::num::NonZeroU16;
-use core::ops::ControlFlow;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use rondo_protocol::key_list::{KeyCursor, KeyPage, KeyQuery};
-use rondo_protocol::now::{Instant, Now};
+use rondo_protocol::now::Instant;
 use rondo_protocol::ring::{ObjectKey, VNodeBits};
-use rondo_protocol::ticket::Ticket;
-use rondo_protocol::view::{ConflictPolicy, Keyspace};
+use rondo_protocol::view::{ClusterView, ConflictPolicy, Keyspace};
 use rondo_protocol::wire::reply::{DataReply, Refusal};
 use rondo_protocol::wire::request::{DataRequest, RequestOptions};
-use rondo_redis::{Flushed, KeyCommand, Lifetimes, Protocol, Reply, Step};
+use rondo_redis::{Flushed, KeyCommand, Lifetimes, Protocol, database_of};
 
-use super::begin::Requests;
+use super::RedisClient;
 use super::edit::KeyEdit;
-use super::keyspaces::is_database;
-use super::replies::{Expected, Tokens, Work};
+use super::tasks::{FollowUp, TaskKind, TaskProgress};
 use super::texts::error_of;
-use super::{RedisConnection, RedisProgress};
 use crate::clients::limits::{REDIS_FLUSH_KEYS, REDIS_FLUSH_WITHIN};
-use crate::clients::{Clients, OwnCopies};
 
 /// Keyspaces that are being emptied.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -47,36 +42,16 @@ pub(super) struct Flush {
     until: Instant,
 }
 
-/// How a flush continues.
-#[derive(Debug)]
-pub(super) enum FlushProgress {
-    More(Requests),
-    Done,
-    Failed(String),
-}
-
-impl Clients {
-    pub(super) fn begin_flush(
-        &mut self,
-        client: Ticket,
-        redis: &mut RedisConnection,
-        flushed: Flushed,
-        now: Now,
-        own: &mut impl OwnCopies,
-    ) -> RedisProgress {
-        let named = |keyspace: &Keyspace| (Bytes::copy_from_slice(keyspace.name.as_bytes()), keyspace.policy);
-        let keyspaces = match flushed {
-            Flushed::Selected => match self.find_keyspace(client, redis, own.view(), now, || Step::Flush(flushed)) {
-                ControlFlow::Continue(keyspace) => vec![named(keyspace)],
-                ControlFlow::Break(progress) => return progress,
-            },
-            Flushed::Databases => {
-                let is_flushed =
-                    |keyspace: &&Keyspace| is_database(&keyspace.name) && keyspace.policy != ConflictPolicy::Siblings;
-                own.view().keyspaces.iter().filter(is_flushed).map(named).collect()
-            }
+impl RedisClient<'_> {
+    /// `selected` is the keyspace for `FLUSHDB`.
+    pub(super) fn begin_flush(&mut self, flushed: Flushed, selected: Option<&Keyspace>, view: &ClusterView) {
+        let is_flushed = |keyspace: &&Keyspace| match selected {
+            Some(selected) => selected.name == keyspace.name,
+            None => database_of(&keyspace.name).is_some() && keyspace.policy != ConflictPolicy::Siblings,
         };
-        let until = now.instant + REDIS_FLUSH_WITHIN;
+        let named = |keyspace: &Keyspace| (Bytes::copy_from_slice(keyspace.name.as_bytes()), keyspace.policy);
+        let (keyspaces, until) =
+            (view.keyspaces.iter().filter(is_flushed).map(named).collect(), self.now + REDIS_FLUSH_WITHIN);
         let flush = Flush {
             flushed,
             keyspaces,
@@ -86,15 +61,9 @@ impl Clients {
             deleted: 0,
             until,
         };
-        let Some(query) = flush.query() else {
-            let mut reply = Vec::new();
-            Reply::new(&mut reply, redis.session.protocol()).ok();
-            return self.reply_redis(client, redis, &reply, now.instant);
-        };
-        let requests = Requests::Many(query.requests(self.layout.0, self.layout.1));
-        let (tokens, expected) = (Tokens::Many(Box::default()), Expected::Flushed(Box::new(flush)));
-        let number = redis.replies.push(tokens, Work::Write, now.wall.millis(), expected);
-        self.begin_requests(client, redis, number, requests, now)
+        let Some(query) = flush.query() else { return self.reply(|reply| reply.ok()) };
+        let (bits, shards) = self.connections.layout;
+        self.begin_task(TaskKind::Flush(Box::new(flush)), Some(FollowUp::Requests(query.requests(bits, shards))));
     }
 }
 
@@ -105,15 +74,15 @@ impl Flush {
         answers: &[&DataReply],
         layout: (VNodeBits, NonZeroU16),
         now: Instant,
-    ) -> FlushProgress {
+    ) -> TaskProgress {
         let refused = if self.deleting == 0 {
-            let Some(query) = self.query() else { return FlushProgress::Done };
+            let Some(query) = self.query() else { return done() };
             match query.merge(answers.iter().copied()) {
                 Ok(KeyPage { next, keys, .. }) => {
                     self.next = next;
                     if !keys.is_empty() {
                         self.deleting = keys.len() as u64;
-                        return FlushProgress::More(self.deletes(keys));
+                        return TaskProgress::More(self.deletes(keys));
                     }
                     None
                 }
@@ -131,27 +100,27 @@ impl Flush {
             None => self.cursor = self.next,
             // The page is listed again: it has the keys that are left.
             Some((_, true)) if now < self.until => {
-                return self.query().map_or(FlushProgress::Done, |query| self.ask(&query, layout));
+                return self.query().map_or_else(done, |query| self.ask(&query, layout));
             }
             Some((error, _)) => {
-                return FlushProgress::Failed(error.unwrap_or_else(|| "ERR the keys could not be listed".to_owned()));
+                return TaskProgress::Failed(error.unwrap_or_else(|| "ERR the keys could not be listed".to_owned()));
             }
         }
         if self.cursor.is_end() {
             self.keyspaces.remove(0);
         }
-        let Some(query) = self.query() else { return FlushProgress::Done };
+        let Some(query) = self.query() else { return done() };
         if self.until <= now {
             let (command, deleted) = (self.flushed.command(), self.deleted);
-            return FlushProgress::Failed(format!(
+            return TaskProgress::Failed(format!(
                 "ERR {deleted} keys are deleted, and there may be more: send {command} again"
             ));
         }
         self.ask(&query, layout)
     }
 
-    fn ask(&self, query: &KeyQuery, (bits, shards): (VNodeBits, NonZeroU16)) -> FlushProgress {
-        FlushProgress::More(Requests::Many(query.requests(bits, shards)))
+    fn ask(&self, query: &KeyQuery, (bits, shards): (VNodeBits, NonZeroU16)) -> TaskProgress {
+        TaskProgress::More(query.requests(bits, shards))
     }
 
     /// Asks for the present page. `None`: all keyspaces are empty.
@@ -161,7 +130,7 @@ impl Flush {
         Some(KeyQuery { keyspace: keyspace.clone(), options, cursor: self.cursor, prefix, keys_max: REDIS_FLUSH_KEYS })
     }
 
-    fn deletes(&self, keys: Vec<ObjectKey>) -> Requests {
+    fn deletes(&self, keys: Vec<ObjectKey>) -> Vec<DataRequest> {
         let is_register = self.keyspaces.first().is_some_and(|(_, policy)| *policy == ConflictPolicy::Register);
         let (command, lifetimes) = (KeyCommand::Delete, Lifetimes::default());
         let edit = Arc::new(KeyEdit { command, lifetimes, protocol: Protocol::Resp2 });
@@ -169,8 +138,12 @@ impl Flush {
             true => DataRequest::Edit { key, options: RequestOptions::default(), edit: Arc::clone(&edit) as _ },
             false => DataRequest::Delete { key, options: RequestOptions::default(), context: Bytes::new() },
         };
-        Requests::Many(keys.into_iter().map(delete).collect())
+        keys.into_iter().map(delete).collect()
     }
+}
+
+fn done() -> TaskProgress {
+    TaskProgress::Reply(b"+OK\r\n".to_vec())
 }
 
 /// True if a delete may have failed, or a list was refused, because the nodes were busy.

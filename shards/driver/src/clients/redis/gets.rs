@@ -1,108 +1,89 @@
-//! Answers `GET` from this shard's memory, many at a time, as `clients/gets.rs` does for the binary protocol.
+//! `GET` for [`Connections::take_gets`](crate::clients::Connections::take_gets), which answers it from this shard's memory.
 
-use core::ops::Range;
-
-use bytes::Buf;
 use rondo_protocol::limits::KEY_BYTES_MAX;
 use rondo_protocol::now::Now;
 use rondo_protocol::ring::{KeyRef, Token};
-use rondo_protocol::ticket::Ticket;
 use rondo_protocol::view::ConflictPolicy;
-use rondo_protocol::wire::reply::DataReply;
-use rondo_redis::{Reply, read_get};
+use rondo_protocol::wire::GetFrame;
+use rondo_protocol::wire::request::RequestOptions;
+use rondo_redis::{KeyCommand, Reply, read_get};
 use rondo_storage::FETCHED_TOGETHER_MAX;
 
-use super::RedisConnection;
-use super::begin::read_options;
+use super::keys::read_options;
 use super::keyspaces::keyspace_of;
-use super::replies::{Work, append_text};
-use crate::clients::calls::found_bytes;
-use crate::clients::limits::{ANSWER_BYTES_SMALL, BUFFERED_BYTES_MAX, TURN_REQUESTS_MAX};
-use crate::clients::{Clients, OwnCopies};
+use super::replies::append_read;
+use super::{RedisClient, RedisConnection};
+use crate::clients::gets::GetCodec;
+use crate::clients::limits::CONNECTION_BYTES_MAX;
+use crate::clients::{OwnAnswer, OwnCopies};
 
-impl Clients {
+#[derive(Debug)]
+struct RedisGets<'a> {
+    state: &'a mut RedisConnection,
+    options: RequestOptions,
+}
+
+impl RedisClient<'_> {
     /// Takes gets from the front of the receive buffer that need nothing but this shard's memory. Returns their number.
-    pub(super) fn take_redis_gets(
-        &mut self,
-        client: Ticket,
-        redis: &mut RedisConnection,
-        now: Now,
-        own: &mut impl OwnCopies,
-    ) -> usize {
-        let (session, is_under_pressure) = (&redis.session, self.is_under_pressure());
-        let Some(keyspace) = keyspace_of(own.view(), session.keyspace()) else { return 0 };
-        let options = read_options(session, keyspace);
-        let needs_majority = keyspace.policy != ConflictPolicy::Lww && !options.takes_any_copy;
-        let Some(connection) = self.connections.get_mut(client) else { return 0 };
-        if needs_majority
-            || session.needs_login()
-            || session.is_in_transaction()
-            || read_get(&connection.incoming).is_none()
-        {
+    pub(super) fn take_gets(&mut self, now: Now, own: &mut impl OwnCopies) -> usize {
+        if read_get(&self.connection().incoming).is_none() || !self.state.session.takes_plain_reads() {
             return 0;
         }
-        let name = session.keyspace().as_bytes();
-        let place = self.answers.place_of(name);
-        let mut routed = core::mem::take(&mut self.routed_keys);
-        let (mut places, mut tokens) =
-            ([const { (0..0, 0) }; FETCHED_TOGETHER_MAX], [Token::default(); FETCHED_TOGETHER_MAX]);
-        let (mut count, mut end) = (0, 0);
-        while count < self.turn.lookahead.gets().min(TURN_REQUESTS_MAX - self.turn.begun)
-            && let Some((key, length)) = read_get(&connection.incoming[end..])
-            && (1..=KEY_BYTES_MAX).contains(&key.len())
-        {
-            let start = routed.len();
-            routed.extend_from_slice(&(name.len() as u16).to_le_bytes());
-            routed.extend_from_slice(name);
-            routed.extend_from_slice(key);
-            let Some(key) = KeyRef::from_routed(&routed[start..]) else { break };
-            (places[count], tokens[count]) = ((start..routed.len(), length), key.token());
-            (count, end) = (count + 1, end + length);
+        let Some(keyspace) = keyspace_of(own.view(), self.state.session.keyspace()) else { return 0 };
+        let options = read_options(&self.state.session, keyspace);
+        match keyspace.policy {
+            ConflictPolicy::Lww => {}
+            ConflictPolicy::Register if options.takes_any_copy => {}
+            ConflictPolicy::Register | ConflictPolicy::Siblings => return 0,
         }
-        if 1 < count {
-            own.fetch_ahead(&tokens[..count]);
-        }
-        let (mut taken, mut taken_bytes, before) = (0, 0, connection.outgoing.len());
-        for ((range, length), token) in places[..count].iter().zip(&tokens) {
-            let range: &Range<usize> = range;
-            let mut room = BUFFERED_BYTES_MAX.saturating_sub(self.buffered);
-            if connection.outgoing.is_empty() {
-                room = room.max(ANSWER_BYTES_SMALL);
-            }
-            if !connection.has_room(is_under_pressure) || redis.replies.conflicts(&[*token], Work::Read) {
-                break;
-            }
-            let Some(key) = KeyRef::with_token(*token, &routed[range.clone()]) else { break };
-            let Some(answer) = own.answer_get(now, connection.principal, key, options) else { break };
-            if room < found_bytes(&answer.reply) {
-                break;
-            }
-            (taken, taken_bytes) = (taken + 1, taken_bytes + length);
-            if !redis.replies.is_empty() {
-                redis.replies.push_answered(*token, answer.reply, now.wall.millis());
-                continue;
-            }
-            if connection.outgoing.capacity() == 0 {
-                *connection.outgoing.end() = self.spare.pop().unwrap_or_default();
-            }
-            let mut reply = Reply::new(connection.outgoing.end(), redis.session.protocol());
-            match &answer.reply {
-                DataReply::Found { object, .. } => append_text(object, &mut reply),
-                _ => reply.null(),
-            }
-        }
-        routed.clear();
-        self.routed_keys = routed;
-        connection.incoming.advance(taken_bytes);
-        let encoded = connection.outgoing.len() - before;
-        self.turn.begun += taken;
-        self.turn.lookahead.note_batch(taken, taken < count);
-        self.note_gets(place, taken as u32, now);
-        if encoded != 0 {
-            self.unflushed += encoded;
-            self.list(client);
-            self.count(client, now.instant);
+        let client = self.state.client;
+        let taken = self.connections.take_gets(client, &mut RedisGets { state: self.state, options }, now, own);
+        if taken != 0 {
+            // The parser may have seen the beginning of the first one.
+            self.state.input.parser.restart();
+            self.connections.counters.redis_commands += taken as u64;
         }
         taken
+    }
+}
+
+impl GetCodec for RedisGets<'_> {
+    const BEGINS_REQUESTS: bool = false;
+
+    #[inline]
+    fn decode<'a>(&self, input: &'a [u8], keys: &'a mut Vec<u8>, gets: &mut [Option<GetFrame<'a>>]) -> usize {
+        let name = self.state.session.keyspace().as_bytes();
+        // Of each get the bytes of its routed key, and its own.
+        let (mut lengths, mut count, mut end) = ([(0, 0); FETCHED_TOGETHER_MAX], 0, 0);
+        while count < gets.len()
+            && let Some((key, length)) = read_get(&input[end..])
+            && (1..=KEY_BYTES_MAX).contains(&key.len())
+        {
+            keys.extend_from_slice(&(name.len() as u16).to_le_bytes());
+            keys.extend_from_slice(name);
+            keys.extend_from_slice(key);
+            lengths[count] = (2 + name.len() + key.len(), length);
+            (count, end) = (count + 1, end + length);
+        }
+        let mut rest: &'a [u8] = keys;
+        for (index, (key_bytes, bytes)) in lengths[..count].iter().copied().enumerate() {
+            let Some(key) = rest.split_off(..key_bytes).and_then(KeyRef::from_routed) else { return index };
+            gets[index] = Some(GetFrame { request_id: 0, key, options: self.options, bytes });
+        }
+        count
+    }
+
+    #[inline]
+    fn may_answer(&self, token: Token) -> bool {
+        !self.state.lanes.has(token) && self.state.replies.bytes() < CONNECTION_BYTES_MAX
+    }
+
+    #[inline]
+    fn reply(&mut self, _: u32, answer: &OwnAnswer<'_>, out: &mut Vec<u8>) {
+        let protocol = self.state.session.protocol();
+        // The time does not matter: values that expire are not answered in this way.
+        self.state
+            .replies
+            .push_complete(out, |out| append_read(&KeyCommand::Get, &answer.reply, 0, &mut Reply::new(out, protocol)));
     }
 }

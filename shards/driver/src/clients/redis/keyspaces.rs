@@ -1,70 +1,116 @@
 //! The keyspaces of databases, which their first command creates.
 
-use core::ops::ControlFlow;
 use std::sync::Arc;
 
+use rondo_protocol::access::{Action, Principal};
 use rondo_protocol::causality::Hlc;
-use rondo_protocol::now::Now;
-use rondo_protocol::ticket::Ticket;
 use rondo_protocol::view::{ClusterView, ConflictPolicy, Keyspace};
-use rondo_redis::{Lifetimes, Moment, Step};
+use rondo_protocol::wire::reply::Refusal;
+use rondo_redis::{
+    CommandError, Flushed, KeyAccess, Lifetimes, Moment, Reply, Step, TransactionScope, Watch, database_of,
+};
 
-use super::{Held, RedisConnection, RedisProgress};
+use super::RedisClient;
+use super::texts::{NO_RIGHT_FOR_SCRIPTS, SEQUENCE_FAILED};
 use crate::clients::limits::KEYSPACE_CREATED_WITHIN;
-use crate::clients::{Asked, Clients};
 
 /// N of a database that is created by its first command: as `rondo keyspace create`.
 const DATABASE_REPLICAS: u8 = 3;
 
-impl Clients {
-    /// The keyspace of the selected database. `Break`: the command has failed, or it waits as `step` until the keyspace is created.
-    pub(super) fn find_keyspace<'a>(
-        &mut self,
-        client: Ticket,
-        redis: &mut RedisConnection,
-        view: &'a ClusterView,
-        now: Now,
-        step: impl FnOnce() -> Step,
-    ) -> ControlFlow<RedisProgress, &'a Keyspace> {
-        let name = Arc::clone(redis.session.keyspace());
-        let keyspace = keyspace_of(view, &name);
-        if let Some(error) = refuse_keyspace(&name, keyspace) {
-            return ControlFlow::Break(self.fail_redis(client, redis, &error, now.instant));
+/// The keyspace for a step.
+#[derive(Debug)]
+pub(super) enum Resolved<'a> {
+    /// `None`: the step uses none.
+    Keyspace(Option<&'a Keyspace>),
+    /// The command is answered with an error.
+    Refused,
+    /// The command has to wait. The caller has this keyspace created, the first time.
+    Missing(Option<Box<Keyspace>>),
+}
+
+impl RedisClient<'_> {
+    /// Finds the keyspace that a step uses, and checks the user's right for it. So a command that is refused creates no keyspace.
+    pub(super) fn resolve_keyspace<'a>(&mut self, step: &Step, view: &'a ClusterView) -> Resolved<'a> {
+        let Some(connection) = self.connections.all.get(self.state.client) else { return Resolved::Refused };
+        let selected = self.state.session.keyspace();
+        if let Step::Script(task) = step
+            && !view.access.allows_scripts(connection.principal, task.key().map(|_| selected.as_bytes()))
+        {
+            return self.refuse(step, NO_RIGHT_FOR_SCRIPTS);
         }
-        let Some(keyspace) = keyspace.filter(|keyspace| !self.awaited.contains(&keyspace.name)) else {
-            return ControlFlow::Break(self.want_keyspace(client, redis, &name, step(), now));
+        let (name, access) = match step {
+            Step::Keys(request) => (selected, request.access()),
+            Step::Watch(_) | Step::List(_) => (selected, KeyAccess::Read),
+            Step::Script(task) if task.key().is_some() => (selected, KeyAccess::Read),
+            Step::Flush(Flushed::Selected) => (selected, KeyAccess::Write),
+            // The rights for its commands were checked when they were queued.
+            Step::Execute(transaction) if let TransactionScope::OneKey { keyspace, .. } = transaction.scope() => {
+                (keyspace, KeyAccess::Read)
+            }
+            Step::Flush(Flushed::Databases) if self.has_sequence_failed() => return self.refuse(step, SEQUENCE_FAILED),
+            _ => return Resolved::Keyspace(None),
         };
-        redis.keyspace_until = None;
-        ControlFlow::Continue(keyspace)
+        if self.has_sequence_failed() {
+            return self.refuse(step, SEQUENCE_FAILED);
+        }
+        if !is_allowed(view, connection.principal, name, access) {
+            self.connections.answers.count_refusal(Refusal::UnknownKeyspace);
+            return self.refuse(step, &CommandError::no_right(access).to_string());
+        }
+        let keyspace = keyspace_of(view, name);
+        if let Some(error) = refuse_keyspace(name, keyspace) {
+            return self.refuse(step, &error);
+        }
+        if let Some(keyspace) = keyspace.filter(|keyspace| !self.shared.awaited.contains(&keyspace.name)) {
+            self.state.keyspace_until = None;
+            return Resolved::Keyspace(Some(keyspace));
+        }
+        let name = Arc::clone(name);
+        match self.state.keyspace_until {
+            Some(until) if until <= self.now => {
+                self.refuse(step, &format!("TRYAGAIN keyspace {name} could not be created: too few nodes answer"))
+            }
+            Some(_) => Resolved::Missing(None),
+            None => {
+                self.state.keyspace_until = Some(self.now + KEYSPACE_CREATED_WITHIN);
+                Resolved::Missing(Some(Box::new(database_keyspace(&name))))
+            }
+        }
     }
 
-    /// The command needs the keyspace of a database that does not exist, and has it created.
-    fn want_keyspace(
-        &mut self,
-        client: Ticket,
-        redis: &mut RedisConnection,
-        name: &str,
-        step: Step,
-        now: Now,
-    ) -> RedisProgress {
-        match redis.keyspace_until {
-            Some(until) if until <= now.instant => {
-                redis.keyspace_until = None;
-                let error = format!("TRYAGAIN keyspace {name} could not be created: too few nodes answer");
-                self.fail_redis(client, redis, &error, now.instant)
-            }
-            Some(_) => redis.hold(Held::Step(step)),
+    fn refuse(&mut self, step: &Step, error: &str) -> Resolved<'static> {
+        if self.state.keyspace_until.take().is_some() && matches!(step, Step::Watch(_)) {
+            *self.state.session.watch() = Watch::Failed;
+        }
+        self.fail_running_transaction();
+        self.fail(error);
+        Resolved::Refused
+    }
+
+    /// Appends the reply to `SELECT` or `WAIT`, which need no request.
+    pub(super) fn answer_locally(&mut self, step: Step, view: &ClusterView, out: &mut Vec<u8>) {
+        let mut reply = Reply::new(out, self.state.session.protocol());
+        let Step::Select(name) = step else { return reply.integer(self.state.replicas) };
+        match refuse_keyspace(&name, keyspace_of(view, &name)) {
+            Some(error) => reply.error(&error),
             None => {
-                redis.keyspace_until = Some(now.instant + KEYSPACE_CREATED_WITHIN);
-                redis.hold(Held::Step(step));
-                RedisProgress::Begun(Some(Asked::Keyspace(Box::new(database_keyspace(name)))))
+                self.state.session.select(name.into());
+                reply.ok();
             }
         }
     }
 }
 
-/// The keyspace of a database for which nobody has created one.
-fn database_keyspace(name: &str) -> Keyspace {
+pub(super) fn is_allowed(view: &ClusterView, principal: Principal, keyspace: &str, access: KeyAccess) -> bool {
+    let action = match access {
+        KeyAccess::Read => Action::Read(keyspace.as_bytes()),
+        KeyAccess::Write => Action::Write(keyspace.as_bytes()),
+    };
+    view.access.allows(principal, action)
+}
+
+/// The keyspace of a database for which no operator has created one.
+pub(crate) fn database_keyspace(name: &str) -> Keyspace {
     Keyspace::new(name, DATABASE_REPLICAS, ConflictPolicy::Register)
 }
 
@@ -73,25 +119,22 @@ pub(super) fn keyspace_of<'a>(view: &'a ClusterView, name: &str) -> Option<&'a K
 }
 
 pub(super) fn moment_of(now: Hlc, keyspace: Option<&Keyspace>) -> Moment {
+    Moment { now: now.millis(), lifetimes: keyspace.map(lifetimes_of).unwrap_or_default(), seed: now.0 }
+}
+
+pub(super) fn lifetimes_of(keyspace: &Keyspace) -> Lifetimes {
     let millis = |time: Option<core::time::Duration>| time.map(|time| time.as_millis() as u64);
-    let lifetimes =
-        keyspace.map(|keyspace| Lifetimes { default: millis(keyspace.ttl), longest: millis(keyspace.ttl_max) });
-    Moment { now: now.millis(), lifetimes: lifetimes.unwrap_or_default(), seed: now.0 }
+    Lifetimes { default: millis(keyspace.ttl), longest: millis(keyspace.ttl_max) }
 }
 
 /// Why the keyspace cannot be selected.
-pub(super) fn refuse_keyspace(name: &str, keyspace: Option<&Keyspace>) -> Option<String> {
+fn refuse_keyspace(name: &str, keyspace: Option<&Keyspace>) -> Option<String> {
     match keyspace {
         Some(keyspace) if keyspace.policy == ConflictPolicy::Siblings => {
             Some(format!("ERR keyspace {name} keeps concurrent versions of a value, which Redis clients cannot merge"))
         }
         Some(_) => None,
-        None if is_database(name) => None,
+        None if database_of(name).is_some() => None,
         None => Some(format!("ERR there is no keyspace {}", name.escape_default())),
     }
-}
-
-/// True for the keyspaces that `SELECT` names by number.
-pub(super) fn is_database(name: &str) -> bool {
-    name.strip_prefix("db").and_then(|number| number.parse::<u8>().ok()).is_some_and(|number| number < 16)
 }

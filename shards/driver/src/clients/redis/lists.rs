@@ -10,24 +10,27 @@
 //! ```
 
 use core::num::NonZeroU16;
-use core::ops::ControlFlow;
 
 use bytes::Bytes;
 use rondo_protocol::key_list::{KeyCursor, KeyPage, KeyQuery};
-use rondo_protocol::limits::FRAME_BODY_BYTES_MAX;
+use rondo_protocol::limits::{FRAME_BODY_BYTES_MAX, KEY_PAGE_KEYS_MAX};
 use rondo_protocol::now::{Instant, Now};
 use rondo_protocol::ring::{ObjectKey, VNodeBits};
-use rondo_protocol::ticket::Ticket;
+use rondo_protocol::view::Keyspace;
 use rondo_protocol::wire::reply::{DataReply, Refusal};
 use rondo_protocol::wire::request::DataRequest;
-use rondo_redis::{KeyList, ListReply, Protocol, Reply, Step, prefix};
+use rondo_redis::{KeyList, ListReply, Protocol, Reply, prefix};
 
-use super::begin::{Requests, read_options};
-use super::replies::{Expected, Tokens, Work, state_of};
-use super::texts::{append_error, error_of};
-use super::{RedisConnection, RedisProgress};
+use super::RedisClient;
+use super::keys::read_options;
+use super::replies::state_of;
+use super::tasks::{FollowUp, TaskKind, TaskProgress};
+use super::texts::error_of;
 use crate::clients::limits::{REDIS_LIST_KEYS_MAX, REDIS_LIST_WITHIN};
-use crate::clients::{Clients, OwnCopies};
+
+/// `SCAN` returns only cursors that are multiples of this. They have at most 15 significant digits and 53 significant bits, so a client that
+/// keeps one in a floating-point number sends it back unchanged, however it prints it. Each cursor of 63 bits is still a position.
+const CURSOR_STEP: u64 = 640_000;
 
 /// A list of keys that is being made.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -47,19 +50,8 @@ pub(super) struct Listing {
     has_turned: bool,
 }
 
-impl Clients {
-    pub(super) fn begin_listing(
-        &mut self,
-        client: Ticket,
-        redis: &mut RedisConnection,
-        list: KeyList,
-        now: Now,
-        own: &mut impl OwnCopies,
-    ) -> RedisProgress {
-        let keyspace = match self.find_keyspace(client, redis, own.view(), now, || Step::List(list.clone())) {
-            ControlFlow::Continue(keyspace) => keyspace,
-            ControlFlow::Break(progress) => return progress,
-        };
+impl RedisClient<'_> {
+    pub(super) fn begin_listing(&mut self, list: KeyList, keyspace: &Keyspace, now: Now) {
         let cursor = match list.reply {
             // The position of a key that names the time.
             ListReply::Any => ObjectKey::new(keyspace.name.as_bytes(), &now.wall.0.to_le_bytes())
@@ -68,15 +60,14 @@ impl Clients {
                 KeyCursor::from_number(list.cursor)
             }
         };
-        let Some(cursor) = cursor else {
-            return self.fail_redis(client, redis, "ERR invalid cursor", now.instant);
-        };
+        let Some(cursor) = cursor else { return self.fail("ERR invalid cursor") };
         let query = KeyQuery {
             keyspace: Bytes::copy_from_slice(keyspace.name.as_bytes()),
-            options: read_options(&redis.session, keyspace),
+            options: read_options(&self.state.session, keyspace),
             cursor,
             prefix: list.pattern.as_ref().map(|pattern| Bytes::copy_from_slice(prefix(pattern))).unwrap_or_default(),
-            keys_max: list.keys_max,
+            // The last key of a page is left to the next one.
+            keys_max: (list.keys_max + u16::from(list.reply == ListReply::Page)).min(KEY_PAGE_KEYS_MAX as u16),
         };
         let listing = Listing {
             has_turned: cursor == KeyCursor::START,
@@ -89,32 +80,43 @@ impl Clients {
             seen: 0,
             until: now.instant + REDIS_LIST_WITHIN,
         };
-        let requests = listing.requests(self.layout);
-        let (tokens, expected) = (Tokens::Many(Box::default()), Expected::Keys(Box::new(listing)));
-        let number = redis.replies.push(tokens, Work::Read, now.wall.millis(), expected);
-        self.begin_requests(client, redis, number, requests, now)
+        let requests = listing.requests(self.connections.layout);
+        self.begin_task(TaskKind::Listing(Box::new(listing)), Some(FollowUp::Requests(requests)));
     }
 }
 
 impl Listing {
-    /// Takes the answers to all present requests. `None`: [`Listing::requests`] are to be made.
-    pub(super) fn take(&mut self, answers: &[&DataReply], protocol: Protocol, now: Instant) -> Option<Vec<u8>> {
+    /// Takes the answers to all current requests.
+    pub(super) fn take(
+        &mut self,
+        answers: &[&DataReply],
+        layout: (VNodeBits, NonZeroU16),
+        protocol: Protocol,
+        now: Instant,
+    ) -> TaskProgress {
         let mut out = Vec::new();
-        if !self.unchecked.is_empty() {
-            match self.take_types(answers) {
-                Some(error) => append_error(&error, &mut out),
-                None if self.unchecked.is_empty() => self.append_page(&mut Reply::new(&mut out, protocol)),
-                None => return None,
-            }
-            return Some(out);
-        }
-        let KeyPage { next, keys, .. } = match self.query.merge(answers.iter().copied()) {
-            Ok(page) => page,
-            Err(refused) => {
-                error_of(&refused, true).iter().for_each(|error| append_error(error, &mut out));
-                return Some(out);
-            }
+        let mut reply = Reply::new(&mut out, protocol);
+        let taken = match self.unchecked.is_empty() {
+            true => self.query.merge(answers.iter().copied()).map(|page| self.take_page(page, &mut reply, now)),
+            false => self.take_types(answers, &mut reply),
         };
+        match taken {
+            Err(refused) => TaskProgress::Failed(error_of(&refused, true).unwrap_or_default()),
+            Ok(()) if out.is_empty() => TaskProgress::More(self.requests(layout)),
+            Ok(()) => TaskProgress::Reply(out),
+        }
+    }
+
+    /// Appends the reply, unless further requests are needed.
+    fn take_page(&mut self, KeyPage { mut next, mut keys, .. }: KeyPage, reply: &mut Reply<'_>, now: Instant) {
+        if self.list.reply == ListReply::Page && !next.is_end() {
+            // The keys behind the last cursor that a client can keep are left to the next page.
+            let kept = KeyCursor::from_number(next.number() / CURSOR_STEP * CURSOR_STEP).unwrap_or(next);
+            if self.query.cursor < kept {
+                keys.retain(|key| key.token() < kept.token());
+                next = kept;
+            }
+        }
         let wanted = keys.iter().filter(|key| self.list.has(key.key()));
         self.seen += keys.len();
         if self.list.reply == ListReply::Count {
@@ -123,22 +125,23 @@ impl Listing {
             self.found.extend(wanted.map(|key| Bytes::copy_from_slice(key.key())));
             self.found_bytes = self.found.iter().map(Bytes::len).sum();
         }
-        let (is_over, mut reply) = (next.is_end(), Reply::new(&mut out, protocol));
+        let is_over = next.is_end();
         let is_full = REDIS_LIST_KEYS_MAX <= self.seen || FRAME_BODY_BYTES_MAX < self.found_bytes || self.until <= now;
         match self.list.reply {
             ListReply::Page => {
                 self.query.cursor = next;
-                if self.list.type_name.is_some() && !self.found.is_empty() {
-                    self.unchecked = core::mem::take(&mut self.found);
-                    return None;
+                match self.list.type_name {
+                    // All keys of this page have the same such cursor, so the reply takes the next page too.
+                    _ if !next.number().is_multiple_of(CURSOR_STEP) => {}
+                    Some(_) if !self.found.is_empty() => self.unchecked = core::mem::take(&mut self.found),
+                    Some(_) | None => self.append_page(reply),
                 }
-                self.append_page(&mut reply);
             }
             ListReply::First(count) if is_over || count <= self.found.len() => {
                 self.found.truncate(count);
-                self.append_found(&mut reply);
+                self.append_found(reply);
             }
-            ListReply::All if is_over => self.append_found(&mut reply),
+            ListReply::All if is_over => self.append_found(reply),
             ListReply::All | ListReply::First(_) if is_full => {
                 reply.error("ERR the list would take more than 100000 keys or 5 s; use SCAN");
             }
@@ -156,42 +159,38 @@ impl Listing {
             ListReply::Any => {
                 self.has_turned |= is_over;
                 self.query.cursor = next;
-                return None;
             }
             ListReply::All | ListReply::First(_) | ListReply::Count => {
                 self.query.cursor = next;
-                return None;
             }
         }
-        Some(out)
     }
 
-    /// Takes the values of the unchecked keys. Returns an error if one could not be read.
-    fn take_types(&mut self, answers: &[&DataReply]) -> Option<String> {
+    /// Takes the values of the unchecked keys, and appends the reply if none is left. Returns the answer for one that could not be read.
+    fn take_types(&mut self, answers: &[&DataReply], reply: &mut Reply<'_>) -> Result<(), DataReply> {
         for (key, answer) in core::mem::take(&mut self.unchecked).into_iter().zip(answers) {
             match answer {
-                // The first one has had room, so the next attempt has fewer keys.
+                // The first one has had space, so the next attempt has fewer keys.
                 DataReply::Refused { refusal: Refusal::ReplyFull, .. } => self.unchecked.push(key),
-                answer => match error_of(answer, true) {
-                    Some(error) => return Some(error),
-                    None if self.list.type_name.as_deref() == Some(state_of(answer).type_name()) => {
-                        self.found.push(key);
-                    }
-                    None => {}
-                },
+                answer if error_of(answer, true).is_some() => return Err((*answer).clone()),
+                answer if self.list.type_name.as_deref() == Some(state_of(answer).type_name()) => self.found.push(key),
+                _ => {}
             }
         }
-        None
+        if self.unchecked.is_empty() {
+            self.append_page(reply);
+        }
+        Ok(())
     }
 
     /// The requests for the next page, or for the values of its unchecked keys.
-    pub(super) fn requests(&self, (bits, shards): (VNodeBits, NonZeroU16)) -> Requests {
+    fn requests(&self, (bits, shards): (VNodeBits, NonZeroU16)) -> Vec<DataRequest> {
         if self.unchecked.is_empty() {
-            return Requests::Many(self.query.requests(bits, shards));
+            return self.query.requests(bits, shards);
         }
         let key = |key: &Bytes| ObjectKey::new(&self.query.keyspace, key).expect("it was listed");
         let options = self.query.options;
-        Requests::Many(self.unchecked.iter().map(|one| DataRequest::Get { key: key(one), options }).collect())
+        self.unchecked.iter().map(|one| DataRequest::Get { key: key(one), options }).collect()
     }
 
     fn append_page(&self, reply: &mut Reply<'_>) {

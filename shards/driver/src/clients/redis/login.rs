@@ -3,12 +3,10 @@
 use core::net::SocketAddr;
 
 use rondo_protocol::access::{Access, Entrance, LoginError, Principal, is_same_machine};
-use rondo_protocol::now::Instant;
-use rondo_protocol::ticket::Ticket;
-use rondo_redis::{CommandError, Hello, Login};
+use rondo_redis::CommandError;
 
-use super::texts;
-use crate::clients::Clients;
+use super::{RedisClient, texts};
+use crate::clients::RedisLogin;
 
 /// A client that has connected to the port for Redis clients.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -37,49 +35,42 @@ pub struct RefusedLogin {
 }
 
 impl RefusedLogin {
-    const GONE: RefusedLogin = RefusedLogin { from: None, why: String::new() };
+    pub(in crate::clients) const GONE: RefusedLogin = RefusedLogin { from: None, why: String::new() };
 }
 
-impl Clients {
-    /// Answers a login. Returns on whose behalf the client acts from now on. `is_encrypted`: the connection uses TLS.
-    ///
-    /// # Errors
-    /// The login is refused.
-    pub fn log_in_redis(
+impl RedisClient<'_> {
+    /// Answers a login. All earlier commands are answered.
+    pub(in crate::clients) fn log_in(
         &mut self,
-        client: Ticket,
-        (login, hello): (Login, Option<Hello>),
+        (login, hello): RedisLogin,
         is_encrypted: bool,
         access: &Access,
-        now: Instant,
     ) -> Result<Principal, RefusedLogin> {
-        let connection = self.connections.get_mut(client).ok_or(RefusedLogin::GONE)?;
-        let redis = connection.redis.as_mut().ok_or(RefusedLogin::GONE)?;
+        let redis = &mut *self.state;
         let from = Some(redis.session.facts().from);
         let is_local = is_same_machine(redis.session.facts().to.ip(), redis.session.facts().from.ip());
         let entrance = Entrance { is_local, is_encrypted, is_open: false };
-        let admitted =
-            match access.admit(entrance, Some((&login.user, &login.password))) {
-                // As a Redis without a password, which takes any for its only user.
-                Err(LoginError::Wrong)
-                    if access.users.is_empty() && !redis.needs_login() && login.user == "default" =>
-                {
-                    if hello.is_some() { Ok(Principal::Anonymous) } else { Err(texts::NO_PASSWORD.to_owned()) }
-                }
-                Err(LoginError::Wrong) => Err(CommandError::WRONG_LOGIN.to_string()),
-                Err(error @ (LoginError::Exposed | LoginError::Needed)) => Err(format!("WRONGPASS {error}")),
-                Ok(principal) => Ok(principal),
-            };
+        let admitted = match access.admit(entrance, Some((&login.user, &login.password))) {
+            // As a Redis without a password, which takes any for its only user.
+            Err(LoginError::Wrong)
+                if access.users.is_empty() && !redis.session.needs_login() && login.user == "default" =>
+            {
+                if hello.is_some() { Ok(Principal::Anonymous) } else { Err(texts::NO_PASSWORD.to_owned()) }
+            }
+            Err(LoginError::Wrong) => Err(CommandError::WRONG_LOGIN.to_string()),
+            Err(error @ (LoginError::Exposed | LoginError::Needed)) => Err(format!("WRONGPASS {error}")),
+            Ok(principal) => Ok(principal),
+        };
         let mut reply = Vec::new();
         match &admitted {
             Ok(principal) => {
-                connection.principal = *principal;
-                redis.parser.restrict(false);
-                redis.session.log_in(hello, &self.node, &mut reply);
+                redis.input.parser.restrict(false);
+                redis.session.log_in(hello, &self.shared.node, &mut reply);
+                self.connection().principal = *principal;
             }
             Err(error) => texts::append_error(error, &mut reply),
         }
-        self.send(client, now, |_, out| out.extend_from_slice(&reply));
+        self.reply(|out| out.encoded(&reply));
         admitted.map_err(|why| RefusedLogin { from, why })
     }
 }

@@ -1,69 +1,101 @@
 //! Connections that speak the Redis protocol.
 //!
 //! ```text
-//! bytes ─► Parser ─► Session ─┬─► reply                                       ┌─► outgoing, in the order of the commands
-//!                             ├─► held: waits for answers, or for a keyspace  │
-//!                             └─► requests for the cores ─► answers ─► ReplyQueue
+//! bytes ─► Parser ─► Session ─┬─► a reply ───────────────────────────────────────┬─► ReplyQueue ─► outgoing
+//!                             ├─► operations ─► lane of the key ─► one request ──┤
+//!                             ├─► a task: a script, a list of keys, a flush ─────╯
+//!                             ╰─► held: waits for earlier commands, or for a keyspace
 //! ```
-//! A command begins before earlier ones are answered, unless it needs their outcome: because it names one of their keys, or because it is
-//! about the connection itself.
+//! # The rule of order
+//!
+//! The commands of a connection on one key take effect in the order in which they were sent. Inside `MULTI` and `MSET` that holds across keys.
+//!
+//! Sending all commands at once does not give that, although a core serves the requests for a key in order: it refuses one as busy and takes
+//! the next, plans requests again in a new epoch, and answers two reads from different replicas. Waiting for each reply does, but takes a disk
+//! sync for each command. So:
+//!
+//! 1. A connection has at most one request in progress for a key. Later commands on the key wait in its *lane* (`lanes`), and commands on
+//!    other keys go on.
+//! 2. The commands that wait in a lane become one request (`joining`). All commands of a turn are parsed before a lane is sent, so a
+//!    read behind a write is part of the same change.
+//! 3. A command of a *sequence*, which is a transaction on several keys or an `MSET`, enters its lane when all other lanes are empty. If the
+//!    cluster fails on one, the rest is refused (`keys`).
+//! 4. An operation carries all that it needs of the connection's state: its keyspace, and how it reads. Commands that change the user or
+//!    the protocol wait for all replies.
+//! 5. Nothing depends on the socket. A connection whose client has gone stays until its commands are carried out (`front`).
+//!
+//! A change with an unknown outcome cannot overtake a later one that is acknowledged, because that has a higher ballot.
 
-mod answer;
-mod begin;
+mod commands;
 mod edit;
 mod flush;
+mod front;
 mod gets;
+mod input;
+mod joining;
+mod keys;
 mod keyspaces;
-mod leaving;
+mod lanes;
 mod lists;
 mod login;
 mod replies;
-mod retry;
 mod scripts;
+mod tasks;
 #[cfg(test)]
 mod tests;
 mod texts;
 mod transaction;
 mod turns;
 
-use std::collections::VecDeque;
-use std::sync::Arc;
-
-use rondo_protocol::access::Principal;
-use rondo_protocol::now::{Instant, Now};
+use rondo_protocol::now::Instant;
 use rondo_protocol::ticket::Ticket;
-use rondo_protocol::wire::hello::PROTOCOL_VERSION_MIN;
-use rondo_redis::{Arguments, ClientFacts, ClusterNodes, NodeFacts, Parser, Queued, Reply, Session, Step};
+use rondo_redis::{Arguments, Session, Step, Transaction};
 
-use super::connection::{Connection, ConnectionStage, Next};
-use super::limits::ENDING_LIMIT;
-use super::{Asked, Clients, Codec, OwnCopies};
-use begin::FollowUp;
-use keyspaces::{keyspace_of, moment_of, refuse_keyspace};
+use super::Connections;
+use super::codec::{Demand, Wish};
+use super::connection::Connection;
+use super::limits::CONNECTION_BYTES_MAX;
+pub(super) use front::RedisFront;
+use front::SharedState;
+use input::Input;
+use keys::{PendingItems, Sequence};
+pub(crate) use keyspaces::database_keyspace;
+use lanes::Lanes;
 pub use login::{RedisGreeting, RefusedLogin};
 use replies::ReplyQueue;
-pub(super) use retry::Repeated;
 pub use scripts::ScriptCall;
-pub(super) use turns::ScriptTurns;
+use tasks::{FollowUp, Task};
 
 /// The state of a connection that speaks the Redis protocol.
 #[derive(Debug)]
-pub(super) struct RedisConnection {
+struct RedisConnection {
+    client: Ticket,
     session: Session,
-    parser: Parser,
-    replies: ReplyQueue,
+    input: Input,
     /// The next command, which cannot begin yet.
     held: Option<Held>,
     /// The rest of a transaction whose commands are carried out one after the other.
-    queued: VecDeque<Queued>,
+    transaction: Option<Box<Transaction>>,
+    sequence: Sequence,
+    lanes: Lanes,
+    task: Option<Task>,
+    replies: ReplyQueue,
+    /// No command is parsed until all earlier ones are answered.
+    is_exclusive: bool,
+    /// The session before the `EXEC` of this number. It returns if the transaction is not made.
+    rollback: Option<(u32, Box<Session>)>,
+    /// The epoch in which the watched key was read.
+    watch_epoch: u64,
     /// Until when the keyspace of `held` must exist.
     keyspace_until: Option<Instant>,
-    /// Until when `held` waits for the memory that requests in progress take.
+    /// Until when the next lane waits for the memory that requests in progress take.
     room_until: Option<Instant>,
-    /// Commands whose first requests are answered, with their numbers.
-    follow_ups: VecDeque<(u32, FollowUp)>,
-    /// Something has happened for which `held` may have waited.
+    /// It is among those that the next tick wakes.
+    awaits_tick: bool,
+    /// Something has happened for which `held` or the next lane may have waited.
     is_woken: bool,
+    /// The commands of the turn are parsed, and their lanes are being sent.
+    is_sending: bool,
     /// Other replicas that have the last write.
     replicas: i64,
 }
@@ -73,282 +105,122 @@ pub(super) struct RedisConnection {
 enum Held {
     /// For all earlier ones.
     Arguments(Arguments),
-    /// For earlier ones with the same key, or for its keyspace.
+    /// For its keyspace, or for earlier commands that it must follow.
     Step(Step),
+    /// The keys of a command that have not entered their lanes.
+    Items(Box<PendingItems>),
     /// Malformed bytes. The error is the last reply, if there is any.
     Malformed(Option<String>),
 }
 
-/// How a connection continues.
+/// One Redis connection, with all that its commands use.
 #[derive(Debug)]
-pub(super) enum RedisProgress {
-    Begun(Option<Asked>),
-    /// The next command is incomplete.
-    Incomplete,
-    /// The next command is held.
-    Waits,
+pub(super) struct RedisClient<'a> {
+    state: &'a mut RedisConnection,
+    shared: &'a mut SharedState,
+    connections: &'a mut Connections,
+    now: Instant,
 }
 
 impl RedisConnection {
-    /// True if there is something to do without further bytes from the client.
-    pub(super) fn has_more(&self) -> bool {
-        self.held.is_some() || !self.follow_ups.is_empty() || !self.queued.is_empty()
-    }
-
-    /// What the connection waits for, if it is not for further bytes.
-    pub(super) fn next(&self) -> Option<Next> {
-        let is_held = self.held.is_some() && self.follow_ups.is_empty() && !self.is_woken;
-        self.has_more().then_some(if is_held { Next::Room } else { Next::Turn })
-    }
-
-    /// True if nobody has logged in yet, and that is needed.
-    pub(super) fn needs_login(&self) -> bool {
-        self.session.needs_login()
-    }
-
-    /// True if a command has begun that needs further requests.
-    pub(super) fn has_follow_up(&self) -> bool {
-        !self.follow_ups.is_empty()
-    }
-
-    /// True if a script is to go on, for which those of other connections may wait.
-    pub(super) fn has_script_step(&self) -> bool {
-        matches!(self.follow_ups.front(), Some((_, FollowUp::Script(_))))
-    }
-
-    /// Bytes of the command that waits.
-    fn held_bytes(&self) -> usize {
-        match &self.held {
-            Some(Held::Arguments(arguments)) => arguments.size(),
-            Some(Held::Step(step)) => step.size(),
-            Some(Held::Malformed(_)) | None => 0,
+    fn new(session: Session) -> RedisConnection {
+        RedisConnection {
+            client: Ticket::from_u64(0),
+            input: Input::new(session.needs_login()),
+            session,
+            held: None,
+            transaction: None,
+            sequence: Sequence::default(),
+            lanes: Lanes::default(),
+            task: None,
+            replies: ReplyQueue::default(),
+            is_exclusive: false,
+            rollback: None,
+            watch_epoch: 0,
+            keyspace_until: None,
+            room_until: None,
+            awaits_tick: false,
+            is_woken: false,
+            is_sending: false,
+            replicas: 0,
         }
     }
 
-    /// Bytes of replies that wait for earlier ones.
-    pub(super) fn waiting_bytes(&self) -> usize {
-        self.replies.bytes()
+    /// True if a command has begun and is not answered.
+    fn has_unanswered(&self) -> bool {
+        !self.replies.is_empty() || self.held.is_some() || self.transaction.is_some()
     }
 
-    fn hold(&mut self, held: Held) -> RedisProgress {
-        self.is_woken = false;
-        self.held = Some(held);
-        RedisProgress::Waits
+    /// True if the limits and the earlier commands let another command begin.
+    fn may_begin(&self) -> bool {
+        let is_behind_replies = self.is_exclusive || CONNECTION_BYTES_MAX <= self.replies.bytes();
+        self.lanes.has_space() && self.room_until.is_none() && (self.replies.is_empty() || !is_behind_replies)
+    }
+
+    /// True if so many replies wait for an earlier one that only its lane may be sent.
+    fn is_congested(&self) -> bool {
+        CONNECTION_BYTES_MAX <= self.replies.bytes_behind_first()
+    }
+
+    fn may_send(&self, connection: &Connection) -> bool {
+        self.lanes.has_ready() && (!self.is_congested() || connection.in_flight == 0)
+    }
+
+    fn demand(&self, connection: &Connection) -> Demand {
+        let (follow_up, has_input) =
+            (self.task.as_ref().and_then(|task| task.next.as_ref()), self.input.has_more(connection));
+        let wish = match (follow_up, &self.held) {
+            (Some(FollowUp::Script(_)), _) => Wish::UrgentTurn,
+            _ if self.input.is_refused() && has_input => Wish::UrgentTurn,
+            (Some(FollowUp::Requests(_)), _) => Wish::Turn,
+            _ if self.may_send(connection) && (self.room_until.is_none() || self.is_woken) => Wish::Turn,
+            (None, Some(_)) if self.is_woken => Wish::Turn,
+            (None, Some(_)) => Wish::Wait,
+            (None, None) if !self.may_begin() => Wish::Wait,
+            (None, None) if has_input || self.transaction.is_some() || self.input.owes_errors() => Wish::Turn,
+            (None, None) => Wish::Input,
+        };
+        let held_bytes = match &self.held {
+            Some(Held::Arguments(arguments)) => arguments.size(),
+            Some(Held::Step(step)) => step.size(),
+            Some(Held::Items(items)) => items.bytes(),
+            Some(Held::Malformed(_)) | None => 0,
+        };
+        let transaction_bytes =
+            self.session.transaction_bytes() + self.transaction.as_ref().map_or(0, |rest| rest.size());
+        Demand {
+            wish,
+            bytes: self.input.bytes()
+                + held_bytes
+                + transaction_bytes
+                + self.lanes.unsent_bytes()
+                + self.replies.bytes(),
+            has_work: has_input || self.has_unanswered() || self.input.owes_errors(),
+            reads_ahead: self.input.reads_ahead(),
+            needs_login: self.session.needs_login(),
+        }
     }
 }
 
-impl Clients {
-    /// Describes the node to Redis clients.
-    pub fn introduce(&mut self, node: NodeFacts) {
-        self.node = node;
+impl RedisClient<'_> {
+    fn connection(&mut self) -> &mut Connection {
+        self.connections.all.get_mut(self.state.client).expect("the state is removed with its connection")
     }
 
-    /// Takes the nodes that cluster clients are told.
-    pub fn know_cluster(&mut self, cluster: Arc<ClusterNodes>) {
-        self.node.cluster = cluster;
+    /// Calls `work` with the state and the send buffer.
+    fn send(&mut self, work: impl FnOnce(&mut RedisConnection, &mut Vec<u8>)) {
+        self.connections.send(self.state.client, self.now, |out| work(self.state, out));
     }
 
-    /// Registers a client of the port for Redis.
-    pub fn open_redis(&mut self, greeting: &RedisGreeting, now: Now) -> Ticket {
-        let mut connection = Connection::new(Codec::Binary, PROTOCOL_VERSION_MIN, Principal::Anonymous, now.instant);
-        let id = (self.counters.opened as i64) << 16 | i64::from(self.shard.0);
-        let facts = ClientFacts { id, from: greeting.from, to: greeting.to, since: now.wall.millis() };
-        let mut parser = Parser::default();
-        parser.restrict(greeting.needs_login);
-        connection.redis = Some(Box::new(RedisConnection {
-            session: Session::new(facts, greeting.needs_login),
-            parser,
-            replies: ReplyQueue::default(),
-            held: None,
-            queued: VecDeque::new(),
-            keyspace_until: None,
-            room_until: None,
-            follow_ups: VecDeque::new(),
-            is_woken: false,
-            replicas: 0,
-        }));
-        let is_full = self.connections_max <= self.connections.len();
-        let client = self.connections.insert(connection);
-        if is_full {
-            self.counters.refused += 1;
-            self.send_last(client, now.instant, |_, out| texts::append_error("ERR max number of clients reached", out));
-        } else {
-            self.counters.opened += 1;
-        }
-        client
+    /// Replies to the command that has just been parsed: at once, or when the earlier ones are answered.
+    fn reply(&mut self, encode: impl FnOnce(&mut rondo_redis::Reply<'_>)) {
+        self.send(|state, out| {
+            let protocol = state.session.protocol();
+            state.replies.push_complete(out, |out| encode(&mut rondo_redis::Reply::new(out, protocol)));
+        });
     }
 
-    /// Has the commands looked at again that wait for a keyspace.
-    pub fn wake_redis(&mut self) {
-        let is_waiting =
-            |connection: &Connection| connection.redis.as_ref().is_some_and(|redis| redis.keyspace_until.is_some());
-        let waiting = self.connections.iter_mut().filter(|(_, connection)| is_waiting(connection));
-        let wake = |(client, connection): (Ticket, &mut Connection)| {
-            connection.redis.iter_mut().for_each(|redis| redis.is_woken = true);
-            client
-        };
-        let waiting: Vec<Ticket> = waiting.map(wake).collect();
-        waiting.into_iter().for_each(|client| self.list(client));
-    }
-
-    /// Begins the next command of a Redis client.
-    pub(super) fn next_redis(&mut self, client: Ticket, now: Now, own: &mut impl OwnCopies) -> RedisProgress {
-        let Some(mut redis) = self.connections.get_mut(client).and_then(|connection| connection.redis.take()) else {
-            return RedisProgress::Incomplete;
-        };
-        let progress = self.advance_redis(client, &mut redis, now, own);
-        if let Some(connection) = self.connections.get_mut(client) {
-            connection.held_bytes = redis.held_bytes();
-            connection.redis = Some(redis);
-        }
-        progress
-    }
-
-    fn advance_redis(
-        &mut self,
-        client: Ticket,
-        redis: &mut RedisConnection,
-        now: Now,
-        own: &mut impl OwnCopies,
-    ) -> RedisProgress {
-        match redis.follow_ups.pop_front() {
-            Some((number, FollowUp::Requests(requests))) => {
-                return self.begin_requests(client, redis, number, requests, now);
-            }
-            Some((number, FollowUp::Script(step))) => return self.take_script_step(client, redis, number, step, now),
-            None => {}
-        }
-        let arguments = match redis.held.take() {
-            Some(Held::Step(step)) => return self.take_step(client, redis, step, now, own),
-            Some(held @ Held::Malformed(_)) if !redis.replies.is_empty() => return redis.hold(held),
-            Some(Held::Malformed(error)) => return self.end_redis(client, error, now.instant),
-            Some(Held::Arguments(arguments)) => arguments,
-            None => match redis.queued.pop_front() {
-                Some(Queued::Answered(reply)) => return self.reply_redis(client, redis, &reply, now.instant),
-                Some(Queued::Keys(request)) => {
-                    return self.take_step(client, redis, Step::Keys(request), now, own);
-                }
-                Some(Queued::Script(task)) => {
-                    return self.take_step(client, redis, Step::Script(task), now, own);
-                }
-                None if self.is_leaving => return RedisProgress::Incomplete,
-                None => {
-                    if !redis.replies.is_flushing() && self.take_redis_gets(client, redis, now, own) != 0 {
-                        return RedisProgress::Begun(None);
-                    }
-                    let Some(connection) = self.connections.get_mut(client) else { return RedisProgress::Incomplete };
-                    match redis.parser.next(&connection.incoming) {
-                        Ok(None) => return RedisProgress::Incomplete,
-                        Ok(Some(length)) => redis.parser.take(connection.incoming.split_to(length).freeze()),
-                        Err(error) => {
-                            redis.held = Some(Held::Malformed(error.reply()));
-                            return RedisProgress::Begun(None);
-                        }
-                    }
-                }
-            },
-        };
-        if arguments.is_empty() {
-            return RedisProgress::Begun(None);
-        }
-        if redis.replies.is_flushing() || !redis.replies.is_empty() && Session::waits_for_all(&arguments) {
-            return redis.hold(Held::Arguments(arguments));
-        }
-        let mut moment = moment_of(now.wall, keyspace_of(own.view(), redis.session.keyspace()));
-        self.redis_commands += 1;
-        moment.seed ^= self.redis_commands.rotate_left(40);
-        let mut reply = core::mem::take(&mut self.redis_reply);
-        let step = redis.session.handle(&arguments, &moment, &self.node, &mut reply);
-        redis.parser.reuse(arguments);
-        if !reply.is_empty() {
-            self.reply_redis(client, redis, &reply, now.instant);
-            reply.clear();
-        }
-        self.redis_reply = reply;
-        self.take_step(client, redis, step, now, own)
-    }
-
-    /// Does what the session leaves to its caller.
-    fn take_step(
-        &mut self,
-        client: Ticket,
-        redis: &mut RedisConnection,
-        step: Step,
-        now: Now,
-        own: &mut impl OwnCopies,
-    ) -> RedisProgress {
-        match step {
-            Step::Replied => {}
-            Step::Quit => self.end_when_sent(client, now.instant),
-            Step::Reset => {
-                let Some(connection) = self.connections.get_mut(client) else { return RedisProgress::Incomplete };
-                connection.principal = Principal::Anonymous;
-                redis.parser.restrict(redis.session.needs_login());
-            }
-            Step::Wait => {
-                let mut reply = Vec::new();
-                Reply::new(&mut reply, redis.session.protocol()).integer(redis.replicas);
-                return self.reply_redis(client, redis, &reply, now.instant);
-            }
-            Step::Login(login, hello) => {
-                return RedisProgress::Begun(Some(Asked::RedisLogin(Box::new((login, hello)))));
-            }
-            Step::Select(name) => {
-                let keyspace = keyspace_of(own.view(), &name);
-                let mut reply = Vec::new();
-                if let Some(error) = refuse_keyspace(&name, keyspace) {
-                    texts::append_error(&error, &mut reply);
-                } else {
-                    redis.session.select(name.into());
-                    Reply::new(&mut reply, redis.session.protocol()).ok();
-                }
-                return self.reply_redis(client, redis, &reply, now.instant);
-            }
-            Step::Keys(request) => return self.begin_redis(client, redis, request, now, own),
-            Step::Script(task) => return self.begin_script(client, redis, task, now, own),
-            Step::List(list) => return self.begin_listing(client, redis, list, now, own),
-            Step::Flush(flushed) => return self.begin_flush(client, redis, flushed, now, own),
-            Step::Watch(keys) => return self.begin_watch(client, redis, keys, now, own),
-            Step::Execute(queued, watched) => {
-                return self.begin_transaction(client, redis, (queued, watched), now, own);
-            }
-        }
-        RedisProgress::Begun(None)
-    }
-
-    /// Sends a reply that is complete, or keeps it until the earlier ones are sent.
-    fn reply_redis(
-        &mut self,
-        client: Ticket,
-        redis: &mut RedisConnection,
-        reply: &[u8],
-        now: Instant,
-    ) -> RedisProgress {
-        if redis.replies.is_empty() {
-            self.send(client, now, |_, out| out.extend_from_slice(reply));
-        } else {
-            redis.replies.push_encoded(reply);
-        }
-        RedisProgress::Begun(None)
-    }
-
-    fn fail_redis(&mut self, client: Ticket, redis: &mut RedisConnection, error: &str, now: Instant) -> RedisProgress {
-        let mut reply = Vec::new();
-        texts::append_error(error, &mut reply);
-        self.reply_redis(client, redis, &reply, now)
-    }
-
-    /// Closes a connection with malformed input.
-    fn end_redis(&mut self, client: Ticket, error: Option<String>, now: Instant) -> RedisProgress {
-        self.counters.malformed += 1;
-        self.send_last(client, now, |_, out| error.iter().for_each(|error| texts::append_error(error, out)));
-        RedisProgress::Incomplete
-    }
-
-    fn end_when_sent(&mut self, client: Ticket, now: Instant) {
-        let Some(connection) = self.connections.get_mut(client) else { return };
-        connection.stage = ConnectionStage::Ending { until: now + ENDING_LIMIT };
-        connection.incoming.clear();
-        self.list(client);
+    fn fail(&mut self, error: &str) {
+        self.reply(|reply| reply.error(error));
     }
 }

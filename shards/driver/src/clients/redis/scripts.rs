@@ -12,31 +12,30 @@
 //! ```
 //! Scripts that cannot change their key take no turn, see [`turns`](super::turns).
 
-use core::ops::ControlFlow;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use rondo_protocol::limits::REQUEST_TIMEOUT_DEFAULT;
 use rondo_protocol::node::ShardIndex;
 use rondo_protocol::now::{Instant, Now};
-use rondo_protocol::ring::ObjectKey;
+use rondo_protocol::ring::{ObjectKey, Token};
 use rondo_protocol::ticket::Ticket;
-use rondo_protocol::view::ConflictPolicy;
+use rondo_protocol::view::{ConflictPolicy, Keyspace};
 use rondo_protocol::wire::reply::DataReply;
 use rondo_protocol::wire::request::{DataRequest, RequestOptions};
 use rondo_redis::{CommandError, KeyState, Lifetimes, Moment, Protocol, Reply, ScriptKey, ScriptTask, Step};
 
-use super::answer::version_in;
-use super::begin::{FollowUp, Requests, ScriptStep, object_key};
-use super::edit::{MADE, ReplaceEdit};
-use super::keyspaces::moment_of;
-use super::replies::{Expected, Tokens, Work, state_of};
-use super::texts::{append_error, error_of, needs_register};
+use super::commands::{BEGUN, Progress};
+use super::edit::{MADE, ReplaceEdit, version_in};
+use super::keys::object_key;
+use super::keyspaces::lifetimes_of;
+use super::replies::state_of;
+use super::tasks::{FollowUp, Task, TaskKind};
+use super::texts::{error_of, needs_register};
 use super::turns::{ScriptPlace, ScriptTurn, WaitingScript};
-use super::{Held, RedisConnection, RedisProgress};
+use super::{Held, RedisClient, RedisConnection, RedisFront};
 use crate::clients::calls::RequestKind;
-use crate::clients::connection::ConnectionStage;
-use crate::clients::{Asked, Clients, OwnCopies, busy};
+use crate::clients::{Asked, Connections};
 
 /// The reply to a script whose key always changes while it runs.
 const CONTENDED: &str = "TRYAGAIN other clients have changed the key each time while the script ran";
@@ -44,9 +43,7 @@ const CONTENDED: &str = "TRYAGAIN other clients have changed the key each time w
 /// The reply to a script that has waited too long.
 const LATE: &str = "TRYAGAIN the script has not begun: others on its key took too long";
 
-const NO_RIGHT: &str = "NOPERM this user has no right to run scripts here: they need the right to read the keyspace";
-
-/// A task for the interpreter, which returns it with [`Clients::answer_script`].
+/// A task for the interpreter, which returns it with [`Clients::answer_script`](crate::clients::Clients::answer_script).
 #[derive(Debug)]
 pub struct ScriptCall {
     /// The shard that has the connection.
@@ -56,8 +53,6 @@ pub struct ScriptCall {
     pub key: ScriptKey,
     pub protocol: Protocol,
     client: Ticket,
-    /// The number of the command.
-    number: u32,
     /// What the key holds when the script begins.
     before: KeyState,
     /// Bytes that are counted for it.
@@ -82,10 +77,21 @@ pub(super) struct RunningScript {
     reply: Vec<u8>,
 }
 
+/// What is next for a script.
+#[derive(Debug)]
+pub(super) enum ScriptStep {
+    /// Read its key.
+    Read,
+    /// Run on this.
+    Run(KeyState),
+    /// Make its change.
+    Change { before: KeyState, after: KeyState },
+}
+
 impl RunningScript {
-    /// When the command began.
-    pub(super) fn begun(&self) -> Instant {
-        self.begun
+    /// Of the key whose lane it occupies.
+    pub(super) fn token(&self) -> Option<Token> {
+        self.key.as_ref().map(ObjectKey::token)
     }
 
     /// Until when it may run again.
@@ -94,298 +100,251 @@ impl RunningScript {
     }
 }
 
-impl Clients {
-    /// Begins a script, or holds it. A connection has one at a time, because `EVALSHA` needs the script that an earlier command has brought.
-    pub(super) fn begin_script(
-        &mut self,
-        client: Ticket,
-        redis: &mut RedisConnection,
-        task: Arc<ScriptTask>,
-        now: Now,
-        own: &mut impl OwnCopies,
-    ) -> RedisProgress {
-        let principal = self.connections.get(client).map(|connection| connection.principal).unwrap_or_default();
-        let keyspace = task.key().map(|_| redis.session.keyspace().as_bytes());
-        if !own.view().access.allows_scripts(principal, keyspace) {
-            return self.fail_redis(client, redis, NO_RIGHT, now.instant);
+impl RedisClient<'_> {
+    /// Begins a script, or holds it until the earlier commands on its key are answered. `keyspace` is that of its key.
+    pub(super) fn begin_script(&mut self, task: Arc<ScriptTask>, keyspace: Option<&Keyspace>) -> Progress {
+        let key = keyspace.zip(task.key()).map(|(keyspace, name)| object_key(&keyspace.name, name));
+        if let Some(key) = &key {
+            if self.state.lanes.has(key.token()) {
+                return self.hold(Held::Step(Step::Script(task)));
+            }
+            self.state.lanes.occupy(key.token());
         }
-        let (mut key, mut lifetimes, mut write_error) = (None, Lifetimes::default(), None);
-        if let Some(name) = task.key() {
-            let keyspace = match self.find_keyspace(client, redis, own.view(), now, || Step::Script(Arc::clone(&task)))
-            {
-                ControlFlow::Continue(keyspace) => keyspace,
-                ControlFlow::Break(progress) => return progress,
-            };
-            key = Some(object_key(name, keyspace));
-            lifetimes = moment_of(now.wall, Some(keyspace)).lifetimes;
-            write_error = match keyspace.policy {
-                _ if task.is_read_only() => Some(CommandError::READ_ONLY_SCRIPT),
-                ConflictPolicy::Register => None,
-                ConflictPolicy::Lww | ConflictPolicy::Siblings => {
-                    Some(CommandError::new(needs_register("eval", &keyspace.name)))
-                }
-            };
-        }
-        let tokens = key.as_ref().map_or_else(|| Tokens::Many(Box::default()), |key| Tokens::One(key.token()));
-        if redis.replies.has_script() || redis.replies.conflicts(tokens.as_slice(), Work::Script) {
-            return redis.hold(Held::Step(Step::Script(task)));
-        }
-        let (get, may_change) = (key.clone().map(get_of), write_error.is_none());
+        let write_error = keyspace.and_then(|keyspace| match keyspace.policy {
+            _ if task.is_read_only() => Some(CommandError::READ_ONLY_SCRIPT),
+            ConflictPolicy::Register => None,
+            ConflictPolicy::Lww | ConflictPolicy::Siblings => {
+                Some(CommandError::new(needs_register("eval", &keyspace.name)))
+            }
+        });
+        let step = match (&key, &write_error) {
+            (Some(_), None) => None,
+            (Some(_), Some(_)) => Some(ScriptStep::Read),
+            (None, _) => Some(ScriptStep::Run(KeyState::default())),
+        };
         let script = RunningScript {
             task,
             key,
-            lifetimes,
+            lifetimes: keyspace.map(lifetimes_of).unwrap_or_default(),
             write_error,
-            begun: now.instant,
+            begun: self.now,
             place: ScriptPlace::Alone,
             is_on_result: false,
             unconfirmed: None,
             reply: Vec::new(),
         };
-        let number = redis.replies.push(tokens, Work::Script, now.wall.millis(), Expected::Script(Box::new(script)));
-        match get {
-            Some(_) if may_change => {
-                self.join_turns(client, redis, number, now.instant);
-                RedisProgress::Begun(None)
-            }
-            Some(get) => self.begin_requests(client, redis, number, get, now),
-            None => self.interpret(client, redis, number, KeyState::default(), now),
+        let takes_turns = step.is_none();
+        self.begin_task(TaskKind::Script(Box::new(script)), step.map(FollowUp::Script));
+        if takes_turns {
+            self.join_turns();
         }
+        BEGUN
     }
 
-    /// Continues the script of the command `number`.
-    pub(super) fn take_script_step(
-        &mut self,
-        client: Ticket,
-        redis: &mut RedisConnection,
-        number: u32,
-        step: ScriptStep,
-        now: Now,
-    ) -> RedisProgress {
-        let Some(Expected::Script(script)) = redis.replies.expected(number) else { return RedisProgress::Begun(None) };
-        let Some(key) = script.key.clone() else { return RedisProgress::Begun(None) };
+    pub(super) fn take_script_step(&mut self, step: ScriptStep, now: Now) -> Option<Asked> {
+        let script = self.state.script()?;
+        // A majority answers a read, whatever the connection has asked for: the change is compared with it.
+        let (begun, options) = (script.begun, RequestOptions::default());
         let request = match step {
-            ScriptStep::Run(state) => return self.interpret(client, redis, number, state, now),
-            ScriptStep::Read => get_of(key),
+            ScriptStep::Run(state) => return self.interpret(state, now),
+            ScriptStep::Read => DataRequest::Get { key: script.key.clone()?, options },
             ScriptStep::Change { before, after } => {
-                script.place = self.turns.pass(&key, script.place, after.clone());
-                let watched = script.task.watched();
-                let (options, edit) = (RequestOptions::default(), Arc::new(ReplaceEdit { before, after, watched }));
-                Requests::One(DataRequest::Edit { key, options, edit })
+                let key = script.key.clone()?;
+                script.place = self.shared.turns.pass(&key, script.place, after.clone());
+                let edit = Arc::new(ReplaceEdit { before, after, watched: script.task.watched() });
+                DataRequest::Edit { key, options, edit }
             }
         };
-        self.begin_requests(client, redis, number, request, now)
+        let call = self.call_for(core::slice::from_ref(&request))?;
+        let call = self.connections.register(call)?;
+        // The time for a script is that of all its requests.
+        self.connections.dispatch_kept(self.state.client, (call, 0), request, begun)
     }
 
-    /// Has the interpreter run the script of the command `number` on `before`, which its key holds.
-    fn interpret(
-        &mut self,
-        client: Ticket,
-        redis: &mut RedisConnection,
-        number: u32,
-        mut before: KeyState,
-        now: Now,
-    ) -> RedisProgress {
-        let Some(Expected::Script(script)) = redis.replies.expected(number) else { return RedisProgress::Begun(None) };
-        if before.expires_at.is_some_and(|at| at <= now.wall.millis()) {
-            before = KeyState::default();
-        }
+    /// Has the interpreter run the script on `before`, which its key holds.
+    fn interpret(&mut self, before: KeyState, now: Now) -> Option<Asked> {
+        let (client, protocol) = (self.state.client, self.state.session.protocol());
+        let script = self.state.script()?;
         let task = Arc::clone(&script.task);
+        // If the value has expired since it was read, the script still finds it. Its change then fails, and it runs again.
+        let time = before.time_of_reading(now.wall.millis());
         let key = ScriptKey {
             key: task.key().cloned(),
             state: before.clone(),
-            moment: Moment { now: now.wall.millis(), lifetimes: script.lifetimes, seed: now.wall.0 },
+            moment: Moment { now: time, lifetimes: script.lifetimes, seed: now.wall.0 },
             write_error: script.write_error.clone(),
+            is_written: false,
         };
         let bytes = task.size() + before.value.as_ref().map_or(0, Bytes::len);
-        let (home, protocol) = (self.shard, redis.session.protocol());
-        let call = ScriptCall { home, task, key, protocol, client, number, before, bytes };
-        if !self.has_request_room(RequestKind::Put, bytes) {
-            self.answer_encoded(client, redis, number, busy_reply(), now.instant);
-            return RedisProgress::Begun(None);
+        if !self.connections.has_request_room(RequestKind::Put, bytes) {
+            self.fail_busy();
+            return None;
         }
-        self.count_script(client, bytes);
-        RedisProgress::Begun(Some(Asked::Script(Box::new(call))))
+        self.count_script(bytes);
+        Some(Asked::Script(Box::new(ScriptCall {
+            home: self.connections.shard,
+            task,
+            key,
+            protocol,
+            client,
+            before,
+            bytes,
+        })))
     }
 
-    /// Handles the reply of the interpreter. `None`: it had no room for the task.
-    pub fn answer_script(&mut self, call: ScriptCall, reply: Option<Vec<u8>>, now: Instant) {
-        let ScriptCall { client, number, before, bytes, key: ScriptKey { state: after, .. }, .. } = call;
-        self.uncount_script(client, bytes);
-        self.with_redis(client, |clients, redis| {
-            let Some(Expected::Script(script)) = redis.replies.expected(number) else { return };
-            let Some(reply) = reply else {
-                return clients.answer_encoded(client, redis, number, busy_reply(), now);
-            };
-            match (before != after, script.place) {
-                (true, ScriptPlace::Turn { .. }) => {
-                    script.reply = reply;
-                    redis.take_next(number, ScriptStep::Change { before, after });
-                }
-                (true, _) if script.until() <= now => {
-                    clients.answer_encoded(client, redis, number, error_reply(CONTENDED), now);
-                }
-                // It changes nothing on the result of another script, but does on what the key holds.
-                (true, _) => clients.join_turns(client, redis, number, now),
-                (false, _) => {
-                    if let Some(key) = &script.key {
-                        clients.turns.end_read(key, core::mem::take(&mut script.place));
-                    }
-                    if !script.is_on_result {
-                        return clients.answer_encoded(client, redis, number, reply, now);
-                    }
-                    (script.reply, script.unconfirmed) = (reply, Some(before));
-                    redis.take_next(number, ScriptStep::Read);
-                }
+    /// Handles the reply of the interpreter.
+    fn finish_run(&mut self, ScriptCall { before, key, bytes, .. }: ScriptCall, reply: Option<Vec<u8>>) {
+        self.uncount_script(bytes);
+        let Some(reply) = reply else { return self.fail_busy() };
+        let Some(script) = self.state.script() else { return };
+        match (key.is_written || before != key.state, script.place) {
+            (true, ScriptPlace::Turn { .. }) => {
+                script.reply = reply;
+                self.state.take_next(ScriptStep::Change { before, after: key.state });
             }
-        });
+            (true, _) if script.until() <= self.now => self.fail_task(CONTENDED),
+            // It changes nothing on the result of another script, but does on what the key holds.
+            (true, _) => self.join_turns(),
+            (false, _) => {
+                if let Some(key) = &script.key {
+                    self.shared.turns.end_read(key, core::mem::take(&mut script.place));
+                }
+                if !script.is_on_result {
+                    return self.end_task(&reply);
+                }
+                (script.reply, script.unconfirmed) = (reply, Some(before));
+                self.state.take_next(ScriptStep::Read);
+            }
+        }
     }
 
-    /// Handles the answer to a get or an edit for the script of the command `number`.
-    pub(super) fn continue_script(
-        &mut self,
-        client: Ticket,
-        redis: &mut RedisConnection,
-        number: u32,
-        answer: &DataReply,
-        now: Instant,
-    ) {
-        let Some(Expected::Script(script)) = redis.replies.expected(number) else { return };
-        let reply = match answer {
+    /// Handles the answer to a get or an edit of the script.
+    pub(super) fn continue_script(&mut self, answer: &DataReply) {
+        let protocol = self.state.session.protocol();
+        let Some(script) = self.state.script() else { return };
+        let mut reply = core::mem::take(&mut script.reply);
+        match answer {
             DataReply::Found { .. } | DataReply::NotFound { .. }
                 if script.task.watched().is_some_and(|version| version != version_in(answer)) =>
             {
-                let mut reply = Vec::new();
-                Reply::new(&mut reply, redis.session.protocol()).null_array();
-                reply
+                reply.clear();
+                Reply::new(&mut reply, protocol).null_array();
             }
             DataReply::Found { .. } | DataReply::NotFound { .. } => {
                 let state = state_of(answer);
                 if script.unconfirmed.take().is_none_or(|before| before != state) {
                     script.is_on_result = false;
-                    return redis.take_next(number, ScriptStep::Run(state));
+                    return self.state.take_next(ScriptStep::Run(state));
                 }
-                core::mem::take(&mut script.reply)
             }
-            DataReply::Edited { answer, .. } if answer == MADE => {
-                let reply = core::mem::take(&mut script.reply);
-                self.leave_turns(client, script, true);
-                reply
+            DataReply::Edited { answer, .. } if answer == MADE => self.leave_turns(true),
+            DataReply::Edited { .. } if self.now < script.until() => {
+                self.leave_turns(false);
+                return self.join_turns();
             }
-            DataReply::Edited { .. } if now < script.until() => {
-                script.reply.clear();
-                self.leave_turns(client, script, false);
-                return self.join_turns(client, redis, number, now);
-            }
-            DataReply::Edited { .. } => error_reply(CONTENDED),
+            DataReply::Edited { .. } => return self.fail_task(CONTENDED),
             refused => {
                 let is_read = !matches!(script.place, ScriptPlace::Changing { .. });
-                error_reply(&error_of(refused, is_read).unwrap_or_default())
+                return self.fail_task(&error_of(refused, is_read).unwrap_or_default());
             }
-        };
-        self.answer_encoded(client, redis, number, reply, now);
+        }
+        self.end_task(&reply);
     }
 
-    /// Has the script of the command `number` run in its turn.
-    fn join_turns(&mut self, client: Ticket, redis: &mut RedisConnection, number: u32, now: Instant) {
-        let Some(Expected::Script(script)) = redis.replies.expected(number) else { return };
-        let (Some(key), Some(connection)) = (&script.key, self.connections.get(client)) else { return };
-        if matches!(connection.stage, ConnectionStage::Ending { .. }) {
-            return;
+    /// Has the script run in its turn.
+    fn join_turns(&mut self) {
+        let client = self.state.client;
+        let Some(script) = self.state.script() else { return };
+        let (Some(key), bytes) = (&script.key, script.task.size()) else { return };
+        if !self.connections.has_request_room(RequestKind::Put, bytes) {
+            return self.fail_busy();
         }
-        let bytes = script.task.size();
-        if !self.has_request_room(RequestKind::Put, bytes) {
-            return self.answer_encoded(client, redis, number, busy_reply(), now);
-        }
-        match self.turns.join(key, WaitingScript { client, number, until: script.until(), bytes }) {
-            Some(turn) => redis.take_turn(number, turn),
+        match self.shared.turns.join(key, WaitingScript { client, until: script.until(), bytes }) {
+            Some(turn) => self.state.take_turn(turn),
             None => {
                 script.place = ScriptPlace::Waiting;
-                self.count_script(client, bytes);
+                self.count_script(bytes);
             }
-        }
-    }
-
-    /// Gives free turns to the scripts that wait for them.
-    pub(in crate::clients) fn give_turns(&mut self) {
-        while let Some((WaitingScript { client, number, bytes, .. }, turn)) = self.turns.next() {
-            self.uncount_script(client, bytes);
-            self.with_redis(client, |_, redis| redis.take_turn(number, turn));
-        }
-    }
-
-    /// Answers the scripts that have waited too long for their turn.
-    pub(in crate::clients) fn refuse_late_scripts(&mut self, now: Instant) {
-        for WaitingScript { client, number, .. } in self.turns.late(now) {
-            self.with_redis(client, |clients, redis| {
-                clients.answer_encoded(client, redis, number, error_reply(LATE), now);
-            });
-        }
-    }
-
-    /// The connection ends, so others need not wait for its script.
-    pub(in crate::clients) fn abandon_script(&mut self, client: Ticket, redis: &mut RedisConnection) {
-        if let Some(script) = redis.replies.script() {
-            self.leave_turns(client, script, true);
         }
     }
 
     /// `is_made`: the edit of the script has not failed.
-    pub(super) fn leave_turns(&mut self, client: Ticket, script: &mut RunningScript, is_made: bool) {
+    pub(super) fn leave_turns(&mut self, is_made: bool) {
+        let client = self.state.client;
+        let Some(script) = self.state.script() else { return };
         let place = core::mem::take(&mut script.place);
-        let left = script.key.as_ref().and_then(|key| self.turns.leave(key, client, place, is_made));
-        if let Some(waiting) = left {
-            self.uncount_script(client, waiting.bytes);
+        if let Some(waiting) = script.key.as_ref().and_then(|key| self.shared.turns.leave(key, client, place, is_made))
+        {
+            self.uncount_script(waiting.bytes);
         }
     }
 
-    /// Counts a script that waits for its turn or for the interpreter.
-    fn count_script(&mut self, client: Ticket, bytes: usize) {
-        self.scripts += 1;
-        self.request_bytes += bytes;
-        if let Some(connection) = self.connections.get_mut(client) {
-            connection.in_flight += 1;
-            connection.request_bytes += bytes;
+    /// Counts a script that waits for its turn or for the interpreter as a request in progress.
+    fn count_script(&mut self, bytes: usize) {
+        self.connections.request_bytes += bytes;
+        let connection = self.connection();
+        connection.in_flight += 1;
+        connection.request_bytes += bytes;
+    }
+
+    fn uncount_script(&mut self, bytes: usize) {
+        self.connections.request_bytes -= bytes;
+        let connection = self.connection();
+        connection.in_flight -= 1;
+        connection.request_bytes -= bytes;
+    }
+}
+
+impl RedisFront {
+    pub(in crate::clients) fn answer_script(
+        &mut self,
+        connections: &mut Connections,
+        call: ScriptCall,
+        reply: Option<Vec<u8>>,
+        now: Instant,
+    ) {
+        self.wake(connections, call.client, now, |redis| redis.finish_run(call, reply));
+    }
+
+    /// Gives free turns to the scripts that wait for them.
+    #[inline]
+    pub(in crate::clients) fn give_turns(&mut self, connections: &mut Connections, now: Instant) {
+        while let Some((WaitingScript { client, bytes, .. }, turn)) = self.shared.turns.next() {
+            self.wake(connections, client, now, |redis| {
+                redis.uncount_script(bytes);
+                redis.state.take_turn(turn);
+            });
         }
     }
 
-    fn uncount_script(&mut self, client: Ticket, bytes: usize) {
-        self.scripts -= 1;
-        self.request_bytes -= bytes;
-        if let Some(connection) = self.connections.get_mut(client) {
-            connection.in_flight -= 1;
-            connection.request_bytes -= bytes;
+    /// Answers the scripts that have waited too long for their turn.
+    pub(super) fn refuse_late_scripts(&mut self, connections: &mut Connections, now: Instant) {
+        for WaitingScript { client, .. } in self.shared.turns.late(now) {
+            self.wake(connections, client, now, |redis| redis.fail_task(LATE));
         }
     }
 }
 
 impl RedisConnection {
+    fn script(&mut self) -> Option<&mut RunningScript> {
+        match &mut self.task {
+            Some(Task { kind: TaskKind::Script(script), .. }) => Some(script),
+            Some(_) | None => None,
+        }
+    }
+
     /// Its script has the turn.
-    fn take_turn(&mut self, number: u32, turn: ScriptTurn) {
-        let Some(Expected::Script(script)) = self.replies.expected(number) else { return };
+    fn take_turn(&mut self, turn: ScriptTurn) {
+        let Some(script) = self.script() else { return };
         // Watched keys must be read: only that tells the version.
         let base = turn.base.filter(|_| script.task.watched().is_none());
         (script.place, script.is_on_result) = (turn.place, base.is_some());
-        self.take_next(number, base.map_or(ScriptStep::Read, ScriptStep::Run));
+        self.take_next(base.map_or(ScriptStep::Read, ScriptStep::Run));
     }
 
-    /// The next step of a script comes before all others, because scripts of other connections may wait for it.
-    fn take_next(&mut self, number: u32, step: ScriptStep) {
-        self.follow_ups.push_front((number, FollowUp::Script(step)));
+    fn take_next(&mut self, step: ScriptStep) {
+        if let Some(task) = &mut self.task {
+            task.next = Some(FollowUp::Script(step));
+        }
     }
-}
-
-/// A majority answers it, whatever the connection has asked for: the change is compared with it.
-fn get_of(key: ObjectKey) -> Requests {
-    Requests::One(DataRequest::Get { key, options: RequestOptions::default() })
-}
-
-fn error_reply(text: &str) -> Vec<u8> {
-    let mut reply = Vec::new();
-    append_error(text, &mut reply);
-    reply
-}
-
-fn busy_reply() -> Vec<u8> {
-    error_reply(&error_of(&busy(), false).unwrap_or_default())
 }

@@ -3,7 +3,10 @@
 mod busy;
 mod cluster;
 mod lists;
+mod order;
+mod pipelines;
 mod scripts;
+mod transactions;
 mod turns;
 
 use core::cell::Cell;
@@ -13,13 +16,14 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use rondo_protocol::ClientRequest;
-use rondo_protocol::access::{PasswordHash, Rights, User};
+use rondo_protocol::access::{PasswordHash, Principal, Rights, User};
 use rondo_protocol::causality::{ActorId, Ballot, Dot, Hlc, VersionVector};
 use rondo_protocol::effect::RequestTimings;
 use rondo_protocol::key_list::KeyCursor;
 use rondo_protocol::node::{NodeId, ShardIndex};
+use rondo_protocol::now::Now;
 use rondo_protocol::object::{EncodedObject, SiblingKind};
-use rondo_protocol::register::Held as Register;
+use rondo_protocol::register::{Held as Register, RegisterRecord};
 use rondo_protocol::ring::{KeyRef, ObjectKey, Ring, RingNode, Token, VNodeBits};
 use rondo_protocol::ticket::Origin;
 use rondo_protocol::view::{ClusterView, ConflictPolicy, Keyspace};
@@ -32,7 +36,7 @@ use super::super::limits::{
     ANSWER_BYTES_SMALL, BUFFERED_BYTES_MAX, KEYSPACE_CREATED_WITHIN, REDIS_FLUSH_WITHIN, REDIS_LIST_WITHIN,
 };
 use super::*;
-use crate::clients::OwnAnswer;
+use crate::clients::{Asked, Clients, ClusterNodes, Next, NodeFacts, OwnAnswer, OwnCopies};
 
 const HERE: SocketAddr = SocketAddr::new(core::net::IpAddr::V4(core::net::Ipv4Addr::LOCALHOST), 6379);
 
@@ -108,10 +112,15 @@ impl World {
     /// Has the client send these lines, and begins what can begin.
     fn send(&mut self, lines: &str) {
         self.turn(lines.replace('\n', "\r\n").as_bytes());
+        self.turns();
     }
 
     fn turn(&mut self, bytes: &[u8]) {
         self.clients.receive(self.client, bytes, self.now.instant);
+        self.process();
+    }
+
+    fn process(&mut self) {
         while let Some(asked) = self.clients.next_request(self.client, self.now, &mut self.copies) {
             match asked {
                 Asked::Request(request) => self.begun.push(request),
@@ -147,13 +156,44 @@ impl World {
         self.go_on();
     }
 
+    /// Gives the client turns as long as it has something to do.
+    fn turns(&mut self) {
+        while self.clients.next(self.client) == Next::Turn {
+            self.turn(&[]);
+        }
+    }
+
+    /// Some time later, requests that were refused are made again.
+    fn wait(&mut self, time: core::time::Duration) {
+        self.now.instant = self.now.instant + time;
+        let repeated = self.clients.take_repeated(self.now.instant);
+        self.begun.extend(repeated);
+        self.go_on();
+    }
+
+    /// Refuses the request at `index`.
+    fn refuse(&mut self, index: usize, refusal: Refusal) {
+        let request = self.begun.remove(index);
+        self.tell(request.origin, DataReply::Refused { refusal, retry_after: None });
+    }
+
+    /// The keys of the requests without an answer.
+    fn begun_keys(&self) -> String {
+        self.begun.iter().map(|asked| String::from_utf8_lossy(asked.request.key().key())).collect::<Vec<_>>().join(" ")
+    }
+
     fn go_on(&mut self) {
-        while let Some(client) = self.clients.next_listed() {
+        while let Some(client) = self.clients.next_listed(self.now.instant) {
             if self.clients.next(client) == Next::Turn {
                 let present = core::mem::replace(&mut self.client, client);
-                self.turn(&[]);
+                self.turns();
                 self.client = present;
             }
+        }
+        while let Some(client) = self.clients.next_postponed(self.now.instant, &self.copies) {
+            let present = core::mem::replace(&mut self.client, client);
+            self.process();
+            self.client = present;
         }
     }
 
@@ -188,12 +228,12 @@ impl World {
             },
             DataRequest::Edit { edit, .. } => {
                 let (after, answer) = edit.apply(self.now.wall, register.clone());
-                let version = if after.value == register.value { register.version } else { version };
-                *register = Register { version, ..after };
+                let version = if after.is_written { version } else { register.version };
+                *register = Register { version, is_written: false, ..after };
                 DataReply::Edited { receipt, answer }
             }
             DataRequest::Put { value, .. } => {
-                *register = Register { value: Some(value.clone()), expires_at: None, version };
+                *register = Register { value: Some(value.clone()), version, ..Register::default() };
                 DataReply::Stored { receipt, token_low, object: object(&value, version.dot) }
             }
             DataRequest::Delete { .. } => {
@@ -236,28 +276,12 @@ fn replies_leave_in_the_order_of_the_commands_whatever_the_order_of_the_answers(
 }
 
 #[test]
-fn a_command_waits_for_earlier_ones_with_its_key_and_for_no_others() {
-    let mut world = World::new();
-    world.send("SET a 1\nGET b\nGET a\nGET c\n");
-    assert_eq!(world.begun.len(), 2, "GET a waits, and what is behind it");
-    world.answer(0);
-    assert_eq!(world.begun.len(), 3);
-    assert_eq!(world.finish(), "+OK $-1 $1 1 $-1");
-    world.send("GET a\nGET a\nINCR a\n");
-    assert_eq!(world.begun.len(), 2, "reads do not wait for each other");
-    assert_eq!(world.finish(), "$1 1 $1 1 :2");
-}
-
-#[test]
 fn a_client_that_closes_its_side_gets_all_replies() {
     for database in [0, 1] {
         let mut world = World::new();
         world.send(&format!("SELECT {database}\nSET a 1\nGET a\nDEL a b\n"));
-        assert_eq!(world.clients.next(world.client), Next::Room, "the end is not read before");
-        assert_eq!(world.finish(), "+OK +OK $1 1 :1");
-        world.send("DEL a\n");
-        world.clients.end_of_stream(world.client);
-        assert_eq!((world.finish().as_str(), world.clients.next(world.client)), (":0", Next::Nothing));
+        world.clients.end_of_stream(world.client, world.now.instant);
+        assert_eq!((world.finish().as_str(), world.clients.next(world.client)), ("+OK +OK $1 1 :1", Next::Nothing));
     }
 }
 
@@ -271,7 +295,7 @@ fn gets_are_answered_at_once_between_others() {
     world.turn([get("near"), get("near")].concat().as_bytes());
     assert_eq!((world.begun.len(), world.read().as_str()), (0, "$1 1 $1 1"));
     world.turn([get("far"), get("near"), get("far")].concat().as_bytes());
-    assert_eq!((world.begun.len(), world.read().as_str()), (2, ""));
+    assert_eq!((world.begun.len(), world.read().as_str()), (1, ""));
     assert_eq!(world.finish(), "$-1 $1 1 $-1");
     world.turn(format!("SET near 2\r\n{}", get("near")).as_bytes());
     assert_eq!(world.begun.len(), 1, "the copy is old");
@@ -304,7 +328,7 @@ fn one_copy_of_a_register_is_enough_for_clients_that_ask_for_it() {
         }
         world.turn(get.as_bytes());
         assert_eq!((world.begun.len(), world.read().as_str()), (0, "$1 1"));
-        world.send("GET far\nWATCH far\n");
+        world.send("GET far\nWATCH other\n");
         let asked = world.begun.iter().map(|asked| asked.request.options().takes_any_copy);
         assert_eq!(asked.collect::<Vec<_>>(), [true, false], "WATCH needs the present version");
         assert_eq!(world.finish(), "$-1 +OK");
@@ -356,17 +380,17 @@ fn a_database_is_created_by_its_first_command() {
     let former = world.copies.view.keyspaces.clone();
     world.copies.view.keyspaces.push(keyspace);
     world.clients.await_keyspaces(&world.copies.view.keyspaces, &former);
-    world.clients.wake_redis();
+    world.clients.take_stalled(world.now.instant);
     world.turn(&[]);
     assert_eq!((world.begun.len(), world.created.len()), (0, 0), "another shard may not know it");
-    world.clients.know_keyspaces(&world.copies.view.keyspaces);
-    while world.clients.next_listed().is_some() {}
+    world.clients.know_keyspaces(&world.copies.view.keyspaces, world.now.instant);
+    while world.clients.next_listed(world.now.instant).is_some() {}
     assert_eq!(world.clients.next(world.client), Next::Turn);
     world.turn(&[]);
     assert_eq!(world.finish(), "+OK $1 1");
     world.send("SELECT 3\nSET a 1\nPING\n");
     world.now.instant = world.now.instant + KEYSPACE_CREATED_WITHIN;
-    world.clients.wake_redis();
+    world.clients.take_stalled(world.now.instant);
     world.turn(&[]);
     assert_eq!(world.read(), "+OK -TRYAGAIN keyspace db3 could not be created: too few nodes answer +PONG");
     assert_eq!(world.ask("SELECT shop"), "-ERR there is no keyspace shop");
@@ -376,10 +400,8 @@ fn a_database_is_created_by_its_first_command() {
 fn a_flush_deletes_all_keys_before_later_commands_begin() {
     let mut world = World::new();
     assert_eq!(world.ask("FLUSHDB"), "-ERR FLUSHDB is off here; set redis-flush = true");
-    world.clients.introduce(NodeFacts {
-        rules: RedisRules { may_flush: true, ..RedisRules::default() },
-        ..NodeFacts::default()
-    });
+    *world.clients.node_facts() =
+        NodeFacts { rules: RedisRules { may_flush: true, ..RedisRules::default() }, ..NodeFacts::default() };
     for database in [0, 1] {
         let keys: String = (0..3000).map(|number| format!(" key{number} 1")).collect();
         assert_eq!(world.ask(&format!("SELECT {database}\nMSET{keys}")), "+OK +OK");
@@ -395,10 +417,8 @@ fn a_flush_deletes_all_keys_before_later_commands_begin() {
 #[test]
 fn a_flush_repeats_what_busy_nodes_have_not_done() {
     let mut world = World::new();
-    world.clients.introduce(NodeFacts {
-        rules: RedisRules { may_flush: true, ..RedisRules::default() },
-        ..NodeFacts::default()
-    });
+    *world.clients.node_facts() =
+        NodeFacts { rules: RedisRules { may_flush: true, ..RedisRules::default() }, ..NodeFacts::default() };
     assert_eq!(world.ask("MSET a 1 b 1"), "+OK");
     world.send("FLUSHDB\n");
     let busy = DataReply::Refused { refusal: Refusal::Busy, retry_after: None };
@@ -425,10 +445,8 @@ fn a_flush_repeats_what_busy_nodes_have_not_done() {
 #[test]
 fn a_flush_that_takes_too_long_says_so() {
     let mut world = World::new();
-    world.clients.introduce(NodeFacts {
-        rules: RedisRules { may_flush: true, ..RedisRules::default() },
-        ..NodeFacts::default()
-    });
+    *world.clients.node_facts() =
+        NodeFacts { rules: RedisRules { may_flush: true, ..RedisRules::default() }, ..NodeFacts::default() };
     let keys: String = (0..3000).map(|number| format!(" key{number} 1")).collect();
     assert_eq!(world.ask(&format!("MSET{keys}")), "+OK");
     world.send("FLUSHALL\nPING\n");
@@ -475,9 +493,9 @@ fn a_list_of_short_pages_is_whole_unless_its_time_is_over() {
 fn transactions_on_several_keys_can_be_refused() {
     let mut world = World::new();
     let rules = RedisRules { has_atomic_multi: true, ..RedisRules::default() };
-    world.clients.introduce(NodeFacts { rules, ..NodeFacts::default() });
+    *world.clients.node_facts() = NodeFacts { rules, ..NodeFacts::default() };
     let reply = world.ask("MULTI\nSET a 1\nSET b 1\nEXEC\nMULTI\nSET a 1\nINCR a\nEXEC");
-    let refused = "-CROSSSLOT a transaction may name one key with redis-multi = \"one-key\", this one names 2";
+    let refused = "-CROSSSLOT a transaction may name one key with redis-multi = \"one-key\", this one names several";
     assert_eq!(reply, format!("+OK +QUEUED +QUEUED {refused} +OK +QUEUED +QUEUED *2 +OK :2"));
 }
 
@@ -493,7 +511,7 @@ fn outcomes_are_told_by_their_first_word_and_the_connection_stays() {
         (refused(Refusal::Stopping), "-READONLY"),
         (refused(Refusal::UnknownKeyspace), "-NOPERM"),
     ] {
-        world.send("INCR a\nMSET b 1 c 2\n");
+        world.send("INCR a\nDEL b c\n");
         let origins: Vec<Origin> = world.begun.drain(..).map(|request| request.origin).collect();
         origins.into_iter().for_each(|origin| world.tell(origin, reply.clone()));
         let replies = world.read();
@@ -525,14 +543,6 @@ fn a_busy_core_is_asked_again_until_the_time_is_over() {
 }
 
 #[test]
-fn changes_of_one_register_are_sent_together() {
-    let mut world = World::new();
-    world.send("INCR a\nINCR a\nINCR a\nGET a\n");
-    assert_eq!(world.begun.len(), 3, "only the read waits");
-    assert_eq!(world.finish(), ":1 :2 :3 $1 3");
-}
-
-#[test]
 fn malformed_bytes_and_quit_end_the_connection_after_the_earlier_replies() {
     for (last, reply) in
         [("QUIT\nPING\n", "$-1 +OK"), ("*x\nPING\n", "$-1 -ERR Protocol error: invalid multibulk length")]
@@ -553,7 +563,8 @@ fn users_log_in_and_others_do_nothing() {
     assert!(world.ask("AUTH secret").starts_with("-ERR AUTH <password> called without any password"));
     assert!(world.ask("HELLO 2 AUTH default any").starts_with("*14 $6 server"));
     let access = Arc::make_mut(&mut world.copies.view.access);
-    access.set(User { name: "shop".into(), password: PasswordHash::of(b"secret"), rights: Rights::default() });
+    let rights = Rights { admin: true, ..Rights::default() };
+    access.set(User { name: "shop".into(), password: PasswordHash::of(b"secret"), rights });
     access.allows_anonymous = false;
     world.clients.know_users(&world.copies.view.access, world.now.instant);
     assert_eq!(world.clients.next(world.client), Next::Farewell, "it has no login");
@@ -571,11 +582,13 @@ fn memory_is_returned_with_the_connection() {
     let mut world = World::new();
     world.send("SET a 1\nGET b\nGET a\nMGET c d\n");
     world.answer(1);
-    world.clients.close(world.client);
-    let origins: Vec<Origin> = world.begun.drain(..).map(|request| request.origin).collect();
-    let refused = DataReply::Refused { refusal: Refusal::Busy, retry_after: None };
-    origins.into_iter().for_each(|origin| world.tell(origin, refused.clone()));
-    assert_eq!((world.clients.calls(), world.clients.buffered, world.clients.request_bytes), (0, 0, 0));
+    world.clients.close(world.client, world.now.instant);
+    world.finish();
+    assert!(world.clients.is_empty());
+    assert_eq!(
+        (world.clients.calls(), world.clients.connections.buffered, world.clients.connections.request_bytes),
+        (0, 0, 0)
+    );
 }
 
 #[test]
@@ -597,7 +610,7 @@ fn a_change_that_was_made_is_told_however_little_room_there_is() {
     let mut world = World::new();
     let (key, text) = (ObjectKey::new(b"db0", b"a").expect("short"), "x".repeat(ANSWER_BYTES_SMALL + 1));
     world.keys.entry(key).or_default().value = Some(text.clone().into());
-    world.clients.buffered += BUFFERED_BYTES_MAX;
+    world.clients.connections.buffered += BUFFERED_BYTES_MAX;
     assert!(world.ask("GET a").starts_with("-TRYAGAIN"));
     assert_eq!(world.ask("GETDEL a"), format!("${} {text}", text.len()));
 }

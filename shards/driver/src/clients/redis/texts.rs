@@ -6,8 +6,20 @@ use rondo_redis::{CommandError, Protocol, Reply};
 pub(super) const NO_PASSWORD: &str = "ERR AUTH <password> called without any password configured for the default user. Are you sure your \
                                       configuration is correct?";
 
+/// The reply to the commands of a sequence behind one that the cluster has not carried out, or perhaps not.
+pub(super) const SEQUENCE_FAILED: &str =
+    "TRYAGAIN not carried out, because an earlier command of the transaction has failed";
+
+/// The reply to a read that was part of a change with an unknown outcome. Another attempt could show what later commands have written.
+pub(super) const READ_IN_DOUBT: &str = "TRYAGAIN too few replicas have answered in time";
+
+pub(super) const NO_RIGHT_FOR_SCRIPTS: &str =
+    "NOPERM this user has no right to run scripts here: they need the right to read the keyspace";
+
+pub(super) const REPLY_TOO_LONG: &str = "ERR the reply would be larger than 8388608 bytes; ask for fewer keys";
+
 /// Appends an error, which has the same form in both versions of the protocol.
-pub(in crate::clients) fn append_error(text: &str, out: &mut Vec<u8>) {
+pub(super) fn append_error(text: &str, out: &mut Vec<u8>) {
     Reply::new(out, Protocol::Resp2).error(text);
 }
 
@@ -53,7 +65,7 @@ pub(super) fn error_of(reply: &DataReply, is_read: bool) -> Option<String> {
         Refusal::Stopping => "READONLY this node is stopping; ask another one",
         Refusal::DiskFull => "OOM this node's disk is full: it takes only deletes",
         Refusal::ValueTooLarge => return Some(CommandError::TOO_LONG.to_string()),
-        Refusal::ReplyFull => "ERR the reply would be larger than 8388608 bytes; ask for fewer keys",
+        Refusal::ReplyFull => REPLY_TOO_LONG,
         Refusal::NotRemembered => "UNKNOWN the command may have been carried out; read the key",
         Refusal::OtherPolicy => "ERR the keyspace has another policy",
         Refusal::BadTtl => "ERR invalid expire time",

@@ -1,92 +1,139 @@
-//! `EXEC`: a transaction on one register is one change. On several keys, its commands are carried out one after the other.
+//! `EXEC`: a transaction on one register is one change. Otherwise its commands are carried out one after the other, as a sequence.
 
-use core::ops::ControlFlow;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use rondo_protocol::now::Now;
-use rondo_protocol::ticket::Ticket;
-use rondo_protocol::view::ConflictPolicy;
-use rondo_protocol::wire::request::{DataRequest, RequestOptions};
-use rondo_redis::{Queued, Reply, ScriptTask, ScriptTransaction, Step, Watched};
+use rondo_protocol::view::{ClusterView, ConflictPolicy, Keyspace};
+use rondo_redis::{
+    CommandError, KeyAccess, Queued, ScriptTask, ScriptTransaction, Step, Transaction, TransactionScope, Watch,
+};
 
-use super::begin::{Requests, object_key};
-use super::edit::TransactionEdit;
-use super::keyspaces::moment_of;
-use super::replies::{Expected, ItemReply, Work};
-use super::{Held, RedisConnection, RedisProgress};
-use crate::clients::calls::RequestKind;
-use crate::clients::limits::SCRIPTS_TOGETHER_MAX;
-use crate::clients::{Clients, OwnCopies};
+use super::commands::{BEGUN, Progress};
+use super::edit::{TransactionEdit, is_of_absent_key};
+use super::keys::object_key;
+use super::keyspaces::{is_allowed, lifetimes_of};
+use super::lanes::{KeyAction, KeyOperation};
+use super::{Held, RedisClient};
+use crate::clients::limits::{SCRIPT_TRANSACTION_COMMANDS_MAX, SCRIPTS_TOGETHER_MAX};
 
-impl Clients {
-    /// Begins a transaction. All earlier commands are answered.
+impl RedisClient<'_> {
+    /// Begins a transaction, or holds it. `keyspace` is that of its only key.
     pub(super) fn begin_transaction(
         &mut self,
-        client: Ticket,
-        redis: &mut RedisConnection,
-        (queued, watched): (Vec<Queued>, Vec<Watched>),
+        transaction: Box<Transaction>,
+        keyspace: Option<&Keyspace>,
         now: Now,
-        own: &mut impl OwnCopies,
-    ) -> RedisProgress {
-        let name = redis.session.keyspace();
-        let commands = queued.iter().flat_map(Queued::keys).map(|key| (name, key));
-        let mut keys: Vec<(&Arc<str>, &Bytes)> =
-            commands.chain(watched.iter().map(|one| (&one.keyspace, &one.key))).collect();
-        keys.sort_unstable();
-        keys.dedup();
-        if 1 < keys.len() && !watched.is_empty() {
-            let count = keys.len();
-            let error = format!("CROSSSLOT a transaction with WATCH may name one key in rondo, this one names {count}");
-            return self.fail_redis(client, redis, &error, now.instant);
+        view: &ClusterView,
+    ) -> Progress {
+        let register = keyspace.filter(|keyspace| keyspace.policy == ConflictPolicy::Register);
+        let principal = self.connection().principal;
+        // The record of an absent key, with the traces of its writes, is removed by a later sweep.
+        let may_be_swept = self.state.watch_epoch < view.sweeps.swept.epoch;
+        match (transaction.scope(), transaction.watch(), register) {
+            (_, Watch::Failed, _) => self.reply(|reply| reply.null_array()),
+            (TransactionScope::SeveralKeys, Watch::Key { .. } | Watch::Several, _) => {
+                self.fail("CROSSSLOT a transaction with WATCH may name one key in rondo, this one names several");
+            }
+            (TransactionScope::SeveralKeys, ..) if self.shared.node.rules.has_atomic_multi => {
+                self.fail(
+                    "CROSSSLOT a transaction may name one key with redis-multi = \"one-key\", this one names several",
+                );
+            }
+            (_, Watch::Key { version, .. }, _) if register.is_none() || may_be_swept && is_of_absent_key(*version) => {
+                self.reply(|reply| reply.null_array());
+            }
+            // Even a transaction that only reads is an edit, which needs the right to write.
+            (TransactionScope::OneKey { key, .. }, watch, Some(keyspace))
+                if *watch != Watch::Nothing || is_allowed(view, principal, &keyspace.name, KeyAccess::Write) =>
+            {
+                let key = key.clone();
+                return self.begin_atomic(transaction, (keyspace, key), now, view);
+            }
+            _ => {
+                let count = transaction.len();
+                self.reply(|reply| reply.array(count));
+                self.state.sequence.begin();
+                self.state.transaction = Some(transaction);
+            }
         }
-        if 1 < keys.len() && self.node.rules.has_atomic_multi {
-            let count = keys.len();
-            let error = format!(
-                "CROSSSLOT a transaction may name one key with redis-multi = \"one-key\", this one names {count}"
-            );
-            return self.fail_redis(client, redis, &error, now.instant);
+        BEGUN
+    }
+
+    fn begin_atomic(
+        &mut self,
+        transaction: Box<Transaction>,
+        (keyspace, key): (&Keyspace, Bytes),
+        now: Now,
+        view: &ClusterView,
+    ) -> Progress {
+        let object_key = object_key(&keyspace.name, &key);
+        if transaction.has_scripts() && self.state.lanes.has(object_key.token()) {
+            return self.hold(Held::Step(Step::Execute(transaction)));
         }
-        let only = if let [(_, key)] = keys[..] { Some(key.clone()) } else { None };
-        let keyspace = match self
-            .find_keyspace(client, redis, own.view(), now, || Step::Execute(queued.clone(), watched.clone()))
-        {
-            ControlFlow::Continue(keyspace) => keyspace,
-            ControlFlow::Break(progress) => return progress,
+        let watched = if let Watch::Key { version, .. } = transaction.watch() { Some(*version) } else { None };
+        let before = transaction.changes_session().then(|| Box::new(self.state.session.clone()));
+        let has_scripts = transaction.has_scripts();
+        let queued = match self.parse_all(*transaction, now, view) {
+            Ok(queued) => queued,
+            Err(error) => {
+                before.into_iter().for_each(|before| self.state.session = *before);
+                self.fail(&error);
+                return BEGUN;
+            }
         };
-        let protocol = redis.session.protocol();
-        let Some(key) = only.filter(|_| keyspace.policy == ConflictPolicy::Register) else {
-            let mut header = Vec::new();
-            Reply::new(&mut header, protocol).array(queued.len());
-            redis.queued = queued.into();
-            return self.reply_redis(client, redis, &header, now.instant);
-        };
-        let scripts = queued.iter().filter(|queued| matches!(queued, Queued::Script(_))).count();
-        if SCRIPTS_TOGETHER_MAX < scripts {
-            let error = format!(
-                "ERR a transaction on one key has at most {SCRIPTS_TOGETHER_MAX} scripts, this one has {scripts}"
-            );
-            return self.fail_redis(client, redis, &error, now.instant);
-        }
-        if scripts != 0 {
-            let watched = watched.first().map(|one| one.version);
+        // Later commands depend on whether it is made.
+        self.state.is_exclusive = before.is_some();
+        self.state.rollback = before.map(|before| (self.state.replies.next_number(), before));
+        if has_scripts {
             let task = ScriptTask::Transaction(ScriptTransaction { key, queued, watched });
-            return self.begin_script(client, redis, Arc::new(task), now, own);
-        }
-        let bytes = queued.iter().map(Queued::size).sum();
-        if self.waits_for_room(client, redis, (RequestKind::Put, bytes), now.instant) {
-            return redis.hold(Held::Step(Step::Execute(queued, watched)));
+            return self.begin_script(Arc::new(task), Some(keyspace));
         }
         let edit = TransactionEdit {
             queued,
-            watched: watched.into_iter().map(|one| one.version).collect(),
-            lifetimes: moment_of(now.wall, Some(keyspace)).lifetimes,
-            protocol,
+            watched,
+            lifetimes: lifetimes_of(keyspace),
+            protocol: self.state.session.protocol(),
         };
-        let (key, options) = (object_key(&key, keyspace), RequestOptions::default());
-        let request = Requests::One(DataRequest::Edit { key, options, edit: Arc::new(edit) });
-        let number =
-            redis.replies.push(request.tokens(), Work::Edit, now.wall.millis(), Expected::One(ItemReply::Edited));
-        self.begin_requests(client, redis, number, request, now)
+        let address = self.state.replies.push();
+        self.state.lanes.push(KeyOperation::new(address, object_key, KeyAction::Transaction(Arc::new(edit)), None));
+        BEGUN
+    }
+
+    /// Parses the commands of a transaction on one key. Those that name no key take effect on the session.
+    fn parse_all(&mut self, transaction: Transaction, now: Now, view: &ClusterView) -> Result<Vec<Queued>, String> {
+        let (mut all, mut bytes, mut scripts) = (Vec::new(), 0, 0);
+        for arguments in transaction {
+            let mut reply = Vec::new();
+            let queued = match self.handle(&arguments, now, view, &mut reply) {
+                Step::Keys(request) => Queued::Keys(request),
+                Step::Script(task) => Queued::Script(task),
+                step @ (Step::Select(_) | Step::Wait) => {
+                    self.answer_locally(step, view, &mut reply);
+                    Queued::Answered(reply.into())
+                }
+                step => {
+                    debug_assert!(matches!(step, Step::Replied), "{step:?} is not part of a transaction on one key");
+                    Queued::Answered(reply.into())
+                }
+            };
+            bytes += queued.size();
+            scripts += usize::from(matches!(queued, Queued::Script(_)));
+            if rondo_redis::limits::TRANSACTION_BYTES_MAX < bytes {
+                return Err(CommandError::TRANSACTION_TOO_LONG.to_string());
+            }
+            all.push(queued);
+        }
+        if SCRIPTS_TOGETHER_MAX < scripts {
+            return Err(format!(
+                "ERR a transaction on one key has at most {SCRIPTS_TOGETHER_MAX} scripts, this one has {scripts}"
+            ));
+        }
+        if scripts != 0 && SCRIPT_TRANSACTION_COMMANDS_MAX < all.len() {
+            return Err(format!(
+                "ERR a transaction on one key with scripts has at most {SCRIPT_TRANSACTION_COMMANDS_MAX} commands"
+            ));
+        }
+        Ok(all)
     }
 }

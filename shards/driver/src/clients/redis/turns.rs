@@ -9,8 +9,7 @@
 //! ```
 //! The first script reads the key. Edits are sent in the order of the runs, so each finds what its script ran on. If one fails, so do those that
 //! build on it: their scripts wait again, and the next one reads the key. If a script changes nothing, those that wait behind it run alone, all at
-//! the same time; the ones that change the key after all wait again. A script leaves from any state when it is answered or refused, or when its
-//! connection ends.
+//! the same time; the ones that change the key after all wait again. A script leaves from any state when it is answered or refused.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -23,7 +22,7 @@ use crate::clients::limits::SCRIPT_CHANGES_MAX;
 
 /// The keys on which scripts run that may change them.
 #[derive(Debug, Default)]
-pub(in crate::clients) struct ScriptTurns {
+pub(super) struct ScriptTurns {
     keys: BTreeMap<ObjectKey, KeyTurns>,
     /// Keys whose next script may have the turn.
     free: Vec<ObjectKey>,
@@ -48,8 +47,6 @@ struct KeyTurns {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct WaitingScript {
     pub(super) client: Ticket,
-    /// The number of the command.
-    pub(super) number: u32,
     pub(super) until: Instant,
     /// Bytes that are counted for it.
     pub(super) bytes: usize,

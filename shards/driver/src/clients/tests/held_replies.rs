@@ -50,12 +50,12 @@ fn send_gets(shard: &mut Harness, client: Ticket, owners: &[u16]) -> Vec<Origin>
 #[test]
 fn own_replies_leave_with_the_first_answer_of_another_shard() {
     let (mut shard, client, passed_on) = after_gets(&[0, 1, 0, 1]);
-    assert_eq!((passed_on.len(), shard.clients.next_listed()), (2, None));
+    assert_eq!((passed_on.len(), shard.clients.next_listed(shard.now)), (2, None));
     shard.answer(passed_on[0], &get_from(1));
-    assert_eq!(shard.clients.next_listed(), Some(client));
+    assert_eq!(shard.clients.next_listed(shard.now), Some(client));
     assert_eq!(shard.answered_ids(client), [1, 3, 2]);
     shard.clients.release_replies();
-    assert_eq!(shard.clients.next_listed(), None, "nothing is left to send");
+    assert_eq!(shard.clients.next_listed(shard.now), None, "nothing is left to send");
 }
 
 #[test]
@@ -63,9 +63,9 @@ fn a_slow_shard_holds_replies_only_until_they_are_released() {
     let (mut shard, client, _) = after_gets(&[]);
     for _ in 0..2 {
         send_gets(&mut shard, client, &[1, 0]);
-        assert_eq!(shard.clients.next_listed(), None);
+        assert_eq!(shard.clients.next_listed(shard.now), None);
         shard.clients.release_replies();
-        assert_eq!(shard.clients.next_listed(), Some(client));
+        assert_eq!(shard.clients.next_listed(shard.now), Some(client));
         assert_eq!(shard.answered_ids(client), [2]);
     }
 }
@@ -73,9 +73,9 @@ fn a_slow_shard_holds_replies_only_until_they_are_released() {
 #[test]
 fn replies_are_not_held_without_a_get_for_another_shard_or_twice() {
     let (mut shard, client, _) = after_gets(&[0, 0]);
-    assert_eq!(shard.clients.next_listed(), Some(client));
+    assert_eq!(shard.clients.next_listed(shard.now), Some(client));
 
     let (mut shard, client, _) = after_gets(&[0, 1]);
     send_gets(&mut shard, client, &[0, 1]);
-    assert_eq!(shard.clients.next_listed(), Some(client));
+    assert_eq!(shard.clients.next_listed(shard.now), Some(client));
 }

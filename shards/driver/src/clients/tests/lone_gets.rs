@@ -83,7 +83,7 @@ fn a_client_that_closes_its_sending_side_gets_the_reply_to_its_postponed_get() {
     let mut shard = Harness::new(10);
     let client = shard.connect();
     assert!(shard.postpone(client, &frame(1, &get())));
-    shard.clients.end_of_stream(client);
+    shard.clients.end_of_stream(client, shard.now);
     assert_eq!(shard.clients.next(client), Next::Room);
     shard.process_postponed();
     assert_eq!(shard.answered_ids(client), [1]);
@@ -95,7 +95,7 @@ fn the_postponed_get_of_a_closed_connection_is_dropped() {
     let mut shard = Harness::new(10);
     let client = shard.connect();
     assert!(shard.postpone(client, &frame(1, &get())));
-    shard.clients.close(client);
+    shard.clients.close(client, shard.now);
     let successor = shard.connect();
     assert_eq!(shard.process_postponed().0, 0);
     assert_eq!(shard.clients.next(successor), Next::Read);

@@ -5,38 +5,25 @@ use core::time::Duration;
 use super::*;
 use crate::clients::limits::WRITES_BYTES_MAX;
 
-fn refuse(world: &mut World, index: usize) {
-    let request = world.begun.remove(index);
-    world.tell(request.origin, DataReply::Refused { refusal: Refusal::Busy, retry_after: None });
-}
-
-/// Some time later, requests that were refused are made again.
-fn wait(world: &mut World, time: Duration) {
-    world.now.instant = world.now.instant + time;
-    let repeated = world.clients.take_repeated(world.now.instant);
-    world.begun.extend(repeated);
-    world.go_on();
-}
-
 #[test]
 fn only_the_refused_keys_of_a_command_are_asked_again() {
     let mut world = World::new();
-    world.send("MSET a 1 b 2 c 3\nPING\n");
-    refuse(&mut world, 1);
+    world.send("SET a 1\nSET b 2\nSET c 3\nPING\n");
+    world.refuse(1, Refusal::Busy);
     world.answer(0);
     world.answer(0);
-    assert_eq!((world.begun.len(), world.read().as_str()), (0, ""));
-    wait(&mut world, Duration::from_secs(1));
+    assert_eq!((world.begun.len(), world.read().as_str()), (0, "+OK"));
+    world.wait(Duration::from_secs(1));
     let keys: Vec<&[u8]> = world.begun.iter().map(|request| request.request.key().key()).collect();
     assert_eq!(keys, [b"b"]);
-    assert_eq!(world.finish(), "+OK +PONG");
+    assert_eq!(world.finish(), "+OK +OK +PONG");
     for (command, reply) in [("EXISTS a b c", ":3"), ("MGET c b a", "*3 $1 3 $1 2 $1 1"), ("DEL a b c", ":3")] {
         world.send(&format!("{command}\n"));
-        (0..3).for_each(|_| refuse(&mut world, 0));
-        wait(&mut world, Duration::from_secs(1));
+        (0..3).for_each(|_| world.refuse(0, Refusal::Busy));
+        world.wait(Duration::from_secs(1));
         assert_eq!(world.finish(), reply, "{command}");
     }
-    assert_eq!((world.clients.calls(), world.clients.request_bytes), (0, 0));
+    assert_eq!((world.clients.calls(), world.clients.connections.request_bytes), (0, 0));
 }
 
 #[test]
@@ -46,9 +33,9 @@ fn a_command_on_several_keys_is_refused_when_its_time_is_over() {
     world.answer(0);
     let mut tries = 0;
     while !world.begun.is_empty() {
-        refuse(&mut world, 0);
+        world.refuse(0, Refusal::Busy);
         tries += 1;
-        wait(&mut world, Duration::from_secs(1));
+        world.wait(Duration::from_secs(1));
     }
     assert_eq!((tries, world.read().as_str()), (6, "-TRYAGAIN busy, try again after 20 ms +PONG"));
     assert!(!world.clients.has_repeated());
@@ -58,19 +45,19 @@ fn a_command_on_several_keys_is_refused_when_its_time_is_over() {
 fn a_command_waits_for_the_memory_that_others_use() {
     let mut world = World::new();
     for lines in ["SET b 1\n", "MSET b 1 c 2\n", "MULTI\nSET b 1\nEXEC\n"] {
-        world.clients.request_bytes = WRITES_BYTES_MAX;
+        world.clients.connections.request_bytes = WRITES_BYTES_MAX;
         world.send(lines);
         assert!(world.begun.is_empty() && world.clients.next(world.client) == Next::Room, "{lines}");
-        wait(&mut world, Duration::from_secs(1));
+        world.wait(Duration::from_secs(1));
         assert!(world.begun.is_empty() && world.clients.has_repeated(), "{lines}");
-        world.clients.request_bytes = 0;
-        wait(&mut world, Duration::from_secs(1));
+        world.clients.connections.request_bytes = 0;
+        world.wait(Duration::from_secs(1));
         let reply = world.finish();
         assert!(reply.ends_with("+OK") && !world.clients.has_repeated(), "{lines}: {reply}");
     }
-    world.clients.request_bytes = WRITES_BYTES_MAX;
+    world.clients.connections.request_bytes = WRITES_BYTES_MAX;
     world.send("SET b 1\nGET b\n");
-    wait(&mut world, Duration::from_secs(5));
+    world.wait(Duration::from_secs(5));
     assert_eq!(world.finish(), "-TRYAGAIN busy, try again after 20 ms $1 1");
 }
 
@@ -79,10 +66,10 @@ fn a_command_that_waits_counts_as_buffered() {
     let mut world = World::new();
     let value = "x".repeat(1000);
     world.send("GET a\n");
-    let before = world.clients.buffered;
+    let before = world.clients.connections.buffered;
     world.send(&format!("EXISTS a\nMSET a {value} b {value}\nGET a\n"));
-    assert!(2 * value.len() < world.clients.buffered - before, "{}", world.clients.buffered);
+    assert!(2 * value.len() < world.clients.connections.buffered - before, "{}", world.clients.connections.buffered);
     world.finish();
-    world.clients.close(world.client);
-    assert_eq!(world.clients.buffered, 0);
+    world.clients.close(world.client, world.now.instant);
+    assert_eq!(world.clients.connections.buffered, 0);
 }

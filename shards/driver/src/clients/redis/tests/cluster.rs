@@ -11,7 +11,7 @@ fn become_node(world: &mut World, me: u32) {
     let node = |id| ClusterNode { id, address: None, takes_requests: true };
     let cluster = Arc::new(ClusterNodes { me, epoch: 1, nodes: (0..3).map(node).collect() });
     let rules = RedisRules { is_cluster: true, may_flush: true, ..RedisRules::default() };
-    world.clients.introduce(NodeFacts { rules, cluster, ..NodeFacts::default() });
+    *world.clients.node_facts() = NodeFacts { rules, cluster, ..NodeFacts::default() };
 }
 
 #[test]

@@ -48,3 +48,27 @@ fn a_scan_for_a_type_reads_large_values_a_few_at_a_time() {
     assert_eq!(gets, 20 + 13 + 6, "seven find room at a time");
     assert!(world.read().starts_with("*2 $1 0 *20 "));
 }
+
+#[test]
+fn cursors_survive_a_floating_point_number_and_any_position_is_taken() {
+    let mut world = World::new();
+    let keys: String = (0..100).map(|number| format!(" key{number} 1")).collect();
+    assert_eq!(world.ask(&format!("MSET{keys}")), "+OK");
+    for (first, count) in [(0, 1), (0, 7), (1_u64, 3)] {
+        let (mut cursor, mut listed) = (first, Vec::new());
+        for _ in 0..=100 {
+            let reply = world.ask(&format!("SCAN {cursor} COUNT {count}"));
+            listed.extend(reply.split(' ').filter(|word| word.starts_with("key")).map(str::to_owned));
+            cursor = reply.split(' ').nth(2).and_then(|digits| digits.parse().ok()).expect("a cursor");
+            assert_eq!(
+                [format!("{}", cursor as f64), format!("{:.0}", cursor as f64)],
+                [cursor.to_string(), cursor.to_string()]
+            );
+            if cursor == 0 {
+                break;
+            }
+        }
+        let different: std::collections::BTreeSet<&String> = listed.iter().collect();
+        assert_eq!((cursor, listed.len(), different.len()), (0, 100, 100), "COUNT {count}");
+    }
+}

@@ -36,7 +36,7 @@ fn a_script_whose_key_always_changes_ends_with_its_time() {
     }
     let said = world.read();
     assert!(said.starts_with("-TRYAGAIN other clients have changed the key") && said.ends_with("+PONG"), "{said}");
-    assert_eq!((world.begun.len(), world.scripts.len(), world.clients.request_bytes), (0, 0, 0));
+    assert_eq!((world.begun.len(), world.scripts.len(), world.clients.connections.request_bytes), (0, 0, 0));
 }
 
 #[test]

@@ -31,8 +31,8 @@ fn read_of(world: &mut World, client: Ticket) -> String {
 
 /// Nothing is left that others could wait for, or that is counted.
 fn assert_idle(world: &World) {
-    assert!(world.clients.turns.is_empty());
-    assert_eq!((world.clients.calls(), world.clients.request_bytes), (0, 0));
+    assert!(world.clients.redis.shared.turns.is_empty());
+    assert_eq!((world.clients.calls(), world.clients.connections.request_bytes), (0, 0));
 }
 
 #[test]
@@ -70,7 +70,7 @@ fn edits_that_build_on_a_failed_one_are_made_anew() {
 }
 
 #[test]
-fn a_connection_that_closes_passes_its_turn_on() {
+fn the_script_of_a_connection_that_closes_keeps_its_turn() {
     // The first script reads the key, runs, or has sent its edit. The second one waits, or has the turn.
     for steps in 0..3 {
         for closed in 0..2 {
@@ -79,27 +79,26 @@ fn a_connection_that_closes_passes_its_turn_on() {
             for step in 0..steps {
                 if step == 0 { world.answer(0) } else { world.interpret() }
             }
-            world.clients.close(clients[closed]);
+            world.clients.close(clients[closed], world.now.instant);
             world.go_on();
             world.finish();
             let last = read_of(&mut world, clients[2]);
-            let is_made = closed == 0 && steps == 2;
-            assert_eq!(last, if is_made { ":3" } else { ":2" }, "client {closed} after {steps} steps");
+            assert_eq!(last, ":3", "client {closed} after {steps} steps");
             assert_idle(&world);
         }
     }
 }
 
 #[test]
-fn a_connection_that_the_node_ends_passes_its_turn_on() {
+fn the_script_of_a_connection_that_the_node_ends_is_finished() {
     let mut world = World::new();
     let clients = crowd(&mut world, ADD, 3);
     let error = ErrorReply { code: ErrorCode::Authentication, ends_connection: true, message: String::new() };
     // One has the turn, and one waits.
-    clients[..2].iter().for_each(|client| world.clients.end_with(*client, &error, world.now.instant));
+    clients[..2].iter().for_each(|client| world.clients.connections.end_with(*client, &error, world.now.instant));
     world.go_on();
     world.finish();
-    assert_eq!(read_of(&mut world, clients[2]), ":1");
+    assert_eq!(read_of(&mut world, clients[2]), ":3");
     assert_idle(&world);
 }
 
@@ -158,7 +157,7 @@ fn a_script_waits_for_its_turn_as_long_as_for_an_answer() {
 fn a_client_that_reads_no_replies_does_not_keep_the_turn() {
     let mut world = World::new();
     let clients = crowd(&mut world, ADD, 2);
-    let unread = world.clients.connections.get_mut(clients[0]).expect("it is open");
+    let unread = world.clients.connections.all.get_mut(clients[0]).expect("it is open");
     unread.outgoing.end().resize(CONNECTION_BYTES_MAX, b'x');
     world.finish();
     assert_eq!(read_of(&mut world, clients[1]), ":2");

@@ -1,0 +1,220 @@
+//! The commands between `MULTI` and `EXEC`.
+//!
+//! They are kept as they were sent, and parsed again when they are carried out. So each has its effect, its error and its time to live
+//! at `EXEC`, as in Redis, and sees the database that a `SELECT` before it has chosen.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use super::{Watch, select};
+use crate::arguments::Arguments;
+use crate::commands::{ClientCommand, CommandError, ConnectionCommand, KeyAccess, Request};
+use crate::facts::RedisRules;
+use crate::limits::TRANSACTION_BYTES_MAX;
+use crate::parser::Parser;
+use crate::reply::{Protocol, Reply};
+
+/// A transaction. After `EXEC` it is an iterator over its commands.
+#[derive(Clone, Debug)]
+pub struct Transaction {
+    /// Each command as an array of strings.
+    commands: Vec<u8>,
+    /// Bytes of the commands that the iterator has returned.
+    taken: usize,
+    count: usize,
+    scope: TransactionScope,
+    /// The keyspace that is selected behind the last command.
+    keyspace: Arc<str>,
+    changes_session: bool,
+    has_scripts: bool,
+    watch: Watch,
+    /// A command was refused, so `EXEC` refuses all.
+    is_aborted: bool,
+}
+
+/// The keys that a transaction names or watches.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum TransactionScope {
+    NoKey,
+    OneKey {
+        keyspace: Arc<str>,
+        key: Bytes,
+    },
+    /// Also if a command concerns a whole database.
+    SeveralKeys,
+}
+
+impl Transaction {
+    pub(super) fn new(keyspace: Arc<str>) -> Transaction {
+        Transaction {
+            commands: Vec::new(),
+            taken: 0,
+            count: 0,
+            scope: TransactionScope::NoKey,
+            keyspace,
+            changes_session: false,
+            has_scripts: false,
+            watch: Watch::Nothing,
+            is_aborted: false,
+        }
+    }
+
+    /// Adds a command. An error is its reply.
+    pub(super) fn queue(
+        &mut self,
+        arguments: &Arguments,
+        parsed: Result<Request, CommandError>,
+        rules: RedisRules,
+        is_allowed: impl Fn(&str, KeyAccess) -> bool,
+    ) -> Result<(), CommandError> {
+        let checked = parsed.and_then(|request| self.note(&request, arguments, rules, is_allowed));
+        match checked {
+            // The transaction goes on without these two.
+            Err(error) if error == CommandError::NESTED_MULTI || error == CommandError::WATCH_IN_MULTI => Err(error),
+            Err(error) if error.aborts_transaction() => Err(self.abort(error)),
+            Ok(()) | Err(_) if self.is_aborted => Ok(()),
+            Ok(()) | Err(_) => {
+                let mut encoder = Reply::new(&mut self.commands, Protocol::Resp2);
+                encoder.array(arguments.len());
+                arguments.from(0).for_each(|argument| encoder.bulk(argument));
+                self.count += 1;
+                let is_too_long = TRANSACTION_BYTES_MAX < self.commands.len();
+                if is_too_long { Err(self.abort(CommandError::TRANSACTION_TOO_LONG)) } else { Ok(()) }
+            }
+        }
+    }
+
+    /// Ends the queueing with `EXEC`.
+    pub(super) fn close(mut self: Box<Self>, watch: Watch) -> Result<Box<Transaction>, CommandError> {
+        debug_assert!(!watch.is_being_read(), "EXEC waits for the version");
+        if self.is_aborted {
+            return Err(CommandError::ABORTED);
+        }
+        match watch.key() {
+            Some((keyspace, key)) => self.scope.add(keyspace, key),
+            None if watch == Watch::Several => self.scope = TransactionScope::SeveralKeys,
+            None => {}
+        }
+        self.watch = watch;
+        Ok(self)
+    }
+
+    pub fn scope(&self) -> &TransactionScope {
+        &self.scope
+    }
+
+    /// What was watched at `EXEC`.
+    pub fn watch(&self) -> &Watch {
+        &self.watch
+    }
+
+    /// True if a command changes the state of the connection, such as its database or name.
+    pub fn changes_session(&self) -> bool {
+        self.changes_session
+    }
+
+    pub fn has_scripts(&self) -> bool {
+        self.has_scripts
+    }
+
+    /// Bytes that it keeps in memory.
+    pub fn size(&self) -> usize {
+        self.commands.len()
+    }
+
+    /// Checks that a command may be part of a transaction, and notes what it uses.
+    fn note(
+        &mut self,
+        request: &Request,
+        arguments: &Arguments,
+        rules: RedisRules,
+        is_allowed: impl Fn(&str, KeyAccess) -> bool,
+    ) -> Result<(), CommandError> {
+        let access = match request {
+            Request::Keys(request) => {
+                request.items().for_each(|(key, _)| self.scope.add(&self.keyspace, key));
+                Some(request.access())
+            }
+            Request::Connection(command) => self.note_other(command, arguments, rules)?,
+        };
+        match access {
+            Some(access) if !is_allowed(&self.keyspace, access) => Err(CommandError::no_right(access)),
+            Some(_) | None => Ok(()),
+        }
+    }
+
+    /// Returns what the command does to the selected database.
+    fn note_other(
+        &mut self,
+        command: &ConnectionCommand,
+        arguments: &Arguments,
+        rules: RedisRules,
+    ) -> Result<Option<KeyAccess>, CommandError> {
+        match command {
+            ConnectionCommand::Multi => return Err(CommandError::NESTED_MULTI),
+            ConnectionCommand::Watch(_) => return Err(CommandError::WATCH_IN_MULTI),
+            ConnectionCommand::Subscribe(_) => return Err(CommandError::NOT_IN_MULTI.into_aborting()),
+            ConnectionCommand::Auth(_) | ConnectionCommand::Hello(_) => {
+                let name = arguments[0].to_ascii_lowercase();
+                let text = format!("ERR '{}' inside MULTI is not allowed by rondo", name.escape_ascii());
+                return Err(CommandError::aborting(text));
+            }
+            ConnectionCommand::Flush(flushed) if !rules.may_flush => return Err(flushed.refusal()),
+            ConnectionCommand::Flush(_) | ConnectionCommand::List(_) | ConnectionCommand::Cluster(_) => {
+                self.scope = TransactionScope::SeveralKeys;
+            }
+            ConnectionCommand::Script(task) => {
+                self.has_scripts = true;
+                task.key().into_iter().for_each(|key| self.scope.add(&self.keyspace, key));
+                return Ok(task.key().map(|_| KeyAccess::Read));
+            }
+            ConnectionCommand::Select(name) => {
+                let keyspace = select(name)?;
+                self.changes_session |= *self.keyspace != keyspace;
+                self.keyspace = keyspace.into();
+            }
+            ConnectionCommand::ReadOnly(_)
+            | ConnectionCommand::Client(ClientCommand::SetName(_) | ClientCommand::SetInfo(..)) => {
+                self.changes_session = true;
+            }
+            _ => {}
+        }
+        Ok(None)
+    }
+
+    fn abort(&mut self, error: CommandError) -> CommandError {
+        (self.commands, self.is_aborted) = (Vec::new(), true);
+        error
+    }
+}
+
+impl Iterator for Transaction {
+    type Item = Arguments;
+
+    fn next(&mut self) -> Option<Arguments> {
+        let (mut parser, rest) = (Parser::default(), &self.commands[self.taken..]);
+        let length = parser.next(rest).expect("it was encoded within the limits of a command")?;
+        (self.taken, self.count) = (self.taken + length, self.count - 1);
+        Some(parser.take(Bytes::copy_from_slice(&rest[..length])))
+    }
+
+    fn size_hint(&self) -> (usize, Option<usize>) {
+        (self.count, Some(self.count))
+    }
+}
+
+impl ExactSizeIterator for Transaction {}
+
+impl TransactionScope {
+    fn add(&mut self, other_keyspace: &Arc<str>, other: &Bytes) {
+        match self {
+            TransactionScope::NoKey => {
+                let (keyspace, key) = (Arc::clone(other_keyspace), Bytes::copy_from_slice(other));
+                *self = TransactionScope::OneKey { keyspace, key };
+            }
+            TransactionScope::OneKey { keyspace, key } if keyspace == other_keyspace && key == other => {}
+            TransactionScope::OneKey { .. } | TransactionScope::SeveralKeys => *self = TransactionScope::SeveralKeys,
+        }
+    }
+}

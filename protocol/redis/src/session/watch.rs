@@ -1,0 +1,61 @@
+//! The key that `WATCH` has named, on which the next `EXEC` depends.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+/// What a connection watches. Only a transaction on one key can depend on a key, so only one version is kept.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub enum Watch {
+    #[default]
+    Nothing,
+    /// The command of this number is reading the version of the key.
+    Reading { keyspace: Arc<str>, key: Bytes, number: u32 },
+    /// `version` is opaque: it is equal if nothing has changed.
+    Key { keyspace: Arc<str>, key: Bytes, version: [u64; 2] },
+    /// More than one key. `EXEC` is refused.
+    Several,
+    /// The version could not be read. `EXEC` does nothing, because a pipeline has sent it without knowing that.
+    Failed,
+}
+
+impl Watch {
+    /// Adds the keys of the `WATCH` with this number. Returns the key whose version is to be read for [`Watch::finish`].
+    pub fn add<'a>(&mut self, keyspace: &Arc<str>, keys: &'a [Bytes], number: u32) -> Option<&'a Bytes> {
+        let first = keys.first()?;
+        let is_another = self.key().is_some_and(|watched| watched != (keyspace, first));
+        match self {
+            Watch::Several | Watch::Failed => {}
+            _ if is_another || keys.iter().any(|key| key != first) => *self = Watch::Several,
+            Watch::Reading { .. } | Watch::Key { .. } => {}
+            Watch::Nothing => {
+                // A copy, because the key would keep a whole receive buffer in memory.
+                *self = Watch::Reading { keyspace: Arc::clone(keyspace), key: Bytes::copy_from_slice(first), number };
+                return Some(first);
+            }
+        }
+        None
+    }
+
+    /// Takes the version that the `WATCH` with this number has read; `None` if it has failed. It is ignored after `UNWATCH`.
+    pub fn finish(&mut self, finished: u32, version: Option<[u64; 2]>) {
+        if let Watch::Reading { keyspace, key, number } = self
+            && *number == finished
+        {
+            let (keyspace, key) = (Arc::clone(keyspace), key.clone());
+            *self = version.map_or(Watch::Failed, |version| Watch::Key { keyspace, key, version });
+        }
+    }
+
+    pub(super) fn is_being_read(&self) -> bool {
+        matches!(self, Watch::Reading { .. })
+    }
+
+    /// The only watched key, with its keyspace.
+    pub(super) fn key(&self) -> Option<(&Arc<str>, &Bytes)> {
+        match self {
+            Watch::Reading { keyspace, key, .. } | Watch::Key { keyspace, key, .. } => Some((keyspace, key)),
+            Watch::Nothing | Watch::Several | Watch::Failed => None,
+        }
+    }
+}

@@ -1,0 +1,216 @@
+//! The buffers, limits and calls of all client connections of a shard, whatever their protocol.
+
+use core::num::NonZeroU16;
+use core::time::Duration;
+use std::collections::VecDeque;
+
+use bytes::BytesMut;
+use rondo_protocol::access::Principal;
+use rondo_protocol::node::ShardIndex;
+use rondo_protocol::now::{Instant, Now};
+use rondo_protocol::ring::VNodeBits;
+use rondo_protocol::slab::Slab;
+use rondo_protocol::ticket::Ticket;
+use rondo_protocol::wire::hello::PROTOCOL_VERSION_MIN;
+use rondo_protocol::wire::{ErrorCode, ErrorReply, ServerHello};
+
+use super::answers::{Answers, KeyspacePlace};
+use super::binary::{BinaryGets, next_command};
+use super::calls::{Call, RequestKind};
+use super::codec::Codec;
+use super::connection::{Connection, ConnectionStage};
+use super::limits::TURN_REQUESTS_MAX;
+use super::lone_gets::LoneGets;
+use super::lookahead::Lookahead;
+use super::retry::Repeated;
+use super::slow::SlowRequests;
+use super::{Asked, ClientCounters, ClientGreeting, OwnCopies};
+use crate::receive_buffer::ReceiveBuffer;
+
+#[derive(Debug)]
+pub(super) struct Connections {
+    pub(super) shard: ShardIndex,
+    /// The virtual nodes of the ring, and the shards of this node that own them.
+    pub(super) layout: (VNodeBits, NonZeroU16),
+    connections_max: usize,
+    pub(super) all: Slab<Connection>,
+    pub(super) calls: Slab<Call>,
+    pub(super) repeated: Vec<Repeated>,
+    received: ReceiveBuffer,
+    pub(super) lone_gets: LoneGets,
+    /// Keys of the current batch of gets, for reuse of the memory.
+    pub(super) routed_keys: Vec<u8>,
+    /// Empty send buffers for reuse.
+    pub(super) spare: Vec<Vec<u8>>,
+    /// The connections that [`Connections::next_listed`] returns next.
+    pub(super) listed: Vec<Ticket>,
+    /// The connections that have had replies held since the last [`Connections::release_replies`], each once.
+    pub(super) held: Vec<Ticket>,
+    /// The requests that [`Connections::next_binary`] returns next: at most one batch of gets.
+    pub(super) begun: VecDeque<Asked>,
+    /// Replies whose latency is not recorded yet.
+    pub(super) answered: Vec<Answered>,
+    pub(super) answers: Answers,
+    /// Bytes of replies encoded since the last call of [`Connections::next_listed`].
+    pub(super) unflushed: usize,
+    /// Bytes in the receive and send buffers of all connections.
+    pub(super) buffered: usize,
+    /// Bytes of requests in progress and of incomplete batch replies.
+    pub(super) request_bytes: usize,
+    pub(super) turn: TurnProgress,
+    /// Requests that take at least this long are kept in `slow`.
+    pub(super) slow_after: Duration,
+    pub(super) slow: SlowRequests,
+    pub(super) counters: ClientCounters,
+}
+
+/// The progress of the current turn, which serves one connection.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct TurnProgress {
+    pub(super) begun: usize,
+    pub(super) lookahead: Lookahead,
+}
+
+/// Replies to frames of one kind that arrived at the same time.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Answered {
+    pub(super) keyspace: KeyspacePlace,
+    pub(super) kind: RequestKind,
+    pub(super) arrived: Instant,
+    pub(super) count: u32,
+}
+
+impl Connections {
+    pub(super) fn new(shard: ShardIndex, connections_max: usize) -> Connections {
+        Connections {
+            shard,
+            layout: (VNodeBits::DEFAULT, NonZeroU16::MIN),
+            connections_max,
+            all: Slab::default(),
+            calls: Slab::default(),
+            repeated: Vec::new(),
+            received: ReceiveBuffer::default(),
+            lone_gets: LoneGets::default(),
+            routed_keys: Vec::new(),
+            spare: Vec::new(),
+            listed: Vec::new(),
+            held: Vec::new(),
+            begun: VecDeque::new(),
+            answered: Vec::new(),
+            answers: Answers::default(),
+            unflushed: 0,
+            buffered: 0,
+            request_bytes: 0,
+            turn: TurnProgress::default(),
+            slow_after: Duration::MAX,
+            slow: SlowRequests::default(),
+            counters: ClientCounters::default(),
+        }
+    }
+
+    /// Counts a new connection. False if the shard has its maximum.
+    pub(super) fn admit(&mut self) -> bool {
+        let is_admitted = self.all.len() < self.connections_max;
+        *if is_admitted { &mut self.counters.opened } else { &mut self.counters.refused } += 1;
+        is_admitted
+    }
+
+    pub(super) fn open_binary(&mut self, greeting: &ClientGreeting, hello: &ServerHello, now: Instant) -> Ticket {
+        let ClientGreeting { request_id, version, principal, .. } = *greeting;
+        if !self.admit() {
+            let message = format!("shard {} has its maximum of {} connections", self.shard.0, self.connections_max);
+            let error = ErrorReply { code: ErrorCode::TooManyConnections, ends_connection: true, message };
+            return self.refuse(now, |out| error.encode(request_id, out));
+        }
+        let client = self.all.insert(Connection::new(Codec::Binary { version }, principal, now));
+        self.send(client, now, |out| hello.encode(request_id, out));
+        client
+    }
+
+    /// Registers a connection that gets one last message and is then closed.
+    pub(super) fn refuse(&mut self, now: Instant, encode: impl FnOnce(&mut Vec<u8>)) -> Ticket {
+        let codec = Codec::Binary { version: PROTOCOL_VERSION_MIN };
+        let client = self.all.insert(Connection::new(codec, Principal::Anonymous, now));
+        self.send_last(client, now, encode);
+        client
+    }
+
+    /// The buffer to which the next bytes of `client` are to be appended.
+    pub(super) fn room(&mut self, client: Ticket) -> &mut BytesMut {
+        self.received.room(self.all.get(client).map_or(&[], |connection| &connection.incoming))
+    }
+
+    /// Begins a turn with the bytes that were appended to [`Connections::room`]. Returns their number.
+    pub(super) fn take_received(&mut self, client: Ticket, now: Instant) -> usize {
+        self.turn = TurnProgress::default();
+        let Some(connection) = self.all.get_mut(client) else { return 0 };
+        if matches!(connection.stage, ConnectionStage::Ending { .. }) {
+            return 0; // Input is read and discarded, because closing a socket with unread input can destroy the last message.
+        }
+        let before = connection.incoming.len();
+        self.received.lend(&mut connection.incoming);
+        let fresh = connection.incoming.len() - before;
+        self.count(client, now);
+        fresh
+    }
+
+    /// Returns the next request of a client of the binary protocol that `own` cannot answer at once.
+    #[inline]
+    pub(super) fn next_binary(&mut self, client: Ticket, now: Now, own: &mut impl OwnCopies) -> Option<Asked> {
+        loop {
+            if let Some(asked) = self.begun.pop_front() {
+                return Some(asked);
+            }
+            let is_under_pressure = self.is_under_pressure();
+            let connection = self.all.get_mut(client)?;
+            connection.is_behind = self.turn.begun >= TURN_REQUESTS_MAX || !connection.has_room(is_under_pressure);
+            if connection.is_behind {
+                return None;
+            }
+            let asked = if connection.rest.is_some() {
+                self.next_item(client, now.instant)
+            } else {
+                if self.take_gets(client, &mut BinaryGets, now, own) != 0 {
+                    continue;
+                }
+                match next_command(&mut self.all.get_mut(client)?.incoming) {
+                    Ok(received) => self.handle(client, received?, now.instant),
+                    Err(error) => {
+                        self.end_malformed(client, &error, now.instant);
+                        return None;
+                    }
+                }
+            };
+            self.turn.begun += 1;
+            if asked.is_some() {
+                return asked;
+            }
+        }
+    }
+
+    /// Ends a turn. Unprocessed bytes stay with the connection.
+    pub(super) fn end_turn(&mut self, client: Ticket, now: Instant) {
+        let Some(connection) = self.all.get_mut(client) else { return };
+        if self.turn.begun != 0 {
+            connection.buffered_since = now;
+        }
+        self.received.take_back(&mut connection.incoming, self.turn.begun != 0);
+        self.count(client, now);
+    }
+
+    /// Forgets a connection. Answers that still come for it are dropped.
+    pub(super) fn remove(&mut self, client: Ticket) {
+        let Some(connection) = self.all.remove(client) else { return };
+        self.buffered -= connection.buffered;
+        // The rest of a batch is never begun, so its call would never be complete.
+        let unfinished = connection.rest.and_then(|rest| self.calls.remove(rest.call));
+        self.request_bytes -= unfinished.map_or(0, |call| call.bytes);
+    }
+
+    /// Records the latency of the replies since the last call.
+    pub(super) fn measure(&mut self, now: Instant) {
+        for Answered { keyspace, kind, arrived, count } in self.answered.drain(..) {
+            self.answers.record(keyspace, kind, now - arrived, count);
+        }
+    }
+}

@@ -1,0 +1,205 @@
+//! The turn of a Redis connection: parses commands, begins each or holds it, and then sends the lanes.
+
+use rondo_protocol::access::Principal;
+use rondo_protocol::now::Now;
+use rondo_protocol::view::ClusterView;
+use rondo_redis::{Arguments, Step};
+
+use super::keyspaces::{Resolved, is_allowed, keyspace_of, moment_of};
+use super::{Held, RedisClient};
+use crate::clients::limits::TURN_REQUESTS_MAX;
+use crate::clients::{Asked, OwnCopies};
+
+/// The outcome of an attempt to begin the next command.
+#[derive(Debug)]
+pub(super) enum Progress {
+    /// With what the caller has to answer for it.
+    Begun(Option<Asked>),
+    /// It is incomplete, or held.
+    Stopped,
+}
+
+#[derive(Debug)]
+enum NextCommand {
+    Arguments(Arguments),
+    /// Input was taken that is not for the session.
+    Handled,
+    Incomplete,
+}
+
+pub(super) const BEGUN: Progress = Progress::Begun(None);
+
+impl RedisClient<'_> {
+    /// Returns the next request of the turn. `None` ends it.
+    pub(in crate::clients) fn next_request(&mut self, now: Now, own: &mut impl OwnCopies) -> Option<Asked> {
+        if self.state.input.is_unusual() {
+            self.limit_read_ahead();
+            self.drop_refused();
+        }
+        loop {
+            if let Some(asked) = self.continue_task(now) {
+                return Some(asked);
+            }
+            let mut has_begun = core::mem::replace(&mut self.state.is_sending, false);
+            if !has_begun {
+                while self.connections.turn.begun < TURN_REQUESTS_MAX && self.has_room() {
+                    let Progress::Begun(asked) = self.begin_next(now, own) else { break };
+                    self.connections.turn.begun += 1;
+                    if asked.is_some() {
+                        return asked;
+                    }
+                    has_begun = true;
+                }
+            }
+            if let Some(asked) = self.send_lane(now) {
+                self.state.is_sending = true;
+                return Some(asked);
+            }
+            if !has_begun {
+                return None;
+            }
+        }
+    }
+
+    /// True if the limits of the connection let another request begin.
+    pub(super) fn has_room(&mut self) -> bool {
+        let is_under_pressure = self.connections.is_under_pressure();
+        self.connection().has_room(is_under_pressure)
+    }
+
+    fn begin_next(&mut self, now: Now, own: &mut impl OwnCopies) -> Progress {
+        let arguments = match self.state.held.take() {
+            Some(Held::Arguments(arguments)) => arguments,
+            Some(Held::Step(step)) => return self.take_step(step, now, own.view()),
+            Some(Held::Items(items)) => return self.begin_items(items),
+            Some(held @ Held::Malformed(_)) if !self.state.replies.is_empty() => return self.hold(held),
+            Some(Held::Malformed(error)) => {
+                self.connections.counters.malformed += 1;
+                self.end(error.as_deref());
+                return Progress::Stopped;
+            }
+            None if !self.state.may_begin() => return Progress::Stopped,
+            None => match self.next_arguments(now, own) {
+                NextCommand::Arguments(arguments) => arguments,
+                NextCommand::Handled => return BEGUN,
+                NextCommand::Incomplete => return Progress::Stopped,
+            },
+        };
+        if !self.state.replies.is_empty() && self.state.session.waits_for_all(&arguments) {
+            return self.hold(Held::Arguments(arguments));
+        }
+        let mut reply = core::mem::take(&mut self.shared.reply);
+        let step = self.handle(&arguments, now, own.view(), &mut reply);
+        self.state.input.parser.reuse(arguments);
+        if !reply.is_empty() {
+            self.reply(|out| out.encoded(&reply));
+            reply.clear();
+        }
+        self.shared.reply = reply;
+        self.take_step(step, now, own.view())
+    }
+
+    /// The next command of the transaction that is being carried out, or of the client.
+    fn next_arguments(&mut self, now: Now, own: &mut impl OwnCopies) -> NextCommand {
+        self.state.is_exclusive = false;
+        if let Some(transaction) = &mut self.state.transaction {
+            match transaction.next() {
+                Some(arguments) => return NextCommand::Arguments(arguments),
+                None => self.state.transaction = None,
+            }
+        }
+        if self.state.input.is_refused() {
+            return if self.answer_refused() { NextCommand::Handled } else { NextCommand::Incomplete };
+        }
+        if self.shared.is_leaving {
+            self.state.input.ignore();
+            return NextCommand::Incomplete;
+        }
+        if self.take_gets(now, own) != 0 {
+            return NextCommand::Handled;
+        }
+        let Some(connection) = self.connections.all.get_mut(self.state.client) else { return NextCommand::Incomplete };
+        match self.state.input.next(&mut connection.incoming) {
+            Ok(Some(arguments)) if arguments.is_empty() => NextCommand::Handled,
+            Ok(Some(arguments)) => {
+                self.connections.counters.redis_commands += 1;
+                NextCommand::Arguments(arguments)
+            }
+            Ok(None) => NextCommand::Incomplete,
+            Err(error) => {
+                self.state.held = Some(Held::Malformed(error.reply()));
+                NextCommand::Handled
+            }
+        }
+    }
+
+    /// Passes a command to the session, which appends the reply if it has one.
+    pub(super) fn handle(&mut self, arguments: &Arguments, now: Now, view: &ClusterView, reply: &mut Vec<u8>) -> Step {
+        let mut moment = moment_of(now.wall, keyspace_of(view, self.state.session.keyspace()));
+        self.shared.draws += 1;
+        moment.seed ^= self.shared.draws.rotate_left(40);
+        let principal = self.connection().principal;
+        let is_allowed = |keyspace: &str, access| is_allowed(view, principal, keyspace, access);
+        self.state.session.handle(arguments, (&moment, &self.shared.node), is_allowed, reply)
+    }
+
+    /// Does what the session leaves to its caller.
+    fn take_step(&mut self, step: Step, now: Now, view: &ClusterView) -> Progress {
+        if self.must_wait(&step) {
+            return self.hold(Held::Step(step));
+        }
+        let keyspace = match self.resolve_keyspace(&step, view) {
+            Resolved::Keyspace(keyspace) => keyspace,
+            Resolved::Refused => return BEGUN,
+            Resolved::Missing(created) => {
+                self.hold(Held::Step(step));
+                return created.map_or(Progress::Stopped, |keyspace| Progress::Begun(Some(Asked::Keyspace(keyspace))));
+            }
+        };
+        match (step, keyspace) {
+            (Step::Keys(request), Some(keyspace)) => return self.begin_keys(request, keyspace),
+            (Step::Watch(keys), Some(keyspace)) => self.begin_watch(&keys, keyspace, view.epoch),
+            (Step::List(list), Some(keyspace)) => self.begin_listing(list, keyspace, now),
+            (Step::Keys(_) | Step::Watch(_) | Step::List(_), None) => unreachable!("these steps need a keyspace"),
+            (Step::Flush(flushed), keyspace) => self.begin_flush(flushed, keyspace, view),
+            (Step::Script(task), keyspace) => return self.begin_script(task, keyspace),
+            (Step::Execute(transaction), keyspace) => return self.begin_transaction(transaction, keyspace, now, view),
+            (step @ (Step::Select(_) | Step::Wait), _) => {
+                let mut reply = Vec::new();
+                self.answer_locally(step, view, &mut reply);
+                self.reply(|out| out.encoded(&reply));
+            }
+            (Step::Replied, _) => {}
+            (Step::Quit, _) => self.end(None),
+            (Step::Reset, _) => {
+                self.connection().principal = Principal::Anonymous;
+                self.state.input.parser.restrict(self.state.session.needs_login());
+            }
+            // Only the socket tells whether a password may be taken. The later commands are meant for that user.
+            (Step::Login(..), _) if self.connection().is_detached() => self.drop_input(),
+            (Step::Login(login, hello), _) => {
+                return Progress::Begun(Some(Asked::RedisLogin(Box::new((login, hello)))));
+            }
+        }
+        BEGUN
+    }
+
+    /// True if a step cannot begin before earlier commands are answered, whatever its keys.
+    fn must_wait(&self, step: &Step) -> bool {
+        let state = &*self.state;
+        match step {
+            // `EVALSHA` needs the script that an earlier command has brought.
+            Step::Script(_) => state.task.is_some() || state.transaction.is_some() && !state.lanes.is_empty(),
+            Step::List(_) | Step::Flush(_) => !state.replies.is_empty(),
+            // It may have scripts.
+            Step::Execute(_) => state.task.is_some(),
+            _ => false,
+        }
+    }
+
+    pub(super) fn hold(&mut self, held: Held) -> Progress {
+        self.state.is_woken = false;
+        self.state.held = Some(held);
+        Progress::Stopped
+    }
+}

@@ -1,0 +1,222 @@
+//! The Redis connections of a shard: their states, what they share, and who gives them their next turn.
+
+use std::collections::VecDeque;
+
+use rondo_protocol::access::Principal;
+use rondo_protocol::now::{Instant, Now};
+use rondo_protocol::planted::{Planted, is_planted};
+use rondo_protocol::slab::Slab;
+use rondo_protocol::ticket::Ticket;
+use rondo_protocol::view::Keyspace;
+use rondo_redis::{ClientFacts, NodeFacts, Session};
+
+use super::lanes::Lanes;
+use super::texts::append_error;
+use super::turns::ScriptTurns;
+use super::{RedisClient, RedisConnection, RedisGreeting};
+use crate::clients::Connections;
+use crate::clients::codec::{Codec, Demand};
+use crate::clients::connection::{Connection, ConnectionStage};
+use crate::outgoing::Outgoing;
+
+#[derive(Debug, Default)]
+pub(in crate::clients) struct RedisFront {
+    states: Slab<RedisConnection>,
+    pub(super) shared: SharedState,
+}
+
+/// What the Redis connections of a shard have in common.
+#[derive(Debug, Default)]
+pub(super) struct SharedState {
+    /// What clients are told of the node.
+    pub(super) node: NodeFacts,
+    /// The node drains, and begins no commands of cluster clients.
+    pub(super) is_leaving: bool,
+    pub(super) turns: ScriptTurns,
+    /// Keyspaces that some shards of the node may not know yet.
+    pub(super) awaited: Vec<String>,
+    /// Connections that are woken with the next tick: they wait for space for requests.
+    pub(super) without_room: Vec<Ticket>,
+    /// Connections that have work and no client. Each gets a turn with every tick, and with every answer.
+    detached: Vec<Ticket>,
+    /// Those of them that may go on.
+    woken: VecDeque<Ticket>,
+    /// Counts the commands, so that each draws other random numbers.
+    pub(super) draws: u64,
+    /// The reply of the session to the current command, for reuse of the memory.
+    pub(super) reply: Vec<u8>,
+}
+
+impl RedisFront {
+    pub(in crate::clients) fn open(
+        &mut self,
+        connections: &mut Connections,
+        greeting: &RedisGreeting,
+        now: Now,
+    ) -> Ticket {
+        let id = (connections.counters.opened as i64) << 16 | i64::from(connections.shard.0);
+        if !connections.admit() {
+            return connections.refuse(now.instant, |out| append_error("ERR max number of clients reached", out));
+        }
+        let facts = ClientFacts { id, from: greeting.from, to: greeting.to, since: now.wall.millis() };
+        let state = self.states.insert(RedisConnection::new(Session::new(facts, greeting.needs_login)));
+        let codec = Codec::Redis { state, demand: Demand { needs_login: greeting.needs_login, ..Demand::default() } };
+        let client = connections.all.insert(Connection::new(codec, Principal::Anonymous, now.instant));
+        self.states.get_mut(state).expect("it was just inserted").client = client;
+        client
+    }
+
+    /// `None` if the connection is closed, or speaks another protocol.
+    #[inline]
+    pub(in crate::clients) fn client<'a>(
+        &'a mut self,
+        connections: &'a mut Connections,
+        client: Ticket,
+        now: Instant,
+    ) -> Option<RedisClient<'a>> {
+        let Codec::Redis { state, .. } = connections.all.get(client)?.codec else { return None };
+        Some(RedisClient { state: self.states.get_mut(state)?, shared: &mut self.shared, connections, now })
+    }
+
+    /// Calls `work` outside the turns of a connection, and has its commands looked at, which may have waited for that. False if `client` is
+    /// not a Redis connection.
+    pub(in crate::clients) fn wake(
+        &mut self,
+        connections: &mut Connections,
+        client: Ticket,
+        now: Instant,
+        work: impl FnOnce(&mut RedisClient<'_>),
+    ) -> bool {
+        let Some(mut redis) = self.client(connections, client, now) else { return false };
+        work(&mut redis);
+        redis.state.is_woken = true;
+        redis.publish();
+        let (is_detached, has_work) = (redis.connection().is_detached(), redis.connection().has_work());
+        connections.list(client);
+        if is_detached && has_work {
+            self.shared.woken.push_back(client);
+        } else if is_detached {
+            self.remove_if_gone(connections, client);
+        }
+        true
+    }
+
+    /// The next connection without a client that can go on.
+    pub(in crate::clients) fn next_detached(&mut self, connections: &Connections) -> Option<Ticket> {
+        core::iter::from_fn(|| self.shared.woken.pop_front()).find(|client| connections.wants_detached_turn(*client))
+    }
+
+    pub(in crate::clients) fn needs_ticks(&self) -> bool {
+        !self.shared.without_room.is_empty() || !self.shared.detached.is_empty()
+    }
+
+    /// Wakes the connections that nothing else wakes.
+    pub(in crate::clients) fn tick(&mut self, connections: &mut Connections, now: Instant) {
+        for client in core::mem::take(&mut self.shared.without_room) {
+            self.wake(connections, client, now, |redis| redis.state.awaits_tick = false);
+        }
+        let mut detached = core::mem::take(&mut self.shared.detached);
+        detached.retain(|client| self.wake(connections, *client, now, |_| {}));
+        self.shared.detached = detached;
+    }
+
+    /// Ends the waits that have lasted too long: for the turn of a script, for a keyspace, and for a client that reads no replies.
+    pub(in crate::clients) fn sweep(&mut self, connections: &mut Connections, now: Instant) {
+        self.refuse_late_scripts(connections, now);
+        // An idle connection keeps no memory of its last pipeline.
+        for (_, state) in self.states.iter_mut().filter(|(_, state)| state.replies.is_spare()) {
+            state.replies.release_memory();
+            state.lanes = Lanes::default();
+        }
+        self.wake_all(connections, now, |state, connection| {
+            state.keyspace_until.is_some() || !connection.outgoing.is_empty() || state.input.is_unusual()
+        });
+    }
+
+    pub(in crate::clients) fn await_keyspaces<'a>(&mut self, keyspaces: impl Iterator<Item = &'a Keyspace>) {
+        self.shared.awaited.extend(keyspaces.map(|keyspace| keyspace.name.clone()));
+    }
+
+    /// All shards of the node know the awaited keyspaces.
+    pub(in crate::clients) fn keyspaces_arrived(&mut self, connections: &mut Connections, now: Instant) {
+        self.shared.awaited.clear();
+        self.wake_all(connections, now, |state, _| state.keyspace_until.is_some());
+    }
+
+    /// Begins no further commands if the clients are those of a cluster. Returns whether they are.
+    pub(in crate::clients) fn begin_leaving(&mut self) -> bool {
+        self.shared.is_leaving = self.shared.node.rules.is_cluster;
+        self.shared.is_leaving
+    }
+
+    pub(in crate::clients) fn node_facts(&mut self) -> &mut NodeFacts {
+        &mut self.shared.node
+    }
+
+    /// Commands that have begun and are not answered. The rest of a transaction counts as one.
+    pub(in crate::clients) fn unanswered(&self) -> usize {
+        self.states
+            .iter()
+            .map(|state| state.lanes.len() + usize::from(state.task.is_some() || state.transaction.is_some()))
+            .sum()
+    }
+
+    fn wake_all(
+        &mut self,
+        connections: &mut Connections,
+        now: Instant,
+        is_meant: impl Fn(&RedisConnection, &Connection) -> bool,
+    ) {
+        let is_meant = |state: &&RedisConnection| {
+            connections.all.get(state.client).is_some_and(|connection| is_meant(state, connection))
+        };
+        let clients: Vec<Ticket> = self.states.iter().filter(is_meant).map(|state| state.client).collect();
+        for client in clients {
+            self.wake(connections, client, now, |redis| redis.check_progress());
+        }
+    }
+
+    fn remove_if_gone(&mut self, connections: &mut Connections, client: Ticket) {
+        if let Some(Connection { codec: Codec::Redis { state, .. }, stage: ConnectionStage::Gone, .. }) =
+            connections.all.get(client)
+        {
+            self.states.remove(*state);
+            connections.remove(client);
+        }
+    }
+}
+
+impl RedisClient<'_> {
+    /// Ends a turn, after the last request.
+    pub(in crate::clients) fn end_turn(&mut self) {
+        self.connections.end_turn(self.state.client, self.now);
+        self.publish();
+    }
+
+    /// The socket is closed. The commands go on without it.
+    pub(in crate::clients) fn detach(&mut self) {
+        let connection = self.connection();
+        let was_gone = core::mem::replace(&mut connection.stage, ConnectionStage::Gone) == ConnectionStage::Gone;
+        connection.outgoing = Outgoing::default();
+        if self.state.input.is_refused() {
+            self.drop_input();
+        }
+        if is_planted(Planted::TransactionAbandoned) {
+            self.state.transaction = None;
+        }
+        self.publish();
+        if !was_gone && self.connection().has_work() {
+            self.shared.detached.push(self.state.client);
+        }
+    }
+
+    /// Tells the connection what its commands need.
+    fn publish(&mut self) {
+        let Some(connection) = self.connections.all.get_mut(self.state.client) else { return };
+        let current = self.state.demand(connection);
+        if let Codec::Redis { demand, .. } = &mut connection.codec {
+            *demand = current;
+        }
+        self.connections.count(self.state.client, self.now);
+    }
+}

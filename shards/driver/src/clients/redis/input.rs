@@ -1,0 +1,204 @@
+//! The bytes that a Redis client has sent, and pipelines that are longer than all buffers.
+//!
+//! Many clients write a whole pipeline before they read a reply. If the node waited for them to read, both would wait for ever.
+//!
+//! ```text
+//! flowing ──replies stay unread──► reading ahead ──the backlog is full, and they stay unread──► refused ──all is answered──► closed
+//!    ╰────────◄──the client reads─────╯
+//! ```
+//! Once a pipeline is refused, each further command is dropped and counted, and gets an error in its turn. There is no way back: a later
+//! command could depend on a `SELECT` or `MULTI` that was dropped.
+
+use std::collections::VecDeque;
+
+use bytes::BytesMut;
+use rondo_redis::{Arguments, Parser, ProtocolError};
+
+use super::RedisClient;
+use crate::clients::connection::Connection;
+use crate::clients::limits::{
+    PIPELINE_REFUSED_AFTER, READ_AHEAD_AFTER, READ_AHEAD_BYTES_MAX, READ_AHEAD_PIECE_BYTES, TURN_REQUESTS_MAX,
+};
+
+const PIPELINE_TOO_LONG: &str = "ERR not carried out: the pipeline is too long; read replies while sending, or send fewer \
+                                 commands at a time. This connection will be closed";
+
+#[derive(Debug)]
+pub(super) struct Input {
+    pub(super) parser: Parser,
+    /// The receive buffer of the connection has no whole command.
+    is_incomplete: bool,
+    /// Bytes that were read ahead. They enter the receive buffer a piece at a time, because that is copied after each turn.
+    backlog: VecDeque<Vec<u8>>,
+    backlog_bytes: usize,
+    flow: Flow,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Flow {
+    Flowing,
+    /// Until the backlog has so many bytes.
+    ReadingAhead {
+        bytes_max: usize,
+    },
+    /// So many commands were dropped and are not answered.
+    Refused {
+        unanswered: u64,
+    },
+}
+
+impl Input {
+    pub(super) fn new(needs_login: bool) -> Input {
+        let mut parser = Parser::default();
+        parser.restrict(needs_login);
+        Input { parser, is_incomplete: false, backlog: VecDeque::new(), backlog_bytes: 0, flow: Flow::Flowing }
+    }
+
+    /// Removes the next command from the receive buffer; `None` if it is incomplete.
+    pub(super) fn next(&mut self, incoming: &mut BytesMut) -> Result<Option<Arguments>, ProtocolError> {
+        let length = self.parser.next(incoming)?;
+        self.is_incomplete = length.is_none();
+        Ok(length.map(|length| self.parser.take(incoming.split_to(length).freeze())))
+    }
+
+    /// No command is taken from the bytes that have arrived.
+    pub(super) fn ignore(&mut self) {
+        self.is_incomplete = true;
+    }
+
+    /// True if received bytes may hold another command.
+    pub(super) fn has_more(&self, connection: &Connection) -> bool {
+        !self.is_incomplete && !connection.incoming.is_empty() || !self.backlog.is_empty()
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        self.backlog_bytes
+    }
+
+    pub(super) fn reads_ahead(&self) -> bool {
+        match self.flow {
+            Flow::Flowing => false,
+            Flow::ReadingAhead { bytes_max } => self.backlog_bytes < bytes_max,
+            Flow::Refused { .. } => true,
+        }
+    }
+
+    pub(super) fn is_unusual(&self) -> bool {
+        self.flow != Flow::Flowing
+    }
+
+    pub(super) fn is_refused(&self) -> bool {
+        matches!(self.flow, Flow::Refused { .. })
+    }
+
+    pub(super) fn owes_errors(&self) -> bool {
+        matches!(self.flow, Flow::Refused { unanswered: 1.. })
+    }
+
+    fn push_backlog(&mut self, fresh: &[u8]) {
+        self.backlog_bytes += fresh.len();
+        match self.backlog.back_mut() {
+            Some(last) if last.len() + fresh.len() <= READ_AHEAD_PIECE_BYTES => {
+                last.reserve_exact(fresh.len());
+                last.extend_from_slice(fresh);
+            }
+            Some(_) | None => self.backlog.push_back(fresh.to_vec()),
+        }
+    }
+}
+
+impl RedisClient<'_> {
+    /// Begins a turn. The last `fresh` bytes in the receive buffer have just arrived.
+    pub(in crate::clients) fn take_input(&mut self, fresh: usize) {
+        let input = &mut self.state.input;
+        if input.backlog.is_empty() && !matches!(input.flow, Flow::ReadingAhead { .. }) {
+            input.is_incomplete &= fresh == 0;
+            return;
+        }
+        let Some(connection) = self.connections.all.get_mut(self.state.client) else { return };
+        if fresh != 0 {
+            let kept = connection.incoming.len() - fresh;
+            input.push_backlog(&connection.incoming[kept..]);
+            connection.incoming.truncate(kept);
+            connection.buffered_since = self.now;
+        }
+        if (input.is_incomplete || connection.incoming.is_empty())
+            && let Some(piece) = input.backlog.pop_front()
+        {
+            input.backlog_bytes -= piece.len();
+            input.is_incomplete = false;
+            connection.incoming.extend_from_slice(&piece);
+        }
+    }
+
+    /// Looks whether the client reads its replies.
+    pub(super) fn check_progress(&mut self) {
+        let (now, is_under_pressure) = (self.now, self.connections.is_under_pressure());
+        let Some(connection) = self.connections.all.get(self.state.client) else { return };
+        let unread_for =
+            (!connection.outgoing.is_empty() && !connection.is_detached()).then(|| now - connection.sent_at);
+        let is_answered = !self.state.demand(connection).has_work && connection.outgoing.is_empty();
+        let bytes_max = if is_under_pressure { READ_AHEAD_PIECE_BYTES } else { READ_AHEAD_BYTES_MAX };
+        let input = &mut self.state.input;
+        input.flow = match (input.flow, unread_for) {
+            (Flow::Refused { .. }, _) if is_answered => return self.end(None),
+            (refused @ Flow::Refused { .. }, _) => refused,
+            (_, Some(time)) if PIPELINE_REFUSED_AFTER <= time && bytes_max <= input.backlog_bytes => {
+                self.connections.counters.slow += 1;
+                Flow::Refused { unanswered: 0 }
+            }
+            (_, Some(time)) if READ_AHEAD_AFTER <= time => Flow::ReadingAhead { bytes_max },
+            (Flow::Flowing | Flow::ReadingAhead { .. }, _) => Flow::Flowing,
+        };
+    }
+
+    /// Stops reading ahead when the shard has come under pressure, without waiting for the next look at the client.
+    pub(super) fn limit_read_ahead(&mut self) {
+        if let Flow::ReadingAhead { bytes_max } = &mut self.state.input.flow
+            && self.connections.is_under_pressure()
+        {
+            *bytes_max = READ_AHEAD_PIECE_BYTES;
+        }
+    }
+
+    /// Drops and counts the commands in the receive buffer of a refused pipeline.
+    pub(super) fn drop_refused(&mut self) {
+        let Some(connection) = self.connections.all.get_mut(self.state.client) else { return };
+        let input = &mut self.state.input;
+        while let Flow::Refused { unanswered } = input.flow {
+            match input.next(&mut connection.incoming) {
+                Ok(Some(arguments)) => {
+                    input.flow = Flow::Refused { unanswered: unanswered + u64::from(!arguments.is_empty()) };
+                    input.parser.reuse(arguments);
+                    self.connections.turn.begun = self.connections.turn.begun.max(1);
+                }
+                Ok(None) => return,
+                Err(_) => return self.end(None),
+            }
+        }
+    }
+
+    /// Answers some of the dropped commands. False if there are none.
+    pub(super) fn answer_refused(&mut self) -> bool {
+        let Flow::Refused { unanswered: unanswered @ 1.. } = &mut self.state.input.flow else { return false };
+        let count = (*unanswered).min(TURN_REQUESTS_MAX as u64);
+        *unanswered -= count;
+        self.connections.turn.begun += count as usize;
+        self.reply(|reply| (0..count).for_each(|_| reply.error(PIPELINE_TOO_LONG)));
+        true
+    }
+
+    /// Forgets the commands that have not begun.
+    pub(in crate::clients) fn drop_input(&mut self) {
+        self.connection().incoming = BytesMut::new();
+        self.state.input = Input::new(self.state.session.needs_login());
+        self.state.session.abandon_transaction();
+    }
+
+    /// Closes the connection when its replies are sent. `error` is the last one.
+    pub(super) fn end(&mut self, error: Option<&str>) {
+        let encode = |out: &mut Vec<u8>| error.into_iter().for_each(|error| super::texts::append_error(error, out));
+        self.connections.send_last(self.state.client, self.now, encode);
+        self.drop_input();
+    }
+}

@@ -1,0 +1,285 @@
+//! The operations at the front of a lane become one request, and its answer becomes their replies.
+//!
+//! | First operation | Joined by | Request |
+//! |---|---|---|
+//! | a read, `WATCH` | those that ask as many replicas | one get |
+//! | a change of a register | changes and reads | one edit, which applies them in order |
+//! | `SET` or `DEL` where the last write wins | those, and reads | a put or delete of what the last one leaves |
+//! | a transaction | none | its edit |
+//!
+//! Operations whose replies would be too large stay in the lane for the next request.
+
+use core::time::Duration;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use rondo_protocol::limits::REQUEST_TIMEOUT_DEFAULT;
+use rondo_protocol::now::Now;
+use rondo_protocol::ring::{ObjectKey, Token};
+use rondo_protocol::wire::reply::DataReply;
+use rondo_protocol::wire::request::{DataRequest, RequestOptions};
+use rondo_redis::{KeyCommand, KeyState, Moment, Protocol, Reply, encode_string};
+
+use super::edit::{JoinedEdit, KeyEdit, apply_joined, split_replies, version_in};
+use super::lanes::{KeyAction, KeyOperation, Lane, Sent};
+use super::replies::{ReplyAddress, append_read};
+use super::texts::{READ_IN_DOUBT, SEQUENCE_FAILED, append_error, error_of};
+use super::{RedisClient, RedisConnection};
+use crate::clients::calls::{Call, CallAnswers, Finished, RequestKind};
+use crate::clients::limits::{JOINED_OPERATIONS_MAX, JOINED_REPLY_BYTES_MAX, JOINED_WORK_BYTES_MAX};
+use crate::clients::{Asked, busy};
+
+/// Operations that an answer has ended, by whether they write.
+#[derive(Clone, Copy, Debug, Default)]
+struct Ended {
+    reads: u32,
+    writes: u32,
+}
+
+impl RedisClient<'_> {
+    /// Begins the request of the next lane that is ready, if the limits allow.
+    pub(super) fn send_lane(&mut self, now: Now) -> Option<Asked> {
+        let client = self.state.client;
+        while self.state.may_send(self.connections.all.get(client)?) && self.has_room() {
+            if self.state.is_congested() {
+                self.state.lanes.prefer_oldest(self.state.replies.first_number());
+            }
+            let (token, lane) = self.state.lanes.next_ready()?;
+            let number = lane.operations.front()?.address.number;
+            let (request, sent) = join(lane, now.wall.millis(), self.state.session.protocol())?;
+            let (kind, bytes) = (RequestKind::of(&request), sent.bytes);
+            let has_room = self.connections.has_request_room(kind, bytes);
+            if !has_room && self.waits_for_room() {
+                return None;
+            }
+            self.state.room_until = None;
+            self.state.lanes.mark_sent(sent);
+            let keyspace = self.connections.answers.place_of(request.key().keyspace());
+            if has_room {
+                let call =
+                    self.connections.register(Call::new((client, number), kind, (keyspace, token), bytes, self.now))?;
+                return self.connections.dispatch_kept(client, (call, 0), request, self.now);
+            }
+            self.connections.answers.count(keyspace, kind, &busy());
+            self.send(|state, out| _ = state.settle(token, &busy(), out));
+            self.state.is_woken = true;
+        }
+        None
+    }
+
+    /// Handles the answers to a call.
+    pub(in crate::clients) fn answer(&mut self, finished: &Finished) {
+        let Finished { request_id, keyspace, token, answers, .. } = finished;
+        let is_of_task = self.state.task.as_ref().is_some_and(|task| task.number == *request_id);
+        let (CallAnswers::One(answer), false) = (answers, is_of_task) else { return self.answer_task(answers) };
+        self.state.note_written(answer);
+        let mut ended = Ended::default();
+        self.send(|state, out| ended = state.settle(*token, answer, out));
+        // The request was counted as one of them.
+        let Ended { reads, writes } = ended;
+        let (reads, writes) = if writes == 0 { (reads.saturating_sub(1), 0) } else { (reads, writes - 1) };
+        for (kind, count) in [(RequestKind::Get, reads), (RequestKind::Put, writes)] {
+            (0..count).for_each(|_| self.connections.answers.count(*keyspace, kind, answer));
+        }
+    }
+
+    /// True if the next lane is to wait for the memory that requests in progress take. It is looked at again with the next tick.
+    fn waits_for_room(&mut self) -> bool {
+        if *self.state.room_until.get_or_insert(self.now + REQUEST_TIMEOUT_DEFAULT) <= self.now {
+            return false;
+        }
+        if !core::mem::replace(&mut self.state.awaits_tick, true) {
+            self.shared.without_room.push(self.state.client);
+        }
+        self.state.is_woken = false;
+        true
+    }
+}
+
+/// The request for the first operations of a lane. `now` is in milliseconds of Unix time.
+fn join(lane: &Lane, now: u64, protocol: Protocol) -> Option<(DataRequest, Sent)> {
+    let first = lane.operations.front()?;
+    let joins = |other: &&KeyOperation| other.key == first.key && first.action.is_joined_by(&other.action);
+    let mut count = 1 + lane.operations.iter().take(JOINED_OPERATIONS_MAX).skip(1).take_while(joins).count();
+    let commands = || lane.operations.iter().take(count).filter_map(|operation| operation.action.command());
+    let (key, options, mut replies) = (first.key.clone(), RequestOptions::default(), Vec::new());
+    let request = match &first.action {
+        KeyAction::Read { takes_any_copy, .. } => {
+            DataRequest::Get { key, options: RequestOptions { takes_any_copy: *takes_any_copy, ..options } }
+        }
+        KeyAction::Watch | KeyAction::Delete { existed: None } => DataRequest::Get { key, options },
+        KeyAction::Transaction(edit) => DataRequest::Edit { key, options, edit: Arc::clone(edit) as _ },
+        KeyAction::Edit { command, lifetimes } if count == 1 => {
+            let edit = KeyEdit { command: command.clone(), lifetimes: *lifetimes, protocol };
+            DataRequest::Edit { key, options, edit: Arc::new(edit) }
+        }
+        KeyAction::Edit { lifetimes, .. } => {
+            let edit = JoinedEdit { commands: commands().cloned().collect(), lifetimes: *lifetimes, protocol };
+            DataRequest::Edit { key, options, edit: Arc::new(edit) }
+        }
+        KeyAction::Overwrite(KeyCommand::Set(set)) if count == 1 => {
+            write_of(key, KeyState { value: Some(encode_string(set.value.clone())), expires_at: set.expires_at }, now)
+        }
+        KeyAction::Overwrite(_) | KeyAction::Delete { existed: Some(_) } => {
+            // The first one replaces whatever the key holds, so the replies of all are known.
+            let existed = matches!(first.action, KeyAction::Delete { existed: Some(true) });
+            let mut state = KeyState { value: existed.then(Bytes::new), expires_at: None };
+            let moment = Moment { now, ..Moment::default() };
+            count = apply_joined(commands(), (&moment, protocol), &mut state, &mut replies).count;
+            write_of(key, state, now)
+        }
+    };
+    let bytes = lane.operations.iter().take(count).map(KeyOperation::bytes).sum();
+    Some((request, Sent { operations: count, bytes, begun: now, replies }))
+}
+
+/// The request that leaves `state` in a key where the last write wins.
+fn write_of(key: ObjectKey, state: KeyState, now: u64) -> DataRequest {
+    let (options, context) = (RequestOptions::default(), Bytes::new());
+    let Some(value) = state.value else { return DataRequest::Delete { key, options, context } };
+    let ttl = state.expires_at.map(|at| Duration::from_millis(at.saturating_sub(now).max(1)));
+    DataRequest::Put { key, options: RequestOptions { ttl, ..options }, context, value }
+}
+
+impl KeyAction {
+    /// True if `later` can be part of a request that begins with this action.
+    fn is_joined_by(&self, later: &KeyAction) -> bool {
+        use KeyAction::{Delete, Edit, Overwrite, Read, Transaction, Watch};
+        let takes_any_copy = |action: &KeyAction| matches!(action, Read { takes_any_copy: true, .. });
+        match self {
+            Read { .. } | Watch => {
+                matches!(later, Read { .. } | Watch) && takes_any_copy(self) == takes_any_copy(later)
+            }
+            Edit { .. } => matches!(later, Edit { .. } | Read { .. }),
+            Overwrite(_) | Delete { existed: Some(_) } => matches!(later, Overwrite(_) | Delete { .. } | Read { .. }),
+            Transaction(_) | Delete { existed: None } => false,
+        }
+    }
+
+    fn command(&self) -> Option<&KeyCommand> {
+        match self {
+            KeyAction::Read { command, .. } | KeyAction::Edit { command, .. } | KeyAction::Overwrite(command) => {
+                Some(command)
+            }
+            KeyAction::Delete { .. } => Some(&KeyCommand::Delete),
+            KeyAction::Watch | KeyAction::Transaction(_) => None,
+        }
+    }
+}
+
+impl RedisConnection {
+    /// Remembers how many replicas have a write, for `WAIT`.
+    pub(super) fn note_written(&mut self, answer: &DataReply) {
+        if let DataReply::Stored { receipt, .. } | DataReply::Edited { receipt, .. } = answer {
+            self.replicas = i64::from(receipt.answered) - 1;
+        }
+    }
+
+    /// Replies to the operations that `answer` ends.
+    fn settle(&mut self, token: Token, answer: &DataReply, out: &mut Vec<u8>) -> Ended {
+        let mut ended = Ended::default();
+        let Some(mut lane) = self.lanes.take(token) else { return ended };
+        let (Some(sent), Some(first)) = (lane.sent.take(), lane.operations.front_mut()) else {
+            unreachable!("an answer is for a lane that was sent");
+        };
+        let is_get = first.is_read() || matches!(first.action, KeyAction::Delete { existed: None });
+        match (&mut first.action, answer) {
+            _ if let Some(error) = error_of(answer, is_get) => {
+                self.fail_request(&mut lane, sent.operations, (answer, &error), out)
+            }
+            (KeyAction::Delete { existed: existed @ None }, _) => {
+                *existed = Some(matches!(answer, DataReply::Found { .. }))
+            }
+            (KeyAction::Read { .. } | KeyAction::Watch, _) => {
+                ended.reads = self.answer_reads(&mut lane, &sent, answer, out)
+            }
+            (_, DataReply::Edited { answer, .. }) if sent.operations == 1 => {
+                self.answer_next(&mut lane, answer, &mut ended, out)
+            }
+            (_, DataReply::Edited { answer, .. }) => {
+                split_replies(answer).for_each(|reply| self.answer_next(&mut lane, reply, &mut ended, out));
+            }
+            _ if sent.replies.is_empty() => self.answer_next(&mut lane, b"+OK\r\n", &mut ended, out),
+            _ => split_replies(&sent.replies).for_each(|reply| self.answer_next(&mut lane, reply, &mut ended, out)),
+        }
+        self.lanes.restore(token, lane);
+        ended
+    }
+
+    fn answer_next(&mut self, lane: &mut Lane, reply: &[u8], ended: &mut Ended, out: &mut Vec<u8>) {
+        let Some(operation) = lane.pop() else { return };
+        *if operation.is_read() { &mut ended.reads } else { &mut ended.writes } += 1;
+        self.complete(operation.address, out, |out| out.extend_from_slice(reply));
+    }
+
+    /// Answers reads from what one get has found. Returns their number.
+    fn answer_reads(&mut self, lane: &mut Lane, sent: &Sent, answer: &DataReply, out: &mut Vec<u8>) -> u32 {
+        let (protocol, value_bytes) = (self.session.protocol(), crate::clients::calls::found_bytes(answer));
+        let (mut count, mut reply_bytes) = (0, 0);
+        while count < sent.operations
+            && reply_bytes < JOINED_REPLY_BYTES_MAX
+            && count * value_bytes < JOINED_WORK_BYTES_MAX
+            && let Some(KeyOperation { address, action, .. }) = lane.pop()
+        {
+            if let KeyAction::Watch = action {
+                self.session.watch().finish(address.number, Some(version_in(answer)));
+            }
+            count += 1;
+            reply_bytes += self.complete(address, out, |out| match action.command() {
+                Some(command) => append_read(command, answer, sent.begun, &mut Reply::new(out, protocol)),
+                None => Reply::new(out, protocol).ok(),
+            });
+        }
+        count as u32
+    }
+
+    /// The request for the first `count` operations was refused, or its outcome is unknown.
+    fn fail_request(&mut self, lane: &mut Lane, count: usize, (answer, error): (&DataReply, &str), out: &mut Vec<u8>) {
+        let is_write = lane.operations.front().is_some_and(|first| !first.is_read());
+        let is_unknown = matches!(answer, DataReply::Unknown { .. });
+        let (mut index, mut sequences) = (0, Vec::new());
+        for _ in 0..count {
+            // Nothing has happened, and a node that takes no writes may still answer reads.
+            if is_write && !is_unknown && lane.operations[index].is_read() {
+                index += 1;
+                continue;
+            }
+            let Some(operation) = lane.remove(index) else { break };
+            if let KeyAction::Watch = operation.action {
+                self.session.watch().finish(operation.address.number, None);
+            }
+            sequences.extend(operation.sequence.filter(|sequence| !sequences.contains(sequence)));
+            let error = if is_unknown && operation.is_read() { READ_IN_DOUBT } else { error };
+            self.complete(operation.address, out, |out| append_error(error, out));
+        }
+        for sequence in sequences {
+            self.sequence.fail(sequence);
+            while let Some(index) = lane.operations.iter().position(|operation| operation.sequence == Some(sequence))
+                && let Some(operation) = lane.remove(index)
+            {
+                self.complete(operation.address, out, |out| append_error(SEQUENCE_FAILED, out));
+            }
+        }
+    }
+
+    /// Gives a command, or one of its keys, the reply that `encode` appends. Returns its length.
+    pub(super) fn complete(
+        &mut self,
+        address: ReplyAddress,
+        out: &mut Vec<u8>,
+        encode: impl FnOnce(&mut Vec<u8>),
+    ) -> usize {
+        let protocol = self.session.protocol();
+        let Some((_, before)) = self.rollback.take_if(|(number, _)| *number == address.number) else {
+            return self.replies.complete(address, protocol, out, encode);
+        };
+        self.replies.complete(address, protocol, out, |out| {
+            let start = out.len();
+            encode(out);
+            let is_made = out[start..].starts_with(b"*") && !out[start..].starts_with(b"*-");
+            if !is_made {
+                self.session = *before;
+            }
+        })
+    }
+}

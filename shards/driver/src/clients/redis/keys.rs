@@ -1,0 +1,201 @@
+//! Commands on keys become operations, one for each key, and enter their lanes.
+
+use std::sync::Arc;
+use std::vec::IntoIter;
+
+use bytes::Bytes;
+use rondo_protocol::planted::{Planted, is_planted};
+use rondo_protocol::ring::ObjectKey;
+use rondo_protocol::view::{ConflictPolicy, Keyspace};
+use rondo_protocol::wire::request::{Level, RequestOptions};
+use rondo_redis::{Joined, KeyCommand, KeyRequest, Lifetimes, Session, Step};
+
+use super::commands::{BEGUN, Progress};
+use super::keyspaces::lifetimes_of;
+use super::lanes::{KeyAction, KeyOperation};
+use super::replies::ReplyAddress;
+use super::texts::{SEQUENCE_FAILED, append_error, needs_register};
+use super::{Held, RedisClient};
+use crate::clients::limits::TURN_REQUESTS_MAX;
+
+/// The last transaction on several keys, or `MSET` outside one. Each of its commands takes effect before the next.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Sequence {
+    number: u32,
+    /// The cluster has not carried out one of its commands, or perhaps not. So the later ones are refused.
+    has_failed: bool,
+}
+
+/// What an operation takes from its keyspace and connection when its command is parsed.
+#[derive(Clone, Copy, Debug)]
+struct Binding {
+    is_register: bool,
+    lifetimes: Lifetimes,
+    takes_any_copy: bool,
+    sequence: Option<u32>,
+}
+
+/// The keys of a command that have not entered their lanes.
+#[derive(Debug)]
+pub(super) struct PendingItems {
+    keyspace: Arc<str>,
+    binding: Binding,
+    /// Of the next one.
+    address: ReplyAddress,
+    items: IntoIter<(Bytes, KeyCommand)>,
+    /// Each key takes effect before the next. Otherwise only the first waits for the earlier commands of its sequence.
+    is_ordered: bool,
+    bytes: usize,
+}
+
+impl Sequence {
+    pub(super) fn begin(&mut self) {
+        *self = Sequence { number: self.number.wrapping_add(1), has_failed: false };
+    }
+
+    /// An operation of the sequence with this number has failed.
+    pub(super) fn fail(&mut self, number: u32) {
+        self.has_failed |= self.number == number;
+    }
+}
+
+impl PendingItems {
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes
+    }
+}
+
+impl RedisClient<'_> {
+    /// Begins a command on keys, or holds it.
+    pub(super) fn begin_keys(&mut self, request: KeyRequest, keyspace: &Keyspace) -> Progress {
+        let is_register = keyspace.policy == ConflictPolicy::Register;
+        let needs_one = |command: &KeyCommand| {
+            !command.is_read() && command.as_blind_set().is_none() && *command != KeyCommand::Delete
+        };
+        if !is_register && let Some((_, command)) = request.items().find(|(_, command)| needs_one(command)) {
+            self.fail(&needs_register(command.name(), &keyspace.name));
+            return BEGUN;
+        }
+        let is_in_transaction = self.state.transaction.is_some();
+        let is_ordered = matches!(&request, KeyRequest::Many(items, Joined::Ok) if 1 < items.len());
+        if is_ordered && !is_in_transaction {
+            self.state.sequence.begin();
+        }
+        let binding = Binding {
+            is_register,
+            lifetimes: lifetimes_of(keyspace),
+            takes_any_copy: !is_in_transaction && read_options(&self.state.session, keyspace).takes_any_copy,
+            sequence: (is_ordered || is_in_transaction).then_some(self.state.sequence.number),
+        };
+        match request {
+            KeyRequest::One(name, command) => {
+                let key = object_key(&keyspace.name, &name);
+                if is_in_transaction && !self.is_next_in_sequence(&key) {
+                    return self.hold(Held::Step(Step::Keys(KeyRequest::One(name, command))));
+                }
+                let address = self.state.replies.push();
+                self.state.lanes.push(binding.operation(address, key, command));
+                BEGUN
+            }
+            KeyRequest::Many(items, joined) => {
+                let bytes = items.iter().map(item_bytes).sum();
+                let (keyspace, address) =
+                    (Arc::clone(self.state.session.keyspace()), self.state.replies.push_joined(items.len(), joined));
+                self.begin_items(Box::new(PendingItems {
+                    keyspace,
+                    binding,
+                    address,
+                    items: items.into_iter(),
+                    is_ordered,
+                    bytes,
+                }))
+            }
+        }
+    }
+
+    /// Has the keys of a command enter their lanes, as far as their order and the limits allow.
+    pub(super) fn begin_items(&mut self, mut pending: Box<PendingItems>) -> Progress {
+        while let Some((name, _)) = pending.items.as_slice().first() {
+            if TURN_REQUESTS_MAX <= self.connections.turn.begun {
+                (self.state.held, self.state.is_woken) = (Some(Held::Items(pending)), true);
+                return Progress::Stopped;
+            }
+            let (key, address) = (object_key(&pending.keyspace, name), pending.address);
+            let is_in_sequence = pending.binding.sequence.is_some();
+            // The other keys of an unordered command follow the first at once, so that one waits for all lanes.
+            let is_early = match pending.is_ordered {
+                true => !self.is_next_in_sequence(&key),
+                false => is_in_sequence && address.item == 0 && !self.state.lanes.is_empty(),
+            };
+            if is_early || !self.state.lanes.has_space() {
+                return self.hold(Held::Items(pending));
+            }
+            let Some(item) = pending.items.next() else { break };
+            pending.bytes -= item_bytes(&item);
+            pending.address.item += 1;
+            self.connections.turn.begun += 1;
+            if is_in_sequence && self.state.sequence.has_failed {
+                self.send(|state, out| _ = state.complete(address, out, |out| append_error(SEQUENCE_FAILED, out)));
+            } else {
+                self.state.lanes.push(pending.binding.operation(address, key, item.1));
+            }
+        }
+        BEGUN
+    }
+
+    /// Reads the version of the watched key.
+    pub(super) fn begin_watch(&mut self, keys: &[Bytes], keyspace: &Keyspace, epoch: u64) {
+        if keyspace.policy != ConflictPolicy::Register {
+            return self.fail(&needs_register("watch", &keyspace.name));
+        }
+        let (name, number) = (Arc::clone(self.state.session.keyspace()), self.state.replies.next_number());
+        let Some(key) = self.state.session.watch().add(&name, keys, number) else {
+            return self.reply(|reply| reply.ok());
+        };
+        self.state.watch_epoch = epoch;
+        let address = self.state.replies.push();
+        self.state.lanes.push(KeyOperation::new(address, object_key(&name, key), KeyAction::Watch, None));
+    }
+
+    /// True if the transaction whose commands are being carried out has failed.
+    pub(super) fn has_sequence_failed(&self) -> bool {
+        self.state.transaction.is_some() && self.state.sequence.has_failed
+    }
+
+    /// The current command was not carried out, or perhaps not. If it is part of a transaction, the rest is refused.
+    pub(super) fn fail_running_transaction(&mut self) {
+        self.state.sequence.has_failed |= self.state.transaction.is_some();
+    }
+
+    /// True if an operation on `key` takes effect after all earlier ones of the connection.
+    fn is_next_in_sequence(&self, key: &ObjectKey) -> bool {
+        self.state.lanes.has_only(key.token()) || is_planted(Planted::TransactionUnordered)
+    }
+}
+
+impl Binding {
+    fn operation(self, address: ReplyAddress, key: ObjectKey, command: KeyCommand) -> KeyOperation {
+        let action = match command {
+            command if command.is_read() => KeyAction::Read { command, takes_any_copy: self.takes_any_copy },
+            command if self.is_register => KeyAction::Edit { command, lifetimes: self.lifetimes },
+            KeyCommand::Delete => KeyAction::Delete { existed: None },
+            command => KeyAction::Overwrite(command),
+        };
+        KeyOperation::new(address, key, action, self.sequence)
+    }
+}
+
+/// The options of a read. After `WATCH` a majority answers, because `EXEC` vouches for what was read.
+pub(super) fn read_options(session: &Session, keyspace: &Keyspace) -> RequestOptions {
+    let takes_any_copy = (session.reads_own_copy() || keyspace.read == Level::One) && !session.is_watching();
+    RequestOptions { takes_any_copy, ..RequestOptions::default() }
+}
+
+/// The key in its keyspace.
+pub(super) fn object_key(keyspace: &str, key: &[u8]) -> ObjectKey {
+    ObjectKey::new(keyspace.as_bytes(), key).expect("the command has checked the key")
+}
+
+fn item_bytes(item: &(Bytes, KeyCommand)) -> usize {
+    size_of_val(item) + item.0.len() + item.1.size()
+}

@@ -1,0 +1,224 @@
+//! The operations of one connection by their keys: a queue for each key, of which only the front is in progress.
+//!
+//! ```text
+//! (none) ──push──► ready ──next_ready, mark_sent──► sent ──take, restore──► ready, or (none) if it is empty
+//!    ╰──occupy──► occupied by a script ──take, restore──╯
+//! ```
+
+use std::collections::VecDeque;
+use std::collections::hash_map::Entry;
+use std::sync::Arc;
+
+use ahash::AHashMap;
+use rondo_protocol::planted::{Planted, is_planted};
+use rondo_protocol::register::Edit;
+use rondo_protocol::ring::{ObjectKey, Token};
+use rondo_redis::{KeyCommand, Lifetimes};
+
+use super::edit::TransactionEdit;
+use super::replies::ReplyAddress;
+use crate::clients::limits::{LANE_BYTES_MAX, LANE_OPERATIONS_MAX};
+
+/// What a command does to one of its keys.
+#[derive(Debug)]
+pub(super) struct KeyOperation {
+    pub(super) address: ReplyAddress,
+    pub(super) key: ObjectKey,
+    pub(super) action: KeyAction,
+    /// The number of the sequence of which it is a part.
+    pub(super) sequence: Option<u32>,
+    bytes: usize,
+}
+
+#[derive(Debug)]
+pub(super) enum KeyAction {
+    Read {
+        command: KeyCommand,
+        takes_any_copy: bool,
+    },
+    /// Reads the version for `WATCH`.
+    Watch,
+    /// Changes a register.
+    Edit {
+        command: KeyCommand,
+        lifetimes: Lifetimes,
+    },
+    /// A whole transaction on a register.
+    Transaction(Arc<TransactionEdit>),
+    /// A plain `SET` where the last write wins.
+    Overwrite(KeyCommand),
+    /// `DEL` where the last write wins. Its reply needs a read before the write; `None`: that is still to be done.
+    Delete {
+        existed: Option<bool>,
+    },
+}
+
+/// The operations on one key, in the order of their commands.
+#[derive(Debug, Default)]
+pub(super) struct Lane {
+    pub(super) operations: VecDeque<KeyOperation>,
+    /// The request in progress. `None` while the lane is ready, or occupied.
+    pub(super) sent: Option<Sent>,
+    /// Of all its operations.
+    bytes: usize,
+    /// The operations and their bytes that the totals of [`Lanes`] include, while the lane is taken out.
+    counted: (usize, usize),
+}
+
+/// The request for the first operations of a lane.
+#[derive(Debug)]
+pub(super) struct Sent {
+    pub(super) operations: usize,
+    /// Of those operations.
+    pub(super) bytes: usize,
+    /// When it began, in milliseconds of Unix time.
+    pub(super) begun: u64,
+    /// Their replies if the write succeeds, where the last write wins and they are several.
+    pub(super) replies: Vec<u8>,
+}
+
+/// Two keys with the same token share a lane. They only wait for each other.
+#[derive(Debug, Default)]
+pub(super) struct Lanes {
+    lanes: AHashMap<Token, Lane>,
+    /// The lanes that have operations and no request in progress.
+    ready: VecDeque<Token>,
+    operations: usize,
+    /// Of the operations that are in no request.
+    unsent_bytes: usize,
+}
+
+impl KeyOperation {
+    pub(super) fn new(address: ReplyAddress, key: ObjectKey, action: KeyAction, sequence: Option<u32>) -> KeyOperation {
+        let payload = match &action {
+            KeyAction::Read { command, .. } | KeyAction::Edit { command, .. } | KeyAction::Overwrite(command) => {
+                command.size()
+            }
+            KeyAction::Transaction(edit) => edit.bytes(),
+            KeyAction::Watch | KeyAction::Delete { .. } => 0,
+        };
+        KeyOperation { bytes: key.routed().len() + payload, address, key, action, sequence }
+    }
+
+    pub(super) fn is_read(&self) -> bool {
+        matches!(self.action, KeyAction::Read { .. } | KeyAction::Watch)
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes
+    }
+}
+
+impl Lane {
+    pub(super) fn pop(&mut self) -> Option<KeyOperation> {
+        self.remove(0)
+    }
+
+    pub(super) fn remove(&mut self, index: usize) -> Option<KeyOperation> {
+        self.operations.remove(index).inspect(|operation| self.bytes -= operation.bytes)
+    }
+}
+
+impl Lanes {
+    pub(super) fn is_empty(&self) -> bool {
+        self.lanes.is_empty()
+    }
+
+    /// The number of operations.
+    pub(super) fn len(&self) -> usize {
+        self.operations
+    }
+
+    pub(super) fn unsent_bytes(&self) -> usize {
+        self.unsent_bytes
+    }
+
+    pub(super) fn has_space(&self) -> bool {
+        self.operations < LANE_OPERATIONS_MAX && self.unsent_bytes < LANE_BYTES_MAX
+    }
+
+    #[inline]
+    pub(super) fn has(&self, token: Token) -> bool {
+        !self.lanes.is_empty() && self.lanes.contains_key(&token)
+    }
+
+    /// True if no other key has a lane.
+    pub(super) fn has_only(&self, token: Token) -> bool {
+        self.lanes.len() == usize::from(self.has(token))
+    }
+
+    pub(super) fn has_ready(&self) -> bool {
+        !self.ready.is_empty()
+    }
+
+    pub(super) fn push(&mut self, operation: KeyOperation) {
+        let mut token = operation.key.token();
+        if is_planted(Planted::CommandsOvertake) {
+            token.0 ^= u128::from(operation.address.number);
+        }
+        self.operations += 1;
+        self.unsent_bytes += operation.bytes;
+        let lane = match self.lanes.entry(token) {
+            Entry::Occupied(lane) => lane.into_mut(),
+            Entry::Vacant(slot) => {
+                self.ready.push_back(token);
+                slot.insert(Lane { operations: VecDeque::with_capacity(1), ..Lane::default() })
+            }
+        };
+        lane.bytes += operation.bytes;
+        lane.operations.push_back(operation);
+    }
+
+    /// Has later operations on a key without a lane wait, until [`Lanes::take`] and [`Lanes::restore`] are called.
+    pub(super) fn occupy(&mut self, token: Token) {
+        let former = self.lanes.insert(token, Lane::default());
+        debug_assert!(former.is_none(), "a script waits for the lane of its key");
+    }
+
+    /// Has the ready lane with the oldest command sent next.
+    pub(super) fn prefer_oldest(&mut self, first_number: u32) {
+        let age = |token: &Token| {
+            let first = self.lanes.get(token).and_then(|lane| lane.operations.front());
+            first.map(|operation| operation.address.number.wrapping_sub(first_number))
+        };
+        if let Some(oldest) = (0..self.ready.len()).min_by_key(|index| age(&self.ready[*index])) {
+            self.ready.swap(0, oldest);
+        }
+    }
+
+    /// The lane that is sent next.
+    pub(super) fn next_ready(&self) -> Option<(Token, &Lane)> {
+        let token = *self.ready.front()?;
+        Some((token, self.lanes.get(&token)?))
+    }
+
+    /// The lane of [`Lanes::next_ready`] has a request in progress.
+    pub(super) fn mark_sent(&mut self, sent: Sent) {
+        let Some(lane) = self.ready.pop_front().and_then(|token| self.lanes.get_mut(&token)) else { return };
+        debug_assert!(lane.sent.is_none(), "a lane has one request in progress");
+        self.unsent_bytes -= sent.bytes;
+        lane.sent = Some(sent);
+    }
+
+    /// Removes a lane whose request or script has ended. [`Lanes::restore`] must follow.
+    pub(super) fn take(&mut self, token: Token) -> Option<Lane> {
+        let mut lane = self.lanes.remove(&token)?;
+        lane.counted = (lane.operations.len(), lane.bytes - lane.sent.as_ref().map_or(0, |sent| sent.bytes));
+        Some(lane)
+    }
+
+    /// Takes back the operations of a lane that are not answered. They are older than those of most other lanes, so they are sent first.
+    pub(super) fn restore(&mut self, token: Token, mut lane: Lane) {
+        self.operations = self.operations - lane.counted.0 + lane.operations.len();
+        self.unsent_bytes = self.unsent_bytes - lane.counted.1 + lane.bytes;
+        if !lane.operations.is_empty() {
+            lane.sent = None;
+            self.lanes.insert(token, lane);
+            self.ready.push_front(token);
+        }
+        debug_assert!(
+            !self.is_empty() || (self.operations, self.unsent_bytes) == (0, 0),
+            "all operations are in lanes"
+        );
+    }
+}

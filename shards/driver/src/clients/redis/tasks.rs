@@ -1,0 +1,132 @@
+//! Commands that take several steps: scripts, lists of keys and flushes. A connection has one of them at a time.
+
+use rondo_protocol::now::Now;
+use rondo_protocol::wire::reply::DataReply;
+use rondo_protocol::wire::request::DataRequest;
+
+use super::RedisClient;
+use super::flush::Flush;
+use super::lists::Listing;
+use super::replies::ReplyAddress;
+use super::scripts::{RunningScript, ScriptStep};
+use super::texts::{append_error, error_of};
+use crate::clients::calls::{Call, CallAnswers, RequestKind};
+use crate::clients::{Asked, busy};
+
+#[derive(Debug)]
+pub(super) struct Task {
+    /// Of its command.
+    pub(super) number: u32,
+    pub(super) kind: TaskKind,
+    /// `None` while it waits for answers, for the interpreter or for its turn.
+    pub(super) next: Option<FollowUp>,
+}
+
+#[derive(Debug)]
+pub(super) enum TaskKind {
+    Script(Box<RunningScript>),
+    Listing(Box<Listing>),
+    Flush(Box<Flush>),
+}
+
+/// The next step of a task.
+#[derive(Debug)]
+pub(super) enum FollowUp {
+    /// Requests whose answers are needed together.
+    Requests(Vec<DataRequest>),
+    Script(ScriptStep),
+}
+
+/// How a list or a flush continues.
+#[derive(Debug)]
+pub(super) enum TaskProgress {
+    More(Vec<DataRequest>),
+    Reply(Vec<u8>),
+    Failed(String),
+}
+
+impl RedisClient<'_> {
+    /// Registers a task. Later commands wait for a list, for a flush, and for a script in a sequence.
+    pub(super) fn begin_task(&mut self, kind: TaskKind, next: Option<FollowUp>) {
+        debug_assert!(self.state.task.is_none(), "a connection has one task at a time");
+        self.state.is_exclusive |= !matches!(kind, TaskKind::Script(_)) || self.state.transaction.is_some();
+        self.state.task = Some(Task { number: self.state.replies.push().number, kind, next });
+    }
+
+    /// Takes the next step of the task, if it has one and the limits allow.
+    pub(super) fn continue_task(&mut self, now: Now) -> Option<Asked> {
+        let task = self.state.task.as_mut()?;
+        match task.next.take() {
+            // A client that reads no replies must not delay the scripts of others, so no limit of its connection applies.
+            Some(FollowUp::Script(step)) => return self.take_script_step(step, now),
+            Some(FollowUp::Requests(requests)) => {
+                if let Some(call) = self.call_for(&requests) {
+                    self.connections.begin_batch(call, requests.into_iter().map(Ok).collect());
+                }
+            }
+            None => {}
+        }
+        let has_item = self.connection().rest.is_some() && self.has_room();
+        has_item.then(|| self.connections.next_item(self.state.client, self.now))?
+    }
+
+    /// The call for requests of the task. `None`: there is no space for them, and the task has failed.
+    pub(super) fn call_for(&mut self, requests: &[DataRequest]) -> Option<Call> {
+        let (first, number) = (requests.first()?, self.state.task.as_ref()?.number);
+        let (kind, bytes) = (RequestKind::of(first), requests.iter().map(DataRequest::payload_bytes).sum());
+        let keyspace = self.connections.answers.place_of(first.key().keyspace());
+        if !self.connections.has_request_room(kind, bytes) {
+            self.connections.answers.count(keyspace, kind, &busy());
+            self.fail_busy();
+            return None;
+        }
+        Some(Call::new((self.state.client, number), kind, (keyspace, first.key().token()), bytes, self.now))
+    }
+
+    pub(super) fn answer_task(&mut self, answers: &CallAnswers) {
+        let answers: Vec<&DataReply> = match answers {
+            CallAnswers::One(answer) => vec![answer],
+            CallAnswers::Batch(batch) => batch.replies().collect(),
+        };
+        answers.iter().for_each(|answer| self.state.note_written(answer));
+        let (protocol, layout) = (self.state.session.protocol(), self.connections.layout);
+        let Some(task) = &mut self.state.task else { return };
+        let progress = match &mut task.kind {
+            TaskKind::Script(_) => return self.continue_script(answers[0]),
+            TaskKind::Listing(listing) => listing.take(&answers, layout, protocol, self.now),
+            TaskKind::Flush(flush) => flush.take(&answers, layout, self.now),
+        };
+        match progress {
+            TaskProgress::More(requests) => task.next = Some(FollowUp::Requests(requests)),
+            TaskProgress::Reply(reply) => self.end_task(&reply),
+            TaskProgress::Failed(error) => self.fail_task(&error),
+        }
+    }
+
+    /// Replies to the command of the task.
+    pub(super) fn end_task(&mut self, reply: &[u8]) {
+        self.leave_turns(false);
+        let Some(Task { number, kind, .. }) = self.state.task.take() else { return };
+        if let TaskKind::Script(script) = kind
+            && let Some(token) = script.token()
+            && let Some(lane) = self.state.lanes.take(token)
+        {
+            self.state.lanes.restore(token, lane);
+        }
+        self.state.is_woken = true;
+        let address = ReplyAddress { number, item: 0 };
+        self.send(|state, out| _ = state.complete(address, out, |out| out.extend_from_slice(reply)));
+    }
+
+    /// The task was not carried out, or perhaps not.
+    pub(super) fn fail_task(&mut self, error: &str) {
+        let mut reply = Vec::new();
+        append_error(error, &mut reply);
+        self.fail_running_transaction();
+        self.end_task(&reply);
+    }
+
+    pub(super) fn fail_busy(&mut self) {
+        self.fail_task(&error_of(&busy(), false).unwrap_or_default());
+    }
+}

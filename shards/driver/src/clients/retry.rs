@@ -1,0 +1,60 @@
+//! Repeats requests of Redis clients while their core is busy, or other nodes do not know the present epoch yet.
+//!
+//! Nothing has happened for a request that is refused. Clients of the binary protocol repeat it themselves; those of a Redis know no such
+//! answer. So it is told only when the time for the command is over.
+//! No later command on the same key can overtake it, because a [lane](super::redis) has one request in progress.
+
+use core::time::Duration;
+
+use rondo_protocol::ClientRequest;
+use rondo_protocol::limits::{BUSY_RETRY_AFTER, REQUEST_TIMEOUT_DEFAULT};
+use rondo_protocol::now::Instant;
+use rondo_protocol::ticket::Ticket;
+use rondo_protocol::wire::request::DataRequest;
+
+use super::limits::REDIS_REPEAT_AFTER_MAX;
+use super::{Asked, Connections};
+
+/// A request that is to be repeated.
+#[derive(Debug)]
+pub(super) struct Repeated {
+    at: Instant,
+    request: ClientRequest,
+}
+
+impl Connections {
+    /// Makes the request for the core that owns the key, and keeps it in case that it is refused.
+    pub(super) fn dispatch_kept(
+        &mut self,
+        client: Ticket,
+        (call, item): (Ticket, u16),
+        request: DataRequest,
+        arrived: Instant,
+    ) -> Option<Asked> {
+        let request = self.dispatch(client, call, item, request, arrived)?;
+        let kept = &mut self.calls.get_mut(call)?.kept;
+        kept.reserve_exact(usize::from(item == 0));
+        kept.push(request.clone());
+        Some(Asked::Request(request))
+    }
+
+    /// True if the request for this item of `call` will be repeated, so its answer does not count.
+    pub(super) fn repeat_later(&mut self, call: Ticket, item: u16, after: Option<Duration>, now: Instant) -> bool {
+        let Some(request) = self.calls.get(call).and_then(|call| call.kept.get(usize::from(item))) else {
+            return false;
+        };
+        // Many requests that are repeated often would take the time of those that have found room.
+        let waited = (now - request.arrived).min(2 * REDIS_REPEAT_AFTER_MAX);
+        let at = now + after.unwrap_or(BUSY_RETRY_AFTER).max(waited / 2);
+        if request.arrived + REQUEST_TIMEOUT_DEFAULT <= at {
+            return false;
+        }
+        self.repeated.push(Repeated { at, request: request.clone() });
+        true
+    }
+
+    /// Returns the requests that are due, in the order in which they were refused.
+    pub(super) fn take_repeated(&mut self, now: Instant) -> Vec<ClientRequest> {
+        self.repeated.extract_if(.., |repeated| repeated.at <= now).map(|repeated| repeated.request).collect()
+    }
+}

@@ -1,0 +1,66 @@
+//! The state of the node as Redis clients are told it. The first shard gathers it, and the others read its report.
+
+use std::sync::Arc;
+
+use rondo_driver::clients::{ClusterNodes, DatabaseKeys, NodeState, database_of};
+use rondo_protocol::trouble::Troubles;
+use rondo_storage::catalogue::KeyspaceCount;
+
+use crate::shard::mesh::FIRST_SHARD;
+use crate::shard::reactor::Reactor;
+
+impl Reactor {
+    /// Updates what the Redis clients of this shard are told, and returns it for the report. `troubles` are those of all shards.
+    pub(crate) fn update_redis_facts(&mut self, troubles: Troubles) -> (Arc<ClusterNodes>, Arc<NodeState>) {
+        let current = match self.index {
+            FIRST_SHARD if self.local.redis_port == 0 => None,
+            FIRST_SHARD => {
+                let before = Arc::clone(&self.clients.node_facts().state);
+                let nodes = self.local.redis_rules.is_cluster.then(|| self.driver.redis_nodes(self.now));
+                self.gather_node_state(troubles, &before)
+                    .map(|state| (Arc::new(nodes.unwrap_or_default()), Arc::new(state)))
+            }
+            _ => self.watches[0]
+                .try_report()
+                .map(|report| (Arc::clone(&report.redis_nodes), Arc::clone(&report.redis_state))),
+        };
+        let facts = self.clients.node_facts();
+        if let Some(current) = current {
+            (facts.cluster, facts.state) = current;
+        }
+        (Arc::clone(&facts.cluster), Arc::clone(&facts.state))
+    }
+
+    /// `None` while another thread reads the report of a shard.
+    fn gather_node_state(&self, troubles: Troubles, before: &NodeState) -> Option<NodeState> {
+        let reports: Vec<_> = self.watches.iter().map(|watch| watch.try_report()).collect::<Option<_>>()?;
+        let refuses_writes = self.driver.refuses_redis_writes(troubles);
+        let mut state = NodeState { refuses_writes, ..NodeState::default() };
+        for report in &reports {
+            state.connected_clients += report.connections;
+            state.connections_opened += report.clients.opened;
+            state.connections_refused += report.clients.refused;
+            state.commands += report.clients.redis_commands;
+            state.bytes_in += report.counters.client_bytes_in;
+            state.bytes_out += report.counters.client_bytes_out;
+        }
+        // Reading it takes CPU that an idle node is not to use.
+        let is_idle = before.resident_bytes != 0 && before.bytes_in == state.bytes_in;
+        state.resident_bytes = if is_idle { before.resident_bytes } else { resident_bytes() };
+        for keyspace in &self.driver.view().keyspaces {
+            let Some(database) = database_of(&keyspace.name) else { continue };
+            let counts = reports.iter().filter_map(|report| report.catalogue.keyspaces.get(keyspace.name.as_bytes()));
+            let own = counts.copied().fold(KeyspaceCount::default(), KeyspaceCount::and);
+            let [keys, expiring] = [own.keys, own.expiring].map(|own| self.driver.keys_in_cluster(keyspace, own));
+            state.databases[usize::from(database)] = DatabaseKeys { keys, expiring };
+        }
+        Some(state)
+    }
+}
+
+/// Of the process; 0 if the system does not say. The kernel reads it from counters, without waiting for a disk or a lock.
+fn resident_bytes() -> u64 {
+    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
+    line.and_then(|line| line.split_whitespace().next()?.parse::<u64>().ok()).unwrap_or(0) << 10
+}
