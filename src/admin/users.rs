@@ -155,7 +155,12 @@ fn authority() -> Result<Authority, Refusal> {
 }
 
 fn rights_of(order: &RightsOrder, topology: &Topology) -> Result<Rights, Refusal> {
-    let is_known = |name: &String| name == ALL_KEYSPACES || topology.keyspaces.iter().any(|known| known.name == *name);
+    // The keyspace of a Redis database is created by its first command, which needs the right.
+    let is_known = |name: &String| {
+        name == ALL_KEYSPACES
+            || rondo_shards::database_of(name).is_some()
+            || topology.keyspaces.iter().any(|known| known.name == *name)
+    };
     if let Some(name) = order.read.iter().chain(&order.write).find(|name| !is_known(name)) {
         let known: Vec<&str> = topology.keyspaces.iter().map(|keyspace| keyspace.name.as_str()).collect();
         let why = format!("there is no keyspace {name}; keyspaces are {}", known.join(", "));

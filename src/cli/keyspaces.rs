@@ -53,7 +53,12 @@ pub(crate) fn keyspace(command: KeyspaceCommand) -> Outcome {
         KeyspaceCommand::List(target) => list(&target),
         KeyspaceCommand::Create(NodeOrder { order, target }) => {
             let done = format!("there is a keyspace {}", order.name);
-            simple(&target, &ClusterOrder::CreateKeyspace(order), &done)
+            let refused = refused_to_redis_clients(&order);
+            target.order(&ClusterOrder::CreateKeyspace(order), |out, answer| {
+                writeln!(out, "{done} (epoch {})", answer["epoch"])?;
+                refused.iter().try_for_each(|refused| writeln!(out, "{refused}"))?;
+                print_can_lose(out, answer)
+            })
         }
         KeyspaceCommand::Alter(NodeOrder { order, target }) => {
             let (name, replicas) = (order.name.clone(), order.replicas);
@@ -81,6 +86,20 @@ pub(crate) fn keyspace(command: KeyspaceCommand) -> Outcome {
             })
         }
     }
+}
+
+/// What Redis clients cannot do in a new keyspace that is one of their databases.
+fn refused_to_redis_clients(order: &KeyspaceOrder) -> Option<String> {
+    let (database, policy) = (rondo_shards::database_of(&order.name)?, order.policy.as_deref().unwrap_or("lww"));
+    let refused = match policy {
+        "lww" => "commands that read and write, such as INCR, SET NX, EXPIRE, HSET and WATCH",
+        "siblings" => "all commands",
+        _ => return None,
+    };
+    Some(format!(
+        "It is database {database} of Redis clients. With the policy {policy} it refuses {refused}. If they need these, drop it: their \
+         first command creates it with the policy register."
+    ))
 }
 
 fn list(target: &AdminTarget) -> Outcome {
