@@ -50,6 +50,8 @@ pub struct Coverage {
     pub registers_told: u64,
     /// Lists of keys that came to their end.
     pub lists: u64,
+    /// Operations of Redis clients that were acknowledged, and whose order was checked.
+    pub redis_operations: u64,
     /// Runs whose registers were held against one order of all operations.
     pub registers_checked: u64,
     /// Registers with a history that is too long for that.
@@ -109,6 +111,7 @@ impl Coverage {
         self.register_operations += other.register_operations;
         self.registers_told += other.registers_told;
         self.lists += other.lists;
+        self.redis_operations += other.redis_operations;
         self.registers_checked += other.registers_checked;
         self.registers_undecided += other.registers_undecided;
         self.sweeps += other.sweeps;
@@ -195,6 +198,7 @@ impl fmt::Display for Coverage {
             self.sweeps
         )?;
         writeln!(f, "{} reads of runs, {} pieces merged", self.device_reads, self.pieces_merged)?;
+        writeln!(f, "{} operations of Redis clients in the order of their connections", self.redis_operations)?;
         write!(f, "faults that had an effect:")?;
         for (kind, times) in &self.effects {
             write!(f, " {kind:?} {times}")?;

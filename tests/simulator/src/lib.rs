@@ -6,6 +6,7 @@
 //! - [`profile`] and [`nemesis`] draw from the seed what a run is like and what goes wrong when.
 //! - [`world`] lets it happen; [`simulation`] leads through faults, healing and verdict.
 //! - [`registers`] are clients that want one order of all that happens.
+//! - [`redis`] has clients that send pipelines, transactions and scripts.
 //! - [`checkers`] hold what clients were told against the promises.
 //! - [`gossip`] lets a thousand members talk, and nothing else of them.
 //! - [`scenario`] plays stories from text files; [`planted`] proves that the checkers bite.
@@ -35,6 +36,7 @@ pub mod outbox;
 pub mod planted;
 pub mod profile;
 pub mod random;
+pub mod redis;
 pub mod registers;
 pub mod scenario;
 pub mod schedule;

@@ -46,7 +46,7 @@ pub enum Hunt {
 }
 
 impl Bug {
-    pub const ALL: [Bug; 63] = [
+    pub const ALL: [Bug; 67] = [
         Bug::Protocol(ProtocolBug::AckBeforeDurable),
         Bug::Protocol(ProtocolBug::CopyServedBeforeDurable),
         Bug::Protocol(ProtocolBug::AckOneShort),
@@ -76,6 +76,10 @@ impl Bug {
         Bug::Protocol(ProtocolBug::EditMadeTwice),
         Bug::Protocol(ProtocolBug::ToldBeforeMajority),
         Bug::Protocol(ProtocolBug::ListSkipsKeys),
+        Bug::Protocol(ProtocolBug::CommandsOvertake),
+        Bug::Protocol(ProtocolBug::TransactionUnordered),
+        Bug::Protocol(ProtocolBug::TransactionAbandoned),
+        Bug::Protocol(ProtocolBug::WriteLeavesNoTrace),
         Bug::Protocol(ProtocolBug::ConflictForgotten),
         Bug::Protocol(ProtocolBug::ReadLeavesDoubt),
         Bug::Protocol(ProtocolBug::MissedChangeForgotten),
@@ -230,6 +234,15 @@ impl Bug {
                 profile.ask_registers();
             }
             Bug::Protocol(ProtocolBug::ListSkipsKeys) => profile.steps = StepWeights::default(),
+            Bug::Protocol(
+                ProtocolBug::CommandsOvertake
+                | ProtocolBug::TransactionUnordered
+                | ProtocolBug::TransactionAbandoned
+                | ProtocolBug::WriteLeavesNoTrace,
+            ) => {
+                profile.steps = StepWeights::of([(FaultKind::Partition, 1), (FaultKind::NewView, 3)]);
+                (profile.redis_clients, profile.loses_nothing, profile.workload.operations) = (4, true, 100);
+            }
             // Changes are made together only if several wait at one coordinator.
             Bug::Protocol(ProtocolBug::ToldBeforeMajority) => {
                 profile.steps = StepWeights::of([(FaultKind::Partition, 3), (FaultKind::Crash, 1)]);

@@ -37,6 +37,8 @@ pub struct Profile {
     pub workload: WorkloadMix,
     /// What the clients of registers do.
     pub registers: RegisterMix,
+    /// Clients that speak the Redis protocol.
+    pub redis_clients: usize,
     pub sweep_interval: Duration,
     /// Checkpoints are frequent, so that runs are merged all the time and many gets read from them, some of them late.
     pub is_cold: bool,
@@ -146,6 +148,7 @@ impl Profile {
     pub fn draw(random: &mut Random) -> Profile {
         let (founders, joining) = (random.between(3, 5) as usize, random.below(3) as usize);
         let mut profile = Profile {
+            redis_clients: 0,
             shards: (0..founders + joining).map(|_| random.between(1, 3) as u16).collect(),
             joining,
             racks: random.between(1, 3) as usize,
@@ -199,6 +202,7 @@ impl Profile {
     /// A mix in which nothing goes wrong unless somebody says so: what scenarios start from.
     pub fn calm(nodes: usize, shards: u16) -> Profile {
         Profile {
+            redis_clients: 0,
             shards: vec![shards; nodes],
             joining: 0,
             racks: nodes,

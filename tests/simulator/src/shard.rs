@@ -8,7 +8,7 @@ use core::time::Duration;
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
-use rondo_driver::clients::{Asked, ClientGreeting, Clients};
+use rondo_driver::clients::{Asked, ClientGreeting, Clients, ScriptCall};
 use rondo_driver::{DiskLook, ExpectedKey, LogDone, LogTask, Outputs, ShardLog, ShardParts};
 use rondo_protocol::ClientRequest;
 use rondo_protocol::access::PeerCredentials;
@@ -86,6 +86,8 @@ pub struct Output {
     pub replies: Vec<(Origin, DataReply)>,
     /// Requests of own clients, for whichever shard of the node owns the key.
     pub requests: Vec<ClientRequest>,
+    /// Tasks for the interpreter of the node.
+    pub scripts: Vec<ScriptCall>,
     /// Bytes for own clients.
     pub told: Vec<(Ticket, Bytes)>,
     pub reads: Vec<(rondo_driver::ReadId, rondo_storage::PageRead)>,
@@ -241,11 +243,19 @@ impl SimShard {
                     let topology = self.driver.topology();
                     self.clients.tell_topology(client, request_id, &topology, now.instant);
                 }
-                Asked::Keyspace(_) | Asked::RedisLogin(_) | Asked::Script(_) => {
-                    unreachable!("no client here speaks the Redis protocol")
-                }
+                Asked::Script(call) => output.scripts.push(*call),
+                Asked::Keyspace(_) | Asked::RedisLogin(_) => unreachable!("no client here needs a database or a login"),
             }
         }
+    }
+
+    /// Repeats the refused requests of Redis clients, and goes on with the commands of those that have gone.
+    pub fn tick_clients(&mut self, now: Now, output: &mut Output) {
+        output.requests.extend(self.clients.take_repeated(now.instant));
+        while let Some(client) = self.clients.next_postponed(now.instant, &self.driver) {
+            self.process_client(now, client, output);
+        }
+        self.go_on(now, output);
     }
 
     /// The answer to a request of an own client.

@@ -64,7 +64,8 @@ pub struct Report {
 
 pub fn run_seed(seed: u64, readable: bool) -> Report {
     let mut random = Random::from_seed(seed);
-    let profile = Profile::draw(&mut random);
+    // A quarter of the runs have none, so that some clusters have only the few keys of the other clients.
+    let profile = Profile { redis_clients: [3, 2, 0, 4][seed as usize % 4], ..Profile::draw(&mut random) };
     run(profile, seed, readable)
 }
 
@@ -112,6 +113,7 @@ fn act(world: &mut World) -> Result<(), Violation> {
     world.begin_clients();
     world.begin_registers();
     world.begin_lists();
+    world.begin_redis_clients();
     world.run(FAULT_TIME_MAX, |world| {
         let is_idle = world.clients.iter().all(crate::client::SimClient::is_idle);
         let are_done = world.registers.are_done() || REGISTER_TIME_MAX <= world.now() - Instant(0);
@@ -138,6 +140,7 @@ pub fn conclude(world: &mut World) -> Result<(), Violation> {
     compare_all(world)?;
     compare_all(world)?;
     check_registers(world)?;
+    world.check_redis_clients()?;
     let is_swept = sweep(world)?;
     let (copies, healed_at) = (collect(world), world.now());
     read_all(world)?;

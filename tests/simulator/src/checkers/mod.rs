@@ -4,6 +4,7 @@
 //! replicas hold in the end, and says in one sentence what was broken.
 
 pub mod acknowledged;
+pub mod connection_order;
 pub mod convergence;
 pub mod deadlines;
 pub mod deleted;

@@ -11,6 +11,7 @@ mod lists;
 mod members;
 mod nodes;
 mod passing;
+mod redis;
 mod registers;
 mod runs;
 mod shards;
@@ -50,6 +51,7 @@ use crate::workload::Workload;
 use calls::Heard;
 use lists::Lists;
 use passing::Passing;
+use redis::{RedisEvent, RedisOccurrence, RedisWorld};
 pub use traffic::Connection;
 
 /// Things that may happen in one run: a run that needs more goes in circles.
@@ -83,6 +85,7 @@ pub struct World {
     pub(crate) registers: Registers,
     passing: Passing,
     lists: Lists,
+    redis: RedisWorld,
     /// Clients of registers draw their own cards.
     register_random: Random,
     /// Turns of each of them that were planned before this number are void.
@@ -135,6 +138,7 @@ pub(crate) enum Occurrence {
         client: usize,
         waking: u64,
     },
+    Redis(RedisOccurrence),
     /// A client of registers has a turn.
     RegisterTurn {
         client: usize,
@@ -168,6 +172,7 @@ pub(crate) enum ShardEvent {
     Told(NodeId, Box<PeerAdmitted>),
     /// A disk operation has ended.
     Disk(u64),
+    Redis(RedisEvent),
     /// Time has passed.
     Tick,
     /// The store worker does a piece of its work.
@@ -220,6 +225,7 @@ impl World {
             registers: Registers::new(profile.registers, Random::from_seed(seed ^ 0x5e91_57e2)),
             passing: Passing::default(),
             lists: Lists::new(Random::from_seed(seed ^ 0x1157_57e2)),
+            redis: RedisWorld::new(Random::from_seed(seed ^ 0x4ed1_57e2)),
             register_random: Random::from_seed(seed ^ 0x7e91_57e2),
             register_turns: vec![0; profile.registers.clients],
             dials: BTreeSet::new(),
@@ -276,6 +282,7 @@ impl World {
             Occurrence::RegisterTurn { client, turn } => self.take_register_turn(client, turn),
             Occurrence::RegisterAnswer { number, reply } => self.on_register_reply(number, &reply),
             Occurrence::ListTurn { question } => self.take_list_turn(question),
+            Occurrence::Redis(occurrence) => self.happen_to_redis_client(occurrence),
             Occurrence::Visit => self.take_visit(),
             Occurrence::Resume(of) => self.resume(of),
             Occurrence::Knock(seat) => self.knock(seat),

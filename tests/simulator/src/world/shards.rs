@@ -64,6 +64,7 @@ impl World {
             ShardEvent::Reply(origin, reply) => {
                 self.act(of, "reply", |shard, now, output| shard.answer_client(now, origin, reply, output));
             }
+            ShardEvent::Redis(event) => self.serve_redis(of, event),
             ShardEvent::Kept => self.kept(of),
             ShardEvent::Told(from, told) => {
                 self.drive(of, "told", |driver, now, out| driver.on_topology(now, from, *told, out));
@@ -173,8 +174,11 @@ impl World {
                 .after(time, Occurrence::Shard(ShardLife { shard: home, ..of }, ShardEvent::Reply(origin, reply)));
         }
         for (client, bytes) in output.told {
-            self.send_to_client(of, client, bytes);
+            if !self.reply_to_redis_client(of, client, &bytes) {
+                self.send_to_client(of, client, bytes);
+            }
         }
+        self.plan_redis_work(of, output.scripts);
     }
 
     fn disk_ended(&mut self, of: ShardLife, operation: u64) {

@@ -172,7 +172,7 @@ impl World {
         broken.len() as u64
     }
 
-    fn cut(&mut self, mut rest: Bytes) -> Vec<Bytes> {
+    pub(super) fn cut(&mut self, mut rest: Bytes) -> Vec<Bytes> {
         let mut pieces = Vec::new();
         for _ in 1..self.random.between(1, PIECES_MAX) {
             if rest.len() > 1 {
