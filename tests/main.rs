@@ -35,6 +35,7 @@ mod packaging;
 mod page;
 mod partition;
 mod redis;
+mod redis_differential;
 mod redis_programs;
 mod redis_suites;
 mod reference;

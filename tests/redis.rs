@@ -1,7 +1,7 @@
 //! Redis clients against real nodes: `redis-cli`, redis-py, and a Redis that is asked the same.
 
 use std::io::{BufRead, BufReader, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::net::SocketAddr;
 use std::process::{Command, Output, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use serde_json::json;
 
 use crate::support::python::python_with;
-use crate::support::redis::{Program, replies};
+use crate::support::redis::{Program, replies, start_redis};
 use crate::support::{TestCluster, eventually, http, http_get, skip};
 
 /// What both a Redis and rondo are asked. Their replies must be the same bytes.
@@ -33,17 +33,7 @@ fn redis_cli(node: SocketAddr, arguments: &[&str], input: &str) -> Option<Output
 fn a_redis_gives_the_same_replies() {
     let cluster = TestCluster::start(1, 2);
     let node = cluster.nodes()[0].redis;
-    let server = SocketAddr::new(node.ip(), node.port() + 1);
-    let (host, port) = (server.ip().to_string(), server.port().to_string());
-    let mut redis = Command::new("redis-server");
-    redis
-        .args(["--bind", &host, "--port", &port, "--save", "", "--appendonly", "no"])
-        .current_dir(cluster.directory.path());
-    let Ok(redis) = redis.stdout(Stdio::null()).spawn() else {
-        return skip("the comparison with a Redis: there is no redis-server");
-    };
-    let _redis = Program(redis);
-    assert!(eventually(|| TcpStream::connect(server).is_ok()));
+    let Some((_redis, server)) = start_redis(&cluster) else { return };
     let lines: Vec<&str> = DIALOGUE.lines().filter(|line| !line.is_empty() && !line.starts_with('#')).collect();
     for line in &lines {
         let [ours, theirs] = [node, server].map(|server| String::from_utf8_lossy(&replies(server, line)).into_owned());
@@ -116,9 +106,9 @@ fn a_flush_empties_the_database_on_all_nodes_and_nothing_that_is_written_afterwa
     let ask = |node: usize, lines: &str| {
         String::from_utf8(replies(cluster.nodes()[node].redis, lines)).expect("text").replace("\r\n", " ")
     };
-    let keys: String = (0..1500).map(|number| format!(" key{number} 1")).collect();
+    let keys: String = (0..1500).map(|number| format!("SET key{number} 1\n")).collect();
     // On a machine that is busy with other tests, replicas may answer too late.
-    assert!(eventually(|| ask(0, &format!("MSET{keys}\nDBSIZE")) == "+OK :1500 +OK "));
+    assert!(eventually(|| ask(0, &format!("{keys}DBSIZE")).ends_with("+OK :1500 +OK ")));
     assert_eq!(ask(1, "FLUSHDB\nSET key7 2"), "+OK +OK +OK ");
     assert_eq!(ask(2, "DBSIZE\nGET key7\nGET key8"), ":1 $1 2 $-1 +OK ");
     assert_eq!(ask(2, "SELECT 1\nSET a 1\nFLUSHALL\nDBSIZE\nSELECT 0\nDBSIZE"), "+OK +OK +OK :0 +OK :0 +OK ");
@@ -176,7 +166,7 @@ fn a_client_that_asked_a_sentinel_goes_on_within_a_second_when_its_node_is_kille
 #[test]
 #[ignore = "second tier: needs Redis"]
 fn a_closed_cluster_takes_logins_and_serves_each_user_by_the_rights_given() {
-    let cluster = TestCluster::start_with(1, 1, "[[keyspace]]\nname = \"db0\"\npolicy = \"register\"\n");
+    let cluster = TestCluster::start(1, 1);
     let node = &cluster.nodes()[0];
     let order = |order: serde_json::Value| {
         let (status, body) =
@@ -212,4 +202,74 @@ fn a_closed_cluster_takes_logins_and_serves_each_user_by_the_rights_given() {
         ask(&reader, &["-n", "3", "get", "a"]).is_some_and(|said| said.starts_with("NOPERM")),
         "it creates no database"
     );
+}
+
+fn ask(node: SocketAddr, lines: &str) -> String {
+    String::from_utf8(replies(node, lines)).expect("text").replace("\r\n", " ")
+}
+
+#[test]
+fn a_node_is_the_master_of_all_configured_names_until_it_lacks_a_majority() {
+    let mut cluster = TestCluster::start_with(3, 1, "redis-master-names = [\"shop\", \"carts\"]\n");
+    let node = cluster.nodes()[0].redis;
+    assert!(
+        eventually(|| ask(node, "SENTINEL MASTERS").matches("flags $6 master").count() == 3),
+        "and of the cluster's name"
+    );
+    assert!(ask(node, "SENTINEL MASTERS").contains("name $5 carts"));
+    (1..3).for_each(|index| cluster.node(index).kill());
+    assert!(eventually(|| ask(node, "SENTINEL MASTERS").matches("s_down").count() == 3));
+    assert_eq!(ask(node, "SENTINEL GET-MASTER-ADDR-BY-NAME shop"), "*-1 +OK ");
+}
+
+#[test]
+fn info_tells_of_keys_memory_clients_and_commands() {
+    let cluster = TestCluster::start(1, 2);
+    let node = cluster.nodes()[0].redis;
+    assert_eq!(ask(node, "SET a 1\nSET b 1\nSET c 1 EX 1000"), "+OK +OK +OK +OK ");
+    assert!(ask(node, "INFO keyspace").contains("db0:keys="));
+    let number =
+        |info: &str, field: &str| info.split(' ').find_map(|line| line.strip_prefix(field)?.parse::<u64>().ok());
+    assert!(eventually(|| {
+        let info = ask(node, "INFO");
+        Some(1 << 20) < number(&info, "used_memory:")
+            && Some(5) < number(&info, "total_commands_processed:")
+            && Some(1) < number(&info, "total_connections_received:")
+            && info.contains("db0:keys=3,expires=1,")
+    }));
+}
+
+#[test]
+fn a_database_that_is_created_by_hand_says_what_it_refuses() {
+    let cluster = TestCluster::start(1, 1);
+    for (words, is_said) in [(&["db1"][..], true), (&["db2", "--policy", "register"], false), (&["carts"], false)] {
+        let output = cluster.nodes()[0].order(&[&["keyspace", "create"], words].concat());
+        assert!(output.status.success(), "{output:?}");
+        assert_eq!(String::from_utf8_lossy(&output.stdout).contains("such as INCR"), is_said, "{output:?}");
+    }
+}
+
+#[test]
+fn a_transaction_is_finished_when_its_client_goes_behind_exec() {
+    let cluster = TestCluster::start(1, 2);
+    let node = cluster.nodes()[0].redis;
+    let commands: String = (0..20).map(|number| format!("SET k{number} 1\r\nGET k{number}\r\n")).collect();
+    let mut stream = std::net::TcpStream::connect(node).expect("it listens");
+    stream.write_all(format!("MULTI\r\n{commands}EXEC\r\n").as_bytes()).expect("it reads");
+    drop(stream);
+    assert!(eventually(|| ask(node, "DBSIZE") == ":20 +OK "));
+}
+
+#[test]
+fn a_client_that_writes_a_long_pipeline_before_it_reads_gets_a_reply_to_each_command() {
+    let cluster = TestCluster::start(1, 1);
+    let pair = format!("ECHO {}\r\nINCR n\r\n", "x".repeat(50_000));
+    let mut stream = std::net::TcpStream::connect(cluster.nodes()[0].redis).expect("it listens");
+    stream.set_write_timeout(Some(crate::support::SOON)).expect("a socket");
+    stream.write_all(pair.repeat(1000).as_bytes()).expect("the node goes on reading");
+    let lines = BufReader::new(stream).lines().map_while(Result::ok);
+    let replies: Vec<String> = lines.filter(|line| !line.starts_with('x')).take(2000).collect();
+    let counted = replies.iter().filter(|reply| reply.starts_with(':')).count();
+    assert_eq!(replies.len(), 2000);
+    assert_eq!(ask(cluster.nodes()[0].redis, "INCR n"), format!(":{} +OK ", counted + 1));
 }

@@ -2,9 +2,9 @@
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
-use std::process::Child;
+use std::process::{Child, Command, Stdio};
 
-use super::SOON;
+use super::{SOON, TestCluster, eventually, skip};
 
 /// A program that ends with the test.
 pub struct Program(pub Child);
@@ -14,6 +14,22 @@ impl Drop for Program {
         let _ = self.0.kill();
         let _ = self.0.wait();
     }
+}
+
+/// Starts a Redis beside the first node. `None`: there is none on this machine.
+pub fn start_redis(cluster: &TestCluster) -> Option<(Program, SocketAddr)> {
+    let node = cluster.nodes()[0].redis;
+    let server = SocketAddr::new(node.ip(), node.port() + 1);
+    let (host, port) = (server.ip().to_string(), server.port().to_string());
+    let mut redis = Command::new("redis-server");
+    redis.args(["--bind", &host, "--port", &port, "--save", "", "--appendonly", "no"]);
+    let Ok(redis) = redis.current_dir(cluster.directory.path()).stdout(Stdio::null()).spawn() else {
+        skip("the comparison with a Redis: there is no redis-server");
+        return None;
+    };
+    let redis = Program(redis);
+    assert!(eventually(|| TcpStream::connect(server).is_ok()));
+    Some((redis, server))
 }
 
 /// All replies to `lines`, up to the end of the connection.
