@@ -7,7 +7,7 @@
 use std::hint::black_box;
 use std::time::{Duration, Instant};
 
-use rondo_driver::clients::{Answers, RequestKind, limits::KEYSPACES_COUNTED_MAX};
+use rondo_driver::clients::{ReplyCounters, RequestKind, limits::KEYSPACES_COUNTED_MAX};
 use rondo_protocol::hot_keys::HotKeys;
 use rondo_protocol::now;
 use rondo_protocol::ring::ObjectKey;
@@ -25,8 +25,8 @@ fn main() {
 
 fn nanos_each(rate: u64) -> f64 {
     let names: Vec<String> = (0..KEYSPACES_COUNTED_MAX).map(|number| format!("keyspace-{number:02}")).collect();
-    let mut answers = Answers::default();
-    answers.know(names.iter().map(String::as_str));
+    let mut answers = ReplyCounters::default();
+    answers.add_keyspaces(names.iter().map(String::as_str));
     let name = names.last().expect("there are some").as_bytes();
     let keys = (0..KEYS).map(|key| ObjectKey::new(name, &key.to_le_bytes()).expect("valid"));
     let keys: Vec<ObjectKey> = keys.collect();

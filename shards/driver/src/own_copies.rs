@@ -16,7 +16,7 @@ use rondo_protocol::wire::request::{DataRequest, RequestOptions};
 use rondo_protocol::{ClientRequest, ShardCore};
 use rondo_storage::{Delivery, FETCHED_TOGETHER_MAX, Kept, Present, Purpose, ShardStore};
 
-use crate::clients::{OwnAnswer, OwnCopies};
+use crate::clients::{LocalReads, OwnAnswer};
 use crate::shard::Shard;
 
 /// Up to [`FETCHED_TOGETHER_MAX`] keys whose objects are needed soon.
@@ -38,13 +38,13 @@ impl Expected {
     }
 }
 
-impl OwnCopies for Shard {
+impl LocalReads for Shard {
     fn view(&self) -> &ClusterView {
         Shard::view(self)
     }
 
     #[inline]
-    fn fetch_ahead(&self, tokens: &[Token]) {
+    fn prefetch(&self, tokens: &[Token]) {
         let mut places = [0; FETCHED_TOGETHER_MAX];
         places.iter_mut().zip(tokens).for_each(|(place, token)| *place = token.0);
         self.store.fetch_ahead(&places[..tokens.len().min(FETCHED_TOGETHER_MAX)], Purpose::Read);

@@ -3,7 +3,7 @@
 use core::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use rondo_driver::clients::OwnCopies;
+use rondo_driver::clients::LocalReads;
 use rondo_driver::{Output, Outputs, Shard, ShardLog};
 use rondo_protocol::access::Principal;
 use rondo_protocol::deadline::Deadline;

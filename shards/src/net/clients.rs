@@ -4,7 +4,7 @@ use core::task::{Context, Poll, ready};
 use std::rc::Rc;
 
 use ahash::AHashMap;
-use rondo_driver::clients::{self, Asked};
+use rondo_driver::clients::{self, ClientWork};
 use rondo_protocol::ClientRequest;
 use rondo_protocol::ticket::Ticket;
 
@@ -106,14 +106,14 @@ impl Reactor {
         while let Some(asked) = self.clients.next_request(client, self.now, &mut self.driver) {
             self.begun += 1;
             match asked {
-                Asked::Request(request) => self.route(request),
-                Asked::Topology { request_id } => {
+                ClientWork::Request(request) => self.route(request),
+                ClientWork::Topology { request_id } => {
                     let topology = self.driver.topology();
-                    self.clients.tell_topology(client, request_id, &topology, now);
+                    self.clients.send_topology(client, request_id, &topology, now);
                 }
-                Asked::Keyspace(keyspace) => self.create_keyspace(*keyspace),
-                Asked::RedisLogin(login) => self.log_in_redis(client, *login),
-                Asked::Script(call) => self.interpret(call),
+                ClientWork::Keyspace(keyspace) => self.create_keyspace(*keyspace),
+                ClientWork::RedisLogin(login) => self.log_in_redis(client, *login),
+                ClientWork::Script(call) => self.interpret(call),
             }
         }
         self.admit_gathered();

@@ -172,7 +172,7 @@ impl Outlook {
             for shard in mesh.shards() {
                 let view = Arc::clone(&current);
                 mesh.run(shard, WaitForRoom::Always, move |reactor| {
-                    reactor.clients.know_keyspaces(&view.keyspaces, reactor.now.instant)
+                    reactor.clients.set_keyspaces(&view.keyspaces, reactor.now.instant)
                 });
             }
         }
@@ -256,7 +256,7 @@ impl Node {
 impl Reactor {
     fn adopt(&mut self, view: &Arc<ClusterView>) {
         self.clients.await_keyspaces(&view.keyspaces, &self.driver.view().keyspaces);
-        self.clients.know_users(&view.access, self.now.instant);
+        self.clients.set_users(&view.access, self.now.instant);
         self.drive(|driver, now, out| driver.adopt(now, view, out));
     }
 }

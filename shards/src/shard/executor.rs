@@ -141,7 +141,7 @@ impl Reactor {
     /// Takes answers of another core, until the turn has much to send. The processor fetches what several of them need at the same time.
     fn take_replies(&mut self, replies: &mut IntoIter<MeshReply>) {
         for (origin, reply, _) in replies.as_slice().iter().take(FETCHED_TOGETHER_MAX) {
-            self.clients.expect_remote_answer(*origin, reply);
+            self.clients.prefetch_remote_call(*origin, reply);
         }
         for answer in replies.take(FETCHED_TOGETHER_MAX) {
             self.reply(answer);

@@ -171,8 +171,8 @@ impl Reactor {
     ) -> SharedReactor {
         let mut clients = Clients::new(parts.index, parts.local.connections_max);
         *clients.node_facts() = parts.local.redis_facts();
-        clients.know_keyspaces(&driver.view().keyspaces, parts.local.clock.instant());
-        clients.know_layout(driver.view().ring.bits(), parts.local.shards);
+        clients.set_keyspaces(&driver.view().keyspaces, parts.local.clock.instant());
+        clients.set_layout(driver.view().ring.bits(), parts.local.shards);
         clients.note_slow(parts.local.slow_after);
         let device_reader = DeviceReader::new(&format!("read-{}", parts.index.0))
             .unwrap_or_else(|error| panic!("the shard cannot read from its disk: {error}"));
@@ -266,7 +266,7 @@ impl Reactor {
         self.is_inside_core = false;
         for output in &outputs {
             if let Output::Reply { origin, .. } = output {
-                self.clients.expect_answer(*origin);
+                self.clients.prefetch_call(*origin);
             }
         }
         outputs.drain(..).for_each(|output| self.perform(output));

@@ -8,7 +8,7 @@ use core::time::Duration;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use rondo_driver::clients::{Answers, ClientCounters, ClusterNodes, NodeState};
+use rondo_driver::clients::{ClientCounters, ClusterNodes, NodeState, ReplyCounters};
 use rondo_driver::{MaintenanceReport, Phase};
 use rondo_protocol::cluster::gossip::MemberView;
 use rondo_protocol::node::NodeId;
@@ -52,7 +52,7 @@ pub struct ShardReport {
     /// Counters of client connections.
     pub clients: ClientCounters,
     /// Counters of the replies to clients.
-    pub answers: Answers,
+    pub answers: ReplyCounters,
     pub disk: DiskReport,
     /// Why checkpoints cannot be written at present, or why the store thread has ended.
     pub store_trouble: Option<String>,

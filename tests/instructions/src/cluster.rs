@@ -4,7 +4,7 @@ use core::time::Duration;
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
-use rondo_driver::clients::{Asked, Clients, greet};
+use rondo_driver::clients::{ClientWork, Clients, greet};
 use rondo_driver::{Introduction, Output, Outputs, Shard, ShardLog, ShardParts};
 use rondo_protocol::access::{Access, Entrance};
 use rondo_protocol::causality::{ActorId, Hlc, Incarnation};
@@ -72,9 +72,9 @@ impl Cluster {
         clients.receive(self.client, requests, self.now.instant);
         while let Some(asked) = clients.next_request(self.client, self.now, shard) {
             match asked {
-                Asked::Request(request) => shard.handle_request(self.now, request, outputs),
-                Asked::Topology { .. } => unreachable!("no topology is asked for"),
-                Asked::Keyspace(_) | Asked::RedisLogin(_) | Asked::Script(_) => {
+                ClientWork::Request(request) => shard.handle_request(self.now, request, outputs),
+                ClientWork::Topology { .. } => unreachable!("no topology is asked for"),
+                ClientWork::Keyspace(_) | ClientWork::RedisLogin(_) | ClientWork::Script(_) => {
                     unreachable!("the client speaks the binary protocol")
                 }
             }
@@ -146,7 +146,7 @@ impl Node {
             now: now.instant,
         });
         let mut clients = Clients::new(ShardIndex(0), 1);
-        clients.know_keyspaces(&shard.view().keyspaces, now.instant);
+        clients.set_keyspaces(&shard.view().keyspaces, now.instant);
         Node { shard, log, clients, outputs: Outputs::new(), links: Vec::new(), _directory: directory }
     }
 

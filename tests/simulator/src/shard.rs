@@ -8,7 +8,7 @@ use core::time::Duration;
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
-use rondo_driver::clients::{Asked, ClientGreeting, Clients, ScriptCall};
+use rondo_driver::clients::{ClientGreeting, ClientWork, Clients, ScriptCall};
 use rondo_driver::{DiskLook, ExpectedKey, LogDone, LogTask, Outputs, ShardLog, ShardParts};
 use rondo_protocol::ClientRequest;
 use rondo_protocol::access::PeerCredentials;
@@ -121,7 +121,7 @@ impl SimShard {
         let mut driver = rondo_driver::Shard::new(parts);
         driver.watch_appends();
         let mut clients = Clients::new(place.shard, CONNECTIONS_MAX);
-        clients.know_layout(driver.view().ring.bits(), shards);
+        clients.set_layout(driver.view().ring.bits(), shards);
         SimShard {
             place,
             driver,
@@ -238,13 +238,15 @@ impl SimShard {
     fn process_client(&mut self, now: Now, client: Ticket, output: &mut Output) {
         while let Some(asked) = self.clients.next_request(client, now, &mut self.driver) {
             match asked {
-                Asked::Request(request) => output.requests.push(request),
-                Asked::Topology { request_id } => {
+                ClientWork::Request(request) => output.requests.push(request),
+                ClientWork::Topology { request_id } => {
                     let topology = self.driver.topology();
-                    self.clients.tell_topology(client, request_id, &topology, now.instant);
+                    self.clients.send_topology(client, request_id, &topology, now.instant);
                 }
-                Asked::Script(call) => output.scripts.push(*call),
-                Asked::Keyspace(_) | Asked::RedisLogin(_) => unreachable!("no client here needs a database or a login"),
+                ClientWork::Script(call) => output.scripts.push(*call),
+                ClientWork::Keyspace(_) | ClientWork::RedisLogin(_) => {
+                    unreachable!("no client here needs a database or a login")
+                }
             }
         }
     }

@@ -55,7 +55,7 @@ const _: () = assert!(KEYSPACES_COUNTED_MAX < u8::MAX as usize);
 
 /// Counts since the start of the shard.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Answers {
+pub struct ReplyCounters {
     keyspaces: Vec<KeyspaceAnswers>,
     /// Indexes by name.
     places: AHashMap<Box<[u8]>, KeyspacePlace>,
@@ -86,21 +86,21 @@ impl KeyspaceAnswers {
     }
 }
 
-impl Default for Answers {
-    fn default() -> Answers {
+impl Default for ReplyCounters {
+    fn default() -> ReplyCounters {
         let keyspaces = vec![KeyspaceAnswers::new("(other)")];
-        Answers { keyspaces, places: AHashMap::default(), refusals: [0; Refusal::ALL.len()] }
+        ReplyCounters { keyspaces, places: AHashMap::default(), refusals: [0; Refusal::ALL.len()] }
     }
 }
 
-impl Answers {
+impl ReplyCounters {
     /// The entry `(other)`, then all keyspaces with counters of their own.
     pub fn keyspaces(&self) -> &[KeyspaceAnswers] {
         &self.keyspaces
     }
 
     /// Gives these keyspaces counters of their own, as far as there is room. Counters are never removed, so that none falls.
-    pub fn know<'a>(&mut self, names: impl Iterator<Item = &'a str>) {
+    pub fn add_keyspaces<'a>(&mut self, names: impl Iterator<Item = &'a str>) {
         for name in names {
             let place = self.keyspaces.len();
             if place <= KEYSPACES_COUNTED_MAX && !self.places.contains_key(name.as_bytes()) {
@@ -150,9 +150,9 @@ mod tests {
 
     #[test]
     fn keyspaces_that_clients_make_up_share_one_place() {
-        let mut answers = Answers::default();
-        answers.know(["carts", "default"].into_iter());
-        answers.know(["carts", "new"].into_iter());
+        let mut answers = ReplyCounters::default();
+        answers.add_keyspaces(["carts", "default"].into_iter());
+        answers.add_keyspaces(["carts", "new"].into_iter());
         assert_eq!(answers.keyspaces().len(), 4);
         assert_eq!(answers.place_of(b"default"), KeyspacePlace(2));
         assert_eq!(answers.place_of(b"made-up"), answers.place_of(b"(other)"));
@@ -161,15 +161,15 @@ mod tests {
     #[test]
     fn no_more_keyspaces_are_counted_apart_than_there_are_places() {
         let names: Vec<_> = (0..2 * KEYSPACES_COUNTED_MAX).map(|number| number.to_string()).collect();
-        let mut answers = Answers::default();
-        answers.know(names.iter().map(String::as_str));
+        let mut answers = ReplyCounters::default();
+        answers.add_keyspaces(names.iter().map(String::as_str));
         assert_eq!(answers.keyspaces().len(), 1 + KEYSPACES_COUNTED_MAX);
         assert_eq!(answers.place_of(names[2 * KEYSPACES_COUNTED_MAX - 1].as_bytes()), KeyspacePlace(0));
     }
 
     #[test]
     fn every_refusal_has_a_place_and_says_whether_the_request_or_the_cluster_is_to_blame() {
-        let mut answers = Answers::default();
+        let mut answers = ReplyCounters::default();
         for refusal in Refusal::ALL {
             answers.count(KeyspacePlace(0), RequestKind::Put, &refused(refusal));
         }

@@ -14,7 +14,7 @@ use rondo_protocol::ticket::Ticket;
 use rondo_protocol::wire::hello::PROTOCOL_VERSION_MIN;
 use rondo_protocol::wire::{ErrorCode, ErrorReply, ServerHello};
 
-use super::answers::{Answers, KeyspacePlace};
+use super::answers::{KeyspacePlace, ReplyCounters};
 use super::binary::{BinaryGets, next_command};
 use super::calls::{Call, RequestKind};
 use super::codec::Codec;
@@ -24,7 +24,7 @@ use super::lone_gets::LoneGets;
 use super::lookahead::Lookahead;
 use super::retry::Repeated;
 use super::slow::SlowRequests;
-use super::{Asked, ClientCounters, ClientGreeting, OwnCopies};
+use super::{ClientCounters, ClientGreeting, ClientWork, LocalReads};
 use crate::receive_buffer::ReceiveBuffer;
 
 #[derive(Debug)]
@@ -47,10 +47,10 @@ pub(super) struct Connections {
     /// The connections that have had replies held since the last [`Connections::release_replies`], each once.
     pub(super) held: Vec<Ticket>,
     /// The requests that [`Connections::next_binary`] returns next: at most one batch of gets.
-    pub(super) begun: VecDeque<Asked>,
+    pub(super) begun: VecDeque<ClientWork>,
     /// Replies whose latency is not recorded yet.
     pub(super) answered: Vec<Answered>,
-    pub(super) answers: Answers,
+    pub(super) answers: ReplyCounters,
     /// Bytes of replies encoded since the last call of [`Connections::next_listed`].
     pub(super) unflushed: usize,
     /// Bytes in the receive and send buffers of all connections.
@@ -97,7 +97,7 @@ impl Connections {
             held: Vec::new(),
             begun: VecDeque::new(),
             answered: Vec::new(),
-            answers: Answers::default(),
+            answers: ReplyCounters::default(),
             unflushed: 0,
             buffered: 0,
             request_bytes: 0,
@@ -156,7 +156,7 @@ impl Connections {
 
     /// Returns the next request of a client of the binary protocol that `own` cannot answer at once.
     #[inline]
-    pub(super) fn next_binary(&mut self, client: Ticket, now: Now, own: &mut impl OwnCopies) -> Option<Asked> {
+    pub(super) fn next_binary(&mut self, client: Ticket, now: Now, own: &mut impl LocalReads) -> Option<ClientWork> {
         loop {
             if let Some(asked) = self.begun.pop_front() {
                 return Some(asked);

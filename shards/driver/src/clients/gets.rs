@@ -23,12 +23,12 @@ use super::limits::{ANSWER_BYTES_SMALL, BUFFERED_BYTES_MAX, TURN_REQUESTS_MAX};
 use super::{Answered, Connections};
 
 /// The objects of a shard that are in memory.
-pub trait OwnCopies {
+pub trait LocalReads {
     /// The cluster as this shard sees it.
     fn view(&self) -> &ClusterView;
 
     /// These keys are read next.
-    fn fetch_ahead(&self, tokens: &[Token]);
+    fn prefetch(&self, tokens: &[Token]);
 
     /// Answers a get that needs no other copy. `None`: it has to be begun as a request.
     fn answer_get(
@@ -70,7 +70,7 @@ impl Connections {
         client: Ticket,
         codec: &mut C,
         now: Now,
-        own: &mut impl OwnCopies,
+        own: &mut impl LocalReads,
     ) -> usize {
         let Some(connection) = self.all.get_mut(client) else { return 0 };
         let mut incoming = core::mem::take(&mut connection.incoming);
@@ -81,7 +81,7 @@ impl Connections {
         if 1 < count {
             let mut tokens = [Token::default(); FETCHED_TOGETHER_MAX];
             tokens.iter_mut().zip(gets[..count].iter().flatten()).for_each(|(token, get)| *token = get.key.token());
-            own.fetch_ahead(&tokens[..count]);
+            own.prefetch(&tokens[..count]);
         }
         let (mut taken, mut taken_bytes, mut answered, mut encoded) = (0, 0, 0, 0);
         let (mut keyspace, mut place): (&[u8], _) = (&[], KeyspacePlace::default());

@@ -11,7 +11,7 @@ use rondo_protocol::ticket::Ticket;
 use rondo_protocol::wire::GetFrame;
 use rondo_storage::FETCHED_TOGETHER_MAX;
 
-use super::{Connections, OwnCopies};
+use super::{Connections, LocalReads};
 
 /// The postponed connections, in the order of their reads.
 #[derive(Debug, Default)]
@@ -45,10 +45,10 @@ impl Connections {
     }
 
     /// Begins a turn of the next postponed connection, without fresh bytes.
-    pub(super) fn next_postponed(&mut self, now: Instant, own: &impl OwnCopies) -> Option<Ticket> {
+    pub(super) fn next_postponed(&mut self, now: Instant, own: &impl LocalReads) -> Option<Ticket> {
         let client = self.lone_gets.clients.pop_front()?;
         if !self.lone_gets.tokens.is_empty() {
-            own.fetch_ahead(&self.lone_gets.tokens);
+            own.prefetch(&self.lone_gets.tokens);
             self.lone_gets.tokens.clear();
         }
         if let Some(connection) = self.all.get_mut(client) {

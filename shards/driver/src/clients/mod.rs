@@ -51,13 +51,13 @@ use rondo_protocol::wire::reply::DataReply;
 use rondo_protocol::wire::{ErrorCode, ErrorReply, ServerHello, TopologyReply};
 use rondo_redis::{Hello, Login};
 
-pub use answers::{Answers, KeyspaceAnswers, KeyspacePlace, Outcome};
+pub use answers::{KeyspaceAnswers, KeyspacePlace, Outcome, ReplyCounters};
 use binary::Reply;
 pub use calls::{Destination, RequestKind};
 pub use connection::Next;
 use connection::{Connection, ConnectionStage};
 use connections::{Answered, Connections};
-pub use gets::{OwnAnswer, OwnCopies};
+pub use gets::{LocalReads, OwnAnswer};
 pub use greeting::{ClientGreeting, greet};
 use redis::RedisFront;
 pub(crate) use redis::database_keyspace;
@@ -75,10 +75,10 @@ pub struct Clients {
 
 /// A request that the caller has to answer.
 #[derive(Debug)]
-pub enum Asked {
+pub enum ClientWork {
     /// For the core that owns the key. Answered with [`Clients::answer`].
     Request(ClientRequest),
-    /// Answered with [`Clients::tell_topology`].
+    /// Answered with [`Clients::send_topology`].
     Topology { request_id: u32 },
     /// Create this keyspace. The command that needs it waits until the cluster has it.
     Keyspace(Box<Keyspace>),
@@ -165,7 +165,7 @@ impl Clients {
 
     /// Begins a turn of the next postponed connection, as [`Clients::receive`] does. Connections whose clients have gone get their turns in
     /// this way, too.
-    pub fn next_postponed(&mut self, now: Instant, own: &impl OwnCopies) -> Option<Ticket> {
+    pub fn next_postponed(&mut self, now: Instant, own: &impl LocalReads) -> Option<Ticket> {
         self.connections.next_postponed(now, own).or_else(|| {
             let client = self.redis.next_detached(&self.connections)?;
             self.receive(client, &[], now);
@@ -175,7 +175,7 @@ impl Clients {
 
     /// Returns the next request of the turn that `own` cannot answer at once. `None` ends the turn; [`Clients::next`] says how the connection
     /// continues.
-    pub fn next_request(&mut self, client: Ticket, now: Now, own: &mut impl OwnCopies) -> Option<Asked> {
+    pub fn next_request(&mut self, client: Ticket, now: Now, own: &mut impl LocalReads) -> Option<ClientWork> {
         let Some(mut redis) = self.redis.client(&mut self.connections, client, now.instant) else {
             let asked = self.connections.next_binary(client, now, own);
             if asked.is_none() {
@@ -192,14 +192,14 @@ impl Clients {
 
     /// Has the processor fetch what [`Clients::answer`] needs for this origin.
     #[inline]
-    pub fn expect_answer(&self, origin: Origin) {
+    pub fn prefetch_call(&self, origin: Origin) {
         self.connections.calls.prefetch(Destination::from_origin(origin).call);
     }
 
     /// The same for an answer of another shard, whose object is in the cache of another core.
     #[inline]
-    pub fn expect_remote_answer(&self, origin: Origin, reply: &DataReply) {
-        self.expect_answer(origin);
+    pub fn prefetch_remote_call(&self, origin: Origin, reply: &DataReply) {
+        self.prefetch_call(origin);
         if let DataReply::Found { object, .. } = reply {
             rondo_prefetch::for_read(&object.bytes()[..]);
         }
@@ -217,8 +217,8 @@ impl Clients {
         self.redis.answer_script(&mut self.connections, call, reply, now);
     }
 
-    /// Replies to [`Asked::Topology`].
-    pub fn tell_topology(&mut self, client: Ticket, request_id: u32, topology: &TopologyReply, now: Instant) {
+    /// Replies to [`ClientWork::Topology`].
+    pub fn send_topology(&mut self, client: Ticket, request_id: u32, topology: &TopologyReply, now: Instant) {
         self.connections.reply(client, request_id, &Reply::Topology(topology), now);
     }
 
@@ -343,7 +343,7 @@ impl Clients {
 /// What the node and the cluster are like.
 impl Clients {
     /// Notes how the node divides the ring between its shards, so that all of them are asked for keys.
-    pub fn know_layout(&mut self, bits: VNodeBits, shards: NonZeroU16) {
+    pub fn set_layout(&mut self, bits: VNodeBits, shards: NonZeroU16) {
         self.connections.layout = (bits, shards);
     }
 
@@ -359,8 +359,8 @@ impl Clients {
     }
 
     /// All shards of the node know these keyspaces before a request can reach them. The requests for each are counted separately.
-    pub fn know_keyspaces(&mut self, keyspaces: &[Keyspace], now: Instant) {
-        self.connections.answers.know(keyspaces.iter().map(|keyspace| keyspace.name.as_str()));
+    pub fn set_keyspaces(&mut self, keyspaces: &[Keyspace], now: Instant) {
+        self.connections.answers.add_keyspaces(keyspaces.iter().map(|keyspace| keyspace.name.as_str()));
         let databases = &mut self.redis.node_facts().databases;
         *databases = keyspaces.iter().filter_map(|keyspace| database_of(&keyspace.name)).collect();
         databases.sort_unstable();
@@ -368,7 +368,7 @@ impl Clients {
     }
 
     /// Ends the connections of users that are gone.
-    pub fn know_users(&mut self, access: &Access, now: Instant) {
+    pub fn set_users(&mut self, access: &Access, now: Instant) {
         let is_gone = |connection: &Connection| {
             !connection.codec.demand().is_some_and(|demand| demand.needs_login) && !access.knows(connection.principal)
         };
@@ -413,7 +413,7 @@ impl Clients {
     }
 
     /// Counters of the replies.
-    pub fn answers(&self) -> &Answers {
+    pub fn answers(&self) -> &ReplyCounters {
         &self.connections.answers
     }
 

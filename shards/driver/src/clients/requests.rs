@@ -15,18 +15,18 @@ use super::calls::{Batch, Call, CallAnswers, Destination, Finished, RequestKind,
 use super::codec::Codec;
 use super::connection::RestOfBatch;
 use super::limits::{ANSWER_BYTES_SMALL, BUFFERED_BYTES_MAX, REQUESTS_BYTES_MAX, WRITES_BYTES_MAX};
-use super::{Answered, Asked, Connections, SlowRequest};
+use super::{Answered, ClientWork, Connections, SlowRequest};
 
 impl Connections {
     /// Handles a command. Returns what the caller has to answer.
-    pub(super) fn handle(&mut self, client: Ticket, received: Received, now: Instant) -> Option<Asked> {
+    pub(super) fn handle(&mut self, client: Ticket, received: Received, now: Instant) -> Option<ClientWork> {
         let Received { request_id, bytes, command } = received;
         match command {
             Command::Request(request) => {
                 let place = (self.answers.place_of(request.key().keyspace()), request.key().token());
                 let call =
                     self.register(Call::new((client, request_id), RequestKind::of(&request), place, bytes, now))?;
-                return self.dispatch(client, call, 0, request, now).map(Asked::Request);
+                return self.dispatch(client, call, 0, request, now).map(ClientWork::Request);
             }
             Command::Batch(BatchRequest { kind, items, .. }) => {
                 let first = items.iter().flatten().next().map(DataRequest::key);
@@ -37,7 +37,7 @@ impl Connections {
             Command::Ping { echo } => {
                 self.reply(client, request_id, &Reply::Pong { clock: now, echo: &echo }, now);
             }
-            Command::Topology => return Some(Asked::Topology { request_id }),
+            Command::Topology => return Some(ClientWork::Topology { request_id }),
             Command::Refused(refusal) => {
                 self.answers.count_refusal(refusal);
                 self.reply(client, request_id, &Reply::Data(&refused(refusal)), now);
@@ -85,7 +85,7 @@ impl Connections {
     }
 
     /// Begins the next item of the connection's batch.
-    pub(super) fn next_item(&mut self, client: Ticket, now: Instant) -> Option<Asked> {
+    pub(super) fn next_item(&mut self, client: Ticket, now: Instant) -> Option<ClientWork> {
         let connection = self.all.get_mut(client)?;
         let rest = connection.rest.as_mut()?;
         let (call, item, request) = (rest.call, rest.item, rest.requests.next()?);
@@ -95,7 +95,7 @@ impl Connections {
         }
         match request {
             Ok(request) if connection.codec.is_redis() => self.dispatch_kept(client, (call, item), request, now),
-            Ok(request) => self.dispatch(client, call, item, request, now).map(Asked::Request),
+            Ok(request) => self.dispatch(client, call, item, request, now).map(ClientWork::Request),
             Err(refusal) => {
                 let origin = self.count_request(client, call, item);
                 self.answer(origin, refused(refusal), RequestTimings::at_once(now), now);

@@ -13,7 +13,7 @@ use rondo_protocol::ticket::Ticket;
 use rondo_protocol::wire::request::DataRequest;
 
 use super::limits::REDIS_REPEAT_AFTER_MAX;
-use super::{Asked, Connections};
+use super::{ClientWork, Connections};
 
 /// A request that is to be repeated.
 #[derive(Debug)]
@@ -30,12 +30,12 @@ impl Connections {
         (call, item): (Ticket, u16),
         request: DataRequest,
         arrived: Instant,
-    ) -> Option<Asked> {
+    ) -> Option<ClientWork> {
         let request = self.dispatch(client, call, item, request, arrived)?;
         let kept = &mut self.calls.get_mut(call)?.kept;
         kept.reserve_exact(usize::from(item == 0));
         kept.push(request.clone());
-        Some(Asked::Request(request))
+        Some(ClientWork::Request(request))
     }
 
     /// True if the request for this item of `call` will be repeated, so its answer does not count.

@@ -29,12 +29,12 @@ mod lookahead;
 /// A shard without copies in memory.
 struct Elsewhere;
 
-impl OwnCopies for Elsewhere {
+impl LocalReads for Elsewhere {
     fn view(&self) -> &ClusterView {
         unreachable!("clients of the binary protocol name their keyspaces")
     }
 
-    fn fetch_ahead(&self, _: &[Token]) {}
+    fn prefetch(&self, _: &[Token]) {}
 
     fn answer_get(&mut self, _: Now, _: Principal, _: KeyRef<'_>, _: RequestOptions) -> Option<OwnAnswer<'_>> {
         None
@@ -87,7 +87,7 @@ impl Harness {
         while let Some(asked) =
             self.clients.next_request(client, Now { instant: self.now, wall: Hlc(0) }, &mut Elsewhere)
         {
-            let Asked::Request(ClientRequest { origin, request, .. }) = asked else {
+            let ClientWork::Request(ClientRequest { origin, request, .. }) = asked else {
                 panic!("nobody asked for the topology")
             };
             begun += 1;
@@ -200,7 +200,7 @@ fn is_busy(answer: &DataAnswer) -> bool {
 fn keys_are_asked_of_each_shard_and_only_since_version_2() {
     let mut harness = Harness::new(1);
     let (bits, shards) = (VNodeBits::DEFAULT, NonZeroU16::new(3).expect("three"));
-    harness.clients.know_layout(bits, shards);
+    harness.clients.set_layout(bits, shards);
     let client = harness.connect();
     let (keyspace, options, prefix) = (Bytes::from_static(b"default"), RequestOptions::default(), Bytes::new());
     let query = KeyQuery { keyspace, options, cursor: KeyCursor::START, prefix, keys_max: 5 };

@@ -8,13 +8,13 @@ use rondo_redis::{Arguments, Step};
 use super::keyspaces::{Resolved, is_allowed, keyspace_of, moment_of};
 use super::{Held, RedisClient};
 use crate::clients::limits::TURN_REQUESTS_MAX;
-use crate::clients::{Asked, OwnCopies};
+use crate::clients::{ClientWork, LocalReads};
 
 /// The outcome of an attempt to begin the next command.
 #[derive(Debug)]
 pub(super) enum Progress {
     /// With what the caller has to answer for it.
-    Begun(Option<Asked>),
+    Begun(Option<ClientWork>),
     /// It is incomplete, or held.
     Stopped,
 }
@@ -31,7 +31,7 @@ pub(super) const BEGUN: Progress = Progress::Begun(None);
 
 impl RedisClient<'_> {
     /// Returns the next request of the turn. `None` ends it.
-    pub(in crate::clients) fn next_request(&mut self, now: Now, own: &mut impl OwnCopies) -> Option<Asked> {
+    pub(in crate::clients) fn next_request(&mut self, now: Now, own: &mut impl LocalReads) -> Option<ClientWork> {
         if self.state.input.is_unusual() {
             self.limit_read_ahead();
             self.drop_refused();
@@ -67,7 +67,7 @@ impl RedisClient<'_> {
         self.connection().has_room(is_under_pressure)
     }
 
-    fn begin_next(&mut self, now: Now, own: &mut impl OwnCopies) -> Progress {
+    fn begin_next(&mut self, now: Now, own: &mut impl LocalReads) -> Progress {
         let arguments = match self.state.held.take() {
             Some(Held::Arguments(arguments)) => arguments,
             Some(Held::Step(step)) => return self.take_step(step, now, own.view()),
@@ -100,7 +100,7 @@ impl RedisClient<'_> {
     }
 
     /// The next command of the transaction that is being carried out, or of the client.
-    fn next_arguments(&mut self, now: Now, own: &mut impl OwnCopies) -> NextCommand {
+    fn next_arguments(&mut self, now: Now, own: &mut impl LocalReads) -> NextCommand {
         self.state.is_exclusive = false;
         if let Some(transaction) = &mut self.state.transaction {
             match transaction.next() {
@@ -153,7 +153,8 @@ impl RedisClient<'_> {
             Resolved::Refused => return BEGUN,
             Resolved::Missing(created) => {
                 self.hold(Held::Step(step));
-                return created.map_or(Progress::Stopped, |keyspace| Progress::Begun(Some(Asked::Keyspace(keyspace))));
+                return created
+                    .map_or(Progress::Stopped, |keyspace| Progress::Begun(Some(ClientWork::Keyspace(keyspace))));
             }
         };
         match (step, keyspace) {
@@ -178,7 +179,7 @@ impl RedisClient<'_> {
             // Only the socket tells whether a password may be taken. The later commands are meant for that user.
             (Step::Login(..), _) if self.connection().is_detached() => self.drop_input(),
             (Step::Login(login, hello), _) => {
-                return Progress::Begun(Some(Asked::RedisLogin(Box::new((login, hello)))));
+                return Progress::Begun(Some(ClientWork::RedisLogin(Box::new((login, hello)))));
             }
         }
         BEGUN

@@ -15,7 +15,7 @@ use super::replies::append_read;
 use super::{RedisClient, RedisConnection};
 use crate::clients::gets::GetCodec;
 use crate::clients::limits::CONNECTION_BYTES_MAX;
-use crate::clients::{OwnAnswer, OwnCopies};
+use crate::clients::{LocalReads, OwnAnswer};
 
 #[derive(Debug)]
 struct RedisGets<'a> {
@@ -25,7 +25,7 @@ struct RedisGets<'a> {
 
 impl RedisClient<'_> {
     /// Takes gets from the front of the receive buffer that need nothing but this shard's memory. Returns their number.
-    pub(super) fn take_gets(&mut self, now: Now, own: &mut impl OwnCopies) -> usize {
+    pub(super) fn take_gets(&mut self, now: Now, own: &mut impl LocalReads) -> usize {
         if read_get(&self.connection().incoming).is_none() || !self.state.session.takes_plain_reads() {
             return 0;
         }

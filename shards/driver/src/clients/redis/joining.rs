@@ -27,7 +27,7 @@ use super::texts::{READ_IN_DOUBT, SEQUENCE_FAILED, append_error, error_of};
 use super::{RedisClient, RedisConnection};
 use crate::clients::calls::{Call, CallAnswers, Finished, RequestKind};
 use crate::clients::limits::{JOINED_OPERATIONS_MAX, JOINED_REPLY_BYTES_MAX, JOINED_WORK_BYTES_MAX};
-use crate::clients::{Asked, busy};
+use crate::clients::{ClientWork, busy};
 
 /// Operations that an answer has ended, by whether they write.
 #[derive(Clone, Copy, Debug, Default)]
@@ -38,7 +38,7 @@ struct Ended {
 
 impl RedisClient<'_> {
     /// Begins the request of the next lane that is ready, if the limits allow.
-    pub(super) fn send_lane(&mut self, now: Now) -> Option<Asked> {
+    pub(super) fn send_lane(&mut self, now: Now) -> Option<ClientWork> {
         let client = self.state.client;
         while self.state.may_send(self.connections.all.get(client)?) && self.has_room() {
             if self.state.is_congested() {

@@ -35,7 +35,7 @@ use super::texts::{error_of, needs_register};
 use super::turns::{ScriptPlace, ScriptTurn, WaitingScript};
 use super::{Held, RedisClient, RedisConnection, RedisFront};
 use crate::clients::calls::RequestKind;
-use crate::clients::{Asked, Connections};
+use crate::clients::{ClientWork, Connections};
 
 /// The reply to a script whose key always changes while it runs.
 const CONTENDED: &str = "TRYAGAIN other clients have changed the key each time while the script ran";
@@ -141,7 +141,7 @@ impl RedisClient<'_> {
         BEGUN
     }
 
-    pub(super) fn take_script_step(&mut self, step: ScriptStep, now: Now) -> Option<Asked> {
+    pub(super) fn take_script_step(&mut self, step: ScriptStep, now: Now) -> Option<ClientWork> {
         let script = self.state.script()?;
         // A majority answers a read, whatever the connection has asked for: the change is compared with it.
         let (begun, options) = (script.begun, RequestOptions::default());
@@ -162,7 +162,7 @@ impl RedisClient<'_> {
     }
 
     /// Has the interpreter run the script on `before`, which its key holds.
-    fn interpret(&mut self, before: KeyState, now: Now) -> Option<Asked> {
+    fn interpret(&mut self, before: KeyState, now: Now) -> Option<ClientWork> {
         let (client, protocol) = (self.state.client, self.state.session.protocol());
         let script = self.state.script()?;
         let task = Arc::clone(&script.task);
@@ -181,7 +181,7 @@ impl RedisClient<'_> {
             return None;
         }
         self.count_script(bytes);
-        Some(Asked::Script(Box::new(ScriptCall {
+        Some(ClientWork::Script(Box::new(ScriptCall {
             home: self.connections.shard,
             task,
             key,

@@ -11,7 +11,7 @@ use super::replies::ReplyAddress;
 use super::scripts::{RunningScript, ScriptStep};
 use super::texts::{append_error, error_of};
 use crate::clients::calls::{Call, CallAnswers, RequestKind};
-use crate::clients::{Asked, busy};
+use crate::clients::{ClientWork, busy};
 
 #[derive(Debug)]
 pub(super) struct Task {
@@ -54,7 +54,7 @@ impl RedisClient<'_> {
     }
 
     /// Takes the next step of the task, if it has one and the limits allow.
-    pub(super) fn continue_task(&mut self, now: Now) -> Option<Asked> {
+    pub(super) fn continue_task(&mut self, now: Now) -> Option<ClientWork> {
         let task = self.state.task.as_mut()?;
         match task.next.take() {
             // A client that reads no replies must not delay the scripts of others, so no limit of its connection applies.

@@ -36,7 +36,7 @@ use super::super::limits::{
     ANSWER_BYTES_SMALL, BUFFERED_BYTES_MAX, KEYSPACE_CREATED_WITHIN, REDIS_FLUSH_WITHIN, REDIS_LIST_WITHIN,
 };
 use super::*;
-use crate::clients::{Asked, Clients, ClusterNodes, Next, NodeFacts, OwnAnswer, OwnCopies};
+use crate::clients::{ClientWork, Clients, ClusterNodes, LocalReads, Next, NodeFacts, OwnAnswer};
 
 const HERE: SocketAddr = SocketAddr::new(core::net::IpAddr::V4(core::net::Ipv4Addr::LOCALHOST), 6379);
 
@@ -47,12 +47,12 @@ struct Copies {
     fetched_ahead: Cell<usize>,
 }
 
-impl OwnCopies for Copies {
+impl LocalReads for Copies {
     fn view(&self) -> &ClusterView {
         &self.view
     }
 
-    fn fetch_ahead(&self, tokens: &[Token]) {
+    fn prefetch(&self, tokens: &[Token]) {
         self.fetched_ahead.set(self.fetched_ahead.get() + tokens.len());
     }
 
@@ -123,15 +123,15 @@ impl World {
     fn process(&mut self) {
         while let Some(asked) = self.clients.next_request(self.client, self.now, &mut self.copies) {
             match asked {
-                Asked::Request(request) => self.begun.push(request),
-                Asked::Keyspace(keyspace) => self.created.push(*keyspace),
-                Asked::RedisLogin(login) => {
+                ClientWork::Request(request) => self.begun.push(request),
+                ClientWork::Keyspace(keyspace) => self.created.push(*keyspace),
+                ClientWork::RedisLogin(login) => {
                     let access = &self.copies.view.access;
                     // The reply says whether it is let in.
                     let _ = self.clients.log_in_redis(self.client, *login, false, access, self.now.instant);
                 }
-                Asked::Script(call) => self.scripts.push(*call),
-                Asked::Topology { .. } => panic!("no Redis client asks for it"),
+                ClientWork::Script(call) => self.scripts.push(*call),
+                ClientWork::Topology { .. } => panic!("no Redis client asks for it"),
             }
         }
     }
@@ -383,7 +383,7 @@ fn a_database_is_created_by_its_first_command() {
     world.clients.take_stalled(world.now.instant);
     world.turn(&[]);
     assert_eq!((world.begun.len(), world.created.len()), (0, 0), "another shard may not know it");
-    world.clients.know_keyspaces(&world.copies.view.keyspaces, world.now.instant);
+    world.clients.set_keyspaces(&world.copies.view.keyspaces, world.now.instant);
     while world.clients.next_listed(world.now.instant).is_some() {}
     assert_eq!(world.clients.next(world.client), Next::Turn);
     world.turn(&[]);
@@ -566,11 +566,11 @@ fn users_log_in_and_others_do_nothing() {
     let rights = Rights { admin: true, ..Rights::default() };
     access.set(User { name: "shop".into(), password: PasswordHash::of(b"secret"), rights });
     access.allows_anonymous = false;
-    world.clients.know_users(&world.copies.view.access, world.now.instant);
+    world.clients.set_users(&world.copies.view.access, world.now.instant);
     assert_eq!(world.clients.next(world.client), Next::Farewell, "it has no login");
     let greeting = RedisGreeting::new(HERE, HERE, &world.copies.view.access, false);
     world.client = world.clients.open_redis(&greeting, world.now);
-    world.clients.know_users(&world.copies.view.access, world.now.instant);
+    world.clients.set_users(&world.copies.view.access, world.now.instant);
     assert_eq!(world.ask("GET a"), "-NOAUTH Authentication required.");
     assert!(world.ask("AUTH shop wrong").starts_with("-WRONGPASS"));
     assert_eq!(world.ask("AUTH shop:secret\nGET a"), "+OK $-1");

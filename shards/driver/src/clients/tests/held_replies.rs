@@ -7,12 +7,12 @@ const SHARDS: NonZeroU16 = NonZeroU16::new(2).expect("it is not zero");
 /// The first of two shards, with all its keys in memory.
 struct OwnHalf(EncodedObject);
 
-impl OwnCopies for OwnHalf {
+impl LocalReads for OwnHalf {
     fn view(&self) -> &ClusterView {
         unreachable!("clients of the binary protocol name their keyspaces")
     }
 
-    fn fetch_ahead(&self, _: &[Token]) {}
+    fn prefetch(&self, _: &[Token]) {}
 
     fn answer_get(&mut self, _: Now, _: Principal, key: KeyRef<'_>, _: RequestOptions) -> Option<OwnAnswer<'_>> {
         let reply = DataReply::Found { receipt: Receipt::default(), token_low: 0, object: self.0.clone() };
@@ -33,7 +33,7 @@ fn get_from(owner: u16) -> DataRequest {
 /// A shard that has received gets for keys of these owners in one read, and the origins of those that it has passed on.
 fn after_gets(owners: &[u16]) -> (Harness, Ticket, Vec<Origin>) {
     let mut shard = Harness::new(10);
-    shard.clients.know_layout(VNodeBits::DEFAULT, SHARDS);
+    shard.clients.set_layout(VNodeBits::DEFAULT, SHARDS);
     let client = shard.connect();
     let passed_on = send_gets(&mut shard, client, owners);
     (shard, client, passed_on)
@@ -43,7 +43,8 @@ fn send_gets(shard: &mut Harness, client: Ticket, owners: &[u16]) -> Vec<Origin>
     let frames: Vec<u8> = (1..).zip(owners).flat_map(|(id, owner)| frame(id, &get_from(*owner))).collect();
     shard.clients.receive(client, &frames, shard.now);
     let (now, mut own) = (Now { instant: shard.now, wall: Hlc(0) }, OwnHalf(shard.found.clone()));
-    let origin = |asked| if let Asked::Request(ClientRequest { origin, .. }) = asked { Some(origin) } else { None };
+    let origin =
+        |asked| if let ClientWork::Request(ClientRequest { origin, .. }) = asked { Some(origin) } else { None };
     core::iter::from_fn(|| shard.clients.next_request(client, now, &mut own)).filter_map(origin).collect()
 }
 

@@ -10,12 +10,12 @@ use super::*;
 #[derive(Default)]
 struct Batches(RefCell<Vec<usize>>);
 
-impl OwnCopies for Batches {
+impl LocalReads for Batches {
     fn view(&self) -> &ClusterView {
         unreachable!("clients of the binary protocol name their keyspaces")
     }
 
-    fn fetch_ahead(&self, tokens: &[Token]) {
+    fn prefetch(&self, tokens: &[Token]) {
         self.0.borrow_mut().push(tokens.len());
     }
 

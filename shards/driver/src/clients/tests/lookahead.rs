@@ -10,12 +10,12 @@ struct AllButOne {
     fetched: Cell<usize>,
 }
 
-impl OwnCopies for AllButOne {
+impl LocalReads for AllButOne {
     fn view(&self) -> &ClusterView {
         unreachable!("clients of the binary protocol name their keyspaces")
     }
 
-    fn fetch_ahead(&self, tokens: &[Token]) {
+    fn prefetch(&self, tokens: &[Token]) {
         self.fetched.set(self.fetched.get() + tokens.len());
     }
 
@@ -37,7 +37,7 @@ fn fetched_ahead(period: usize) -> usize {
     shard.clients.receive(client, &frames, shard.now);
     let mut own = AllButOne { object: shard.found.clone(), fetched: Cell::new(0) };
     let now = Now { instant: shard.now, wall: Hlc(0) };
-    while let Some(Asked::Request(asked)) = shard.clients.next_request(client, now, &mut own) {
+    while let Some(ClientWork::Request(asked)) = shard.clients.next_request(client, now, &mut own) {
         shard.answer(asked.origin, &asked.request);
     }
     assert_eq!(shard.answered_ids(client), (0..GETS as u32).collect::<Vec<_>>());
