@@ -64,6 +64,14 @@ fn redis_clients_get_the_rules_that_are_set() {
     assert!(eventually(|| redis(server, "FLUSHDB\nEXISTS {t}a").starts_with("+OK\r\n:0")));
 }
 
+/// Settings: `redis-master-names`
+#[test]
+fn a_sentinel_lists_the_names_that_are_set() {
+    let mut cluster = started(1, "redis-master-names = [\"shop\"]\n");
+    let masters = redis(cluster.node(0).redis, "SENTINEL MASTERS");
+    assert!(masters.contains("\r\nshop\r\n") && !masters.contains("mymaster"), "{masters}");
+}
+
 /// Settings: `connections-max`
 #[test]
 fn a_connection_beyond_the_limit_is_refused() {
