@@ -248,6 +248,14 @@ impl Access {
         self.users.iter().find(|user| user.name == name)
     }
 
+    /// The names of the users with a right that names this keyspace.
+    pub fn users_of(&self, keyspace: &str) -> Vec<&str> {
+        let has_right = |user: &&User| user.rights.keyspaces.iter().any(|right| right.keyspace == keyspace);
+        let mut names: Vec<&str> = self.users.iter().filter(has_right).map(|user| user.name.as_str()).collect();
+        names.sort_unstable();
+        names
+    }
+
     pub fn user_of(&self, id: UserId) -> Option<&User> {
         let place = self.users.binary_search_by_key(&id, User::id).ok()?;
         Some(&self.users[place])

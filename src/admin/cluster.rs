@@ -23,6 +23,7 @@ use serde_json::{Value, json};
 use super::replicas::Answering;
 use super::status::sweeps_json;
 use super::{Admin, Order, Refusal, conflict, refusal, silent};
+use crate::config::keyspaces::policy_word;
 use crate::keyspace_sizes::keyspace_sizes_json;
 pub(crate) use keyspaces::KeyspaceOrder;
 use keyspaces::{keyspace_of, keyspaces_json};
@@ -149,8 +150,16 @@ fn obey(node: &Node, order: ClusterOrder) -> Result<Value, Refusal> {
             return Err(conflict(format!("{name} answers: let it leave, and it goes by itself")));
         }
         ClusterOrder::Remove { name } => Change::Remove { name },
-        ClusterOrder::CreateKeyspace(order) => Change::CreateKeyspace(keyspace_of(&order, None)?),
-        ClusterOrder::DropKeyspace { name } => Change::DropKeyspace { name },
+        ClusterOrder::CreateKeyspace(order) => {
+            let keyspace = keyspace_of(&order, None)?;
+            let said =
+                json!({ "policy": policy_word(keyspace.policy), "users": topology.access.users_of(&order.name) });
+            return propose(node, &topology, Change::CreateKeyspace(keyspace), said, true);
+        }
+        ClusterOrder::DropKeyspace { name } => {
+            let said = json!({ "users": topology.access.users_of(&name) });
+            return propose(node, &topology, Change::DropKeyspace { name }, said, true);
+        }
         ClusterOrder::AlterKeyspace(order) => {
             let known = topology.keyspace(&order.name);
             let wanted = keyspace_of(&order, known.as_ref())?;

@@ -242,6 +242,17 @@ mod tests {
     }
 
     #[test]
+    fn a_right_ends_with_its_keyspace() {
+        let mut topology = topology();
+        give(&mut topology, json!({ "do": "create", "name": "shop", "write": ["carts"], "read": ["prices", "*"] }))
+            .expect("there is none yet");
+        assert_eq!(topology.access.users_of("carts"), ["shop"]);
+        let topology = topology.amended(&Change::DropKeyspace { name: "carts".into() }).expect("it exists");
+        let user = &access_json(&topology.access)["users"][0];
+        assert_eq!((&user["write"], &user["read"]), (&json!([]), &json!(["*", "prices"])));
+    }
+
+    #[test]
     fn orders_for_unknown_users_keyspaces_and_fields_change_nothing() {
         let mut topology = topology();
         for (order, status) in [

@@ -6,7 +6,7 @@ use indicatif::{HumanBytes, HumanCount};
 use serde_json::{Value, json};
 
 use super::cluster::table;
-use super::members::{MoveArguments, print_can_lose, simple};
+use super::members::{MoveArguments, print_can_lose};
 use super::{AdminTarget, Exit, Failure, Fields, NodeOrder, Outcome, show};
 use crate::admin::cluster::{CLUSTER_PATH, ClusterOrder, KeyspaceOrder};
 use crate::cli::http_client;
@@ -37,7 +37,7 @@ pub(crate) enum KeyspaceCommand {
 const DROP_HELP: &str = "Example:
   rondo keyspace drop carts --yes
 
-Requests to it are refused at once, as to one that never was. Its keys are removed little by little; until every member has done that no
+Requests to it are refused at once, as to one that never was, and rights that name it end. Its keys are removed little by little; until every member has done that no
 keyspace can have its name (`rondo keyspace list` says so).";
 
 const ALTER_HELP: &str = "Examples:
@@ -52,11 +52,12 @@ pub(crate) fn keyspace(command: KeyspaceCommand) -> Outcome {
     match command {
         KeyspaceCommand::List(target) => list(&target),
         KeyspaceCommand::Create(NodeOrder { order, target }) => {
-            let done = format!("there is a keyspace {}", order.name);
-            let refused = refused_to_redis_clients(&order);
+            let (name, refused) = (order.name.clone(), refused_to_redis_clients(&order));
             target.order(&ClusterOrder::CreateKeyspace(order), |out, answer| {
-                writeln!(out, "{done} (epoch {})", answer["epoch"])?;
+                writeln!(out, "there is a keyspace {name} (epoch {})", answer["epoch"])?;
+                print_policy(out, answer.text("policy"))?;
                 refused.iter().try_for_each(|refused| writeln!(out, "{refused}"))?;
+                print_users(out, "These users have a right for it already", answer)?;
                 print_can_lose(out, answer)
             })
         }
@@ -71,8 +72,11 @@ pub(crate) fn keyspace(command: KeyspaceCommand) -> Outcome {
             })
         }
         KeyspaceCommand::Drop { name, arguments: MoveArguments { yes: true, target } } => {
-            let done = format!("{name} is dropped");
-            simple(&target, &ClusterOrder::DropKeyspace { name }, &done)
+            target.order(&ClusterOrder::DropKeyspace { name: name.clone() }, |out, answer| {
+                writeln!(out, "{name} is dropped (epoch {})", answer["epoch"])?;
+                print_users(out, "These users have lost their right for it", answer)?;
+                print_can_lose(out, answer)
+            })
         }
         KeyspaceCommand::Drop { name, arguments: MoveArguments { yes: false, target } } => {
             let cluster = http_client::get_json(&target.admin.find()?, CLUSTER_PATH)?;
@@ -144,6 +148,24 @@ fn size_in_words(keyspace: &Value) -> Value {
     row["keys"] = keyspace["keys"].as_u64().map(|keys| format!("{mark}{}", HumanCount(keys))).into();
     row["size"] = keyspace["bytes"].as_u64().map(|bytes| format!("{mark}{}", HumanBytes(bytes))).into();
     row
+}
+
+/// The policy cannot be changed later. An older node does not report it.
+fn print_policy(out: &mut dyn Write, policy: &str) -> io::Result<()> {
+    let meaning = match policy {
+        "lww" => "of concurrent writes to a key the last one stays, and the others are dropped",
+        "siblings" => "concurrent writes to a key all stay until a client merges them",
+        "register" => "a majority of the replicas agrees on each change of a key",
+        _ => return Ok(()),
+    };
+    writeln!(out, "Its policy is {policy}: {meaning}.")
+}
+
+fn print_users(out: &mut dyn Write, sentence: &str, answer: &Value) -> io::Result<()> {
+    match answer.words("users").as_slice() {
+        [] => Ok(()),
+        users => writeln!(out, "{sentence}: {}.", users.join(", ")),
+    }
 }
 
 /// What another N comes to.

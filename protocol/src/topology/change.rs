@@ -66,7 +66,7 @@ pub enum Change {
         /// The keyspace after the change.
         wanted: Keyspace,
     },
-    /// Drops a keyspace, and removes its keys.
+    /// Drops a keyspace with the rights that name it, and removes its keys.
     DropKeyspace {
         name: String,
     },
@@ -375,6 +375,8 @@ impl Topology {
             return Err(ChangeError::TooMany { what: "dropped keyspaces that still have keys", max: KEYSPACES_MAX });
         }
         self.dropped.push(self.keyspaces.remove(place).name);
+        // They would otherwise apply to a later keyspace of this name.
+        self.access.users.iter_mut().for_each(|user| user.rights.keyspaces.retain(|right| right.keyspace != name));
         if let Some(next) = &mut self.next {
             next.replicas.remove(place);
         }
