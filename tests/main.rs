@@ -10,6 +10,7 @@ mod client_examples;
 mod clients_page;
 mod cluster;
 mod config;
+mod credentials;
 mod crowds;
 mod damage;
 mod data_directory;

@@ -36,6 +36,10 @@ pub(super) enum UserOrder {
     },
     /// Adds an authority beside the one that signs. If there are two, removes the older one, and the newer one signs from then on.
     RenewCa,
+    /// Adds an authority beside the one that signs, unless there are two.
+    AddCa,
+    /// Removes the older of two authorities. The newer one signs from then on.
+    RetireCa,
 }
 
 /// A user with the complete list of rights.
@@ -119,9 +123,10 @@ fn changed(topology: &Topology, order: UserOrder) -> Result<(Access, Value), Ref
                 return Err(conflict(why));
             }
             let (rights, password) = (rights_of(&order, topology)?, new_password()?);
-            let answer = json!({ "name": order.name, "password": password });
+            let is_first = access.authorities.is_empty();
+            let answer = json!({ "name": order.name, "password": password, "is_first": is_first });
             access.set(User { name: order.name, password: PasswordHash::of(password.as_bytes()), rights });
-            if access.authorities.is_empty() {
+            if is_first {
                 access.authorities.push(authority()?);
             }
             answer
@@ -137,12 +142,15 @@ fn changed(topology: &Topology, order: UserOrder) -> Result<(Access, Value), Ref
             return Err(refusal(StatusCode::NOT_FOUND, "the cluster is closed already: each client needs a login"));
         }
         UserOrder::Remove { name, .. } => return Err(unknown(&name)),
-        UserOrder::RenewCa => {
-            if access.authorities.len() < AUTHORITIES_MAX {
-                access.authorities.push(authority()?);
-            } else {
+        order @ (UserOrder::RenewCa | UserOrder::AddCa | UserOrder::RetireCa) => {
+            match (order, access.authorities.len() < AUTHORITIES_MAX) {
+                (UserOrder::RetireCa, true) => {
+                    return Err(conflict("there is no second authority: `rondo cluster ca --add` makes one"));
+                }
+                (_, true) => access.authorities.push(authority()?),
+                (UserOrder::AddCa, false) => {}
                 // Clients know the newer one by now.
-                access.authorities.remove(0);
+                (_, false) => drop(access.authorities.remove(0)),
             }
             json!({ "authorities": access.authorities.len() })
         }
@@ -278,6 +286,20 @@ mod tests {
         give(&mut topology, close.clone()).expect("it is open");
         assert!(!topology.access.allows_anonymous);
         assert_eq!(give(&mut topology, close), Err(404));
+    }
+
+    #[test]
+    fn adding_an_authority_twice_keeps_the_one_that_clients_know() {
+        let mut topology = topology();
+        give(&mut topology, json!({ "do": "create", "name": "a" })).expect("there is none yet");
+        assert_eq!(give(&mut topology, json!({ "do": "retire_ca" })), Err(409));
+        give(&mut topology, json!({ "do": "add_ca" })).expect("always possible");
+        let both = topology.access.authorities.clone();
+        give(&mut topology, json!({ "do": "add_ca" })).expect("always possible");
+        assert!(both.len() == 2 && topology.access.authorities == both);
+        give(&mut topology, json!({ "do": "retire_ca" })).expect("there are two");
+        assert_eq!(give(&mut topology, json!({ "do": "retire_ca" })), Err(409));
+        assert_eq!(topology.access.authorities, both[1..]);
     }
 
     #[test]

@@ -7,7 +7,7 @@ use indicatif::{HumanBytes, HumanDuration};
 use serde_json::Value;
 
 use super::cluster::{print_sweeps, table};
-use super::{AdminTarget, Exit, Fields, NodeOrder, Outcome, advice, recovery, show, users};
+use super::{AdminTarget, Exit, Fields, NodeOrder, Outcome, advice, authorities, recovery, show};
 use crate::admin::cluster::{CLUSTER_PATH, ClusterOrder, RackOrder, RecoveryOrder, ReplaceOrder};
 use crate::cli::http_client;
 
@@ -59,14 +59,8 @@ pub(crate) enum ClusterCommand {
     #[command(after_help = advice::HELP)]
     Advise(AdminTarget),
     /// Print the certificates by which clients recognise the nodes, as a PEM file
-    #[command(after_help = users::CA_HELP)]
-    Ca {
-        /// Add a new authority; said again, remove the old one
-        #[arg(long)]
-        renew: bool,
-        #[command(flatten)]
-        target: AdminTarget,
-    },
+    #[command(after_help = authorities::HELP)]
+    Ca(authorities::CaArguments),
     /// Leave the ring as it is, though keys are moving
     #[command(
         after_help = "Example:\n  rondo cluster abort\n\nWhat the step under way has moved is handed back by itself; steps that were over stay. `rondo cluster add` deals the keys\nevenly again."
@@ -147,7 +141,7 @@ pub(crate) fn cluster(command: ClusterCommand) -> Outcome {
             target.order(&ClusterOrder::Recover(order), recovery::print)
         }
         ClusterCommand::Advise(target) => target.order(&ClusterOrder::Advise, advice::print),
-        ClusterCommand::Ca { renew, target } => users::ca(renew, &target),
+        ClusterCommand::Ca(arguments) => authorities::ca(&arguments),
         ClusterCommand::Abort(target) => simple(&target, &ClusterOrder::Abort, "the ring stays as it is"),
         ClusterCommand::Remove { name, target } => {
             let done = format!("{name} is no member any more");

@@ -2,6 +2,7 @@
 
 mod admin_port;
 mod advice;
+mod authorities;
 pub(crate) mod backup;
 pub(crate) mod batch;
 pub(crate) mod cluster;

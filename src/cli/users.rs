@@ -1,7 +1,6 @@
-//! `rondo user` and `rondo cluster ca`: who may use the cluster, and by which certificate clients know its nodes.
+//! `rondo user`: who may use the cluster.
 
 use std::io::{self, Write};
-use std::time::{Duration, Instant};
 
 use rondo_protocol::access::{ALL_KEYSPACES, ANONYMOUS};
 use rondo_protocol::limits::USER_NAME_BYTES_MAX;
@@ -12,11 +11,6 @@ use super::text::parse_address;
 use super::{AdminTarget, Exit, Failure, Fields, Outcome, Table, eprint_line, show};
 use crate::cli::http_client::{self, AdminAddress, HttpAnswer};
 use crate::http_server::USERS_PATH;
-use crate::limits::HTTP_WITHIN;
-
-const CA_PATH: &str = "/admin/ca";
-/// Pause between two looks at the authorities that a node knows. A node learns of new ones within some milliseconds.
-const CA_LOOK_INTERVAL: Duration = Duration::from_millis(20);
 
 /// `rondo user`.
 #[derive(clap::Subcommand, Debug)]
@@ -67,13 +61,6 @@ const REMOVE_HELP: &str = "Examples:
 
 The connections of the user end. Without `anonymous` the cluster is closed: each client needs a user and a password. Because that
 stops all programs without one, the command shows the users first, changes nothing, and ends with 3, until you say --yes.";
-
-pub(super) const CA_HELP: &str = "Examples:
-  rondo cluster ca > ca.pem
-  curl --cacert ca.pem -u shop https://10.0.0.1:7603/v1/kv/carts/7
-
---renew adds an authority and prints it with the present one. Give that file to all clients, and say --renew again: that removes the old
-authority, and the new one signs from then on.";
 
 /// `rondo user create` and `rondo user set`. Here `--admin` is a right, so the admin port has another flag.
 #[derive(clap::Args, Debug)]
@@ -189,43 +176,13 @@ fn remove(name: &str, yes: bool, target: &AdminTarget) -> Outcome {
     })
 }
 
-/// `rondo cluster ca`.
-pub(super) fn ca(is_renewed: bool, target: &AdminTarget) -> Outcome {
-    let admin = target.admin.find()?;
-    let pem = if is_renewed { renew_ca(&admin)? } else { read_ca(&admin)? };
-    show(target.json, &json!({ "pem": pem }), |out| out.write_all(pem.as_bytes()))
-}
-
-fn read_ca(admin: &AdminAddress) -> Result<String, Failure> {
-    let answer = known(admin, http_client::get(admin, CA_PATH)?)?;
-    if answer.status == 200 { Ok(answer.body) } else { Err(Failure::new(Exit::Refused, answer.body.trim())) }
-}
-
-/// Changes the authorities, and waits until the node tells the new ones: a file with the old ones would lock its users out later.
-fn renew_ca(admin: &AdminAddress) -> Result<String, Failure> {
-    let answer = known(admin, http_client::post(admin, USERS_PATH, &json!({ "do": "renew_ca" }))?)?;
-    let wanted = http_client::outcome_of(admin, &answer)?.number("authorities");
-    let renewed_at = Instant::now();
-    while renewed_at.elapsed() < HTTP_WITHIN {
-        let pem = read_ca(admin)?;
-        // Each renewal changes their number.
-        if pem.matches("-----BEGIN CERTIFICATE-----").count() as u64 == wanted {
-            return Ok(pem);
-        }
-        std::thread::sleep(CA_LOOK_INTERVAL);
-    }
-    let what =
-        format!("the authorities are renewed, but {admin} does not know it yet: `rondo cluster ca` prints them later");
-    Err(Failure::new(Exit::Unknown, what))
-}
-
 /// True if clients without a login may do everything; `None` if the node does not tell.
 pub(super) fn lets_anonymous_in(admin: &AdminAddress) -> Option<bool> {
     http_client::get_json(admin, USERS_PATH).ok()?["anonymous"].as_bool()
 }
 
 /// Refuses the answer of a node that has no users yet.
-fn known(admin: &AdminAddress, answer: HttpAnswer) -> Result<HttpAnswer, Failure> {
+pub(super) fn known(admin: &AdminAddress, answer: HttpAnswer) -> Result<HttpAnswer, Failure> {
     // A node that knows the path answers in JSON, or says what it does not find.
     if answer.status == 404 && answer.body.starts_with("rondo\n") {
         let what = format!("{admin} runs a version that has no users: upgrade all nodes first");

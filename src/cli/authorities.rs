@@ -1,0 +1,99 @@
+//! `rondo cluster ca`: the certificates by which clients know the nodes, and their renewal.
+
+use std::fs::File;
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use serde_json::json;
+
+use super::users::known;
+use super::{AdminTarget, Exit, Failure, Fields, Outcome, show};
+use crate::cli::http_client::{self, AdminAddress};
+use crate::http_server::USERS_PATH;
+use crate::limits::HTTP_WITHIN;
+
+const CA_PATH: &str = "/admin/ca";
+/// Pause between two looks at the authorities that a node knows. A node learns of new ones within some milliseconds.
+const CA_LOOK_INTERVAL: Duration = Duration::from_millis(20);
+
+pub(super) const HELP: &str = "Examples:
+  rondo cluster ca --out ca.pem
+  curl --cacert ca.pem -u shop https://10.0.0.1:7603/v1/kv/carts/7
+
+To renew the authority:
+  rondo cluster ca --add --out ca.pem       then give this file to all clients
+  rondo cluster ca --retire --out ca.pem
+
+Each step can be repeated without harm. Do not redirect the output into the file that RONDO_CACERT names: the shell empties it first.";
+
+/// `rondo cluster ca`.
+#[derive(clap::Args, Debug)]
+pub(crate) struct CaArguments {
+    /// Add a second authority, unless there is one; the old one goes on signing
+    #[arg(long, group = "change")]
+    add: bool,
+    /// Remove the old authority; clients whose file lacks the new one are locked out
+    #[arg(long, group = "change")]
+    retire: bool,
+    /// The same as --add if there is one authority, and as --retire if there are two
+    #[arg(long, group = "change")]
+    renew: bool,
+    /// Replace this file in one step, instead of printing
+    #[arg(long, value_name = "FILE")]
+    out: Option<PathBuf>,
+    #[command(flatten)]
+    target: AdminTarget,
+}
+
+pub(super) fn ca(CaArguments { add, retire, renew, out, target }: &CaArguments) -> Outcome {
+    let admin = target.admin.find()?;
+    let order =
+        [(add, "add_ca"), (retire, "retire_ca"), (renew, "renew_ca")].into_iter().find(|(is_said, _)| **is_said);
+    let pem = order.map_or_else(|| read_ca(&admin), |(_, order)| change_ca(&admin, order))?;
+    if let Some(path) = out {
+        let failed = |error| format!("cannot write {}: {error}; `rondo cluster ca` prints the file", path.display());
+        replace(path, &pem).map_err(|error| Failure::new(Exit::Failed, failed(error)))?;
+    }
+    show(
+        target.json,
+        &json!({ "pem": pem }),
+        |text| if out.is_some() { Ok(()) } else { text.write_all(pem.as_bytes()) },
+    )
+}
+
+/// Programs that read the file meanwhile get the old content or the new one.
+fn replace(path: &Path, content: &str) -> io::Result<()> {
+    let path = path.canonicalize().unwrap_or_else(|_| path.to_owned());
+    if path.exists() && !path.is_file() {
+        return Err(io::Error::other("it is not a regular file"));
+    }
+    let new = path.with_added_extension(format!("new-{}", std::process::id()));
+    let mut file = File::create_new(&new)?;
+    let permissions = path.metadata().map_or(Ok(()), |old| file.set_permissions(old.permissions()));
+    let written = permissions.and_then(|()| file.write_all(content.as_bytes())).and_then(|()| file.sync_all());
+    written.and_then(|()| std::fs::rename(&new, &path)).inspect_err(|_| drop(std::fs::remove_file(&new)))
+}
+
+fn read_ca(admin: &AdminAddress) -> Result<String, Failure> {
+    let answer = known(admin, http_client::get(admin, CA_PATH)?)?;
+    if answer.status == 200 { Ok(answer.body) } else { Err(Failure::new(Exit::Refused, answer.body.trim())) }
+}
+
+/// Changes the authorities, and waits until the node tells the new ones: a file with the old ones would lock its users out later.
+fn change_ca(admin: &AdminAddress, order: &str) -> Result<String, Failure> {
+    let answer = known(admin, http_client::post(admin, USERS_PATH, &json!({ "do": order }))?)?;
+    let wanted = http_client::outcome_of(admin, &answer)?.number("authorities");
+    let renewed_at = Instant::now();
+    while renewed_at.elapsed() < HTTP_WITHIN {
+        let pem = read_ca(admin)?;
+        // Their number tells the states of a renewal apart.
+        if pem.matches("-----BEGIN CERTIFICATE-----").count() as u64 == wanted {
+            return Ok(pem);
+        }
+        std::thread::sleep(CA_LOOK_INTERVAL);
+    }
+    let what =
+        format!("the authorities are renewed, but {admin} does not know it yet: `rondo cluster ca` prints them later");
+    Err(Failure::new(Exit::Unknown, what))
+}
