@@ -1,7 +1,7 @@
 # Three nodes with a little work, Prometheus and Grafana, to look at: docker compose -f grafana/compose.yaml up --build
 # The cluster is secured as docs/secure.md says: a cluster key, TLS, and a user for each program. http://localhost:3000 shows the dashboards.
 # For https://localhost:7602, the page of n1, and https://localhost:7603/v1/kv/default/key-1, a value, make yourself a user:
-#   docker compose -f grafana/compose.yaml exec n1 rondo user create me --admin
+#   docker compose -f grafana/compose.yaml exec n1 rondo user create me --all-rights
 # `docker compose -f grafana/compose.yaml kill n2`, and the dashboards say so. Only this machine reaches the ports.
 
 name: rondo

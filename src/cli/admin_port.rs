@@ -33,7 +33,7 @@ const INSTALLED_SOCKET: &str = "/var/lib/rondo/admin.sock";
 pub(crate) struct AdminArguments {
     /// The admin port of the node, HOST:PORT, a URL or the path of its socket [env: RONDO_ADMIN] [default: the one that the node at
     /// --addr tells]
-    #[arg(long, alias = "admin-port", value_name = "ADDR", value_parser = parse_address)]
+    #[arg(long, visible_alias = "admin-port", value_name = "ADDR", value_parser = parse_address)]
     admin: Option<AdminAddress>,
     /// The node as clients reach it, HOST:PORT; of several the first that answers [env: RONDO_ADDR] [default: 127.0.0.1:7600]
     #[arg(long, value_name = "ADDR,…", value_delimiter = ',')]
@@ -184,7 +184,7 @@ fn follow(nodes: &[String]) -> Result<AdminAddress, Failure> {
             Err(error) => reasons.push(format!("{node}: {reason}; the usual admin port beside it, {next}: {error}")),
         }
     }
-    let remedy = "is the node running? --addr says where clients reach it, and --admin where its admin port is";
+    let remedy = "is the node running? --addr says where clients reach it, and --admin-port where its admin port is";
     Err(Failure::new(Exit::Refused, format!("found no admin port: {remedy}\n  {}", reasons.join("\n  "))))
 }
 

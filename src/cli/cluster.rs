@@ -30,7 +30,7 @@ use crate::summary::{NodeSaid, Summary};
 #[derive(clap::Args, Debug)]
 pub(crate) struct StatusArguments {
     /// Show one node in detail, asked over its admin port, instead of the cluster
-    #[arg(long, value_name = "ADDR", env = "RONDO_ADMIN", value_parser = parse_address)]
+    #[arg(long, visible_alias = "admin-port", value_name = "ADDR", env = "RONDO_ADMIN", value_parser = parse_address)]
     admin: Option<AdminAddress>,
     #[command(flatten)]
     target: Target,

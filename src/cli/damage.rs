@@ -87,7 +87,7 @@ pub(crate) struct Place {
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
     /// The admin port of the running node, or the path of its socket
-    #[arg(long, value_name = "ADDR", value_parser = parse_address)]
+    #[arg(long, visible_alias = "admin-port", value_name = "ADDR", value_parser = parse_address)]
     admin: Option<AdminAddress>,
     /// The running node as clients reach it, HOST:PORT: it tells its admin port
     #[arg(long, value_name = "ADDR")]

@@ -23,7 +23,7 @@ A hot key is relieved if clients keep its value for a moment (`max_staleness` of
 #[derive(clap::Args, Debug)]
 pub(crate) struct HotKeysArguments {
     /// The admin ports of the nodes [env: RONDO_ADMIN] [default: those that the nodes at --addr tell]
-    #[arg(long, value_name = "ADDR,…", value_delimiter = ',', value_parser = parse_address)]
+    #[arg(long, visible_alias = "admin-port", value_name = "ADDR,…", value_delimiter = ',', value_parser = parse_address)]
     admin: Vec<AdminAddress>,
     /// The nodes as clients reach them, HOST:PORT [env: RONDO_ADDR] [default: 127.0.0.1:7600]
     #[arg(long, value_name = "ADDR,…", value_delimiter = ',')]

@@ -54,7 +54,7 @@ pub(crate) const SOCKET_REMEDY: &str = "run it as the node's user, or set RONDO_
 
 /// Advice for users whose request needs a login.
 const LOGIN_REMEDY: &str =
-    "set RONDO_USER and RONDO_PASSWORD, or on the node's machine: --admin DIR/admin.sock, with its data directory";
+    "set RONDO_USER and RONDO_PASSWORD, or on the node's machine: --admin-port DIR/admin.sock, with its data directory";
 
 /// The file without which the command cannot use TLS.
 const CA_FILE: &str = "the file that `rondo cluster ca` prints: set RONDO_CACERT to its path";

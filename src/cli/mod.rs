@@ -288,4 +288,23 @@ mod tests {
     fn the_command_line_contradicts_itself_nowhere() {
         CommandLine::command().debug_assert();
     }
+
+    #[test]
+    fn each_meaning_of_admin_has_a_flag_that_means_nothing_else() {
+        let mut commands = vec![<CommandLine as clap::CommandFactory>::command()];
+        let mut seen = [0, 0];
+        while let Some(command) = commands.pop() {
+            commands.extend(command.get_subcommands().cloned());
+            for flag in command.get_arguments() {
+                let names = flag.get_long_and_visible_aliases().unwrap_or_default();
+                let is_address = flag.get_action().takes_values();
+                if names.contains(&"admin") {
+                    let plain = if is_address { "admin-port" } else { "all-rights" };
+                    assert!(names.contains(&plain), "{} lacks --{plain}", command.get_name());
+                    seen[usize::from(is_address)] += 1;
+                }
+            }
+        }
+        assert!(seen[0] == 2 && 20 < seen[1], "{seen:?}");
+    }
 }

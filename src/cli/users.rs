@@ -41,7 +41,7 @@ pub(crate) enum UserCommand {
 const CREATE_HELP: &str = "Examples:
   rondo user create shop --write carts,sessions --read prices
   rondo user create prometheus --monitor
-  PASSWORD=$(rondo user create ops --admin)
+  PASSWORD=$(rondo user create ops --all-rights)
 
 The password alone goes to standard output. The cluster keeps only a hash of it, so save it now. Programs log in with it:
   RONDO_USER=shop RONDO_PASSWORD=… RONDO_CACERT=ca.pem rondo get 7 --keyspace carts
@@ -62,7 +62,7 @@ const REMOVE_HELP: &str = "Examples:
 The connections of the user end. Without `anonymous` the cluster is closed: each client needs a user and a password. Because that
 stops all programs without one, the command shows the users first, changes nothing, and ends with 3, until you say --yes.";
 
-/// `rondo user create` and `rondo user set`. Here `--admin` is a right, so the admin port has another flag.
+/// `rondo user create` and `rondo user set`. Here `--admin` is short for the right `--all-rights`, elsewhere for `--admin-port`.
 #[derive(clap::Args, Debug)]
 pub(crate) struct UserArguments {
     /// The name: 1 to 64 of the characters A-Z a-z 0-9 . _ @ -
@@ -78,7 +78,7 @@ pub(crate) struct UserArguments {
     #[arg(long)]
     monitor: bool,
     /// May do everything
-    #[arg(long)]
+    #[arg(long = "all-rights", visible_alias = "admin")]
     admin: bool,
     /// The admin port of the node, HOST:PORT, a URL or the path of its socket [env: RONDO_ADMIN] [default: the one that the node at
     /// --addr tells]
@@ -140,6 +140,9 @@ fn create(arguments: &UserArguments) -> Outcome {
             "this is the password of {name}; it is not shown again{}",
             if arguments.has_rights() { "" } else { &hint }
         ));
+        if created["is_first"] == true {
+            eprint_line("this is the first user: from now on no node can go back to a version without users");
+        }
     }
     Ok(Exit::Done)
 }
