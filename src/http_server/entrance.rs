@@ -68,6 +68,9 @@ pub(crate) const USERS_PATH: &str = "/admin/users";
 /// The header `WWW-Authenticate` of answers with status 401. A browser asks for user and password then.
 pub(crate) const LOGIN_SCHEME: &str = "Basic realm=\"rondo\"";
 
+/// The headers by which a proxy says that it passes on the request of another client.
+const FORWARDING_HEADERS: [&str; 4] = ["forwarded", "via", "x-forwarded-for", "x-real-ip"];
+
 /// The user and the password of a request.
 pub(crate) fn credentials(headers: &HeaderMap) -> Option<(String, String)> {
     let (scheme, encoded) = headers.get(header::AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
@@ -131,12 +134,15 @@ impl HttpEntrance {
         let Arrival::Network { is_local, is_encrypted, .. } = arrival else {
             return Ok(Caller { principal: None, name: "admin socket".to_owned(), arrival });
         };
-        let (login, entrance) =
-            (credentials(&head.headers), Entrance { is_local, is_encrypted, is_open: self.is_open });
+        let login = credentials(&head.headers);
+        let is_forwarded = FORWARDING_HEADERS.iter().any(|name| head.headers.contains_key(*name));
         self.with_access(|access| {
             // A proxy in front of a cluster without users may pass on logins of its own.
             let has_users = !access.allows_anonymous || !access.users.is_empty();
             let login = login.as_ref().filter(|_| has_users).map(|(user, password)| (user.as_str(), password.as_str()));
+            // A proxy on this machine may send a password in plain. It does not make its anonymous callers local ones.
+            let is_trusted = is_local && (login.is_some() || !is_forwarded);
+            let entrance = Entrance { is_local: is_trusted, is_encrypted, is_open: self.is_open };
             let principal = access.admit(entrance, login).map_err(|error| match error {
                 // The client would be asked for a password, and send it in plain text.
                 LoginError::Needed if !is_local && !is_encrypted => LoginError::Exposed,
@@ -301,6 +307,22 @@ pub(crate) mod tests {
         assert_eq!(admit(Arrival::Socket { uid: None }, None).as_deref(), Ok("admin socket"));
         assert_eq!(status_of(LoginError::Needed).0, StatusCode::UNAUTHORIZED);
         assert_eq!(status_of(LoginError::Exposed).0, StatusCode::FORBIDDEN);
+    }
+
+    #[test]
+    fn the_callers_of_a_proxy_on_this_machine_need_a_login() {
+        let mut access = closed(&[("shop", Rights::default())]);
+        access.allows_anonymous = true;
+        let (entrance, _data) = entrance(Some(access));
+        for name in FORWARDING_HEADERS {
+            let admit = |login: Option<String>| {
+                let request = Request::builder().extension(LOCAL).header(name, "192.0.2.7");
+                let request = login.into_iter().fold(request, |request, login| request.header("authorization", login));
+                entrance.admit(&request.body(()).expect("a request").into_parts().0).map(|caller| caller.name)
+            };
+            assert_eq!(admit(None), Err(LoginError::Needed), "{name}");
+            assert_eq!(admit(Some(basic("shop", "shop"))).as_deref(), Ok("shop"), "{name}");
+        }
     }
 
     #[test]
