@@ -40,6 +40,7 @@ pub(crate) fn serve(flags: &ServeFlags) -> Outcome {
     }
     logging::begin(settings.keys.log_format).map_err(failed("cannot start the log"))?;
     let log_levels = logging::start(&settings.keys.log, settings.keys.log_format);
+    crate::core_dumps::forbid_with(&settings.node.keyring());
     if let Some(parent) = flags.stop_with_parent {
         stop_with_parent(parent)?;
     }

@@ -14,6 +14,7 @@ mod behind;
 mod boot;
 mod cli;
 mod config;
+mod core_dumps;
 mod dev;
 mod http_server;
 mod jobs;

@@ -151,6 +151,22 @@ fn refused(node: &mut TestNode, data: &Path, words: &str) {
 }
 
 #[test]
+fn an_encrypted_directory_takes_no_plain_topology_and_its_node_dumps_no_core() {
+    let mut cluster = TestCluster::start_with(1, 1, "vnode-bits = 4\n");
+    cluster.node(0).stop();
+    let data = data_of(&cluster);
+    let plain =
+        ["topology", "topology.copy"].map(|name| (data.join(name), fs::read(data.join(name)).expect("it is there")));
+    use_keys(&mut cluster, "a");
+    cluster.node(0).restart();
+    let pid = cluster.node(0).pid();
+    assert_eq!(fs::read_to_string(format!("/proc/{pid}/coredump_filter")).expect("it runs"), "00000000\n");
+    cluster.node(0).stop();
+    plain.iter().for_each(|(path, bytes)| fs::write(path, bytes).expect("written"));
+    refused(cluster.node(0), &data, "its topology is plain");
+}
+
+#[test]
 fn a_node_without_the_key_refuses_its_directory_and_changes_nothing() {
     let mut cluster = TestCluster::lay_out(1, 1);
     use_keys(&mut cluster, "a");

@@ -20,7 +20,9 @@ impl ClusterKeyFlag {
     pub(crate) fn keyring(&self) -> Result<Keyring, Failure> {
         let path = self.cluster_key_file.as_deref().filter(|path| !path.as_os_str().is_empty());
         let keys = path.map(ClusterKeys::read).transpose().map_err(|error| Failure::new(Exit::Config, error))?;
-        Ok(Keyring::new(keys))
+        let keyring = Keyring::new(keys);
+        crate::core_dumps::forbid_with(&keyring);
+        Ok(keyring)
     }
 
     /// Opens the backups in a directory; fails if they need another key.

@@ -36,6 +36,15 @@ pub(super) fn check_keys(directory: &Path, keyring: &Keyring) -> Result<(), Dire
     }
 }
 
+/// True if a file in a data directory is encrypted under one of these keys.
+pub(super) fn has_encrypted_files(directory: &Path, keyring: &Keyring) -> bool {
+    let found = visit(&parts(directory), &mut |file| match wrapped(file, keyring) {
+        Ok(Wrapped::Current | Wrapped::Outdated) => ControlFlow::Break(()),
+        Ok(Wrapped::Plain | Wrapped::Foreign) | Err(_) => ControlFlow::Continue(()),
+    });
+    found.is_break()
+}
+
 /// Wraps the keys of all files in a data directory under the first cluster key. After an interruption each file opens with the old key or
 /// the new one, and the next start goes on.
 pub(super) fn wrap_files_again(directory: &Path, keyring: &Keyring) -> Result<(), DirectoryError> {

@@ -26,6 +26,10 @@ pub(super) fn from_text(text: &str, directory: &Path, keyring: &Keyring) -> Resu
     keys.iter().find_map(|key| key.open(PURPOSE, &from_digits(sealed))).ok_or_else(missing)
 }
 
+pub(super) fn is_plain(text: &str) -> bool {
+    !text.is_empty() && !text.starts_with(SEALED)
+}
+
 fn to_digits(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }

@@ -2,10 +2,10 @@
 //!
 //! The file is text also where files are encrypted, with encrypted content. So programs that know no encryption refuse it by its version.
 
-use super::encryption::check_keys;
+use super::encryption::{check_keys, has_encrypted_files};
 use super::identity::disk;
 use super::place;
-use super::sealed_text::{from_text, to_text};
+use super::sealed_text::{from_text, is_plain, to_text};
 use crate::checked_json::CheckedJson;
 use crate::cluster_keys::Keyring;
 use crate::disk::run_ready;
@@ -52,6 +52,11 @@ fn read(directory: &Path, keyring: &Keyring) -> Result<Option<Vec<u8>>, Director
     let remedy =
         "restore the files topology and topology.copy from a backup, or join the cluster again with an empty directory";
     let text = found.or_damaged(remedy).map_err(DirectoryError::within(directory))?.unwrap_or_default();
+    // The topology is encrypted before any other file. It names the users, so a plain one would open the data to anybody who can write here.
+    if keyring.encrypts() && is_plain(&text) && has_encrypted_files(directory, keyring) {
+        let what = format!("the files in {} are encrypted, but its topology is plain", directory.display());
+        return Err(DirectoryError::Unfit(format!("{what}: it was replaced; {remedy}")));
+    }
     Ok(Some(from_text(&text, directory, keyring)?).filter(|bytes| !bytes.is_empty()))
 }
 

@@ -1,0 +1,19 @@
+//! Keeps the cluster key out of core dumps.
+
+use rondo_storage::Keyring;
+use rustix::process::{Resource, Rlimit, setrlimit};
+
+/// Forbids core dumps of this process if it has cluster keys.
+///
+/// A program to which the kernel pipes dumps may ignore the limit, so the filter leaves out all memory as well. `PR_SET_DUMPABLE` would do
+/// both, but also hide `/proc/self/io` from the metrics.
+pub(crate) fn forbid_with(keyring: &Keyring) {
+    if !keyring.encrypts() {
+        return;
+    }
+    let limited =
+        setrlimit(Resource::Core, Rlimit { current: Some(0), maximum: Some(0) }).map_err(std::io::Error::from);
+    if let Err(error) = limited.and(std::fs::write("/proc/self/coredump_filter", "0")) {
+        tracing::warn!(%error, "a core dump of this process may contain the cluster key");
+    }
+}
