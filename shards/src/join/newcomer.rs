@@ -99,13 +99,24 @@ impl Newcomer<'_> {
         stream.flush()
     }
 
+    /// Tries each cluster key: during a change of the key, the other node may have only the old one.
+    fn ask(&self, address: &str) -> io::Result<JoinAnswer> {
+        let mut answer = self.ask_with_key(address, 0)?;
+        for attempt in 1..self.proof.attempts() {
+            if matches!(answer, JoinAnswer::Rejected(PeerReject { reason: RejectReason::NoClusterKey, .. })) {
+                answer = self.ask_with_key(address, attempt)?;
+            }
+        }
+        Ok(answer)
+    }
+
     /// Asks over TLS, which shows the key of the other node, and otherwise in plain bytes: versions without TLS close the connection or
     /// answer in plain bytes.
-    fn ask(&self, address: &str) -> io::Result<JoinAnswer> {
+    fn ask_with_key(&self, address: &str, attempt: usize) -> io::Result<JoinAnswer> {
         let connection = self.tls.connect(None).map_err(io::Error::other)?;
         let mut stream = StreamOwned::new(connection, connect(address)?);
         let shaken = stream.conn.complete_io(&mut stream.sock).map(drop);
-        match shaken.and_then(|()| self.ask_over_tls(&mut stream)) {
+        match shaken.and_then(|()| self.ask_over_tls(&mut stream, attempt)) {
             Ok(JoinAnswer::Waits(mut other)) => {
                 other.member.key = peer_key(&stream.conn);
                 Ok(JoinAnswer::Waits(other))
@@ -128,10 +139,14 @@ impl Newcomer<'_> {
         }
     }
 
-    fn ask_over_tls(&self, stream: &mut StreamOwned<ClientConnection, TcpStream>) -> io::Result<JoinAnswer> {
+    fn ask_over_tls(
+        &self,
+        stream: &mut StreamOwned<ClientConnection, TcpStream>,
+        attempt: usize,
+    ) -> io::Result<JoinAnswer> {
         let binding = stream.conn.export_keying_material([0; 32], BINDING_LABEL, None).map_err(io::Error::other)?;
         let mut proof = Vec::new();
-        self.proof.call(&binding).iter().for_each(|call| call.encode(&mut proof));
+        self.proof.call(&binding, attempt).iter().for_each(|call| call.encode(&mut proof));
         send(stream, &proof, &self.request)?;
         let (mut received, mut is_proved) = (BytesMut::new(), false);
         let answer = loop {

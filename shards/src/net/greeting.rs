@@ -105,7 +105,8 @@ async fn greet(
     poll_fn(|cx| socket.poll_handshake(cx)).await?;
     let binding = socket.binding();
     reactor.with(|reactor| {
-        let proof = binding.as_ref().and_then(|binding| reactor.local.proof.call(binding));
+        let attempt = reactor.peers.failed_proofs.get(to).copied().unwrap_or(0);
+        let proof = binding.as_ref().and_then(|binding| reactor.local.proof.call(binding, attempt));
         socket.push(|out| {
             proof.iter().for_each(|proof| proof.encode(out));
             reactor.driver.hello(reactor.now, *to, *at).encode(out);
@@ -159,6 +160,12 @@ impl Reactor {
     }
 
     fn dial_failed(&mut self, Dial { to, address, .. }: Dial, error: &DialError) {
+        if matches!(
+            error,
+            DialError::Unproved | DialError::Rejected(PeerReject { reason: RejectReason::NoClusterKey, .. })
+        ) {
+            *self.peers.failed_proofs.entry(to).or_default() += 1;
+        }
         let trouble = error.to_string();
         let troubles = self.peers.troubles.entry(to).or_default();
         if troubles.get(&address) != Some(&trouble) {

@@ -33,9 +33,14 @@ impl ClusterProof {
         !self.0.is_empty()
     }
 
-    /// The proof with which a node calls another one.
-    pub(crate) fn call(&self, binding: &Binding) -> Option<PeerProof> {
-        self.0.first().map(|key| prove(key, Side::Caller, binding))
+    /// How many attempts it takes to try each key: at least one.
+    pub(crate) fn attempts(&self) -> usize {
+        self.0.len().max(1)
+    }
+
+    /// The proof with which a node calls another one. A connection carries one, so each `attempt` takes the next key.
+    pub(crate) fn call(&self, binding: &Binding, attempt: usize) -> Option<PeerProof> {
+        self.0.get(attempt % self.attempts()).map(|key| prove(key, Side::Caller, binding))
     }
 
     /// Checks the proof of a caller, and returns the answer to it, with the same key. `None` if this node does not have that key.
@@ -46,7 +51,7 @@ impl ClusterProof {
 
     /// Checks the answer to [`ClusterProof::call`].
     pub(crate) fn accepts(&self, binding: &Binding, answer: &PeerProof) -> bool {
-        self.0.first().is_some_and(|key| is_right(key, Side::Called, binding, answer))
+        self.0.iter().any(|key| is_right(key, Side::Called, binding, answer))
     }
 }
 
@@ -79,12 +84,20 @@ mod tests {
     fn a_proof_holds_for_its_key_its_side_and_its_connection() {
         let (one, other) = ([1; 32], [2; 32]);
         let (caller, called) = (proof(&[7]), proof(&[8, 7]));
-        let call = caller.call(&one).expect("it has a key");
+        let call = caller.call(&one, 0).expect("it has a key");
         let answer = called.answer(&one, &call).expect("it has the same key, too");
         assert!(caller.accepts(&one, &answer));
         assert!(called.answer(&other, &call).is_none() && !caller.accepts(&other, &answer), "another connection");
         assert!(!caller.accepts(&one, &call), "its own words");
         assert!(proof(&[8]).answer(&one, &call).is_none(), "another key");
-        assert!(proof(&[]).call(&one).is_none() && proof(&[]).answer(&one, &call).is_none());
+        assert!(proof(&[]).call(&one, 0).is_none() && proof(&[]).answer(&one, &call).is_none());
+    }
+
+    #[test]
+    fn a_caller_with_two_keys_reaches_a_node_that_has_the_second() {
+        let (binding, caller, called) = ([1; 32], proof(&[8, 7]), proof(&[7]));
+        let answer = |attempt| called.answer(&binding, &caller.call(&binding, attempt)?);
+        assert_eq!([0, 1, 2].map(|attempt| answer(attempt).is_some()), [false, true, false]);
+        assert!(caller.accepts(&binding, &answer(1).expect("it has the key")));
     }
 }
