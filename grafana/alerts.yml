@@ -164,6 +164,15 @@ groups:
           description: "It differs from the other nodes' by {{ $value | humanizeDuration }}; from half a second on the node refuses writes."
           runbook: docs/operations.md#a-clock-is-off
 
+      - alert: RondoCertificateExpires
+        expr: (rondo_certificate_expiry_timestamp_seconds > 0) - time() < 14 * 86400
+        for: 10m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $labels.instance }}: the certificate in tls-cert expires"
+          description: "It has {{ $value | humanizeDuration }} left; then no client can connect over TLS."
+          runbook: docs/operations.md#a-certificate-expires
+
       # What has no alert of its own. Troubles of later versions are among them.
       - alert: RondoTrouble
         expr: rondo_trouble{trouble!~"behind|clock-apart|disk-.*|merge-backlog|out-of-reach|shard-silent|stopping"} == 1

@@ -24,6 +24,7 @@ use crate::cli::{Exit, Failure, Outcome};
 use crate::config::{ListenAt, ServeFlags, Settings};
 use crate::http_server::{HttpEntrance, OwnNames};
 use crate::jobs::{self, Jobs};
+use crate::key_watch::KeyWatch;
 use crate::limits::REST_PORT;
 use crate::logging;
 use crate::service_manager;
@@ -45,7 +46,9 @@ pub(crate) fn serve(flags: &ServeFlags) -> Outcome {
         stop_with_parent(parent)?;
     }
     let certificate = Arc::clone(&settings.node.certificate);
-    let stop = signals::listen(Hangup::Reloads(Box::new(move || reload(&certificate))))?;
+    let advertised = settings.node.advertise.clone().unwrap_or_else(|| settings.node.listen.to_string());
+    warn_of(&certificate, &advertised);
+    let stop = signals::listen(Hangup::Reloads(Box::new(move || reload(&certificate, &advertised))))?;
 
     let lifecycle = Arc::new(Lifecycle::starting());
     let jobs = Arc::new(Jobs::new(Arc::clone(&lifecycle)));
@@ -59,9 +62,18 @@ pub(crate) fn serve(flags: &ServeFlags) -> Outcome {
     let node = NodeConfig { admin_listen, ..settings.node.clone() };
     // Its file is removed when this function returns.
     let (socket, _socket_file) = AdminSocket::open(&settings.node.data, &settings.node.keyring()).unzip();
+    let keys = Arc::<KeyWatch>::default();
     let (at_admin, totals) = (Arc::clone(&entrance), Arc::clone(&rest_totals));
-    admin::start((admin, socket), at_admin, Arc::clone(&lifecycle), Arc::clone(&jobs), log_levels, totals)
-        .map_err(failed("cannot serve admin"))?;
+    admin::start(
+        (admin, socket),
+        at_admin,
+        Arc::clone(&lifecycle),
+        Arc::clone(&jobs),
+        log_levels,
+        totals,
+        Arc::clone(&keys),
+    )
+    .map_err(failed("cannot serve admin"))?;
     let start_rest =
         |listeners| api::start(listeners, entrance, Arc::clone(&lifecycle), rest_totals, Patience::default());
     let rest = bind_rest(&settings.http)?.map(start_rest).transpose();
@@ -88,6 +100,7 @@ pub(crate) fn serve(flags: &ServeFlags) -> Outcome {
     };
     lifecycle.enter(LifecycleStage::Serving(Box::new(node)));
     jobs::calls::serve(Arc::clone(&lifecycle), Arc::clone(&jobs)).map_err(failed("cannot answer other nodes"))?;
+    keys.start(Arc::clone(&lifecycle)).map_err(failed("cannot compare the cluster keys"))?;
     supervisor::watch(Arc::clone(&lifecycle)).map_err(failed("cannot watch the shards"))?;
     if !settings.scrub.interval.is_zero() {
         jobs::start_scrub_schedule(jobs, settings.node.data.clone(), settings.scrub)
@@ -132,12 +145,17 @@ fn end(lifecycle: &Lifecycle, rest: Option<RestPort>, limit: Duration) -> Exit {
     Exit::Done
 }
 
-fn reload(certificate: &ServerCertificate) {
+fn warn_of(certificate: &ServerCertificate, advertised: &str) {
+    certificate.warnings(advertised).iter().for_each(|warning| tracing::warn!("{warning}"));
+}
+
+fn reload(certificate: &ServerCertificate, advertised: &str) {
     match certificate.reload() {
         Ok(true) => tracing::info!("SIGHUP: tls-cert and tls-key are read again"),
         Ok(false) => tracing::info!("SIGHUP: there is nothing to read again, and the node goes on; SIGTERM stops it"),
         Err(error) => tracing::error!(%error, "SIGHUP: the present certificate stays in use"),
     }
+    warn_of(certificate, advertised);
 }
 
 fn bind(ListenAt { first, beside }: &ListenAt, flag: &str) -> Result<Vec<TcpListener>, Failure> {

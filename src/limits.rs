@@ -189,6 +189,8 @@ pub(crate) const CALL_WITHIN: Duration = Duration::from_secs(30);
 pub(crate) const JOB_LOOK_INTERVAL: Duration = Duration::from_millis(200);
 /// How long a node that was given a job may not answer before the command line gives up following.
 pub(crate) const JOB_SILENCE_MAX: Duration = Duration::from_secs(30);
+/// How often a node looks whether it has to compare its cluster keys with those of another member.
+pub(crate) const KEYS_COMPARED_EVERY: Duration = Duration::from_secs(2);
 /// How often it is looked whether a scrub is due.
 pub(crate) const SCRUB_LOOK_INTERVAL: Duration = Duration::from_secs(5);
 /// How much of the time of a thread for each shard a scrub takes that does not say, in percent.

@@ -18,6 +18,7 @@ mod core_dumps;
 mod dev;
 mod http_server;
 mod jobs;
+mod key_watch;
 mod keyspace_sizes;
 mod limits;
 mod logging;

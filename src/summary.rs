@@ -150,6 +150,14 @@ fn describe(trouble: Trouble, names: &Names<'_>, absent: &Names<'_>, time_left: 
             format!("The script thread of {list} is stuck: scripts of Redis clients are refused there."),
             "Other commands work. If it stays so, restart that node, and report the script that was running.".into(),
         ),
+        Trouble::CertificateExpired => (
+            format!("The certificate of {list} has expired: clients cannot connect there over TLS."),
+            "Renew the files in tls-cert and tls-key there, then `systemctl reload rondo` or SIGHUP.".into(),
+        ),
+        Trouble::ClusterKeyApart => (
+            format!("The cluster key of {list} is unknown to other members: backups need several keys, and a lost disk may not be filled."),
+            "Give all nodes a file with all keys, the new one first, and restart one at a time. Then remove the old line.".into(),
+        ),
         Trouble::Unknown => (
             format!("{list} tells of a trouble that this version of rondo does not know."),
             "Ask that node: `rondo status --admin ADDR`, with the rondo that runs there.".into(),

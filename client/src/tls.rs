@@ -99,12 +99,15 @@ pub fn explain(error: &io::Error) -> Option<String> {
     Some(match certificate {
         CertificateError::NotValidForNameContext { expected, .. } => {
             let host = expected.to_str();
-            format!("its certificate is not for {host}: add {host} to http-hosts of the node")
+            format!("its certificate is not for {host}: add {host} to http-hosts of the node, or to its tls-cert")
         }
         CertificateError::UnknownIssuer | CertificateError::BadSignature => {
-            "its certificate is not signed by the given CA file: `rondo cluster ca` prints the right one".to_owned()
+            "its certificate is not signed by the given CA file: `rondo cluster ca` prints the right one, unless the node has a tls-cert".to_owned()
         }
-        CertificateError::ExpiredContext { .. } | CertificateError::NotValidYetContext { .. } => {
+        CertificateError::ExpiredContext { .. } => {
+            format!("its {certificate}: renew the node's tls-cert, or if it has none, compare the clocks of both machines")
+        }
+        CertificateError::NotValidYetContext { .. } => {
             format!("its {certificate}: compare the clocks of both machines")
         }
         other => format!("its certificate is of no use: {other}"),

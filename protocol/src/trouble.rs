@@ -39,6 +39,10 @@ numbered! {
         ScriptsStuck = 13,
         /// Compaction has been far behind for minutes, and writes are slowed down.
         MergeBacklog = 14,
+        /// The operator's certificate for clients has expired.
+        CertificateExpired = 20,
+        /// The node shares no cluster key with some members, and its group is not the larger one.
+        ClusterKeyApart = 21,
         /// A trouble that this version of rondo does not know.
         Unknown = 63,
     }
@@ -61,6 +65,8 @@ impl Trouble {
             Trouble::Behind => "behind",
             Trouble::MergeBacklog => "merge-backlog",
             Trouble::ScriptsStuck => "scripts-stuck",
+            Trouble::CertificateExpired => "certificate-expired",
+            Trouble::ClusterKeyApart => "cluster-key-apart",
             Trouble::Unknown => "unknown",
         }
     }

@@ -134,6 +134,8 @@ pub const ANONYMOUS_NAME_CHARACTERS_MAX: usize = 64;
 pub const CERTIFICATE_HOSTS_MAX: usize = 256;
 pub const CERTIFICATE_VALID_FOR: Duration = Duration::from_hours(90 * 24);
 pub const CERTIFICATE_RENEWED_AFTER: Duration = Duration::from_hours(30 * 24);
+/// From how long before its end an operator's certificate is warned of: two weekends, and less than certificates of 90 days are renewed.
+pub const CERTIFICATE_WARNED_BEFORE: Duration = Duration::from_secs(14 * 24 * 3600);
 /// How far a client's clock may be behind that of the node when a certificate is new.
 pub const CLOCKS_APART: Duration = Duration::from_hours(7 * 24);
 /// How long a member with a new data directory waits for members that may know a later topology. If all were moved to other disks at once,

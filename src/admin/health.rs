@@ -131,6 +131,8 @@ fn holds_up_moves(trouble: Trouble) -> bool {
         | Trouble::Behind
         | Trouble::ScriptsStuck
         | Trouble::MergeBacklog
+        | Trouble::CertificateExpired
+        | Trouble::ClusterKeyApart
         | Trouble::Unknown => false,
     }
 }

@@ -43,6 +43,7 @@ use serde::de::DeserializeOwned;
 use crate::api::RestTotals;
 use crate::http_server::{self, HttpEntrance, Listener, ListenerLimits, USERS_PATH};
 use crate::jobs::Jobs;
+use crate::key_watch::KeyWatch;
 use crate::limits::{ADMIN_HEAD_BYTES_MAX, ADMIN_PENDING, ADMIN_REQUEST_WITHIN, ADMIN_WINDOW_BYTES, HISTORY_INTERVAL};
 use crate::logging::LogLevels;
 use crate::page::{Memory, look_up, page, parse_query};
@@ -60,6 +61,7 @@ struct Admin {
     jobs: Arc<Jobs>,
     log_levels: LogLevels,
     rest: Arc<RestTotals>,
+    keys: Arc<KeyWatch>,
     entrance: Arc<HttpEntrance>,
     /// Connections closed to make room for others.
     evicted: Arc<AtomicU64>,
@@ -83,6 +85,7 @@ pub(crate) fn start(
     jobs: Arc<Jobs>,
     log_levels: LogLevels,
     rest: Arc<RestTotals>,
+    keys: Arc<KeyWatch>,
 ) -> io::Result<()> {
     let (runtime, mut listeners) = http_server::open(listeners)?;
     if let Some(socket) = socket {
@@ -93,7 +96,8 @@ pub(crate) fn start(
     let (memory, started) = (Arc::default(), SystemTime::now());
     let certificate = Arc::clone(&entrance.certificate);
     let guard = Guard::new(Arc::clone(&entrance));
-    let admin = Admin { lifecycle, jobs, log_levels, rest, entrance, evicted: Arc::clone(&evicted), memory, started };
+    let admin =
+        Admin { lifecycle, jobs, log_levels, rest, keys, entrance, evicted: Arc::clone(&evicted), memory, started };
     runtime.spawn(admin.clone().remember());
     let router = router(admin, guard);
     let serve = move || {
@@ -145,7 +149,13 @@ const INDEX: &str = "rondo\n/metrics\n/health/live\n/health/ready\n/health/in-sy
                      /admin/cluster\n/admin/damage\n/admin/log-levels\n/admin/users\n/admin/ca\n";
 
 async fn status(State(admin): State<Admin>) -> Response {
-    admin.ask_node(|node| Json(status::status_json(&node.status(), node.data(), node.keyring(), &admin.jobs)))
+    admin.ask_node(|node| {
+        let status = node.status();
+        let mut json = status::status_json(&status, node.data(), node.keyring(), &admin.jobs);
+        json["warnings"] =
+            [admin.entrance.certificate.warnings(&status.advertised), admin.keys.warnings()].concat().into();
+        Json(json)
+    })
 }
 
 async fn ring(State(admin): State<Admin>) -> Response {
@@ -207,6 +217,7 @@ impl Admin {
             lifecycle,
             log_levels: crate::logging::start("off", crate::logging::LogFormat::Text),
             rest: Arc::default(),
+            keys: Arc::default(),
             entrance: Arc::clone(entrance),
             evicted: Arc::default(),
             memory: Arc::default(),

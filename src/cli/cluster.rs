@@ -225,6 +225,7 @@ fn describe_node(out: &mut dyn Write, status: &Value) -> std::io::Result<()> {
     if status["anonymous"] == true && is_beyond_loopback(status.text("listen")) {
         writeln!(out, "{OPEN}")?;
     }
+    status.words("warnings").iter().try_for_each(|warning| writeln!(out, "warning: {warning}"))?;
     let node = "name rack phase uptime_seconds incarnation listen peer_listen";
     writeln!(out, "{}", table(node, [status]))?;
     let requests = "shard core connections requests/gets requests/puts requests/deletes requests/replies_refused \

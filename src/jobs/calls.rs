@@ -12,24 +12,27 @@ use rondo_shards::{CallAnswer, CallFailure, IncomingCall, Node};
 use serde_json::{Value, json};
 
 use super::{BackupOrder, Jobs, NotBegun};
+use crate::key_watch::KeyReport;
 use crate::limits::CALL_WITHIN;
 use crate::supervisor::Lifecycle;
 
 /// What can be asked for. The numbers are the wire's.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[repr(u16)]
-pub(super) enum CallKind {
+pub(crate) enum CallKind {
     /// To begin a backup, `{"order", "common"}`: `{"job"}`.
     Backup = 1,
     /// How a job is, `{"job"}`: the job as `/admin/jobs` has it.
     ShowJob = 2,
     /// To cancel a job, `{"job"}`.
     CancelJob = 3,
+    /// How a node encrypts, `{}`: a [`KeyReport`].
+    Keys = 4,
 }
 
 /// Why a call did not bring what it asked for.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-pub(super) enum CallError {
+pub(crate) enum CallError {
     /// There is no answer.
     #[error("{0}")]
     Unanswered(CallFailure),
@@ -41,7 +44,7 @@ pub(super) enum CallError {
 type Answered = Result<Value, (StatusCode, String)>;
 
 impl CallKind {
-    const ALL: [CallKind; 3] = [CallKind::Backup, CallKind::ShowJob, CallKind::CancelJob];
+    const ALL: [CallKind; 4] = [CallKind::Backup, CallKind::ShowJob, CallKind::CancelJob, CallKind::Keys];
 
     fn answer(self, question: &Value, jobs: &Jobs) -> Answered {
         let id = question["job"].as_u64().unwrap_or_default();
@@ -56,12 +59,16 @@ impl CallKind {
             }
             CallKind::ShowJob => jobs.find(id).map(|job| job.to_json()).ok_or_else(no_job),
             CallKind::CancelJob => jobs.cancel(id).then(|| json!({})).ok_or_else(no_job),
+            CallKind::Keys => {
+                let report = jobs.lifecycle.with_node(KeyReport::of).map(|report| json!(report));
+                report.ok_or_else(|| (StatusCode::SERVICE_UNAVAILABLE, "it is stopping".to_owned()))
+            }
         }
     }
 }
 
 /// Asks all these members at once, this node included, and gives the answers in the same order.
-pub(super) fn ask(
+pub(crate) fn ask(
     lifecycle: &Lifecycle,
     kind: CallKind,
     questions: impl IntoIterator<Item = (NodeId, Value)>,

@@ -706,6 +706,11 @@ const PROCESS: &[Family] = &[
         Node(|scrape| reason_of(&scrape.status).is_none().into()),
     ),
     gauge(
+        "rondo_certificate_expiry_timestamp_seconds",
+        "When the certificate in tls-cert expires, since 1970; 0 without that setting",
+        Node(|scrape| scrape.status.certificate_expires_at.unwrap_or(0) as f64),
+    ),
+    gauge(
         "rondo_trouble",
         "1 for each trouble that the node has, else 0; rondo status says what to do about it",
         Each(&["trouble"], |scrape, samples| {

@@ -4,6 +4,7 @@ use core::num::NonZeroU16;
 use core::time::Duration;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use rondo_driver::clients::{NodeFacts, RedisRules};
 use rondo_driver::{RedisReach, host_and_port};
@@ -11,6 +12,7 @@ use rondo_protocol::causality::Hlc;
 use rondo_protocol::cluster::KnownAddresses;
 use rondo_protocol::node::NodeId;
 use rondo_protocol::topology::{Member, Topology};
+use rondo_protocol::trouble::{Trouble, Troubles};
 use rondo_protocol::wire::AdminPort;
 
 use crate::clock::Clock;
@@ -55,6 +57,8 @@ pub(crate) struct LocalNode {
     pub(crate) anonymous_clients: Arc<AnonymousClients>,
     pub(crate) certificate: Arc<ServerCertificate>,
     pub(crate) proof: ClusterProof,
+    /// See [`Trouble::ClusterKeyApart`]. The admin side compares the keys.
+    pub(crate) is_key_apart: AtomicBool,
 }
 
 /// Rejects a contradictory configuration.
@@ -128,6 +132,15 @@ impl LocalNode {
             anonymous_clients: Arc::clone(&config.anonymous_clients),
             certificate: Arc::clone(&config.certificate),
             proof: ClusterProof::new(config.cluster_keys.as_ref()),
+            is_key_apart: AtomicBool::new(false),
         }
+    }
+
+    /// The troubles with the node's certificate and keys at `unix_millis`.
+    pub(crate) fn troubles(&self, unix_millis: u64) -> Troubles {
+        let is_expired = self.certificate.expires_at().is_some_and(|at| at < unix_millis / 1000);
+        let is_apart = self.is_key_apart.load(Ordering::Relaxed);
+        let found = [(Trouble::CertificateExpired, is_expired), (Trouble::ClusterKeyApart, is_apart)];
+        found.into_iter().filter_map(|(trouble, is_there)| is_there.then_some(trouble)).collect()
     }
 }

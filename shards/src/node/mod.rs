@@ -221,6 +221,11 @@ impl Node {
         }
     }
 
+    /// Sets whether the node reports that it shares no cluster key with other members.
+    pub fn set_key_apart(&self, is_apart: bool) {
+        self.local.is_key_apart.store(is_apart, std::sync::atomic::Ordering::Relaxed);
+    }
+
     /// Time since the last tick of each executor, in shard order. One above a second is stalled.
     pub fn tick_ages(&self) -> Vec<Duration> {
         let now = self.local.clock.instant();

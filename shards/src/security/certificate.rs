@@ -8,6 +8,7 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use std::{fmt, fs};
@@ -27,6 +28,7 @@ use rustls::sign::CertifiedKey;
 use rustls::version::TLS13;
 use time::OffsetDateTime;
 
+use super::certificate_checks::{expiry_of, warnings_of};
 use crate::limits::{CERTIFICATE_HOSTS_MAX, CERTIFICATE_RENEWED_AFTER, CERTIFICATE_VALID_FOR, CLOCKS_APART};
 use crate::security::tls::cryptography;
 
@@ -36,6 +38,8 @@ pub struct ServerCertificate {
     /// The same for HTTP, whose clients choose a version with the handshake.
     http_config: Arc<ServerConfig>,
     issued: Arc<Issued>,
+    /// When the operator's certificate expires, in seconds since 1970; 0 if there is none.
+    expires_at: AtomicU64,
 }
 
 /// A client that offers several gets the first one. A proxy can pass gRPC on only over HTTP/2.
@@ -68,6 +72,10 @@ pub enum CertificateError {
     Unreadable { path: PathBuf, wanted: &'static str, source: pem::Error },
     #[error("{path} has no certificate in PEM", path = path.display())]
     NoCertificate { path: PathBuf },
+    #[error("the key in {path} has a passphrase, which a node cannot ask for: remove it with `openssl pkey -in {path}`", path = path.display())]
+    Passphrase { path: PathBuf },
+    #[error("the certificate in {path} has expired, and the current one has not", path = path.display())]
+    Expired { path: PathBuf },
     #[error("the key in {key} cannot be used with the certificate in {certificate}: {source}", key = files.key.display(), certificate = files.certificate.display())]
     Unfit { files: CertificateFiles, source: rustls::Error },
 }
@@ -90,7 +98,12 @@ impl ServerCertificate {
         config.session_storage = Arc::new(NoServerSessionStorage {});
         let mut http_config = config.clone();
         http_config.alpn_protocols = HTTP_VERSIONS.map(<[u8]>::to_vec).to_vec();
-        Ok(ServerCertificate { config: Arc::new(config), http_config: Arc::new(http_config), issued })
+        Ok(ServerCertificate {
+            config: Arc::new(config),
+            http_config: Arc::new(http_config),
+            issued,
+            expires_at: AtomicU64::new(0),
+        })
     }
 
     /// For a connection that has reached this node at `address`, which the certificate then names.
@@ -115,7 +128,13 @@ impl ServerCertificate {
     /// Shows the certificate in these files from now on.
     pub fn use_files(&self, files: CertificateFiles) -> Result<(), CertificateError> {
         let certificate = read(&files)?;
+        let (expires_at, now) = (expiry_of(&certificate.cert), unix_seconds());
+        // A start with an expired one goes on: other nodes and local clients do not need it.
+        if expires_at.is_some_and(|at| at < now) && self.expires_at().is_some_and(|at| now <= at) {
+            return Err(CertificateError::Expired { path: files.certificate });
+        }
         let mut current = self.issued.lock();
+        self.expires_at.store(expires_at.map_or(0, |at| at.max(1)), Ordering::Relaxed);
         (current.certificate, current.files) = (certificate, Some(files));
         Ok(())
     }
@@ -123,6 +142,20 @@ impl ServerCertificate {
     /// True if it is the operator's, and not one that the node has issued.
     pub fn is_from_files(&self) -> bool {
         self.issued.lock().files.is_some()
+    }
+
+    /// When the operator's certificate expires, in seconds since 1970. The node renews its own in time.
+    pub fn expires_at(&self) -> Option<u64> {
+        Some(self.expires_at.load(Ordering::Relaxed)).filter(|at| *at != 0)
+    }
+
+    /// The faults of the operator's certificate for clients that connect to `address` (`HOST:PORT`), each with what to do.
+    pub fn warnings(&self, address: &str) -> Vec<String> {
+        let current = self.issued.lock();
+        let certificate = current.files.is_some().then(|| Arc::clone(&current.certificate));
+        drop(current);
+        let host = address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
+        certificate.map(|certificate| warnings_of(&certificate.cert, host, unix_seconds())).unwrap_or_default()
     }
 
     /// Reads the files again, if there are any. After an error the present certificate stays in use.
@@ -196,9 +229,13 @@ fn read(files: &CertificateFiles) -> Result<Arc<CertifiedKey>, CertificateError>
     if chain.is_empty() {
         return Err(CertificateError::NoCertificate { path: files.certificate.clone() });
     }
-    let private = read(&files.key)
-        .and_then(|file| PrivateKeyDer::from_pem_slice(&text::without_mark(&file)))
-        .map_err(unreadable(&files.key, "private key"))?;
+    let key_file = read(&files.key).map_err(unreadable(&files.key, "private key"))?;
+    let key_file = text::without_mark(&key_file);
+    // The label of PKCS#8, and the header of the older format.
+    if ["BEGIN ENCRYPTED", "4,ENCRYPTED"].iter().any(|mark| String::from_utf8_lossy(&key_file).contains(mark)) {
+        return Err(CertificateError::Passphrase { path: files.key.clone() });
+    }
+    let private = PrivateKeyDer::from_pem_slice(&key_file).map_err(unreadable(&files.key, "private key"))?;
     let unfit = |source| CertificateError::Unfit { files: files.clone(), source };
     let signing = library::sign::any_supported_type(&private).map_err(unfit)?;
     let certificate = CertifiedKey::new(chain, signing);
@@ -260,6 +297,10 @@ fn draw_serial_number() -> Result<SerialNumber, rcgen::Error> {
     Ok(SerialNumber::from_slice(&bytes))
 }
 
+fn unix_seconds() -> u64 {
+    UNIX_EPOCH.elapsed().unwrap_or_default().as_secs()
+}
+
 fn date(time: SystemTime) -> OffsetDateTime {
     let since = time.duration_since(UNIX_EPOCH).unwrap_or(Duration::ZERO);
     OffsetDateTime::from_unix_timestamp(since.as_secs() as i64).unwrap_or(OffsetDateTime::UNIX_EPOCH)
@@ -313,6 +354,8 @@ mod tests {
         write(&other, &one);
         let error = own.reload().expect_err("the key belongs to the other one");
         assert!(error.to_string().contains("a.key"), "{error}");
+        fs::write(&files.key, pem("ENCRYPTED PRIVATE KEY", &other.private_key)).expect("written");
+        assert!(matches!(own.reload(), Err(CertificateError::Passphrase { .. })));
         fs::write(&files.certificate, "").expect("written");
         assert!(matches!(own.reload(), Err(CertificateError::NoCertificate { .. })));
         assert_eq!(shown(), one.certificate);

@@ -2,5 +2,6 @@
 
 pub(crate) mod anonymous_clients;
 pub(crate) mod certificate;
+mod certificate_checks;
 pub(crate) mod cluster_proof;
 pub(crate) mod tls;

@@ -161,7 +161,8 @@ impl Reactor {
         counters.peers_lost = self.driver.links().losses();
         let stats = self.driver.core().stats();
         self.watch.set_sync(self.catch_up.look(&stats, self.now.instant));
-        self.watch.set_troubles(self.driver.troubles(self.now).and(self.scripts.troubles(self.now.instant)));
+        let of_node = self.scripts.troubles(self.now.instant).and(self.local.troubles(self.now.wall.millis()));
+        self.watch.set_troubles(self.driver.troubles(self.now).and(of_node));
         let sync = self.watches.iter().map(|watch| watch.sync()).fold(SyncState::default(), SyncState::and);
         let troubles = self.watches.iter().map(|watch| watch.troubles(self.now.instant));
         let troubles = troubles.fold(Troubles::default(), Troubles::and);

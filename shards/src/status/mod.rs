@@ -57,6 +57,8 @@ pub struct NodeStatus {
     pub sweep_blockers: Vec<(String, Duration)>,
     /// Upper bound of the node's memory, in bytes.
     pub memory_bound: u64,
+    /// When the operator's certificate expires, in seconds since 1970.
+    pub certificate_expires_at: Option<u64>,
     /// The clients that have come to it without a login in the last hour.
     pub anonymous_clients: Vec<AnonymousClient>,
     /// The other members, in the ring's order.

@@ -1,0 +1,171 @@
+//! Compares the cluster keys of the members, and finds data that are still plain.
+//!
+//! The members exchange fingerprints by a call. Keys change only with a restart, so a member is asked again when its links were reopened,
+//! or while it has plain data. A change of the key passes through states in which the files differ; these are warnings. Only members that
+//! share no key at all are a trouble.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use indicatif::HumanBytes;
+use rondo_protocol::node::NodeId;
+use rondo_shards::{Node, NodeStatus};
+use rondo_storage::ClusterKey;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use crate::jobs::calls::{CallError, CallKind, ask};
+use crate::limits::KEYS_COMPARED_EVERY;
+use crate::supervisor::Lifecycle;
+
+/// The warnings of the last comparison.
+#[derive(Debug, Default)]
+pub(crate) struct KeyWatch(Mutex<Vec<String>>);
+
+/// What a member reports of its encryption.
+#[derive(Serialize, Deserialize, Clone, Debug)]
+pub(crate) struct KeyReport {
+    /// One for each cluster key, in the order of the file. They reveal nothing of the keys.
+    fingerprints: Vec<String>,
+    plain_bytes: u64,
+}
+
+/// The last answer of a member.
+struct MemberAnswer {
+    /// How often its links had been reopened.
+    reconnects: u64,
+    /// `None`: its version does not know the call.
+    report: Option<KeyReport>,
+}
+
+/// A member's name with its report.
+type Named<'a> = (&'a str, &'a KeyReport);
+
+impl KeyWatch {
+    /// Compares on a thread of its own until the node has stopped.
+    pub(crate) fn start(self: Arc<KeyWatch>, lifecycle: Arc<Lifecycle>) -> io::Result<()> {
+        let watch = move || {
+            let mut answers = BTreeMap::new();
+            while let Some((status, own)) = lifecycle.with_node(|node| (node.status(), KeyReport::of(node))) {
+                refresh(&mut answers, &status, &lifecycle);
+                let others = status
+                    .peers
+                    .iter()
+                    .filter_map(|peer| Some((&*peer.name, answers.get(&peer.node)?.report.as_ref()?)));
+                let members: Vec<Named<'_>> = std::iter::once((&*status.name, &own)).chain(others).collect();
+                lifecycle.with_node(|node| node.set_key_apart(is_apart(&own, &members)));
+                *self.lock() = warnings_of(&members);
+                std::thread::sleep(KEYS_COMPARED_EVERY);
+            }
+        };
+        std::thread::Builder::new().name("keys".to_owned()).spawn(watch).map(drop)
+    }
+
+    pub(crate) fn warnings(&self) -> Vec<String> {
+        self.lock().clone()
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Vec<String>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl KeyReport {
+    pub(crate) fn of(node: &Node) -> KeyReport {
+        let fingerprint =
+            |key: &ClusterKey| key.derive("rondo fingerprint")[..8].iter().map(|byte| format!("{byte:02x}")).collect();
+        let fingerprints = node.keyring().keys().into_iter().flat_map(|keys| keys.all()).map(fingerprint).collect();
+        KeyReport {
+            fingerprints,
+            plain_bytes: node.status().shards.iter().map(|shard| shard.store.unencrypted_bytes).sum(),
+        }
+    }
+
+    fn shares_key_with(&self, other: &KeyReport) -> bool {
+        self.fingerprints.iter().any(|fingerprint| other.fingerprints.contains(fingerprint))
+    }
+}
+
+/// Asks the members whose answers may be out of date. One that is away keeps its last answer.
+fn refresh(answers: &mut BTreeMap<NodeId, MemberAnswer>, status: &NodeStatus, lifecycle: &Lifecycle) {
+    answers.retain(|node, _| status.peers.iter().any(|peer| peer.node == *node));
+    let links = || status.shards.iter().flat_map(|shard| &shard.links);
+    let reconnects_of = |node: NodeId| links().filter(|link| link.node == node).map(|link| link.reconnects).sum();
+    let is_current = |node: NodeId| {
+        let has_plain_data =
+            |answer: &MemberAnswer| answer.report.as_ref().is_some_and(|report| 0 < report.plain_bytes);
+        answers.get(&node).is_some_and(|answer| answer.reconnects == reconnects_of(node) && !has_plain_data(answer))
+    };
+    let asked = status.peers.iter().filter(|peer| peer.is_up && !is_current(peer.node)).map(|peer| peer.node);
+    let asked: Vec<NodeId> = asked.collect();
+    let outcomes = ask(lifecycle, CallKind::Keys, asked.iter().map(|node| (*node, json!({}))));
+    for (node, outcome) in asked.into_iter().zip(outcomes) {
+        let report = match outcome {
+            Ok(answer) => serde_json::from_value(answer).ok(),
+            Err(CallError::Refused(_)) => None,
+            Err(CallError::Unanswered(_)) => continue,
+        };
+        answers.insert(node, MemberAnswer { reconnects: reconnects_of(node), report });
+    }
+}
+
+/// True if `own` shares no key with a member that at least as many others share one with.
+fn is_apart(own: &KeyReport, members: &[Named<'_>]) -> bool {
+    let group_of = |report: &KeyReport| members.iter().filter(|(_, other)| report.shares_key_with(other)).count();
+    let is_larger_stranger = |(_, other): &Named<'_>| !own.shares_key_with(other) && group_of(own) <= group_of(other);
+    !own.fingerprints.is_empty() && members.iter().any(is_larger_stranger)
+}
+
+fn warnings_of(members: &[Named<'_>]) -> Vec<String> {
+    let mut by_first_key = BTreeMap::<Option<&String>, Vec<&str>>::new();
+    for (name, report) in members {
+        by_first_key.entry(report.fingerprints.first()).or_default().push(name);
+    }
+    let mut warnings = Vec::new();
+    if let Some(names) = by_first_key.remove(&None).filter(|_| !by_first_key.is_empty()) {
+        warnings.push(format!("no cluster key, and so plain files, on {}", names.join(", ")));
+    }
+    if 1 < by_first_key.len() {
+        let groups: Vec<String> = by_first_key.values().map(|names| names.join(", ")).collect();
+        warnings.push(format!("the first cluster key differs ({}): remove no line yet", groups.join(" against ")));
+    }
+    for (name, report) in members.iter().filter(|(_, report)| 0 < report.plain_bytes) {
+        warnings.push(format!("{} on {name} are still plain, and being encrypted", HumanBytes(report.plain_bytes)));
+    }
+    warnings
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Each letter is a key. Returns which of three nodes are apart, and the warnings.
+    fn compare(files: [&str; 3], plain_bytes: u64) -> ([bool; 3], String) {
+        let reports =
+            files.map(|keys| KeyReport { fingerprints: keys.chars().map(String::from).collect(), plain_bytes });
+        let members: Vec<Named<'_>> = ["n1", "n2", "n3"].into_iter().zip(&reports).collect();
+        (reports.each_ref().map(|own| is_apart(own, &members)), warnings_of(&members).join("; "))
+    }
+
+    #[test]
+    fn no_step_of_a_proper_change_is_a_trouble() {
+        for (files, warning) in [
+            (["", "", ""], ""),
+            (["a", "", ""], "no cluster key, and so plain files, on n2, n3"),
+            (["a", "a", "a"], ""),
+            (["ba", "a", "a"], "the first cluster key differs (n2, n3 against n1): remove no line yet"),
+            (["ba", "ba", "ba"], ""),
+            (["b", "ba", "ba"], ""),
+        ] {
+            assert_eq!(compare(files, 0), ([false; 3], warning.to_owned()), "{files:?}");
+        }
+        assert!(compare(["a"; 3], 2048).1.starts_with("2.00 KiB on n1 are still plain"));
+    }
+
+    #[test]
+    fn the_node_that_a_change_has_missed_is_apart() {
+        assert_eq!(compare(["b", "b", "a"], 0).0, [false, false, true]);
+        assert_eq!(compare(["b", "ba", "a"], 0).0, [true, false, true]);
+    }
+}
