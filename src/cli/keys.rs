@@ -17,8 +17,8 @@ pub(super) const HELP: &str = "Examples:
   rondo keys carts --prefix user: --all | wc -l
   rondo keys carts --count 1000 --json
 
-One key a line, in no order that has a meaning. One that is not plain text is shown as 0x and hexadecimal digits, as `rondo get --key-hex`
-takes it. If there are more, the last line, on standard error, says how to go on. A prefix is no index: all keys of the keyspace are read.
+One key a line, in no order that has a meaning. One that is not plain text, or that looks like such digits itself, is shown as 0x and
+hexadecimal digits, as `rondo get --key-hex` takes it. If there are more, the last line, on standard error, says how to go on. A prefix is no index: all keys of the keyspace are read.
 A key that is there all the time is listed exactly once, also while the cluster changes.";
 
 /// `rondo keys`.

@@ -34,8 +34,10 @@ pub(crate) fn key_bytes(typed: &str, is_hex: bool) -> Result<Vec<u8>, Failure> {
 /// hide.
 pub(crate) fn whole_key_text(key: &[u8]) -> String {
     let is_shown = |c: char| matches!(c, '"' | '\'' | '\\') || c.escape_debug().len() == 1;
+    // Such a text would look like the digits of another key.
+    let looks_like_digits = |text: &str| text.starts_with("0x") && key_bytes(text, true).is_ok();
     match str::from_utf8(key) {
-        Ok(text) if text.chars().all(is_shown) => text.to_owned(),
+        Ok(text) if text.chars().all(is_shown) && !looks_like_digits(text) => text.to_owned(),
         Ok(_) | Err(_) => key.iter().fold("0x".to_owned(), |text, byte| text + &format!("{byte:02x}")),
     }
 }
@@ -231,5 +233,12 @@ mod tests {
         for typed in ["", "s", "0s", "250us", "2m", "1h", "-1s", "99999999999999999999s"] {
             assert!(parse_duration(typed).is_err(), "{typed}");
         }
+    }
+
+    #[test]
+    fn no_two_keys_are_shown_alike() {
+        assert_eq!(whole_key_text(b"\xde\xad"), "0xdead");
+        assert_eq!(key_bytes(&whole_key_text(b"0xdead"), true).ok().as_deref(), Some(&b"0xdead"[..]));
+        assert_eq!(whole_key_text(b"0xygen"), "0xygen");
     }
 }
