@@ -110,6 +110,16 @@ pub(super) fn socket_instead(failure: Failure) -> Result<AdminAddress, Failure> 
     prefer_socket(Err(failure), |_| true, Path::new(INSTALLED_SOCKET))
 }
 
+/// Where clients reach the installed node, if this user may ask its socket.
+pub(super) fn installed_client_address() -> Option<String> {
+    client_address_at(Path::new(INSTALLED_SOCKET))
+}
+
+fn client_address_at(socket: &Path) -> Option<String> {
+    let status = http_client::get_json(&AdminAddress::Socket(socket.to_owned()), "/status").ok()?;
+    status["advertised"].as_str().map(str::to_owned)
+}
+
 /// `port`, or `socket` if there is no port or it `needs_login`. A node that was named is never replaced so: the socket may be that of
 /// another one.
 fn prefer_socket(
@@ -325,6 +335,20 @@ mod tests {
         let (node, beside, _admin) = start_node(refusal);
         assert_eq!(follow(core::slice::from_ref(&node)), Ok(AdminAddress::from(beside)));
         assert!(needs_login(&node));
+    }
+
+    #[test]
+    fn the_socket_names_the_address_for_clients() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let path = directory.path().join("admin.sock");
+        assert_eq!(client_address_at(&path), None);
+        let listener = UnixListener::bind(&path).expect("a socket");
+        std::thread::spawn(move || {
+            let (mut stream, _) = listener.accept().expect("a connection");
+            let (_, body) = (stream.read(&mut [0; 1024]), r#"{"advertised":"10.0.0.1:7600"}"#);
+            write!(stream, "HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n{body}", body.len()).expect("an answer");
+        });
+        assert_eq!(client_address_at(&path).as_deref(), Some("10.0.0.1:7600"));
     }
 
     #[test]

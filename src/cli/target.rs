@@ -7,6 +7,7 @@ use rondo_client::{Error, Level, Login, Options, QuorumKind};
 use rondo_command_line::{LOGIN_REMEDY, host_and_port, login_of_environment};
 use rondo_protocol::view::{ConflictPolicy, Keyspace};
 
+use super::admin_port::installed_client_address;
 use super::refusal::explain;
 use super::text::parse_duration;
 use super::{Exit, Failure};
@@ -59,12 +60,19 @@ pub(crate) struct ReadLevel {
 }
 
 impl Target {
-    /// Connects to the first address that answers.
+    /// Connects to the first address that answers. If none was named and the usual one is silent, it connects to the installed node.
     pub(crate) fn connect(&self) -> Result<Client, Failure> {
         let login = login_of_environment().map_err(|reason| Failure::new(Exit::BadInput, reason))?;
         let login = login.unwrap_or_else(Login::anonymous);
         let is_anonymous = login.user().is_none();
-        Client::connect_as(login, &node_addresses(&self.addr)?).map_err(|error| {
+        let addresses = node_addresses(&self.addr)?;
+        let is_named = addresses != node_addresses(&[])?;
+        let connected = Client::connect_as(login.clone(), &addresses).or_else(|error| {
+            let is_elsewhere = !is_named && matches!(error, Error::Unreachable { .. });
+            let installed = is_elsewhere.then(installed_client_address).flatten();
+            Client::connect_as(login, &[installed.ok_or(error)?])
+        });
+        connected.map_err(|error| {
             let Failure { exit, message } = Failure::of_read(&error);
             let remedy = match &error {
                 Error::Rejected { .. } if is_anonymous => LOGIN_REMEDY,
