@@ -15,7 +15,7 @@ COPY --from=build /usr/local/bin/rondo /usr/local/bin/
 RUN install -d -o 7600 -g 7600 -m 0700 /var/lib/rondo
 USER 7600:7600
 VOLUME /var/lib/rondo
-EXPOSE 7600 7601 7602 7603
+EXPOSE 7600 7601 7602 7603 6379
 # It asks the node wherever its flags and settings have it listen. One that moves its data to other cores takes its time before it answers.
 HEALTHCHECK --start-period=10m --interval=10s CMD ["rondo", "health"]
 ENTRYPOINT ["rondo"]

@@ -6,8 +6,9 @@
 #   kubectl exec rondo-0 -- rondo user create shop --write '*'      # prints the password
 #   kubectl exec rondo-0 -- rondo cluster ca > ca.pem               # for clients
 #
-# Clients log in over TLS: REST at https://rondo-client:7603, and rondo-client:7600 to begin with, which tells of all nodes. Only ready nodes
-# are behind it. The NetworkPolicy lets in only the pods that it names, where the network enforces it.
+# Clients log in over TLS: REST at https://rondo-client:7603, Redis clients at rondo-client:6379, and rondo-client:7600 to begin with, which
+# tells of all nodes. Only ready nodes are behind it.
+# The NetworkPolicy lets in only the pods that it names, where the network enforces it.
 apiVersion: v1
 kind: Service
 metadata:
@@ -17,6 +18,7 @@ spec:
   ports:
     - { name: clients, port: 7600 }
     - { name: http, port: 7603 }
+    - { name: redis, port: 6379 }
 ---
 # Names for the nodes: rondo-0.rondo and so on. Nodes find each other, and clients find each of them, also while they catch up.
 apiVersion: v1
@@ -32,6 +34,7 @@ spec:
     - { name: peers, port: 7601 }
     - { name: admin, port: 7602 }
     - { name: http, port: 7603 }
+    - { name: redis, port: 6379 }
 ---
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
@@ -42,7 +45,7 @@ spec:
   ingress:
     - from: [{ podSelector: { matchLabels: { app: rondo } } }]
     - from: [{ podSelector: { matchLabels: { rondo-client: "true" } } }]
-      ports: [{ port: clients }, { port: http }]
+      ports: [{ port: clients }, { port: http }, { port: redis }]
     - from: [{ namespaceSelector: {}, podSelector: { matchLabels: { app.kubernetes.io/name: prometheus } } }]
       ports: [{ port: admin }]
 ---
@@ -109,6 +112,7 @@ spec:
             - --advertise=$(POD).rondo.$(NAMESPACE).svc:7600
             - --admin-listen=0.0.0.0:7602
             - --http-listen=0.0.0.0:7603
+            - --redis-listen=0.0.0.0:6379
             # By which names HTTP is asked: the services and this pod, each as short and as long as Kubernetes resolves it. Where the cluster has
             # another domain than cluster.local, write that.
             - --http-hosts=rondo-client,rondo-client.$(NAMESPACE),rondo-client.$(NAMESPACE).svc,rondo-client.$(NAMESPACE).svc.cluster.local
@@ -122,6 +126,7 @@ spec:
             - { name: peers, containerPort: 7601 }
             - { name: admin, containerPort: 7602 }
             - { name: http, containerPort: 7603 }
+            - { name: redis, containerPort: 6379 }
           # Probes need no login. Until it is in sync for the first time, however long that takes, a pod does not count as ready: a drained machine takes the next node
           # only when nothing is missing in this one.
           startupProbe:
