@@ -145,3 +145,22 @@ fn top_shows_a_node_once_in_a_pipe_and_gives_a_terminal_back() {
     assert!(shown.status.success() && text.contains("All is well"), "{text}");
     assert!(text.trim_end().ends_with("\u{1b}[?25h\u{1b}[?1049l"), "{text:?}");
 }
+
+#[test]
+#[ignore = "second tier: needs Chromium"]
+fn the_page_fits_a_phone_and_nodes_without_racks_differ_in_hue() {
+    let Some(browser) = Browser::start() else { return };
+    let mut cluster = TestCluster::lay_out(3, 1);
+    cluster.configure("vnode-bits = 4\n");
+    for index in 0..3 {
+        cluster.node(index).unset("--rack");
+        cluster.node(index).set("--name", &format!("rondo-{index}.database.example"));
+    }
+    cluster.found();
+    browser.set_width(375);
+    open(&browser, &mut cluster);
+    browser.wait_for("new Set([...document.querySelectorAll('#teeth path')].map((it) => it.style.getPropertyValue('--hue'))).size === 3");
+    cluster.node(2).kill();
+    browser.wait_for(&reads("sentence", "out of reach"));
+    assert_eq!(browser.run("const page = document.documentElement; return page.scrollWidth - page.clientWidth"), 0);
+}

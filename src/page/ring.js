@@ -10,13 +10,14 @@ const HUES = [258, 72, 165, 345, 205, 120, 300, 30];
 
 const racksOf = (ring) => [...new Set(ring.nodes.map((node) => node.rack))].sort();
 
-/** Colours the things that stand for a node: its rack has the hue, and nodes of one rack differ in lightness. */
+/** Colours the things that stand for a node: its rack has the hue, and nodes of one rack differ in lightness. With one rack each node has a hue. */
 function colour(element, ring, name) {
   const node = ring.nodes.find((node) => node.name === name);
   if (!node) return;
-  const siblings = ring.nodes.filter((other) => other.rack === node.rack);
-  const rack = racksOf(ring).indexOf(node.rack);
-  element.style.setProperty("--hue", HUES[rack % HUES.length] + 17 * Math.floor(rack / HUES.length));
+  const racks = racksOf(ring);
+  const siblings = racks.length < 2 ? [node] : ring.nodes.filter((other) => other.rack === node.rack);
+  const hue = racks.length < 2 ? ring.nodes.indexOf(node) : racks.indexOf(node.rack);
+  element.style.setProperty("--hue", HUES[hue % HUES.length] + 17 * Math.floor(hue / HUES.length));
   element.style.setProperty("--shade", siblings.length < 2 ? 0 : siblings.indexOf(node) / (siblings.length - 1) - 0.5);
 }
 

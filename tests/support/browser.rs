@@ -74,6 +74,12 @@ impl Browser {
         self.send("url", &json!({ "url": url }));
     }
 
+    /// Gives the page this width, which may be less than a window can have.
+    pub fn set_width(&self, pixels: u32) {
+        let screen = json!({ "width": pixels, "height": 800, "deviceScaleFactor": 1, "mobile": false });
+        self.send("goog/cdp/execute", &json!({ "cmd": "Emulation.setDeviceMetricsOverride", "params": screen }));
+    }
+
     /// What the body of a function gives back when it is run in the page.
     pub fn run(&self, script: &str) -> Value {
         self.send("execute/sync", &json!({ "script": script, "args": [] }))
