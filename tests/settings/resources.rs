@@ -75,7 +75,7 @@ fn the_data_directory_has_the_engine_that_is_set() {
 #[test]
 fn a_disk_is_full_below_the_free_space_that_is_set() {
     let place = tempfile::tempdir().expect("a temporary directory");
-    let Some(_mount) = Mount::tmpfs(place.path(), "size=160m") else { return skip("this user may not mount") };
+    let Some(_mount) = Mount::tmpfs(place.path(), "size=256m") else { return skip("this user may not mount") };
     let [strict, lenient] = [20, 1].map(|mib| {
         let data = place.path().join(mib.to_string());
         let cluster = started(1, &format!("data = {data:?}\ndisk-free-min-mib = {mib}\n"));
