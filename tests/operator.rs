@@ -79,7 +79,7 @@ fn a_repair_compares_everything_now_and_says_what_it_did() {
     let report = json_of(&repair(&mut cluster, 0, &["--json", "--node", "n1", "--keyspace", "carts"]));
     assert_eq!(report["result"]["comparisons"], VNODES, "{report}");
     let report = repair(&mut cluster, 0, &[]);
-    assert!(text(&report.stdout).starts_with("2048 comparisons of a virtual node"), "{report:?}");
+    assert!(text(&report.stdout).starts_with(&format!("{} comparisons of a virtual node", 2 * VNODES)), "{report:?}");
 
     for (flags, code, said) in [
         (["--keyspace", "cars"], BAD_INPUT, "there are: carts, default"),
@@ -132,7 +132,7 @@ fn a_lost_disk_waits_for_a_node_that_is_gone_until_an_operator_accepts_that() {
     let again = rondo(&[&accept[..], &["--yes", "--vnode", "7"]].concat());
     assert!(text(&again.stderr).contains("nothing is missing in virtual node 7"), "{again:?}");
     let accepted = json_of(&rondo(&[&accept[..], &["--yes", "--json"]].concat()));
-    assert_eq!(accepted["served"], 1023);
+    assert_eq!(accepted["served"], VNODES - 1);
     let in_sync = Some((200, "in sync; out of reach: n2\n".to_owned()));
     assert!(eventually(|| http_get(admin, "/health/in-sync") == in_sync), "{:?}", http_get(admin, "/health/in-sync"));
     for key in 0..100 {
