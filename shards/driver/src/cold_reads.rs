@@ -126,6 +126,9 @@ impl Shard {
                 self.handle(now, Event::Ingested { is_whole }, out);
             }
             StoreAnswer::Applied(table) => self.checkpoint.applied = Some(table),
+            // If the losses are being recorded, the store hears of that afterwards.
+            StoreAnswer::Lost(_) if self.log.has_unrecorded_loss => {}
+            StoreAnswer::Lost(wounds) => self.add_wounds(now, wounds, out),
             StoreAnswer::Down(reason) => {
                 tracing::error!(shard, reason, "a checkpoint cannot be written; it is tried again");
                 self.counters.store_failures += 1;

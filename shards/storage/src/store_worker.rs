@@ -19,6 +19,7 @@ use crate::scan::{Scan, Scanned, read_page};
 use crate::sorted_store::{FlushTask, SortedStore, SortedStoreError, Stored, panic_text};
 use crate::store_job::StoreJob;
 use crate::table::FrozenTable;
+use crate::wounds::Wound;
 use bytes::Bytes;
 use core::time::Duration;
 use std::collections::VecDeque;
@@ -74,6 +75,8 @@ pub enum StoreAnswer {
     Applied(Arc<FrozenTable>),
     /// All that was to be taken in past the log is durable; otherwise perhaps some of it.
     Ingested { is_whole: bool },
+    /// Compaction has found these ranges unreadable, and waits for [`StoreJob::losses_noted`].
+    Lost(Vec<Wound>),
     /// The checkpoint cannot be written, for this reason, and is tried again.
     Down(String),
     /// It can be written again.
@@ -279,6 +282,8 @@ impl StoreWorker {
             if let Err(panic) = catch_unwind(AssertUnwindSafe(|| job.perform(&mut *self.store))) {
                 tracing::error!(panic = panic_text(&*panic), "a job on the sorted store panicked");
             }
+            // The shard sends a job every few seconds.
+            self.answers.extend(Some(self.store.losses()).filter(|losses| !losses.is_empty()).map(StoreAnswer::Lost));
         }
     }
 

@@ -300,3 +300,21 @@ fn short_memory_costs_reads_and_loses_no_key() {
         assert!(content(&store) == world.model && reads <= 2 * KEYS as usize, "{reads} reads in {index_bytes} bytes");
     }
 }
+
+#[test]
+fn a_stretch_that_cannot_be_read_holds_up_compaction_only_until_its_loss_is_recorded() {
+    let mut world = loaded();
+    // The first records of the oldest run, and their entries.
+    world.disk.spoil(&world.runs()[0], |bytes| {
+        let summary_at = u64::from_le_bytes(bytes[32..40].try_into().expect("eight bytes")) as usize;
+        [4096, summary_at].into_iter().for_each(|at| bytes[at..at + 64].fill(0x5A));
+    });
+    world.store = open(&world.disk, usize::MAX);
+    assert!(world.store.compact().is_err() && world.store.compact().is_err());
+    let [loss] = &world.store.losses()[..] else { panic!("{:?}", world.store.losses()) };
+    world.model.retain(|key, _| key % 4 != 0 || !(loss.from..=loss.to).contains(&token(*key)));
+    world.store.forget_losses().expect("recorded");
+    world.store.compact().expect("merged");
+    assert_eq!((world.store.sizes().runs_per_key, world.store.losses().len()), (1, 0));
+    assert!(content(&world.store) == world.model && KEYS as usize - 10 < world.model.len());
+}

@@ -7,7 +7,7 @@ use super::merged::{Merged, Newest};
 use super::name::{Area, Tokens};
 use super::record::Kind;
 use super::run_set::RunSet;
-use super::state::{Placement, StoreState};
+use super::state::{Placement, StoreState, lock};
 use super::writer::RunWriter;
 use crate::limits::MERGE_AHEAD_BYTES;
 use crate::planted::{Planted, is_planted};
@@ -75,13 +75,17 @@ impl<D: RunDisk> StoreState<D> {
                 }
             }
             merged.gaps.retain(|gap| gap.from <= cut.tokens.to);
-            merged.none_missing()?;
+            self.check_recorded(&merged.gaps)?;
             // The planted bug: the piece claims the tokens up to the end of the merge.
             let area =
                 Area { tokens: if is_planted(Planted::CutLeavesGap) { area.tokens } else { cut.tokens }, ..area };
             let (since, upto) = records_of(run_set, area);
             let dead: u64 = run_set.within(area).map(|part| part.run.weight(area.tokens, 0).dead).sum();
             let piece = self.place(NEW_MERGE, writer.finish(since, upto)?, Placement::Merged(area), run_set)?;
+            if piece.is_some() {
+                // A loss that is found there later is another one.
+                lock(&self.unreadable).retain(|(gap, is_recorded)| !is_recorded || !area.tokens.contains(gap.to));
+            }
             if let Some(piece) = piece.filter(|_| !drops_replaced) {
                 piece.usage().dead_bytes = dead.saturating_sub(merged.replaced_bytes);
             }

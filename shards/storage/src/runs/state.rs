@@ -20,9 +20,10 @@ use super::run_set::{Part, RunIndex, RunSet};
 use super::side_file::remove_file;
 use super::writer::{RunWriter, WrittenRun};
 use crate::disk::run_ready;
-use crate::limits::RunLimits;
+use crate::limits::{RunLimits, WOUNDS_MAX};
 use crate::record::Lsn;
 use crate::sorted_store::token_at;
+use crate::wounds::Wound;
 use core::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::collections::BTreeSet;
 use std::io;
@@ -46,6 +47,9 @@ pub(super) struct StoreState<D: RunDisk> {
     pub(super) horizon: AtomicU64,
     /// The disk accepts no puts until there is more space.
     pub(super) is_full: AtomicBool,
+    /// Ranges in which a merge has found neither entries nor records, and whether the shard has recorded that loss. Until then no merge
+    /// may pass them.
+    pub(super) unreadable: Mutex<Vec<(Wound, bool)>>,
     /// The counts that the next start will find.
     pub(super) replaced: Mutex<Replaced>,
 }
@@ -104,6 +108,7 @@ impl<D: RunDisk> StoreState<D> {
             merged_bytes,
             horizon,
             is_full,
+            unreadable: Mutex::default(),
             replaced: Mutex::new(replaced),
         };
         state.fit_indexes(false)?;
@@ -240,9 +245,28 @@ impl<D: RunDisk> StoreState<D> {
         is_done
     }
 
-    /// Puts empty runs in the place of lost ones.
-    pub(super) fn fill_gaps(&self) -> io::Result<()> {
+    /// Fails unless the shard has recorded the loss of all these ranges, and remembers the others for it.
+    pub(super) fn check_recorded(&self, gaps: &[Wound]) -> io::Result<()> {
+        let mut unreadable = lock(&self.unreadable);
+        let mut outcome = Ok(());
+        for gap in gaps {
+            let known = unreadable
+                .iter()
+                .find(|(known, _)| known.from <= gap.from && gap.to <= known.to && gap.upto <= known.upto);
+            if !known.is_some_and(|(_, is_recorded)| *is_recorded) {
+                outcome = Err(io::Error::other(format!("keys cannot be read: {}", gap.what)));
+            }
+            if known.is_none() && unreadable.len() < WOUNDS_MAX {
+                unreadable.push((gap.clone(), false));
+            }
+        }
+        outcome
+    }
+
+    /// The shard has recorded all losses: puts empty runs in the place of lost ones, and lets merges pass what cannot be read.
+    pub(super) fn forget_losses(&self) -> io::Result<()> {
         const NAME: &str = "new-gap";
+        lock(&self.unreadable).iter_mut().for_each(|(_, is_recorded)| *is_recorded = true);
         for (area, upto) in self.run_set().gaps() {
             let place = |writer: RunWriter<D>| {
                 self.place(NAME, writer.finish(upto, upto)?, Placement::Rewritten(area), &self.run_set())

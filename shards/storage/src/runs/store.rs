@@ -7,7 +7,7 @@ use super::name::{RunName, Tokens};
 use super::pages::PageBuffers;
 use super::record::Kind;
 use super::run_set::Part;
-use super::state::StoreState;
+use super::state::{StoreState, lock};
 use super::transfer::{Accept, imported_records};
 use crate::disk::StdDisk;
 use crate::filter::KeyFilter;
@@ -271,12 +271,13 @@ impl<D: RunDisk> SortedStore for RunStore<D> {
     fn losses(&self) -> Vec<Wound> {
         let what = "a file of the sorted store is gone, or its ends are damaged";
         let wound = |tokens: Tokens, upto| Wound::of_store((tokens.from, tokens.to), upto, None, what, unix_seconds());
-        self.state.run_set().gaps().into_iter().map(|(area, upto)| wound(area.tokens, upto)).collect()
+        let lost = self.state.run_set().gaps().into_iter().map(|(area, upto)| wound(area.tokens, upto));
+        let unreadable = lock(&self.state.unreadable);
+        lost.chain(unreadable.iter().filter(|(_, is_recorded)| !is_recorded).map(|(gap, _)| gap.clone())).collect()
     }
 
-    /// Puts empty runs where some are missing.
     fn forget_losses(&mut self) -> Result<(), SortedStoreError> {
-        self.state.fill_gaps().map_err(|error| self.failed(&error))
+        self.state.forget_losses().map_err(|error| self.failed(&error))
     }
 
     fn sizes(&self) -> StoreSizes {

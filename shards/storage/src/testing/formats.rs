@@ -261,7 +261,8 @@ mod tests {
 
     #[test]
     fn no_flipped_bit_and_no_cut_makes_another_value() {
-        for format in Format::ALL {
+        // A name has no checksum of ours: the file system guards it.
+        for format in Format::ALL.into_iter().filter(|format| *format != Format::RunName) {
             let sample = format.sample();
             let check = |bytes: &[u8], what: &str| {
                 let read = format.read(bytes);
