@@ -4,8 +4,12 @@
 //! The released programs and data lie beside the repository, in `../shared/released`, or where `RONDO_RELEASED` says. Without
 //! them these tests are skipped.
 
+mod closed;
+mod store;
+
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
+use std::sync::{Mutex, PoisonError};
 
 use rondo_client::Login;
 use rondo_client::blocking::Client;
@@ -16,17 +20,20 @@ use crate::support::account::{Account, Load, patient};
 use crate::support::dev::Dev;
 use crate::support::{TestCluster, eventually, skip};
 
-/// The released commit whose program and data are used.
-const COMMIT: &str = "6621e0e";
-/// The ports that its data was made with. Members whose directories *and* addresses have all changed need `rondo cluster recover`.
+/// The released commits.
+const FIRST: &str = "6621e0e";
+const SECOND: &str = "3fa44d23";
+/// The ports that their data was made with. Members whose directories *and* addresses have all changed need `rondo cluster recover`.
 const BASE_PORT: u16 = 9400;
+/// Held by the test that uses these ports.
+static PORTS: Mutex<()> = Mutex::new(());
 
 /// Where the files of the release lie; `None`, and said aloud, if they are not here.
-fn released() -> Option<PathBuf> {
+fn released(commit: &str) -> Option<PathBuf> {
     let beside = || Path::new(env!("CARGO_MANIFEST_DIR")).join("../shared/released");
-    let folder = std::env::var_os("RONDO_RELEASED").map_or_else(beside, PathBuf::from).join(COMMIT);
+    let folder = std::env::var_os("RONDO_RELEASED").map_or_else(beside, PathBuf::from).join(commit);
     if !folder.join("rondo.xz").is_file() {
-        skip(&format!("{} has no program of {COMMIT}", folder.display()));
+        skip(&format!("{} has no program of {commit}", folder.display()));
         return None;
     }
     Some(folder)
@@ -58,8 +65,18 @@ fn said(program: &Path, arguments: &[&str]) -> String {
 
 #[test]
 #[ignore = "second tier: needs the released programs"]
-fn released_nodes_are_upgraded_one_by_one_without_a_failed_request() {
-    let Some(folder) = released() else { return };
+fn nodes_of_the_first_release_are_upgraded_one_by_one_without_a_failed_request() {
+    upgrade_under_load(FIRST);
+}
+
+#[test]
+#[ignore = "second tier: needs the released programs"]
+fn nodes_of_the_second_release_are_upgraded_one_by_one_without_a_failed_request() {
+    upgrade_under_load(SECOND);
+}
+
+fn upgrade_under_load(commit: &str) {
+    let Some(folder) = released(commit) else { return };
     let mut cluster = TestCluster::lay_out(3, 2);
     let old = unpack_program(&folder, cluster.directory.path());
     let new = PathBuf::from(env!("CARGO_BIN_EXE_rondo"));
@@ -159,7 +176,8 @@ fn stored_keys(was_killed: bool) -> Vec<(String, Option<String>)> {
 #[test]
 #[ignore = "second tier: needs the released programs"]
 fn released_data_opens_whole_and_its_cluster_can_be_changed() {
-    let Some(folder) = released() else { return };
+    let Some(folder) = released(FIRST) else { return };
+    let _ports = PORTS.lock().unwrap_or_else(PoisonError::into_inner);
     for (archive, was_killed) in [("clean-sled.tar.xz", false), ("killed-sled.tar.xz", true)] {
         let directory = TempDir::new().expect("a temporary directory");
         sh("tar -xJf \"$1\" -C \"$2\"", &[&folder.join(archive), directory.path()]);
