@@ -46,6 +46,30 @@ fn a_node_that_was_dead_while_keys_changed_soon_has_no_old_one() {
 }
 
 #[test]
+fn a_restart_lists_only_the_keys_that_have_changed_even_after_a_kill() {
+    const KEYS: usize = 20_000;
+    const CHANGED: usize = 30;
+    let mut cluster = TestCluster::start(3, 1);
+    let (account, client) = (Account::open("cursors", KEYS, 20), cluster.connect());
+    account.write_all(&client, &patient());
+    // This moves the cursors past the load, as the next minute would.
+    cluster.nodes().iter().for_each(|node| assert!(node.order(&["repair"]).status.success()));
+    for stop in [TestNode::stop, TestNode::kill] {
+        stop(cluster.node(2));
+        assert!(account.write(&client, 0..CHANGED, &patient()).is_empty());
+        cluster.node(2).restart();
+        cluster.wait_until_in_sync();
+        let node = cluster.node(2);
+        assert_eq!(account.ask_one(node), (Vec::new(), 0));
+        assert_eq!(metric(node.admin, "rondo_repair_compared_bytes_total"), 0.0, "{}", node.log());
+        let scanned = metric(node.admin, "rondo_repair_scanned_keys_total");
+        assert!(scanned <= (KEYS / 100 + 4 * CHANGED) as f64, "{scanned} keys were listed");
+        assert!(node.order(&["repair"]).status.success());
+        assert_eq!(metric(node.admin, "rondo_repair_cursor_misses_total"), 0.0);
+    }
+}
+
+#[test]
 fn lost_disks_are_filled_again_and_nobody_answers_from_a_gap() {
     let mut cluster = TestCluster::start(3, 2);
     let value_bytes = if is_long() { 65_000 } else { 2 * 1024 };

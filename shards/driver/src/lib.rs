@@ -23,6 +23,7 @@ pub mod clients;
 mod cold_reads;
 mod control;
 mod device_reads;
+mod cursors;
 mod disk;
 mod histogram;
 pub mod jobs;

@@ -52,3 +52,7 @@ pub const DEVICE_READS_QUEUED: usize = 1024;
 pub const BACKLOG_RUNS_PER_KEY: u64 = 48;
 /// A backlog that lasts this long is a trouble. A burst of writes causes a shorter one.
 pub const BACKLOG_TROUBLE_AFTER: Duration = Duration::from_secs(300);
+/// Time between two saves of the cursors of repair. After a crash the other replicas list the keys of this time once more.
+pub const CURSORS_SAVE_INTERVAL: Duration = Duration::from_secs(5);
+/// The same after an event that outdates the saved cursors. Each save syncs a file.
+pub const CURSORS_LOOK_INTERVAL: Duration = Duration::from_millis(250);

@@ -52,8 +52,8 @@ pub enum LogDone {
     CheckpointFinished(Arc<FrozenTable>),
     /// The disk refused the manifest.
     CheckpointRefused { table: Arc<FrozenTable>, error: StorageError },
-    /// The recorded wounds, or why they could not be recorded.
-    WoundsNoted(Result<Wounds, StorageError>),
+    /// The recorded wounds and [`Manifest::wounds_noted`], or why they could not be recorded.
+    WoundsNoted(Result<(Wounds, u64), StorageError>),
     /// True if the reserve gave up some of its space.
     RoomGiven(Result<bool, StorageError>),
     /// True if the reserve exists, false if there is no space for it.
@@ -99,7 +99,7 @@ impl<D: Disk> ShardLog<D> {
             LogTask::GiveRoom { lends_reserve } => LogDone::RoomGiven(writer.give_room(lends_reserve).await),
             LogTask::NoteWounds(wounds) => {
                 let noted = wounds.note(writer.disk(), manifest).await;
-                LogDone::WoundsNoted(noted.map(|()| wounds))
+                LogDone::WoundsNoted(noted.map(|()| (wounds, manifest.wounds_noted)))
             }
             LogTask::RefillReserve => LogDone::Refilled(writer.refill_reserve().await),
             LogTask::Seal => LogDone::Sealed(seal_log(writer, manifest).await),

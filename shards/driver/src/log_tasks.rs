@@ -210,7 +210,8 @@ impl Shard {
                 self.disk.refused(Attempt::Checkpoint, error.trouble(), error.to_string(), since_start(now));
                 self.look_at_disk(now, out);
             }
-            LogDone::WoundsNoted(Ok(wounds)) => {
+            LogDone::WoundsNoted(Ok((wounds, count))) => {
+                self.cursor_saver.wounds_noted = count;
                 // Unless more was found meanwhile.
                 self.log.has_unrecorded_loss &= self.log.owes_wounds;
                 out.push(Output::Store(StoreRequest::Run(StoreJob::losses_noted(wounds))));

@@ -34,6 +34,7 @@ use crate::checkpoint::Checkpoint;
 use crate::cold_reads::ColdReads;
 use crate::control::{Control, Rate};
 use crate::device_reads::DeviceReads;
+use crate::cursors::CursorSaver;
 use crate::disk::DiskLook;
 use crate::jobs::{Jobs, ranges_of};
 use crate::limits::IDLE_TICK_INTERVAL;
@@ -56,6 +57,7 @@ pub struct Shard {
     pub(crate) room: Room,
     pub(crate) jobs: Jobs,
     pub(crate) maintenance: Maintenance,
+    pub(crate) cursor_saver: CursorSaver,
     pub(crate) catalogue: CatalogueJobs,
     pub(crate) introduction: Introduction,
     pub(crate) sync: SyncState,
@@ -126,6 +128,8 @@ pub struct Counters {
 impl Shard {
     pub fn new(parts: ShardParts) -> Shard {
         let ShardParts { index, introduction, actor, view, durable_state, recovered, directory, repair, now } = parts;
+        let cursor_saver = CursorSaver::new(&recovered.manifest, now);
+        let cursors = cursor_saver.find(&recovered.values);
         let Recovered { store, manifest, .. } = recovered;
         let mut store = store;
         store.check_objects(is_object);
@@ -142,7 +146,7 @@ impl Shard {
             salt: recovered.position.salt,
             wounded: ranges_of(store.wounds().iter().filter(|wound| wound.cause != WoundCause::Promises)),
             non_voting: ranges_of(store.wounds().iter().filter(|wound| wound.cause == WoundCause::Promises)),
-            cursors: Bytes::new(),
+            cursors,
             repair,
             view,
         });
@@ -158,6 +162,7 @@ impl Shard {
             room: Room::default(),
             jobs: Jobs::new(index, &manifest, directory),
             maintenance: Maintenance::default(),
+            cursor_saver,
             catalogue: CatalogueJobs::default(),
             calls: Calls::new(introduction.life),
             introduction,
@@ -227,6 +232,7 @@ impl Shard {
         self.look_at_links(now, out);
         self.refresh_filter(out);
         self.maintain(now, out);
+        self.save_cursors_if_due(now.instant);
         self.tick_catalogue(now);
     }
 
@@ -266,6 +272,7 @@ impl Shard {
     /// Makes everything durable, then ends: see [`Shard::ended`].
     pub fn stop(&mut self) {
         self.drain();
+        self.save_cursors();
         self.phase = Phase::Stopping;
     }
 

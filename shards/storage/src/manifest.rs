@@ -34,6 +34,14 @@ pub struct Manifest {
     pub is_sealed: bool,
     /// There must be a file of wounds.
     pub is_wounded: bool,
+    /// Grows before the file of wounds changes. State that is derived from the store, and was saved with another count, may
+    /// date from before a loss.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub wounds_noted: u64,
+}
+
+fn is_zero(count: &u64) -> bool {
+    *count == 0
 }
 
 impl Manifest {
@@ -48,6 +56,7 @@ impl Manifest {
             end: upto,
             is_sealed: false,
             is_wounded: false,
+            wounds_noted: 0,
         }
     }
 
@@ -77,6 +86,14 @@ impl Manifest {
             choice.value = Some(Manifest::new(0, 0, Lsn(0)));
         }
         Ok(choice)
+    }
+
+    /// Durably counts a change of the wounds, before it is made.
+    pub(crate) async fn count_wounds<D: Disk>(&mut self, disk: &D) -> Result<(), StorageError> {
+        let next = Manifest { wounds_noted: self.wounds_noted + 1, ..self.clone() };
+        next.write(disk).await?;
+        *self = next;
+        Ok(())
     }
 
     /// Replaces the manifest durably, both files. After an error the old one or the new one is in force.

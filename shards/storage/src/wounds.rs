@@ -266,6 +266,7 @@ impl Wounds {
     /// Makes the wounds of a running shard durable: `self` are all that it has, none if they are healed. `manifest` is the one in
     /// force, which says from then on whether there are any; whoever writes it must write no other meanwhile.
     pub async fn note<D: Disk>(&self, disk: &D, manifest: &mut Manifest) -> Result<(), StorageError> {
+        manifest.count_wounds(disk).await?;
         self.write(disk).await?;
         let is_wounded = !self.is_empty();
         if manifest.is_wounded != is_wounded {
@@ -286,7 +287,10 @@ impl Wounds {
         if wounds.is_empty() && choice.bad.is_empty() {
             return Ok(wounds);
         }
-        let manifest = Manifest::read(disk).await?;
+        let mut manifest = Manifest::read(disk).await?;
+        if let Some(manifest) = &mut manifest {
+            manifest.count_wounds(disk).await?;
+        }
         Wounds::default().write(disk).await?;
         if let Some(mut manifest) = manifest {
             manifest.is_wounded = false;

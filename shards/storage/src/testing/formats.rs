@@ -155,6 +155,7 @@ fn sample_manifest() -> Manifest {
         end: Lsn(12),
         is_sealed: true,
         is_wounded: true,
+        wounds_noted: 0,
         ..Manifest::new(1, 11, Lsn(10))
     }
 }

@@ -1,0 +1,95 @@
+//! Saves the cursors of repair in the shard's catalogue, and finds them at the next start.
+//!
+//! The catalogue may return an earlier value after a power cut, including cursors that a wound has voided since. So the value begins with
+//! the lineage of the shard and its count of noted wounds, and is ignored unless the manifest has the same.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use rondo_protocol::now::Instant;
+use rondo_storage::{Manifest, StoreJob};
+
+use crate::limits::{CURSORS_LOOK_INTERVAL, CURSORS_SAVE_INTERVAL};
+use crate::shard::Shard;
+
+/// The name of the value in the catalogue.
+const NAME: &str = "cursors";
+
+/// When and what was saved last.
+#[derive(Debug)]
+pub(crate) struct CursorSaver {
+    lineage: u64,
+    /// As in the durable manifest.
+    pub(crate) wounds_noted: u64,
+    looked_at: Instant,
+    saved_at: Instant,
+    /// Epoch, count of wounds, and whether the shard was in sync. After a change of these the saved value is of little use.
+    saved_in: Option<(u64, u64, bool)>,
+    /// Kept so that an idle shard writes nothing.
+    saved: Bytes,
+}
+
+impl CursorSaver {
+    pub(crate) fn new(manifest: &Manifest, now: Instant) -> CursorSaver {
+        let Manifest { lineage, wounds_noted, .. } = *manifest;
+        CursorSaver { lineage, wounds_noted, looked_at: now, saved_at: now, saved_in: None, saved: Bytes::new() }
+    }
+
+    /// The cursors for the core of a shard that starts; empty unless valid ones were saved.
+    pub(crate) fn find(&self, values: &BTreeMap<String, Bytes>) -> Bytes {
+        let header = self.header();
+        let value = values.get(NAME).filter(|value| value.starts_with(&header));
+        value.map(|value| value.slice(header.len()..)).unwrap_or_default()
+    }
+
+    fn header(&self) -> Vec<u8> {
+        [self.lineage, self.wounds_noted].map(u64::to_le_bytes).concat()
+    }
+}
+
+impl Shard {
+    /// At each tick: saves the cursors if that is due.
+    pub(crate) fn save_cursors_if_due(&mut self, now: Instant) {
+        let saver = &mut self.cursor_saver;
+        if now - saver.looked_at < CURSORS_LOOK_INTERVAL {
+            return;
+        }
+        saver.looked_at = now;
+        let stats = self.core.stats();
+        let state = Some((self.core.epoch(), saver.wounds_noted, stats.pairs_behind == stats.pairs_put_off));
+        if state != saver.saved_in || CURSORS_SAVE_INTERVAL <= now - saver.saved_at {
+            (saver.saved_in, saver.saved_at) = (state, now);
+            self.save_cursors();
+        }
+    }
+
+    /// Has the store thread save the cursors, if they have changed.
+    pub(crate) fn save_cursors(&mut self) {
+        let cursors = self.core.saved_cursors();
+        if cursors.is_empty() {
+            return;
+        }
+        let value = Bytes::from([self.cursor_saver.header(), cursors].concat());
+        if value != self.cursor_saver.saved {
+            self.cursor_saver.saved = value.clone();
+            self.jobs.take_back(StoreJob::keep_value(NAME, value));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rondo_storage::Lsn;
+
+    use super::*;
+
+    #[test]
+    fn cursors_that_were_saved_before_a_wound_or_in_another_lineage_are_ignored() {
+        let manifest = Manifest::new(0, 7, Lsn(0));
+        let saver = |manifest: &Manifest| CursorSaver::new(manifest, Instant(0));
+        let values = [(NAME.to_owned(), [saver(&manifest).header(), vec![1, 2]].concat().into())].into();
+        assert_eq!(saver(&manifest).find(&values), [1, 2][..]);
+        assert!(saver(&Manifest { wounds_noted: 1, ..manifest.clone() }).find(&values).is_empty());
+        assert!(saver(&Manifest { lineage: 8, ..manifest }).find(&values).is_empty());
+    }
+}
