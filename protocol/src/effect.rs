@@ -6,6 +6,7 @@ use crate::causality::hlc::Hlc;
 use crate::node::{NodeId, PeerShard};
 use crate::now::Instant;
 use crate::object::{EncodedObject, KeyedObject};
+use crate::repair::RecordChunk;
 use crate::ring::{ObjectKey, TokenRange};
 use crate::ticket::{Lsn, Origin, Ticket};
 use crate::wire::peer::{FetchAnswer, PeerMessage};
@@ -61,6 +62,27 @@ pub enum Effect {
     Ingest {
         /// In any order.
         objects: Vec<KeyedObject>,
+    },
+    /// The same for stored records, each of which has to pass a [`crate::repair::RecordCheck`].
+    Import {
+        /// Ascending and disjoint.
+        chunks: Vec<RecordChunk>,
+    },
+    /// Drop all that the sorted store holds in these ranges, unless it has a record after `upto` by then. Answered like
+    /// [`Effect::Ingest`].
+    DropRanges {
+        /// Ascending and disjoint.
+        ranges: Vec<TokenRange>,
+        upto: Lsn,
+    },
+    /// Read the stored records of these keyspaces from the beginning of a range, except keys that the memtable has.
+    /// Answered by [`crate::Event::Exported`].
+    Export {
+        ticket: Ticket,
+        tokens: Box<TokenRange>,
+        keyspaces: Vec<String>,
+        /// The page ends with the record that reaches this.
+        bytes_max: usize,
     },
     /// This node lacks nothing that another node has, so the persisted list of its wounds can be deleted. If `votes` is
     /// false, it must stay on record that this replica does not vote on all its registers yet.

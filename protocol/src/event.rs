@@ -46,10 +46,19 @@ pub enum Event {
         /// The objects found.
         page: ScannedPage,
     },
-    /// The answer to an [`crate::Effect::Ingest`].
+    /// The answer to an [`crate::Effect::Export`].
+    Exported {
+        ticket: Ticket,
+        records: bytes::Bytes,
+        /// The first token that they do not cover; `None` at the end of the range.
+        next: Option<Token>,
+    },
+    /// The answer to an [`crate::Effect::Ingest`], [`crate::Effect::Import`] or [`crate::Effect::DropRanges`].
     Ingested {
         /// All objects are durable in the sorted store. If false, some of them may be.
         is_whole: bool,
+        /// The number of imported records, and the latest time in them.
+        imported: (u64, Hlc),
     },
     /// Stored data in these ranges are lost.
     Wounded {

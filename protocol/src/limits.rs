@@ -172,6 +172,15 @@ pub const OBJECTS_ANSWER_MAX: usize = 2 * FILL_OBJECTS as usize;
 /// Bytes of objects that are written to the sorted store at once, bypassing the log. As many may be collected
 /// meanwhile.
 pub const INGEST_BYTES: usize = 16 * 1024 * 1024;
+/// Neighbouring parts are requested as one range of records until they have so many objects. For each page the source
+/// lists the keys that its memtable has in the whole range.
+pub const FILL_RANGE_OBJECTS: u32 = 8192;
+/// Bytes of the records in one message.
+pub const RECORDS_BYTES_MAX: usize = PEER_BODY_BYTES_MAX - 256;
+/// The default rate of bulk fills for all shards of a node together, in bytes a second: two thirds of a link of 10 Gbit/s.
+pub const NODE_FILL_BYTES_A_SECOND: NonZeroU64 = NonZeroU64::new(800 * 1024 * 1024).expect("it is more than 0");
+/// The time in which virtual nodes that have moved away are collected, to be dropped together.
+pub const DROP_VNODES_AFTER: Duration = Duration::from_millis(500);
 /// The time after which collected objects are written even if they are few.
 pub const INGEST_AFTER: Duration = Duration::from_secs(1);
 /// The pause of a bulk fill when the store cannot keep up.

@@ -102,7 +102,8 @@ impl ShardCore {
                 repair::proceed(operations, cx);
             }
             Event::Wounded { ranges } => wounds::found(&ranges, operations, cx),
-            Event::Ingested { is_whole } => repair::ingested(is_whole, operations, cx),
+            Event::Exported { ticket, records, next } => store_scan::exported(ticket, (records, next), operations, cx),
+            Event::Ingested { is_whole, imported } => repair::ingested(is_whole, imported, operations, cx),
             Event::Ordered { order } => order::execute(&order, operations, cx),
             Event::Damaged { ranges, keys } => wounds::met(&ranges, keys, operations, cx),
             Event::Durable { upto } => {
@@ -202,6 +203,7 @@ impl ShardCore {
         let Tally { pairs, behind, put_off, asked, cursors, .. } = repair.rounds.tally();
         Stats {
             fingerprint_bytes: repair.fingerprints.bytes() as u64,
+            fill_bytes_a_second: repair.fill_rate(),
             hint_bytes: repair.hints.bytes(),
             hint_bytes_max: repair.hints.bytes_max(),
             vnodes_wounded: repair.wounds.vnodes().len() as u64,
@@ -365,6 +367,7 @@ fn is_within_limits(message: &PeerMessage, bits: VNodeBits) -> bool {
         PeerMessage::WantChanges { group, ask, .. } => {
             is_part_of(group.vnode, ask.tokens) && ask.known.len() <= NAMED_CHANGES
         }
+        PeerMessage::WantRecords { group, tokens, .. } => is_part_of(group.vnode, *tokens),
         PeerMessage::Compare { parts, .. } => parts.len() <= COMPARE_PARTS_MAX,
         PeerMessage::Want { wanted, .. } => {
             let known: usize = wanted.iter().map(|wanted| wanted.known.len()).sum();
@@ -455,6 +458,12 @@ fn handle_repair(peer: PeerShard, epoch: u64, message: PeerMessage, operations: 
         }
         PeerMessage::Changes { ticket, source_state, answer } => {
             pull::on_changes(ticket, from, source_state, *answer, operations, cx);
+        }
+        PeerMessage::WantRecords { ticket, group, tokens } => {
+            store_scan::asked(question(ticket), group, PeerAsk::Records(tokens), operations, cx);
+        }
+        PeerMessage::Records { ticket, source_state, page } => {
+            pull::on_records(ticket, from, source_state, *page, operations, cx);
         }
         PeerMessage::PullRefused { ticket, .. } => pull::refused(ticket, peer, operations, cx),
         PeerMessage::HintsHeld { group, .. } => {

@@ -69,10 +69,14 @@ pub struct Stats {
     pub hints_taken: u64,
     /// Hints removed because every replica has them.
     pub hints_handed_over: u64,
+    /// Virtual nodes that had moved away and were dropped as a whole.
+    pub vnodes_dropped: u64,
     /// Hints refused because there was no room.
     pub hints_refused: u64,
     /// Gauge: memory of the fingerprints, in bytes.
     pub fingerprint_bytes: u64,
+    /// Gauge: the configured rate of bulk fills.
+    pub fill_bytes_a_second: u64,
     /// Gauge: bytes of hints.
     pub hint_bytes: u64,
     /// Gauge: maximum bytes of hints.

@@ -129,7 +129,11 @@ impl World {
                 Effect::Scan { ticket, .. } | Effect::ScanSince { ticket, .. } => {
                     self.pending.push(Event::Scanned { ticket, page: ScannedPage::default() });
                 }
-                Effect::Ingest { .. } => self.pending.push(Event::Ingested { is_whole: self.dice.throw(4) != 0 }),
+                Effect::Ingest { .. } | Effect::Import { .. } | Effect::DropRanges { .. } => {
+                    self.pending
+                        .push(Event::Ingested { is_whole: self.dice.throw(4) != 0, imported: Default::default() });
+                }
+                Effect::Export { .. } => unreachable!("no peer here asks for records"),
                 Effect::Disconnect { .. } | Effect::Healed { .. } | Effect::KeyInspected { .. } => {}
             }
         }

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rondo_command_line::expand_home;
+use rondo_protocol::limits::{NODE_FILL_BYTES_A_SECOND, REPAIR_BYTES_A_SECOND};
 use rondo_protocol::repair::RepairLimits;
 use rondo_protocol::ring::VNodeBits;
 use rondo_shards::{
@@ -107,6 +108,7 @@ pub(crate) fn resolve(
         disk_free_min_bytes: mib(keys.disk_free_min_mib) as u64,
         repair: RepairLimits {
             repair_bytes_a_second: NonZeroU64::new(mib(keys.repair_mib_per_second) as u64).expect("at least 1 MiB"),
+            fill_bytes_a_second: fill_rate(&keys, shards),
             hint_bytes_max: mib(keys.hint_mib) as u64,
             sweep_interval: Duration::from_secs(keys.sweep_interval_seconds as u64),
         },
@@ -133,6 +135,17 @@ pub(crate) fn resolve(
         admin,
         http,
     })
+}
+
+/// The rate of bulk fills for each shard, in bytes a second. Without a setting of its own, it follows a changed rate of repair.
+fn fill_rate(keys: &Keys, shards: NonZeroU16) -> NonZeroU64 {
+    let (repair, shards) = (keys.repair_mib_per_second.unsigned_abs() << 20, u64::from(shards.get()));
+    let rate = match keys.fill_mib_per_second.unsigned_abs() << 20 {
+        0 if repair != REPAIR_BYTES_A_SECOND.get() => repair,
+        0 => repair.max(NODE_FILL_BYTES_A_SECOND.get() / shards),
+        of_node => of_node / shards,
+    };
+    NonZeroU64::new(rate).unwrap_or(NonZeroU64::MIN)
 }
 
 /// The settings as they were said, with what was decided for those that were not.

@@ -425,6 +425,11 @@ const REPAIR: &[Family] = &[
         Shard(|s| s.stats.repair_scanned_keys),
     ),
     counter(
+        "rondo_vnodes_dropped_total",
+        "Virtual nodes that had moved to other nodes and were dropped as a whole",
+        Shard(|s| s.stats.vnodes_dropped),
+    ),
+    counter(
         "rondo_repair_compared_bytes_total",
         "Bytes of fingerprints that other replicas have told",
         Shard(|s| s.stats.repair_compared_bytes),

@@ -32,7 +32,17 @@ fn a_scrub_begins_when_the_last_one_is_older_than_the_interval() {
 /// Settings: `repair-mib-per-second`
 #[test]
 fn a_lost_disk_is_filled_no_faster_than_set() {
-    let mut cluster = started(3, "vnode-bits = 6\nrepair-mib-per-second = 1\n");
+    fill_slowly("vnode-bits = 6\nrepair-mib-per-second = 1\n");
+}
+
+/// Settings: `fill-mib-per-second`
+#[test]
+fn stored_records_fill_a_lost_disk_no_faster_than_set() {
+    fill_slowly("vnode-bits = 6\nfill-mib-per-second = 1\n");
+}
+
+fn fill_slowly(settings: &str) {
+    let mut cluster = started(3, settings);
     let mut http = Http::connect(cluster.node(0).http);
     let mut random = 1u32;
     for key in 0..64 {
@@ -43,6 +53,8 @@ fn a_lost_disk_is_filled_no_faster_than_set() {
         let value: Vec<u8> = (0..1 << 15).flat_map(|_| word()).collect();
         assert!(eventually(|| http.ask(&format!("PUT /v1/kv/default/{key}?w=all"), "", &value).status == 201));
     }
+    // A scrub begins with a checkpoint, after which the values are stored records.
+    cluster.nodes().iter().for_each(|node| assert!(node.order(&["scrub", "--share", "100"]).status.success()));
     cluster.node(2).kill();
     cluster.node(2).lose_disk();
     let began = Instant::now();

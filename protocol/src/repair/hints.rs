@@ -3,17 +3,20 @@
 //! A hint is an ordinary object in the store of a node that is no replica of its key. The replicas are told of their
 //! hints and pull them. Hints are removed when the last replica has them, and never earlier: a hint may be one of the
 //! copies that a client was promised.
+//!
+//! The copy of a virtual node that has moved away counts as hints too. The store drops it as a range, and only the keys
+//! in the memtable are removed one by one.
 
 use core::num::NonZeroU16;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::messages::HintMark;
 use super::store_scan::{ScanRequester, Task};
-use super::{store_scan, wounds};
+use super::{ingest, store_scan, wounds};
 use crate::coordinator::context::Context;
 use crate::coordinator::in_flight::InFlight;
 use crate::event::ScannedObject;
-use crate::limits::{HINT_OFFER_INTERVAL, HINT_VNODE_PART};
+use crate::limits::{DROP_VNODES_AFTER, HINT_OFFER_INTERVAL, HINT_VNODE_PART};
 use crate::node::{NodeId, ShardIndex};
 use crate::now::Instant;
 use crate::planted::{Planted, is_planted};
@@ -31,6 +34,15 @@ struct Held {
     /// The number up to which each replica has them.
     handed: BTreeMap<NodeId, u64>,
     is_going: bool,
+    /// This node was a replica of the group, and the store may still have all its keys.
+    is_former_copy: bool,
+}
+
+impl Held {
+    fn is_handed_over(&self, group: ReplicaGroup, view: &ClusterView) -> bool {
+        let has_all = |node: NodeId| self.handed.get(&node).is_some_and(|upto| self.last <= *upto);
+        is_planted(Planted::HintsGoEarly) && !self.handed.is_empty() || view.replicas(group).all(has_all)
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -48,6 +60,8 @@ pub(crate) struct Hints {
     bytes: u64,
     bytes_max: u64,
     offer_at: Instant,
+    /// When the former copies that are handed over are dropped, all together.
+    drop_at: Option<Instant>,
     /// Whether the hints in the store were counted since the start. Until then their number is unknown.
     count: Count,
 }
@@ -55,7 +69,15 @@ pub(crate) struct Hints {
 impl Hints {
     pub(super) fn new(life: u64, bytes_max: u64) -> Hints {
         let mark = HintMark { life, taken: 0 };
-        Hints { mark, held: BTreeMap::new(), bytes: 0, bytes_max, offer_at: Instant(0), count: Count::Owed }
+        Hints {
+            mark,
+            held: BTreeMap::new(),
+            bytes: 0,
+            bytes_max,
+            offer_at: Instant(0),
+            drop_at: None,
+            count: Count::Owed,
+        }
     }
 
     pub(super) fn mark(&self) -> HintMark {
@@ -98,6 +120,10 @@ impl Hints {
         (!self.held.is_empty() || self.count == Count::Owed).then_some(self.offer_at)
     }
 
+    pub(super) fn next_drop(&self) -> Option<Instant> {
+        self.drop_at
+    }
+
     /// Adapts the hints to a new cluster view. Objects of groups that this node leaves become hints, and hints of
     /// groups that it joins become ordinary copies. All replicas count as lacking the hints again.
     pub(super) fn adopt(&mut self, before: &ClusterView, view: &ClusterView, own: ShardIndex, shards: NonZeroU16) {
@@ -114,8 +140,10 @@ impl Hints {
                 }
                 if before.is_replica(was) {
                     self.take(is, 1); // The number of bytes is unknown.
-                } else if let Some(Held { bytes, last, .. }) = held.get(&was) {
+                    self.held.entry(is).or_default().is_former_copy = true;
+                } else if let Some(Held { bytes, last, is_former_copy, .. }) = held.get(&was) {
                     let held = self.held.entry(is).or_default();
+                    held.is_former_copy |= is_former_copy;
                     held.last = held.last.max(*last);
                     held.bytes += bytes;
                     self.bytes += bytes;
@@ -154,12 +182,53 @@ pub(super) fn offer(operations: &mut InFlight, cx: &mut Context<'_>) {
 fn let_go(group: ReplicaGroup, operations: &mut InFlight, cx: &mut Context<'_>) {
     let state = &mut *cx.state;
     let Some(held) = state.repair.hints.held.get_mut(&group) else { return };
-    let has_all = |node: NodeId| held.handed.get(&node).is_some_and(|upto| held.last <= *upto);
-    let is_early = is_planted(Planted::HintsGoEarly) && !held.handed.is_empty();
-    if !held.is_going && (is_early || state.view.replicas(group).all(has_all)) {
+    if held.is_going || !held.is_handed_over(group, &state.view) {
+        return;
+    }
+    if held.is_former_copy && is_foreign(group.vnode, &state.view) {
+        state.repair.hints.drop_at.get_or_insert(cx.now.instant + DROP_VNODES_AFTER);
+    } else {
         held.is_going = true;
         store_scan::begin(ScanRequester::Own, group, Task::Forget, operations, cx);
     }
+}
+
+/// True if this node is a replica of no key of a vnode.
+fn is_foreign(vnode: VNode, view: &ClusterView) -> bool {
+    !view.copies().any(|copies| view.is_replica(ReplicaGroup { vnode, copies }))
+}
+
+/// Has the store drop the former copies of the vnodes in which all hints are handed over, if that is due.
+pub(super) fn drop_former_copies(cx: &mut Context<'_>) {
+    let (view, repair) = (&cx.state.view, &mut cx.state.repair);
+    let hints = &mut repair.hints;
+    // Hints that are not counted yet are not handed over.
+    if repair.ingest.is_under_way()
+        || hints.drop_at.take_if(|at| *at <= cx.now.instant).is_none()
+        || hints.count != Count::Done
+    {
+        return;
+    }
+    let former = hints.held.iter().filter(|(group, held)| held.is_former_copy && is_foreign(group.vnode, view));
+    let mut vnodes: BTreeSet<VNode> = former.map(|(group, _)| group.vnode).collect();
+    for (group, _) in hints.held.iter().filter(|(group, held)| !held.is_handed_over(**group, view)) {
+        vnodes.remove(&group.vnode);
+    }
+    if !vnodes.is_empty() {
+        cx.state.clock.hand_over();
+        ingest::drop_vnodes(vnodes, cx);
+    }
+}
+
+/// The store has dropped these vnodes, or has failed to. Whatever is left of them is removed key by key.
+pub(super) fn dropped(vnodes: &BTreeSet<VNode>, operations: &mut InFlight, cx: &mut Context<'_>) {
+    let held = cx.state.repair.hints.held.iter_mut().filter(|(group, _)| vnodes.contains(&group.vnode));
+    let mut groups = Vec::new();
+    for (group, held) in held {
+        held.is_former_copy = false;
+        groups.push(*group);
+    }
+    groups.into_iter().for_each(|group| let_go(group, operations, cx));
 }
 
 /// A replica has all hints up to `mark`.
@@ -212,6 +281,7 @@ pub(super) fn surveyed(group: ReplicaGroup, task: &Task, cx: &mut Context<'_>) {
         Task::Compare(_)
         | Task::Changes(_)
         | Task::RefuseCursor
+        | Task::Export(_)
         | Task::List { .. }
         | Task::Give { .. }
         | Task::Doubt { .. } => {}

@@ -1,42 +1,63 @@
-//! Fills empty parts of the store in bulk.
+//! Changes the sorted store in bulk, past log and memtable: fills empty parts, and drops virtual nodes that have moved away.
 //!
-//! Where a wounded or new replica has nothing, objects need no merge. They are written to the sorted store past log and
-//! memtable, some megabytes at a time. RocksDB calls that ingestion.
+//! Where a wounded or new replica has nothing, objects need no merge. They are written to the sorted store some megabytes
+//! at a time; RocksDB calls that ingestion. They arrive as stored records, or as objects if the source runs an older
+//! version or lacks something itself.
 //!
 //! ```text
-//! pull: objects of empty parts ──► batch ──some megabytes, or a second──► ingested ──► the same pull again, which merges
+//! pull: records of empty parts ──► batch ──some megabytes, or a second──► ingested ──► the same pull again, which merges
 //! ```
 //! No client reads the range before the second pull has ended. That pull finds what was lost on the way, and what was
-//! not written because the key had an object already.
+//! not written because the key had an object already. The store makes one bulk change at a time.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 
+use bytes::Bytes;
+
+use super::hints;
+use super::record_check::RecordChunk;
 use super::scheduler::PullTask;
+use crate::causality::Hlc;
 use crate::coordinator::context::Context;
 use crate::coordinator::in_flight::InFlight;
 use crate::effect::Effect;
 use crate::limits::{INGEST_AFTER, INGEST_BYTES};
 use crate::now::Instant;
 use crate::object::KeyedObject;
-use crate::ring::VNode;
+use crate::ring::{ReplicaGroup, TokenRange, VNode};
 
-/// Objects on their way into the sorted store.
+/// The bulk changes on their way to the sorted store.
 #[derive(Debug, Default)]
 pub(crate) struct Ingest {
     gathered: Batch,
     /// When the batch is written, however small it is.
     leaves_at: Option<Instant>,
-    /// The batch that the store is writing, without its objects.
-    under_way: Option<Batch>,
+    under_way: Option<BulkWrite>,
 }
 
 #[derive(Debug, Default)]
 struct Batch {
     objects: Vec<KeyedObject>,
+    chunks: Vec<RecordChunk>,
     bytes: usize,
     vnodes: BTreeSet<VNode>,
+    /// The one large fill that may add to this batch.
+    large: Option<VNode>,
     /// Pulls to repeat when the batch is in the store.
     tasks: Vec<PullTask>,
+}
+
+/// A change that the store is making.
+#[derive(Debug, Default)]
+struct BulkWrite {
+    /// The parts that follow the current one.
+    later: VecDeque<Effect>,
+    vnodes: BTreeSet<VNode>,
+    tasks: Vec<PullTask>,
+    /// The vnodes are dropped, not filled.
+    is_drop: bool,
+    /// The ring has changed meanwhile.
+    is_outdated: bool,
 }
 
 impl Ingest {
@@ -49,24 +70,49 @@ impl Ingest {
         self.leaves_at.get_or_insert(now + INGEST_AFTER);
     }
 
+    /// The same for the records of a range.
+    pub(super) fn gather_records(&mut self, group: ReplicaGroup, tokens: TokenRange, records: Bytes, now: Instant) {
+        if records.is_empty() {
+            return;
+        }
+        let batch = &mut self.gathered;
+        batch.bytes += records.len() + size_of::<RecordChunk>();
+        batch.chunks.push(RecordChunk { copies: group.copies, tokens, records });
+        batch.vnodes.insert(group.vnode);
+        self.leaves_at.get_or_insert(now + INGEST_AFTER);
+    }
+
     /// A pull has added all its objects: it is repeated after the batch.
     pub(super) fn finish(&mut self, task: PullTask, now: Instant) {
         self.gathered.tasks.push(task);
         self.leaves_at.get_or_insert(now + INGEST_AFTER);
     }
 
-    /// True if the store cannot keep up: pulls must not request more objects for bulk fills.
-    pub(super) fn is_full(&self) -> bool {
-        INGEST_BYTES <= self.gathered.bytes && self.under_way.is_some()
+    /// True if a pull that has received so many bytes of records may request more. It has to wait while the store cannot keep
+    /// up. Large fills also take turns, so that a batch is one range of tokens, which the store writes as a finished run.
+    pub(super) fn admit(&mut self, vnode: VNode, received: usize, now: Instant) -> bool {
+        if INGEST_BYTES <= self.gathered.bytes && self.under_way.is_some() {
+            return false;
+        }
+        if received < INGEST_BYTES / 2 {
+            return true;
+        }
+        self.leaves_at.get_or_insert(now + INGEST_AFTER);
+        *self.gathered.large.get_or_insert(vnode) == vnode
     }
 
-    /// True if objects of a vnode are on their way into the store.
+    /// True if a bulk change of a vnode is on its way.
     pub(super) fn has(&self, vnode: VNode) -> bool {
-        self.under_way.iter().chain([&self.gathered]).any(|batch| batch.vnodes.contains(&vnode))
+        self.gathered.vnodes.contains(&vnode) || self.under_way.iter().any(|write| write.vnodes.contains(&vnode))
     }
 
     pub(super) fn is_under_way(&self) -> bool {
         self.under_way.is_some()
+    }
+
+    /// True if the store is dropping vnodes that this node may keep again. A pull would count objects that then vanish.
+    pub(super) fn delays_pulls(&self) -> bool {
+        self.under_way.as_ref().is_some_and(|write| write.is_drop && write.is_outdated)
     }
 
     /// When the batch is to be written.
@@ -77,7 +123,9 @@ impl Ingest {
     /// Discards the batch after a change of the cluster view. The groups are compared again.
     pub(super) fn forget(&mut self) {
         (self.gathered, self.leaves_at) = (Batch::default(), None);
-        self.under_way.iter_mut().for_each(|batch| batch.tasks.clear());
+        if let Some(write) = &mut self.under_way {
+            (write.tasks, write.later, write.is_outdated) = (Vec::new(), VecDeque::new(), true);
+        }
     }
 }
 
@@ -85,21 +133,64 @@ impl Ingest {
 pub(super) fn proceed(cx: &mut Context<'_>) {
     let ingest = &mut cx.state.repair.ingest;
     let is_due = INGEST_BYTES <= ingest.gathered.bytes || ingest.leaves_at.is_some_and(|at| at <= cx.now.instant);
-    if is_due && ingest.under_way.is_none() {
-        let mut batch = core::mem::take(&mut ingest.gathered);
-        ingest.leaves_at = None;
-        cx.effects.push(Effect::Ingest { objects: core::mem::take(&mut batch.objects) });
-        ingest.under_way = Some(batch);
+    if !is_due || ingest.under_way.is_some() {
+        return;
     }
+    let Batch { objects, chunks, vnodes, large, tasks, .. } = core::mem::take(&mut ingest.gathered);
+    let is_of_large = |chunk: &RecordChunk| large == Some(cx.state.view.ring.vnode(chunk.tokens.first));
+    let lists =
+        <[Vec<_>; 2]>::from(chunks.into_iter().partition::<Vec<_>, _>(is_of_large)).into_iter().flat_map(disjoint);
+    let mut later: VecDeque<Effect> = lists.map(|chunks| Effect::Import { chunks }).collect();
+    if !objects.is_empty() || later.is_empty() {
+        later.push_back(Effect::Ingest { objects });
+    }
+    cx.effects.extend(later.pop_front());
+    (ingest.leaves_at, ingest.under_way) = (None, Some(BulkWrite { later, vnodes, tasks, ..BulkWrite::default() }));
 }
 
-/// The store has written the batch, or a part of it (`is_whole` is false).
-pub(crate) fn ingested(is_whole: bool, operations: &mut InFlight, cx: &mut Context<'_>) {
-    let repair = &mut cx.state.repair;
-    let Some(batch) = repair.ingest.under_way.take() else { return };
-    for vnode in batch.vnodes {
-        repair.fingerprints.forget(vnode, cx.state.view.ring.bits().tokens(vnode));
+/// Sorts chunks into few lists, in each of which they ascend and are disjoint. Chunks overlap if a virtual node has several
+/// replica groups, or a pull was repeated.
+fn disjoint(mut chunks: Vec<RecordChunk>) -> Vec<Vec<RecordChunk>> {
+    chunks.sort_by_key(|chunk| chunk.tokens.first);
+    let mut lists: Vec<Vec<RecordChunk>> = Vec::new();
+    for chunk in chunks {
+        match lists.iter_mut().find(|list| list.last().is_some_and(|last| last.tokens.last < chunk.tokens.first)) {
+            Some(list) => list.push(chunk),
+            None => lists.push(vec![chunk]),
+        }
     }
-    batch.tasks.into_iter().for_each(|task| repair.rounds.filled(task, is_whole, cx.now.instant));
+    lists
+}
+
+/// Has the store drop all that it holds of these vnodes. No other bulk change may be under way.
+pub(super) fn drop_vnodes(vnodes: BTreeSet<VNode>, cx: &mut Context<'_>) {
+    let ranges = vnodes.iter().map(|vnode| cx.state.view.ring.bits().tokens(*vnode)).collect();
+    cx.effects.push(Effect::DropRanges { ranges, upto: cx.state.durability.appended() });
+    let before = cx.state.repair.ingest.under_way.replace(BulkWrite { vnodes, is_drop: true, ..BulkWrite::default() });
+    debug_assert!(before.is_none(), "one bulk change at a time");
+}
+
+/// The store has made the change, or a part of it (`is_whole` is false).
+/// It has imported so many `records`, whose latest time is `latest`.
+pub(crate) fn ingested(is_whole: bool, (records, latest): (u64, Hlc), operations: &mut InFlight, cx: &mut Context<'_>) {
+    cx.state.stats.repair_objects += records;
+    cx.state.clock.pass(latest);
+    if 0 < records && cx.state.durability.check_append(false).is_ok() {
+        cx.raise_bound();
+    }
+    let repair = &mut cx.state.repair;
+    let Some(mut write) = repair.ingest.under_way.take() else { return };
+    for vnode in &write.vnodes {
+        repair.fingerprints.forget(*vnode, cx.state.view.ring.bits().tokens(*vnode));
+    }
+    if let Some(effect) = write.later.pop_front().filter(|_| is_whole) {
+        repair.ingest.under_way = Some(write);
+        return cx.effects.push(effect);
+    }
+    write.tasks.into_iter().for_each(|task| repair.rounds.filled(task, is_whole, cx.now.instant));
+    if write.is_drop {
+        cx.state.stats.vnodes_dropped += if is_whole { write.vnodes.len() as u64 } else { 0 };
+        hints::dropped(&write.vnodes, operations, cx);
+    }
     super::proceed(operations, cx);
 }

@@ -1,5 +1,7 @@
 //! The data in the messages with which replicas compare their objects and fetch what they lack.
 
+use bytes::Bytes;
+
 use super::TreeNode;
 use crate::causality::Incarnation;
 use crate::encoding::{fields, optional};
@@ -60,6 +62,19 @@ pub struct ChangeAnswer {
 
 fields!(ChangeAnswer: first, next, is_behind, objects);
 optional!(RepairCursor, ChangeAnswer);
+
+/// Stored records of a range, for a bulk fill.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct RecordPage {
+    /// The first token of the request.
+    pub first: Token,
+    /// The first token that the page does not cover; `None` if it covers the whole range.
+    pub next: Option<Token>,
+    /// Ascending, as in a run (`docs/spec/disk.md`).
+    pub records: Bytes,
+}
+
+fields!(RecordPage: first, next, records);
 
 /// Requests all objects of a part except the known ones.
 #[derive(Clone, PartialEq, Eq, Debug)]

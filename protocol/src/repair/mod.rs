@@ -27,6 +27,7 @@ pub(crate) mod order;
 pub mod pull;
 mod rate_limiter;
 pub(crate) mod read_repair;
+mod record_check;
 mod repair_limits;
 mod saved;
 pub mod scheduler;
@@ -37,6 +38,7 @@ pub(crate) mod wounds;
 pub use command::RepairCommand;
 pub(crate) use fingerprints::Fingerprints;
 pub(crate) use ingest::ingested;
+pub use record_check::{RecordCheck, RecordChunk};
 pub use repair_limits::RepairLimits;
 pub use tree_node::{NodeDigest, TreeNode};
 pub use wounds::Wounded;
@@ -84,6 +86,8 @@ pub(crate) struct RepairState {
     /// Store scans for peers in progress.
     pub(crate) surveys: Vec<PeerSurvey>,
     rate_limiter: RepairRateLimiter,
+    /// For the stored records of bulk fills, sent and received.
+    fill_limiter: RepairRateLimiter,
 }
 
 impl RepairState {
@@ -106,6 +110,7 @@ impl RepairState {
             pulls: 0,
             surveys: Vec::new(),
             rate_limiter: RepairRateLimiter::new(limits.repair_bytes_a_second),
+            fill_limiter: RepairRateLimiter::new(limits.fill_bytes_a_second),
         };
         repair.rounds.adopt(view, *shard, *shards, Instant(0));
         repair.resume(boot);
@@ -152,10 +157,11 @@ impl RepairState {
 pub(crate) fn proceed(operations: &mut InFlight, cx: &mut Context<'_>) {
     hints::count_once(operations, cx);
     dropped_keyspaces::remove_once(operations, cx);
-    while cx.state.repair.pulls < PULLS_MAX && !cx.state.is_stopping {
+    while cx.state.repair.may_pull() && !cx.state.is_stopping {
         let Some(task) = cx.state.repair.rounds.next(cx.now.instant) else { break };
         pull::begin(task, operations, cx);
     }
+    hints::drop_former_copies(cx);
     ingest::proceed(cx);
     hints::offer(operations, cx);
 }
@@ -173,8 +179,9 @@ pub(crate) fn finish_event(operations: &mut InFlight, cx: &mut Context<'_>) {
 
 /// When [`proceed`] has to be called next, if no event comes earlier.
 pub(crate) fn next_deadline(repair: &RepairState) -> Option<Instant> {
-    let pulls = if repair.pulls < PULLS_MAX { repair.rounds.next_at() } else { None };
-    let later = [repair.ingest.next_at(), repair.hints.next_offer()];
+    let pulls = if repair.may_pull() { repair.rounds.next_at() } else { None };
+    let drop = repair.hints.next_drop().filter(|_| !repair.ingest.is_under_way());
+    let later = [repair.ingest.next_at(), repair.hints.next_offer(), drop];
     pulls.into_iter().chain(later.into_iter().flatten()).min()
 }
 
@@ -237,5 +244,15 @@ impl RepairState {
     /// See [`RepairRateLimiter::adapt`].
     pub(crate) fn adapt_rate(&mut self, busy_percent: u8) {
         self.rate_limiter.adapt(busy_percent);
+        self.fill_limiter.adapt(busy_percent);
+    }
+
+    /// The configured rate of bulk fills, in bytes a second.
+    pub(crate) fn fill_rate(&self) -> u64 {
+        self.fill_limiter.most()
+    }
+
+    fn may_pull(&self) -> bool {
+        self.pulls < PULLS_MAX && !self.ingest.delays_pulls()
     }
 }

@@ -27,7 +27,7 @@ use crate::node::PeerShard;
 use crate::now::Instant;
 use crate::object::KeyedObject;
 use crate::planted::{Planted, is_planted};
-use crate::ring::{ReplicaGroup, Token};
+use crate::ring::{ReplicaGroup, Token, TokenRange};
 use crate::ticket::{Lsn, Ticket};
 use crate::wire::peer::PeerMessage;
 use crate::wire::reply::Refusal;
@@ -37,12 +37,14 @@ pub(crate) use comparison::compared;
 pub(super) use comparison::surveyed;
 use core::time::Duration;
 pub(crate) use merging::{merged, on_objects};
+pub(crate) use records::on_records;
 use requests::{Step, WantedNode};
 use std::collections::BTreeSet;
 
 mod changes;
 mod comparison;
 mod merging;
+mod records;
 mod requests;
 
 impl SourceState {
@@ -81,6 +83,10 @@ pub(crate) struct Pull {
     wanted_nodes: Vec<WantedNode>,
     /// Parts to fill in bulk, the next one last.
     fills: Vec<WantedNode>,
+    /// The rest of the range whose records are being fetched.
+    filling: Option<TokenRange>,
+    /// Bytes of the records that have arrived.
+    record_bytes: usize,
     has_filled: bool,
     /// The part that has arrived incompletely, and hashes of its objects that have arrived.
     begun: Option<(TreeNode, BTreeSet<u64>)>,
@@ -108,6 +114,7 @@ enum PullStage {
         wanted_nodes: Vec<WantedNode>,
         fills: bool,
     },
+    FetchingRecords,
     /// Removes objects that have come back here after their removal elsewhere, before `objects` are merged.
     Doubting {
         objects: Vec<KeyedObject>,
@@ -141,6 +148,8 @@ pub(super) fn begin(task: PullTask, operations: &mut InFlight, cx: &mut Context<
         parts: if task.position.is_none() || task.is_asked { vec![TreeNode::WHOLE] } else { Vec::new() },
         wanted_nodes: Vec::new(),
         fills: Vec::new(),
+        filling: None,
+        record_bytes: 0,
         has_filled: false,
         begun: None,
         stage: PullStage::Settling,
@@ -158,8 +167,12 @@ fn go_on(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
         pull.give_up_cursor(cx);
         return fail(ticket, operations, cx);
     }
-    if !pull.fills.is_empty() && cx.state.repair.ingest.is_full() {
+    let is_filling = pull.filling.is_some() || !pull.fills.is_empty();
+    if is_filling && !cx.state.repair.ingest.admit(pull.task.group.vnode, pull.record_bytes, cx.now.instant) {
         pull.stage = PullStage::Resting;
+        if 0 < pull.record_bytes {
+            pull.end = pull.end + INGEST_PAUSE;
+        }
         return operations.wake_at(ticket, cx.now.instant + INGEST_PAUSE);
     }
     let (step, task, source) = (pull.next(cx), pull.task, pull.source);
@@ -177,6 +190,7 @@ fn go_on(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
         Step::Fetch(wanted, objects_max) => {
             cx.send_back(source, PeerMessage::Want { ticket, group, wanted, objects_max });
         }
+        Step::FetchRecords(tokens) => cx.send_back(source, PeerMessage::WantRecords { ticket, group, tokens }),
         Step::Settle if is_planted(Planted::PulledBeforeSync) || cx.await_all_durable(ticket) => {
             end(ticket, operations, cx);
         }
@@ -228,7 +242,10 @@ pub(crate) fn woken(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<
     let Some(Operation::Pull(pull)) = operations.get_mut(ticket) else { return };
     match pull.stage {
         PullStage::Resting => return go_on(ticket, operations, cx),
-        PullStage::Comparing { theirs: None, .. } | PullStage::Fetching { .. } | PullStage::FetchingChanges { .. } => {
+        PullStage::Comparing { theirs: None, .. }
+        | PullStage::Fetching { .. }
+        | PullStage::FetchingChanges { .. }
+        | PullStage::FetchingRecords => {
             let pause = pull.patience().min(SILENT_SOURCE_PAUSE_MAX);
             cx.state.repair.rounds.spare(pull.task.source, cx.now.instant + pause);
         }

@@ -10,7 +10,7 @@
 use core::num::NonZeroU64;
 use core::time::Duration;
 
-use crate::limits::{BUSY_PERCENT, PACE_AHEAD, PACE_LEAST_SHARE, PACE_STEPS};
+use crate::limits::{BUSY_PERCENT, OBJECTS_ANSWER_BYTES, PACE_AHEAD, PACE_LEAST_SHARE, PACE_STEPS};
 use crate::now::Instant;
 
 #[derive(Clone, Copy, Debug)]
@@ -32,6 +32,15 @@ impl RepairRateLimiter {
         let next = if BUSY_PERCENT < busy_percent { now / 2 } else { now + most.div_ceil(PACE_STEPS) };
         let next = next.clamp(most.div_ceil(PACE_LEAST_SHARE), most);
         self.bytes_a_second = NonZeroU64::new(next).unwrap_or(self.most);
+    }
+
+    pub(super) fn most(&self) -> u64 {
+        self.most.get()
+    }
+
+    /// Bytes of a page of records: so few that the pauses for many of them are shorter than a pull's patience.
+    pub(super) fn page_bytes(&self) -> usize {
+        (self.bytes_a_second.get() / 32).clamp(4096, OBJECTS_ANSWER_BYTES as u64) as usize
     }
 
     /// Charges for objects that were read or merged: `bytes` for all together, and `bytes_each` more for each.

@@ -3,13 +3,15 @@
 use core::num::NonZeroU64;
 use core::time::Duration;
 
-use crate::limits::{HINT_BYTES_SHARD_MAX, REPAIR_BYTES_A_SECOND, SWEEP_INTERVAL};
+use crate::limits::{HINT_BYTES_SHARD_MAX, NODE_FILL_BYTES_A_SECOND, REPAIR_BYTES_A_SECOND, SWEEP_INTERVAL};
 
 /// Limits for the resources that repair uses on a shard. An operator may set them.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct RepairLimits {
     /// Bytes read and merged per second, including a fixed cost for each object.
     pub repair_bytes_a_second: NonZeroU64,
+    /// Bytes of stored records that are sent and received per second for bulk fills.
+    pub fill_bytes_a_second: NonZeroU64,
     /// Maximum bytes of all hints.
     pub hint_bytes_max: u64,
     /// Minimum time between two sweeps ([`crate::topology::sweeps`]) that this node requests.
@@ -20,6 +22,7 @@ impl Default for RepairLimits {
     fn default() -> RepairLimits {
         RepairLimits {
             repair_bytes_a_second: REPAIR_BYTES_A_SECOND,
+            fill_bytes_a_second: NODE_FILL_BYTES_A_SECOND,
             hint_bytes_max: HINT_BYTES_SHARD_MAX,
             sweep_interval: SWEEP_INTERVAL,
         }

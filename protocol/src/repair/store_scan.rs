@@ -31,6 +31,10 @@ use crate::ring::{ReplicaGroup, Token, TokenRange, VNodeBits};
 use crate::ticket::{Lsn, Ticket};
 use crate::wire::peer::PeerMessage;
 use crate::wire::reply::Refusal;
+use export::RecordExport;
+pub(crate) use export::exported;
+
+mod export;
 
 /// The shortest pause that ends the turn.
 const PAUSE_BETWEEN_STEPS: Duration = Duration::from_nanos(1);
@@ -74,6 +78,8 @@ pub(crate) enum Task {
     },
     /// Removes the objects in these parts that have one of these hashes and are unchanged since `until`.
     Doubt { parts: Vec<TreeNode>, marks: BTreeSet<u64>, until: Hlc },
+    /// Reads stored records for the bulk fill of a peer.
+    Export(RecordExport),
     /// Reads nothing, and tells the requester that its cursor is void.
     RefuseCursor,
     /// Removes hints that every replica has.
@@ -110,7 +116,12 @@ impl Task {
         match self {
             Task::Changes(scan) => scan.reads_objects(),
             Task::Give { .. } | Task::Doubt { .. } | Task::Count => true,
-            Task::Compare(_) | Task::List { .. } | Task::RefuseCursor | Task::Forget | Task::RemoveDropped => false,
+            Task::Compare(_)
+            | Task::List { .. }
+            | Task::Export(_)
+            | Task::RefuseCursor
+            | Task::Forget
+            | Task::RemoveDropped => false,
         }
     }
 
@@ -135,6 +146,7 @@ pub(crate) fn asked(
     let task = match ask {
         PeerAsk::Compare(parts) => Task::compare(group, in_order(parts, |part| *part)),
         PeerAsk::Want(wanted, objects_max) => Task::give(in_order(wanted, |wanted| wanted.part), objects_max),
+        PeerAsk::Records(tokens) => Task::Export(RecordExport::new(tokens)),
         PeerAsk::Changes(ChangeAsk { cursor, tokens, known }) => {
             let source_state = SourceState::of(group, cx);
             match source_state.cursor.and(cx.state.repair.history.since(group.vnode, cursor)) {
@@ -178,6 +190,8 @@ pub(crate) enum PeerAsk {
     Want(Vec<Wanted>, u16),
     /// [`PeerMessage::WantChanges`].
     Changes(ChangeAsk),
+    /// [`PeerMessage::WantRecords`].
+    Records(TokenRange),
 }
 
 /// Sorts the parts, and drops those that lie within another. A peer that sends such parts gets no valid answer.
@@ -241,6 +255,9 @@ pub(crate) fn go_on(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<
         return;
     }
     let Some(Operation::StoreScan(store_scan)) = operations.get_mut(ticket) else { return };
+    if store_scan.begin_export(ticket, cx) {
+        return;
+    }
     if store_scan.has_step_left() {
         store_scan.plan(cx);
         if store_scan.has_step_left() {
@@ -296,6 +313,10 @@ pub(crate) fn answer(ticket: Ticket, operations: &mut InFlight, cx: &mut Context
                     let answer = Box::new(Some(ChangeAnswer { first, next, is_behind, objects }));
                     PeerMessage::Changes { ticket, source_state, answer }
                 }
+                Task::Export(export) => {
+                    let Some(page) = export.page else { return };
+                    PeerMessage::Records { ticket, source_state, page: Box::new(page) }
+                }
                 Task::RefuseCursor => PeerMessage::Changes { ticket, source_state, answer: Box::new(None) },
                 Task::Give { wanted, objects, lsns, left, .. } => {
                     let done = wanted.len().saturating_sub(left.into());
@@ -327,7 +348,7 @@ impl StoreScan {
             }
             Task::Give { wanted, .. } => wanted.iter().map(|(part, _)| part.tokens(vnode, bits)).collect(),
             Task::Changes(scan) if cx.state.repair.history.has_changed(vnode, scan.since) => [scan.tokens].into(),
-            Task::Changes(_) | Task::RefuseCursor => VecDeque::new(),
+            Task::Changes(_) | Task::Export(_) | Task::RefuseCursor => VecDeque::new(),
             Task::Forget => [bits.tokens(vnode)].into(),
             Task::Count => hints::places(&cx.state.view, cx.state.index, cx.state.shards),
             Task::RemoveDropped => {
@@ -423,7 +444,7 @@ impl StoreScan {
                 }
             }
             Task::Forget => return hints::forget(self.group, &found.key, cx),
-            Task::RefuseCursor | Task::Count | Task::RemoveDropped => {}
+            Task::Export(_) | Task::RefuseCursor | Task::Count | Task::RemoveDropped => {}
         }
         true
     }

@@ -97,5 +97,8 @@ numbered! {
         HintsHeld = 0xa8,
         /// Peer: [`crate::wire::peer::PeerMessage::HintsTaken`].
         HintsTaken = 0xa9,
+        /// Peer, version 4: [`crate::wire::peer::PeerMessage::WantRecords`].
+        WantRecords = 0xaa,
+        Records = 0xab,
     }
 }

@@ -9,9 +9,9 @@ use crate::node::NodeId;
 use crate::now::{Instant, Now};
 use crate::object::{EncodedObject, KeyedObject};
 use crate::register::vote::Vote;
-use crate::repair::messages::{ChangeAnswer, ChangeAsk, HintMark, SourceState, Wanted};
+use crate::repair::messages::{ChangeAnswer, ChangeAsk, HintMark, RecordPage, SourceState, Wanted};
 use crate::repair::{NodeDigest, TreeNode};
-use crate::ring::{ObjectKey, ReplicaGroup, Ring, VNode};
+use crate::ring::{ObjectKey, ReplicaGroup, Ring, TokenRange, VNode};
 use crate::ticket::{Lsn, Ticket};
 use crate::topology::AgreementMessage;
 use crate::wire::PeerVersion;
@@ -157,6 +157,21 @@ pub enum PeerMessage {
         /// `None`: the cursor is void.
         answer: Box<Option<ChangeAnswer>>,
     },
+    /// Return stored records from the beginning of a range, for a bulk fill.
+    WantRecords {
+        /// The pull of the sender (in an answer: of the receiver).
+        ticket: Ticket,
+        group: ReplicaGroup,
+        /// Within the virtual node.
+        tokens: TokenRange,
+    },
+    Records {
+        /// The pull of the sender (in an answer: of the receiver).
+        ticket: Ticket,
+        /// The state of the source when it began to read, without a cursor.
+        source_state: SourceState,
+        page: Box<RecordPage>,
+    },
     /// The source refuses a request of a pull.
     PullRefused {
         /// The pull of the receiver.
@@ -216,7 +231,10 @@ impl PeerMessage {
             | PeerMessage::Called { .. }
             | PeerMessage::ListKeys { .. }
             | PeerMessage::KeysListed { .. } => PeerVersion::Two,
-            PeerMessage::WantChanges { .. } | PeerMessage::Changes { .. } => PeerVersion::Four,
+            PeerMessage::WantChanges { .. }
+            | PeerMessage::Changes { .. }
+            | PeerMessage::WantRecords { .. }
+            | PeerMessage::Records { .. } => PeerVersion::Four,
             _ => PeerVersion::One,
         }
     }
@@ -234,6 +252,7 @@ impl PeerMessage {
             PeerMessage::Compare { group, .. }
             | PeerMessage::Want { group, .. }
             | PeerMessage::WantChanges { group, .. }
+            | PeerMessage::WantRecords { group, .. }
             | PeerMessage::HintsHeld { group, .. }
             | PeerMessage::HintsTaken { group, .. } => Some(group.vnode),
             PeerMessage::ListKeys { ask, .. } => ask.vnodes.first().copied(),
@@ -245,6 +264,7 @@ impl PeerMessage {
             | PeerMessage::Compared { .. }
             | PeerMessage::Objects { .. }
             | PeerMessage::Changes { .. }
+            | PeerMessage::Records { .. }
             | PeerMessage::PullRefused { .. }
             | PeerMessage::Missed
             | PeerMessage::Alive

@@ -178,6 +178,8 @@ messages! {
     Objects { ticket, source_state, left, objects, unknown; lsns }
     WantChanges { ticket, group, ask }
     Changes { ticket, source_state, answer }
+    WantRecords { ticket, group, tokens }
+    Records { ticket, source_state, page }
     PullRefused { ticket, refusal }
     HintsHeld { group, bytes }
     HintsTaken { group, mark }

@@ -6,5 +6,6 @@
 mod bad_peers;
 mod cursors;
 mod differences;
+mod fills;
 mod losses;
 mod world;

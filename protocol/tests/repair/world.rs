@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use bytes::{Bytes, BytesMut};
+use bytes::{Buf, Bytes, BytesMut};
 use core::time::Duration;
 use rondo_protocol::causality::{ActorId, Dot, Hlc, Incarnation, VersionVector};
 use rondo_protocol::deadline::RemoteClock;
@@ -16,6 +16,7 @@ use rondo_protocol::limits::{PEER_BODY_BYTES_MAX, VALUE_BYTES_MAX};
 use rondo_protocol::node::NodeId;
 use rondo_protocol::now::{Instant, Now};
 use rondo_protocol::object::{EncodedObject, KeyedObject, SiblingKind};
+use rondo_protocol::repair::RecordCheck;
 use rondo_protocol::ring::{NextRing, ObjectKey, Ring, Token, TokenRange, VNodeBits};
 use rondo_protocol::shard_core::{Boot, ShardCore};
 use rondo_protocol::stats::Stats;
@@ -91,6 +92,8 @@ pub(crate) struct Shape {
     pub(crate) bits: u8,
     /// Bytes a second that repair may read.
     pub(crate) repair_rate: u64,
+    /// Bytes a second for bulk fills.
+    pub(crate) fill_rate: u64,
     /// The second node has lost its data.
     pub(crate) is_second_lost: bool,
     /// The first node keeps everything, and the second one becomes a replica in the next ring.
@@ -106,6 +109,7 @@ impl Default for Shape {
             are_guests_poor: false,
             bits: 1,
             repair_rate: 32 << 20,
+            fill_rate: 32 << 20,
             is_second_lost: false,
             is_second_coming: false,
         }
@@ -135,6 +139,7 @@ impl Shape {
                 boot.wounded = vec![TokenRange::ALL];
             }
             boot.repair.repair_bytes_a_second = self.repair_rate.try_into().expect("more than 0");
+            boot.repair.fill_bytes_a_second = self.fill_rate.try_into().expect("more than 0");
             let (id, core) = (NodeId::of_name(name), ShardCore::new(boot.clone()));
             TestNode {
                 id,
@@ -312,9 +317,12 @@ impl World {
                     | Effect::Scan { .. }
                     | Effect::ScanSince { .. }
                     | Effect::Ingest { .. }
+                    | Effect::Import { .. }
+                    | Effect::DropRanges { .. }
+                    | Effect::Export { .. }
                     | Effect::Append { .. }
                     | Effect::Healed { .. } => {
-                        self.nodes[node].perform(effect, &mut events);
+                        self.nodes[node].perform(effect, self.now, &mut events);
                     }
                 }
             }
@@ -367,7 +375,7 @@ impl TestNode {
         self.store.get(&(key.token(), key.routed().clone())).map(|(_, object, _)| object)
     }
 
-    fn perform(&mut self, effect: Effect, events: &mut VecDeque<Event>) {
+    fn perform(&mut self, effect: Effect, now: Now, events: &mut VecDeque<Event>) {
         match effect {
             Effect::Load { ticket, key } => {
                 let object = self.holds(&key).cloned();
@@ -383,17 +391,38 @@ impl TestNode {
             Effect::ScanSince { ticket, ranges, whole, since } => {
                 events.push_back(Event::Scanned { ticket, page: self.page(&ranges, whole, Some(since)) });
             }
-            Effect::Ingest { .. } if self.hangs => {}
-            Effect::Ingest { objects } => {
-                let mut is_whole = true;
-                for KeyedObject { key, object } in objects {
-                    is_whole &= self.fill() == DiskState::Writable;
-                    if is_whole && self.holds(&key).is_none() {
-                        self.keep(&key, &object);
+            Effect::Ingest { .. } | Effect::Import { .. } if self.hangs => {}
+            Effect::Ingest { objects } => self.ingest(objects, Default::default(), events),
+            Effect::Import { chunks } => {
+                assert!(chunks.is_sorted_by(|one, next| one.tokens.last < next.tokens.first));
+                let check = RecordCheck::new(&chunks, Arc::clone(self.core.view()), now);
+                let (mut objects, mut latest) = (Vec::new(), Hlc::default());
+                for keyed in chunks.into_iter().flat_map(|chunk| decode_records(chunk.records)) {
+                    if let Some(time) = check.check(keyed.key.token(), keyed.key.routed(), keyed.object.bytes()) {
+                        latest = latest.max(time);
+                        objects.push(keyed);
                     }
                 }
-                events.push_back(Event::Ingested { is_whole });
-                self.look_at_the_disk(events);
+                let imported = (objects.len() as u64, latest);
+                self.ingest(objects, imported, events);
+            }
+            Effect::Export { ticket, tokens, keyspaces, bytes_max } => {
+                let (mut records, mut next) = (Vec::new(), None);
+                let stored = self.store.range((tokens.first, Bytes::new())..).map(|(_, kept)| kept);
+                for (key, object, _) in stored.take_while(|(key, ..)| key.token() <= tokens.last) {
+                    if bytes_max <= records.len() {
+                        next = Some(key.token());
+                        break;
+                    }
+                    if keyspaces.iter().any(|name| name.as_bytes() == key.keyspace()) {
+                        append_record(key, object, &mut records);
+                    }
+                }
+                events.push_back(Event::Exported { ticket, records: records.into(), next });
+            }
+            Effect::DropRanges { ranges, .. } => {
+                self.store.retain(|(token, _), _| !ranges.iter().any(|range| range.contains(*token)));
+                events.push_back(Event::Ingested { is_whole: true, imported: Default::default() });
             }
             Effect::Append { lsn, record } => {
                 match record {
@@ -410,6 +439,18 @@ impl TestNode {
             }
             _ => {}
         }
+    }
+
+    fn ingest(&mut self, objects: Vec<KeyedObject>, imported: (u64, Hlc), events: &mut VecDeque<Event>) {
+        let mut is_whole = true;
+        for KeyedObject { key, object } in objects {
+            is_whole &= self.fill() == DiskState::Writable;
+            if is_whole && self.holds(&key).is_none() {
+                self.keep(&key, &object);
+            }
+        }
+        events.push_back(Event::Ingested { is_whole, imported });
+        self.look_at_the_disk(events);
     }
 
     /// Reports the damaged objects in these ranges.
@@ -459,6 +500,27 @@ impl TestNode {
         }
         page
     }
+}
+
+/// Appends a record in the format of these stores, which the cores do not know.
+fn append_record(key: &ObjectKey, object: &EncodedObject, records: &mut Vec<u8>) {
+    for bytes in [key.routed(), object.bytes()] {
+        records.extend((bytes.len() as u32).to_be_bytes());
+        records.extend_from_slice(bytes);
+    }
+}
+
+fn decode_records(mut records: Bytes) -> Vec<KeyedObject> {
+    let mut objects = Vec::new();
+    while !records.is_empty() {
+        let [routed, object] = [(); 2].map(|()| {
+            let length = records.get_u32() as usize;
+            records.split_to(length)
+        });
+        let key = ObjectKey::from_routed(routed).expect("a good key");
+        objects.push(KeyedObject { key, object: EncodedObject::decode(object).expect("a good object") });
+    }
+    objects
 }
 
 /// The `number`th key of a keyspace.

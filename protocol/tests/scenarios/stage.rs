@@ -307,6 +307,9 @@ impl Stage {
                 | Effect::KeyInspected { .. }
                 | Effect::Disconnect { .. }
                 | Effect::Ingest { .. }
+                | Effect::Import { .. }
+                | Effect::DropRanges { .. }
+                | Effect::Export { .. }
                 | Effect::Healed { .. } => {}
             }
         }

@@ -45,6 +45,9 @@ impl Names<'_> {
             }
             Effect::Scan { .. } | Effect::ScanSince { .. } => "scan".to_owned(),
             Effect::Ingest { objects } => format!("ingest {}", objects.len()),
+            Effect::Import { chunks } => format!("import {}", chunks.len()),
+            Effect::DropRanges { ranges, .. } => format!("drop {}", ranges.len()),
+            Effect::Export { .. } => "export".to_owned(),
             Effect::Healed { .. } => "healed".to_owned(),
             Effect::Disconnect { peer } => format!("disconnect {}", (self.node)(peer.node)),
         }

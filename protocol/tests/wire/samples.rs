@@ -18,7 +18,9 @@ use rondo_protocol::object::{EncodedObject, KeyedObject};
 use rondo_protocol::register::RegisterRecord;
 use rondo_protocol::register::record::{Remembered, Verdict};
 use rondo_protocol::register::vote::Vote;
-use rondo_protocol::repair::messages::{ChangeAnswer, ChangeAsk, HintMark, RepairCursor, SourceState, Wanted};
+use rondo_protocol::repair::messages::{
+    ChangeAnswer, ChangeAsk, HintMark, RecordPage, RepairCursor, SourceState, Wanted,
+};
 use rondo_protocol::repair::{NodeDigest, TreeNode};
 use rondo_protocol::ring::{Copies, ObjectKey, ReplicaGroup, VNode, VNodeBits};
 use rondo_protocol::ticket::{Lsn, Ticket};
@@ -548,6 +550,11 @@ fn peer_messages_4() -> Vec<(&'static str, &'static str, PeerMessage)> {
         ("objects_4", "OBJECTS in version 4: one, a cursor, and the record of the object", {
             let (source_state, lsns) = (Box::new(source_state), vec![Lsn(900)]);
             PeerMessage::Objects { ticket, source_state, left: 0, objects: objects(), unknown: Vec::new(), lsns }
+        }),
+        ("want_records", "WANT_RECORDS of virtual node 5", PeerMessage::WantRecords { ticket, group: GROUP, tokens }),
+        ("records", "RECORDS: the whole range, with four bytes in place of records", {
+            let page = RecordPage { first: tokens.first, next: None, records: Bytes::from_static(b"abcd") };
+            PeerMessage::Records { ticket, source_state: SOURCE_STATE, page: Box::new(page) }
         }),
         ("want_changes", "WANT_CHANGES of virtual node 5 after record 1000, but for one object", {
             let ask = Box::new(ChangeAsk { cursor, tokens, known: vec![0x7777] });

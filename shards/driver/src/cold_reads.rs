@@ -2,7 +2,6 @@
 //! gathered during a turn and sent at its end.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 use rondo_protocol::Event;
 use rondo_protocol::event::LoadResult;
@@ -11,7 +10,7 @@ use rondo_protocol::object::EncodedObject;
 use rondo_protocol::ring::ObjectKey;
 use rondo_protocol::ticket::{Lsn, Ticket};
 use rondo_storage::limits::COLD_READS_MAX;
-use rondo_storage::{ColdFound, ColdRead, Delivery, FrozenTable, Scan, StoreAnswer, StoreRequest, Wound, WoundCause};
+use rondo_storage::{ColdFound, ColdRead, Delivery, Scan, StoreAnswer, StoreRequest, Wound, WoundCause};
 
 use crate::output::{Output, Outputs};
 use crate::shard::{Phase, Shard};
@@ -24,8 +23,6 @@ pub(crate) struct ColdReads {
     /// The tags of all reads without an answer, sent or not.
     unanswered: BTreeSet<u64>,
     scans: Vec<Scan>,
-    /// Objects to ingest past the log.
-    given: Option<Arc<FrozenTable>>,
     /// The current filter was requested, and has not come yet.
     awaits_filter: bool,
     /// The store thread has ended: only memory can be read.
@@ -40,11 +37,6 @@ impl ColdReads {
         self.scans.push(scan);
     }
 
-    /// Ingests the objects at the end of the turn.
-    pub(crate) fn ingest(&mut self, table: Arc<FrozenTable>) {
-        self.given = Some(table);
-    }
-
     /// Emits all gathered requests.
     pub(crate) fn flush(&mut self, out: &mut Outputs) {
         while !self.waiting.is_empty() {
@@ -53,7 +45,6 @@ impl ColdReads {
             out.push(Output::Store(StoreRequest::Get(reads)));
         }
         out.extend(self.scans.drain(..).map(|scan| Output::Store(StoreRequest::Scan(scan))));
-        out.extend(self.given.take().map(|table| Output::Store(StoreRequest::Ingest(table))));
     }
 }
 
@@ -99,7 +90,8 @@ impl Shard {
             }
             StoreRequest::Scan(_) => {}
             StoreRequest::Filter => self.cold_reads.awaits_filter = false,
-            StoreRequest::Ingest(table) => self.cold_reads.given = Some(table),
+            StoreRequest::Export(export) if !self.core.awaits(Ticket::from_u64(export.tag)) => {}
+            request @ (StoreRequest::Export(_) | StoreRequest::Ingest(_)) => self.bulk.push(request),
             StoreRequest::Checkpoint(table) => self.checkpoint.wanted = Some(table),
             StoreRequest::Run(job) => self.jobs.take_back(job),
             StoreRequest::Stop => self.notify_end_again(),
@@ -121,10 +113,8 @@ impl Shard {
                 self.store.take_filter(filter);
             }
             StoreAnswer::Scanned(scanned) => self.take_scanned(now, scanned, out),
-            StoreAnswer::Ingested { is_whole } => {
-                self.store.ingested();
-                self.handle(now, Event::Ingested { is_whole }, out);
-            }
+            StoreAnswer::Exported(page) => self.take_exported(now, page, out),
+            StoreAnswer::Ingested { is_whole } => self.take_ingested(now, is_whole, out),
             StoreAnswer::Applied(table) => self.checkpoint.applied = Some(table),
             // If the losses are being recorded, the store hears of that afterwards.
             StoreAnswer::Lost(_) if self.log.has_unrecorded_loss => {}
@@ -198,7 +188,7 @@ impl Shard {
             let found = self.unreadable();
             self.handle(now, Event::Loaded { ticket: Ticket::from_u64(tag), found }, out);
         }
-        self.handle(now, Event::Ingested { is_whole: false }, out);
+        self.take_ingested(now, false, out);
     }
 
     /// Why checkpoints cannot be written at present, or why the store thread has ended.

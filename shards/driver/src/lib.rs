@@ -16,14 +16,15 @@
 #[macro_use]
 extern crate rondo_time_limit;
 
+mod bulk;
 pub mod calls;
 mod catalogue;
 mod checkpoint;
 pub mod clients;
 mod cold_reads;
 mod control;
-mod device_reads;
 mod cursors;
+mod device_reads;
 mod disk;
 mod histogram;
 pub mod jobs;

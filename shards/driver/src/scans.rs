@@ -1,11 +1,11 @@
-//! Range scans of the store for the core, one page at a time, and bulk ingestion.
+//! Range scans of the store for the core, one page at a time.
 
 use bytes::Bytes;
 use rondo_protocol::Event;
 use rondo_protocol::causality::Hlc;
 use rondo_protocol::event::{ScannedObject, ScannedPage};
 use rondo_protocol::now::Now;
-use rondo_protocol::object::{EncodedObject, KeyedObject};
+use rondo_protocol::object::EncodedObject;
 use rondo_protocol::ring::{ObjectKey, Token, TokenRange};
 use rondo_protocol::ticket::{self, Ticket};
 use rondo_storage::limits::{SCAN_BYTES_MAX, SCAN_ENTRIES_MAX};
@@ -31,19 +31,6 @@ impl Shard {
             Ok(scanned) => self.follow_ups.push_back(page_of(scanned)),
             Err(scan) => self.cold_reads.scan(scan),
         }
-    }
-
-    /// Ingests objects into the sorted store, past the log.
-    pub(crate) fn ingest(&mut self, objects: Vec<KeyedObject>) {
-        let is_lost = |given: &KeyedObject| self.store.wounds().doubt(given.key.token().0, Lsn(0));
-        if self.cold_reads.has_ended || self.log.has_unrecorded_loss && objects.iter().any(is_lost) {
-            return self.follow_ups.push_back(Event::Ingested { is_whole: false });
-        }
-        let given = objects
-            .iter()
-            .map(|KeyedObject { key, object }| (key.token().0, &key.routed()[..], object.bytes().clone()));
-        let table = self.store.ingest(given);
-        self.cold_reads.ingest(table);
     }
 
     /// Handles a page that the store thread has read. Unreadable objects become wounds.

@@ -28,13 +28,14 @@ use rondo_protocol::wire::peer::{PeerMessage, Stamp};
 use rondo_protocol::{ClientRequest, Effect, Effects, Event, ShardCore};
 use rondo_storage::{Delivery, DiskHealth, LogRecord, Recovered, Room, ShardStore, WoundCause};
 
+use crate::bulk::BulkRequests;
 use crate::calls::Calls;
 use crate::catalogue::CatalogueJobs;
 use crate::checkpoint::Checkpoint;
 use crate::cold_reads::ColdReads;
 use crate::control::{Control, Rate};
-use crate::device_reads::DeviceReads;
 use crate::cursors::CursorSaver;
+use crate::device_reads::DeviceReads;
 use crate::disk::DiskLook;
 use crate::jobs::{Jobs, ranges_of};
 use crate::limits::IDLE_TICK_INTERVAL;
@@ -51,6 +52,7 @@ pub struct Shard {
     pub(crate) store: ShardStore,
     pub(crate) device_reads: DeviceReads,
     pub(crate) cold_reads: ColdReads,
+    pub(crate) bulk: BulkRequests,
     pub(crate) log: LogState,
     pub(crate) checkpoint: Checkpoint,
     pub(crate) disk: DiskHealth,
@@ -156,6 +158,7 @@ impl Shard {
             store,
             device_reads: DeviceReads::default(),
             cold_reads: ColdReads::default(),
+            bulk: BulkRequests::default(),
             log: LogState::default(),
             checkpoint: Checkpoint { finished_at: now, ..Checkpoint::default() },
             disk: DiskHealth::default(),
@@ -251,6 +254,7 @@ impl Shard {
         self.notify_overload(now, out);
         self.begin_gets(now, out);
         self.cold_reads.flush(out);
+        self.bulk.flush(out);
         self.relieve_disk(now);
         self.begin_checkpoint_if_due(now, out);
         self.jobs.begin(self.store.wounds(), out);
@@ -363,6 +367,11 @@ impl Shard {
                 self.scan(ticket, &ranges, whole, Some(rondo_storage::Lsn(since.0)), None);
             }
             Effect::Ingest { objects } => self.ingest(objects),
+            Effect::Import { chunks } => self.import(now, chunks),
+            Effect::DropRanges { ranges, upto } => self.drop_ranges(ranges, rondo_storage::Lsn(upto.0)),
+            Effect::Export { ticket, tokens, keyspaces, bytes_max } => {
+                self.export(ticket, *tokens, &keyspaces, bytes_max)
+            }
             Effect::Healed { votes } => self.forget_wounds(votes),
             Effect::Append { lsn, record } => self.append(lsn, record),
             Effect::Disconnect { peer } => self.links.disconnect(peer, now.instant, &mut self.link_actions),

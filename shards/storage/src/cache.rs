@@ -19,6 +19,13 @@ use std::sync::Arc;
 /// the index, and the heads of two allocations.
 const ENTRY_OVERHEAD_BYTES: usize = 2 * (size_of::<(Key, Known)>() + 21) + 64;
 
+/// Equal parts of the ring, by which cached absences are noted.
+const STRIPES: usize = 4096;
+
+fn stripe_of(token: u128) -> usize {
+    (token >> (u128::BITS - STRIPES.ilog2())) as usize
+}
+
 #[derive(PartialEq, Eq, Debug)]
 struct Key {
     token: u128,
@@ -110,6 +117,8 @@ pub(crate) struct ObjectCache {
     discarded: Vec<Segment>,
     /// Entries that were inserted and not removed.
     admitted: u64,
+    /// The stripes of the ring in which absences may be cached.
+    absences: Box<[bool; STRIPES]>,
 }
 
 impl ObjectCache {
@@ -117,7 +126,13 @@ impl ObjectCache {
         let count = bytes_max.div_ceil(CACHE_SEGMENT_BYTES).next_power_of_two().min(CACHE_SEGMENTS_MAX);
         let segment_bytes_max = whole_parts((bytes_max / count) as u64);
         let segments = (0..count).map(|_| new_segment(segment_bytes_max)).collect();
-        ObjectCache { segments, segment_bytes_max, discarded: Vec::new(), admitted: 0 }
+        ObjectCache {
+            segments,
+            segment_bytes_max,
+            discarded: Vec::new(),
+            admitted: 0,
+            absences: Box::new([false; STRIPES]),
+        }
     }
 
     pub(crate) fn get(&self, key: &HashedKey<'_>) -> Option<&Known> {
@@ -141,6 +156,7 @@ impl ObjectCache {
         self.remove(key);
         if charge(&routed, object.as_ref()) as u64 <= self.segment_bytes_max / 8 {
             self.admitted += 1;
+            self.absences[stripe_of(key.token)] |= object.is_none();
             self.segments[self.index_of(key.token)].insert(
                 Key { token: key.token, routed },
                 Known { object, sum: AtomicU32::new(0), digest: AtomicU64::new(0) },
@@ -180,6 +196,30 @@ impl ObjectCache {
             is_above |= segment.capacity() != wanted;
         }
         is_above
+    }
+
+    /// Removes the keys without an object in these ascending ranges. That walks the whole cache, but only if there may be such keys.
+    pub(crate) fn forget_absences(&mut self, ranges: &[(u128, u128)]) {
+        let stripes = |&(first, last): &(u128, u128)| stripe_of(first)..=stripe_of(last);
+        if ranges.iter().any(|range| self.absences[stripes(range)].contains(&true)) {
+            ranges.iter().for_each(|range| self.absences[stripes(range)].fill(false));
+            let absences = self.absences.clone();
+            self.retain(|token, known| known.object.is_some() || absences[stripe_of(token)]);
+        }
+    }
+
+    /// Removes all keys in these ranges, which are ascending and disjoint.
+    pub(crate) fn forget_ranges(&mut self, ranges: &[(u128, u128)]) {
+        let next_range = |token| ranges.get(ranges.partition_point(|(_, last)| *last < token));
+        self.retain(|token, _| next_range(token).is_none_or(|(first, _)| token < *first));
+    }
+
+    fn retain(&mut self, stays: impl Fn(u128, &Known) -> bool) {
+        for segment in &mut self.segments {
+            let before = segment.len();
+            segment.retain(|key, known| stays(key.token, known));
+            self.admitted -= (before - segment.len()) as u64;
+        }
     }
 
     pub(crate) fn bytes(&self) -> usize {

@@ -16,6 +16,7 @@
 extern crate rondo_time_limit;
 
 pub mod backup;
+pub mod bulk;
 mod bytes_at;
 mod cache;
 pub mod catalogue;

@@ -58,6 +58,8 @@ pub const SCAN_BUFFERS_BYTES_MAX: usize = 8 << 20;
 pub const SCAN_ENTRIES_MAX: usize = 512;
 /// Keys that could be read in the time that it takes to find the first one of a range, in each of a dozen runs.
 pub const SCAN_RANGE_ENTRIES: usize = 32;
+/// A scan for recent records passes 16 older entries in place of one entry of its page. That costs as much as listing so many keys.
+pub const SCAN_OLD_ENTRIES_COST: usize = 4;
 /// Bytes of keys and objects of such a page (one largest object may pass it): each object is a read of its own.
 pub const SCAN_BYTES_MAX: usize = 128 * 1024;
 /// Requests that may wait for the store thread, and answers that may wait for the shard.

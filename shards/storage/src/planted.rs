@@ -28,6 +28,8 @@ pub enum Planted {
     ForeignFilterCounts,
     /// A shard keeps the filter of its start, and denies the keys that were stored later.
     OutdatedFilterKept,
+    /// A bulk fill gets stored records that the memtable of the source has replaced.
+    ReplacedIsExported,
     /// After a change of the number of shards each of them takes all keys of the old files for its own.
     ForeignVnodesCount,
     /// Objects that bypass the log do not reach the catalogue.

@@ -8,7 +8,7 @@
 
 use crate::catalogue::keyspace_of;
 use crate::gone::gone;
-use crate::limits::{SCAN_BYTES_MAX, SCAN_ENTRIES_MAX, SCAN_RANGE_ENTRIES};
+use crate::limits::{SCAN_BYTES_MAX, SCAN_ENTRIES_MAX, SCAN_OLD_ENTRIES_COST, SCAN_RANGE_ENTRIES};
 use crate::record::Lsn;
 use crate::sorted_store::{PageLimits, ScanEntry, SortedStore, SortedStoreError, split_stored_key};
 use crate::table::Entry;
@@ -47,7 +47,7 @@ pub struct Scanned {
     pub unreadable: Vec<(u128, Bytes)>,
     /// Bytes of keys and objects that were read from the sorted store.
     pub bytes: u64,
-    /// Keys of other keyspaces that were read and left out.
+    /// Keys that were read and left out: those of other keyspaces, and an estimate for those before [`Scan::since`].
     pub skipped: usize,
     /// What could not be read. When it was found is not said: there is no clock here.
     pub wounds: Vec<Wound>,
@@ -170,18 +170,26 @@ pub(crate) fn read_page(store: &dyn SortedStore, scan: &Scan, durable: Lsn) -> R
             return Ok(page);
         }
         let listed = scan.keyspace.as_ref().and_then(|keyspace| store.catalogue()?.list(keyspace, first, last, left));
-        let mut found = listed.map_or_else(|| store.scan(first, last, left, scan.whole), Ok)?;
+        let read = || match scan.since {
+            Some(since) => store.scan_since(first, last, left, scan.whole, since),
+            None => store.scan(first, last, left, scan.whole),
+        };
+        let mut found = listed.map_or_else(read, Ok)?;
         let bytes = found.entries.iter().map(ScanEntry::bytes).sum::<usize>();
         page.bytes += bytes as u64;
         left.bytes_max = left.bytes_max.saturating_sub(bytes);
         let entries = found.entries.len() + found.unreadable.len() + SCAN_RANGE_ENTRIES;
         left.entries_max = left.entries_max.saturating_sub(entries);
+        if scan.since.is_some() && found.next.is_some() && 0 < left.bytes_max {
+            // The page has ended early, among older entries.
+            page.skipped += left.entries_max * SCAN_OLD_ENTRIES_COST;
+        }
         page.skipped += found.entries.extract_if(.., |entry| !scan.wants_key(&entry.routed)).count();
         let unreadable = found.unreadable.iter().filter_map(|key| split_stored_key(key));
         let unreadable = unreadable.filter(|(_, routed)| scan.wants_key(routed));
         page.unreadable.extend(unreadable.map(|(token, routed)| (token, Bytes::copy_from_slice(routed))));
         // What was removed is of no interest.
-        page.entries.extend(found.entries.into_iter().filter(|entry| entry.digest.is_some() && scan.wants(entry.lsn)));
+        page.entries.extend(found.entries.into_iter().filter(|entry| entry.digest.is_some()));
         page.wounds.extend(found.gaps);
         page.upto = Some(found.next.map_or(last, |next| next - 1));
         if found.next.is_some() {

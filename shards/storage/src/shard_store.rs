@@ -8,6 +8,7 @@
 //! excludes the key. The cache holds only keys that neither table has. A frozen table is handed out when all of it is durable in the log,
 //! so the sorted store never runs ahead of the log.
 
+mod bulk;
 mod checkpoint;
 mod deletes;
 mod fetch_ahead;
@@ -55,6 +56,8 @@ pub struct ShardStore {
     sorted_is_empty: bool,
     /// Objects on their way into the sorted store past the log, and the filter of their keys.
     given: Option<(Arc<FrozenTable>, KeyFilter)>,
+    /// The ranges whose records are being imported. Only the store thread can tell which of their keys exist.
+    importing: Vec<(u128, u128)>,
     wounds: Wounds,
     /// Is an object well-formed? See [`ShardStore::check_objects`].
     check: fn(&Bytes) -> bool,
@@ -90,6 +93,7 @@ impl ShardStore {
             hlc_bound,
             sorted_is_empty,
             given: None,
+            importing: Vec::new(),
             wounds: Wounds::default(),
             check: |_| true,
             log_bytes: 0,

@@ -11,6 +11,7 @@
 //!
 //! Nothing here has a thread, a clock or a channel: [`crate::StoreThread`] is a loop around the worker, and the simulator is another.
 
+use crate::bulk::{BulkChange, ExportedPage, RangeExport};
 use crate::filter::KeyFilter;
 use crate::limits::{CHECKPOINT_AGAIN_MAX, CHECKPOINT_AGAIN_MIN, COLD_BYTES_WANTED};
 use crate::planted::{Planted, is_planted};
@@ -50,8 +51,10 @@ pub enum StoreRequest {
     Scan(Scan),
     /// Write this table and make it durable. One at a time.
     Checkpoint(Arc<FrozenTable>),
-    /// Take these in, past the log. One at a time.
-    Ingest(Arc<FrozenTable>),
+    /// Read one page of records for another replica.
+    Export(RangeExport),
+    /// Make this change past the log. One at a time.
+    Ingest(BulkChange),
     /// Do this when there is nothing more urgent.
     Run(StoreJob),
     /// Finish what was asked before, then end. A checkpoint that fails is left to the log, and scans are left.
@@ -60,10 +63,6 @@ pub enum StoreRequest {
 
 /// What is answered, in the order in which things happened to the store.
 #[derive(Debug)]
-#[expect(
-    clippy::large_enum_variant,
-    reason = "each answer stands for a read of the disk, beside which moving it costs nothing"
-)]
 pub enum StoreAnswer {
     /// The outcomes of one `Get`, in its order, each for [`crate::ShardStore::loaded`]. Large objects come in several such answers.
     Got(Vec<(ColdRead, ColdFound)>),
@@ -71,10 +70,13 @@ pub enum StoreAnswer {
     Filter(KeyFilter),
     /// A page, for [`crate::ShardStore::scanned`].
     Scanned(Scanned),
+    Exported(ExportedPage),
     /// The table is durable in the sorted store: now the manifest, then [`crate::ShardStore::checkpointed`].
     Applied(Arc<FrozenTable>),
-    /// All that was to be taken in past the log is durable; otherwise perhaps some of it.
-    Ingested { is_whole: bool },
+    /// The whole [`BulkChange`] is durable; otherwise perhaps some of it.
+    Ingested {
+        is_whole: bool,
+    },
     /// Compaction has found these ranges unreadable, and waits for [`StoreJob::losses_noted`].
     Lost(Vec<Wound>),
     /// The checkpoint cannot be written, for this reason, and is tried again.
@@ -121,8 +123,8 @@ pub struct StoreWorker {
     /// The last piece was a page: now the checkpoint and the jobs have their turn.
     has_just_scanned: bool,
     checkpoint: Option<Checkpoint>,
-    /// To be taken in past the log.
-    given: Option<Arc<FrozenTable>>,
+    /// Waits until no checkpoint is being written.
+    bulk_change: Option<BulkChange>,
     is_ingesting: bool,
     jobs: VecDeque<StoreJob>,
     answers: VecDeque<StoreAnswer>,
@@ -143,7 +145,7 @@ impl StoreWorker {
             scans: VecDeque::new(),
             has_just_scanned: false,
             checkpoint: None,
-            given: None,
+            bulk_change: None,
             is_ingesting: false,
             jobs: VecDeque::new(),
             answers: VecDeque::new(),
@@ -198,7 +200,7 @@ impl StoreWorker {
             // Between two tries nothing is written: what a job does may be what the next try needs.
             Some(checkpoint) if !self.jobs.is_empty() && checkpoint.rests() => Some(Duration::ZERO),
             Some(checkpoint) => Some(checkpoint.write_at?.saturating_sub(now)),
-            None => (self.given.is_some() || !self.jobs.is_empty()).then_some(Duration::ZERO),
+            None => (self.bulk_change.is_some() || !self.jobs.is_empty()).then_some(Duration::ZERO),
         }
     }
 
@@ -233,7 +235,10 @@ impl StoreWorker {
                 assert!(self.checkpoint.is_none(), "one checkpoint at a time");
                 self.checkpoint = Some(Checkpoint { table, write_at: Some(now), wait: Duration::ZERO });
             }
-            Some(StoreRequest::Ingest(table)) => self.given = Some(table),
+            Some(StoreRequest::Export(export)) => {
+                self.answers.push_back(StoreAnswer::Exported(export.read(&*self.store)))
+            }
+            Some(StoreRequest::Ingest(change)) => self.bulk_change = Some(change),
             Some(StoreRequest::Run(job)) => self.jobs.push_back(job),
             Some(StoreRequest::Stop) => self.is_stopping = true,
             None if self.is_done() => {
@@ -274,9 +279,9 @@ impl StoreWorker {
             self.scan(scan);
         } else if let Some(checkpoint) = self.checkpoint.take_if(|checkpoint| checkpoint.is_due(now)) {
             self.write(checkpoint, now);
-        } else if let Some(table) = self.given.take_if(|_| self.checkpoint.is_none()) {
+        } else if let Some(change) = self.bulk_change.take_if(|_| self.checkpoint.is_none()) {
             self.is_ingesting = true;
-            self.task = Some(self.store.ingest(&table));
+            self.task = Some(change.begin(&mut *self.store, self.upto));
         } else if let Some(job) = self.jobs.pop_front() {
             // Its owner notices that its channel closed.
             if let Err(panic) = catch_unwind(AssertUnwindSafe(|| job.perform(&mut *self.store))) {
@@ -307,7 +312,7 @@ impl StoreWorker {
         self.tell_filter();
         if core::mem::take(&mut self.is_ingesting) {
             if let Err(error) = &outcome {
-                tracing::warn!(%error, "objects of other replicas were not taken in; they are asked for again");
+                tracing::warn!(%error, "a bulk change of the sorted store failed; repair makes up for it");
             }
             return self.answers.push_back(StoreAnswer::Ingested { is_whole: outcome.is_ok() });
         }

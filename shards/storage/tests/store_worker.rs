@@ -3,6 +3,7 @@
 
 use bytes::Bytes;
 use core::time::Duration;
+use rondo_storage::bulk::{BulkChange, RangeExport};
 use rondo_storage::limits::{CHECKPOINT_AGAIN_MAX, COLD_BYTES_WANTED};
 use rondo_storage::sorted_store::{FlushTask, ScanPage, StoreSizes};
 use rondo_storage::testing::table_of;
@@ -161,11 +162,58 @@ impl Play {
 }
 
 #[test]
+fn a_range_is_not_dropped_after_a_checkpoint_with_later_records() {
+    let mut play = Play::new();
+    play.worker.ask(StoreRequest::Checkpoint(frozen(3)));
+    assert!(matches!(play.next(), StoreAnswer::Applied(_)));
+    for (upto, is_dropped) in [(Lsn(2), false), (Lsn(3), true)] {
+        play.worker.ask(StoreRequest::Ingest(BulkChange::Drop { ranges: vec![(2, 9)], upto }));
+        assert!(matches!(play.next(), StoreAnswer::Ingested { is_whole } if is_whole == is_dropped));
+        assert_eq!([1, 3].map(|token| matches!(play.read(token), Ok(Some(_)))), [true, !is_dropped]);
+    }
+    play.stop();
+}
+
+#[test]
+fn an_export_leaves_out_replaced_keys_and_other_keyspaces() {
+    let (mut source, mut receiver) = (Play::new(), Play::new());
+    source.worker.ask(StoreRequest::Checkpoint(frozen(3)));
+    assert!(matches!(source.next(), StoreAnswer::Applied(_)));
+    for (prefix, expected) in [(b"x", [false; 3]), (b"k", [true, false, true])] {
+        let export =
+            RangeExport { tag: 1, range: (0, 9), bytes_max: 1000, prefixes: vec![prefix.into()], replaced: vec![2] };
+        source.worker.ask(StoreRequest::Export(export));
+        let StoreAnswer::Exported(page) = source.next() else { panic!("no page") };
+        let import = BulkChange::Import { chunks: vec![page.records], accept: Box::new(|_, _, _| true) };
+        receiver.worker.ask(StoreRequest::Ingest(import));
+        assert!(matches!(receiver.next(), StoreAnswer::Ingested { is_whole: true }));
+        assert_eq!([1, 2, 3].map(|token| matches!(receiver.read(token), Ok(Some(_)))), expected);
+    }
+}
+
+#[test]
+fn the_cache_forgets_absences_after_an_import_and_objects_after_a_drop() {
+    let mut store = ShardStore::new(StoreLimits::default(), 8, Lsn(0), 0, false);
+    let (near, far) = (1, u128::MAX - 1);
+    let stored = || Some(Stored { object: Bytes::from_static(b"object"), lsn: Lsn(0) });
+    for (token, found) in [(near, None), (near + 1, stored()), (far, None), (far + 1, stored())] {
+        store.loaded(token, b"k", Ok(found));
+    }
+    let cached =
+        |store: &mut ShardStore| [near, near + 1, far, far + 1].map(|token| store.in_memory(token, b"k").is_some());
+    store.begin_import(vec![(0, 9)]);
+    store.imported();
+    assert_eq!(cached(&mut store), [false, true, true, true]);
+    store.dropped(&[(far, u128::MAX)]);
+    assert_eq!(cached(&mut store), [false, true, false, false]);
+}
+
+#[test]
 fn large_objects_are_answered_before_all_of_them_are_in_memory() {
     let mut play = Play::new();
     let object = Bytes::from(vec![7; COLD_BYTES_WANTED / 2]);
     let entries = (1..=9).map(|token| SortedEntry { token, routed: b"k", object: Some(&object), lsn: Lsn(9) });
-    play.worker.ask(StoreRequest::Ingest(table_of(entries, Lsn(9))));
+    play.worker.ask(StoreRequest::Ingest(BulkChange::Ingest(table_of(entries, Lsn(9)))));
     assert!(matches!(play.next(), StoreAnswer::Ingested { is_whole: true }));
     play.worker.ask(StoreRequest::Get((1..=9).map(read).collect()));
     let mut tokens = Vec::new();

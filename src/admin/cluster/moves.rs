@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use rondo_protocol::limits::REPAIR_BYTES_A_SECOND;
 use rondo_protocol::ring::{Ring, RingShare};
 use rondo_protocol::topology::{Availability, Goal, RefusedDefault, Topology};
 use rondo_protocol::view::Keyspace;
@@ -35,7 +34,8 @@ pub(super) fn moves_json(topology: &Topology, goal: &Goal, status: &NodeStatus) 
     moves.iter().for_each(|moved| *flows.entry((moved.from, moved.to)).or_default() += 1);
     let received = |to: u16| flows.iter().filter(|((_, other), _)| *other == to).map(|(_, copies)| copies).sum();
     let most: u64 = (0..topology.members.len() as u16).map(received).max().unwrap_or(0);
-    let shards = status.shards.len().max(1) as u64;
+    // The receiver is assumed to have the settings of this node.
+    let fill_rate: u64 = status.shards.iter().map(|shard| shard.stats.fill_bytes_a_second).sum();
 
     let members = topology.members.iter().enumerate().map(|(place, member)| {
         json!({
@@ -55,7 +55,7 @@ pub(super) fn moves_json(topology: &Topology, goal: &Goal, status: &NodeStatus) 
         "epoch": null,
         "steps": if is_change { goal.steps.len() } else { 0 },
         "bytes": bytes_of(moves.len() as u64),
-        "seconds": bytes_of(most) / (REPAIR_BYTES_A_SECOND.get() * shards),
+        "seconds": bytes_of(most) / fill_rate.max(1),
         "moves": flows.iter().map(|((from, to), copies)| json!({
             "from": from.map(name), "to": name(*to), "vnodes": copies, "bytes": bytes_of(*copies),
         })).collect::<Vec<_>>(),

@@ -46,7 +46,7 @@ pub enum Hunt {
 }
 
 impl Bug {
-    pub const ALL: [Bug; 67] = [
+    pub const ALL: [Bug; 68] = [
         Bug::Protocol(ProtocolBug::AckBeforeDurable),
         Bug::Protocol(ProtocolBug::CopyServedBeforeDurable),
         Bug::Protocol(ProtocolBug::AckOneShort),
@@ -112,6 +112,7 @@ impl Bug {
         Bug::Storage(StorageBug::TornManifestAccepted),
         Bug::Storage(StorageBug::OutdatedFilterKept),
         Bug::Storage(StorageBug::KeptOutlivesObject),
+        Bug::Storage(StorageBug::ReplacedIsExported),
         Bug::Storage(StorageBug::FillBypassesCatalogue),
         Bug::Storage(StorageBug::OutdatedCatalogueCounts),
     ];
@@ -364,6 +365,7 @@ impl Bug {
             }
             Bug::Protocol(ProtocolBug::DoubtIgnored) => story!("an_old_copy_of_a_directory_brings_nothing_back"),
             Bug::Storage(StorageBug::FillBypassesCatalogue) => story!("a_lost_disk_is_filled_by_the_others"),
+            Bug::Storage(StorageBug::ReplacedIsExported) => story!("a_fill_brings_no_deleted_value_back"),
             Bug::Storage(StorageBug::RetryFailedSync) => story!("a_sync_that_failed_is_not_tried_again_and_believed"),
             Bug::Protocol(_) | Bug::Storage(_) => None,
         }

@@ -61,6 +61,7 @@ fn payload_bytes(message: &PeerMessage) -> usize {
         PeerMessage::Changes { answer, .. } => {
             answer.iter().flat_map(|answer| &answer.objects).map(|keyed| size_of_val(keyed) + keyed.bytes()).sum()
         }
+        PeerMessage::Records { page, .. } => page.records.len(),
         PeerMessage::Gossip { gossip } => {
             size_of_val(&gossip.versions[..]) + size_of_val(&gossip.news[..]) + size_of_val(&gossip.wanted[..])
         }
@@ -70,6 +71,7 @@ fn payload_bytes(message: &PeerMessage) -> usize {
         | PeerMessage::Replicated { .. }
         | PeerMessage::RegVote { .. }
         | PeerMessage::KeysListed { .. }
+        | PeerMessage::WantRecords { .. }
         | PeerMessage::PullRefused { .. }
         | PeerMessage::HintsHeld { .. }
         | PeerMessage::HintsTaken { .. }

@@ -12,7 +12,7 @@ use crate::object::KeyedObject;
 use crate::repair::change_scan::ChangeScan;
 use crate::repair::messages::{ChangeAsk, Wanted};
 use crate::repair::tree_node::{CHILDREN, TreeNode, mark_of};
-use crate::ring::VNodeBits;
+use crate::ring::{TokenRange, VNodeBits};
 
 /// A part to fetch.
 #[derive(Clone, Copy, Debug)]
@@ -32,6 +32,7 @@ pub(super) enum Step {
     List(Vec<TreeNode>),
     /// With the maximum number of objects in the answer.
     Fetch(Vec<Wanted>, u16),
+    FetchRecords(TokenRange),
     Settle,
     /// The bulk fill is complete.
     Leave,
@@ -46,6 +47,10 @@ impl Pull {
             };
             self.stage = PullStage::FetchingChanges { first: ask.tokens.first };
             return Step::FetchChanges(ask);
+        }
+        if let Some(tokens) = self.next_records(cx.state.view.ring.bits()) {
+            self.stage = PullStage::FetchingRecords;
+            return Step::FetchRecords(tokens);
         }
         if !self.fills.is_empty() {
             return self.next_fills();

@@ -1,8 +1,8 @@
 //! Finds objects in memory, and merges them with what the store thread has read. Memory has the newer object, because the
 //! sorted store gets it later.
 
-use super::ShardStore;
 use super::checkpoint::Frozen;
+use super::{ShardStore, bulk};
 use crate::cold_get::{ColdGet, ColdStep};
 use crate::filter::KeyFilter;
 use crate::planted::{Planted, is_planted};
@@ -78,8 +78,8 @@ fn deliver(entry: &Entry, check: fn(&Bytes) -> bool, wounds: &Wounds) -> Deliver
 }
 
 /// True if an object with this token may be on its way into the sorted store.
-fn is_ingesting<T>(ingest: &Option<(T, KeyFilter)>, token: u128) -> bool {
-    ingest.as_ref().is_some_and(|(_, filter)| filter.contains(token))
+fn is_ingesting<T>(ingest: &Option<(T, KeyFilter)>, importing: &[(u128, u128)], token: u128) -> bool {
+    ingest.as_ref().is_some_and(|(_, filter)| filter.contains(token)) || bulk::covers(importing, token)
 }
 
 impl ShardStore {
@@ -112,7 +112,7 @@ impl ShardStore {
                 kept: Some(Kept { sum: &known.sum, digest: &known.digest }),
             });
         }
-        let is_denied = !self.filter.contains(token) && !is_ingesting(&self.given, token);
+        let is_denied = !self.filter.contains(token) && !is_ingesting(&self.given, &self.importing, token);
         if self.sorted_is_empty || is_denied {
             self.stats.filter_denied_total += u64::from(is_denied && !self.sorted_is_empty);
             return Some(Present { found: Delivery::of(None, Lsn(0), self.wounds.doubt(token, Lsn(0))), kept: None });
@@ -144,7 +144,8 @@ impl ShardStore {
     /// Passes a get to the store thread if its runs are outdated, and counts the step.
     fn checked(&mut self, get: &ColdGet, step: ColdStep) -> ColdStep {
         let is_stale = get.view.generation() != self.filter.generation() && !is_planted(Planted::StaleReadCached);
-        let step = if is_stale || is_ingesting(&self.given, get.read.token) { ColdStep::Slow } else { step };
+        let step =
+            if is_stale || is_ingesting(&self.given, &self.importing, get.read.token) { ColdStep::Slow } else { step };
         match step {
             ColdStep::Read(_) => self.stats.device_reads_total += 1,
             ColdStep::Slow => self.stats.slow_gets_total += 1,

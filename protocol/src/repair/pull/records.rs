@@ -1,0 +1,72 @@
+//! The receiver's side of a bulk fill: requests pages of stored records, and passes them to the store unread.
+//!
+//! The records are checked beside the executor ([`crate::repair::RecordCheck`]). Objects that the source has in its
+//! memtable are not among them; the comparison after the fill brings those.
+
+use super::{Pull, PullStage, fail, go_on, pull_from};
+use crate::coordinator::context::Context;
+use crate::coordinator::in_flight::InFlight;
+use crate::limits::{FILL_RANGE_OBJECTS, OBJECTS_ANSWER_BYTES, PULL_ANSWER_MIN};
+use crate::node::PeerShard;
+use crate::repair::ingest;
+use crate::repair::messages::{RecordPage, SourceState};
+use crate::ring::{Token, TokenRange, VNodeBits};
+use crate::ticket::Ticket;
+
+impl Pull {
+    /// The range whose records are requested next; `None` if there is none, or if the source has to send objects. Only a
+    /// source that gives a cursor knows the request, and has no objects that must be refused for their age.
+    pub(super) fn next_records(&mut self, bits: VNodeBits) -> Option<TokenRange> {
+        self.source_state?.cursor?;
+        if self.filling.is_none() {
+            self.fills.sort_by_key(|wanted| core::cmp::Reverse(wanted.part.span()));
+            let first = self.fills.pop()?;
+            let (mut last, mut objects) = (first.part, first.objects);
+            while objects < FILL_RANGE_OBJECTS
+                && let Some(next) = self.fills.pop_if(|next| next.part.span().0 == last.span().1)
+            {
+                (last, objects) = (next.part, objects.saturating_add(next.objects));
+            }
+            let vnode = self.task.group.vnode;
+            self.filling = Some(TokenRange { last: last.tokens(vnode, bits).last, ..first.part.tokens(vnode, bits) });
+        }
+        self.filling
+    }
+}
+
+/// Handles a page of the source's records.
+pub(crate) fn on_records(
+    ticket: Ticket,
+    (from, epoch): (PeerShard, u64),
+    source_state: SourceState,
+    RecordPage { first, next, records }: RecordPage,
+    operations: &mut InFlight,
+    cx: &mut Context<'_>,
+) {
+    let Some(pull) = pull_from(from, ticket, operations) else { return };
+    // A message may arrive twice, and the first copy may have moved the pull on.
+    let is_awaited = |tokens: &TokenRange| matches!(pull.stage, PullStage::FetchingRecords) && tokens.first == first;
+    let Some(asked) = pull.filling.filter(is_awaited) else { return };
+    pull.refusal = cx.state.durability.check_append(false).err();
+    let is_progress = next.is_none_or(|next| first < next && next <= asked.last);
+    if !pull.accept_answer(epoch, source_state) || !source_state.is_whole || !is_progress || pull.refusal.is_some() {
+        return fail(ticket, operations, cx);
+    }
+    pull.filling = next.map(|next| TokenRange { first: next, ..asked });
+    (pull.has_filled, pull.record_bytes) = (true, pull.record_bytes + records.len());
+    // The time limit is for sources that send little. It must not interrupt the fill of a large virtual node.
+    pull.end = pull.end + PULL_ANSWER_MIN.mul_f64(records.len() as f64 / OBJECTS_ANSWER_BYTES as f64);
+    let (now, repair) = (cx.now.instant, &mut cx.state.repair);
+    cx.state.stats.repair_moved_bytes += records.len() as u64;
+    repair.fill_limiter.spend(0, 0, records.len() as u64, now);
+    let tokens = TokenRange { first, last: next.map_or(asked.last, |next| Token(next.0 - 1)) };
+    repair.ingest.gather_records(pull.task.group, tokens, records, now);
+    match repair.fill_limiter.rests_until(now) {
+        Some(rested) => {
+            pull.stage = PullStage::Resting;
+            operations.wake_at(ticket, rested);
+        }
+        None => go_on(ticket, operations, cx),
+    }
+    ingest::proceed(cx);
+}

@@ -1,0 +1,77 @@
+//! The source's side of a bulk fill: passes a page of stored records from the store to the peer without looking at them.
+
+use bytes::Bytes;
+
+use super::{StoreScan, Task, go_on, take_room};
+use crate::coordinator::context::Context;
+use crate::coordinator::in_flight::{InFlight, Operation};
+use crate::effect::Effect;
+use crate::limits::RECORDS_BYTES_MAX;
+use crate::repair::messages::RecordPage;
+use crate::ring::{Token, TokenRange};
+use crate::ticket::Ticket;
+
+/// A request for records in progress.
+#[derive(Debug)]
+pub(crate) struct RecordExport {
+    tokens: TokenRange,
+    /// Memory that is reserved for the records.
+    reserved: usize,
+    pub(super) page: Option<RecordPage>,
+}
+
+impl RecordExport {
+    pub(super) fn new(tokens: TokenRange) -> RecordExport {
+        RecordExport { tokens, reserved: 0, page: None }
+    }
+
+    /// The answer when there is no memory for records. The peer tries again later.
+    fn no_progress(&self) -> RecordPage {
+        RecordPage { first: self.tokens.first, next: Some(self.tokens.first), records: Bytes::new() }
+    }
+}
+
+impl StoreScan {
+    /// Asks the store for the records, if this is an export that has none yet. Returns true if it has.
+    pub(super) fn begin_export(&mut self, ticket: Ticket, cx: &mut Context<'_>) -> bool {
+        let Task::Export(export @ RecordExport { page: None, .. }) = &mut self.task else { return false };
+        let bytes_max = cx.state.repair.fill_limiter.page_bytes();
+        if !take_room(&mut cx.state.repair.surveys, self.requester, self.group, bytes_max) {
+            export.page = Some(export.no_progress());
+            return false;
+        }
+        export.reserved = bytes_max;
+        let view = &cx.state.view;
+        let is_of_group =
+            |name: &&String| view.place(name.as_bytes()).is_some_and(|(_, copies)| copies == self.group.copies);
+        let keyspaces = view.keyspaces.iter().map(|keyspace| &keyspace.name).filter(is_of_group).cloned().collect();
+        cx.effects.push(Effect::Export { ticket, tokens: Box::new(export.tokens), keyspaces, bytes_max });
+        true
+    }
+}
+
+/// Handles the records that the store has read. `next` is the first token that they do not cover.
+pub(crate) fn exported(
+    ticket: Ticket,
+    (records, next): (Bytes, Option<Token>),
+    operations: &mut InFlight,
+    cx: &mut Context<'_>,
+) {
+    let Some(Operation::StoreScan(scan)) = operations.get_mut(ticket) else { return };
+    let Task::Export(export) = &mut scan.task else { return };
+    let repair = &mut cx.state.repair;
+    // A page that ends early has read that much, including records that were left out.
+    let bytes = records.len().max(if next.is_some() { export.reserved } else { 0 });
+    repair.fill_limiter.spend(0, 0, bytes as u64, cx.now.instant);
+    // Records that fit into no message are left to the comparison that follows the fill.
+    let records = if records.len() <= RECORDS_BYTES_MAX { records } else { Bytes::new() };
+    let excess = records.len().saturating_sub(export.reserved);
+    export.page = Some(match take_room(&mut repair.surveys, scan.requester, scan.group, excess) {
+        true => RecordPage { first: export.tokens.first, next, records },
+        false => export.no_progress(),
+    });
+    match repair.fill_limiter.rests_until(cx.now.instant) {
+        Some(rested) => operations.wake_at(ticket, rested),
+        None => go_on(ticket, operations, cx),
+    }
+}

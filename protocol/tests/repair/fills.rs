@@ -1,0 +1,108 @@
+//! Bulk fills of empty replicas, and the removal of virtual nodes that have moved away.
+
+use core::time::Duration;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use rondo_protocol::event::Event;
+use rondo_protocol::limits::OBJECTS_ANSWER_BYTES;
+use rondo_protocol::repair::{RecordCheck, RecordChunk};
+use rondo_protocol::ring::{Copies, ObjectKey, Token, TokenRange};
+use rondo_protocol::wire::PeerVersion;
+
+use super::world::{Shape, World, key, key_where, largest, version};
+
+const OBJECTS: usize = 10_000;
+const OBJECT_BYTES: usize = 1000;
+
+/// The first node has all objects, and the second one has lost its disk.
+fn lost_disk(fill_rate: u64, links: PeerVersion) -> World {
+    let mut world = Shape { is_second_lost: true, fill_rate, ..Shape::default() }.build();
+    world.version = links;
+    let object = version(1, -1000, OBJECT_BYTES);
+    (0..OBJECTS).for_each(|number| world.nodes[0].keep(&key("lww", number), &object));
+    world
+}
+
+fn assert_filled(world: &mut World) {
+    world.open_links(&[]);
+    world.repair();
+    assert!(world.nodes[0].store == world.nodes[1].store, "the replicas differ");
+}
+
+#[test]
+fn an_empty_replica_gets_large_pages_of_records_and_merges_none() {
+    let mut world = lost_disk(1 << 30, PeerVersion::HIGHEST);
+    assert_filled(&mut world);
+    let counts = &world.message_counts;
+    assert!(counts["Records"] <= OBJECTS * OBJECT_BYTES / OBJECTS_ANSWER_BYTES + 4, "{counts:?}");
+    assert!(!counts.contains_key("Objects"), "{counts:?}");
+    assert_eq!(world.stats(1).repair_objects, OBJECTS as u64);
+}
+
+#[test]
+fn a_fill_takes_the_time_that_the_rate_allows_for_its_bytes() {
+    let mut world = lost_disk(1 << 20, PeerVersion::HIGHEST);
+    let begun = world.now.instant;
+    assert_filled(&mut world);
+    let (taken, stats) = ((world.now.instant - begun).as_secs(), world.stats(1));
+    let least = stats.repair_moved_bytes >> 20;
+    assert!((least..least + 4).contains(&taken), "{taken} s for {least} MiB");
+    assert_eq!(stats.pulls_failed, 0);
+}
+
+#[test]
+fn a_source_of_an_older_version_fills_with_objects() {
+    let mut world = lost_disk(1 << 30, PeerVersion::Three);
+    assert_filled(&mut world);
+    assert!(world.nodes[1].appended.0 < 10, "objects went through the log");
+}
+
+#[test]
+fn records_that_fit_into_no_message_arrive_as_objects() {
+    let mut world = Shape { is_second_lost: true, ..Shape::default() }.build();
+    let (large, largest) = (version(1, -1000, OBJECTS_ANSWER_BYTES / 10 * 9), largest());
+    (0..16).for_each(|number| world.nodes[0].keep(&key("sib", number), [&large, &largest][number % 2]));
+    assert_filled(&mut world);
+}
+
+#[test]
+fn only_valid_records_that_were_requested_are_accepted() {
+    let shape = Shape::default();
+    let tokens = TokenRange { first: Token(0), last: Token(u128::MAX / 2) };
+    let check = |copies| {
+        let chunks = [RecordChunk { copies: Copies::steady(copies), tokens, records: Bytes::new() }];
+        RecordCheck::new(&chunks, shape.view(1, "n1"), shape.build().now)
+    };
+    let (inside, outside) =
+        (key_where(|key| tokens.contains(key.token())), key_where(|key| !tokens.contains(key.token())));
+    let stranger = (0..).map(|number| key("unknown", number)).find(|key| tokens.contains(key.token())).expect("many");
+    let object = version(1, -1000, 10);
+    let accepts = |copies, key: &ObjectKey, object: &Bytes| check(copies).check(key.token(), key.routed(), object);
+    assert_eq!(accepts(2, &inside, object.bytes()), Some(object.latest()));
+    assert_eq!(accepts(3, &inside, object.bytes()), None, "another replica group");
+    assert_eq!(accepts(2, &outside, object.bytes()), None);
+    assert_eq!(accepts(2, &stranger, object.bytes()), None);
+    assert_eq!(accepts(2, &inside, &object.bytes().slice(1..)), None, "no object");
+    assert_eq!(accepts(2, &inside, version(1, 3_600_000, 10).bytes()), None, "from the future");
+    assert_eq!(check(2).check(Token(1), inside.routed(), object.bytes()), None, "the token of another key");
+}
+
+#[test]
+fn a_virtual_node_that_has_moved_away_is_dropped_without_a_record_for_each_key() {
+    let shape = Shape { copies: 1, is_second_coming: true, ..Shape::default() };
+    let mut world = shape.build();
+    (0..1000).for_each(|number| world.nodes[0].keep(&key("lww", number), &version(1, -1000, 10)));
+    world.open_links(&[]);
+    world.repair();
+    let moved = world.nodes[1].store.len();
+    assert!((1..1000).contains(&moved));
+    for (node, name) in ["n1", "n2"].into_iter().enumerate() {
+        let view = Shape { copies: 1, ..Shape::default() }.view(2, name);
+        world.deliver(node, Event::ViewChanged { view: Arc::clone(&view) });
+    }
+    world.pass(Duration::from_secs(15));
+    assert_eq!((world.nodes[0].store.len(), world.nodes[1].store.len()), (1000 - moved, moved));
+    let stats = world.stats(0);
+    assert_eq!((stats.vnodes_dropped, stats.hint_bytes, world.nodes[0].appended.0), (1, 0, 0));
+}

@@ -1,0 +1,146 @@
+//! Passes the bulk transfers of repair between the core and the store thread: exports, imports, and ranges that are dropped.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use rondo_protocol::Event;
+use rondo_protocol::causality::Hlc;
+use rondo_protocol::now::Now;
+use rondo_protocol::object::KeyedObject;
+use rondo_protocol::repair::{RecordCheck, RecordChunk};
+use rondo_protocol::ring::{Token, TokenRange};
+use rondo_protocol::ticket::Ticket;
+use rondo_storage::bulk::{BulkChange, ExportedPage, RangeExport};
+use rondo_storage::{Lsn, StoreRequest};
+
+use crate::output::{Output, Outputs};
+use crate::shard::Shard;
+
+/// The bulk requests of a shard to its store thread.
+#[derive(Debug, Default)]
+pub(crate) struct BulkRequests {
+    /// Sent at the end of the turn.
+    unsent: Vec<StoreRequest>,
+    /// The change that the store thread has not answered yet.
+    pending: Option<PendingChange>,
+}
+
+#[derive(Debug)]
+enum PendingChange {
+    Ingest,
+    Import { accepted: Arc<AcceptedRecords> },
+    Drop { ranges: Vec<(u128, u128)> },
+}
+
+/// Counted on the flush thread, and read after the answer of the store thread.
+#[derive(Debug, Default)]
+struct AcceptedRecords {
+    count: AtomicU64,
+    latest: AtomicU64,
+}
+
+impl BulkRequests {
+    /// Queues a request, or takes back one for which the store thread had no room.
+    pub(crate) fn push(&mut self, request: StoreRequest) {
+        self.unsent.push(request);
+    }
+
+    pub(crate) fn flush(&mut self, out: &mut Outputs) {
+        out.extend(self.unsent.drain(..).map(Output::Store));
+    }
+}
+
+impl Shard {
+    /// Has the store thread read a page of the records of these keyspaces.
+    pub(crate) fn export(&mut self, ticket: Ticket, tokens: TokenRange, keyspaces: &[String], bytes_max: usize) {
+        let range = bounds(tokens);
+        let prefix = |name: &String| [&(name.len() as u16).to_le_bytes(), name.as_bytes()].concat();
+        let (prefixes, replaced) = (keyspaces.iter().map(prefix).collect(), self.store.tokens_in_memory(range));
+        self.bulk.push(StoreRequest::Export(RangeExport {
+            tag: ticket.to_u64(),
+            range,
+            bytes_max,
+            prefixes,
+            replaced,
+        }));
+    }
+
+    pub(crate) fn take_exported(&mut self, now: Now, page: ExportedPage, out: &mut Outputs) {
+        let ExportedPage { tag, records, next } = page;
+        self.handle(now, Event::Exported { ticket: Ticket::from_u64(tag), records, next: next.map(Token) }, out);
+    }
+
+    /// Puts objects into the sorted store, past the log.
+    pub(crate) fn ingest(&mut self, objects: Vec<KeyedObject>) {
+        if objects.is_empty() {
+            return self.follow_ups.push_back(Event::Ingested { is_whole: true, imported: Default::default() });
+        }
+        if self.may_change_in_bulk() {
+            let entries = objects
+                .iter()
+                .map(|keyed| (keyed.key.token().0, &keyed.key.routed()[..], keyed.object.bytes().clone()));
+            let table = self.store.ingest(entries);
+            self.begin_change(BulkChange::Ingest(table), PendingChange::Ingest);
+        }
+    }
+
+    /// The same for the stored records of a peer.
+    pub(crate) fn import(&mut self, now: Now, chunks: Vec<RecordChunk>) {
+        if !self.may_change_in_bulk() {
+            return;
+        }
+        let check = RecordCheck::new(&chunks, Arc::clone(self.view()), now);
+        let (ranges, chunks) = chunks.into_iter().map(|chunk| (bounds(chunk.tokens), chunk.records)).unzip();
+        let accepted = Arc::new(AcceptedRecords::default());
+        let counted = Arc::clone(&accepted);
+        let accept = Box::new(move |token, routed: &[u8], object: &bytes::Bytes| {
+            let Some(latest) = check.check(Token(token), routed, object) else { return false };
+            counted.count.fetch_add(1, Ordering::Relaxed);
+            counted.latest.fetch_max(latest.0, Ordering::Relaxed);
+            true
+        });
+        self.store.begin_import(ranges);
+        self.begin_change(BulkChange::Import { chunks, accept }, PendingChange::Import { accepted });
+    }
+
+    pub(crate) fn drop_ranges(&mut self, ranges: Vec<TokenRange>, upto: Lsn) {
+        if self.may_change_in_bulk() {
+            let ranges: Vec<_> = ranges.into_iter().map(bounds).collect();
+            self.begin_change(BulkChange::Drop { ranges: ranges.clone(), upto }, PendingChange::Drop { ranges });
+        }
+    }
+
+    /// The store has made the pending change, or a part of it (`is_whole` is false).
+    pub(crate) fn take_ingested(&mut self, now: Now, is_whole: bool, out: &mut Outputs) {
+        let mut imported = Default::default();
+        match self.bulk.pending.take() {
+            None => return,
+            Some(PendingChange::Ingest) => self.store.ingested(),
+            Some(PendingChange::Import { accepted }) => {
+                self.store.imported();
+                imported = (accepted.count.load(Ordering::Relaxed), Hlc(accepted.latest.load(Ordering::Relaxed)));
+            }
+            Some(PendingChange::Drop { ranges }) => self.store.dropped(&ranges),
+        }
+        self.handle(now, Event::Ingested { is_whole, imported }, out);
+    }
+
+    /// Tells the core that the change has failed, unless the store can make it. Until a loss is recorded, the gap in the store is its only
+    /// sign, and must not be filled.
+    fn may_change_in_bulk(&mut self) -> bool {
+        let may_change = !self.cold_reads.has_ended && !self.log.has_unrecorded_loss;
+        if !may_change {
+            self.follow_ups.push_back(Event::Ingested { is_whole: false, imported: Default::default() });
+        }
+        may_change
+    }
+
+    fn begin_change(&mut self, change: BulkChange, pending: PendingChange) {
+        self.bulk.pending = Some(pending);
+        self.bulk.push(StoreRequest::Ingest(change));
+    }
+}
+
+fn bounds(tokens: TokenRange) -> (u128, u128) {
+    (tokens.first.0, tokens.last.0)
+}

@@ -1,0 +1,88 @@
+//! Requests that move ranges of the ring as a whole: stored records for another replica, their import there, and the removal of ranges.
+//!
+//! ```text
+//! source: RangeExport ──► store thread: one page of records ──► ExportedPage ──► peer
+//! receiver: BulkChange::Import ──► flush thread: checks each record, writes runs ──► StoreAnswer::Ingested
+//! ```
+//! No executor looks at the records.
+
+use crate::planted::{Planted, is_planted};
+use crate::record::Lsn;
+use crate::runs::Accept;
+use crate::sorted_store::{FlushTask, SortedStore, SortedStoreError};
+use crate::table::FrozenTable;
+use bytes::Bytes;
+use core::fmt;
+use std::sync::Arc;
+
+/// Asks for the first page of the records in a range.
+#[derive(Clone, Debug)]
+pub struct RangeExport {
+    /// Returned with the page.
+    pub tag: u64,
+    /// First and last token.
+    pub range: (u128, u128),
+    /// The page ends when so many bytes were read.
+    pub bytes_max: usize,
+    /// Only keys that begin with one of these, in their routed form.
+    pub prefixes: Vec<Vec<u8>>,
+    /// Ascending tokens that are left out: see [`crate::ShardStore::tokens_in_memory`].
+    pub replaced: Vec<u128>,
+}
+
+/// The answer to a [`RangeExport`].
+#[derive(Clone, Debug)]
+pub struct ExportedPage {
+    pub tag: u64,
+    pub records: Bytes,
+    /// The token at which the next page begins; `None` at the end of the range.
+    pub next: Option<u128>,
+}
+
+/// A change of the sorted store past the log.
+pub enum BulkChange {
+    /// Adds objects; keys that have one keep it.
+    Ingest(Arc<FrozenTable>),
+    /// The same for pages of exported records, ascending and disjoint.
+    Import { chunks: Vec<Bytes>, accept: Accept },
+    /// Removes all keys of these ranges. It fails if the store has a record after `upto`, which may be the only copy of a write.
+    Drop { ranges: Vec<(u128, u128)>, upto: Lsn },
+}
+
+impl RangeExport {
+    /// Reads the page. After an error it is empty and the last one: the comparison that follows a fill reports damage as a wound.
+    pub(crate) fn read(self, store: &dyn SortedStore) -> ExportedPage {
+        let keep = |token: u128, routed: &[u8]| {
+            let is_replaced = self.replaced.binary_search(&token).is_ok() && !is_planted(Planted::ReplacedIsExported);
+            !is_replaced && self.prefixes.iter().any(|prefix| routed.starts_with(prefix))
+        };
+        let page = store.export(self.range.0, self.range.1, self.bytes_max, &keep);
+        let page = page.inspect_err(|error| tracing::warn!(%error, "records for another replica could not be read"));
+        let (records, next) = page.unwrap_or_default();
+        ExportedPage { tag: self.tag, records, next }
+    }
+}
+
+impl BulkChange {
+    /// Begins the change in a store that has the records up to `durable`, and is writing no others.
+    pub(crate) fn begin(self, store: &mut dyn SortedStore, durable: Lsn) -> FlushTask {
+        match self {
+            BulkChange::Ingest(table) => store.ingest(&table),
+            BulkChange::Import { chunks, accept } => store.import(chunks, accept),
+            BulkChange::Drop { upto, .. } if upto < durable => Box::new(|| {
+                Err(SortedStoreError::Failed("a checkpoint has overtaken the removal of a range".to_owned()))
+            }),
+            BulkChange::Drop { ranges, .. } => store.drop_ranges(&ranges),
+        }
+    }
+}
+
+impl fmt::Debug for BulkChange {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            BulkChange::Ingest(table) => f.debug_tuple("Ingest").field(table).finish(),
+            BulkChange::Import { chunks, .. } => write!(f, "Import of {} chunks", chunks.len()),
+            BulkChange::Drop { ranges, upto } => write!(f, "Drop of {} ranges up to {upto}", ranges.len()),
+        }
+    }
+}

@@ -1,0 +1,47 @@
+//! Keeps the memory of a shard consistent with changes of whole ranges in its sorted store ([`crate::bulk`]).
+
+use super::ShardStore;
+use super::checkpoint::Frozen;
+
+/// True if a token lies in one of these ascending ranges.
+#[inline]
+pub(super) fn covers(ranges: &[(u128, u128)], token: u128) -> bool {
+    ranges.get(ranges.partition_point(|(_, last)| *last < token)).is_some_and(|(first, _)| *first <= token)
+}
+
+impl ShardStore {
+    /// The tokens of a range whose newest entries only the memtables have, ascending. The sorted store's objects of these keys are
+    /// outdated, and must not reach another replica: a tombstone that all others have purged may hide them.
+    pub fn tokens_in_memory(&self, range: (u128, u128)) -> Vec<u128> {
+        let ranges = [range];
+        let tables = [Some(&self.active), self.frozen.table().filter(|_| self.frozen.is_owed())].into_iter().flatten();
+        let mut tokens: Vec<u128> =
+            tables.flat_map(|table| table.entries_in(&ranges)).map(|entry| entry.token).collect();
+        tokens.sort_unstable();
+        tokens
+    }
+
+    /// Records of these ranges are about to be imported. Ranges are ascending and disjoint.
+    pub fn begin_import(&mut self, ranges: Vec<(u128, u128)>) {
+        (self.sorted_is_empty, self.importing) = (false, ranges);
+    }
+
+    /// The import has ended, so keys that were absent may have objects.
+    pub fn imported(&mut self) {
+        self.cache.forget_absences(&core::mem::take(&mut self.importing));
+        self.drop_settling_table();
+    }
+
+    /// The sorted store has dropped these ranges, which are ascending and disjoint.
+    pub fn dropped(&mut self, ranges: &[(u128, u128)]) {
+        self.cache.forget_ranges(ranges);
+        self.drop_settling_table();
+    }
+
+    /// A table that the sorted store has written would go on to answer for it, and to fill the cache.
+    fn drop_settling_table(&mut self) {
+        if let Frozen::Settling(_) = self.frozen {
+            self.frozen = Frozen::None;
+        }
+    }
+}
