@@ -81,6 +81,9 @@ pub(crate) struct Pull {
     parts: Vec<TreeNode>,
     /// Parts to fetch, the next one last.
     wanted_nodes: Vec<WantedNode>,
+    /// Parts with damaged objects, which are fetched at the end. No comparison finds them: the digest of an object is stored
+    /// apart from its record, and stays right when that rots.
+    damaged: Vec<WantedNode>,
     /// Parts to fill in bulk, the next one last.
     fills: Vec<WantedNode>,
     /// The rest of the range whose records are being fetched.
@@ -147,6 +150,7 @@ pub(super) fn begin(task: PullTask, operations: &mut InFlight, cx: &mut Context<
         own: cx.state.durability.appended(),
         parts: if task.position.is_none() || task.is_asked { vec![TreeNode::WHOLE] } else { Vec::new() },
         wanted_nodes: Vec::new(),
+        damaged: requests::damaged_parts(task.group.vnode, cx),
         fills: Vec::new(),
         filling: None,
         record_bytes: 0,

@@ -94,6 +94,12 @@ impl Wounds {
         known.into_iter().any(|known| known.first <= range.first && range.last <= known.last)
     }
 
+    /// The single tokens of a vnode that are wounded: those of damaged objects.
+    pub(super) fn single_tokens(&self, vnode: VNode) -> impl Iterator<Item = Token> {
+        let ranges = self.ranges.get(&vnode).into_iter().flatten();
+        ranges.filter(|range| range.first == range.last).map(|range| range.first)
+    }
+
     /// A write has replaced the object of a key, damaged or not.
     #[inline]
     pub(crate) fn replace(&mut self, key: &ObjectKey) {

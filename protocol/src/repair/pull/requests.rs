@@ -11,8 +11,8 @@ use crate::limits::{
 use crate::object::KeyedObject;
 use crate::repair::change_scan::ChangeScan;
 use crate::repair::messages::{ChangeAsk, Wanted};
-use crate::repair::tree_node::{CHILDREN, TreeNode, mark_of};
-use crate::ring::{TokenRange, VNodeBits};
+use crate::repair::tree_node::{CHILDREN, TreeNode, mark_of, place_of};
+use crate::ring::{TokenRange, VNode, VNodeBits};
 
 /// A part to fetch.
 #[derive(Clone, Copy, Debug)]
@@ -36,6 +36,14 @@ pub(super) enum Step {
     Settle,
     /// The bulk fill is complete.
     Leave,
+}
+
+/// The smallest parts around the damaged objects of a vnode.
+pub(super) fn damaged_parts(vnode: VNode, cx: &Context<'_>) -> Vec<WantedNode> {
+    let place = |token| place_of(token, cx.state.view.ring.bits(), PART_LEVEL_MAX);
+    let places: BTreeSet<u64> = cx.state.repair.wounds.single_tokens(vnode).map(place).collect();
+    let wanted = |place| WantedNode { part: TreeNode::at(PART_LEVEL_MAX, place), objects: 1, names_own: false };
+    places.into_iter().rev().map(wanted).collect()
 }
 
 impl Pull {
@@ -63,6 +71,10 @@ impl Pull {
             parts.sort_by_key(|part| part.span());
             self.stage = PullStage::Comparing { parts: parts.clone(), own: None, theirs: None };
             return Step::Compare(parts);
+        }
+        if self.wanted_nodes.is_empty() && !self.has_filled {
+            // Not together with other parts, which may contain them.
+            self.wanted_nodes = core::mem::take(&mut self.damaged);
         }
         let mut wanted_nodes = Vec::new();
         let mut objects = 0;
