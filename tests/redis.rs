@@ -242,7 +242,7 @@ fn info_tells_of_keys_memory_clients_and_commands() {
 #[test]
 fn a_database_that_is_created_by_hand_says_what_it_refuses() {
     let cluster = TestCluster::start(1, 1);
-    for (words, is_said) in [(&["db1"][..], true), (&["db2", "--policy", "register"], false), (&["carts"], false)] {
+    for (words, is_said) in [(&["db1"][..], true), (&["db2", "--policy", "register"], false), (&["pages"], false)] {
         let output = cluster.nodes()[0].order(&[&["keyspace", "create"], words].concat());
         assert!(output.status.success(), "{output:?}");
         assert_eq!(String::from_utf8_lossy(&output.stdout).contains("such as INCR"), is_said, "{output:?}");

@@ -137,7 +137,9 @@ impl RedisClient<'_> {
         let Some(connection) = self.connections.all.get(self.state.client) else { return };
         let unread_for =
             (!connection.outgoing.is_empty() && !connection.is_detached()).then(|| now - connection.sent_at);
-        let is_answered = !self.state.demand(connection).has_work && connection.outgoing.is_empty();
+        // Further commands of a refused pipeline may still be on their way, and each is owed a reply.
+        let is_quiet = connection.incoming.is_empty() && PIPELINE_REFUSED_AFTER <= now - connection.sent_at;
+        let is_answered = is_quiet && !self.state.demand(connection).has_work && connection.outgoing.is_empty();
         let bytes_max = if is_under_pressure { READ_AHEAD_PIECE_BYTES } else { READ_AHEAD_BYTES_MAX };
         let input = &mut self.state.input;
         input.flow = match (input.flow, unread_for) {

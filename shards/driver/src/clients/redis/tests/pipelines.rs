@@ -48,6 +48,9 @@ fn the_rest_of_a_pipeline_that_is_too_long_is_answered_with_errors() {
     let counted = counts - errors;
     assert!(echoes + counted + errors == 2 * pairs && 0 < counted && 0 < errors, "{echoes}, {counted}, {errors}");
     world.clients.take_stalled(world.now.instant);
+    assert!(world.ask("INCR n").starts_with("-ERR not carried out"), "it was still on its way");
+    world.now.instant = world.now.instant + PIPELINE_REFUSED_AFTER;
+    world.clients.take_stalled(world.now.instant);
     assert_eq!(world.clients.next(world.client), Next::Farewell);
     world.connect();
     assert_eq!(world.ask("INCR n"), format!(":{}", counted + 1));
