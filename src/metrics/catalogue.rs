@@ -572,7 +572,7 @@ const STORE: &[Family] = &[
     ),
     counter(
         "rondo_store_written_bytes_total",
-        "Bytes that the sorted store wrote, merges included, without its index",
+        "Bytes that the sorted store wrote, merges included",
         Shard(|s| s.report.files.store_written_total),
     ),
     gauge("rondo_store_runs", "Files that hold the objects of the sorted store", Shard(|s| s.store.runs)),
