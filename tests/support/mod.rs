@@ -185,7 +185,9 @@ impl TestCluster {
         if ["cache-mib", "filter-mib", "memory"].iter().any(|key| settings.contains(key)) {
             keyspaces = keyspaces.replace(MODEST, "");
         }
-        std::fs::write(&config, format!("{settings}{keyspaces}")).expect("config is written");
+        // `settings` may end in a table, which would take in the keys that follow it.
+        let (keys, tables) = keyspaces.split_at(keyspaces.find("[[keyspace]]").expect("there is a keyspace"));
+        std::fs::write(&config, format!("{keys}{settings}{tables}")).expect("config is written");
     }
 
     /// The node of that number.
