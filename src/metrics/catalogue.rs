@@ -587,9 +587,13 @@ const STORE: &[Family] = &[
         Shard(|s| u64::from(s.report.files.sizes.store.is_compacting)),
     ),
     counter(
-        "rondo_checkpoint_delay_milliseconds_total",
+        "rondo_checkpoint_delay_seconds_total",
         "Time for which checkpoints, and with them writes, have waited for compaction",
-        Shard(|s| s.report.files.sizes.store.checkpoints_delayed_micros / 1000),
+        Each(&["shard"], |scrape, samples| {
+            for shard in &scrape.status.shards {
+                samples.add(&[&shard.shard.0], shard.report.files.sizes.store.checkpoints_delayed_micros as f64 / 1e6);
+            }
+        }),
     ),
     counter(
         "rondo_store_device_reads_total",

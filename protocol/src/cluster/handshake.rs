@@ -115,7 +115,7 @@ mod tests {
         check(|hello| hello.version_max = 1, Ok(PeerVersion::One));
         check(|hello| hello.version_max = 2, Ok(PeerVersion::Two));
         check(|hello| hello.version_max = 9, Ok(PeerVersion::HIGHEST));
-        check(|hello| (hello.version_min, hello.version_max) = (4, 9), Err(RejectReason::Version));
+        check(|hello| (hello.version_min, hello.version_max) = (8, 9), Err(RejectReason::Version));
         check(|hello| (hello.version_min, hello.version_max) = (0, 0), Err(RejectReason::Version));
         check(|hello| (hello.version_min, hello.version_max) = (2, 1), Err(RejectReason::Version));
     }

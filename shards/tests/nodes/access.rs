@@ -53,6 +53,8 @@ fn a_member_that_has_lost_its_disk_comes_back_to_a_closed_cluster() {
     fs::remove_dir_all(data.path().join("b")).expect("removed");
     let error = start("b", other, &[one], data.path(), Some('2')).expect_err("it has another key");
     assert!(error.contains("cluster key"), "{error}");
+    // The refused node has encrypted its new directory under the wrong key.
+    fs::remove_dir_all(data.path().join("b")).expect("removed");
     let second = start("b", other, &[one], data.path(), Some('1')).expect("it has the key");
     eventually("they have a link", || second.status().peers.iter().any(|peer| peer.is_up).then_some(()));
     [first, second].into_iter().for_each(|node| assert_eq!(node.stop(LONG).left, 0));

@@ -106,7 +106,7 @@ fn a_false_member_gets_no_link_and_changes_no_value() {
     let mut client = RawClient::user(first.status().listen, "ops");
     assert!(matches!(client.ask(&put("kept", b"true")), DataAnswer::Stored { .. }));
     let mut value = || value_of(&client.ask(&get("kept"))).map(<[u8]>::to_vec);
-    let own_key = |name: &str| NodeTls::open(&data.path().join(name), &Keyring::PLAIN).expect("it has a key");
+    let own_key = |name: &str| NodeTls::open(&data.path().join(name), first.keyring()).expect("it has a key");
     let stranger = tempdir().expect("a temporary directory");
     let unlisted = NodeTls::open(stranger.path(), &Keyring::PLAIN).expect("it draws a key");
     let call = |tls: &NodeTls, name: &str| {

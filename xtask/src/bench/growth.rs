@@ -10,7 +10,6 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
-use tempfile::NamedTempFile;
 
 use super::report::Report;
 use super::{BenchOptions, CONNECTIONS, VALUE_BYTES, cluster, fill, loadgen, median, say, window};
@@ -19,8 +18,6 @@ use crate::servers::Cluster;
 
 /// Two gigabytes of values.
 const KEYS: u64 = 2_000_000;
-/// For so many keys a node, as the documents advise.
-const SETTINGS: &str = "store-cache-mib = 512\n";
 /// The highest rate that holds it is the peak.
 const OBJECTIVE: &str = "--slo p99=10ms --slo errors=0.01%";
 /// How long each rate is tried.
@@ -42,9 +39,7 @@ struct Second {
 
 /// Adds how much slower requests are while keys move, and writes the picture.
 pub fn measure(options: &BenchOptions, report: &mut Report) -> Result<(), String> {
-    let settings = NamedTempFile::with_prefix("rondo-bench-").map_err(|error| error.to_string())?;
-    std::fs::write(settings.path(), SETTINGS).map_err(|error| format!("the nodes' settings: {error}"))?;
-    let mut cluster = cluster(3, &[&format!("--config={}", settings.path().display())])?;
+    let mut cluster = cluster(3, &[])?;
     let keys = if options.quick { KEYS / 20 } else { KEYS };
     say(&format!("growth: writing {} MB", keys * VALUE_BYTES as u64 / 1_000_000));
     fill(&cluster, keys, &format!("--connections {CONNECTIONS} --depth 4"))?;

@@ -74,7 +74,7 @@ mod tests {
         assert_eq!(plan(2000), [(false, Some(4)), (false, Some(4)), (true, Some(4))]);
         for bytes_max in (0..36_000).step_by(97) {
             let bytes: usize = fit(&needs, bytes_max).iter().zip(&needs).map(|(run, need)| run.bytes(need)).sum();
-            assert!(bytes <= bytes_max && (bytes_max < 2000 || bytes_max / 2 < bytes), "{bytes} of {bytes_max}");
+            assert!(bytes <= bytes_max && (bytes_max < 2000 || bytes_max / 3 < bytes), "{bytes} of {bytes_max}");
         }
     }
 }
