@@ -39,11 +39,13 @@ fn collect(answer: &Value, parent: &str, fields: &mut BTreeSet<String>) {
 #[test]
 fn the_reference_describes_every_json_field_and_no_other() {
     let mut cluster = TestCluster::start_with(3, 1, "sweep-interval-seconds = 1\n");
+    let admin = cluster.node(0).admin;
+    // Events are changes between two samples, so one sample must precede the kill.
+    assert!(eventually(|| http_json(admin, "/overview").is_some_and(|page| page["history"]["ended_unix_ms"] != 0)));
     // A missing member and a deleted key fill the lists that are empty while all is well.
     cluster.node(2).kill();
     assert!(cluster.rondo(&["put", "key", "value"]).status.success());
     assert!(cluster.rondo(&["delete", "another"]).status.success());
-    let admin = cluster.node(0).admin;
     for path in ["/status", "/ring", "/overview", "/key"] {
         let (described, mut answered) = (described(path), BTreeSet::new());
         let queries = if path == "/key" { ["?key=key", "?key=%ff"] } else { [""; 2] };
