@@ -149,6 +149,10 @@ impl Bug {
                 (profile.workload.ttl_max, profile.workload.pause) = (MILLI * 100, MILLI * 400);
             }
             Bug::Storage(StorageBug::BackupSkipsFills) => profile.steps = StepWeights::of([(FaultKind::LostDisk, 1)]),
+            // Enough keys that some are not written again after the fill.
+            Bug::Storage(StorageBug::FillBypassesCatalogue) => {
+                (profile.steps, profile.workload.keys) = (StepWeights::of([(FaultKind::LostDisk, 1)]), 20);
+            }
             Bug::Protocol(ProtocolBug::AckBeforeDurable)
             | Bug::Storage(StorageBug::SkipSync | StorageBug::SkipDirSync) => {
                 profile.steps = StepWeights::of([(FaultKind::CrashAll, 1)]);
@@ -364,7 +368,6 @@ impl Bug {
                 story!("nothing_deleted_goes_while_somebody_keeps_a_hint")
             }
             Bug::Protocol(ProtocolBug::DoubtIgnored) => story!("an_old_copy_of_a_directory_brings_nothing_back"),
-            Bug::Storage(StorageBug::FillBypassesCatalogue) => story!("a_lost_disk_is_filled_by_the_others"),
             Bug::Storage(StorageBug::ReplacedIsExported) => story!("a_fill_brings_no_deleted_value_back"),
             Bug::Storage(StorageBug::RetryFailedSync) => story!("a_sync_that_failed_is_not_tried_again_and_believed"),
             Bug::Protocol(_) | Bug::Storage(_) => None,
