@@ -151,10 +151,14 @@ fn a_run_without_room_for_another_like_it_moves_in_parts_and_no_power_cut_loses_
     let keys = large + small.fill(large);
     small.find_full();
     small.write((0..large).filter(|key| key % 4 == 0), true, true).expect("deletes are small");
+    // Enough for pieces that free more than the heads of encrypted files take, and far less than the run.
+    small.disk.limit(DISK_BYTES + 2 * LENT_BYTES);
+    let before = small.store.sizes().disk_bytes;
     small.store.compact().expect("moved as far as it needs to");
     check(&small.store, &small.marks[small.marks.len() - 1..]);
-    let refilled = small.fill(keys);
-    assert!(KEYS <= refilled, "no room came back for {} deleted keys", large / 4);
+    let freed = before.saturating_sub(small.store.sizes().disk_bytes);
+    assert!(large / 8 * VALUE_BYTES as u64 <= freed, "{} deleted keys freed {freed} bytes", large / 4);
+    assert!(KEYS <= small.fill(keys));
     small.check_power_cuts();
 }
 

@@ -11,7 +11,7 @@ const MERGE_FREE_BYTES: u64 = 256 << 20;
 /// On a small disk that space is this fraction of the disk, as for the node's own limit.
 const FREE_PART: u64 = 8;
 /// With fewer free bytes no piece is cut on a full disk, because each one adds some pages of its own.
-const CUT_FREE_BYTES_MIN: u64 = 192 << 10;
+const CUT_FREE_BYTES_MIN: u64 = 256 << 10;
 /// Bytes of the pages around the records of a run, the head of an encrypted file included.
 const HEAD_BYTES: u64 = 8 * PAGE_BYTES as u64;
 
