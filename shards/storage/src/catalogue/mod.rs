@@ -1,7 +1,7 @@
 //! The catalogue of a shard: key names by keyspace, their counts, and a few named values, in an embedded engine.
 //!
 //! The sorted store mixes all keyspaces in ring order, so a scan for one keyspace reads the names of all. The catalogue keeps all
-//! names of each small keyspace and a sample of each large one ([`sampling`]). It lists the small ones and counts all.
+//! names of each small keyspace and a sample of each large one (`sampling`). It lists the small ones and counts all.
 //!
 //! ```text
 //! checkpoint ─────────► the store, then the names ──► header, sync
@@ -18,8 +18,8 @@
 //!
 //! After any error or panic of the engine its files are erased, and a new catalogue is built by steps.
 //!
-//! - [`layer`]: the calls of the sorted store; [`writer`]: all changes; [`refresh`]: reading a range again.
-//! - [`names`], [`documents`], [`codec`]: what the [`engine`] holds; [`tally`]: the counts in memory; [`recent`]: those of the memtable.
+//! - `layer`: the calls of the sorted store; `writer`: all changes; `refresh`: reading a range again.
+//! - `names`, `documents`, `codec`: what the `engine` holds; `tally`: the counts in memory; `recent`: those of the memtable.
 
 mod codec;
 mod documents;
