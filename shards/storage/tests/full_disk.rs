@@ -97,7 +97,7 @@ impl Small {
     /// Each key is at what was written last, or is being written.
     fn check_power_cuts(&self) {
         let (trace, mut dice, mut states) = (self.disk.trace(), Dice(1), 0);
-        for (at, cut) in power_cuts(&Files::new(), &trace).step_by(7 * stride()) {
+        for (at, cut) in power_cuts(&Files::new(), &trace).step_by(4 * stride()) {
             let written = self.marks.iter().rposition(|(mark, _)| *mark <= at).expect("one at the beginning");
             let models = &self.marks[written..self.marks.len().min(written + 2)];
             for files in cut.states(&mut dice).into_iter().take(2) {
