@@ -1,10 +1,11 @@
-//! Requests that move ranges of the ring as a whole: stored records for another replica, their import there, and the removal of ranges.
+//! Bulk operations on token ranges: export of stored records to another replica, their import there, and the removal of
+//! ranges.
 //!
 //! ```text
 //! source: RangeExport ──► store thread: one page of records ──► ExportedPage ──► peer
 //! receiver: BulkChange::Import ──► flush thread: checks each record, writes runs ──► StoreAnswer::Ingested
 //! ```
-//! No executor looks at the records.
+//! The records pass through the executors without being decoded.
 
 use crate::planted::{Planted, is_planted};
 use crate::record::Lsn;
@@ -15,16 +16,16 @@ use bytes::Bytes;
 use core::fmt;
 use std::sync::Arc;
 
-/// Asks for the first page of the records in a range.
+/// Request for the first page of the records in a token range.
 #[derive(Clone, Debug)]
 pub struct RangeExport {
     /// Returned with the page.
     pub tag: u64,
     /// First and last token.
     pub range: (u128, u128),
-    /// The page ends when so many bytes were read.
+    /// The page ends after this many bytes have been read.
     pub bytes_max: usize,
-    /// Only keys that begin with one of these, in their routed form.
+    /// Only routed keys that begin with one of these prefixes are exported.
     pub prefixes: Vec<Vec<u8>>,
     /// Ascending tokens that are left out: see [`crate::ShardStore::tokens_in_memory`].
     pub replaced: Vec<u128>,
@@ -39,18 +40,20 @@ pub struct ExportedPage {
     pub next: Option<u128>,
 }
 
-/// A change of the sorted store past the log.
+/// A change of the sorted store that bypasses the log.
 pub enum BulkChange {
-    /// Adds objects; keys that have one keep it.
+    /// Adds objects. A key that already has an object keeps it.
     Ingest(Arc<FrozenTable>),
-    /// The same for pages of exported records, ascending and disjoint.
+    /// Like `Ingest`, for pages of exported records, ascending and disjoint.
     Import { chunks: Vec<Bytes>, accept: Accept },
-    /// Removes all keys of these ranges. It fails if the store has a record after `upto`, which may be the only copy of a write.
+    /// Removes all keys of these ranges. It fails if the store has a record after `upto`, which may be the only copy of
+    /// a write.
     Drop { ranges: Vec<(u128, u128)>, upto: Lsn },
 }
 
 impl RangeExport {
-    /// Reads the page. After an error it is empty and the last one: the comparison that follows a fill reports damage as a wound.
+    /// Reads the page. After an error it returns an empty, final page: the replica comparison that follows a bulk fill
+    /// reports the damage as a wound.
     pub(crate) fn read(self, store: &dyn SortedStore) -> ExportedPage {
         let keep = |token: u128, routed: &[u8]| {
             let is_replaced = self.replaced.binary_search(&token).is_ok() && !is_planted(Planted::ReplacedIsExported);
@@ -64,7 +67,7 @@ impl RangeExport {
 }
 
 impl BulkChange {
-    /// Begins the change in a store that has the records up to `durable`, and is writing no others.
+    /// Starts the change. The store must hold the records up to `durable`, and have no other write in progress.
     pub(crate) fn begin(self, store: &mut dyn SortedStore, durable: Lsn) -> FlushTask {
         match self {
             BulkChange::Ingest(table) => store.ingest(&table),

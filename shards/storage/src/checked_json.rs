@@ -1,35 +1,36 @@
-//! Values in files that people can read, and a checksum guards.
+//! Human-readable JSON files protected by a checksum.
 //!
 //! ```text
 //! RONDO manifest 5
 //! { … JSON … }
 //! crc32c 89abcdef
 //! ```
-//! The first line and the last are alike in all versions, so that another one is refused by name before anything is believed of it.
-//! Zeros may follow, up to the end of a page.
+//! The first and last lines have the same form in all versions, so an unknown version is reported as such before the
+//! content is parsed. Zero padding may follow, up to the end of a page.
 
 use crate::cluster_keys::Keyring;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-/// What kind of value it is, and the versions that this program reads and writes.
+/// A file format: its name, and the versions that this program reads and writes.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct CheckedJson {
     pub(crate) name: &'static str,
     pub(crate) version: u16,
-    /// The version in a directory with encrypted files, if it is another one: programs that do not know these refuse it by name.
+    /// The version used in a directory with encrypted files, if it differs. Programs without encryption support then
+    /// refuse the file as an unknown version.
     pub(crate) encrypted: Option<u16>,
     /// Earlier versions that are still read.
     pub(crate) earlier: &'static [u16],
 }
 
-/// Why bytes are not accepted.
+/// Why a file cannot be decoded.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub(crate) enum Fault {
-    /// Not what was written.
+    /// The file is damaged.
     #[error("{0}")]
     Bad(String),
-    /// As it was written, by another version.
+    /// The file is intact, but has an unknown format version.
     #[error("format version {found}, this program knows {known}; use the version that wrote it")]
     Version { found: String, known: u16 },
 }

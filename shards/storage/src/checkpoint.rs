@@ -1,4 +1,4 @@
-//! A checkpoint, from the frozen table to the removal of old segments.
+//! The steps of a checkpoint, from the frozen memtable to the removal of old log segments.
 //!
 //! ```text
 //! freeze ──► SortedStore::checkpoint, beside the store thread ──► finish_checkpoint: manifest, removal of old segments
@@ -22,9 +22,9 @@ pub fn write_checkpoint(store: &mut dyn SortedStore, table: &Arc<FrozenTable>) -
     if is_planted(Planted::DropLogEarly) { Ok(()) } else { task() }
 }
 
-/// Second half of a checkpoint, after the sorted store durably has `table`: replaces the manifest, then removes old segments. Call
-/// [`crate::ShardStore::checkpointed`] afterwards. A segment that cannot be removed does not fail the checkpoint: the next checkpoint or
-/// start removes it.
+/// Second half of a checkpoint, after the sorted store durably has `table`: replaces the manifest, then removes old
+/// segments. Call [`crate::ShardStore::checkpointed`] afterwards. A segment that cannot be removed does not fail the
+/// checkpoint: the next checkpoint or start removes it.
 pub async fn finish_checkpoint<D: Disk>(
     writer: &mut WalWriter<D>,
     manifest: &mut Manifest,
@@ -47,8 +47,8 @@ pub async fn finish_checkpoint<D: Disk>(
     Ok(())
 }
 
-/// Records the end of the log in the manifest when a shard stops cleanly, after its last batch. A log that is truncated later is then
-/// recognised as damaged, not taken for one that was being written.
+/// Records the end of the log in the manifest when a shard stops cleanly, after its last batch. A later truncation of
+/// the log is then detected as damage, and not mistaken for a torn write.
 pub async fn seal_log<D: Disk>(writer: &WalWriter<D>, manifest: &mut Manifest) -> Result<(), StorageError> {
     let next = Manifest { end: writer.last_lsn(), is_sealed: true, ..manifest.clone() };
     next.write(writer.disk()).await?;

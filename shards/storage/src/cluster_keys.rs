@@ -1,7 +1,7 @@
 //! The file with the cluster keys: one key a line, 64 hexadecimal digits each.
 //!
-//! The first key wraps the keys of new files; each of them opens existing ones. Keys for a purpose are derived, so that no two purposes
-//! share one.
+//! The first key wraps the keys of new files; any key may open existing ones. A separate key is derived for each
+//! purpose.
 
 use crate::limits::{CLUSTER_KEYS_MAX, KEY_FILE_BYTES_MAX};
 use aes_kw::{IV_LEN, KeyInit, KwpAes256};
@@ -104,12 +104,12 @@ impl ClusterKeys {
         ClusterKeys::parse(path, &bytes)
     }
 
-    /// Accepts what editors and shells add: line ends of Windows, blank lines, a byte-order mark, UTF-16.
+    /// Parses a key file. Tolerates Windows line endings, blank lines, a byte-order mark and UTF-16.
     fn parse(path: &Path, bytes: &[u8]) -> Result<ClusterKeys, KeyFileError> {
         let path = path.to_owned();
         let marks: [&[u8]; 3] = [b"\xEF\xBB\xBF", b"\xFF\xFE", b"\xFE\xFF"];
         let mut text = marks.iter().find_map(|mark| bytes.strip_prefix(*mark)).unwrap_or(bytes).to_vec();
-        // Digits and line ends are the same in UTF-16 but for zero bytes between them.
+        // In UTF-16, digits and line endings differ from ASCII only by the zero bytes between them.
         text.retain(|byte| *byte != 0);
         let mut keys = Vec::new();
         for (line, said) in (1..).zip(text.split(|&byte| byte == b'\n').map(<[u8]>::trim_ascii)) {
@@ -169,7 +169,8 @@ impl ClusterKey {
         derived
     }
 
-    /// Encrypts a few kilobytes for one purpose, with a checksum (AES key wrap with padding, RFC 5649). The same bytes give the same result.
+    /// Encrypts a few kilobytes for one purpose, with a checksum (AES key wrap with padding, RFC 5649). The same bytes
+    /// give the same result.
     pub(crate) fn seal(&self, purpose: &str, bytes: &[u8]) -> Vec<u8> {
         if bytes.is_empty() {
             return Vec::new();
@@ -180,7 +181,7 @@ impl ClusterKey {
         sealed
     }
 
-    /// The inverse of [`ClusterKey::seal`]; `None` if another key has sealed them, or they are damaged.
+    /// The inverse of [`ClusterKey::seal`]; `None` if the bytes are damaged or were encrypted under another key.
     pub(crate) fn open(&self, purpose: &str, sealed: &[u8]) -> Option<Vec<u8>> {
         if sealed.is_empty() {
             return Some(Vec::new());

@@ -1,14 +1,14 @@
-//! What a shard knows of its disk: what it takes, why not more, and when to try again.
+//! Tracks the health of a shard's disk: which writes it accepts, why it refuses others, and when to retry.
 //!
-//! The condition follows from the free space, the age of a write in progress, and the error of the last one. It decides which writes the
-//! shard accepts.
+//! The condition follows from the free space, the age of a write in progress, and the error of the last one. It decides
+//! which writes the shard accepts.
 //!
 //! ```text
-//! writable ──little room, ENOSPC──► full ──room, and the reserve is there again──► writable
-//!    │ ╲──an error──► failing ──the same batch got through──► writable
-//!    ╰──a write or sync that does not come back──► stalled ──it came back──► what it was
+//! writable ──low space, ENOSPC──► full ──enough space, reserve refilled──► writable
+//!    │ ╲──an error──► failing ──the retried batch succeeds──► writable
+//!    ╰──a write or sync hangs──► stalled ──it completes──► the previous condition
 //! ```
-//! Pure: the time and the room are arguments. Writing again, and telling the core, is the shard's work.
+//! This module is pure: time and free space are arguments. The shard performs the retries and notifies the core.
 
 use crate::error::DiskTrouble;
 use crate::limits::{
@@ -16,21 +16,21 @@ use crate::limits::{
 };
 use core::time::Duration;
 
-/// What the disk of a shard takes. Reads of what is in memory go on in every condition.
+/// The condition of a shard's disk. Reads from memory continue in every condition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum DiskCondition {
     #[default]
     Writable,
-    /// Deletes (as long as the reserve of the log lasts), and no values.
+    /// Accepts only deletes, as long as the log's reserve lasts.
     Full,
-    /// Nothing: writes or syncs fail.
+    /// Accepts no writes: writes or syncs fail.
     Failing,
-    /// Nothing: it does not answer.
+    /// Accepts no writes: the disk does not respond.
     Stalled,
 }
 
 impl DiskCondition {
-    /// Its word, for JSON and labels.
+    /// The name used in JSON and metric labels.
     pub fn word(self) -> &'static str {
         match self {
             DiskCondition::Writable => "writable",
@@ -46,35 +46,33 @@ impl DiskCondition {
 pub enum Takes {
     #[default]
     All,
-    /// Deletes only.
     Deletes,
-    /// None.
     Nothing,
 }
 
-/// The room of one file system, as far as writes are concerned.
+/// The free space of a file system, as it affects writes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Room {
-    /// Nobody has looked yet, or the system does not say.
+    /// Not measured yet, or the system does not report it.
     #[default]
     Unknown,
     Enough {
         /// Bytes that may still be written.
         free_bytes: u64,
     },
-    /// Less than is to be left free.
+    /// Less than the required minimum is free.
     Little {
         /// Bytes that may still be written.
         free_bytes: u64,
     },
-    /// Bytes, but no files.
+    /// Out of inodes, although bytes may be free.
     NoInodes {
         /// Bytes that may still be written.
         free_bytes: u64,
-        /// Files that may still be made.
+        /// Files that may still be created.
         free_inodes: u64,
     },
-    /// The directory is not where it was: what is written would land elsewhere, or nowhere.
+    /// The data directory was removed, moved, replaced or locked by another process: writes would be misplaced or lost.
     Gone,
 }
 
@@ -86,7 +84,7 @@ impl Room {
         }
     }
 
-    /// Bytes that may still be written; 0 if nobody knows.
+    /// Bytes that may still be written; 0 if unknown.
     pub fn free_bytes(self) -> u64 {
         match self {
             Room::Unknown | Room::Gone => 0,
@@ -94,7 +92,7 @@ impl Room {
         }
     }
 
-    /// Why values are refused, for people.
+    /// A human-readable reason why puts are refused.
     pub fn reason(self) -> Option<String> {
         match self {
             Room::Unknown | Room::Enough { .. } => None,
@@ -108,24 +106,24 @@ impl Room {
     }
 }
 
-/// A moment, as the time since any fixed one.
+/// A point in time, as the duration since an arbitrary origin.
 type Moment = Duration;
 
 /// The health of one shard's disk.
 #[derive(Clone, Debug, Default)]
 pub struct DiskHealth {
     room: Room,
-    /// What the last write, sync or checkpoint said, if it failed and none has got through since.
+    /// The error of the last write, sync or checkpoint, if it failed and none has succeeded since.
     refusal: Option<(DiskTrouble, String)>,
-    /// The reserve was written to (or might have been), and is not known to be there again.
+    /// The reserve may have been used, and has not been refilled since.
     owes_reserve: bool,
     reserve_is_used_up: bool,
-    /// When the write or sync under way began.
+    /// When the write or sync in progress began.
     busy_since: Option<Moment>,
-    /// When the probe under way began.
+    /// When the probe in progress began.
     probed_since: Option<Moment>,
-    /// When the reserve may be filled again. The wait grows while each filling is followed by another refusal, as where a
-    /// disk says that it has room and has none.
+    /// When the reserve may be refilled. The delay grows while each refill is followed by another failure, as on a disk
+    /// that reports free space but has none.
     refill_at: Moment,
     refill_after: Duration,
     retry_at: Moment,
@@ -136,48 +134,47 @@ pub struct DiskHealth {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Attempt {
-    /// To write a batch as usual.
+    /// An ordinary batch write.
     Commit,
-    /// To write a batch, with the reserve where there is no room.
+    /// A batch write that falls back on the reserve if the disk is full.
     CommitFromReserve,
     Checkpoint,
 }
 
-/// How the disk is, for people.
+/// The state of the disk, for status output.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct DiskReport {
     pub condition: DiskCondition,
-    /// Why it takes no more than that.
+    /// Why the disk is not writable.
     pub reason: Option<String>,
-    /// Since when it has not answered, if it is stalled.
+    /// Since when the disk has not responded, if it is stalled.
     pub stalled_since: Option<Moment>,
-    /// Room left; 0 if nobody knows.
+    /// Free space; 0 if unknown.
     pub free_bytes: u64,
 }
 
 impl DiskHealth {
-    /// What the disk takes, as of the last look.
+    /// The condition as of the last call of `look`.
     pub fn condition(&self) -> DiskCondition {
         self.condition
     }
 
-    /// A write or sync begins.
+    /// Records the start of a write or sync.
     pub fn began(&mut self, now: Moment) {
         self.busy_since = Some(now);
     }
 
-    /// A look at the disk that somebody else took has been under way since then, if one is: so that a disk that hangs is noticed
-    /// though nothing is written.
+    /// Sets the start time of the disk probe in progress, if any. Probes detect a hung disk while nothing is written.
     pub fn probing(&mut self, since: Option<Moment>) {
         self.probed_since = since;
     }
 
-    /// The earliest of what has not come back.
+    /// The start time of the oldest operation in progress.
     fn waiting_since(&self) -> Option<Moment> {
         self.busy_since.into_iter().chain(self.probed_since).min()
     }
 
-    /// It got through. Where it may have used the reserve, that is to be filled again.
+    /// Records a successful write. If it may have used the reserve, the reserve must be refilled.
     pub fn written(&mut self, attempt: Attempt) {
         self.busy_since = None;
         self.owes_reserve |= attempt == Attempt::CommitFromReserve;
@@ -191,7 +188,7 @@ impl DiskHealth {
         }
     }
 
-    /// It failed. Where the disk has no room and the reserve was not tried yet, that comes at once.
+    /// Records a failed write. If the disk is full and the reserve was not tried yet, the retry is due at once.
     pub fn refused(&mut self, attempt: Attempt, trouble: DiskTrouble, reason: String, now: Moment) {
         self.busy_since = None;
         self.refusal = Some((trouble, reason));
@@ -215,7 +212,7 @@ impl DiskHealth {
         self.retry_at = now + self.retry_after;
     }
 
-    /// Filling the reserve ended; `is_there` if that worked.
+    /// Records the end of a refill of the reserve; `is_there` is true if it succeeded.
     pub fn refilled(&mut self, is_there: bool, now: Moment) {
         self.busy_since = None;
         if !is_there {
@@ -227,13 +224,13 @@ impl DiskHealth {
         }
     }
 
-    /// The log has given room back to the disk; if the reserve has lent some, it is to be filled again.
+    /// Records that the log has freed disk space. `has_lent`: the reserve may have shrunk, and must be refilled.
     pub fn gave_room(&mut self, has_lent: bool) {
         self.busy_since = None;
         self.owes_reserve |= has_lent;
     }
 
-    /// Judges anew. Gives what may be appended from now on if that is something else.
+    /// Re-evaluates the condition. Returns which writes may be appended from now on, if that has changed.
     pub fn look(&mut self, now: Moment, room: Room) -> Option<Takes> {
         self.room = room;
         self.condition = self.judge(now);
@@ -257,17 +254,18 @@ impl DiskHealth {
         }
     }
 
-    /// Should deletes go to the reserve where there is no room?
+    /// True if deletes should fall back on the reserve when the disk has no space.
     pub fn uses_reserve(&self) -> bool {
         self.condition == DiskCondition::Full || matches!(self.refusal, Some((DiskTrouble::NoSpace, _)))
     }
 
-    /// May what failed be tried (again) now? True while nothing has failed.
+    /// True if nothing has failed, or the retry is due.
     pub fn may_try(&self, now: Moment) -> bool {
         self.refusal.is_none() || self.retry_at <= now
     }
 
-    /// Is it time to fill the reserve again? Not before there is room for a segment beside it, or it would be used up at once.
+    /// True if it is time to refill the reserve. There must also be space for a segment, or the reserve would be used
+    /// up again at once.
     pub fn may_refill(&self, now: Moment) -> bool {
         self.owes_reserve && self.retry_at.max(self.refill_at) <= now && self.has_room_for_more()
     }
@@ -276,7 +274,7 @@ impl DiskHealth {
         self.room == Room::Unknown || (!self.room.is_little() && self.room.free_bytes() >= REFILL_FREE_BYTES)
     }
 
-    /// When to look again though nothing has happened: a write may have stalled by then, or something may be tried again.
+    /// When to call `look` even without an event: a write may have stalled by then, or a retry may be due.
     pub fn next_look(&self, now: Moment) -> Option<Moment> {
         let stalled_at = self.waiting_since().map(|since| since + DISK_STALLED_AFTER).filter(|at| now < *at);
         let refill_at = self.retry_at.max(self.refill_at);
@@ -285,21 +283,22 @@ impl DiskHealth {
         stalled_at.or(retry_at).or(refill_at).map(|at| at.max(now))
     }
 
-    /// May a checkpoint of about `bytes` be begun? One that runs out of room has taken it from the log for a while, and is begun again.
+    /// True if a checkpoint of about `bytes` may start. One that runs out of space takes space from the log for a
+    /// while, and has to be repeated.
     pub fn may_checkpoint(&self, bytes: u64) -> bool {
         self.condition != DiskCondition::Full
             || self.room == Room::Unknown
             || bytes + CHECKPOINT_ROOM_BYTES <= self.room.free_bytes()
     }
 
-    /// Has a full disk no room for the small files with which room is made?
+    /// True if a full disk lacks space even for the small files that are needed to free space.
     pub fn needs_reserve_for_relief(&self) -> bool {
         self.condition == DiskCondition::Full
             && self.room != Room::Unknown
             && self.room.free_bytes() < RELIEF_FREE_BYTES
     }
 
-    /// How it is, for people.
+    /// The current state, for status output.
     pub fn report(&self) -> DiskReport {
         let reason = match self.condition {
             DiskCondition::Writable => None,
@@ -307,7 +306,7 @@ impl DiskHealth {
             DiskCondition::Full | DiskCondition::Failing => {
                 let refusal = self.refusal.as_ref().map(|(_, reason)| reason.clone());
                 let owed = || "the reserve of the log is to be filled again".to_owned();
-                // That explains whatever was refused since.
+                // A missing directory explains any later failure, so it is reported first.
                 let gone = (self.room == Room::Gone).then(|| self.room.reason()).flatten();
                 Some(gone.or(refusal).or_else(|| self.room.reason()).unwrap_or_else(owed))
             }

@@ -1,21 +1,21 @@
-//! What can go wrong between a shard and its disk.
+//! Errors of the storage and of the data directory.
 
 use crate::disk::MissingKey;
 use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// Of what kind a disk's refusal is: it decides whether waiting or replacing helps.
+/// The class of a disk error, which determines whether to wait or to replace the disk.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum DiskTrouble {
-    /// There is no room (or no inode, or no quota) left. It goes on by itself once there is.
+    /// No space, inodes or quota left. Writes resume automatically once there is space.
     NoSpace,
-    /// The disk fails, is read-only, or what it holds is uncertain.
+    /// The disk fails or is read-only, or its content is uncertain.
     Failing,
 }
 
 impl DiskTrouble {
-    /// What kind of trouble an error of the system is.
+    /// Classifies an I/O error.
     pub fn of(error: &io::Error) -> DiskTrouble {
         match error.kind() {
             io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded | io::ErrorKind::FileTooLarge => {
@@ -26,17 +26,17 @@ impl DiskTrouble {
     }
 }
 
-/// Does the disk say that it cannot give back what was written there? Everything else that a read can say (no rights, no
-/// memory) is no damage.
+/// True if the error means that the disk cannot return stored data. Other read errors (permissions, memory) are not
+/// damage.
 pub(crate) fn is_unreadable(error: &io::Error) -> bool {
     use rustix::io::Errno;
-    // A bad sector, and what file systems say of their own bad blocks.
+    // A bad sector, and the codes with which file systems report their own corrupt blocks.
     let said = [Errno::IO, Errno::NODATA, Errno::UCLEAN, Errno::BADMSG, Errno::ILSEQ];
     said.iter().any(|code| error.raw_os_error() == Some(code.raw_os_error()))
 }
 
-/// May what the system refused succeed later, though nobody changes settings, rights or files? A full or failing disk, an address that comes
-/// late and a port in use are cured from outside.
+/// True if the error may be transient: a retry can succeed without a change of settings, permissions or files. Examples
+/// are a full or failing disk, an address that is not assigned yet, and a port in use.
 pub fn may_pass(error: &io::Error) -> bool {
     !matches!(
         error.kind(),
@@ -49,29 +49,29 @@ pub fn may_pass(error: &io::Error) -> bool {
     )
 }
 
-/// Why the storage could not do what it was asked to.
+/// Why a storage operation failed.
 #[derive(Debug, thiserror::Error)]
 pub enum StorageError {
-    /// The disk refused. After a failed write or sync the log takes no more: see [`StorageError::Poisoned`].
+    /// An I/O operation failed. For when the log accepts no further writes, see [`StorageError::Poisoned`].
     #[error("cannot {action} {path}: {source}")]
     Io {
-        /// What was tried, as a verb.
+        /// The attempted operation, as a verb.
         action: &'static str,
         /// The file, relative to the shard's directory.
         path: String,
         source: io::Error,
     },
-    /// An earlier write or sync failed; what the file holds is uncertain. Only a restart (with its recovery) helps.
+    /// An earlier write did not complete, so the content of the file is uncertain. Only a restart with recovery helps.
     #[error("the log is closed since an earlier failure ({first}); restart the node")]
     Poisoned { first: String },
-    /// A file holds what was never written there. Nothing was changed; nothing was dropped.
+    /// A file is corrupt. Nothing was changed or dropped.
     #[error("{path} is damaged at byte {offset}: {what}. {remedy}")]
     Damaged {
         /// The file, relative to the shard's directory.
         path: String,
         offset: u64,
         what: String,
-        /// What the operator can do.
+        /// Advice for the operator.
         remedy: &'static str,
     },
     /// A file was written by a newer version, another shard, or for another engine.
@@ -88,7 +88,7 @@ pub enum StorageError {
 }
 
 impl StorageError {
-    /// Of what kind the disk's refusal is; whatever is no refusal of the disk counts as failing.
+    /// Classifies the error. Anything but an I/O error counts as `Failing`.
     pub fn trouble(&self) -> DiskTrouble {
         match self {
             StorageError::Io { source, .. } => DiskTrouble::of(source),
@@ -99,7 +99,7 @@ impl StorageError {
         }
     }
 
-    /// May the same succeed later? See [`may_pass`].
+    /// True if a retry may succeed. See [`may_pass`].
     pub fn may_pass(&self) -> bool {
         match self {
             StorageError::Io { source, .. } => may_pass(source),
@@ -118,15 +118,15 @@ impl StorageError {
 pub enum DirectoryError {
     #[error("cannot {action} {path}: {source}. {remedy}", path = path.display(), remedy = remedy_for(source))]
     Io {
-        /// What was tried, as a verb.
+        /// The attempted operation, as a verb.
         action: &'static str,
         path: PathBuf,
         source: io::Error,
     },
-    /// It is not there yet: what to do, beside trying again.
+    /// The directory is not available yet. The text gives the remedy, apart from retrying.
     #[error("{0}")]
     Unavailable(String),
-    /// Another process works in it.
+    /// Another process is using the directory.
     #[error(
         "{path} is in use by another process{which}; stop that node first, or name another directory with --data",
         path = path.display(),
@@ -134,17 +134,17 @@ pub enum DirectoryError {
     )]
     InUse {
         path: PathBuf,
-        /// Its number and name, if they are known.
+        /// The process ID and name, if known.
         process: Option<String>,
     },
-    /// It is encrypted, and this process lacks the key.
+    /// The directory is encrypted, and this process lacks the key.
     #[error("{}", describe_missing_key(path, missing))]
     Encrypted {
         /// The file or directory.
         path: PathBuf,
         missing: MissingKey,
     },
-    /// It is damaged, or not the one that was meant: expected, found, and what to do.
+    /// The directory is damaged, or the wrong one. The text gives what was expected and found, and the remedy.
     #[error("{0}")]
     Unfit(String),
 }
@@ -177,7 +177,7 @@ fn remedy_for(error: &io::Error) -> &'static str {
 }
 
 impl DirectoryError {
-    /// May the same succeed later? See [`may_pass`].
+    /// True if a retry may succeed. See [`may_pass`].
     pub fn may_pass(&self) -> bool {
         match self {
             DirectoryError::Io { source, .. } => may_pass(source),
@@ -186,7 +186,7 @@ impl DirectoryError {
         }
     }
 
-    /// What the system said when `action` (a verb) was tried with `path`.
+    /// Returns a converter for the I/O error of `action` (a verb) on `path`.
     pub fn io(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> DirectoryError {
         move |source| match MissingKey::cause_of(&source) {
             Some(missing) => DirectoryError::Encrypted { path: path.to_owned(), missing: missing.clone() },
@@ -194,7 +194,7 @@ impl DirectoryError {
         }
     }
 
-    /// What a disk said whose paths begin at `directory`.
+    /// Returns a converter for storage errors whose paths are relative to `directory`.
     pub(crate) fn within(directory: &Path) -> impl FnOnce(StorageError) -> DirectoryError {
         move |error| match error {
             StorageError::Io { action, path, source } => DirectoryError::io(action, &directory.join(path))(source),

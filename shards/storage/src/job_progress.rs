@@ -1,22 +1,22 @@
-//! How far a long job is; others look at it.
+//! Progress counters of a long-running job.
 
 use core::sync::atomic::{AtomicU64, Ordering};
 
-/// How far a job is.
+/// The progress of a job, readable from other threads.
 #[derive(Debug, Default)]
 pub struct JobProgress {
     pub keys: AtomicU64,
     /// Bytes that were read.
     pub bytes: AtomicU64,
-    /// How much of the work is done, in parts of [`JobProgress::WHOLE`].
+    /// The completed fraction of the work, scaled to [`JobProgress::WHOLE`].
     pub done: AtomicU64,
 }
 
 impl JobProgress {
-    /// What `done` is at the end.
+    /// The value of `done` when the job is complete.
     pub const WHOLE: u64 = 1 << 16;
 
-    /// So much more was read, and the work is `done` of `all` parts.
+    /// Adds to the keys and bytes read, and sets the completed fraction to `done / all`.
     pub(crate) fn advance(&self, keys: u64, bytes: u64, done: u64, all: u64) {
         self.keys.fetch_add(keys, Ordering::Relaxed);
         self.bytes.fetch_add(bytes, Ordering::Relaxed);

@@ -8,8 +8,8 @@
 //! freeze ─► StoreThread: SortedStore::checkpoint ─► Manifest ─► old segments are deleted ─► checkpointed
 //! ```
 //!
-//! Knows neither the runtime nor the protocol: keys are a token and routed bytes, objects are bytes, and the only way
-//! to a disk is the [`Disk`] trait (apart from the engine of the catalogue).
+//! This crate depends on neither the runtime nor the protocol: a key is a token and routed bytes, and an object is
+//! bytes. Disk access goes through the [`Disk`] trait (except in the catalogue's engine).
 
 #[cfg(test)]
 #[macro_use]

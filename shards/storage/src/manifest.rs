@@ -1,7 +1,8 @@
-//! What is checkpointed: a small file, kept twice, that says from where the log still matters, and how far it went at least.
+//! The shard's manifest: a small mirrored file that records the last checkpoint, the oldest log segment that is needed,
+//! and a lower bound for the end of the log.
 //!
-//! Replaced as a whole (by `mirrored_file`): who reads it sees the old one or the new one. Segments of the log are removed only
-//! when both files have the new one.
+//! It is replaced atomically (by `mirrored_file`), so a reader sees the old or the new version. Log segments are
+//! removed only after both copies have the new version.
 
 use crate::checked_json::CheckedJson;
 use crate::disk::Disk;
@@ -14,28 +15,28 @@ use serde::{Deserialize, Serialize};
 pub(crate) const FILE: MirroredFile = MirroredFile { format: CheckedJson::new("manifest", 5), growth_bytes: None };
 const REMEDY: &str = "Start the node: it rebuilds what can be rebuilt and says what is lost; or restore a backup";
 
-/// What a shard's directory says about itself: replaced atomically at each checkpoint.
+/// The metadata of a shard's directory, replaced atomically at each checkpoint.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Manifest {
     pub shard: u16,
     /// The sorted store durably holds all records up to this one.
     pub upto: Lsn,
-    /// The largest clock bound up to there.
+    /// The largest HLC bound among the records up to `upto`.
     pub hlc_bound: u64,
-    /// First record of the oldest segment that must be there; `Lsn(0)` if none must.
+    /// First record of the oldest segment that must exist; `Lsn(0)` if none is required.
     pub first_segment: Lsn,
-    /// Drawn when the shard's directory was made, and again when records were lost: record numbers of one lineage can be
-    /// compared, others cannot.
+    /// Random ID, chosen when the shard's directory is created and again when records are lost. Record numbers are
+    /// comparable only within one lineage.
     pub lineage: u64,
-    /// The log was durable up to this record at least; if it ends before, it has lost its end.
+    /// The log was durable at least up to this record; a log that ends earlier has lost its tail.
     pub end: Lsn,
-    /// The shard was left cleanly: `end` is its last record, until a segment behind it says otherwise.
+    /// The shard stopped cleanly: `end` is its last record, unless a later segment exists.
     pub is_sealed: bool,
-    /// There must be a file of wounds.
+    /// The wounds file must exist.
     pub is_wounded: bool,
-    /// Grows before the file of wounds changes. State that is derived from the store, and was saved with another count, may
-    /// date from before a loss.
+    /// Incremented before the wounds file changes. State that is derived from the store, and was saved with another
+    /// count, may predate a loss.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub wounds_noted: u64,
 }
@@ -60,7 +61,7 @@ impl Manifest {
         }
     }
 
-    /// Is it the manifest of this shard? [`StorageError::Foreign`] says whose it is instead.
+    /// Checks that the manifest belongs to `shard`. Otherwise [`StorageError::Foreign`] names its owner.
     pub fn check_owner(&self, shard: u16) -> Result<(), StorageError> {
         if self.shard == shard {
             return Ok(());
@@ -72,23 +73,24 @@ impl Manifest {
     /// Reads the manifest; `None` if there is none.
     ///
     /// # Errors
-    /// [`StorageError::Damaged`] if neither of its files is good, [`StorageError::Foreign`] if they are of another version.
+    /// [`StorageError::Damaged`] if neither of its files is good, [`StorageError::Foreign`] if they are of another
+    /// version.
     pub async fn read<D: Disk>(disk: &D) -> Result<Option<Manifest>, StorageError> {
         Manifest::read_copies(disk).await?.or_damaged(REMEDY)
     }
 
-    /// Reads both files, and says what is wrong with them.
+    /// Reads both copies, and reports any damage in them.
     pub(crate) async fn read_copies<D: Disk>(disk: &D) -> Result<Choice<Manifest>, StorageError> {
         let mut choice: Choice<Manifest> = FILE.read(disk).await?;
         if is_planted(Planted::TornManifestAccepted) && !choice.bad.is_empty() {
-            // The planted bug: what was not written counts as zeros, and these are believed.
+            // The planted bug: unwritten bytes read as zeros, and are trusted.
             choice.bad.clear();
             choice.value = Some(Manifest::new(0, 0, Lsn(0)));
         }
         Ok(choice)
     }
 
-    /// Durably counts a change of the wounds, before it is made.
+    /// Durably increments `wounds_noted`. Call it before the wounds change.
     pub(crate) async fn count_wounds<D: Disk>(&mut self, disk: &D) -> Result<(), StorageError> {
         let next = Manifest { wounds_noted: self.wounds_noted + 1, ..self.clone() };
         next.write(disk).await?;
@@ -96,7 +98,7 @@ impl Manifest {
         Ok(())
     }
 
-    /// Replaces the manifest durably, both files. After an error the old one or the new one is in force.
+    /// Durably replaces both copies of the manifest. After an error either the old or the new one is in effect.
     pub async fn write<D: Disk>(&self, disk: &D) -> Result<(), StorageError> {
         FILE.write(disk, self).await
     }

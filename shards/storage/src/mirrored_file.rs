@@ -1,8 +1,8 @@
-//! Small files that are kept twice, so that no single fault costs what they say.
+//! Small files that are stored in two copies, so that no single fault loses their content.
 //!
-//! `NAME` and `NAME.copy` hold the same value with a sequence number. Each is replaced as a whole: the new one is written
-//! and synced beside it, takes its name, and the directory is synced; first the main one, then the copy. A reader takes
-//! the valid one with the higher number.
+//! `NAME` and `NAME.copy` hold the same value with a sequence number. Each is replaced atomically (write a temporary
+//! file, sync, rename, sync the directory): first the main file, then the copy. A reader uses the valid file with the
+//! higher sequence number.
 
 use crate::checked_json::{CheckedJson, Fault};
 use crate::cluster_keys::Keyring;
@@ -19,35 +19,35 @@ use std::io;
 /// A file and its copy.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct MirroredFile {
-    /// What they hold; the main one has the same name.
+    /// The format of both files. Its name is also that of the main file.
     pub(crate) format: CheckedJson,
-    /// With this, the old file is written over where the disk has no room for a new one, and each file has so many zeros behind what it
-    /// says, in bytes, that a longer value fits as well.
+    /// If set, the old file is overwritten in place when the disk has no space for a new one. Each file is then padded
+    /// with this many zero bytes, so that a longer value fits.
     pub(crate) growth_bytes: Option<usize>,
 }
 
-/// What stands in each of the two.
+/// The content of each of the two files.
 #[derive(Serialize, Deserialize)]
 struct Numbered<T> {
     sequence: u64,
     content: T,
 }
 
-/// The value that counts, and what is to be said about the files.
+/// The result of reading both files: the newest valid value, and any faults.
 #[derive(Debug)]
 pub(crate) struct Choice<T> {
     pub(crate) value: Option<T>,
     sequence: u64,
-    /// Files that do not hold what was written, and why.
+    /// The damaged files, each with the reason.
     pub(crate) bad: Vec<(String, String)>,
-    /// One of the files is not there, and the other is.
+    /// Exactly one of the two files is missing.
     pub(crate) is_one_missing: bool,
-    /// The files are not both there with the same content, or one of them awaits encryption: write them again.
+    /// The files must be rewritten: they differ, or one is missing, damaged or awaits encryption.
     pub(crate) is_uneven: bool,
 }
 
 impl<T> Choice<T> {
-    /// The value, for whoever cannot go on without a good file where there is one.
+    /// Returns the value; `None` if neither file exists. Fails if files exist but none is valid.
     pub(crate) fn or_damaged(self, remedy: &'static str) -> Result<Option<T>, StorageError> {
         match self.bad.into_iter().next() {
             Some((path, what)) if self.value.is_none() => Err(StorageError::Damaged { path, offset: 0, what, remedy }),
@@ -55,7 +55,7 @@ impl<T> Choice<T> {
         }
     }
 
-    /// Renames the bad files, and says where they are now.
+    /// Sets the damaged files aside. Returns their new paths, each with the reason.
     pub(crate) async fn set_bad_aside<D: Disk>(
         &self,
         disk: &D,
@@ -75,19 +75,19 @@ impl MirroredFile {
         ["", ".copy"].map(|ending| format!("{}{ending}", self.format.name))
     }
 
-    /// Replaces both files durably. After an error the old or the new value is in force.
+    /// Replaces both files durably. After an error either the old or the new value is in effect.
     pub(crate) async fn write<D: Disk>(self, disk: &D, value: &impl Serialize) -> Result<(), StorageError> {
         self.write_each(disk, &Keyring::PLAIN, |_| value).await
     }
 
-    /// The same with a value that depends on the file that it is written into. `keyring` selects the format version only.
+    /// Like `write`, with a value that depends on the target file. `keyring` selects the format version only.
     pub(crate) async fn write_each<D: Disk, T: Serialize>(
         self,
         disk: &D,
         keyring: &Keyring,
         value_for: impl Fn(&D::File) -> T,
     ) -> Result<(), StorageError> {
-        // Where neither can be read any number will do.
+        // If neither file can be read, any sequence number will do.
         let before = self.read::<D, IgnoredAny>(disk).await.map_or(0, |choice| choice.sequence);
         let growth_bytes = self.growth_bytes.unwrap_or(0);
         let content_for = |file: &D::File| {
@@ -109,8 +109,8 @@ impl MirroredFile {
         Ok(())
     }
 
-    /// Reads both files. Refuses those of another version by name. Where neither can be read the disk may give them back another
-    /// day: that is no damage either, but an error.
+    /// Reads both files. Fails if one has an unknown format version. Also fails if both are unreadable, instead of
+    /// reporting damage: the disk may return them later.
     pub(crate) async fn read<D: Disk, T: DeserializeOwned>(self, disk: &D) -> Result<Choice<T>, StorageError> {
         let (mut good, mut bad, mut unreadable, mut is_plain) = (Vec::new(), Vec::new(), Vec::new(), false);
         for path in self.paths() {
@@ -137,7 +137,7 @@ impl MirroredFile {
         let is_one_missing = good.len() + bad.len() == 1;
         let is_uneven =
             is_plain || is_one_missing || !bad.is_empty() || good.iter().any(|one| one.sequence != good[0].sequence);
-        // Of two equal ones the main one.
+        // On a tie, prefer the main file.
         let newest = good.into_iter().rev().max_by_key(|found| found.sequence);
         let (value, sequence) = newest.map_or((None, 0), |newest| (Some(newest.content), newest.sequence));
         Ok(Choice { value, sequence, bad, is_one_missing, is_uneven })
@@ -170,7 +170,7 @@ async fn replace<D: Disk>(
     disk.sync_dir("").await.map_err(StorageError::io("sync the directory of", path))
 }
 
-/// Without asking the disk for room: the bytes go where the old ones are. A power cut meanwhile leaves the other copy.
+/// Overwrites a file in place, which needs no free space. After a power cut during the write, the other copy is intact.
 async fn write_over<D: Disk>(disk: &D, path: &str, content_for: impl Fn(&D::File) -> D::Buffer) -> io::Result<()> {
     let file = disk.open(path).await?;
     let (content, bytes) = (content_for(&file), file.len().await?);

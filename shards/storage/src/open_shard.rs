@@ -1,11 +1,11 @@
-//! A shard's directory, from its path to a shard that can go on: sorted store, manifest, log, in this order.
+//! Opens a shard's directory: the sorted store, the manifest and the log, in this order.
 //!
-//! What is read before the shard serves: of each run its directory, filter and fences (some four bytes for each key), and the
-//! log since the last checkpoint, at most what two memtables hold. Filters that are missing or outgrow their memory are left to the background
-//! work of [`crate::runs`].
+//! Before the shard serves, it reads the directory, filter and fences of each run (about four bytes per key), and the
+//! log since the last checkpoint (at most two memtables). Filters that are missing or exceed their memory are left to
+//! the background work of [`crate::runs`].
 //!
-//! Blocking, for whoever has no executor: the node before it starts, tools, tests. What is found damaged, and what becomes of it, is
-//! decided in [`crate::recovery`].
+//! The functions block; they are for the node before its executors start, for tools and for tests. Damage is detected
+//! and handled in [`crate::recovery`].
 
 use crate::catalogue::{CataloguedStore, DirectoryHome};
 use crate::checkpoint::write_checkpoint;
@@ -21,19 +21,18 @@ use crate::table::FrozenTable;
 use crate::wounds::Wounds;
 use std::path::Path;
 
-/// A shard that can go on.
+/// An opened and recovered shard.
 pub struct OpenShard {
-    /// Its memory and its log.
+    /// The in-memory state and the log position.
     pub recovered: Recovered,
-    /// Its sorted store.
     pub sorted: Box<dyn SortedStore>,
 }
 
-/// Opens the shard in `path`, creating what is not there. Call it from a thread that is not pinned: the threads of the
-/// sorted store inherit where they may run.
+/// Opens the shard in `path`, creating missing files. Call it from a thread that is not pinned: the threads of the
+/// sorted store inherit its CPU affinity.
 ///
-/// Damage is no error: what it cost stands in the report and among the shard's wounds. A disk without room, or one that
-/// refuses, is one; so is a directory of another shard or version, which is left as it is.
+/// Damage is not an error: the losses are listed in the report and in the shard's wounds. A full or failing disk is an
+/// error. So is a directory of another shard or version, which is left unchanged.
 pub fn open_shard(path: &Path, store: &StoreConfig, options: RecoverOptions) -> Result<OpenShard, StorageError> {
     let (disk, runs) = (open_disk(path, &store.keyring)?, open_store(path, store)?);
     let home = Box::new(DirectoryHome::new(path, store.engine, store.cache_bytes));
@@ -47,20 +46,20 @@ pub(crate) fn open_disk(path: &Path, keyring: &Keyring) -> Result<StdDisk, Stora
     StdDisk::open(path, keyring).map_err(StorageError::io("open", &path.display().to_string()))
 }
 
-/// The runs of a shard that nobody has open, without a compaction thread.
+/// Opens the runs of a shard that is not in use, without a compaction thread.
 pub(crate) fn open_runs(shard_path: &Path, keyring: &Keyring) -> Result<RunStore, StorageError> {
     let path = shard_path.join(STORE_DIR);
     RunStore::on(open_disk(&path, keyring)?).map_err(StorageError::io("open", &path.display().to_string()))
 }
 
-/// Makes a shard of the runs that were put into its directory, durably.
+/// Durably turns a directory that already contains runs into a shard, by writing its wounds and manifest.
 pub(crate) fn found_shard(
     path: &Path,
     keyring: &Keyring,
     manifest: Manifest,
     wounds: &Wounds,
 ) -> Result<(), StorageError> {
-    // If no run says how far the store goes, an empty one does.
+    // If no run records the store's last record, an empty run is written for that.
     write_checkpoint(&mut open_runs(path, keyring)?, &FrozenTable::of_nothing(manifest.upto))?;
     let (disk, is_wounded) = (open_disk(path, keyring)?, !wounds.is_empty());
     if is_wounded {

@@ -1,44 +1,44 @@
-//! Bugs planted on purpose, to prove that the checkers bite. Never in a release: without the feature `planted` the
-//! question is the constant `false`.
+//! Deliberate bugs, which prove that the tests detect them. Never in a release: without the feature `planted` each
+//! check is the constant `false`.
 
-/// The bugs of the storage.
+/// The bugs that can be planted in the storage.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Planted {
-    /// Recovery takes the records of a torn last batch that happen to parse, whatever the checksum says.
+    /// Recovery accepts the records of a torn last batch that happen to parse, regardless of the checksum.
     TornTailAccepted,
-    /// The log says a batch is durable without having synced it.
+    /// The log reports a batch as durable without syncing it.
     SkipSync,
     /// A segment's name is not made durable.
     SkipDirSync,
-    /// Reading the log back looks at no checksum.
+    /// Log replay verifies no checksum.
     SkipCrc,
-    /// A checkpoint is said to be durable before the sorted store has it, and the log goes.
+    /// A checkpoint is reported as durable, and the log is deleted, before the sorted store has the data.
     DropLogEarly,
-    /// The manifest is written in place and without a sync, and whatever is found in its place is believed.
+    /// The manifest is written in place without a sync, and is trusted even if it is damaged.
     TornManifestAccepted,
-    /// A sync that failed is tried again, and believed if it then succeeds.
+    /// A failed sync is retried, and trusted if the retry succeeds.
     RetryFailedSync,
-    /// A run is taken for durable without a sync of its file.
+    /// A run is treated as durable without a sync of its file.
     SkipStoreSync,
-    /// Reading an object from a run looks at no checksum.
+    /// Reading an object from a run verifies no checksum.
     StoredIsTrusted,
-    /// The checksum and the digest beside an object stay when it is replaced.
+    /// The cached checksum and digest of an object are kept when it is replaced.
     KeptOutlivesObject,
-    /// The filter of any run is taken for that of a run with the same name.
+    /// A filter file is accepted by its name alone, even if it belongs to another run.
     ForeignFilterCounts,
-    /// A shard keeps the filter of its start, and denies the keys that were stored later.
+    /// A shard keeps its initial filter, and reports keys that were stored later as absent.
     OutdatedFilterKept,
     /// A bulk fill gets stored records that the memtable of the source has replaced.
     ReplacedIsExported,
-    /// After a change of the number of shards each of them takes all keys of the old files for its own.
+    /// After a change of the shard count, each shard treats all keys in the old files as its own.
     ForeignVnodesCount,
     /// Objects that bypass the log do not reach the catalogue.
     FillBypassesCatalogue,
-    /// A catalogue that has returned to an earlier state is taken for current.
+    /// A catalogue that has rolled back to an earlier state is treated as current.
     OutdatedCatalogueCounts,
-    /// A read that began before a checkpoint is believed after it, and enters the cache.
+    /// A read that began before a checkpoint is trusted after it, and its result is cached.
     StaleReadCached,
-    /// A get does not verify the records before and behind its key.
+    /// A get does not verify the records before and after its key.
     PassedRecordUnchecked,
     /// A piece of a merge replaces its inputs beyond its last record.
     CutLeavesGap,
@@ -68,7 +68,7 @@ mod switch {
         *EVERYWHERE.write().unwrap_or_else(PoisonError::into_inner) = bug;
     }
 
-    /// Is `bug` planted?
+    /// True if `bug` is planted.
     pub fn is_planted(bug: Planted) -> bool {
         let everywhere = || *EVERYWHERE.read().unwrap_or_else(PoisonError::into_inner);
         ACTIVE.get() == Some(bug) || everywhere() == Some(bug)
@@ -77,17 +77,17 @@ mod switch {
 
 #[cfg(not(feature = "planted"))]
 mod switch {
-    /// Panics if `bug` is one: this build has none.
+    /// Panics unless `bug` is `None`: this build has no planted bugs.
     pub fn plant(bug: Option<super::Planted>) {
         assert_eq!(bug, None, "planted bugs need the feature `planted`");
     }
 
-    /// Panics if `bug` is one: this build has none.
+    /// Panics unless `bug` is `None`: this build has no planted bugs.
     pub fn plant_everywhere(bug: Option<super::Planted>) {
         assert_eq!(bug, None, "planted bugs need the feature `planted`");
     }
 
-    /// Is `bug` planted? Never, in this build.
+    /// Always false in this build.
     #[inline(always)]
     pub fn is_planted(_bug: super::Planted) -> bool {
         false

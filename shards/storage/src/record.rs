@@ -1,10 +1,10 @@
-//! What the log keeps, and how its records are numbered.
+//! Log records and their sequence numbers.
 
 use bytes::Bytes;
 use core::fmt;
 use serde::{Deserialize, Serialize};
 
-/// A log sequence number of one shard: the n-th record ever appended there. 0 stands before the first record.
+/// A log sequence number of one shard: n for the n-th record ever appended. 0 precedes the first record.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
 pub struct Lsn(pub u64);
 
@@ -23,22 +23,22 @@ impl fmt::Display for Lsn {
 
 #[derive(Clone, Debug)]
 pub enum LogRecord<'a> {
-    /// The whole object of a key, replacing what was there.
+    /// Stores the whole object of a key, replacing any previous one.
     Object {
-        /// Where the key lies on the ring.
+        /// The key's position on the ring.
         token: u128,
-        /// The key as it is routed (`u16 keyspace length | keyspace | key`).
+        /// The routed key: `u16 keyspace length | keyspace | key`.
         routed: &'a [u8],
-        /// The canonical bytes. They are kept until the log has them. The memtable takes a copy, because a slice would keep its whole buffer.
+        /// The canonical bytes. They are kept until the log has them. The memtable takes a copy, because a slice would
+        /// keep its whole buffer.
         object: Bytes,
     },
-    /// From now on nothing is stored under the key.
+    /// Removes the object of a key.
     Removed {
-        /// Where the key lies on the ring.
+        /// The key's position on the ring.
         token: u128,
-        /// The key as it is routed.
         routed: &'a [u8],
     },
-    /// The clock may hand out times up to this one; after a restart it starts no lower.
+    /// The hybrid logical clock may issue times up to this bound; after a restart it starts no lower.
     HlcBound(u64),
 }

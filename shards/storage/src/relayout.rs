@@ -1,14 +1,15 @@
-//! From one layout of a data directory to the next: another number of shards.
+//! Relayout: changes the number of shards of a data directory.
 //!
 //! ```text
-//! leftovers go ─► old shards open: all of their logs into runs ─► new shards: links to these runs ─► switch ─► the old layout goes
+//! remove leftovers ─► checkpoint old shards ─► link their runs into new shards ─► switch ─► remove the old layout
 //! ```
-//! No object is read or written: each new shard has the files of all old ones that hold vnodes of it, under names that say which of
-//! them count ([`Share`]). What it does not need its merges leave behind. Record numbers stay as they are, and the new logs go on above
-//! the highest; so the wounds stay as they are, too, each with the shards that have its tokens.
+//! No object is copied. Each new shard gets hard links to the runs of all old shards that hold some of its vnodes,
+//! under names that say which vnodes are valid ([`Share`]). Its compaction later drops the others. Record numbers are
+//! kept, and the new logs continue above the highest one. So the wounds are kept too, each in the shards that own its
+//! tokens.
 //!
-//! The old layout stays in force until the identity names the new one, which happens all at once. A crash at any moment leaves one
-//! of the two in force and the other a leftover, which the next start removes.
+//! The old layout stays current until the identity atomically switches to the new one. After a crash at any moment one
+//! of the two is current, and the next start removes the other.
 
 use crate::checkpoint::write_checkpoint;
 use crate::cluster_keys::Keyring;
@@ -31,32 +32,33 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::thread;
 
-/// What the new layout is to be, and the means.
+/// Parameters of a relayout.
 #[derive(Clone, Copy, Debug)]
 pub struct RelayoutOptions {
     /// Shards of the new layout.
     pub shards: u16,
-    /// Any number that differs from time to time.
+    /// Any number that differs between calls.
     pub salt: u64,
     /// The time, in seconds since 1970.
     pub unix_seconds: u64,
-    /// Bounds of the memory of each old shard.
+    /// Memory limits for the recovery of each old shard.
     pub limits: StoreLimits,
     pub wal: WalLimits,
 }
 
-/// Is told how far it is, in tenths of a percent, from any thread; `Break` ends the move, with nothing changed.
+/// Progress callback, called from any thread with tenths of a percent. `Break` cancels the relayout, with nothing
+/// changed.
 pub type OnProgress<'a> = &'a (dyn Fn(u16) -> ControlFlow<()> + Sync);
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RelayoutReport {
-    /// Something that was acknowledged was found missing now: the node needs a new incarnation.
+    /// Acknowledged data was found missing: the node needs a new incarnation.
     pub has_lost: bool,
-    /// Why the old layout could not be removed; it is a leftover, which the next start removes.
+    /// Why the old layout could not be removed; the next start removes it.
     pub leftover: Option<String>,
 }
 
-/// Why a move did not happen. The layout that was in force is in force.
+/// Why a relayout failed. The old layout stays current.
 #[derive(Debug, thiserror::Error)]
 pub enum RelayoutError {
     /// A shard of the old layout could not be read, or one of the new layout not written.
@@ -67,18 +69,18 @@ pub enum RelayoutError {
         layout: &'static str,
         error: StorageError,
     },
-    /// The caller has stopped it.
+    /// The caller has cancelled it.
     #[error("interrupted; the old layout stays in force, and the next call begins again")]
     Interrupted,
-    /// The directory as a whole.
+    /// An error of the data directory as a whole.
     #[error(transparent)]
     Directory(#[from] DirectoryError),
 }
 
-/// Builds the next layout of `directory` and puts it in force. Blocks; call it from a thread that is not pinned.
+/// Builds the next layout of `directory` and switches to it. Blocks; call it from a thread that is not pinned.
 ///
 /// # Errors
-/// The layout that was in force stays so, and what was built of the new one is removed.
+/// The old layout stays current, and the incomplete new one is removed.
 pub fn relayout(
     directory: &mut NodeDir,
     options: &RelayoutOptions,
@@ -89,7 +91,7 @@ pub fn relayout(
     let has_lost = match build(directory, next, options, on_progress) {
         Ok(has_lost) => has_lost,
         Err(error) => {
-            // If this fails too, it is a leftover.
+            // If this fails too, the next start removes the layout.
             let _ = directory.remove_layout(next);
             return Err(error);
         }
@@ -99,7 +101,7 @@ pub fn relayout(
     Ok(RelayoutReport { has_lost, leftover: removed.err().map(|error| error.to_string()) })
 }
 
-/// Builds the next layout durably, up to the last step; true if the old one has lost something.
+/// Builds the next layout durably, without switching to it. Returns true if the old one has lost data.
 fn build(
     directory: &NodeDir,
     next: u32,
@@ -128,7 +130,7 @@ fn build(
     for shard in 0..shards {
         step()?;
         let share = Share::of_shard(directory.identity().vnode_bits, shard, shards);
-        // A lineage for each shard.
+        // Each shard gets its own lineage.
         let manifest = Manifest::new(shard, options.salt.wrapping_add(u64::from(shard) << 48), Lsn(0));
         link(&sources, share, &directory.shard_path_in(next, shard), directory.keyring(), manifest)
             .map_err(failed(shard, "new"))?;
@@ -137,7 +139,7 @@ fn build(
     Ok(sources.iter().any(|source| source.has_lost))
 }
 
-/// A shard of the old layout, with everything in its runs.
+/// A shard of the old layout, with its whole log checkpointed into runs.
 struct Source {
     store: PathBuf,
     runs: Vec<RunName>,
@@ -170,7 +172,7 @@ impl Source {
     }
 }
 
-/// Makes the shard in `path`, which has `share`, of links to the runs of the old ones.
+/// Creates the shard in `path`, which owns `share`, from hard links to the runs of the old shards.
 fn link(
     sources: &[Source],
     share: Share,
@@ -189,7 +191,7 @@ fn link(
         let borders: Vec<u32> = borders.collect::<BTreeSet<u32>>().into_iter().collect();
         let position = |border: u32| positions + borders.partition_point(|other| *other < border) as u32;
         for run in &source.runs {
-            // What has not counted in the old shard is older than what another one has.
+            // Exclude vnodes that were already invalid in the old shard: another shard has newer data for them.
             let counts = run.shared.map_or(Some(common), |shared| shared.share.and(&common));
             let Some(share) = counts else { continue };
             number += 1;
@@ -198,7 +200,7 @@ fn link(
             let old = source.store.join(run.to_string());
             fs::hard_link(&old, store.join(name.to_string()))
                 .map_err(StorageError::io("link", &old.display().to_string()))?;
-            // They cover all keys of the run. If one is missing, the new shard builds it.
+            // Index files cover all keys of the run, so they can be shared. The new shard rebuilds a missing one.
             for (from, to) in index_files(run).into_iter().zip(index_files(&name)) {
                 match fs::hard_link(source.store.join(&from), store.join(to)) {
                     Err(error) if error.kind() != io::ErrorKind::NotFound => {
@@ -218,10 +220,11 @@ fn link(
     found_shard(path, keyring, Manifest { upto, end: upto, hlc_bound, ..manifest }, &wounds)
 }
 
-/// What a wound means for these vnodes. How many keys are missing is known only of one that lies in a single vnode.
+/// Restricts a wound to the vnodes of `share`. The number of missing keys is kept only if the wound is within a single
+/// vnode.
 fn parts(wound: &Wound, share: Share) -> Vec<Wound> {
     if wound.cause == WoundCause::NewDirectory {
-        // It casts doubt on nothing that is there.
+        // This wound makes no stored object doubtful, so it need not be split.
         return vec![wound.clone()];
     }
     let part = |(first, last): (u128, u128)| {

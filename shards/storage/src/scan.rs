@@ -1,10 +1,10 @@
-//! Scans ranges of tokens, a page at a time. The store thread reads a page of the sorted store, and the shard merges the
-//! newer entries of its memtables into it.
+//! Scans ranges of tokens, a page at a time. The store thread reads a page of the sorted store, and the shard merges
+//! the newer entries of its memtables into it.
 //!
 //! ```text
-//! Scan ──► store worker: one page ──► Scanned ──► ShardStore::scanned: memory's newer entries over it ──► whoever asked
+//! Scan ──► store worker: one page ──► Scanned ──► ShardStore::scanned: merge the memtables ──► caller
 //! ```
-//! What is done about differences, and about wounds, is the asker's affair.
+//! The caller decides how to handle differences and wounds.
 
 use crate::catalogue::keyspace_of;
 use crate::gone::gone;
@@ -16,40 +16,42 @@ use crate::wounds::Wound;
 use bytes::Bytes;
 use xxhash_rust::xxh3::xxh3_64;
 
-/// Which stretches are to be looked at, and how much of them at once.
+/// A scan request: the token ranges to read, and the page limits.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Scan {
-    /// Whatever the asker needs to know it again.
+    /// Identifies the request for the caller; returned unchanged.
     pub tag: u64,
-    /// First and last token of each, ascending, none touching another.
+    /// First and last token of each range; ascending and disjoint.
     pub ranges: Vec<(u128, u128)>,
-    /// The objects are wanted, too, and not only their digests.
+    /// Return the objects too, not only their digests.
     pub whole: bool,
-    /// Only the objects that later records have written. Those of bulk fills have no record, and are never among them.
+    /// Return only objects written by records after this one. Objects from bulk fills have no log record, and are never
+    /// included.
     pub since: Option<Lsn>,
-    /// Only the names of this keyspace's keys are wanted: the entries may lack digests and record numbers. Not with `whole`.
+    /// Return only the key names of this keyspace: the entries may lack digests and record numbers. Not allowed with
+    /// `whole`.
     pub keyspace: Option<Bytes>,
-    /// The page ends with the token that reaches so many bytes of what is read for it: keys, and objects if they are wanted. At
-    /// most [`SCAN_BYTES_MAX`] count; memory may add as much again.
+    /// The page ends with the token at which this many bytes were read: keys, and objects if requested. Capped at
+    /// [`SCAN_BYTES_MAX`]; the memtables may add as much again.
     pub bytes_max: usize,
-    /// The same in keys; at most [`SCAN_ENTRIES_MAX`] count.
+    /// The corresponding limit in keys; capped at [`SCAN_ENTRIES_MAX`].
     pub entries_max: usize,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Scanned {
     pub scan: Scan,
-    /// In stored order. None was removed.
+    /// The entries in stored order, without removed keys.
     pub entries: Vec<ScanEntry>,
-    /// All keys of the ranges up to this token were looked at; `None`: all of them. Never in the midst of a token.
+    /// The page covers all keys of the ranges up to and including this token; `None`: the scan is complete.
     pub upto: Option<u128>,
-    /// Keys whose objects are damaged. There is a wound for each; the damage lasts until something is written there.
+    /// Keys whose objects are damaged. There is a wound for each; the damage lasts until the key is overwritten.
     pub unreadable: Vec<(u128, Bytes)>,
     /// Bytes of keys and objects that were read from the sorted store.
     pub bytes: u64,
     /// Keys that were read and left out: those of other keyspaces, and an estimate for those before [`Scan::since`].
     pub skipped: usize,
-    /// What could not be read. When it was found is not said: there is no clock here.
+    /// Wounds for the data that could not be read. Their time of discovery is unset: there is no clock here.
     pub wounds: Vec<Wound>,
     /// The sorted store had all records up to this one.
     durable: Lsn,
@@ -73,28 +75,29 @@ impl Scan {
 }
 
 impl Scanned {
-    /// The page of a store that holds nothing.
+    /// The page of an empty store.
     pub(crate) fn of_nothing(scan: Scan) -> Scanned {
         let (entries, unreadable, wounds) = (Vec::new(), Vec::new(), Vec::new());
         Scanned { scan, entries, upto: None, unreadable, bytes: 0, skipped: 0, wounds, durable: Lsn(0) }
     }
 
-    /// The page of a store at `durable` that gives nothing: all of it may be lost.
+    /// The page of a failed store whose last record is `durable`: no entries, and a wound for each range.
     pub(crate) fn of_lost(scan: Scan, durable: Lsn, what: &str) -> Scanned {
         let wounds = scan.ranges.iter().map(|&range| Wound::of_store(range, durable, None, what, 0)).collect();
         Scanned { wounds, durable, ..Scanned::of_nothing(scan) }
     }
 
-    /// The tokens that were looked at, in ascending ranges.
+    /// The token ranges that this page covers, ascending.
     pub(crate) fn covered(&self) -> Vec<(u128, u128)> {
         let upto = self.upto.unwrap_or(u128::MAX);
         let begun = self.scan.ranges.iter().take_while(|&&(first, _)| first <= upto);
         begun.map(|&(first, last)| (first, last.min(upto))).collect()
     }
 
-    /// Lays these over the page: of the keys that it covers, each once, all that memory has.
+    /// Merges memtable entries into the page. `newer` must have all of them within the covered ranges, each key once.
     pub(crate) fn with_newer(mut self, mut newer: Vec<&Entry>) -> Scanned {
-        // An entry in memory replaces an older one of the store, so the page has none for it either, unless that is damaged.
+        // If a memtable entry is too old for the scan, so is the stored one that it replaces. It matters only if that
+        // is damaged.
         let is_damaged = |entry: &Entry| self.unreadable.iter().any(|(token, _)| *token == entry.token);
         newer.retain(|entry| self.scan.wants(entry.lsn) || is_damaged(entry));
         newer.retain(|entry| self.scan.wants_key(&entry.routed));
@@ -104,7 +107,7 @@ impl Scanned {
             self.entries.retain(|entry| entry.token <= last);
             self.unreadable.retain(|(token, _)| *token <= last);
         }
-        // What was written again is not missing, however damaged the object is that it replaces.
+        // An overwritten key is not missing, even if the object that it replaces is damaged.
         let is_newer = |token: u128, routed: &[u8]| newer.binary_search_by(|entry| key_of(entry).cmp(&(token, routed)));
         self.unreadable.retain(|(token, routed)| is_newer(*token, routed).is_err());
         let what = "a stored object is damaged";
@@ -142,7 +145,7 @@ fn key_of(entry: &Entry) -> (u128, &[u8]) {
     (entry.token, &entry.routed)
 }
 
-/// Cuts entries in stored order off behind the token that reaches a limit; that token, if anything was cut off.
+/// Truncates sorted entries after the token that reaches a limit. Returns that token if any entry was dropped.
 fn bound(entries: &mut Vec<&Entry>, limits: PageLimits) -> Option<u128> {
     let (mut bytes, mut last) = (0, None);
     for (place, entry) in entries.iter().enumerate() {
@@ -158,7 +161,7 @@ fn bound(entries: &mut Vec<&Entry>, limits: PageLimits) -> Option<u128> {
     None
 }
 
-/// Reads the first page of `scan` from a store that goes up to `durable`.
+/// Reads the first page of `scan` from a store whose last record is `durable`.
 ///
 /// # Errors
 /// The store as a whole fails.
@@ -188,7 +191,7 @@ pub(crate) fn read_page(store: &dyn SortedStore, scan: &Scan, durable: Lsn) -> R
         let unreadable = found.unreadable.iter().filter_map(|key| split_stored_key(key));
         let unreadable = unreadable.filter(|(_, routed)| scan.wants_key(routed));
         page.unreadable.extend(unreadable.map(|(token, routed)| (token, Bytes::copy_from_slice(routed))));
-        // What was removed is of no interest.
+        // Skip removed keys.
         page.entries.extend(found.entries.into_iter().filter(|entry| entry.digest.is_some()));
         page.wounds.extend(found.gaps);
         page.upto = Some(found.next.map_or(last, |next| next - 1));

@@ -1,7 +1,7 @@
-//! Damaged files leave the way, and stay to be looked at.
+//! Quarantine of damaged files: they are renamed (*set aside*) and kept for inspection.
 //!
-//! `NAME` becomes `NAME.damaged-SECONDS-REASON` in the same directory. Nothing ever opens such a name again; `rondo damage`
-//! lists them, and only a human removes them.
+//! `NAME` becomes `NAME.damaged-SECONDS-REASON` in the same directory. Such a file is never opened again;
+//! `rondo damage` lists it, and only an operator removes it.
 
 use crate::disk::Disk;
 use crate::error::StorageError;
@@ -13,19 +13,19 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 const MARK: &str = ".damaged-";
 
-/// What a name that was set aside says.
+/// The parsed name of a file that was set aside.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SetAside {
-    /// What the file or directory was called, without its directory.
+    /// The original name of the file or directory, without its path.
     pub name: String,
     /// When it was set aside, in seconds since 1970.
     pub unix_seconds: u64,
-    /// Why, in lower-case words with hyphens between them.
+    /// The reason, as lower-case words joined by hyphens.
     pub reason: String,
 }
 
 impl SetAside {
-    /// What `name` (without its directory) says; `None` if nothing was set aside under it.
+    /// Parses a file name without directory; `None` if it is not that of a set-aside file.
     pub fn parse(name: &str) -> Option<SetAside> {
         let (before, after) = name.split_once(MARK)?;
         let (seconds, reason) = after.split_once('-')?;
@@ -34,18 +34,18 @@ impl SetAside {
     }
 }
 
-/// Was this name given by [`set_aside`]?
+/// True if [`set_aside`] has produced this name.
 pub fn is_set_aside(name: &str) -> bool {
     name.contains(MARK)
 }
 
-/// The directories of a shard in which something may be set aside.
+/// The directories of a shard that may contain set-aside files.
 pub(crate) fn directories_of(shard: &Path) -> [PathBuf; 3] {
     [shard.to_owned(), shard.join(WAL_DIR), shard.join(STORE_DIR)]
 }
 
-/// Renames the file or directory at `path` so that it is never opened again, durably, and gives its new path. `reason` is a
-/// few lower-case words with hyphens between them. After an error the old or the new name is in force.
+/// Durably renames the file or directory at `path` so that it is never opened again, and returns its new path. `reason`
+/// is a few lower-case words joined by hyphens. After an error it has either the old or the new name.
 pub async fn set_aside<D: Disk>(disk: &D, path: &str, reason: &str, unix_seconds: u64) -> Result<String, StorageError> {
     let (dir, name) = path.rsplit_once('/').unwrap_or(("", path));
     let taken = disk.list(dir).await.map_err(StorageError::io("list", dir))?;
@@ -60,7 +60,7 @@ pub async fn set_aside<D: Disk>(disk: &D, path: &str, reason: &str, unix_seconds
     Ok(target)
 }
 
-/// The time as names and notes of damage have it.
+/// The current time in seconds since 1970, for set-aside names and wounds.
 pub(crate) fn unix_seconds() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs()
 }

@@ -4,9 +4,9 @@
 //! append ──► active ──freeze──► waiting ──committed──► writing ──checkpointed──► settling ──► cache
 //!              └──► pending ──take_batch──► the log
 //! ```
-//! A read looks in the active table, the frozen one, the cache and the sorted store, in this order. It skips the sorted store if the filter
-//! excludes the key. The cache holds only keys that neither table has. A frozen table is handed out when all of it is durable in the log,
-//! so the sorted store never runs ahead of the log.
+//! A read looks in the active table, the frozen one, the cache and the sorted store, in this order. It skips the sorted
+//! store if the filter excludes the key. The cache holds only keys that neither table has. A frozen table is handed out
+//! when all of it is durable in the log, so the sorted store never runs ahead of the log.
 
 mod bulk;
 mod checkpoint;
@@ -40,7 +40,7 @@ pub struct ShardStore {
     seeds: RandomState,
     active: Table,
     frozen: Frozen,
-    /// The memory of an emptied table, for reuse.
+    /// An emptied table whose allocations are reused for the next memtable.
     room: Option<Table>,
     cache: ObjectCache,
     /// The keys that the sorted store may have. Those in the tables may be missing.
@@ -54,21 +54,22 @@ pub struct ShardStore {
     frozen_upto: Lsn,
     hlc_bound: u64,
     sorted_is_empty: bool,
-    /// Objects on their way into the sorted store past the log, and the filter of their keys.
+    /// Objects being ingested into the sorted store, bypassing the log, and a filter of their keys.
     given: Option<(Arc<FrozenTable>, KeyFilter)>,
     /// The ranges whose records are being imported. Only the store thread can tell which of their keys exist.
     importing: Vec<(u128, u128)>,
     wounds: Wounds,
-    /// Is an object well-formed? See [`ShardStore::check_objects`].
+    /// Checks that an object is well-formed. See [`ShardStore::check_objects`].
     check: fn(&Bytes) -> bool,
-    /// Log bytes since the last freeze; after a start those of the log's files.
+    /// Log bytes since the last freeze; after a start, the size of the existing log files.
     log_bytes: u64,
     stats: StoreStats,
 }
 
 impl ShardStore {
     /// An empty store that continues after record `last_lsn`; all records up to it are durable in the sorted store.
-    /// `sorted_is_empty`: the sorted store is known to be empty, so a key that memory lacks is absent. The ring has `2^vnode_bits` virtual nodes.
+    /// `sorted_is_empty`: the sorted store is known to be empty, so a key that memory lacks is absent. The ring has
+    /// `2^vnode_bits` virtual nodes.
     pub fn new(
         limits: StoreLimits,
         vnode_bits: u8,
@@ -101,18 +102,19 @@ impl ShardStore {
         }
     }
 
-    /// Has `is_valid` check each object when it is read first. Reads return only objects that have passed.
+    /// Sets the function that validates each object on its first read. Reads return only valid objects.
     pub fn check_objects(&mut self, is_valid: fn(&Bytes) -> bool) {
         self.check = is_valid;
     }
 
-    /// Takes the filter of the sorted store. Must be called before [`ShardStore::checkpointed`] and [`ShardStore::ingested`], with a filter that
-    /// knows the written keys; the answers of the store thread have this order.
+    /// Installs the filter of the sorted store. Must be called before [`ShardStore::checkpointed`] and
+    /// [`ShardStore::ingested`], with a filter that includes the written keys; the store thread answers in this order.
     pub fn take_filter(&mut self, filter: KeyFilter) {
         self.filter = filter;
     }
 
-    /// True if the sorted store has a newer filter, and waits for this one to be dropped: send [`crate::StoreRequest::Filter`].
+    /// True if the sorted store has a newer filter, and waits for this one to be dropped: send
+    /// [`crate::StoreRequest::Filter`].
     pub fn is_filter_outdated(&self) -> bool {
         self.filter.is_outdated()
     }
@@ -176,8 +178,8 @@ impl ShardStore {
         routed
     }
 
-    /// Moves the object cache one bounded step towards `bytes_max`, which is at most the limit that the store was created with. Returns true
-    /// if further steps are needed.
+    /// Moves the object cache one bounded step towards `bytes_max`, which is at most the limit that the store was
+    /// created with. Returns true if further steps are needed.
     pub fn resize_cache(&mut self, bytes_max: usize) -> bool {
         self.cache.set_limit(bytes_max.min(self.limits.cache_bytes_max));
         self.cache.trim()
@@ -187,8 +189,8 @@ impl ShardStore {
         &self.wounds
     }
 
-    /// Adds newly found wounds. The cache is cleared, as its objects may be outdated. A settling table is dropped, too: objects in memory
-    /// would hide that the sorted store has lost them.
+    /// Adds newly found wounds. The cache is cleared, as its objects may be outdated. A settling table is dropped, too:
+    /// objects in memory would hide that the sorted store has lost them.
     pub fn add_wounds(&mut self, wounds: impl IntoIterator<Item = Wound>) {
         let before = self.wounds.clone();
         self.wounds.extend(wounds);
@@ -200,15 +202,17 @@ impl ShardStore {
         }
     }
 
-    /// Clears the wounds that the other replicas have repaired. `has_single_copies`: losses stay, because some keys have no other copy.
-    /// Unless the replica `votes` on registers again, wounds without a vote take the place of the others. Returns true if anything has
-    /// changed; it must then be recorded ([`Wounds::note`]), or the next start finds the old wounds.
+    /// Clears the wounds that the other replicas have repaired. With `has_single_copies`, wounds of lost data stay,
+    /// because some keys have no other copy. Unless the replica `votes` on registers again, `Promises` wounds replace
+    /// the cleared ones. Returns true if anything has changed; the change must then be saved ([`Wounds::note`]), or the
+    /// next start finds the old wounds.
     pub fn clear_wounds(&mut self, has_single_copies: bool, votes: bool) -> bool {
         let left = self.wounds.healed(has_single_copies, votes);
         core::mem::replace(&mut self.wounds, left) != self.wounds
     }
 
-    /// Prepares objects of other replicas for the sorted store, past the log. `objects`: tokens, routed keys and canonical bytes.
+    /// Prepares objects from other replicas for ingestion into the sorted store, bypassing the log. `objects`: tokens,
+    /// routed keys and canonical bytes.
     pub fn ingest<'a>(&mut self, objects: impl Iterator<Item = (u128, &'a [u8], Bytes)>) -> Arc<FrozenTable> {
         self.sorted_is_empty = false;
         let mut table = Table::default();
@@ -216,15 +220,15 @@ impl ShardStore {
             table.put(&HashedKey::new(&self.seeds, token, routed), Some(&object), Lsn(0));
         }
         let table = Arc::new(FrozenTable::new(table, Lsn(0), 0, None));
-        // From here on the store may have them, which only it can tell.
+        // From here on the sorted store may have these keys, so lookups must ask it.
         let mut filter = FilterBuilder::default();
         table.table.entries_in(&[(0, u128::MAX)]).for_each(|entry| filter.add(entry.token));
         self.given = Some((Arc::clone(&table), KeyFilter::of_filters(vec![filter.finish(0)])));
         table
     }
 
-    /// The ingested objects, or some of them, are in the sorted store. Their cache entries are removed, since these say that the keys are
-    /// absent.
+    /// Ends an ingestion, which may have written only some objects. Removes their cache entries, which record the keys
+    /// as absent.
     pub fn ingested(&mut self) {
         let given = self.given.take();
         let entries = given.iter().flat_map(|(given, _)| given.table.entries_in(&[(0, u128::MAX)]));
@@ -250,7 +254,7 @@ impl ShardStore {
         !self.pending.is_empty()
     }
 
-    /// All records up to `lsn` are durable.
+    /// Records that the log is durable up to `lsn`.
     pub fn committed(&mut self, lsn: Lsn) {
         assert!(lsn <= self.last_lsn, "{lsn} is durable but the last record is {}", self.last_lsn);
         self.committed = self.committed.max(lsn);

@@ -1,6 +1,6 @@
-//! How much room a shard takes on its disk, and what of it is of use.
+//! Measures the disk usage of a shard.
 //!
-//! Asked of the store thread as a job, because files have to be looked at: never on an executor.
+//! This runs as a job on the store thread, because it reads file metadata and must not block an executor.
 
 use crate::cluster_keys::Keyring;
 use crate::limits::DIRECTORY_FILES_MAX;
@@ -13,12 +13,12 @@ use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-/// Bytes of a block, as the system counts them.
+/// The unit of `st_blocks`, in bytes.
 const BLOCK_BYTES: u64 = 512;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct ShardSizes {
-    /// The sorted store, as its engine says.
+    /// The sizes that the sorted store reports.
     pub store: StoreSizes,
     /// Bytes of the log on the disk, the reserve included.
     pub log_disk_bytes: u64,
@@ -29,7 +29,8 @@ pub struct ShardSizes {
 }
 
 impl ShardSizes {
-    /// Measures the shard in the directory `shard`, and tells `answer`. If that closes without a word, the job was cancelled.
+    /// Returns a job that measures the shard in the directory `shard` and sends the result to `answer`. If the channel
+    /// closes without a result, the job was cancelled.
     pub fn measure(shard: PathBuf, keyring: Keyring, answer: flume::Sender<ShardSizes>) -> StoreJob {
         StoreJob::new(move |store| {
             let mut files_left = DIRECTORY_FILES_MAX;
@@ -39,20 +40,20 @@ impl ShardSizes {
                 set_aside_bytes: set_aside_in(&shard, &mut files_left),
                 unencrypted_bytes: unencrypted_bytes(&shard, &keyring),
             };
-            // Nobody may be waiting any more.
+            // The receiver may have been dropped.
             let _ = answer.try_send(sizes);
         })
     }
 }
 
-/// What lies under names of files that were set aside. A directory that cannot be read weighs nothing.
+/// Total bytes of the set-aside files. An unreadable directory counts as 0.
 fn set_aside_in(shard: &Path, files_left: &mut usize) -> u64 {
     let entries = directories_of(shard).into_iter().filter_map(|dir| fs::read_dir(dir).ok()).flatten().flatten();
     let set_aside = entries.filter(|entry| is_set_aside(&entry.file_name().to_string_lossy()));
     set_aside.map(|entry| bytes_of(&entry.path(), files_left)).sum()
 }
 
-/// Bytes that a file or everything in a directory takes on the disk. What goes away meanwhile weighs nothing.
+/// Disk usage of a file or a directory tree, in bytes. Files that disappear meanwhile count as 0.
 pub fn disk_bytes(path: &Path) -> u64 {
     bytes_of(path, &mut { DIRECTORY_FILES_MAX })
 }

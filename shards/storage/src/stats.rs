@@ -1,6 +1,6 @@
-//! What a store counts, as plain numbers for whoever publishes them.
+//! Statistics of a store, as plain numbers for the metrics.
 
-/// Gauges (what is) and counters (what was since the start) of one shard's store.
+/// Gauges and counters (totals since startup) of one shard's store.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
 pub struct StoreStats {
     /// Gauge: bytes of the active memtable, overhead included.
@@ -9,7 +9,7 @@ pub struct StoreStats {
     pub memtable_frozen_bytes: u64,
     /// Gauge: bytes of the object cache, overhead included.
     pub cache_bytes: u64,
-    /// Gauge: appended bytes that no batch has taken yet.
+    /// Gauge: bytes of appended records that are not in a batch yet.
     pub pending_bytes: u64,
     /// Gauge: log bytes since the last checkpoint.
     pub log_bytes: u64,
@@ -22,22 +22,22 @@ pub struct StoreStats {
     pub cache_hits_total: u64,
     /// Counter: lookups that must ask the sorted store.
     pub cold_total: u64,
-    /// Counter: reads of the device that the executor has issued for them.
+    /// Counter: disk reads that the executor has issued for these lookups.
     pub device_reads_total: u64,
-    /// Counter: lookups that the store thread has repeated by the summaries.
+    /// Counter: lookups that the store thread has repeated on the slow path, through the summaries.
     pub slow_gets_total: u64,
-    /// Counter: lookups that the filter answered: the key is absent, and no disk was asked.
+    /// Counter: lookups of absent keys that the filter answered without a disk read.
     pub filter_denied_total: u64,
-    /// Counter: lookups of absent keys that the filter let through to the sorted store. Of all such lookups this is the
-    /// filter's rate of error: `false positives / (false positives + denied)`.
+    /// Counter: lookups of absent keys that passed the filter. The false-positive rate is
+    /// `false positives / (false positives + denied)`.
     pub filter_false_positives_total: u64,
     /// Gauge: bytes of the filter.
     pub filter_bytes: u64,
-    /// Gauge: keys that the filter knows.
+    /// Gauge: keys in the filter.
     pub filter_keys: u64,
-    /// Gauge: vnodes whose filter lets every key through: for want of room, or because their keys are not known, or not yet.
+    /// Gauge: vnodes whose filter passes every key, for lack of memory or because their keys are not known (yet).
     pub filter_vnodes_open: u64,
-    /// Counter: entries that left the cache for want of room.
+    /// Counter: entries evicted from the cache for lack of space.
     pub cache_evictions_total: u64,
     /// Counter: objects that the sorted store could not read.
     pub unreadable_total: u64,

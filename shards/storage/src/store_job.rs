@@ -1,25 +1,26 @@
-//! What others want of the sorted store: done between the reads and the checkpoints.
+//! Jobs: closures that the store thread runs on the sorted store, between reads and checkpoints.
 //!
-//! Dropped before it is done, it was cancelled (the store failed, or the shard stops): whoever waits notices that a channel has closed.
+//! A job that is dropped before it runs is cancelled (the store failed, or the shard stops). The waiting side notices
+//! that its channel has closed.
 
 use crate::sorted_store::SortedStore;
 use crate::wounds::Wounds;
 use bytes::Bytes;
 use core::fmt;
 
-/// Some milliseconds of work. What takes longer reads the files itself, as backups and scrubs do.
+/// A job of at most a few milliseconds. Longer work, such as backups and scrubs, reads the files directly.
 pub struct StoreJob(Work);
 
 type Work = Box<dyn FnOnce(&mut dyn SortedStore) + Send>;
 
 impl StoreJob {
-    /// Calls `work` when it is its turn.
+    /// Creates a job that calls `work`.
     pub fn new(work: impl FnOnce(&mut dyn SortedStore) + Send + 'static) -> StoreJob {
         StoreJob(Box::new(work))
     }
 
-    /// Tells the store that its shard has durably noted these ([`Wounds::note`]). If it has lost more by now, the shard is going to hear
-    /// of that, and to say so again.
+    /// A job that tells the store that its shard has durably recorded these wounds ([`Wounds::note`]). If the store has
+    /// found further losses meanwhile, it reports them, and the shard sends this job again.
     pub fn losses_noted(noted: Wounds) -> StoreJob {
         StoreJob::new(move |store| {
             let are_noted = store.losses().iter().all(|loss| noted.include(loss));
@@ -29,7 +30,8 @@ impl StoreJob {
         })
     }
 
-    /// Stores a value that the next start finds in [`crate::Recovered::values`]. Empty bytes remove it. The job syncs a file.
+    /// Stores a value that the next start finds in [`crate::Recovered::values`]. Empty bytes remove it. The job syncs a
+    /// file.
     pub fn keep_value(name: &'static str, value: Bytes) -> StoreJob {
         StoreJob::new(move |store| {
             store.catalogue().into_iter().for_each(|store| store.keep_value(name, value.clone()))

@@ -1,10 +1,10 @@
-//! The shard's store thread: one that may wait for the sorted store.
+//! The shard's store thread, which makes the blocking calls to the sorted store.
 //!
 //! ```text
 //! shard ──requests── [bounded] ──► store thread: a loop around `StoreWorker` ──tasks──► flush thread
 //!       ◄──answers── [bounded] ◄──┘                                          ◄──done──┘
 //! ```
-//! What is done, and in which order, is the worker's business ([`crate::store_worker`]).
+//! The worker decides what is done and in which order ([`crate::store_worker`]).
 
 use crate::limits::STORE_QUEUE_MAX;
 use crate::sorted_store::{FlushTask, SortedStore, SortedStoreError, panic_text};
@@ -16,7 +16,7 @@ use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Instant;
 
-/// A handle on the store thread. Dropping it ends the thread when it has done what it was asked.
+/// A handle on the store thread. After it is dropped, the thread finishes the pending requests and exits.
 #[derive(Debug)]
 pub struct StoreThread {
     requests: Sender<StoreRequest>,
@@ -24,12 +24,12 @@ pub struct StoreThread {
 }
 
 impl StoreThread {
-    /// Starts the thread `name`, pinned to `core` if given. `store` has to be open already, and this must be called from a
-    /// thread that is not pinned: a store opened by a pinned thread would pin its own threads too.
+    /// Starts the thread `name`, pinned to `core` if given. `store` has to be open already, and this must be called
+    /// from a thread that is not pinned: a store opened by a pinned thread would pin its own threads too.
     pub fn spawn(name: String, store: Box<dyn SortedStore>, core: Option<usize>) -> io::Result<StoreThread> {
         let (request_sender, requests) = flume::bounded(STORE_QUEUE_MAX);
         let (answer_sender, answers) = flume::bounded(STORE_QUEUE_MAX);
-        // Before the store thread is pinned: it inherits where it may run.
+        // Spawn it before the store thread is pinned, because a thread inherits its CPU affinity.
         let (tasks, done) = start_flush_thread(format!("{name}-flush"))?;
         let mut turns = Turns { requests, answers: answer_sender, tasks, done, is_alone: false };
         let body = move || {
@@ -44,21 +44,21 @@ impl StoreThread {
         Ok(StoreThread { requests: request_sender, answers })
     }
 
-    /// Asks without waiting; the request comes back if the queue is full or the store thread has ended.
+    /// Sends a request without blocking. Returns it if the queue is full or the store thread has exited.
     pub fn ask(&self, request: StoreRequest) -> Result<(), StoreRequest> {
         self.requests.try_send(request).map_err(flume::TrySendError::into_inner)
     }
 
-    /// Where the answers come; clone it into a task that waits with `recv_async`.
+    /// The channel of answers; clone it into a task that waits with `recv_async`.
     pub fn answers(&self) -> &Receiver<StoreAnswer> {
         &self.answers
     }
 }
 
-/// What came of a task.
+/// The result of a flush task.
 type Flushed = Result<(), SortedStoreError>;
 
-/// Starts the thread that performs the worker's tasks, until nobody gives it any.
+/// Starts the thread that runs the worker's flush tasks. It exits when the task channel closes.
 fn start_flush_thread(name: String) -> io::Result<(Sender<FlushTask>, Receiver<Flushed>)> {
     // The worker never has a second task before the first is done.
     let (tasks, given) = flume::bounded::<FlushTask>(1);
@@ -77,25 +77,25 @@ fn start_flush_thread(name: String) -> io::Result<(Sender<FlushTask>, Receiver<F
     Ok((tasks, done))
 }
 
-/// What woke the store thread.
+/// The event that woke the store thread.
 enum Moment {
     Asked(StoreRequest),
     Done(Flushed),
-    /// Time for the next piece of whatever there is.
+    /// No message arrived; the worker's next step is due.
     Quiet,
-    /// Nobody will ask any more.
+    /// The request channel has closed.
     Alone,
-    /// The flush thread is gone: it panicked, for it outlives the store thread otherwise.
+    /// The flush thread has exited. It must have panicked, because it otherwise outlives the store thread.
     Lost,
 }
 
-/// What the thread does over and over.
+/// The state of the store thread's event loop.
 struct Turns {
     requests: Receiver<StoreRequest>,
     answers: Sender<StoreAnswer>,
     tasks: Sender<FlushTask>,
     done: Receiver<Flushed>,
-    /// The shard's handle is gone.
+    /// The shard has dropped its handle.
     is_alone: bool,
 }
 
@@ -106,11 +106,11 @@ impl Turns {
             Ok(Err(what)) => what.to_owned(),
             Err(panic) => format!("the store thread panicked: {}", panic_text(&*panic)),
         };
-        // Nobody may be listening any more; then nobody needs the answer.
+        // If the receiver was dropped, the answer is not needed.
         let _ = self.answers.send(StoreAnswer::Failed(failure));
     }
 
-    /// Ends after the worker's last answer, or when nobody listens.
+    /// Runs the loop until the worker's last answer, or until the answer channel closes.
     fn run(&mut self, worker: &mut StoreWorker) -> Result<(), &'static str> {
         let start = Instant::now();
         loop {
@@ -137,8 +137,8 @@ impl Turns {
         }
     }
 
-    /// Waits for what is next; not at all while there is work to be done. Requests go first. A worker that is not free yet gets none: they
-    /// wait in the channel, whose bound the shard notices.
+    /// Waits for the next event; does not block while work is due. Requests have priority. While the worker still has a
+    /// request queued, further ones stay in the bounded channel, which gives the shard backpressure.
     fn wait(&self, wait: Option<Duration>, is_free: bool) -> Moment {
         if wait == Some(Duration::ZERO) {
             let asked = if is_free { self.requests.try_recv().ok() } else { None };

@@ -1,15 +1,16 @@
-//! What is done with a shard's sorted store: requests, answers, and the worker between them.
+//! The worker that schedules operations on a shard's sorted store, with its requests and answers.
 //!
 //! ```text
 //! shard ──Get, Scan, Checkpoint, Ingest, Run, Stop──► worker: serve reads, a page, the checkpoint, or a job
 //!       ◄──Got, Scanned, Applied, Ingested, Down, Up──┘ │
-//!                                                       tasks: writing the checkpoint, and what comes past the log
+//!                                                       tasks: checkpoints and bulk changes
 //! ```
-//! Answers come in the order in which things happened to the store; [`crate::ShardStore::loaded`] relies on it. Writing a checkpoint
-//! takes long and touches no reader: it is a task for somebody else, so that reads go on. One that fails leaves nothing behind, and is
-//! written again after a while.
+//! Answers are sent in the order in which the store was read and changed; [`crate::ShardStore::loaded`] relies on that.
+//! Writing a checkpoint is slow and does not affect readers, so it runs as a task on another thread while reads
+//! continue. A failed checkpoint leaves nothing behind, and is retried after a delay.
 //!
-//! Nothing here has a thread, a clock or a channel: [`crate::StoreThread`] is a loop around the worker, and the simulator is another.
+//! This module has no thread, clock or channel. [`crate::StoreThread`] drives the worker in a node; the simulator has
+//! its own loop.
 
 use crate::bulk::{BulkChange, ExportedPage, RangeExport};
 use crate::filter::KeyFilter;
@@ -29,72 +30,74 @@ use std::sync::Arc;
 
 #[derive(Clone, Debug)]
 pub struct ColdRead {
-    /// Whatever the asker needs to find the request again.
+    /// Identifies the request for the caller; returned unchanged.
     pub tag: u64,
-    /// Where the key lies on the ring.
+    /// The key's position on the ring.
     pub token: u128,
-    /// The key as it is routed.
     pub routed: Bytes,
 }
 
 /// The outcome of one cold read.
 pub type ColdFound = Result<Option<Stored>, SortedStoreError>;
 
-/// What is asked of the sorted store.
+/// A request to the store worker.
 #[derive(Debug)]
 pub enum StoreRequest {
     /// Read these keys (at most [`crate::limits::COLD_READS_MAX`]).
     Get(Vec<ColdRead>),
     /// Send the current filter.
     Filter,
-    /// Look at stretches of the ring, one page of them.
+    /// Scan one page of these token ranges.
     Scan(Scan),
     /// Write this table and make it durable. One at a time.
     Checkpoint(Arc<FrozenTable>),
     /// Read one page of records for another replica.
     Export(RangeExport),
-    /// Make this change past the log. One at a time.
+    /// Apply this change, bypassing the log. One at a time.
     Ingest(BulkChange),
-    /// Do this when there is nothing more urgent.
+    /// Run this job when there is nothing more urgent.
     Run(StoreJob),
-    /// Finish what was asked before, then end. A checkpoint that fails is left to the log, and scans are left.
+    /// Finish the earlier requests, then stop. Scans are abandoned. A failed checkpoint is not retried; the log still
+    /// has its records.
     Stop,
 }
 
-/// What is answered, in the order in which things happened to the store.
+/// An answer of the store worker. Answers are in the order in which the store was read and changed.
 #[derive(Debug)]
 pub enum StoreAnswer {
-    /// The outcomes of one `Get`, in its order, each for [`crate::ShardStore::loaded`]. Large objects come in several such answers.
+    /// The outcomes of one `Get`, in its order, each for [`crate::ShardStore::loaded`]. Large objects come in several
+    /// such answers.
     Got(Vec<(ColdRead, ColdFound)>),
     /// The filter of the store has changed: for [`crate::ShardStore::take_filter`].
     Filter(KeyFilter),
     /// A page, for [`crate::ShardStore::scanned`].
     Scanned(Scanned),
     Exported(ExportedPage),
-    /// The table is durable in the sorted store: now the manifest, then [`crate::ShardStore::checkpointed`].
+    /// The table is durable in the sorted store. The shard must write the manifest, then call
+    /// [`crate::ShardStore::checkpointed`].
     Applied(Arc<FrozenTable>),
-    /// The whole [`BulkChange`] is durable; otherwise perhaps some of it.
+    /// The [`BulkChange`] has ended. If `is_whole`, all of it is durable; otherwise a part may be.
     Ingested {
         is_whole: bool,
     },
     /// Compaction has found these ranges unreadable, and waits for [`StoreJob::losses_noted`].
     Lost(Vec<Wound>),
-    /// The checkpoint cannot be written, for this reason, and is tried again.
+    /// The checkpoint failed for this reason, and will be retried.
     Down(String),
-    /// It can be written again.
+    /// A checkpoint that had failed has succeeded.
     Up,
-    /// The store thread itself has ended unexpectedly and answers nothing more.
+    /// The store thread has exited unexpectedly; no further answers follow.
     Failed(String),
-    /// All is done, as asked; nothing more is answered.
+    /// The worker has stopped as requested; no further answers follow.
     Stopped,
 }
 
-/// The checkpoint under way.
+/// The checkpoint in progress.
 struct Checkpoint {
     table: Arc<FrozenTable>,
-    /// When it is to be written; `None` while a task does that.
+    /// When the next attempt is due; `None` while a task is writing it.
     write_at: Option<Duration>,
-    /// How long it waits since it has failed; nothing if it has not.
+    /// The current retry delay; zero if it has not failed.
     wait: Duration,
 }
 
@@ -108,11 +111,11 @@ impl Checkpoint {
     }
 }
 
-/// Schedules work on the sorted store, one step at a time. Reads come first; scans alternate with checkpoints and jobs. Flushes are returned
-/// as tasks for another thread. Time counts from any moment that its owner chooses.
+/// Schedules work on the sorted store, one step at a time. Reads come first; scans alternate with checkpoints and jobs.
+/// Flushes are returned as tasks for another thread. Times are relative to an origin that the owner chooses.
 ///
 /// ```text
-/// loop: ask, task_done ──► step ──► take_answer, take_task ──► next_step: how long nothing is due
+/// loop: ask, task_done ──► step ──► take_answer, take_task ──► next_step: time until the next step
 /// ```
 pub struct StoreWorker {
     store: Box<dyn SortedStore>,
@@ -120,7 +123,7 @@ pub struct StoreWorker {
     upto: Lsn,
     requests: VecDeque<StoreRequest>,
     scans: VecDeque<Scan>,
-    /// The last piece was a page: now the checkpoint and the jobs have their turn.
+    /// The last step read a scan page, so the checkpoint and the jobs have priority in the next.
     has_just_scanned: bool,
     checkpoint: Option<Checkpoint>,
     /// Waits until no checkpoint is being written.
@@ -128,16 +131,16 @@ pub struct StoreWorker {
     is_ingesting: bool,
     jobs: VecDeque<StoreJob>,
     answers: VecDeque<StoreAnswer>,
-    /// The last one that the shard was given; the first one by the recovery.
+    /// The filter that the shard received last; initially the one from recovery.
     filter: KeyFilter,
-    /// Begun, and nobody has taken it yet.
+    /// A flush task that the owner has not taken yet.
     task: Option<FlushTask>,
     is_stopping: bool,
     has_stopped: bool,
 }
 
 impl StoreWorker {
-    /// A worker with nothing to do.
+    /// Creates an idle worker.
     pub fn new(store: Box<dyn SortedStore>) -> StoreWorker {
         StoreWorker {
             upto: store.durable_upto().unwrap_or_default(),
@@ -157,12 +160,12 @@ impl StoreWorker {
         }
     }
 
-    /// Takes a request; a later step works it off. The caller bounds how many wait.
+    /// Queues a request for a later step. The caller bounds the length of the queue.
     pub fn ask(&mut self, request: StoreRequest) {
         self.requests.push_back(request);
     }
 
-    /// For the checks of tests.
+    /// The underlying store, for assertions in tests.
     #[cfg(any(test, feature = "testing"))]
     pub fn store(&self) -> &dyn SortedStore {
         &*self.store
@@ -172,17 +175,17 @@ impl StoreWorker {
         self.requests.len()
     }
 
-    /// The next answer, in their order.
+    /// Takes the oldest pending answer.
     pub fn take_answer(&mut self) -> Option<StoreAnswer> {
         self.answers.pop_front()
     }
 
-    /// A task to be performed beside the worker. There is never a second one before the first is done.
+    /// Takes the task to run on another thread. There is at most one task at a time.
     pub fn take_task(&mut self) -> Option<FlushTask> {
         self.task.take()
     }
 
-    /// How long until there is something to do; `None` if only a request or the end of a task brings it.
+    /// The time until the next step is due; `None` if the worker is idle until a request arrives or a task ends.
     pub fn next_step(&self, now: Duration) -> Option<Duration> {
         if self.has_stopped {
             return None;
@@ -193,18 +196,19 @@ impl StoreWorker {
         if self.scans.is_empty() { self.next_piece(now) } else { Some(Duration::ZERO) }
     }
 
-    /// The same for what nobody waits for.
+    /// Like `next_step`, for checkpoints, bulk changes and jobs only.
     fn next_piece(&self, now: Duration) -> Option<Duration> {
         match &self.checkpoint {
             _ if self.is_ingesting => None,
-            // Between two tries nothing is written: what a job does may be what the next try needs.
+            // Run jobs while the checkpoint waits for its retry: a job may be what the retry needs to succeed.
             Some(checkpoint) if !self.jobs.is_empty() && checkpoint.rests() => Some(Duration::ZERO),
             Some(checkpoint) => Some(checkpoint.write_at?.saturating_sub(now)),
             None => (self.bulk_change.is_some() || !self.jobs.is_empty()).then_some(Duration::ZERO),
         }
     }
 
-    /// Is everything done that a worker that stops must do? A checkpoint that fails is left to the log.
+    /// True if the worker was asked to stop and may do so. A failed checkpoint is abandoned; the log still has its
+    /// records.
     fn is_done(&self) -> bool {
         self.is_stopping
             && self.requests.is_empty()
@@ -212,7 +216,7 @@ impl StoreWorker {
             && self.checkpoint.as_ref().is_none_or(Checkpoint::rests)
     }
 
-    /// Tells the shard if the filter has changed: merges replace runs at any time.
+    /// Sends the filter to the shard if it has changed: merges replace runs at any time.
     fn tell_filter(&mut self) {
         let filter = self.store.filter();
         if !filter.is_same(&self.filter) && !is_planted(Planted::OutdatedFilterKept) {
@@ -221,7 +225,7 @@ impl StoreWorker {
         }
     }
 
-    /// Does the most urgent piece, if there is one: some milliseconds of work at most.
+    /// Performs the most urgent step, if one is due: at most a few milliseconds of work.
     pub fn step(&mut self, now: Duration) {
         if self.next_step(now) != Some(Duration::ZERO) {
             return;
@@ -249,8 +253,8 @@ impl StoreWorker {
         }
     }
 
-    /// What cannot be read is an answer; that a read fails says nothing about writes. Large objects are given in pieces, so that those
-    /// who wait for them take the first before the last is in memory.
+    /// Serves cold reads. A read error is returned as an answer, and does not affect writes. Large results are split
+    /// into several answers, so that the shard can forward the first objects before the last are in memory.
     fn serve(&mut self, reads: Vec<ColdRead>) {
         let (mut answers, mut bytes) = (Vec::with_capacity(reads.len()), 0);
         let mut reads = reads.into_iter();
@@ -283,16 +287,16 @@ impl StoreWorker {
             self.is_ingesting = true;
             self.task = Some(change.begin(&mut *self.store, self.upto));
         } else if let Some(job) = self.jobs.pop_front() {
-            // Its owner notices that its channel closed.
+            // After a panic, the job's owner notices that its channel has closed.
             if let Err(panic) = catch_unwind(AssertUnwindSafe(|| job.perform(&mut *self.store))) {
                 tracing::error!(panic = panic_text(&*panic), "a job on the sorted store panicked");
             }
-            // The shard sends a job every few seconds.
+            // Report losses after each job; the shard sends one every few seconds.
             self.answers.extend(Some(self.store.losses()).filter(|losses| !losses.is_empty()).map(StoreAnswer::Lost));
         }
     }
 
-    /// Reads a page; what the store does not give counts as lost.
+    /// Reads one page of a scan. If the store fails, the scanned ranges are reported as lost.
     fn scan(&mut self, scan: Scan) {
         self.has_just_scanned = true;
         let page = read_page(&*self.store, &scan, self.upto);
@@ -306,9 +310,9 @@ impl StoreWorker {
         if is_planted(Planted::DropLogEarly) { self.task_done(Ok(()), now) } else { self.task = Some(task) }
     }
 
-    /// The task that was taken last has ended. A checkpoint that failed is written again after a while, all of it.
+    /// Handles the result of the last task. A failed checkpoint is retried as a whole after a delay.
     pub fn task_done(&mut self, outcome: Result<(), SortedStoreError>, now: Duration) {
-        // The shard must know the new keys before it forgets them.
+        // The shard must have the new filter before it drops the written keys from memory.
         self.tell_filter();
         if core::mem::take(&mut self.is_ingesting) {
             if let Err(error) = &outcome {

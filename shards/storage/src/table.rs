@@ -1,9 +1,9 @@
-//! The newest object of each key, or its removal, as long as the sorted store does not have it.
+//! The memtable: the newest object or removal of each key that the sorted store does not have yet.
 //!
-//! Entries stand in a vector in the order in which their keys first came; an index finds them by hash. So freezing a table
-//! is a move, sorting it is the store thread's work, and taking it apart afterwards goes entry by entry from the end.
-//! The ring is cut into stripes, and the entries of each are linked: whoever compares a virtual node with its replicas looks at
-//! a few dozen entries, and not at all of them.
+//! Entries are stored in a vector in insertion order, with a hash index. So freezing a table is a move, the store
+//! thread does the sorting, and afterwards the table is emptied entry by entry from the end. The ring is divided into
+//! *stripes*, each with a linked list of its entries. Comparing a virtual node with its replicas therefore visits a few
+//! dozen entries instead of all.
 
 use crate::catalogue::keyspace_of;
 use crate::gone::{Purgeable, gone};
@@ -19,43 +19,44 @@ use hashbrown::HashTable;
 use std::sync::{Arc, Mutex, PoisonError};
 use xxhash_rust::xxh3::xxh3_64;
 
-/// What an entry costs beside its key and object, in bytes: itself in a vector that may be half empty, its place in the
-/// index, and the heads of two allocations.
+/// Memory overhead of an entry, in bytes: the entry in a vector that may be half empty, its index slot, and the headers
+/// of two allocations.
 pub(crate) const ENTRY_OVERHEAD_BYTES: usize = 2 * size_of::<Entry>() + 64;
 
-/// The first bits of a token, which tell its stripe. A full table of objects of a kilobyte has some ten in each.
+/// The number of leading token bits that select a stripe. A full table of 1 KB objects has about ten entries per
+/// stripe.
 const STRIPE_BITS: u32 = 12;
 
-/// Where a chain of entries ends.
+/// Marks the end of a stripe's linked list.
 const NONE: u32 = u32::MAX;
 
 fn stripe_of(token: u128) -> usize {
     (token >> (u128::BITS - STRIPE_BITS)) as usize
 }
 
-/// One of 64 bits, which stands for a keyspace.
+/// Hashes a keyspace to one of 64 bits.
 fn keyspace_bit(keyspace: &[u8]) -> u64 {
     1 << (xxh3_64(keyspace) % 64)
 }
 
-/// The hash of a token. 32 bits tell the keys of a table apart, and entries are smaller.
+/// The hash of a token. 32 bits suffice for the keys of a table, and keep entries small.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct TokenHash(pub(crate) u32);
 
 impl TokenHash {
-    /// Tokens can be chosen by whoever chooses keys, so the seeds are random and never stored.
+    /// Hashes a token. Clients can choose tokens through their keys, so the seeds are random and never stored.
     #[inline]
     pub(crate) fn of(seeds: &RandomState, token: u128) -> TokenHash {
         TokenHash((seeds.hash_one(token) >> 32) as u32)
     }
 
-    /// The index uses the first and the last bits.
+    /// Repeats the hash in both halves, because the index uses the highest and the lowest bits.
     fn for_index(self) -> u64 {
         u64::from(self.0) << 32 | u64::from(self.0)
     }
 }
 
-/// A key with its hash, computed once for all tables that are asked.
+/// A key with its hash, computed once for the lookups in all tables.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct HashedKey<'a> {
     pub(crate) hash: TokenHash,
@@ -73,18 +74,18 @@ impl<'a> HashedKey<'a> {
     }
 }
 
-/// What is newest of one key.
+/// The newest object or removal of one key.
 #[derive(Debug)]
 pub(crate) struct Entry {
     pub(crate) token: u128,
     pub(crate) hash: TokenHash,
     pub(crate) routed: Arc<[u8]>,
-    /// `None`: it was removed.
+    /// `None` if the key was removed.
     pub(crate) object: Option<Bytes>,
     pub(crate) lsn: Lsn,
-    /// The entry of the same stripe whose key came before this one.
+    /// Link to the previously inserted entry of the same stripe.
     next: u32,
-    /// Read since it was written: such an entry earns a place in the cache.
+    /// The entry was read after it was written. Only such entries move into the cache after the checkpoint.
     was_read: AtomicBool,
     /// The object is known to be well-formed.
     is_checked: AtomicBool,
@@ -98,7 +99,7 @@ impl Entry {
     }
 
     pub(crate) fn mark_read(&self) {
-        // A load leaves the cache line clean.
+        // Check first: a load does not dirty the cache line.
         if !self.was_read() {
             self.was_read.store(true, Ordering::Relaxed);
         }
@@ -112,7 +113,7 @@ impl Entry {
         self.was_read.load(Ordering::Relaxed)
     }
 
-    /// Is the object well-formed? `check` is asked once for each object.
+    /// True if the object is well-formed. A successful `check` is remembered until the object changes.
     #[inline]
     pub(crate) fn is_valid(&self, check: fn(&Bytes) -> bool) -> bool {
         if self.is_checked.load(Ordering::Relaxed) {
@@ -141,7 +142,7 @@ fn copy_over(replaced: Option<Bytes>, object: &[u8]) -> Bytes {
     memory.freeze()
 }
 
-/// Where the entry of a key stands. With the key's hash, so that entries of other keys are not looked at.
+/// An index slot: the position of an entry, and its hash, so that a lookup need not load the entries of other keys.
 #[derive(Clone, Copy, Debug)]
 struct Slot {
     hash: TokenHash,
@@ -152,14 +153,14 @@ struct Slot {
 pub(crate) struct Table {
     entries: Vec<Entry>,
     index: HashTable<Slot>,
-    /// The entry of each stripe whose key came last.
+    /// The head of each stripe's list: its most recently inserted entry.
     stripes: Box<[u32]>,
     /// The [`keyspace_bit`]s of the entries of each stripe: a listing skips the stripes that have only other keyspaces.
     keyspaces: Box<[u64]>,
     bytes: usize,
-    /// Of all objects that were put here.
+    /// Totals over all objects with a purge time that were put into this table.
     pub(crate) purgeable: Purgeable,
-    /// The last record that removed or deleted something, or will one day; `Lsn(0)` if none did.
+    /// The last record that removed a key or wrote an object with a purge time; `Lsn(0)` if there is none.
     pub(crate) last_delete: Lsn,
 }
 
@@ -170,7 +171,7 @@ impl Default for Table {
 }
 
 impl Table {
-    /// An empty one with room for so many keys: growing it later takes a millisecond or two, at one put.
+    /// Creates an empty table with capacity for `keys` keys. Growing it later delays one put by a millisecond or two.
     pub(crate) fn with_room_for(keys: usize) -> Table {
         let stripes = vec![NONE; 1 << STRIPE_BITS].into_boxed_slice();
         Table {
@@ -184,10 +185,10 @@ impl Table {
         }
     }
 
-    /// The room of one that was taken apart, to be filled again: giving it back would take a millisecond as well.
+    /// Resets an emptied table for reuse. Freeing its memory would also take a millisecond.
     pub(crate) fn into_room(mut self) -> Table {
         assert_eq!(self.len(), 0, "a table that holds something is not reused");
-        // What was taken out one by one has left marks, which would count as growth.
+        // Removing the entries one by one has left deletion markers in the index, which would count towards its load.
         self.index.clear();
         self.keyspaces.fill(0);
         (self.purgeable, self.last_delete) = Default::default();
@@ -206,7 +207,7 @@ impl Table {
         self.index.find(key.hash.for_index(), is_same).map(|slot| slot.place)
     }
 
-    /// An entry that is very likely the one with this hash, if there is one. It is not looked at.
+    /// The entry that very likely has this hash, if any. The entry itself is not loaded.
     #[inline]
     pub(crate) fn guess(&self, hash: TokenHash) -> Option<&Entry> {
         let slot = self.index.find(hash.for_index(), |slot| slot.hash == hash)?;
@@ -254,7 +255,7 @@ impl Table {
         (routed, true)
     }
 
-    /// Takes the entry whose key came last.
+    /// Removes and returns the most recently inserted entry.
     pub(crate) fn pop(&mut self) -> Option<Entry> {
         let entry = self.entries.pop()?;
         let place = self.entries.len() as u32;
@@ -265,7 +266,7 @@ impl Table {
         Some(entry)
     }
 
-    /// The entries in stored order.
+    /// The indexes of the entries, sorted by token and key.
     pub(crate) fn sorted(&self) -> Vec<u32> {
         let mut order: Vec<u32> = (0..self.entries.len() as u32).collect();
         order.sort_unstable_by(|&a, &b| {
@@ -280,7 +281,7 @@ impl Table {
         self.entries_for(ranges, None)
     }
 
-    /// The same, without most entries of other keyspaces than the given one.
+    /// Like `entries_in`, but skips most entries that are not in `keyspace`.
     pub(crate) fn entries_for(&self, ranges: &[(u128, u128)], keyspace: Option<&[u8]>) -> impl Iterator<Item = &Entry> {
         let wanted = keyspace.map_or(u64::MAX, keyspace_bit);
         ranges.iter().flat_map(move |&(first, last)| {
@@ -297,14 +298,15 @@ impl Table {
         self.entries.get(place as usize)
     }
 
-    /// Removed keys and small objects that may go one day, which tombstones are, written after `since` and up to `upto`.
+    /// The deletes written after `since` and up to `upto`: removed keys, and small objects with a purge time, such as
+    /// tombstones.
     pub(crate) fn deletes(&self, since: Lsn, upto: Lsn) -> impl Iterator<Item = &Entry> {
         let is_delete = |object: &Bytes| object.len() <= TOMBSTONE_BYTES_MAX && gone(object) != 0;
         let is_new = move |entry: &&Entry| since < entry.lsn && entry.lsn <= upto;
         self.entries.iter().filter(is_new).filter(move |entry| entry.object.as_ref().is_none_or(is_delete))
     }
 
-    /// In the order in which their keys first came.
+    /// All entries, in insertion order.
     pub(crate) fn entries(&self) -> &[Entry] {
         &self.entries
     }
@@ -323,13 +325,14 @@ impl Table {
     }
 }
 
-/// A memtable that takes no more: what a checkpoint writes. Shared with the store thread, which sorts it.
+/// An immutable memtable, to be written by a checkpoint. Shared with the store thread, which sorts it.
 #[derive(Debug)]
 pub struct FrozenTable {
     pub(crate) table: Table,
     pub(crate) last_lsn: Lsn,
     pub(crate) hlc_bound: u64,
-    /// What is left of the table before it, which needs only to be dropped: tens of thousands of objects, so not by the shard.
+    /// The remainder of the previous table. It may hold tens of thousands of objects, so it is dropped off the shard's
+    /// thread.
     leftover: Mutex<Option<Arc<FrozenTable>>>,
 }
 
@@ -338,12 +341,13 @@ impl FrozenTable {
         FrozenTable { table, last_lsn, hlc_bound, leftover: Mutex::new(leftover) }
     }
 
-    /// Nothing but the note that the log goes up to `upto`.
+    /// An empty table, whose checkpoint only advances the store's last record to `upto`.
     pub(crate) fn of_nothing(upto: Lsn) -> Arc<FrozenTable> {
         Arc::new(FrozenTable::new(Table::default(), upto, 0, None))
     }
 
-    /// What the sorted store is to hold of it. What is left of the table before goes here, too, off the shard's thread.
+    /// The entries in ring order, for the sorted store. Also drops the remainder of the previous table, off the shard's
+    /// thread.
     pub(crate) fn in_ring_order(&self) -> impl Iterator<Item = SortedEntry<'_>> {
         drop(self.leftover.lock().unwrap_or_else(PoisonError::into_inner).take());
         self.table.sorted().into_iter().map(|place| {
@@ -357,7 +361,7 @@ impl FrozenTable {
         self.last_lsn
     }
 
-    /// The largest clock bound up to there.
+    /// The largest HLC bound among the records up to `last_lsn`.
     pub fn hlc_bound(&self) -> u64 {
         self.hlc_bound
     }
@@ -371,7 +375,7 @@ impl FrozenTable {
         self.table.len()
     }
 
-    /// Has the table no keys? It may still carry a clock bound.
+    /// True if the table has no keys. It may still carry a clock bound.
     pub fn is_empty(&self) -> bool {
         self.table.len() == 0
     }
@@ -382,7 +386,7 @@ mod tests {
     use super::*;
 
     fn put(table: &mut Table, token: u128, routed: &str, object: &'static str, lsn: u64) -> bool {
-        // One hash for all: every lookup has to tell the keys apart itself.
+        // All keys get the same hash, so every lookup has to compare the keys.
         let key = HashedKey { hash: TokenHash(7), token, routed: routed.as_bytes() };
         table.put(&key, Some(object.as_bytes()), Lsn(lsn)).1
     }

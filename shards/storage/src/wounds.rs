@@ -1,8 +1,8 @@
-//! What a shard has lost and has not been given back.
+//! Wounds: the record of data that a shard has lost and that is not repaired yet.
 //!
-//! A wound is a range of tokens and a record: of the keys in that range, what was written up to that record may be missing.
-//! What such a key still holds, or that it holds nothing, is doubtful; what was written later is not. Whether anybody is told is
-//! decided elsewhere. A wound stays, over restarts, until the keys have been given back or an operator accepts the loss.
+//! A wound is a token range and an LSN: writes to keys in that range up to that LSN may be missing. An older object of
+//! such a key, or its absence, is *doubtful*; a later write is not. Callers decide how to answer doubtful reads. A
+//! wound persists across restarts, until the keys are repaired or an operator accepts the loss.
 
 use crate::checked_json::CheckedJson;
 use crate::disk::Disk;
@@ -17,21 +17,22 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum WoundCause {
-    /// Records of the log had rotted.
+    /// Log records were corrupt.
     LogRot,
-    /// Records at the end of the log were gone.
+    /// Records at the end of the log were missing.
     LogEnd,
-    /// Segments of the log were gone.
+    /// Log segments were missing.
     LogGap,
     /// Objects of the sorted store were damaged.
     StoreRot,
     /// The sorted store as a whole could not be used.
     StoreLost,
-    /// Nothing said any more how far the store and the log had gone.
+    /// The metadata was lost, so the extent of the store and the log is unknown.
     ManifestLost,
-    /// The directory is new, or as old as a backup: it lacks what the other replicas have.
+    /// The directory is new or restored from a backup: it lacks data that the other replicas have.
     NewDirectory,
-    /// Nothing is missing any more, but this replica may have forgotten what it promised about registers, and does not vote yet.
+    /// The data is repaired, but this replica may have forgotten its Paxos promises for registers, and does not vote
+    /// yet.
     Promises,
 }
 
@@ -61,7 +62,7 @@ impl WoundCause {
         }
     }
 
-    /// Is something missing that this directory had?
+    /// True if data that this directory once had is missing.
     pub fn is_loss(self) -> bool {
         !matches!(self, WoundCause::NewDirectory | WoundCause::Promises)
     }
@@ -73,25 +74,25 @@ impl fmt::Display for WoundCause {
     }
 }
 
-/// Keys that may miss what was written to them.
+/// A token range whose keys may have lost writes.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Wound {
     pub from: u128,
     pub to: u128,
-    /// What was written up to this record may be missing.
+    /// Writes up to this record may be missing.
     pub upto: Lsn,
-    /// How many objects are missing, where that is known exactly.
+    /// The number of missing objects, if it is known exactly.
     pub keys: Option<u64>,
     pub cause: WoundCause,
-    /// Where, expected and found: a sentence for the operator.
+    /// A description for the operator: the location, and what was expected and found.
     pub what: String,
     /// When it was found, in seconds since 1970.
     pub found_at_unix: u64,
 }
 
 impl Wound {
-    /// Of what the sorted store had under the tokens from `from` to `to`, something cannot be read.
+    /// A wound for unreadable data of the sorted store in the token range `from..=to`.
     pub(crate) fn of_store(
         (from, to): (u128, u128),
         upto: Lsn,
@@ -102,7 +103,7 @@ impl Wound {
         Wound { from, to, upto, keys, cause: WoundCause::StoreRot, what: what.to_owned(), found_at_unix }
     }
 
-    /// Of a directory that was just made, or restored: whatever is not there may be at the other replicas.
+    /// The wound of a new or restored directory: any absent key may exist on the other replicas.
     pub fn of_new_directory(found_at_unix: u64) -> Wound {
         let what = "the directory was made without what the replicas have";
         let lost = Wound::of_store((0, u128::MAX), Lsn(0), None, what, found_at_unix);
@@ -123,20 +124,21 @@ impl Wound {
 
 const AND_MORE: &str = " (and more)";
 
-/// All wounds of a shard, by their first token.
+/// All wounds of a shard, sorted by first token.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(from = "Vec<Wound>", into = "Vec<Wound>")]
 pub struct Wounds {
     wounds: Vec<Wound>,
-    /// For each wound the largest last token among those up to it.
+    /// The running maximum of the wounds' last tokens, which bounds the search for a token.
     reach: Vec<u128>,
 }
 
 impl Wounds {
-    /// Adds a wound. Past [`WOUNDS_MAX`] the two neighbours that lie closest become one, which covers both and what is between.
+    /// Adds a wound. Beyond [`WOUNDS_MAX`], the two closest wounds are merged into one that also covers the gap between
+    /// them.
     pub fn add(&mut self, mut wound: Wound) {
         wound.what.truncate(wound.what.floor_char_boundary(WOUND_TEXT_BYTES_MAX));
-        // The same is found again by a recovery that was interrupted.
+        // A repeated recovery finds the same wound again.
         let is_same = |known: &Wound| {
             let of = |wound: &Wound| (wound.from, wound.to, wound.upto, wound.keys, wound.cause);
             of(known) == of(&wound) && known.what == wound.what
@@ -156,7 +158,7 @@ impl Wounds {
         self.reach = reaches.collect();
     }
 
-    /// Does one of them say all that `loss` says?
+    /// True if one wound covers both the token range and the records of `loss`.
     pub(crate) fn include(&self, loss: &Wound) -> bool {
         self.wounds.iter().any(|known| known.from <= loss.from && loss.to <= known.to && loss.upto <= known.upto)
     }
@@ -169,7 +171,8 @@ impl Wounds {
         self.wounds[closest].merge(later);
     }
 
-    /// The wound that covers `token` up to the latest record; `None` if there is none. Quick when there are no wounds.
+    /// Of the wounds that cover `token`, the one with the highest `upto`; `None` if there is none. Fast if there are no
+    /// wounds.
     pub fn covers(&self, token: u128) -> Option<&Wound> {
         self.around(token).max_by_key(|wound| wound.upto)
     }
@@ -180,20 +183,20 @@ impl Wounds {
         candidates.filter(move |wound| token <= wound.to && wound.cause != WoundCause::Promises)
     }
 
-    /// May what record `lsn` wrote under `token` be old? `Lsn(0)` stands for "nothing is stored".
-    /// A new directory has not lost anything.
+    /// True if the object that record `lsn` wrote under `token` may be outdated because of a loss. Pass `Lsn(0)` for an
+    /// absent key. A new directory does not count as a loss.
     pub fn doubt(&self, token: u128, lsn: Lsn) -> bool {
         let is_loss = |wound: &&Wound| wound.cause.is_loss() && lsn <= wound.upto;
         !self.wounds.is_empty() && self.around(token).any(|wound| is_loss(&wound))
     }
 
-    /// The others, if this directory lacks nothing that somebody else could have.
+    /// The wounds that are actual data losses, without `NewDirectory` and `Promises`.
     pub(crate) fn losses(&self) -> Wounds {
         self.iter().filter(|wound| wound.cause.is_loss()).cloned().collect::<Vec<_>>().into()
     }
 
-    /// What is left of them when the other replicas have given back what they had: only losses of keys without another copy, if there
-    /// are such keys; and that this replica does not vote on registers there, unless it `votes`.
+    /// The wounds that remain after a repair from the other replicas. The losses remain if some keys have no other copy
+    /// (`has_single_copies`). Unless the replica `votes` on registers, each range also keeps a `Promises` wound.
     pub(crate) fn healed(&self, has_single_copies: bool, votes: bool) -> Wounds {
         let mut left = if has_single_copies { self.losses() } else { Wounds::default() };
         if !votes {
@@ -254,7 +257,7 @@ impl Wounds {
         Ok(Wounds::read_copies(disk).await?.or_damaged(remedy)?.unwrap_or_default())
     }
 
-    /// Reads both files, and says what is wrong with them.
+    /// Reads both copies, and reports any damage in them.
     pub(crate) async fn read_copies<D: Disk>(disk: &D) -> Result<Choice<Wounds>, StorageError> {
         FILE.read(disk).await
     }
@@ -263,8 +266,9 @@ impl Wounds {
         FILE.write(disk, self).await
     }
 
-    /// Makes the wounds of a running shard durable: `self` are all that it has, none if they are healed. `manifest` is the one in
-    /// force, which says from then on whether there are any; whoever writes it must write no other meanwhile.
+    /// Durably saves the wounds of a running shard. `self` must be the complete list, which is empty after a repair.
+    /// `manifest` is the current manifest, and is updated to record whether there are wounds. The caller must not write
+    /// another manifest meanwhile.
     pub async fn note<D: Disk>(&self, disk: &D, manifest: &mut Manifest) -> Result<(), StorageError> {
         manifest.count_wounds(disk).await?;
         self.write(disk).await?;
@@ -277,7 +281,8 @@ impl Wounds {
         Ok(())
     }
 
-    /// Accepts the losses of a stopped shard: its keys are answered again, with what is there. Gives what was forgotten.
+    /// Accepts the losses of a stopped shard: reads of its keys are answered again from the remaining data. Returns the
+    /// cleared wounds.
     ///
     /// # Errors
     /// As [`Manifest::read`] and [`Wounds::read`]; after an error some or all of it may be accepted already.

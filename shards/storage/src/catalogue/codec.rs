@@ -1,7 +1,7 @@
 //! Protects what the engine stores: by a checksum, or under a cluster key by authenticated encryption.
 //!
-//! Engines write their own files, in plain. So their keys contain hashes in place of names, and under a cluster key these hashes are keyed:
-//! without it a guessed name cannot be confirmed.
+//! Engines write their own files, unencrypted. Their keys therefore contain hashes instead of names. Under a cluster
+//! key the hashes are keyed, so a guessed name cannot be confirmed without that key.
 
 use super::engine::damaged;
 use crate::cluster_keys::ClusterKey;
@@ -30,7 +30,7 @@ impl Codec {
         self.hasher.hash(name).as_bytes()
     }
 
-    /// Under a cluster key `plain` must not be empty.
+    /// Appends a checksum, or encrypts if there is a cluster key. In that case `plain` must not be empty.
     pub(super) fn protect(&self, plain: &[u8]) -> Vec<u8> {
         let Some(cipher) = &self.cipher else { return [plain, &crc32c(plain).to_le_bytes()].concat() };
         let mut stored = vec![0; plain.len().next_multiple_of(IV_LEN) + IV_LEN];

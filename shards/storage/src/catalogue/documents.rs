@@ -1,7 +1,7 @@
 //! The header and the named values in the engine.
 //!
-//! Each is protected as a whole and stored in pieces: sled puts large values into files that it never syncs. A document of which only some
-//! pieces were replaced fails its checksum, and counts as missing.
+//! Each is protected as a whole and stored in pieces: sled puts large values into files that it never syncs. A document
+//! of which only some pieces were replaced fails its checksum, and counts as missing.
 
 use super::engine::damaged;
 use super::names::NameTable;
@@ -13,17 +13,17 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::io;
 
-/// The first bytes of the engine's keys.
+/// The first byte of an engine key, which identifies the kind of entry.
 const HEADER: u8 = 0;
 const VALUE: u8 = 1;
-/// Sixteen pieces, a leaf of sled, stay below the size from which it makes a file.
+/// Sixteen pieces (one sled leaf) stay below the size at which sled uses a separate file.
 const PIECE_BYTES: usize = 2048;
 pub(super) const VERSION: u32 = 1;
 
-/// Small values that a shard keeps over restarts, and can do without.
+/// Small values that a shard keeps across restarts. Losing them is harmless.
 pub type NamedValues = BTreeMap<String, Bytes>;
 
-/// The state of the store that the names describe.
+/// Records which state of the store the catalogue's key names describe.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub(super) struct CatalogueHeader {
     pub(super) version: u32,
@@ -36,7 +36,7 @@ pub(super) struct CatalogueHeader {
     pub(super) stale: TokenRanges,
     /// The token at which the scan for larger samples continues.
     pub(super) entering_from: Option<u128>,
-    /// The keyspaces that are not complete, each with its level and the level from which on it is counted.
+    /// The sampled keyspaces, each with its `level` and `counted_level`.
     pub(super) sampled: Vec<(Vec<u8>, u8, u8)>,
 }
 
@@ -66,7 +66,7 @@ impl NameTable {
         self.put_pieces(&[HEADER], &self.codec.protect(&header.encode()))
     }
 
-    /// The values that are whole.
+    /// Reads the named values, skipping damaged ones.
     pub(super) fn values(&self) -> io::Result<NamedValues> {
         let mut documents = BTreeMap::<Vec<u8>, Vec<u8>>::new();
         for pair in self.engine.range(&[VALUE], &[VALUE + 1]) {
@@ -82,7 +82,7 @@ impl NameTable {
         Ok(documents.into_values().filter_map(decode).collect())
     }
 
-    /// An empty value is removed.
+    /// Stores a named value. An empty value removes it.
     pub(super) fn put_value(&self, name: &str, value: &[u8]) -> io::Result<()> {
         let prefix = [&[VALUE], &self.codec.hash(name.as_bytes())[..]].concat();
         let stored = (!value.is_empty()).then(|| self.codec.protect(&[name.as_bytes(), &[0], value].concat()));

@@ -1,4 +1,4 @@
-//! Forwards the calls of a sorted store, and tells the catalogue of each change.
+//! Forwards calls to the sorted store, and notifies the catalogue of each change.
 
 use super::CataloguedStore;
 use super::ranges::{WHOLE_RING, ranges_of};
@@ -40,7 +40,7 @@ impl SortedStore for CataloguedStore {
     fn scan(&self, first: u128, last: u128, limits: PageLimits, whole: bool) -> Result<ScanPage, SortedStoreError> {
         let page = self.store.scan(first, last, limits, whole)?;
         if !page.gaps.is_empty() {
-            // Older records count again where newer ones are lost.
+            // Older records become visible again where newer ones are lost.
             self.doubt(&page.gaps.iter().map(|gap| (gap.from, gap.to)).collect::<Vec<_>>());
         }
         Ok(page)

@@ -1,25 +1,28 @@
 //! The catalogue of a shard: key names by keyspace, their counts, and a few named values, in an embedded engine.
 //!
-//! The sorted store mixes all keyspaces in ring order, so a scan for one keyspace reads the names of all. The catalogue keeps all
-//! names of each small keyspace and a sample of each large one (`sampling`). It lists the small ones and counts all.
+//! The sorted store mixes all keyspaces in ring order, so a scan for one keyspace reads the names of all. The catalogue
+//! keeps all names of each small keyspace and a sample of each large one (`sampling`). It lists the small ones and
+//! counts all.
 //!
 //! ```text
 //! checkpoint ─────────► the store, then the names ──► header, sync
 //! any other change ───► seal removed, range stale ──► the store ──► step: the range is read again ──► header, sync, seal
 //! ```
-//! The catalogue is derived from the store, and its engine may fail or return to an earlier state at any time. Invariants:
-//! 1. Outside the *stale* ranges the catalogue has each sampled key of the store as of the last checkpoint, unless the key may be
-//!    purged. A listing of a stale range scans the store.
-//! 2. The header has the store's last record, and the count and checksum of the names. A start that finds others takes the whole ring for
-//!    stale. This exposes an engine that has lost a checkpoint, or a part of one.
-//! 3. A change that bypasses the log does not move the store's last record, so (2) would miss it. It first removes the *seal*, a number
-//!    outside the engine that the header repeats. Each seal has a higher number.
-//! 4. No step runs during a change of the store: it could enter the older state after the newer one.
+//! The catalogue is derived from the store, and its engine may fail or return to an earlier state at any time.
+//! Invariants:
+//! 1. Outside the *stale* ranges the catalogue has each sampled key of the store as of the last checkpoint, unless the
+//!    key may be purged. A listing of a stale range scans the store.
+//! 2. The header has the store's last record, and the count and checksum of the names. If they do not match at startup,
+//!    the whole ring is marked stale. This detects an engine that has lost a checkpoint, or a part of one.
+//! 3. A change that bypasses the log does not move the store's last record, so (2) would miss it. It first removes the
+//!    *seal*, a number outside the engine that the header repeats. Each seal has a higher number.
+//! 4. No step runs during a change of the store: it could overwrite the newer state with the older one.
 //!
 //! After any error or panic of the engine its files are erased, and a new catalogue is built by steps.
 //!
 //! - `layer`: the calls of the sorted store; `writer`: all changes; `refresh`: reading a range again.
-//! - `names`, `documents`, `codec`: what the `engine` holds; `tally`: the counts in memory; `recent`: those of the memtable.
+//! - `names`, `documents`, `codec`: what the `engine` holds; `tally`: the counts in memory; `recent`: those of the
+//!   memtable.
 
 mod codec;
 mod documents;
@@ -68,15 +71,16 @@ pub struct CataloguedStore {
 
 struct Catalogue {
     writer: Mutex<CatalogueWriter>,
-    /// Apart from the writer, so that listings do not wait for a checkpoint. The frozen memtable hides its half-entered keys.
+    /// Separate from the writer, so that listings do not wait for a checkpoint. The frozen memtable shadows the keys of
+    /// a partly inserted checkpoint.
     listed: Mutex<Option<Arc<Listed>>>,
 }
 
-/// The keys that can be listed.
+/// The snapshot of the catalogue that listings read.
 struct Listed {
     table: NameTable,
     stale: TokenRanges,
-    /// All other keyspaces are complete, or empty.
+    /// The keyspaces of which only a sample is kept. All others are complete, or empty.
     sampled: BTreeSet<Vec<u8>>,
 }
 
@@ -85,7 +89,8 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl CataloguedStore {
-    /// Opens the catalogue of `store` and verifies all its names. Never fails: a catalogue that cannot be opened is built later.
+    /// Opens the catalogue of `store` and verifies all its names. Never fails: a catalogue that cannot be opened is
+    /// built later.
     pub fn open(
         store: Box<dyn SortedStore>,
         home: Box<dyn CatalogueHome>,
@@ -99,8 +104,8 @@ impl CataloguedStore {
         CataloguedStore { store, catalogue }
     }
 
-    /// One page of the keys of a keyspace, as [`SortedStore::scan`] would give them, but without digests and record numbers. `None`: the
-    /// store has to be scanned.
+    /// One page of the keys of a keyspace, as [`SortedStore::scan`] would give them, but without digests and record
+    /// numbers. `None`: the store has to be scanned.
     pub fn list(&self, keyspace: &[u8], first: u128, last: u128, limits: PageLimits) -> Option<ScanPage> {
         let listed = lock(&self.catalogue.listed).clone().filter(|listed| !listed.sampled.contains(keyspace))?;
         let fresh_upto = listed.stale.free_upto(first)?.min(last);
@@ -118,7 +123,8 @@ impl CataloguedStore {
         }
     }
 
-    /// Does some milliseconds of pending work, and counts the keys that exist at `now`, a time as in [`crate::ScanEntry::gone`].
+    /// Does some milliseconds of pending work, and counts the keys that exist at `now`, a time as in
+    /// [`crate::ScanEntry::gone`].
     pub fn step(&self, now: u64, recent: Option<RecentKeys>) -> CatalogueReport {
         let is_changing = 1 < Arc::strong_count(&self.catalogue);
         self.catalogue.write(|writer| {
@@ -139,7 +145,7 @@ impl CataloguedStore {
         self.catalogue.write(|writer| writer.keep_value(name, value));
     }
 
-    /// The store may differ from the catalogue in these ranges, because something was lost.
+    /// Marks these ranges stale after a data loss, because the store may differ from the catalogue there.
     pub(crate) fn doubt(&self, ranges: &[(u128, u128)]) {
         let listed = lock(&self.catalogue.listed).clone();
         let is_known = listed.is_none_or(|listed| ranges.iter().all(|range| listed.stale.covers(*range)));

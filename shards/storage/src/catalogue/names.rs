@@ -1,4 +1,5 @@
-//! Key names in the engine, ordered by keyspace and by the first 16 bits of their tokens. docs/spec/disk.md has the bytes.
+//! Key names in the engine, ordered by keyspace and by the first 16 bits of their tokens. docs/spec/disk.md has the
+//! bytes.
 
 use super::codec::Codec;
 use super::engine::{CatalogueEngine, damaged};
@@ -13,7 +14,7 @@ use xxhash_rust::xxh3::xxh3_64;
 const NAME: u8 = 2;
 /// Size of such a key: the most that sled stores without an allocation.
 const KEY_BYTES: usize = 22;
-/// Size of its beginning: [`NAME`], the hash of the keyspace, and the first bits of the token, which are called its bucket.
+/// Size of the key's prefix: [`NAME`], the hash of the keyspace, and the first bits of the token (its *bucket*).
 const BUCKET_BYTES: usize = 7;
 
 /// The keyspace of a routed key: its length as a `u16`, then its name. `None` if the bytes are not a routed key.
@@ -23,7 +24,7 @@ pub(crate) fn keyspace_of(routed: &[u8]) -> Option<&[u8]> {
     rest.get(..usize::from(u16::from_le_bytes(*length)))
 }
 
-/// A stored key, and what listings and counts need of its object.
+/// A stored key, with the metadata of its object that listings and counts need.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) struct KeyName {
     pub(super) token: u128,
@@ -42,7 +43,7 @@ impl KeyName {
         (1..=horizon).contains(&self.gone)
     }
 
-    /// Its term in the checksum of all names.
+    /// The contribution of this name to the checksum of all names.
     pub(super) fn checksum(&self) -> u64 {
         xxh3_64(&self.encode())
     }
@@ -76,7 +77,8 @@ pub(super) struct NamePage {
 }
 
 impl NamePage {
-    /// Sorts the names, and ends the page with the token that reaches a limit. Returns the bytes of the names that stay.
+    /// Sorts the names and truncates the page after the token that reaches a limit. Returns the bytes of the remaining
+    /// names.
     fn cut(&mut self, limits: PageLimits) -> usize {
         self.names.sort_unstable();
         let (mut count, mut bytes) = (0, 0);
@@ -139,7 +141,7 @@ impl NameTable {
                 if end[..] < key[..] {
                     break;
                 }
-                // A bucket is in no order, and keyspaces may have the same hash.
+                // A bucket is unordered, and keyspace hashes may collide.
                 let name = self.decode(&stored)?;
                 if !(first..=page.last).contains(&name.token) || name.keyspace() != keyspace {
                     continue;
@@ -166,7 +168,7 @@ impl NameTable {
         key
     }
 
-    /// The key in the bucket of `token` whose other bytes are `fill`.
+    /// The engine key in the bucket of `token` whose remaining bytes are all `fill`.
     fn in_bucket(&self, keyspace: &[u8], token: u128, fill: u8) -> [u8; KEY_BYTES] {
         let mut key = [fill; KEY_BYTES];
         key[0] = NAME;

@@ -7,12 +7,12 @@ use serde::{Deserialize, Serialize};
 
 pub(crate) const WHOLE_RING: (u128, u128) = (0, u128::MAX);
 
-/// Ascending ranges of which none touches another.
+/// A set of token ranges, ascending and neither overlapping nor adjacent.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub(super) struct TokenRanges(Vec<(u128, u128)>);
 
 impl TokenRanges {
-    /// Adds a range. Beyond [`CATALOGUE_STALE_RANGES_MAX`] ranges the narrowest gap is added, too.
+    /// Adds a range. Beyond [`CATALOGUE_STALE_RANGES_MAX`] ranges, the two closest ones are merged.
     pub(super) fn add(&mut self, (first, last): (u128, u128)) {
         let begin = self.0.partition_point(|range| range.1 < first.saturating_sub(1));
         let end = self.0.partition_point(|range| range.0 <= last.saturating_add(1));
@@ -50,7 +50,7 @@ impl TokenRanges {
         Some((range.0.max(token), range.1))
     }
 
-    /// The last token of the gap in which `token` lies; `None` if it lies in a range.
+    /// The last token of the gap that contains `token`; `None` if a range contains it.
     pub(super) fn free_upto(&self, token: u128) -> Option<u128> {
         self.next_from(token).map_or(Some(u128::MAX), |(first, _)| (token < first).then(|| first - 1))
     }

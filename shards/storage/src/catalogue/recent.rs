@@ -1,6 +1,7 @@
 //! A sample of the keys in the memtable, so that counts need not wait for a checkpoint.
 //!
-//! The executor gathers it a few thousand entries at a time, and the store thread compares it with the catalogue. Puts pay nothing.
+//! The executor collects it a few thousand entries at a time, and the store thread compares it with the catalogue. This
+//! adds no cost to puts.
 
 use super::names::{KeyName, NameTable, keyspace_of};
 use super::sampling::{LEVEL_MAX, Samples, rank_of};
@@ -13,12 +14,12 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 
-/// Filled by [`crate::ShardStore::sample_recent`].
+/// A sample of the memtable's keys, filled by [`crate::ShardStore::sample_recent`].
 #[derive(Debug, Default)]
 pub struct RecentKeys {
     /// The last record before the memtable.
     pub(super) after: Lsn,
-    /// The entries of the memtable that were visited.
+    /// The number of memtable entries visited so far.
     visited: usize,
     keyspaces: BTreeMap<Vec<u8>, RecentSample>,
     len: usize,
@@ -27,11 +28,11 @@ pub struct RecentKeys {
 #[derive(Debug, Default)]
 struct RecentSample {
     level: u8,
-    /// Each with false if it was removed.
+    /// The sampled names. The flag is false if the key was removed.
     names: Vec<(KeyName, bool)>,
 }
 
-/// The change that the memtable makes to each keyspace, and the level of the sample that tells it.
+/// For each keyspace: how the memtable changes its counts, and the sampling level of that estimate.
 pub(super) type RecentChanges = BTreeMap<Vec<u8>, (Tally, u8)>;
 
 impl KeyName {
@@ -100,7 +101,7 @@ impl RecentKeys {
 }
 
 impl RecentSample {
-    /// Raises the level. Returns the number of names that leave.
+    /// Raises the level, which halves the sample. Returns the number of dropped names.
     fn halve(&mut self) -> usize {
         let before = self.names.len();
         self.level = (self.level + 1).min(LEVEL_MAX);

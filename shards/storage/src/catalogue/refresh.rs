@@ -1,4 +1,5 @@
-//! Keeps the names in an open engine equal to the keys of the store: from checkpoints, and by scanning the store in steps.
+//! Keeps the names in an open engine equal to the keys of the store: from checkpoints, and by scanning the store in
+//! steps.
 
 use super::documents::{CatalogueHeader, VERSION};
 use super::names::{KeyName, NameTable, keyspace_of};
@@ -16,14 +17,15 @@ pub(super) struct OpenCatalogue {
     pub(super) table: NameTable,
     pub(super) samples: Samples,
     limits: CatalogueLimits,
-    /// These six as in the [`CatalogueHeader`].
+    /// This field and the next five mirror the [`CatalogueHeader`].
     pub(super) seal: u64,
     pub(super) upto: Lsn,
     pub(super) names: u64,
     checksum: u64,
     pub(super) stale: TokenRanges,
     entering_from: Option<u128>,
-    /// The stale ranges before this token could not be read; `None`: all of them. They are tried again after a rest.
+    /// The token at which refreshing continues. Stale ranges before it (`None`: all of them) could not be read, and are
+    /// retried after a pause.
     stale_from: Option<u128>,
     /// Steps until another scan may begin.
     rest_steps: u32,
@@ -38,7 +40,7 @@ struct StoredNames {
 }
 
 impl OpenCatalogue {
-    /// The catalogue in an empty engine.
+    /// Creates a catalogue in an empty engine, with the whole ring stale.
     pub(super) fn new(table: NameTable, limits: CatalogueLimits, upto: Lsn) -> OpenCatalogue {
         let mut stale = TokenRanges::default();
         stale.add(WHOLE_RING);
@@ -59,7 +61,7 @@ impl OpenCatalogue {
         }
     }
 
-    /// Reads and counts all names. Returns false with the catalogue if they are not those of the header.
+    /// Reads and counts all names. The returned flag is false if they do not match the header.
     pub(super) fn load(table: NameTable, limits: CatalogueLimits) -> io::Result<(OpenCatalogue, bool)> {
         let CatalogueHeader { seal, upto, names, checksum, stale, entering_from, sampled, .. } = table.header()?;
         let mut open = OpenCatalogue { seal, stale, entering_from, ..OpenCatalogue::new(table.clone(), limits, upto) };
@@ -70,7 +72,7 @@ impl OpenCatalogue {
         for name in table.all() {
             open.count(&name?, 1);
         }
-        // The memory may be less than at the last start.
+        // The memory limit may be lower than at the last start.
         open.samples.thin(&BTreeMap::new());
         let is_whole = (open.names, open.checksum) == (names, checksum);
         Ok((open, is_whole))
@@ -90,12 +92,12 @@ impl OpenCatalogue {
         self.stale_from = Some(self.stale_from.unwrap_or(u128::MAX).min(range.0));
     }
 
-    /// Leaves the keys of a checkpoint to later steps.
+    /// Marks the ranges of a checkpoint stale instead of inserting its keys. Later steps refresh them.
     pub(super) fn skip(&mut self, table: &FrozenTable) {
         ranges_of(table).into_iter().for_each(|range| self.make_stale(range));
     }
 
-    /// Enters the sampled keys of a checkpoint.
+    /// Inserts the sampled keys of a checkpoint.
     pub(super) fn enter(&mut self, table: &FrozenTable, horizon: u64) -> io::Result<()> {
         let entries = || table.table.entries().iter().filter_map(|entry| Some((keyspace_of(&entry.routed)?, entry)));
         self.samples
@@ -117,7 +119,8 @@ impl OpenCatalogue {
         Ok(())
     }
 
-    /// Names that leave a sample are left to later steps, unless checkpoints enter new ones faster.
+    /// Enforces the space limit. Names that drop out of a sample are normally deleted by later steps, and here only if
+    /// checkpoints insert new ones faster.
     fn keep_within_space(&mut self, horizon: u64) -> io::Result<()> {
         self.samples.thin(&BTreeMap::new());
         while self.samples.is_overfull() {
@@ -143,7 +146,8 @@ impl OpenCatalogue {
         self.checksum = self.checksum.wrapping_add(name.checksum().wrapping_mul(times.cast_unsigned()));
     }
 
-    /// The horizon has moved: the store drops older tombstones without a record of that.
+    /// Schedules the deletion of purged names after the horizon has moved: the store drops older tombstones without
+    /// notifying the catalogue.
     pub(super) fn begin_purge(&mut self) {
         for sample in self.samples.keyspaces.values_mut() {
             let sums = sample.tally.sample(0);
@@ -179,7 +183,7 @@ impl OpenCatalogue {
             if !is_whole {
                 self.make_stale((first, reached));
             }
-            // Keys that defeat the sampling must not cause one scan after the other.
+            // Pause, so that keys that defeat the sampling cannot cause back-to-back scans.
             self.rest_steps = (self.rest_steps + 2).min(CATALOGUE_REST_STEPS_MAX);
             self.entering_from = reached.checked_add(1);
             if self.entering_from.is_none() {
@@ -195,8 +199,8 @@ impl OpenCatalogue {
         self.put_header()
     }
 
-    /// Makes the names of the first part of a range equal to the store's keys. Returns the last token of that part, and false if some of its
-    /// keys could not be read.
+    /// Makes the names of the first part of a range equal to the store's keys. Returns the last token of that part, and
+    /// false if some of its keys could not be read.
     fn refresh(&mut self, store: &dyn SortedStore, first: u128, last: u128, horizon: u64) -> io::Result<(u128, bool)> {
         let stored = self.scan(store, first, last, horizon);
         if !stored.is_whole {
@@ -238,7 +242,7 @@ impl OpenCatalogue {
         }
     }
 
-    /// Deletes one page's names that are below their keyspace's level, or may be purged.
+    /// Reads one page of names, and deletes those that are below their keyspace's level or may be purged.
     fn tidy(&mut self, horizon: u64) -> io::Result<()> {
         let limits = self.page_limits();
         let mut keyspaces = self.samples.keyspaces.iter_mut();

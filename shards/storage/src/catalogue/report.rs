@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct CatalogueReport {
-    /// By name. A keyspace that is missing has no keys.
+    /// The counts by keyspace name. A keyspace that is missing has no keys.
     pub keyspaces: BTreeMap<Vec<u8>, KeyspaceCount>,
     /// False while parts of the store are being read again. The counts may be too low or too high then.
     pub is_complete: bool,
@@ -20,12 +20,12 @@ pub struct CatalogueReport {
     pub failures: u64,
 }
 
-/// The keys that one shard stores of a keyspace.
+/// Key counts of one keyspace in one shard.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct KeyspaceCount {
     /// Keys with a value.
     pub keys: u64,
-    /// Those of them whose values expire.
+    /// Keys whose values have a TTL; a subset of `keys`.
     pub expiring: u64,
     /// Bytes of the keys and their newest objects, tombstones included.
     pub bytes: u64,
@@ -46,7 +46,7 @@ impl KeyspaceCount {
     }
 }
 
-/// The counts of the stored keys with the changes of the memtable, at the time `now`.
+/// The counts at time `now`: the stored keys plus the changes in the memtable.
 pub(super) fn count(samples: &mut Samples, recent: &mut RecentChanges, now: u64) -> BTreeMap<Vec<u8>, KeyspaceCount> {
     let stored =
         samples.keyspaces.iter_mut().map(|(keyspace, sample)| (keyspace, &mut sample.tally, sample.counted_level));
@@ -58,7 +58,7 @@ pub(super) fn count(samples: &mut Samples, recent: &mut RecentChanges, now: u64)
         (*sum, *is_estimate) = (sum.plus(tally.estimate(level), 1), *is_estimate || 0 < level);
     }
     let count = |(sums, is_estimate): (NameSums, bool)| {
-        // An estimated change may take away more than there is.
+        // An estimated change may make a sum negative.
         let [lasting, expiring, bytes] =
             [sums.lasting, sums.expiring, sums.bytes].map(|sum| sum.max(0).cast_unsigned());
         KeyspaceCount { keys: lasting + expiring, expiring, bytes, is_estimate }

@@ -1,11 +1,12 @@
 //! Decides which names of each keyspace the catalogue keeps.
 //!
-//! A token is a hash, so its low bits select a uniform sample. The *rank* of a key is the number of trailing zeros of its token, and a
-//! keyspace of *level* L keeps the keys of rank L or more: one in 2^L. Level 0 is complete.
+//! A token is a hash, so its low bits select a uniform sample. The *rank* of a key is the number of trailing zeros of
+//! its token, and a keyspace of *level* L keeps the keys of rank L or more: one in 2^L. Level 0 is complete.
 //!
-//! A keyspace is complete while it is tiny, or small beside the others, and while there is space. A keyspace that makes up much of the
-//! store gains little from the catalogue, and each of its puts would pay for it. It keeps a sample of bounded size, so loading n keys
-//! enters O(log n) samples. Raising a level is free; lowering it takes a scan of the store.
+//! A keyspace is complete while it is tiny, or small relative to the others, and while there is space. A keyspace that
+//! makes up much of the store gains little from the catalogue, and each of its puts would pay for it. It keeps a sample
+//! of bounded size, so loading n keys inserts O(log n) samples. Raising a level is free; lowering it takes a scan of
+//! the store.
 
 use super::names::KeyName;
 use super::tally::{NameSums, Tally};
@@ -21,12 +22,12 @@ pub(super) fn rank_of(token: u128) -> u8 {
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct KeyspaceSample {
-    /// Keys of at least this rank are entered.
+    /// Keys of at least this rank are inserted.
     pub(super) level: u8,
-    /// All keys of at least this rank are there. Above `level` until a scan has entered the others.
+    /// All keys of at least this rank are present. Higher than `level` until a scan has inserted the missing ones.
     pub(super) counted_level: u8,
     pub(super) tally: Tally,
-    /// The token from which on there may be names to delete: below the level, or purged.
+    /// The token at which the cleanup of names (below the level, or purged) continues; `None` if none is pending.
     pub(super) untidy_from: Option<u128>,
 }
 
@@ -63,8 +64,8 @@ impl Samples {
         }
     }
 
-    /// Raises the levels of the keyspaces that have outgrown their share. `coming`: the numbers of keys that are about to be written; a
-    /// keyspace has at least as many then.
+    /// Raises the levels of the keyspaces that have outgrown their share. `coming`: the number of keys about to be
+    /// written to each keyspace, a lower bound of its size.
     pub(super) fn thin(&mut self, coming: &BTreeMap<&[u8], i64>) {
         for keyspace in coming.keys() {
             if !self.keyspaces.contains_key(*keyspace) {
@@ -94,15 +95,15 @@ impl Samples {
         }
     }
 
-    /// Lowers the levels of keyspaces that have become small, or whose samples are too small to count by. Returns true if there are any:
-    /// the store has to be scanned for their keys.
+    /// Lowers the levels of keyspaces that have become small, or whose samples are too small for an estimate. Returns
+    /// true if any level was lowered: the store must then be scanned for the missing keys.
     pub(super) fn widen(&mut self) -> bool {
         let all = self.keyspaces.values().map(|sample| sample.estimate().names).fold(0, i64::saturating_add);
         let limits = self.limits;
         let mut free = limits.space() - self.keyspaces.values().map(|sample| sample.kept().space).sum::<i64>();
         let mut is_widened = false;
         for sample in self.keyspaces.values_mut().filter(|sample| 0 < sample.level) {
-            // Half of each limit, so that a keyspace at a limit does not go back and forth.
+            // Hysteresis: use half of each limit, so that a keyspace at a limit does not oscillate.
             let NameSums { names, space, .. } = sample.estimate();
             let is_small = names <= limits.complete_max(names, all) / 2 && space <= free / 2;
             let is_thin = sample.kept().names < i64::from(limits.sample_max / CATALOGUE_THIN_SAMPLE_PART);
@@ -115,12 +116,12 @@ impl Samples {
         is_widened
     }
 
-    /// The scan after [`Samples::widen`] has ended.
+    /// Records that the scan after [`Samples::widen`] has finished.
     pub(super) fn widened(&mut self) {
         self.keyspaces.values_mut().for_each(|sample| sample.counted_level = sample.level);
     }
 
-    /// True if the names that wait for their deletion take the engine well beyond its space.
+    /// True if the names awaiting deletion push the engine well beyond its space limit.
     pub(super) fn is_overfull(&self) -> bool {
         let space: i64 = self.keyspaces.values().map(|sample| sample.tally.sample(0).space).sum();
         self.limits.space() < space - space / 8 && self.keyspaces.values().any(|sample| sample.untidy_from.is_some())
@@ -136,12 +137,12 @@ impl CatalogueLimits {
         self.space_bytes.try_into().unwrap_or(i64::MAX)
     }
 
-    /// The most keys with which a keyspace is complete, if it has `keys` of the store's `all`.
+    /// The most keys that a keyspace may have to stay complete, if it has `keys` of the store's `all` keys.
     fn complete_max(&self, keys: i64, all: i64) -> i64 {
         i64::from(self.tiny_keys_max).max((all - keys) / CATALOGUE_SMALL_BESIDE)
     }
 
-    /// The lowest level at which the sample of so many keys is within its limit.
+    /// The lowest level at which a sample of `keys` keys is within its limit.
     fn level_for(&self, keys: i64) -> u8 {
         (0..LEVEL_MAX).find(|level| keys >> level <= self.sample_max.into()).unwrap_or(LEVEL_MAX)
     }

@@ -15,12 +15,12 @@ pub(super) struct NameSums {
     pub(super) bytes: i64,
     /// Keys with a value that does not expire.
     pub(super) lasting: i64,
-    /// Keys whose values expire, and have not yet.
+    /// Keys whose values have a TTL and have not expired yet.
     pub(super) expiring: i64,
 }
 
 impl NameSums {
-    /// Adds `other` so many times.
+    /// Adds `other`, multiplied by `times`.
     pub(super) fn plus(self, other: NameSums, times: i64) -> NameSums {
         let sum = |of: fn(NameSums) -> i64| of(self).saturating_add(of(other).saturating_mul(times));
         NameSums {
@@ -33,7 +33,7 @@ impl NameSums {
     }
 }
 
-/// Sums may be negative: a tally can describe a change.
+/// The sums of one keyspace, by rank. They may be negative, because a tally can describe a change.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Tally {
     ranks: Vec<NameSums>,
@@ -43,7 +43,7 @@ pub(super) struct Tally {
 }
 
 impl Tally {
-    /// `times`: 1 adds the name, -1 takes it away.
+    /// Adds the name if `times` is 1, and subtracts it if `times` is -1.
     pub(super) fn count(&mut self, name: &KeyName, times: i64) {
         let (rank, length) = (rank_of(name.token), name.routed.len() as i64);
         let is_expiring = self.now < name.gone;

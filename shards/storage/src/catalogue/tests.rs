@@ -20,7 +20,7 @@ const ALL: PageLimits = PageLimits { entries_max: usize::MAX, bytes_max: usize::
 #[derive(Clone, Default)]
 struct Watched {
     store: Arc<Mutex<MemorySortedStore>>,
-    /// The keys that scans have read.
+    /// The number of keys that scans have read.
     scanned: Arc<AtomicUsize>,
     /// A range that scans cannot read.
     gap: Arc<Mutex<Option<(u128, u128)>>>,

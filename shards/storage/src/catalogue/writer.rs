@@ -1,4 +1,5 @@
-//! The life of a catalogue's engine: opening, sealing, failing, and opening a new one. [`super::refresh`] changes the names.
+//! Lifecycle of a catalogue's engine: opening, sealing, and replacing it after a failure. [`super::refresh`] changes
+//! the names.
 
 use super::Listed;
 use super::codec::Codec;
@@ -26,14 +27,14 @@ pub(super) struct CatalogueWriter {
     limits: CatalogueLimits,
     /// `None` after a failure, until a step has opened a new engine.
     open: Option<OpenCatalogue>,
-    /// The home may have a seal.
+    /// A seal may exist on disk.
     is_sealed: bool,
     unsealed_steps: u32,
     /// Steps until a new engine is opened.
     rest_steps: u32,
     failures: u64,
     values: NamedValues,
-    /// The values that the engine lacks.
+    /// The names of the values that are not yet written to the engine.
     unsaved: BTreeSet<String>,
     recent: RecentChanges,
     horizon: u64,
@@ -70,7 +71,7 @@ impl CatalogueWriter {
         writer
     }
 
-    /// Opens the engine of the last start. The seal goes first: files that end the process are opened only once.
+    /// Opens the existing engine. The seal is removed first, so that files that crash the process are opened only once.
     fn resume(&mut self, store: &dyn SortedStore) -> io::Result<()> {
         let Some(seal) = self.unseal()? else { return Ok(()) };
         let table = NameTable { engine: self.home.open()?, codec: self.codec.clone() };
@@ -98,7 +99,7 @@ impl CatalogueWriter {
         Ok(())
     }
 
-    /// Gives the engine up, and frees its space.
+    /// Discards the failed engine and frees its space.
     pub(super) fn lose(&mut self, error: &io::Error) {
         tracing::warn!(%error, "the catalogue has failed and is rebuilt; until then listings read all keyspaces");
         self.failures += 1;
@@ -153,7 +154,7 @@ impl CatalogueWriter {
         self.unseal().map(drop)
     }
 
-    /// Enters the keys of a checkpoint that the store has.
+    /// Inserts the keys of a checkpoint that the store has written.
     pub(super) fn enter(&mut self, table: &FrozenTable) {
         self.recent.clear();
         let (is_full, horizon) = (self.is_full, self.horizon);
@@ -189,7 +190,7 @@ impl CatalogueWriter {
             }
             open.step(store, horizon)
         });
-        // A fill removes the seal again and again, so it is not replaced at each step.
+        // A bulk fill removes the seal repeatedly, so it is not rewritten at every step.
         self.unsealed_steps = self.unsealed_steps.saturating_add((!self.is_sealed).into());
         let is_finished = had_work && !self.open.as_ref().is_some_and(OpenCatalogue::has_work);
         if is_finished && self.is_sealed
@@ -216,7 +217,7 @@ impl CatalogueWriter {
 
     pub(super) fn keep_value(&mut self, name: &str, value: Bytes) {
         debug_assert!(!name.contains('\0'), "a zero ends the name");
-        // A value beyond the limits is lost, as any value may be.
+        // A value that exceeds the limits is dropped; callers must tolerate the loss of any value.
         self.values.remove(name);
         let bytes: usize = self.values.values().map(Bytes::len).sum();
         if CATALOGUE_VALUE_BYTES_MAX < bytes + value.len() || CATALOGUE_VALUES_MAX <= self.values.len() {

@@ -1,11 +1,11 @@
-//! AES-256-XTS over the pages of a file, and the head of a file that keeps its keys.
+//! AES-256-XTS encryption of file pages, and the file header (*head*) that stores the file's keys.
 //!
 //! ```text
 //! 0     "RONDOENC" | u16 version 1 | [2] zero | u32 CRC of the 72 bytes behind it | 72 bytes: the two AES keys, wrapped (RFC 3394)
 //! 4096  the same again, so that the loss of one page loses no file
 //! ```
-//! Each file has random keys of its own. They are wrapped under a key derived from the cluster key, so another cluster key changes only
-//! the head.
+//! Each file has its own random keys. They are wrapped under a key derived from the cluster key, so rotating the
+//! cluster key rewrites only the head.
 
 use crate::bytes_at::{u16_at, u32_at};
 use crate::cluster_keys::ClusterKey;
@@ -29,18 +29,18 @@ const WRAPPED_AT: usize = 16;
 const COPY_BYTES: usize = WRAPPED_AT + FILE_KEY_BYTES + aes_kw::IV_LEN;
 /// Size of the head: each of its two copies begins a page.
 pub(super) const HEAD_BYTES: usize = 2 * PAGE_BYTES;
-/// The first bytes of plain files. Behind them may be anything, also a copy of a head that a client has stored.
+/// Magic prefixes of unencrypted files. Anything may follow them, even a copy of a head stored as a client's value.
 const PLAIN: [&[u8]; 2] = [b"RONDO ", b"RONDORUN"];
 
-/// What the first pages of a file say.
+/// The result of parsing the head of a file.
 pub(super) enum Head {
-    /// It does not belong to an encrypted file.
+    /// The file is not encrypted.
     Plain,
     /// None of the keys opens the file.
     Foreign,
     Encrypted {
         cipher: Box<PageCipher>,
-        /// The first key has not wrapped both copies.
+        /// At least one copy of the head is damaged or not wrapped under the first key.
         is_outdated: bool,
     },
 }
@@ -84,7 +84,7 @@ impl PageCipher {
         }
     }
 
-    /// The inverse of [`PageCipher::encrypt`]. Blocks of zeros stay zeros, because such a place was never written.
+    /// The inverse of [`PageCipher::encrypt`]. All-zero blocks stay zero, because they were never written.
     pub(crate) fn decrypt(&self, page: u64, bytes: &mut [u8]) {
         for (page, bytes) in (page..).zip(bytes.chunks_mut(PAGE_BYTES)) {
             let (blocks, _) = Array::slice_as_chunks_mut(bytes);
@@ -132,15 +132,15 @@ impl PageCipher {
         head
     }
 
-    /// Where the copies stand in the head.
+    /// The byte ranges of the two copies within the head.
     pub(super) const fn copies() -> [Range<usize>; 2] {
         [0..COPY_BYTES, PAGE_BYTES..PAGE_BYTES + COPY_BYTES]
     }
 }
 
 impl Head {
-    /// Reads the first [`HEAD_BYTES`] of a file. One good copy suffices. If both are damaged the file counts as plain: its content then fails all
-    /// checks, as that of a damaged file does.
+    /// Reads the first [`HEAD_BYTES`] of a file. One good copy suffices. If both are damaged the file counts as plain:
+    /// its content then fails all checks, as that of a damaged file does.
     ///
     /// # Errors
     /// `Unsupported`: another version wrote the file.
@@ -290,7 +290,7 @@ mod tests {
         assert_eq!(read(&head, &[other.clone(), one.clone()]), "outdated");
         assert_eq!(read(&head, slice::from_ref(&other)), "foreign");
         assert_eq!(read(&head, &[]), "foreign");
-        // The power went between the two copies.
+        // A power cut between the writes of the two copies.
         assert_eq!(read(&head_of([&other, &one]), &[other.clone(), one.clone()]), "outdated");
         assert_eq!(read(&head_of([&other, &one]), slice::from_ref(&one)), "outdated");
         let mut torn = head.clone();

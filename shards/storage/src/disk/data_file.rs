@@ -4,7 +4,8 @@
 //! page 0, 1  the head: the file's keys, wrapped, twice
 //! page n+2   page n of the content, encrypted
 //! ```
-//! The length of an encrypted file is a whole number of pages. Files without a head are plain, and stay so: only new files are encrypted.
+//! The length of an encrypted file is a whole number of pages. Files without a head are plain, and stay so: only new
+//! files are encrypted.
 
 use super::cipher::{HEAD_BYTES, Head, PageCipher};
 use super::raw_file::RawFile;
@@ -46,7 +47,7 @@ pub struct DataFile<F = File> {
     awaits_encryption: bool,
 }
 
-/// Memory for the head that direct I/O accepts.
+/// A buffer for the head, aligned for direct I/O.
 #[repr(align(4096))]
 struct AlignedHead([u8; HEAD_BYTES]);
 
@@ -57,7 +58,7 @@ impl AlignedHead {
 }
 
 impl<F: RawFile> DataFile<F> {
-    /// Takes a file that was just created, and encrypts it if `keyring` has keys.
+    /// Wraps a newly created file, and encrypts it if `keyring` has keys.
     pub fn begin(file: F, keyring: &Keyring) -> io::Result<DataFile<F>> {
         let Some(key) = keyring.first() else { return Ok(DataFile::plain(file)) };
         let (cipher, mut head) = (Box::new(PageCipher::random()?), AlignedHead::zeros());
@@ -67,10 +68,11 @@ impl<F: RawFile> DataFile<F> {
         Ok(DataFile::encrypted(file, cipher))
     }
 
-    /// Takes an existing file, encrypted or plain.
+    /// Wraps an existing file, encrypted or plain.
     ///
     /// # Errors
-    /// [`MissingKey`], as `PermissionDenied`: it is encrypted under another key. `Unsupported`: another version encrypted it.
+    /// [`MissingKey`], as `PermissionDenied`: it is encrypted under another key. `Unsupported`: another version
+    /// encrypted it.
     pub fn resume(file: F, keyring: &Keyring) -> io::Result<DataFile<F>> {
         match read_head(&file, keyring.all())? {
             Head::Plain => Ok(DataFile { awaits_encryption: keyring.encrypts(), ..DataFile::plain(file) }),
@@ -79,7 +81,7 @@ impl<F: RawFile> DataFile<F> {
         }
     }
 
-    /// A file that is plain, whatever keys there are.
+    /// Wraps a file as unencrypted, regardless of any keys.
     pub(super) fn plain(file: F) -> DataFile<F> {
         DataFile { file, cipher: None, awaits_encryption: false }
     }
@@ -88,7 +90,7 @@ impl<F: RawFile> DataFile<F> {
         DataFile { file, cipher: Some(cipher), awaits_encryption: false }
     }
 
-    /// The file itself, for locks, syncs and what the system knows of it.
+    /// The underlying file, for locks, syncs and metadata.
     pub fn file(&self) -> &F {
         &self.file
     }
@@ -119,7 +121,7 @@ impl<F: RawFile> DataFile<F> {
             cipher.encrypt(offset / PAGE, bytes);
             return self.file.write_all_at(bytes, HEAD_BYTES as u64 + offset);
         }
-        // The pages around the bytes, with what they hold.
+        // Unaligned write: read, modify and write the surrounding pages.
         let from = offset - offset % PAGE;
         let skipped = (offset - from) as usize;
         let mut pages = vec![0; (skipped + bytes.len()).next_multiple_of(PAGE_BYTES)];
@@ -128,9 +130,9 @@ impl<F: RawFile> DataFile<F> {
         self.write(&mut pages, from)
     }
 
-    /// Reads from `offset` until `buffer` has at least `needed` bytes or the file ends, and returns how many it has. In an encrypted file,
-    /// offset and buffer must be whole pages. Never reads at the end of the file if `needed` does not go beyond it: direct I/O may refuse
-    /// that.
+    /// Reads from `offset` until `buffer` has at least `needed` bytes or the file ends, and returns the bytes read. In
+    /// an encrypted file, offset and buffer must be page-aligned. Issues no read at the end of the file unless `needed`
+    /// extends beyond it, because direct I/O may refuse such a read.
     pub fn read_pages(&self, buffer: &mut [u8], offset: u64, needed: usize) -> io::Result<usize> {
         let mut read = 0;
         while read < needed {
@@ -148,7 +150,7 @@ impl<F: RawFile> DataFile<F> {
         Ok(read)
     }
 
-    /// Turns whole pages as they are stored into the content from `offset` on.
+    /// Decrypts whole pages in place. `offset` is their offset in the content.
     pub fn decrypt(&self, offset: u64, pages: &mut [u8]) {
         self.cipher.iter().for_each(|cipher| cipher.decrypt(offset / PAGE, pages));
     }
@@ -164,18 +166,18 @@ impl<F: RawFile> DataFile<F> {
         Ok(buffer)
     }
 
-    /// Sets room aside so that the content is at least `bytes` long and reads zero where nothing was written.
+    /// Preallocates space so that the content is at least `bytes` long. Unwritten parts read as zeros.
     pub fn preallocate(&self, bytes: u64) -> io::Result<()> {
         self.file.preallocate(self.head_bytes() + bytes)
     }
 
-    /// Gives the room of whole pages back to the disk; they read zero then.
+    /// Punches a hole of whole pages, which then read as zeros.
     pub fn punch(&self, offset: u64, bytes: u64) -> io::Result<()> {
         self.file.punch(self.head_bytes() + offset, bytes)
     }
 
-    /// Wraps the keys of an encrypted file under another cluster key. One copy of the head is durable before the other one changes, so a
-    /// power cut leaves a good one.
+    /// Wraps the keys of an encrypted file under another cluster key. One copy of the head is durable before the other
+    /// one changes, so a power cut leaves a good one.
     pub fn wrap_again(&self, key: &ClusterKey) -> io::Result<()> {
         let Some(cipher) = &self.cipher else { return Ok(()) };
         let head = cipher.head(key);
@@ -194,7 +196,7 @@ pub(crate) fn read_file(path: &Path, keyring: &Keyring, bytes_max: u64) -> io::R
     file.read(0, usize::try_from(bytes).map_err(io::Error::other)?)
 }
 
-/// What the head of a file says. A page that the disk cannot return counts as damaged.
+/// Reads and parses the head of a file. An unreadable page counts as damaged.
 fn read_head(file: &impl RawFile, keys: &[ClusterKey]) -> io::Result<Head> {
     let mut head = AlignedHead::zeros();
     for (page, offset) in head.0.chunks_exact_mut(PAGE_BYTES).zip((0..).step_by(PAGE_BYTES)) {
@@ -222,7 +224,7 @@ pub(crate) enum Wrapped {
     Foreign,
 }
 
-/// Says under which key the file at `path` is encrypted.
+/// Returns under which key the file at `path` is encrypted.
 pub(crate) fn wrapped(path: &Path, keyring: &Keyring) -> io::Result<Wrapped> {
     Ok(match read_head(&File::open(path)?, keyring.all())? {
         Head::Plain => Wrapped::Plain,
@@ -257,7 +259,7 @@ mod tests {
             (self.0 >> 33) as usize % sides
         }
 
-        /// Often at or next to the edge of a page.
+        /// A random offset, often at or next to a page boundary.
         fn place(&mut self, pages: usize) -> usize {
             let page = self.roll(pages) * PAGE_BYTES;
             match self.roll(3) {
@@ -268,7 +270,8 @@ mod tests {
         }
     }
 
-    /// Does the same to an encrypted file and to bytes in memory. The file may only be longer, with zeros, up to the end of a page.
+    /// Applies the same operations to an encrypted file and to an in-memory model. The file may differ only by zero
+    /// padding up to the end of a page.
     #[test]
     fn an_encrypted_file_reads_like_a_plain_one() {
         const PAGES: usize = 12;

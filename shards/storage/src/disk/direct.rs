@@ -8,7 +8,8 @@ use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
 
-/// Switches a file to direct I/O. Returns false if it stays in the page cache: its file system refuses, or it was cut within a page.
+/// Switches a file to direct I/O. Returns false if it keeps using the page cache, because its file system refuses or
+/// its length is not a whole number of pages.
 pub(super) fn enable(file: &File) -> bool {
     let add = |flag| fcntl_getfl(file).and_then(|flags| fcntl_setfl(file, flags | flag)).is_ok();
     // An update of the access time could wait for the journal. Only the owner of a file may switch it off.
@@ -16,7 +17,7 @@ pub(super) fn enable(file: &File) -> bool {
     file.metadata().is_ok_and(|about| about.len().is_multiple_of(PAGE_BYTES as u64)) && add(OFlags::DIRECT)
 }
 
-/// Memory with `bytes` bytes that begin at a page, and where these are.
+/// Allocates a buffer, and returns it with a page-aligned range of `bytes` bytes within it.
 fn aligned(bytes: usize) -> (Vec<u8>, Range<usize>) {
     let memory = vec![0; bytes + PAGE_BYTES];
     let start = memory.as_ptr().align_offset(PAGE_BYTES);
@@ -37,7 +38,7 @@ pub(super) fn read(file: &DataFile, offset: u64, bytes: usize) -> io::Result<Vec
     Ok(cut_to(memory, pages.start + skipped..pages.start + read.min(skipped + bytes)))
 }
 
-/// Reads whole pages as they are stored.
+/// Reads whole pages without decrypting them.
 pub(super) fn read_stored(file: &File, offset: u64, bytes: usize) -> io::Result<Vec<u8>> {
     let (mut memory, pages) = aligned(bytes);
     let read = file.read_at(&mut memory[pages.clone()], offset)?;

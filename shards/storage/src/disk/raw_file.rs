@@ -1,4 +1,4 @@
-//! The operations of a file that its encryption needs. Tests put a file in memory below it, and cut its power.
+//! The file operations that the encryption layer needs. Tests implement them in memory to simulate power cuts.
 
 use rustix::fs::{FallocateFlags, fallocate};
 use std::fs::File;
@@ -7,14 +7,14 @@ use std::os::unix::fs::FileExt;
 
 /// A file without encryption. Offsets and lengths are those on the disk.
 pub trait RawFile {
-    /// Reads up to a full buffer; fewer bytes at the end of the file, and where a signal interrupts.
+    /// Reads up to a full buffer; fewer bytes at the end of the file or if a signal interrupts the read.
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize>;
     fn write_all_at(&self, bytes: &[u8], offset: u64) -> io::Result<()>;
     /// The length of the file, in bytes.
     fn length(&self) -> io::Result<u64>;
-    /// Sets room aside so that the file is at least `bytes` long and reads zero where nothing was written.
+    /// Preallocates space so that the file is at least `bytes` long. Unwritten parts read as zeros.
     fn preallocate(&self, bytes: u64) -> io::Result<()>;
-    /// Gives the room of these bytes back to the disk; they read zero then.
+    /// Punches a hole: frees these bytes, which then read as zeros.
     fn punch(&self, offset: u64, bytes: u64) -> io::Result<()>;
     /// Makes everything written so far durable.
     fn sync_data(&self) -> io::Result<()>;
@@ -35,7 +35,7 @@ impl RawFile for File {
 
     fn preallocate(&self, bytes: u64) -> io::Result<()> {
         match fallocate(self, FallocateFlags::empty(), 0, bytes) {
-            // Some file systems cannot set room aside; a sparse file of that length reads the same.
+            // Some file systems cannot preallocate; a sparse file of that length reads the same.
             Err(rustix::io::Errno::OPNOTSUPP) => self.set_len(bytes),
             outcome => Ok(outcome?),
         }

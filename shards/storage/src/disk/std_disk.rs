@@ -1,4 +1,4 @@
-//! A disk that blocks: for recovery at the start, for tools and for tests.
+//! Blocking implementation of the disk traits: for recovery at startup, for tools and for tests.
 
 use super::data_file::DataFile;
 use super::{Disk, DiskFile, DiskSpace, direct};
@@ -14,10 +14,10 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// A read of more is not taken at its word: memory is set aside for it.
+/// Larger reads are clamped to the file size before their buffer is allocated.
 const MANY_BYTES: usize = 1024 * 1024;
 
-/// The directory of a shard through plain blocking calls. Its futures are ready at the first poll ([`run_ready`]).
+/// A shard's directory, accessed by blocking system calls. Its futures are ready at the first poll ([`run_ready`]).
 #[derive(Clone, Debug)]
 pub struct StdDisk {
     root: Arc<Path>,
@@ -38,10 +38,10 @@ impl From<DataFile> for StdFile {
     }
 }
 
-/// Runs a future that never waits.
+/// Runs a future that is ready at the first poll.
 ///
 /// # Panics
-/// If it does wait: then it was not built over a blocking disk.
+/// If the future is pending, which means that it does not use a blocking disk.
 pub fn run_ready<F: Future>(future: F) -> F::Output {
     match pin!(future).poll(&mut Context::from_waker(Waker::noop())) {
         Poll::Ready(output) => output,
@@ -50,14 +50,14 @@ pub fn run_ready<F: Future>(future: F) -> F::Output {
 }
 
 impl StdDisk {
-    /// A handle on `root`, which is created if it is not there.
+    /// Opens the directory `root`, creating it if necessary.
     pub fn open(root: impl Into<PathBuf>, keyring: &Keyring) -> io::Result<StdDisk> {
         let root = root.into();
         fs::create_dir_all(&root)?;
         Ok(StdDisk { root: Arc::from(root), keyring: Some(keyring.clone()) })
     }
 
-    /// The same for files that are read before the cluster keys matter: they are never encrypted.
+    /// Like `open`, for files that are read before the cluster keys are needed. These are never encrypted.
     pub(crate) fn open_plain(root: impl Into<PathBuf>) -> io::Result<StdDisk> {
         Ok(StdDisk { keyring: None, ..StdDisk::open(root, &Keyring::PLAIN)? })
     }
@@ -80,14 +80,14 @@ impl Disk for StdDisk {
         let path = self.path(path);
         let file = OpenOptions::new().read(true).write(true).create_new(true).open(&path)?;
         let Some(keyring) = &self.keyring else { return Ok(DataFile::plain(file).into()) };
-        // A file without a head would count as plain.
+        // On failure remove the file: without a head it would count as plain.
         DataFile::begin(file, keyring).map(StdFile::from).inspect_err(|_| drop(fs::remove_file(path)))
     }
 
     async fn open(&self, path: &str) -> io::Result<StdFile> {
         let path = self.path(path);
         let file = match OpenOptions::new().read(true).write(true).open(&path) {
-            // It may be there to be read alone, as a backup.
+            // The file may be read-only, as in a backup.
             Err(error)
                 if matches!(error.kind(), io::ErrorKind::ReadOnlyFilesystem | io::ErrorKind::PermissionDenied) =>
             {
@@ -142,7 +142,8 @@ impl DiskFile for StdFile {
     async fn read_at(&self, offset: u64, bytes: usize) -> io::Result<Vec<u8>> {
         let mut bytes = bytes;
         if MANY_BYTES < bytes {
-            // A length that has rotted may be any. One more than there are, so that a file that only says it is empty is asked as well.
+            // A corrupted length may be arbitrarily large. Read one byte more than is available, so that a file that
+            // falsely reports length 0 is still read.
             let available = self.data.content_bytes()?.saturating_sub(offset);
             bytes = bytes.min(usize::try_from(available).unwrap_or(usize::MAX).saturating_add(1));
         }

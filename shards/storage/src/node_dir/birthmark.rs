@@ -1,4 +1,4 @@
-//! What tells a file from a copy of it.
+//! Distinguishes a file from a copy of it.
 //!
 //! | kept by | inode | time of birth | device | name of the disk |
 //! |---|---|---|---|---|
@@ -7,7 +7,7 @@
 //! | a reboot, or mounting again (btrfs, LVM, dm-crypt, loop devices) | yes | yes | no | yes |
 //! | a snapshot of btrfs, ZFS, LVM or a cloud's disk, used in place of the original or beside it | yes | yes | no | no |
 //!
-//! So a file is the same if inode and time of birth are, and with them the device or the name of its disk.
+//! So a file is the original if inode and time of birth match, and either the device or the name of its disk does.
 
 use core::fmt::Write;
 use core::num::NonZeroU64;
@@ -18,20 +18,20 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::time::UNIX_EPOCH;
 
-/// Where the kernel describes block devices, by their numbers.
+/// The sysfs directory that lists block devices by number.
 const BLOCK_DEVICES: &str = "/sys/dev/block";
-/// What names a block device for good, the most precise first: a volume of the device mapper, the file behind a loop device, an array, and
-/// the number that the maker of a disk, or a cloud, gave it.
+/// The sysfs attributes that identify a block device permanently, the most precise first: a device-mapper volume, the
+/// file behind a loop device, an array, and the ID assigned by the disk's maker or a cloud.
 const NAMES: [&str; 7] = ["dm/uuid", "loop/backing_file", "md/uuid", "wwid", "device/wwid", "serial", "device/serial"];
 
-/// What tells a file from a copy of it.
+/// The file metadata that distinguishes a file from a copy of it.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Birthmark {
     device: u64,
     inode: u64,
-    /// Nanoseconds since 1970, as far as they fit; 0 where the file system does not say.
+    /// Creation time in nanoseconds since 1970, truncated to 64 bits; 0 if the file system does not report it.
     born: u64,
-    /// A hash of the name of the disk; not there where nothing names it, and in files of version 0.1.0.
+    /// A hash of the disk's name; absent if the disk has none, and in files of version 0.1.0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     disk: Option<NonZeroU64>,
 }
@@ -48,14 +48,14 @@ impl Birthmark {
         Ok(Birthmark { device, inode: metadata.ino(), born, disk })
     }
 
-    /// Was the file with this mark written as `written`, and not copied since?
+    /// True if this mark belongs to the same file as `written`, and not to a copy.
     pub(super) fn is_of(&self, written: &Birthmark) -> bool {
         let is_on_its_disk = self.device == written.device || (self.disk.is_some() && self.disk == written.disk);
         (self.inode, self.born) == (written.inode, written.born) && is_on_its_disk
     }
 }
 
-/// Names the disk of a file system by what stays when its device gets another number; `None` if there is nothing.
+/// A name for the disk of a file system that survives a change of the device number; `None` if there is none.
 fn disk_name(devices: &Path, device: u64, file_system: u64) -> Option<String> {
     let (major, minor) = (rustix::fs::major(device), rustix::fs::minor(device));
     let read =
@@ -69,7 +69,7 @@ fn disk_name(devices: &Path, device: u64, file_system: u64) -> Option<String> {
             name += &format!(", partition {partition}");
         }
     }
-    // XFS and others make it of the number of the device, which is what may change.
+    // XFS and others derive the file system ID from the device number, which may change.
     let of_device = u64::from((minor & 0xff) | (major << 8) | ((minor & !0xff) << 12));
     if file_system != 0 && file_system != of_device {
         write!(name, " {file_system:016x}").ok()?;
@@ -95,7 +95,7 @@ mod tests {
             Birthmark { device: 9, disk: None, ..WRITTEN },
         ];
         assert!(copies.iter().all(|found| !found.is_of(&WRITTEN)));
-        // Nothing but the number of the device is known of what version 0.1.0 has written.
+        // Version 0.1.0 identifies the disk only by its device number.
         let old: Birthmark = serde_json::from_str(r#"{"device": 1, "inode": 2, "born": 3}"#).expect("readable");
         assert!(WRITTEN.is_of(&old) && !Birthmark { device: 9, ..WRITTEN }.is_of(&old));
     }

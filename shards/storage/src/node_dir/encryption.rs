@@ -1,7 +1,7 @@
-//! Which files of a data directory are encrypted, and under which cluster key.
+//! Checks which files of a data directory are encrypted under which cluster key, and rewraps their keys.
 //!
-//! Only the files of layouts and those that were set aside are looked at. `identity`, `disk` and `topology` have formats of their own, and the
-//! engine writes the directory `catalogue`, whose entries are encrypted singly.
+//! Only files in layouts and set-aside files are examined. `identity`, `disk` and `topology` have their own formats.
+//! The engine writes the directory `catalogue`, whose entries are encrypted individually.
 
 use crate::catalogue::CATALOGUE_DIR;
 use crate::cluster_keys::Keyring;
@@ -14,7 +14,7 @@ use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-/// Bytes of a block, as the system counts them.
+/// The unit of `st_blocks`, in bytes.
 const BLOCK_BYTES: u64 = 512;
 /// Directories of a node that have files to encrypt.
 const PARTS: [&str; 2] = ["layout-", "set-aside"];
@@ -45,8 +45,8 @@ pub(super) fn has_encrypted_files(directory: &Path, keyring: &Keyring) -> bool {
     found.is_break()
 }
 
-/// Wraps the keys of all files in a data directory under the first cluster key. After an interruption each file opens with the old key or
-/// the new one, and the next start goes on.
+/// Rewraps the keys of all files in a data directory under the first cluster key. After an interruption each file opens
+/// with the old or the new key, and the next start continues.
 pub(super) fn wrap_files_again(directory: &Path, keyring: &Keyring) -> Result<(), DirectoryError> {
     let Some(key) = keyring.first() else { return Ok(()) };
     let failed = visit(&parts(directory), &mut |file| {
@@ -65,7 +65,7 @@ pub(super) fn wrap_files_again(directory: &Path, keyring: &Keyring) -> Result<()
     }
 }
 
-/// True if the file with the cluster keys lies on the same file system as `directory`.
+/// True if the cluster key file is on the same file system as `directory`.
 pub fn cluster_key_is_beside(directory: &Path, keyring: &Keyring) -> bool {
     let device = |path: &Path| fs::metadata(path).ok().map(|about| about.dev());
     keyring.keys().is_some_and(|keys| device(keys.path()).is_some_and(|disk| Some(disk) == device(directory)))

@@ -1,8 +1,9 @@
-//! That one process alone works in a data directory, and goes on to.
+//! Locks that give one process exclusive use of a data directory.
 //!
-//! Two locks say so. One is on the directory itself: nobody can remove it, and it is the same through every link and mount. The other
-//! one is on the file `LOCK` in it, the only one that version 0.1.0 knows. That file can be removed, so a running node makes it again
-//! ([`Hold::look`]); and where it is missing at a start, the processes of this machine are asked whether one of them writes the log here.
+//! There are two locks. One is on the directory itself: it cannot be removed, and it is the same through every link and
+//! mount. The other is on the file `LOCK`, the only lock that version 0.1.0 knows. That file can be removed, so a
+//! running node recreates it ([`Hold::look`]). If it is missing at startup, `/proc` is searched for a process that has
+//! this directory's log open.
 
 use super::place::LOCK;
 use crate::error::DirectoryError;
@@ -12,24 +13,24 @@ use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 
-/// What the name of a node's program begins with.
+/// The prefix of a node's process name.
 const PROGRAM: &str = "rondo";
 
-/// A data directory that no other process uses, until `release`.
+/// An exclusive lock on a data directory, held until `release`.
 #[derive(Debug)]
 pub struct Hold {
     path: PathBuf,
     directory: File,
-    /// The file `LOCK`; `None` when the directory was given back.
+    /// The file `LOCK`; `None` after `release`.
     lock: Mutex<Option<File>>,
 }
 
-/// What is left of a hold.
+/// The result of checking the lock.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum HoldState {
-    /// The directory is this process' own.
+    /// This process still holds the lock.
     Kept,
-    /// `LOCK` was removed, and another process has made and locked it since.
+    /// `LOCK` was removed, and another process has created and locked it since.
     Taken,
 }
 
@@ -52,8 +53,8 @@ impl Hold {
         Ok(Hold { path: path.to_owned(), directory, lock })
     }
 
-    /// Looks whether `LOCK` is still the file that was locked, and makes and locks it again if it is not. To be called again and again: in
-    /// between a node of version 0.1.0 would not see that the directory is in use. May wait for the disk.
+    /// Checks that `LOCK` is still the locked file, and recreates and locks it if not. Call it periodically: while the
+    /// file is missing, a node of version 0.1.0 would not see that the directory is in use. May block on the disk.
     pub fn look(&self) -> HoldState {
         let found = fs::metadata(self.path.join(LOCK));
         let mut lock = self.lock.lock().unwrap_or_else(PoisonError::into_inner);
@@ -73,12 +74,12 @@ impl Hold {
                 HoldState::Kept
             }
             Err(DirectoryError::InUse { .. }) => HoldState::Taken,
-            // The directory may be gone, or the disk full: the next look tries again.
+            // The directory may be missing, or the disk full: the next check retries.
             Err(_) => HoldState::Kept,
         }
     }
 
-    /// Gives the directory back, whoever still has this value.
+    /// Releases both locks, even if other references to this value remain.
     pub(super) fn release(&self) {
         drop(self.lock.lock().unwrap_or_else(PoisonError::into_inner).take());
         if let Err(error) = self.directory.unlock() {
@@ -106,8 +107,8 @@ fn lock_file(path: &Path) -> Result<File, DirectoryError> {
     }
 }
 
-/// A node on this machine that has a segment of a log in this directory open, or the file with which it tests its disk, as far as this
-/// process may see that: its number and name.
+/// The process ID and name of another node on this machine that has a log segment or the disk probe file of this
+/// directory open. Finds only processes that this one may inspect.
 fn user_of(path: &Path) -> Option<String> {
     let list = |path: PathBuf| fs::read_dir(path).into_iter().flatten().flatten().map(|file| file.path());
     let is_written = |file: &Path| {

@@ -1,4 +1,4 @@
-//! Whose directory it is: the file `identity` and its copy.
+//! The file `identity` and its copy, which record the node that owns a data directory.
 
 use super::birthmark::Birthmark;
 use super::{place, unused};
@@ -17,7 +17,7 @@ const COPIED: &str = "the data directory was copied, restored or moved to anothe
 const ONE_MISSING: &str = "one of the files identity and identity.copy was missing; it is made anew from the other";
 /// Longest node name, in bytes.
 pub(super) const NAME_BYTES_MAX: usize = 255;
-/// Its version is that of the whole data directory.
+/// The version of this file is the format version of the whole data directory.
 pub(crate) const FILE: MirroredFile =
     MirroredFile { format: CheckedJson { earlier: &[5, 6], ..CheckedJson::new("identity", 7) }, growth_bytes: Some(0) };
 
@@ -26,51 +26,51 @@ pub(crate) const FILE: MirroredFile =
 #[serde(deny_unknown_fields)]
 pub struct Identity {
     pub cluster_id: u128,
-    /// The node's name.
     pub node_name: String,
     pub incarnation: u32,
-    /// Was the node shut down cleanly, with nothing after?
+    /// The node shut down cleanly, and the directory has not been used since.
     pub is_clean: bool,
     pub shards: u16,
-    /// What kept the indexes last.
+    /// The catalogue engine that was used last.
     pub engine: Engine,
     /// The ring has 2^b virtual nodes: the first b bits of a token.
     pub vnode_bits: u8,
-    /// Which layout counts: the directory `layout-%04` holds the shards. Moving vnodes to other cores builds
-    /// the next one beside it.
+    /// The current layout: the directory `layout-%04` holds the shards. A change of the shard count builds the next
+    /// layout beside it.
     pub layout: u32,
 }
 
-/// What stands in each of the two files.
+/// The content of each of the two files.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Written {
     pub(crate) identity: Identity,
-    /// Of the file that it was written into.
+    /// The birthmark of the file that contains this value.
     pub(crate) birthmark: Birthmark,
 }
 
-/// What the two files say.
+/// The result of reading both files.
 pub(super) struct FoundIdentity {
     pub(super) identity: Identity,
-    /// The files are not the ones that were written: somebody copied the directory, or restored it.
+    /// The files are not the originals: the directory was copied or restored.
     pub(super) is_copy: bool,
     pub(super) files: Choice<Written>,
 }
 
 impl Identity {
-    /// Reads whose directory this is, without holding it: a node may be running on it.
+    /// Reads the identity without locking the directory, so a node may be running on it.
     pub fn read(path: &Path) -> Result<Identity, DirectoryError> {
         let path = place::resolve_used(path)?;
         place::refuse_strangers(&path)?;
         Ok(Identity::find(&path)?.ok_or_else(|| unused(&path))?.identity)
     }
 
-    /// Was the directory copied, restored or moved to another disk since a node has used it? Until the next one opens it.
+    /// True if the directory was copied, restored or moved to another disk since it was last opened.
     pub fn is_copy(path: &Path) -> Result<bool, DirectoryError> {
         Ok(Identity::find(path)?.is_some_and(|found| found.is_copy))
     }
 
-    /// Which of the two files in a directory that a node may be running on is damaged, and how. The next start mends it.
+    /// Returns the names of the damaged identity files, each with its fault. A node may be running on the directory;
+    /// the next start repairs the files.
     ///
     /// # Errors
     /// Both are damaged, or cannot be read.
@@ -78,7 +78,7 @@ impl Identity {
         Ok(Identity::find(path)?.ok_or_else(|| unused(path))?.files.bad)
     }
 
-    /// Reads both files in `directory`; `None` if neither is there.
+    /// Reads both files in `directory`; `None` if neither exists.
     pub(super) fn find(directory: &Path) -> Result<Option<FoundIdentity>, DirectoryError> {
         let mut files = run_ready(FILE.read(&disk(directory)?)).map_err(DirectoryError::within(directory))?;
         let Some(Written { identity, birthmark }) = files.value.take() else {
@@ -95,10 +95,10 @@ impl Identity {
         Ok(Some(FoundIdentity { identity, is_copy: !FILE.paths().into_iter().any(is_its_own), files }))
     }
 
-    /// Replaces both files durably. After an error the old identity or the new one is in force.
+    /// Replaces both files durably. After an error either the old or the new identity is in effect.
     pub(super) fn write(&self, directory: &Path, keyring: &Keyring) -> Result<(), DirectoryError> {
         let written = |file: &StdFile| {
-            // Without a birthmark it is going to be taken for a copy.
+            // Without a birthmark the directory will be treated as a copy.
             let birthmark = Birthmark::of(file.data.file()).unwrap_or_default();
             Written { identity: self.clone(), birthmark }
         };
@@ -107,7 +107,7 @@ impl Identity {
 }
 
 impl FoundIdentity {
-    /// Sets damaged files aside, and says what the operator should know of the files.
+    /// Sets damaged files aside, and returns notices for the operator.
     pub(super) fn tidy(&self, directory: &Path, unix_seconds: u64) -> Result<Vec<String>, DirectoryError> {
         let aside = run_ready(self.files.set_bad_aside(&disk(directory)?, unix_seconds))
             .map_err(DirectoryError::within(directory))?;

@@ -1,4 +1,4 @@
-//! The directories of the shards: `layout-%04/shard-%03`. Only the layout that the identity names counts.
+//! The directories of the shards: `layout-%04/shard-%03`. Only the layout named in the identity is valid.
 
 use super::NodeDir;
 use crate::error::{DirectoryError, sync_directory};
@@ -7,7 +7,7 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// Where set-aside files go when their layout does.
+/// The directory that receives set-aside files when their layout is removed.
 const SET_ASIDE: &str = "set-aside";
 
 impl NodeDir {
@@ -16,7 +16,7 @@ impl NodeDir {
         self.path.join(layout_name(layout))
     }
 
-    /// The directory of a shard of the layout in force: `layout-0001/shard-000`.
+    /// The directory of a shard in the current layout: `layout-0001/shard-000`.
     pub fn shard_path(&self, shard: u16) -> PathBuf {
         self.shard_path_in(self.identity.layout, shard)
     }
@@ -26,7 +26,7 @@ impl NodeDir {
         self.layout_path(layout).join(format!("shard-{shard:03}"))
     }
 
-    /// Makes the directories of a layout's shards durably; those that are there stay.
+    /// Durably creates the shard directories of a layout; existing ones are kept.
     pub fn create_shard_dirs(&self, layout: u32, shards: u16) -> Result<(), DirectoryError> {
         for shard in 0..shards {
             let path = self.shard_path_in(layout, shard);
@@ -36,13 +36,13 @@ impl NodeDir {
         sync_directory(&self.path)
     }
 
-    /// Removes what a move that did not end has left behind: layouts that are not in force. Their numbers.
+    /// Removes all layouts but the current one, which an interrupted relayout has left. Returns their numbers.
     pub fn remove_leftovers(&self) -> Result<Vec<u32>, DirectoryError> {
         let mut removed = Vec::new();
         for file in fs::read_dir(&self.path).map_err(DirectoryError::io("list", &self.path))? {
             let name = file.map_err(DirectoryError::io("list", &self.path))?.file_name();
             let number = name.to_str().and_then(|name| name.strip_prefix("layout-")?.parse().ok());
-            // Whatever else stands there (what was set aside) is no layout.
+            // Other entries, such as set-aside files, are not layouts.
             let Some(layout) = number.filter(|layout| *layout_name(*layout) == *name) else { continue };
             if layout != self.identity.layout {
                 self.remove_layout(layout)?;
@@ -52,7 +52,8 @@ impl NodeDir {
         Ok(removed)
     }
 
-    /// What was set aside in a layout that is about to go moves to `DIR/set-aside`: only a human removes it.
+    /// Moves the set-aside files of a layout to `DIR/set-aside` before the layout is removed. Only an operator deletes
+    /// them.
     pub(crate) fn keep_set_aside(&self, layout: u32) -> Result<(), DirectoryError> {
         let place = self.path.join(SET_ASIDE);
         let mut has_some = false;
@@ -74,7 +75,7 @@ impl NodeDir {
         if has_some { sync_directory(&place).and_then(|()| sync_directory(&self.path)) } else { Ok(()) }
     }
 
-    /// Removes a layout that is not in force.
+    /// Removes a layout other than the current one.
     pub(crate) fn remove_layout(&self, layout: u32) -> Result<(), DirectoryError> {
         assert_ne!(layout, self.identity.layout, "the layout in force is never removed");
         let path = self.layout_path(layout);
@@ -86,7 +87,7 @@ impl NodeDir {
     }
 }
 
-/// What is in a directory; nothing, if it is none.
+/// The entries of a directory; empty if the path is missing or not a directory.
 fn list(directory: &Path) -> Result<Vec<PathBuf>, DirectoryError> {
     match fs::read_dir(directory) {
         Ok(files) => {

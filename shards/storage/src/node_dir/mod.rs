@@ -1,9 +1,9 @@
-//! The directory of a node: who it belongs to, and that nobody else has it open.
+//! A node's data directory: its identity, its exclusive lock and its incarnation.
 //!
-//! A start without a clean stop before it takes a new incarnation: peers may hold dots that this node's log has lost, and a
-//! dot must never be given twice. Whether the stop was clean is a mark in the identity, durably cleared before the
-//! node serves and durably set after everything has stopped. A directory that somebody copied or restored takes a new one
-//! too: the other may go on in the old one.
+//! A start that does not follow a clean stop takes a new incarnation: peers may hold dots that this node's log has
+//! lost, and a dot must never be issued twice. The *clean mark* in the identity records a clean stop. It is durably
+//! cleared before the node serves, and durably set after everything has stopped. A copied or restored directory also
+//! takes a new incarnation, because the original may continue with the old one.
 
 pub(crate) mod birthmark;
 mod encryption;
@@ -33,9 +33,10 @@ pub struct NodeDirOptions {
     pub cluster_id: u128,
     /// The node's name, 1 to 255 bytes.
     pub node_name: String,
-    /// Shards of a directory that is new. What an old one has says its [`Identity`]; [`crate::relayout()`] changes it.
+    /// The shard count for a new directory. An existing one keeps the count in its [`Identity`]; [`crate::relayout()`]
+    /// changes it.
     pub shards: u16,
-    /// What is to keep the indexes: another one than before makes them anew.
+    /// The catalogue engine. Changing it rebuilds the catalogues.
     pub engine: Engine,
     /// The ring has 2^b virtual nodes.
     pub vnode_bits: u8,
@@ -44,13 +45,13 @@ pub struct NodeDirOptions {
     pub keyring: Keyring,
 }
 
-/// A data directory that this process holds; dropped, it is free again, with the clean mark cleared.
+/// A data directory that this process has locked. Dropping it releases the lock and leaves the clean mark cleared.
 #[derive(Debug)]
 pub struct NodeDir {
     path: PathBuf,
     identity: Identity,
     keyring: Keyring,
-    /// The mark that was found may be set again by a tool that changed nothing of what was acknowledged.
+    /// The clean mark was set at opening, so a tool that changes no acknowledged data may restore it.
     may_stay_clean: bool,
     notices: Vec<String>,
     hold: Arc<Hold>,
@@ -63,8 +64,8 @@ impl Drop for NodeDir {
 }
 
 impl NodeDir {
-    /// Locks `path` (created for this user alone if it is not there), checks that it belongs to this node, renews the
-    /// incarnation unless the last shutdown was clean, and durably clears the clean mark.
+    /// Locks `path`, checks that it belongs to this node, renews the incarnation unless the last shutdown was clean,
+    /// and durably clears the clean mark. A missing directory is created, accessible to this user only.
     pub fn open(path: &Path, options: &NodeDirOptions) -> Result<NodeDir, DirectoryError> {
         let bytes = options.node_name.len();
         if bytes == 0 || bytes > identity::NAME_BYTES_MAX {
@@ -99,8 +100,8 @@ impl NodeDir {
         )
     }
 
-    /// Locks a directory that a node has used, for a tool: the identity stays, the incarnation too, and the clean mark is
-    /// durably cleared until [`NodeDir::close_as_found`].
+    /// Locks an existing data directory for a tool. Identity and incarnation are kept, and the clean mark is durably
+    /// cleared until [`NodeDir::close_as_found`].
     pub fn open_for_tool(path: &Path, keyring: &Keyring, unix_seconds: u64) -> Result<NodeDir, DirectoryError> {
         let held = Held::take(place::resolve_used(path)?, keyring)?;
         let Some(found) = &held.found else { return Err(unused(&held.path)) };
@@ -108,12 +109,12 @@ impl NodeDir {
         held.open_as(identity, unix_seconds)
     }
 
-    /// The node that it belongs to, with the incarnation to use.
+    /// The identity of the owning node, with the incarnation to use.
     pub fn identity(&self) -> &Identity {
         &self.identity
     }
 
-    /// Where it lies; links are resolved.
+    /// The path of the directory, with symbolic links resolved.
     pub fn path(&self) -> &Path {
         &self.path
     }
@@ -122,35 +123,35 @@ impl NodeDir {
         &self.keyring
     }
 
-    /// The locks, for whoever looks after them.
+    /// The locks, which a running node must check periodically.
     pub fn hold(&self) -> &Arc<Hold> {
         &self.hold
     }
 
-    /// What the operator should know about the directory.
+    /// Notices about the directory for the operator.
     pub fn notices(&self) -> &[String] {
         &self.notices
     }
 
-    /// Takes a new incarnation durably: a shard has lost something, and a dot that it gave must not be given again.
+    /// Durably takes a new incarnation. Needed after a shard has lost data, so that no dot is issued twice.
     pub fn renew_incarnation(&mut self, unix_seconds: u64) -> Result<u32, DirectoryError> {
         let incarnation = next_incarnation(self.identity.incarnation, unix_seconds);
         self.replace_identity(Identity { incarnation, is_clean: false, ..self.identity.clone() })?;
         Ok(incarnation)
     }
 
-    /// From now on another layout is in force. Durable and all at once: after an error the old one or the new one is.
+    /// Switches to another layout, durably and atomically. After an error either the old or the new one is current.
     pub(crate) fn switch_layout(&mut self, layout: u32, shards: u16) -> Result<(), DirectoryError> {
         self.replace_identity(Identity { layout, shards, ..self.identity.clone() })
     }
 
-    /// Durably sets the clean mark and gives the directory back. Call it when all shards have stopped and everything they
+    /// Durably sets the clean mark and releases the directory. Call it when all shards have stopped and everything they
     /// appended is durable.
     pub fn close_clean(mut self) -> Result<(), DirectoryError> {
         self.replace_identity(Identity { is_clean: true, ..self.identity.clone() })
     }
 
-    /// Gives the directory back after the work of a tool: the clean mark is set again if it was, unless something was lost.
+    /// Releases the directory after a tool has used it. Restores the clean mark if it was set and no data was lost.
     pub fn close_as_found(self, has_lost: bool) -> Result<(), DirectoryError> {
         if self.may_stay_clean && !has_lost { self.close_clean() } else { Ok(()) }
     }
@@ -162,7 +163,7 @@ impl NodeDir {
     }
 }
 
-/// A directory that is locked and was looked at; nothing in it was changed.
+/// A directory that is locked and checked, but not yet modified.
 struct Held {
     path: PathBuf,
     hold: Hold,
@@ -181,7 +182,7 @@ impl Held {
         Ok(Held { path, hold, keyring: keyring.clone(), found, notices })
     }
 
-    /// Goes on as `identity`.
+    /// Completes the opening: writes `identity`, and rewraps encrypted files under the first cluster key.
     fn open_as(mut self, identity: Identity, unix_seconds: u64) -> Result<NodeDir, DirectoryError> {
         let mut may_stay_clean = false;
         if let Some(found) = &self.found {
@@ -196,7 +197,8 @@ impl Held {
     }
 }
 
-/// It grows, and never falls behind the clock, so that a directory that was lost or restored does not get an old one again.
+/// The next incarnation: above the previous one and never behind the clock, so that a lost or restored directory does
+/// not reuse an old one.
 fn next_incarnation(found: u32, unix_seconds: u64) -> u32 {
     let clock = u32::try_from(unix_seconds).unwrap_or(u32::MAX);
     clock.max(found.saturating_add(1))

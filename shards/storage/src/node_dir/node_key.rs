@@ -1,4 +1,4 @@
-//! The private key of a data directory, by which other nodes know the node that works with it.
+//! The private key of a data directory, with which its node authenticates to other nodes.
 
 use std::fs::{Permissions, set_permissions};
 use std::os::unix::fs::PermissionsExt;
@@ -14,8 +14,8 @@ use crate::mirrored_file::MirroredFile;
 
 pub(super) const FILE: MirroredFile = MirroredFile { format: CheckedJson::new("node-key", 1), growth_bytes: Some(0) };
 
-/// The private key in `directory`. If there is none, or neither copy can be used, `draw` makes another one: to the other
-/// nodes the directory is a new one then.
+/// Reads the private key in `directory`. If there is none, or neither copy is usable, `draw` generates a new one; other
+/// nodes then treat the directory as new.
 ///
 /// # Errors
 /// The files cannot be read or written.
@@ -28,7 +28,7 @@ pub fn node_key(
     let found = run_ready(FILE.read::<_, String>(&files)).map_err(DirectoryError::within(directory))?.value;
     let key = found.as_deref().map(|text| from_text(text, directory, keyring)).transpose()?.unwrap_or_else(draw);
     let text = to_text(&key, keyring);
-    // It is written again when files begin to be encrypted, or under another key.
+    // An existing key is rewritten when encryption is enabled or the cluster key changes.
     if found.as_ref() != Some(&text) {
         run_ready(FILE.write(&files, &text)).map_err(DirectoryError::within(directory))?;
         for name in FILE.paths() {

@@ -1,4 +1,4 @@
-//! Is the path a place where data can lie? Looked at before anything is written.
+//! Checks that a path is suitable as a data directory, before anything is written.
 
 use super::identity;
 use super::node_key;
@@ -14,7 +14,7 @@ pub(super) const LOCK: &str = "LOCK";
 const OTHERS_WRITE: u32 = 0o002;
 const OTHERS_ANY: u32 = 0o007;
 
-/// The directory that `path` means: a link to one is followed. `None` if nothing is there.
+/// Resolves `path` to a directory, following symbolic links. `None` if it does not exist.
 pub(super) fn resolve(path: &Path) -> Result<Option<PathBuf>, DirectoryError> {
     match fs::symlink_metadata(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
@@ -44,13 +44,13 @@ fn not_a_directory(path: &Path) -> DirectoryError {
     DirectoryError::Unfit(format!("{} is not a directory; name another with --data", path.display()))
 }
 
-/// The same for whoever makes none.
+/// Like `resolve`, but fails if the directory does not exist.
 pub(super) fn resolve_used(path: &Path) -> Result<PathBuf, DirectoryError> {
     let missing = || format!("{} is not there; name the data directory of a node with --data", path.display());
     resolve(path)?.ok_or_else(|| DirectoryError::Unfit(missing()))
 }
 
-/// Makes the directory, for this user alone, and those above it that are missing; durably.
+/// Durably creates the directory and any missing parents, accessible to this user only.
 pub(super) fn create(path: &Path) -> Result<PathBuf, DirectoryError> {
     let mut missing = Vec::new();
     for place in path.ancestors().filter(|place| !place.as_os_str().is_empty()) {
@@ -70,7 +70,7 @@ pub(super) fn create(path: &Path) -> Result<PathBuf, DirectoryError> {
     fs::canonicalize(path).map_err(DirectoryError::io("look at", path))
 }
 
-/// Refuses a directory that everybody may write into; a word if everybody may look.
+/// Refuses a world-writable directory. Returns a warning if other users have any access to it.
 pub(super) fn check_permissions(path: &Path) -> Result<Option<String>, DirectoryError> {
     let mode = fs::metadata(path).map_err(DirectoryError::io("look at", path))?.permissions().mode() & 0o7777;
     if mode & OTHERS_WRITE != 0 {
@@ -88,11 +88,11 @@ pub(super) fn check_permissions(path: &Path) -> Result<Option<String>, Directory
     Ok((mode & OTHERS_ANY != 0).then(notice))
 }
 
-/// The socket on which the node serves its administrators, before it has a part in a cluster.
+/// The admin socket, which exists even before the node has joined a cluster.
 const ADMIN_SOCKET: &str = "admin.sock";
 
-/// A directory without identity must be empty (a node that waits for its cluster has named it, and a crash while it was created may have
-/// left the lock and a half identity).
+/// Refuses a directory that has no identity and is not empty. Allows the files of a node that waits for its cluster,
+/// and those that a crash during creation may leave: the lock and a partly written identity.
 pub(super) fn refuse_strangers(path: &Path) -> Result<(), DirectoryError> {
     let names = identity::FILE.paths();
     if names.iter().any(|name| path.join(name).exists()) {

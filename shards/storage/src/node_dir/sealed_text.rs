@@ -1,4 +1,4 @@
-//! Bytes as text in a small file: hexadecimal digits, encrypted if there is a cluster key.
+//! Encodes bytes as hexadecimal text for small files, encrypted if there is a cluster key.
 
 use std::path::Path;
 
@@ -6,9 +6,9 @@ use crate::cluster_keys::Keyring;
 use crate::disk::MissingKey;
 use crate::error::DirectoryError;
 
-/// Stands before digits that are encrypted: with AES key wrap, so that the same bytes give the same text.
+/// Prefix of encrypted text. AES key wrap is deterministic: the same bytes give the same text.
 const SEALED: &str = "aes-kwp ";
-/// What the key for them is derived for.
+/// The purpose for which the encryption key is derived.
 const PURPOSE: &str = "rondo topology";
 
 pub(super) fn to_text(bytes: &[u8], keyring: &Keyring) -> String {
@@ -18,7 +18,7 @@ pub(super) fn to_text(bytes: &[u8], keyring: &Keyring) -> String {
     }
 }
 
-/// Reads what [`to_text`] has made for a file in `directory`.
+/// Decodes the output of [`to_text`], read from a file in `directory`.
 pub(super) fn from_text(text: &str, directory: &Path, keyring: &Keyring) -> Result<Vec<u8>, DirectoryError> {
     let Some(sealed) = text.strip_prefix(SEALED) else { return Ok(from_digits(text)) };
     let keys = keyring.all();

@@ -1,6 +1,8 @@
-//! What a node knows of its cluster, in a file of its own: read before anything else starts. What it means is the cluster's business.
+//! The file that stores the node's view of the cluster topology. It is read before anything else starts. Its content is
+//! opaque here.
 //!
-//! The file is text also where files are encrypted, with encrypted content. So programs that know no encryption refuse it by its version.
+//! The file is text even in an encrypted directory, with only its content encrypted. Programs without encryption
+//! support therefore refuse it by its version.
 
 use super::encryption::{check_keys, has_encrypted_files};
 use super::identity::disk;
@@ -13,17 +15,19 @@ use crate::error::DirectoryError;
 use crate::mirrored_file::{Choice, MirroredFile};
 use std::path::Path;
 
-/// Room for some dozen members or keyspaces more, in bytes, should the disk be full when they come.
+/// Padding in bytes, so that a few dozen more members or keyspaces fit while the disk is full.
 const GROWTH_BYTES: usize = 8 << 10;
 const FILE: MirroredFile = MirroredFile {
     format: CheckedJson { encrypted: Some(3), ..CheckedJson::new("topology", 1) },
     growth_bytes: Some(GROWTH_BYTES),
 };
 
-/// Names the data directory until a topology does. Thus it is called the same after a crash in which it has become a member's.
+/// Stores the number that identifies the data directory until a topology does. The directory thus keeps its number if
+/// the node crashes while it joins.
 pub(super) const DISK: MirroredFile = MirroredFile { format: CheckedJson::new("disk", 1), growth_bytes: Some(0) };
 
-/// The number of a data directory that belongs to no cluster yet: `drawn`, if it has none. It is created if it is not there.
+/// Returns the number of a data directory that belongs to no cluster yet. If it has none, stores and returns `drawn`.
+/// Creates the directory if necessary.
 pub fn disk_number(path: &Path, drawn: u64) -> Result<u64, DirectoryError> {
     let path = place::resolve(path)?.map_or_else(|| place::create(path), Ok)?;
     place::check_permissions(&path)?;
@@ -37,8 +41,8 @@ pub fn disk_number(path: &Path, drawn: u64) -> Result<u64, DirectoryError> {
     Ok(drawn)
 }
 
-/// Reads what [`write_topology`] has written in `directory`; `None` if there is nothing. Fails if `keyring` lacks the key of any file in
-/// it: a start reads the topology before it changes anything.
+/// Reads what [`write_topology`] has written in `directory`; `None` if there is nothing. Fails if `keyring` lacks the
+/// key of any file in it: a start reads the topology before it changes anything.
 pub fn read_topology(directory: &Path, keyring: &Keyring) -> Result<Option<Vec<u8>>, DirectoryError> {
     if !directory.is_dir() {
         return Ok(None);
@@ -52,7 +56,8 @@ fn read(directory: &Path, keyring: &Keyring) -> Result<Option<Vec<u8>>, Director
     let remedy =
         "restore the files topology and topology.copy from a backup, or join the cluster again with an empty directory";
     let text = found.or_damaged(remedy).map_err(DirectoryError::within(directory))?.unwrap_or_default();
-    // The topology is encrypted before any other file. It names the users, so a plain one would open the data to anybody who can write here.
+    // The topology is encrypted before any other file. It lists the users, so accepting a plain one would expose the
+    // data to anyone who can write to this directory.
     if keyring.encrypts() && is_plain(&text) && has_encrypted_files(directory, keyring) {
         let what = format!("the files in {} are encrypted, but its topology is plain", directory.display());
         return Err(DirectoryError::Unfit(format!("{what}: it was replaced; {remedy}")));
@@ -60,7 +65,7 @@ fn read(directory: &Path, keyring: &Keyring) -> Result<Option<Vec<u8>>, Director
     Ok(Some(from_text(&text, directory, keyring)?).filter(|bytes| !bytes.is_empty()))
 }
 
-/// Replaces it durably, if it is not the same. After an error the old bytes or the new ones are there.
+/// Durably replaces the topology, unless it is unchanged. After an error either the old or the new bytes are stored.
 pub fn write_topology(directory: &Path, keyring: &Keyring, bytes: &[u8]) -> Result<(), DirectoryError> {
     let text = to_text(bytes, keyring);
     let disk = disk(directory)?;

@@ -77,8 +77,8 @@ pub(super) async fn open<D: Disk>(
     Ok(directory)
 }
 
-/// Records the losses of the sorted store durably, before the store forgets them. If the store covers fewer records than the manifest says,
-/// it has lost its newest ones.
+/// Records the losses of the sorted store durably, before the store forgets them. If the store covers fewer records
+/// than the manifest says, it has lost its newest ones.
 async fn take_losses<D: Disk>(
     disk: &D,
     sorted: &mut dyn SortedStore,

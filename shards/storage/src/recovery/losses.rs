@@ -6,7 +6,7 @@ use crate::wal::RecordHead;
 use crate::wounds::{Wound, WoundCause};
 use std::collections::HashMap;
 
-/// A key as the head of a damaged record describes it: token, and length and checksum of the routed key.
+/// Identifies a key by the head of a damaged record: token, and length and checksum of the routed key.
 type LostKey = (u128, usize, u32);
 
 /// Unreadable records.
@@ -21,7 +21,7 @@ impl Losses {
     /// Adds a record whose head is known.
     pub(super) fn lose_record(&mut self, lsn: Lsn, head: &RecordHead, what: String) {
         if !head.has_key() {
-            self.records += 1; // A clock bound: no key misses anything.
+            self.records += 1; // A clock bound: no key has lost data.
         } else if self.keys.len() < LOST_RECORDS_MAX {
             self.records += 1;
             self.keys.insert((head.token, head.routed_bytes, head.routed_crc), (lsn, what));
@@ -49,7 +49,7 @@ impl Losses {
         self.ranges.push(Wound { cause, ..Wound::of_store((0, u128::MAX), upto, None, &what, 0) });
     }
 
-    /// A later record of a lost key has survived, so nothing of that key is missing.
+    /// Cancels the loss of a key when a later record of that key has survived.
     pub(super) fn heal(&mut self, record: &LogRecord<'_>) {
         let (LogRecord::Object { token, routed, .. } | LogRecord::Removed { token, routed }) = record else { return };
         if !self.keys.is_empty() {

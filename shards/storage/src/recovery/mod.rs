@@ -5,8 +5,8 @@
 //!                                            └─ damaged ─► keep the good records around it; the others become wounds
 //! no damage ──► continue as it is          damage ──► everything into the sorted store, wounds, manifest, bad files set aside
 //! ```
-//! No acknowledged record vanishes silently. The torn batch that is cut off at the end of the log was never acknowledged, and everything
-//! else that is missing becomes a wound. Recovery is idempotent: a crash only repeats it.
+//! No acknowledged record vanishes silently. The torn batch that is cut off at the end of the log was never
+//! acknowledged, and everything else that is missing becomes a wound. Recovery is idempotent: a crash only repeats it.
 
 mod directory;
 mod losses;
@@ -34,7 +34,7 @@ pub struct RecoverOptions {
     pub salt: u64,
     /// The time, in seconds since 1970, for the names of files that are set aside and for wounds.
     pub unix_seconds: u64,
-    /// b: the ring has 2^b virtual nodes.
+    /// The ring has `2^vnode_bits` virtual nodes.
     pub vnode_bits: u8,
     /// No other node can hold data for this shard, so a new directory is complete.
     pub lacks_nothing: bool,
@@ -43,7 +43,7 @@ pub struct RecoverOptions {
 }
 
 impl RecoverOptions {
-    /// For the only shard of a node without others, with the usual limits.
+    /// Options for the only shard of a single-node cluster, with default limits.
     pub fn new(vnode_bits: u8) -> RecoverOptions {
         RecoverOptions {
             shard: 0,
@@ -96,7 +96,7 @@ pub struct Recovered {
     pub position: WalPosition,
     pub manifest: Manifest,
     pub report: RecoveryReport,
-    /// As [`crate::StoreJob::keep_value`] has stored them. Each may be missing or an earlier one, but is never damaged.
+    /// The values stored by [`crate::StoreJob::keep_value`]. Each may be missing or outdated, but is never damaged.
     pub values: NamedValues,
 }
 
@@ -132,7 +132,7 @@ pub async fn recover<D: Disk>(
     if let Some(error) = replay.failure.take() {
         return Err(error);
     }
-    // The last one is counted by what will be written to it.
+    // Skip the last segment: it is counted by the bytes that will be written to it.
     let ended = on_disk.live.iter().rev().skip(1);
     replay.store.count_log_files(ended.map(|live| live.header.bytes).sum());
     if on_disk.live.iter().any(|live| live.awaits_encryption) {

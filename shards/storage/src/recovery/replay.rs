@@ -1,7 +1,7 @@
 //! Replays the log: applies its records in order, each once, and counts the missing ones.
 //!
-//! A segment counts up to the record with which the next one begins. Its later records were never acknowledged: the writer gave them up, or
-//! a start cut them off.
+//! A segment is valid up to the first record of the next segment. Its later records were never acknowledged: the writer
+//! abandoned them, or an earlier recovery cut them off.
 
 use super::RecoveryReport;
 use super::losses::Losses;
@@ -28,7 +28,7 @@ pub(super) struct Replay<'a> {
     end: Lsn,
     /// `end` is exactly the end of the log.
     is_sealed: bool,
-    /// The first records of files that should be segments and are not.
+    /// The first record numbers of the unusable segment files.
     unusable: Vec<Lsn>,
     /// The last record and the clock bound of the tables that were written to the sorted store.
     pub(super) spilled: Option<(Lsn, u64)>,
@@ -41,7 +41,7 @@ pub(super) struct Replay<'a> {
 }
 
 impl<'a> Replay<'a> {
-    /// Begins after the last checkpoint.
+    /// Creates a replay that starts after the last checkpoint.
     pub(super) fn new(
         sorted: &'a mut dyn SortedStore,
         store: ShardStore,
@@ -113,7 +113,7 @@ impl<'a> Replay<'a> {
         }
     }
 
-    /// Replays the good records after a bad place.
+    /// Replays the intact records that follow a damaged part.
     fn salvage(&mut self, live: &mut Live, reader: &SegmentReader<'_>, end: SegmentEnd, limit: Lsn, is_short: bool) {
         let what = match &end {
             _ if live.has_holes => live.fault.as_ref().map(|fault| fault.what.clone()).unwrap_or_default(),
@@ -161,7 +161,7 @@ impl<'a> Replay<'a> {
     /// True if there may have been more batches after the last good one.
     fn may_have_gone_on(&self, reader: &SegmentReader<'_>, behind: usize) -> bool {
         let is_exact = self.is_sealed && self.next == self.end.next();
-        // A batch begins with bytes that are not zero, directly after the previous one.
+        // A batch starts with non-zero bytes, directly after the previous one.
         let next_page = reader.bytes_from(behind.next_multiple_of(PAGE_BYTES)).get(..PAGE_BYTES);
         let has_empty_place = next_page.is_some_and(|page| page.iter().all(|&byte| byte == 0));
         !is_exact && !has_empty_place
@@ -201,7 +201,8 @@ impl<'a> Replay<'a> {
         }
     }
 
-    /// Records of unknown number may be missing. Their possible numbers are skipped, so that later records are newer.
+    /// Records a loss of an unknown number of records. Skips all numbers that they may have had, so that later records
+    /// are newer.
     pub(super) fn lose_unknown(&mut self, cause: WoundCause, what: &str) {
         let upto = Lsn(self.next.0 - 1 + LSN_GAP);
         self.losses.lose_unknown(self.next, upto, cause, what);
@@ -214,7 +215,8 @@ impl<'a> Replay<'a> {
         self.next = lsn.next();
     }
 
-    /// Writes a table to the sorted store. After a failure the replay goes on counting, and recovery fails at its end.
+    /// Writes a table to the sorted store. After a failure the replay continues to count, and recovery fails at its
+    /// end.
     pub(super) fn spill(&mut self, full: FrozenTable) {
         self.spilled = Some((full.last_lsn(), full.hlc_bound()));
         if self.failure.is_none() {

@@ -1,4 +1,4 @@
-//! Selects the segments of the log that count, by their headers rather than their names.
+//! Selects the log segments to replay, by their headers rather than their names.
 
 use super::directory::{Directory, segment_ids};
 use super::{RecoverOptions, RecoveryReport};
@@ -11,7 +11,8 @@ use crate::record::Lsn;
 use crate::wal::{DATA_AT, NEW_PATH, SPARE_PATH, SegmentEnd, SegmentHeader, SegmentId, SegmentReader, WAL_DIR};
 use std::io;
 
-/// Replaces bytes that the disk cannot return. No header or batch begins with it, and it does not look like unwritten space either.
+/// Replaces bytes that the disk cannot return. No header or batch begins with it, and it does not look like unwritten
+/// space either.
 const HOLE: u8 = 0xFF;
 
 /// Why a file is set aside: a reason for its new name, and a text for the report.
@@ -30,7 +31,7 @@ pub(super) struct Live {
     pub(super) fault: Option<Fault>,
     /// It is plain though new files are encrypted.
     pub(super) awaits_encryption: bool,
-    /// The disk cannot return all of it, so a bad place in it must not be taken for a batch that was being written.
+    /// Parts are unreadable, so a bad batch in this segment must not be mistaken for a torn write.
     pub(super) has_holes: bool,
 }
 
@@ -39,7 +40,7 @@ pub(super) struct Live {
 pub(super) struct FoundSegments {
     /// Ordered by first record, then by attempt.
     pub(super) live: Vec<Live>,
-    /// Files that should be segments and are not.
+    /// Files that have the name of a segment but no usable header.
     pub(super) unusable: Vec<(SegmentId, Fault)>,
 }
 
@@ -51,7 +52,7 @@ pub(super) async fn find<D: Disk>(
     report: &mut RecoveryReport,
 ) -> Result<FoundSegments, StorageError> {
     let manifest = &directory.manifest;
-    // If the manifest names no first segment, only segments begun after the checkpoint count.
+    // If the manifest names no first segment, only segments begun after the checkpoint are replayed.
     let first_live = match manifest.first_segment {
         _ if directory.is_rebuilt => Lsn(0),
         Lsn(0) => manifest.upto.next(),
@@ -96,8 +97,8 @@ pub(super) async fn find<D: Disk>(
     Ok(on_disk)
 }
 
-/// Removes the segments at the end that have no complete batch, so that the records that they were to replace count again. Returns the
-/// bytes of the last segment that stays, if it was read.
+/// Removes trailing segments without a complete batch, so that the records that they were to replace become valid
+/// again. Returns the bytes of the last remaining segment, if it was read.
 pub(super) async fn drop_empty_end<D: Disk>(
     disk: &D,
     on_disk: &mut FoundSegments,
@@ -131,8 +132,8 @@ async fn remove<D: Disk>(disk: &D, path: &str, report: &mut RecoveryReport) -> R
     disk.sync_dir(WAL_DIR).await.map_err(StorageError::io("sync", WAL_DIR))
 }
 
-/// Reads a segment as far as the disk returns it. Syncs it first: after a crash of the process alone, the page cache may hold data that the
-/// disk lacks and on which recovery is about to rely.
+/// Reads a segment as far as the disk returns it. Syncs it first: after a crash of the process alone, the page cache
+/// may hold data that the disk lacks and on which recovery is about to rely.
 pub(super) async fn read<D: Disk>(disk: &D, live: &mut Live) -> Result<Vec<u8>, StorageError> {
     let path = &live.path;
     let file = disk.open(path).await.map_err(StorageError::io("open", path))?;
@@ -168,8 +169,8 @@ async fn read_head<D: Disk>(disk: &D, path: &str) -> Result<Head, StorageError> 
     Ok(Head { pages, hole, awaits_encryption })
 }
 
-/// Reads the first `bytes` bytes of a file. After an error it reads page by page and fills unreadable pages with [`HOLE`]. The text
-/// describes the first of them.
+/// Reads the first `bytes` bytes of a file. After an error it reads page by page and fills unreadable pages with
+/// [`HOLE`]. The text describes the first of them.
 async fn read_around<F: DiskFile>(file: &F, bytes: usize) -> io::Result<(Vec<u8>, Option<String>)> {
     match file.read_at(0, bytes).await {
         Err(error) if is_unreadable(&error) => {}

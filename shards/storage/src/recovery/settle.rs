@@ -1,8 +1,9 @@
-//! The end of a recovery: makes durable what the shard relies on from here.
+//! The last phase of recovery: makes the recovered state durable.
 //!
-//! Without damage this is only a manifest after a spill, and the reserve. With damage, all remaining records go into the sorted store and
-//! the losses into the list of wounds. Then the manifest says that no segment is needed, and only after that the damaged segments are set
-//! aside and the others removed. A crash in between finds the same damage again and counts it once.
+//! Without damage this writes only the reserve, and a manifest if records were spilled to the sorted store. With
+//! damage, all remaining records are written to the sorted store and the losses to the list of wounds. Then the
+//! manifest records that no segment is needed. Only after that are the damaged segments set aside and the others
+//! removed. After a crash in between, recovery finds the same damage again and counts it once.
 
 use super::directory::{Directory, everything};
 use super::replay::Replay;
@@ -38,7 +39,7 @@ pub(super) async fn settle<D: Disk>(
         }
     }
     let Replay { sorted, mut store, spilled, losses, mut report, .. } = replay;
-    // Nothing is written there any more before the shard serves.
+    // The filter is final: nothing more is written to the sorted store before the shard serves.
     store.take_filter(sorted.filter());
     report.records_lost = losses.records();
     let mut found = losses.into_wounds(options.unix_seconds);
@@ -52,7 +53,8 @@ pub(super) async fn settle<D: Disk>(
     let first_segment = segments.first().map_or(Lsn(0), |id| id.first);
     let mut manifest = directory.manifest;
     if let Some((upto, hlc_bound)) = spilled {
-        // Segments stay until the next checkpoint, unless they are damaged; replay skips records that the sorted store has.
+        // Segments stay until the next checkpoint, unless they are damaged; replay skips records that the sorted store
+        // has.
         let first_segment = if is_damaged { Lsn(0) } else { first_segment };
         let hlc_bound = manifest.hlc_bound.max(hlc_bound);
         let (end, is_sealed) = (manifest.end.max(upto), manifest.is_sealed && !is_damaged);
@@ -103,8 +105,8 @@ async fn clear<D: Disk>(
     Ok(Vec::new())
 }
 
-/// Preallocates the log's reserve if there is space for it. An existing one is kept if it has its full length or has only given up some of
-/// its space: the shard refills it later.
+/// Preallocates the log's reserve if there is space for it. An existing reserve is kept even if it has shrunk: the
+/// shard refills it later.
 async fn reserve<D: Disk>(disk: &D, wanted: u64) -> Result<u64, StorageError> {
     let measure = async {
         let file = disk.open(RESERVE_PATH).await?;
@@ -113,7 +115,7 @@ async fn reserve<D: Disk>(disk: &D, wanted: u64) -> Result<u64, StorageError> {
         io::Result::Ok((bytes?, awaits_encryption))
     };
     match measure.await {
-        // Records in a plain reserve would be plain.
+        // An unencrypted reserve is replaced, or the records written to it would be unencrypted.
         Ok((bytes, false)) if 0 < wanted && (wanted / RESERVE_KEPT_PART).max(1) <= bytes => {
             return Ok(bytes / PAGE_BYTES as u64 * PAGE_BYTES as u64);
         }

@@ -1,8 +1,8 @@
 //! Size-tiered compaction by range: selects the areas to merge next. A function of names and sizes, without I/O.
 //!
-//! The runs that overlap a range form *layers*: groups with overlapping positions. A merge takes neighbouring layers, and its range is that of
-//! its newest input. It never takes a part of a wider, newer run: the rest of that run would be merged at another time in each range, which
-//! multiplies the files.
+//! The runs that overlap a range form *layers*: groups with overlapping positions. A merge takes neighbouring layers,
+//! and its range is that of its newest input. It never takes a part of a wider, newer run: the rest of that run would
+//! be merged at another time in each range, which multiplies the files.
 
 use super::name::{Area, Tokens};
 use super::usage::Weight;
@@ -16,12 +16,12 @@ const GAIN_MIN_BYTES: u64 = 64 << 10;
 /// The most bytes rewritten on a full disk per byte freed: a gigabyte for four megabytes.
 const LIVE_MOVED_MAX: u64 = 256;
 
-/// A range for which a run counts.
+/// A token range in which a run is live.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Segment {
-    /// The run's positions, and that range.
+    /// The positions of the run, and the token range.
     pub(super) area: Area,
-    /// Its run, for the function that weighs.
+    /// The index of the run, passed to the `weigh` function.
     pub(super) run: usize,
     /// A merge has taken other tokens of the run.
     pub(super) is_remainder: bool,
@@ -34,13 +34,13 @@ pub(super) struct Segment {
 /// Why a merge is due, the most urgent first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum Reason {
-    /// Nothing in it is live.
+    /// The area has no live data.
     Spent,
-    /// Many runs of similar size, or much that is replaced or expired.
+    /// Many runs of similar size, or much replaced or expired data.
     Tier,
     /// The range has too many runs, though not of similar size.
     Crowded,
-    /// The disk is full, and it frees something.
+    /// The disk is full, and the merge frees space.
     FullDisk,
     /// Runs without a filter cost each get a read.
     Memory,
@@ -59,9 +59,10 @@ struct Layer {
     first: u32,
     last: u32,
     weight: Weight,
-    /// The most runs of it that one column can have.
+    /// The most runs of this layer in one column.
     depth: usize,
-    /// Its only segment, if that has exactly the range in question. Only such a layer is the newest one of a merge.
+    /// The layer's only segment, if that covers exactly the range in question. Only such a layer can be the newest
+    /// input of a merge.
     own: Option<Segment>,
 }
 
@@ -145,10 +146,10 @@ fn layers_of(segments: &[Segment], tokens: Tokens, weigh: impl Fn(usize, Tokens)
     layers
 }
 
-/// The most layers at the top of `stack` that are enough for a merge, and of which none is much larger than the others. So a record is
-/// rewritten once for each ninefold growth of its run.
+/// The longest series of layers at the top of `stack` that has enough runs for a merge, and in which no layer is much
+/// larger than the others. So a record is rewritten once for each ninefold growth of its run.
 fn similar<'a>(stack: &'a [Layer], is_remainder: bool, limits: &RunLimits) -> Option<&'a [Layer]> {
-    // A merge that has begun goes on, even if the rest of its inputs is a little uneven.
+    // A merge that has begun continues, even if its remaining inputs are somewhat uneven.
     let growth = (limits.runs_merged * if is_remainder { 2 } else { 3 }).div_ceil(4).max(2) as u64;
     let (mut depth, mut total, mut largest, mut window) = (0, 0, 0, None);
     for (bottom, layer) in stack.iter().enumerate().rev() {
@@ -164,7 +165,8 @@ fn similar<'a>(stack: &'a [Layer], is_remainder: bool, limits: &RunLimits) -> Op
     window
 }
 
-/// The layers at the top of `stack` that are at least a quarter dead, if one of them is half dead or a third of the whole stack is.
+/// The layers at the top of `stack` that are at least a quarter dead, if one of them is half dead or a third of the
+/// whole stack is.
 fn spent(stack: &[Layer], tokens: Tokens) -> Option<&[Layer]> {
     let is_dead = |Weight { live, dead }: Weight, percent: u64| (live + dead) * percent <= dead * 100;
     let mut depth = 0;

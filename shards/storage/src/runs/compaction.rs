@@ -21,7 +21,7 @@ pub enum Compacted {
     /// A piece was written. More may be due.
     Piece,
     Idle,
-    /// Nothing is due, but readers still use files or parts of them that can be freed afterwards.
+    /// Nothing is due, but readers still use replaced data whose space can be freed when they finish.
     AwaitsReaders,
     /// A merge is due, and there is no space for it.
     NoRoom,
@@ -32,7 +32,7 @@ impl<D: RunDisk> StoreState<D> {
         self.release();
         self.fit_indexes(true)?;
         let outcome = self.merge_next(&self.run_set());
-        // Before the holes: a piece that is lost afterwards must be missed.
+        // Record the new piece before punching holes into its inputs, so that a later loss of the piece is detected.
         self.write_replaced();
         let is_released = self.release();
         Ok(match outcome? {

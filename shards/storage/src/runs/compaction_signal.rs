@@ -8,9 +8,9 @@ use std::io;
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::time::Instant;
 
-/// Length of a stretch of work, which a rest follows.
+/// How long compaction works between two pauses.
 const WORK_INTERVAL: Duration = Duration::from_millis(2);
-/// A piece with fewer bytes says little about the speed of compaction.
+/// Smaller pieces are ignored when measuring the speed of compaction.
 const MEASURED_BYTES_MIN: u64 = 8 << 20;
 
 #[derive(Debug)]
@@ -97,7 +97,7 @@ impl CompactionSignal {
         delay
     }
 
-    /// To be called at each small step of the work: rests when it is time to.
+    /// Call at each small step of compaction. Sleeps when a pause is due.
     ///
     /// # Errors
     /// `Interrupted`: the work has to end.

@@ -1,4 +1,4 @@
-//! The directory of a store: finds the runs that count, and removes the files that do not.
+//! The directory of a store: finds the live runs, and removes obsolete files.
 
 use super::RunDisk;
 use super::index_files::run_of_index_file;
@@ -15,7 +15,7 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-/// The runs that count, each with the tokens for which it does. Of the runs of one token the older one comes first.
+/// The live runs, each with the token ranges in which it is live. Of the runs of one token the older one comes first.
 pub(crate) fn standing<D: RunDisk>(disk: &D) -> io::Result<Vec<(RunName, Vec<Tokens>)>> {
     Ok(counting(run_ready(disk.list(""))?.iter().filter_map(|name| RunName::parse(name)).collect(), &[]))
 }
@@ -26,8 +26,8 @@ fn counting(mut names: Vec<RunName>, lost: &[RunName]) -> Vec<(RunName, Vec<Toke
     names.into_iter().zip(live).filter(|(_, live)| !live.is_empty()).collect()
 }
 
-/// Opens a consistent set of runs while another process or thread changes the directory. They stay readable and get no holes as long as
-/// they are open.
+/// Opens a consistent set of runs while another process or thread changes the directory. While they are open they stay
+/// readable, and no holes are punched into them.
 pub(crate) fn look(disk: &StdDisk) -> io::Result<Vec<Source<StdDisk>>> {
     let (mut open, mut names) = (BTreeMap::new(), standing(disk)?);
     loop {
@@ -52,10 +52,11 @@ pub(crate) fn look(disk: &StdDisk) -> io::Result<Vec<Source<StdDisk>>> {
     }
 }
 
-/// Opens the runs in the directory, without their indexes, and returns the highest number in use. Removes replaced and unfinished files,
-/// and sets aside those that cannot be opened.
+/// Opens the runs in the directory, without their indexes, and returns the highest number in use. Removes replaced and
+/// unfinished files, and sets aside those that cannot be opened.
 ///
-/// `known`: runs that existed earlier. The loss of a piece would go unnoticed without them, as long as all of its inputs are there.
+/// `known`: runs that existed earlier. The loss of a piece would go unnoticed without them, as long as all of its
+/// inputs are there.
 pub(super) fn open_runs<D: RunDisk>(disk: &D, known: impl Iterator<Item = RunName>) -> io::Result<(RunSet<D>, u32)> {
     let files = run_ready(disk.list(""))?;
     let names: Vec<RunName> = files.iter().filter_map(|name| RunName::parse(name)).collect();

@@ -1,9 +1,10 @@
-//! Histogram of the bytes of a run that may be purged, by time. With it, a few long-lived values do not hide many expired ones.
+//! Histogram of the purgeable bytes of a run by purge time. It keeps a few long-lived values from hiding many expired
+//! ones.
 
 /// Buckets of a histogram. Each has about the same number of bytes, so at most this fraction of them is noticed late.
 pub(super) const BUCKETS_MAX: usize = 64;
 
-/// From the horizon `at` on, so many objects with so many bytes may be purged in all.
+/// Cumulative totals of the objects and bytes that may be purged once the horizon reaches `at`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) struct Bucket {
     pub(super) at: u64,
@@ -11,12 +12,12 @@ pub(super) struct Bucket {
     pub(super) bytes: u64,
 }
 
-/// The buckets ascend.
+/// Cumulative histogram of purge times, with ascending buckets.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Expiry(pub(super) Vec<Bucket>);
 
 impl Expiry {
-    /// `records`: the purge time and the size of each record that has a purge time.
+    /// Builds the histogram from the purge time and size of each record that has a purge time.
     pub(super) fn of(mut records: Vec<(u64, u32)>) -> Expiry {
         records.sort_unstable();
         let total: u64 = records.iter().map(|(_, bytes)| u64::from(*bytes)).sum();

@@ -3,9 +3,9 @@
 //! ```text
 //! footer │ records … │ summary: the entries, by stretch │ directory │ directory │ footer
 //! ```
-//! A stretch is a group of keys that are neighbours on the ring. The directory says where the records and the entries of each stretch
-//! begin, and has a checksum of the entries. Each part begins on a page of its own, so that the loss of one page never affects both records
-//! and their entries, or both copies of a part.
+//! A stretch is a group of keys that are neighbours on the ring. The directory says where the records and the entries
+//! of each stretch begin, and has a checksum of the entries. Each part begins on a page of its own, so that the loss of
+//! one page never affects both records and their entries, or both copies of a part.
 
 use super::record::{Entry, damaged};
 use crate::bytes_at::{u16_at, u32_at, u64_at, u128_at};
@@ -23,7 +23,7 @@ const STRETCH_BYTES: usize = 40;
 /// The header data of a run, with the offsets of its parts.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Footer {
-    /// The run extends the store from the records up to `since` to those up to `upto`.
+    /// The store's last record before (`since`) and after (`upto`) this run was added.
     pub(crate) since: Lsn,
     pub(crate) upto: Lsn,
     /// Offsets of the summary and the directory.
@@ -123,7 +123,8 @@ impl Stretch {
     }
 }
 
-/// A number that tells a run from all others, even from one that later has the same name: it depends on all keys and objects.
+/// A hash that distinguishes a run from all others, even from a later one with the same name: it depends on all keys
+/// and objects.
 pub(super) fn identity_of(footer: &Footer, directory: &[u8]) -> u64 {
     let mut identity = Xxh3::new();
     identity.update(&footer.encode());

@@ -11,7 +11,7 @@ use crate::filter::{FilterBuilder, RunFilter};
 use crate::planted::{Planted, is_planted};
 use rkyv::util::AlignedVec;
 
-/// Prefixes of the names, in place of that of the runs.
+/// File name prefixes, which replace that of the run.
 const FILTER: &str = "filter-";
 const OUTLINE: &str = "outline-";
 
@@ -70,7 +70,7 @@ pub(super) fn write_outline<D: RunDisk>(disk: &D, run: &Run<D>, outline: &Outlin
     write(disk, OUTLINE, run, &outline.encode());
 }
 
-/// If this fails, the next start rebuilds the file.
+/// Writes an index file. If this fails, the next start rebuilds the file.
 fn write<D: RunDisk>(disk: &D, prefix: &str, run: &Run<D>, bytes: &[u8]) {
     let name = name_of(prefix, &run.name);
     if !run.stretches().is_empty()

@@ -1,5 +1,5 @@
-//! Keeps the filters and fences of the runs in memory, as far as [`super::residency`] allows: loads them, rebuilds missing ones from the
-//! summaries, and drops others.
+//! Keeps the filters and fences of the runs in memory, as far as [`super::residency`] allows: loads them, rebuilds
+//! missing ones from the summaries, and drops others.
 
 use super::RunDisk;
 use super::format::entries;
@@ -17,7 +17,7 @@ use crate::sorted_store::token_at;
 use std::io;
 
 impl<D: RunDisk> RunSet<D> {
-    /// What each run is to have in memory. The directories of the runs always stay.
+    /// Plans which indexes each run keeps in memory. The directories of the runs always stay.
     fn residency(&self, bytes_max: usize) -> Vec<Residency> {
         let need = |part: &Part<D>| {
             let (filter, fences) = part.run.index_bytes();
@@ -29,7 +29,8 @@ impl<D: RunDisk> RunSet<D> {
 }
 
 impl<D: RunDisk> StoreState<D> {
-    /// Gives each run the filter and the fences that there is memory for. Unless it `may_build`, it only reads their files.
+    /// Loads or drops the filter and fences of each run to fit the memory limit. Missing ones are rebuilt only if
+    /// `may_build` is set.
     pub(super) fn fit_indexes(&self, may_build: bool) -> io::Result<()> {
         let run_set = self.run_set();
         let (mut changed, mut outcome) = (Vec::new(), Ok(()));
@@ -62,7 +63,7 @@ impl<D: RunDisk> StoreState<D> {
         }
     }
 
-    /// Also returns true if the summary had to be read.
+    /// Loads the wanted index of a run. The returned flag is true if it had to be rebuilt from the summary.
     fn load_index(&self, part: &Part<D>, wanted: Residency, may_build: bool) -> io::Result<(RunIndex, bool)> {
         let (run, RunIndex { filter, fences, .. }) = (&*part.run, part.index.clone());
         let mut filter = match wanted.has_filter {
@@ -91,14 +92,15 @@ impl<D: RunDisk> StoreState<D> {
         Ok((RunIndex { filter, fences, is_filter_dropped: !wanted.has_filter }, is_built))
     }
 
-    /// On a full disk merges need the space more. The next start rebuilds the file.
+    /// Calls `write` unless the disk is full, when merges need the space more. The next start rebuilds a skipped file.
     pub(super) fn write_index_file(&self, write: impl FnOnce(&D)) {
         if !self.is_full() {
             write(&self.disk);
         }
     }
 
-    /// Reads the summary of a run. The result covers the keys of other shards, too, so that their links to the files stay valid.
+    /// Builds filter and outline from the summary of a run. They cover the keys of other shards too, so that those
+    /// shards' links to the files stay valid.
     fn build_index(&self, part: &Part<D>) -> io::Result<(RunFilter, Outline)> {
         let run = &*part.run;
         let mut filter = FilterBuilder::default();

@@ -1,4 +1,4 @@
-//! Which runs count for which tokens, computed from their names alone.
+//! Determines which runs are live for which tokens, from their names alone.
 //!
 //! ```text
 //! position
@@ -9,19 +9,21 @@
 //!    1  │ piece   │ piece    │ empty run  │ piece   │
 //!       0 ──────────────── tokens ───────────────► max
 //! ```
-//! The borders of all runs cut the ring into *columns*. The runs that count in a column form its *stack*, and a key has the record of
-//! the newest run of its stack that has the key.
+//! The borders of all runs cut the ring into *columns*. The live runs of a column form its *stack*. A key's record is
+//! the one in the newest run of its stack that has the key.
 //!
-//! A merge of a large range cannot replace its inputs at once: that would need as much free space as the inputs take, and would block
-//! all other merges for minutes. So it writes pieces in ring order, and each piece counts as soon as its name is durable. There is no
-//! manifest of runs and no state of a merge in progress: after a crash the names say everything.
+//! A merge of a large range cannot replace its inputs at once: that would need as much free space as the inputs take,
+//! and would block all other merges for minutes. So it writes pieces in ring order, and each piece is live as soon as
+//! its name is durable. There is no manifest of runs and no state of a merge in progress: after a crash the file names
+//! determine everything.
 //!
 //! Invariants:
 //! 1. In a column, a run is replaced by a run with a higher number that has all of its positions.
-//! 2. The positions of a stack do not overlap. A merge therefore takes whole runs of each column, and is discarded if they change before
-//!    it is placed.
-//! 3. Each stack has all positions from 1 to the last one, also where the shard keeps no key. A missing position is a lost file.
-//! 4. The tokens for which a run counts only shrink. So the records of other tokens may become holes.
+//! 2. The positions of a stack do not overlap. A merge therefore takes whole runs of each column, and is discarded if
+//!    they change before it is placed.
+//! 3. Each stack has all positions from 1 to the last one, also where the shard keeps no key. A missing position is a
+//!    lost file.
+//! 4. The token ranges in which a run is live only shrink. So holes may be punched over the records of other tokens.
 
 use super::name::{Area, RunName, Tokens};
 
@@ -34,7 +36,7 @@ pub(crate) struct Layout {
 }
 
 impl Layout {
-    /// `lost`: runs whose files are missing. They replace others, and leave gaps.
+    /// Computes the layout. `lost`: runs whose files are missing. They still replace older runs, and leave gaps.
     pub(crate) fn of(names: &[RunName], lost: &[RunName]) -> Layout {
         let all: Vec<&RunName> = names.iter().chain(lost).collect();
         let borders = all.iter().flat_map(|name| [name.area.tokens.from, name.area.tokens.to.wrapping_add(1)]);
@@ -58,7 +60,7 @@ impl Layout {
         Layout { starts: starts.into(), stacks: stacks.into() }
     }
 
-    /// The indexes of the runs that count for a token, the oldest first.
+    /// The indexes of the live runs for a token, the oldest first.
     pub(crate) fn stack(&self, token: u128) -> &[u32] {
         &self.stacks[self.starts.partition_point(|start| *start <= token) - 1]
     }
@@ -73,7 +75,7 @@ impl Layout {
         self.stacks.iter().map(Vec::len).max().unwrap_or(0)
     }
 
-    /// For each of the `runs` runs the tokens for which it counts, ascending.
+    /// For each of the `runs` runs, the token ranges in which it is live, ascending.
     pub(super) fn live(&self, runs: usize) -> Vec<Vec<Tokens>> {
         let mut live = vec![Vec::<Tokens>::new(); runs];
         for (tokens, stack) in self.columns() {

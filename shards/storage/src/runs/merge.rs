@@ -17,7 +17,8 @@ use std::io;
 /// Temporary name of the run that a merge writes.
 const NEW_MERGE: &str = "new-merge";
 
-/// Decides where a piece ends. It prefers round tokens, such as the borders of virtual nodes: later merges then cut at the same places.
+/// Decides where a piece ends. It prefers round tokens, such as the borders of virtual nodes: later merges then cut at
+/// the same places.
 struct Cut {
     tokens: Tokens,
     /// A round end was chosen, because the piece is half full.
@@ -25,7 +26,8 @@ struct Cut {
 }
 
 impl Cut {
-    /// True if the piece ends before `token`. `last`: its last token so far. `fill`: how full it would be with the next record.
+    /// True if the piece ends before `token`. `last`: its last token so far. `fill`: how full it would be with the next
+    /// record.
     fn is_before(&mut self, token: u128, last: Option<u128>, fill: f64) -> bool {
         let Some(last) = last.filter(|last| *last < token) else { return false };
         if 1.0 < fill && token <= self.tokens.to {
@@ -39,7 +41,7 @@ impl Cut {
 }
 
 impl<D: RunDisk> StoreState<D> {
-    /// Writes at most about `bytes_max` bytes.
+    /// Writes the next piece of `merge`, of at most about `bytes_max` bytes.
     pub(super) fn merge_piece(
         &self,
         run_set: &RunSet<D>,
@@ -48,7 +50,7 @@ impl<D: RunDisk> StoreState<D> {
         horizon: u64,
     ) -> io::Result<()> {
         let Merge { area, weight, reason } = *merge;
-        // Asking the newer runs for each key is dear. Where they replace little, the next merge does it.
+        // Looking up each key in the newer runs is expensive. If they replace little, leave that to the next merge.
         let drops_replaced = weight.total() <= 8 * weight.dead || reason == Reason::FullDisk;
         let mut merged = Merged::new(run_set.within(area).map(|part| part.source(&[area.tokens])), MERGE_AHEAD_BYTES);
         let mut lookup = Lookup::new(run_set);
@@ -83,7 +85,7 @@ impl<D: RunDisk> StoreState<D> {
             let dead: u64 = run_set.within(area).map(|part| part.run.weight(area.tokens, 0).dead).sum();
             let piece = self.place(NEW_MERGE, writer.finish(since, upto)?, Placement::Merged(area), run_set)?;
             if piece.is_some() {
-                // A loss that is found there later is another one.
+                // Forget the recorded losses in this area: a later loss there is a new one.
                 lock(&self.unreadable).retain(|(gap, is_recorded)| !is_recorded || !area.tokens.contains(gap.to));
             }
             if let Some(piece) = piece.filter(|_| !drops_replaced) {
@@ -94,7 +96,7 @@ impl<D: RunDisk> StoreState<D> {
     }
 }
 
-/// Copies a record. One that is damaged leaves a mark, so that no older version of its key takes its place.
+/// Copies a record. A damaged one is replaced by a `Lost` marker, so that no older version of its key reappears.
 pub(super) fn copy_record<D: RunDisk>(
     merged: &mut Merged<D>,
     newest: &Newest,
@@ -110,7 +112,7 @@ pub(super) fn copy_record<D: RunDisk>(
     }
 }
 
-/// The records up to which the store goes without and with the runs of an area.
+/// The store's last record without and with the runs of an area: `since` and `upto` of the merged run.
 pub(super) fn records_of<D: RunDisk>(run_set: &RunSet<D>, area: Area) -> (Lsn, Lsn) {
     let oldest = run_set.within(area).filter(|part| part.run.name.area.first == area.first);
     let since = oldest.map(|part| part.run.footer().since).max().unwrap_or_default();

@@ -73,24 +73,26 @@ type Head = (Reverse<(u128, Bytes)>, usize, Entry);
 
 pub(crate) struct Merged<D: RunDisk> {
     readers: Vec<Reader<D>>,
-    /// The readers that have not begun, with their first tokens, the next one last. So only the runs of one column take memory.
+    /// The readers that have not started, with their first tokens, the next one last. Starting them lazily means that
+    /// only the runs of one column take memory.
     waiting: Vec<(u128, usize)>,
     heads: BinaryHeap<Head>,
     /// Readers that have ended. Their buffers are freed when the caller has read its record.
     ended: Vec<usize>,
     /// Ranges in which neither entries nor records can be read: some keys are missing.
     pub(crate) gaps: Vec<Wound>,
-    /// Bytes of the records that were passed over for a newer one.
+    /// Bytes of the records that were skipped in favour of a newer one.
     pub(super) replaced_bytes: u64,
 }
 
 impl<D: RunDisk> Merged<D> {
-    /// `sources`: of those for one token, the oldest first. `ahead_bytes`: the most bytes to read ahead in each.
+    /// Creates a merge. `sources` that overlap must be ordered oldest first. `ahead_bytes` limits the read-ahead in
+    /// each.
     pub(crate) fn new(sources: impl IntoIterator<Item = Source<D>>, ahead_bytes: usize) -> Merged<D> {
         Merged::resume(sources, ahead_bytes, Buffers::default())
     }
 
-    /// The same with the buffers of an earlier merge.
+    /// Like `new`, but reuses the buffers of an earlier merge.
     pub(super) fn resume(
         sources: impl IntoIterator<Item = Source<D>>,
         ahead_bytes: usize,

@@ -1,7 +1,8 @@
 //! The sorted store on disk: an LSM-tree of immutable files, called *runs*.
 //!
-//! A checkpoint adds a run for the whole ring. Compaction merges runs of similar age, and cuts large results into pieces that each cover
-//! a range of tokens. In memory each run has a filter, which tells whether it may have a key, and fences, which tell where to read.
+//! A checkpoint adds a run for the whole ring. Compaction merges runs of similar age, and cuts large results into
+//! pieces that each cover a range of tokens. In memory each run has a filter, which tells whether it may have a key,
+//! and fences (a sparse index), which tell where to read.
 //!
 //! ```text
 //! checkpoint ─► a new run with its filter and outline, synced, renamed

@@ -3,8 +3,8 @@
 //! ```text
 //! run-FIRST-LAST-NUMBER[-BITS-OF-REST-UPTO][.FROM-TO]
 //! ```
-//! Positions order the runs by age. A checkpoint takes the next position for the whole ring, and a merge takes over the positions of its
-//! inputs for a range of tokens.
+//! Positions order the runs by age. A checkpoint takes the next position for the whole ring, and a merge takes over the
+//! positions of its inputs for a range of tokens.
 
 use super::share::Share;
 use crate::record::Lsn;
@@ -66,18 +66,18 @@ impl Area {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct RunName {
     pub(crate) area: Area,
-    /// Unique in a store. Where the areas of two runs overlap, the one with the higher number counts.
+    /// Unique in a store. Where the areas of two runs overlap, the one with the higher number wins.
     pub(crate) number: u32,
-    /// Set if only some virtual nodes count, because the run was written for another number of shards.
+    /// Set if only some virtual nodes are valid, because the run was written for another number of shards.
     pub(crate) shared: Option<Shared>,
 }
 
-/// The part that counts of a run shared with other shards.
+/// The valid part of a run that is shared with other shards.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Shared {
     pub(crate) share: Share,
-    /// The store had all records up to this one when it received the run. Replaces the footer's value, which refers to the original set of
-    /// runs.
+    /// The store had all records up to this one when it received the run. Replaces the footer's value, which refers to
+    /// the original set of runs.
     pub(crate) upto: Lsn,
 }
 

@@ -46,7 +46,7 @@ impl Outline {
         Some(HEAD_BYTES + usize::from(u16_at(head, 10)) * BUCKET_BYTES + u32_at(head, 12) as usize * FENCE_BYTES)
     }
 
-    /// Takes the bytes of a file, which may have zeros behind them.
+    /// Decodes the bytes of a file, which may be padded with zeros.
     ///
     /// # Errors
     /// The text describes the damage.
@@ -85,7 +85,7 @@ pub(super) struct OutlineBuilder {
 }
 
 impl OutlineBuilder {
-    /// `tokens`: the run has no record outside them.
+    /// Creates a builder for a run whose records are all within `tokens`.
     pub(super) fn new(tokens: Tokens) -> OutlineBuilder {
         OutlineBuilder { fences: FenceBuilder::new(tokens), purgeable: Vec::new() }
     }
@@ -95,12 +95,12 @@ impl OutlineBuilder {
         self.purgeable.extend((entry.gone != 0).then_some((entry.gone, entry.spot.bytes)));
     }
 
-    /// Some records follow whose entries are unknown.
+    /// Skips records whose entries are unknown.
     pub(super) fn skip(&mut self) {
         self.fences.skip();
     }
 
-    /// `run`: the identity of the run. `summary_at`: the offset of its summary.
+    /// Completes the outline. `run`: the identity of the run. `summary_at`: the offset of its summary.
     pub(super) fn finish(self, run: u64, summary_at: u64) -> Outline {
         Outline { run, fences: self.fences.finish(summary_at), expiry: Expiry::of(self.purgeable) }
     }

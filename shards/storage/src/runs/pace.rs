@@ -1,25 +1,27 @@
-//! Shares the disk between compaction, gets and writers.
+//! Rate limiting that shares the disk between compaction, gets and writers.
 //!
 //! ```text
 //! pressure   0 ───────────────── 1 ───────────────── 2
 //! runs      18                  39                  60       that may hold one key
 //!           compaction rests     it never rests      checkpoints wait, and so do writers
 //! ```
-//! Writers wait in proportion to the time that compaction takes for a byte, so they slow down smoothly and never stop: also a store with
-//! hundreds of runs of version 0.1.0 takes writes while it is converted.
+//! Writers wait in proportion to the time that compaction takes per byte, so they slow down smoothly and never stop.
+//! Even a store of version 0.1.0 with hundreds of runs accepts writes while it is converted.
 
 use super::usage::Weight;
 use crate::limits::RunLimits;
 use core::time::Duration;
 
-/// The pressure from which compaction never rests.
+/// The pressure at which compaction stops pausing.
 pub(super) const FULL_SPEED: f64 = 1.0;
-/// At the highest pressure, compaction writes this many bytes for each byte of a checkpoint: more than it needs to keep up.
+/// At the highest pressure, compaction writes this many bytes for each byte of a checkpoint: more than it needs to keep
+/// up.
 const MERGED_BYTES_EACH: f64 = 8.0;
 /// The longest wait of one checkpoint.
 const CHECKPOINT_DELAY_MAX: Duration = Duration::from_secs(5);
 
-/// How far compaction is behind, from 0 to 2. `depth`: the most runs that may hold one key. `weight`: that of the whole store.
+/// How far compaction is behind, from 0 to 2. `depth`: the most runs that may hold one key. `weight`: that of the whole
+/// store.
 pub(super) fn pressure(depth: usize, weight: Weight, limits: &RunLimits) -> f64 {
     let by_runs = (depth as f64 / limits.runs_merged as f64 - 1.5) / 1.75;
     // Full speed when half of a large store is dead, the highest pressure at two thirds.
@@ -27,7 +29,8 @@ pub(super) fn pressure(depth: usize, weight: Weight, limits: &RunLimits) -> f64 
     by_runs.max(by_space).clamp(0.0, 2.0)
 }
 
-/// How many times as long as it has worked compaction rests. `is_read`: gets have read from the disk meanwhile.
+/// The length of a compaction pause, as a multiple of the preceding work time. `is_read`: gets have read from the disk
+/// meanwhile.
 pub(super) fn rest(pressure: f64, is_read: bool) -> f64 {
     (FULL_SPEED - pressure).max(0.0) * if is_read { 3.0 } else { 1.0 }
 }

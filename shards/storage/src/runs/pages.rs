@@ -12,8 +12,8 @@ use std::collections::VecDeque;
 use std::io;
 use std::sync::Mutex;
 
-/// The buffers that the last pages have left, each with the token at which its page ended, the oldest first. Several scans take turns, and
-/// each moves forward.
+/// The read-ahead buffers of recent scan pages, the oldest first, each with the token at which its page ended. Several
+/// scans interleave, and each moves forward.
 #[derive(Debug, Default)]
 pub(super) struct PageBuffers(Mutex<VecDeque<(u128, Buffers)>>);
 
@@ -22,7 +22,7 @@ impl PageBuffers {
     fn take(&self, token: u128) -> Buffers {
         let mut kept = lock(&self.0);
         let closest = (0..kept.len()).filter(|at| kept[*at].0 <= token).max_by_key(|at| kept[*at].0);
-        // Another scan may still need them, unless there is no free place.
+        // Another scan may still need them, so take them only if they continue this scan or all slots are in use.
         let closest = closest.filter(|at| token - kept[*at].0 <= 1 || kept.len() == SCANS_REMEMBERED);
         closest.and_then(|at| kept.remove(at)).map(|(_, buffers)| buffers).unwrap_or_default()
     }
@@ -38,7 +38,8 @@ impl PageBuffers {
 }
 
 impl<D: RunDisk> StoreState<D> {
-    /// Calls `read` with a merge of the runs that may have records after `since`. It returns the token at which the next page begins.
+    /// Calls `read` with a merge of the runs that may have records after `since`. It returns the token at which the
+    /// next page begins.
     fn read_page(
         &self,
         buffers: &PageBuffers,
@@ -46,7 +47,7 @@ impl<D: RunDisk> StoreState<D> {
         since: Option<Lsn>,
         read: impl FnOnce(&mut Merged<D>) -> io::Result<Option<u128>>,
     ) -> io::Result<Option<u128>> {
-        // Held to the end, so that the runs get no holes meanwhile.
+        // Held to the end, so that no holes are punched into the runs meanwhile.
         let run_set = self.run_set();
         let parts = run_set.parts.iter().filter(|part| part.counts_in(tokens) && since < Some(part.run.footer().upto));
         let sources = parts.map(|part| part.source(&[tokens]));
@@ -69,7 +70,7 @@ impl<D: RunDisk> StoreState<D> {
         page.next = self.read_page(buffers, tokens, since, |merged| {
             let (mut bytes, mut passed, mut reached, mut next) = (0, 0, None, None);
             while let Some(newest) = merged.next()? {
-                // Old entries cost less, but a page must end among them, too.
+                // Skipped old entries cost less, but must also count towards the page limit.
                 let entries = page.entries.len() + page.unreadable.len() + passed / 16;
                 let (token, entry) = (newest.token, newest.entry);
                 if reached.replace(token) != Some(token) && (limits.entries_max <= entries || limits.bytes_max <= bytes)
@@ -99,7 +100,7 @@ impl<D: RunDisk> StoreState<D> {
                     Err(error) => return Err(error),
                 }
             }
-            // Readers look ahead, further than this page goes.
+            // The readers run ahead, so leave out gaps beyond this page.
             page.gaps = merged.gaps.extract_if(.., |gap| gap.from <= next.unwrap_or(tokens.to)).collect();
             Ok(next)
         })?;
@@ -122,7 +123,7 @@ impl<D: RunDisk> StoreState<D> {
                     return Ok(Some(newest.token));
                 }
                 bytes += newest.entry.spot.bytes as usize;
-                // Below a stretch that cannot be read, a record may be outdated.
+                // Within a gap the record may be outdated: the unreadable stretch may hold a newer one.
                 let is_doubtful = merged.gaps.iter().any(|gap| (gap.from..=gap.to).contains(&newest.token));
                 if is_doubtful || !keep(newest.token, &newest.key[size_of::<u128>()..]) {
                     continue;

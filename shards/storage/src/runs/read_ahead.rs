@@ -35,7 +35,7 @@ impl ReadAhead {
             let ahead = if is_sequential { AHEAD_BYTES_MIN.max(2 * self.bytes.len()).min(self.bytes_max) } else { 0 };
             let wanted = bytes.max(end.saturating_sub(offset).min(ahead as u64) as usize);
             let read = match run_ready(file.read_at(offset, wanted)) {
-                // The unreadable page may be one that nobody has asked for yet.
+                // Retry without read-ahead: the unreadable page may be beyond the requested bytes.
                 Err(_) if bytes < wanted => run_ready(file.read_at(offset, bytes)),
                 read => read,
             };

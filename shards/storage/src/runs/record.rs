@@ -1,7 +1,7 @@
 //! Encoding of the records in a run, and of the entries that describe them.
 //!
-//! A record contains its key, its number and a checksum over everything, so a read at a wrong place is detected. An entry tells the
-//! position and kind of a record, without the object.
+//! A record contains its key, its LSN and a checksum over everything, so a read at a wrong offset is detected. An entry
+//! gives the position and kind of a record, without the object.
 
 use crate::bytes_at::{u16_at, u32_at, u64_at};
 use crate::gone::gone;
@@ -19,7 +19,7 @@ const TOKEN_BYTES: usize = 16;
 const KEY_BYTES_MAX: usize = TOKEN_BYTES + ROUTED_BYTES_MAX;
 /// Longest record, in bytes.
 const RECORD_BYTES_MAX: usize = HEAD_BYTES + KEY_BYTES_MAX + OBJECT_BYTES_MAX;
-/// Size of an encoded spot.
+/// Size of an encoded `Spot`.
 const SPOT_BYTES: usize = 13;
 /// Size of an entry, and of one whose object may be purged.
 const ENTRY_BYTES: usize = SPOT_BYTES + 16;
@@ -60,7 +60,7 @@ pub(crate) struct Entry {
     pub(crate) lsn: Lsn,
     /// XXH3-64 of the object.
     pub(crate) digest: u64,
-    /// The horizon from which on it may be purged; 0: never.
+    /// The purge time of the object; 0: never.
     pub(crate) gone: u64,
 }
 
@@ -114,7 +114,7 @@ impl Spot {
         bytes
     }
 
-    /// Decodes the spot at the start of `bytes`, whose kind is given; `None` if it is impossible.
+    /// Decodes the spot at the start of `bytes`, with the given kind; `None` if it is invalid.
     pub(super) fn decode(kind: u8, bytes: &[u8]) -> Option<Spot> {
         let spot = Spot { kind: Kind::of(kind)?, bytes: u32_at(bytes, 1), offset: u64_at(bytes, 5) };
         (spot.bytes as usize <= RECORD_BYTES_MAX).then_some(spot)
@@ -129,7 +129,7 @@ pub(crate) struct Record {
 }
 
 impl Record {
-    /// All of it, as it is stored.
+    /// The whole encoded record.
     pub(crate) fn bytes(&self) -> &[u8] {
         &self.bytes
     }
@@ -207,7 +207,7 @@ pub(crate) fn parse_record(bytes: &[u8]) -> io::Result<(Kind, Lsn, &[u8])> {
     Ok((kind, Lsn(u64_at(record, 8)), &record[HEAD_BYTES + key_of(record).len()..]))
 }
 
-/// The same for a record that keeps its bytes.
+/// Like `parse_record`, but returns a record that owns its bytes.
 pub(super) fn read_record(mut bytes: Bytes) -> io::Result<Record> {
     let (kind, ..) = parse_record(&bytes)?;
     bytes.truncate(length_of(&bytes)?);

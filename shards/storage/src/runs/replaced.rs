@@ -1,4 +1,5 @@
-//! Estimates how much of each run newer records have replaced, and keeps these counts in a file. Compaction selects runs by them.
+//! Estimates how much of each run newer records have replaced, and keeps these counts in a file. Compaction selects
+//! runs by them.
 //!
 //! Finding the predecessor of a record costs a read, so only a sample of each new run is looked up.
 
@@ -16,7 +17,7 @@ use std::io;
 
 const REPLACED: &str = "replaced";
 const FORMAT: CheckedJson = CheckedJson::new("replaced", 1);
-/// Records of a new run that are looked up: the estimate errs by some 4 % of the bytes that the run replaces.
+/// Sample size per new run: the error of the estimate is about 4 % of the bytes that the run replaces.
 const SAMPLE_RECORDS: u64 = 512;
 /// The usual size of an entry in a summary, in bytes.
 const ENTRY_BYTES: u64 = 72;
@@ -24,7 +25,7 @@ const ENTRY_BYTES: u64 = 72;
 /// The bytes of the replaced records of each run, by its name.
 pub(super) type Replaced = BTreeMap<String, u64>;
 
-/// Reads what was counted before this start.
+/// Reads the saved counts; empty if the file is missing or damaged.
 pub(super) fn read_replaced<D: RunDisk>(disk: &D) -> Replaced {
     let Ok(Some(bytes)) = read_side_file(disk, REPLACED) else { return Replaced::new() };
     FORMAT.decode(&bytes).unwrap_or_else(|_| {
@@ -49,7 +50,7 @@ impl<D: RunDisk> StoreState<D> {
         if name.area.first == 1 && name.shared.is_none() {
             return Ok(());
         }
-        // On a full disk every byte matters.
+        // On a full disk every byte matters, so all records are looked up.
         let records = (footer.directory_at - footer.summary_at) / ENTRY_BYTES;
         let each = if self.is_full() { 1 } else { (records / SAMPLE_RECORDS).max(1) };
         let mut merged = Merged::new([part.source(&[Tokens::ALL])], MERGE_AHEAD_BYTES);
@@ -76,8 +77,8 @@ impl<D: RunDisk> StoreState<D> {
         Ok(())
     }
 
-    /// Writes the counts for the next start. If that fails, the next start counts again. The file keeps the names of lost runs until they
-    /// are replaced.
+    /// Writes the counts for the next start. If that fails, the next start counts again. The file keeps the names of
+    /// lost runs until they are replaced.
     pub(super) fn write_replaced(&self) {
         let mut written = lock(&self.replaced);
         let run_set = self.run_set();

@@ -1,14 +1,15 @@
 //! Decides which filters and fences stay in memory when not all of them fit.
 //!
-//! The store gives up, run by run and in this order:
+//! The store drops, run by run and in this order:
 //! 1. the filters of the oldest runs: only a get of an absent key costs a read more;
 //! 2. every second fence, up to [`THINNING_MAX`] times: reads get longer;
-//! 3. the other filters, the oldest first: each costs gets of older keys a read, until a merge joins the run with the oldest one;
+//! 3. the other filters, the oldest first: each costs gets of older keys a read, until a merge joins the run with the
+//!    oldest one;
 //! 4. the remaining fences: the store thread searches the summaries.
 
 use super::fences::FENCE_BYTES;
 
-/// With so many halvings, a get reads some 64 KiB.
+/// The most times that fences are halved. A get then reads about 64 KiB.
 const THINNING_MAX: u8 = 4;
 
 /// The bytes that a run needs for its whole filter and for all of its fences.
@@ -20,11 +21,11 @@ pub(super) struct IndexNeed {
     pub(super) is_oldest: bool,
 }
 
-/// What a run has in memory.
+/// The indexes that a run has in memory.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Residency {
     pub(super) has_filter: bool,
-    /// How often every second fence is removed; `None`: no fences.
+    /// How many times the fences are halved; `None`: no fences.
     pub(super) thinning: Option<u8>,
 }
 

@@ -1,16 +1,18 @@
 //! The disk space that a merge may use.
 //!
-//! While the disk accepts writes, a merge must leave enough space for them. On a full disk only deletes are written, so a merge may use all
-//! that is left. A merge that does not fit writes smaller pieces, and the holes in its inputs make room for the next one.
+//! While the disk accepts writes, a merge must leave enough space for them. On a full disk only deletes are written, so
+//! a merge may use all that is left. A merge that does not fit writes smaller pieces, and punching holes into its
+//! inputs frees space for the next one.
 
 use crate::disk::DiskSpace;
 use crate::limits::{PAGE_BYTES, RunLimits};
 
-/// Bytes that a merge leaves free while the disk accepts puts, beside as much as it writes: with less, a node refuses puts.
+/// Bytes that a merge leaves free while the disk accepts puts, in addition to the size of its output. With less, a node
+/// refuses puts.
 const MERGE_FREE_BYTES: u64 = 256 << 20;
-/// On a small disk that space is this fraction of the disk, as for the node's own limit.
+/// On a small disk that margin is the disk size divided by this, as for the node's own limit.
 const FREE_PART: u64 = 8;
-/// With fewer free bytes no piece is cut on a full disk, because each one adds some pages of its own.
+/// On a full disk with fewer free bytes no piece is written, because each piece has an overhead of several pages.
 const CUT_FREE_BYTES_MIN: u64 = 256 << 10;
 /// Bytes of the pages around the records of a run, the head of an encrypted file included.
 const HEAD_BYTES: u64 = 8 * PAGE_BYTES as u64;
@@ -19,12 +21,13 @@ const HEAD_BYTES: u64 = 8 * PAGE_BYTES as u64;
 pub(super) enum Fit {
     /// There is space for the whole output beside the inputs.
     Whole,
-    /// There is space for a piece of so many bytes, if the inputs can get holes.
+    /// There is space for a piece of this many bytes, if holes can be punched into the inputs.
     Piece(u64),
     None,
 }
 
-/// `bytes`: the estimated size of the output. `space`: `None` if the file system does not report it.
+/// Decides how much of a merge fits on the disk. `bytes`: the estimated size of the output. `space`: `None` if the file
+/// system does not report it.
 pub(super) fn fit(bytes: u64, space: Option<DiskSpace>, is_full: bool, limits: &RunLimits) -> Fit {
     let Some(DiskSpace { free_bytes, total_bytes }) = space else { return Fit::Whole };
     let Some(free) = free_bytes.checked_sub(HEAD_BYTES) else { return Fit::None };
@@ -49,7 +52,7 @@ pub(super) fn fit(bytes: u64, space: Option<DiskSpace>, is_full: bool, limits: &
 mod tests {
     use super::*;
 
-    /// On a disk of 100 GiB, in mebibytes.
+    /// Calls `fit` for a disk of 100 GiB; sizes are in mebibytes.
     fn fits(bytes: u64, free: u64, is_full: bool) -> Fit {
         let space = DiskSpace { free_bytes: free << 20, total_bytes: 100 << 30 };
         fit(bytes << 20, Some(space), is_full, &RunLimits::default())

@@ -1,7 +1,7 @@
 //! Reads a run: an immutable file of records in ring order.
 //!
-//! The directory of a run is in memory (less than half a byte per key). A search without fences reads one stretch of the summary, which
-//! gives the position of the record. A damaged stretch is rebuilt from its records.
+//! The directory of a run is in memory (less than half a byte per key). A search without fences reads one stretch of
+//! the summary, which gives the position of the record. A damaged stretch is rebuilt from its records.
 
 use super::RunDisk;
 use super::expiry::Expiry;
@@ -73,7 +73,8 @@ impl<D: RunDisk> Run<D> {
         }
     }
 
-    /// Opens the file `label`, which holds the run `name`. Footer and directory exist twice; one good copy of each suffices.
+    /// Opens the file `label`, which holds the run `name`. Footer and directory exist twice; one good copy of each
+    /// suffices.
     ///
     /// # Errors
     /// `InvalidData` if there is no good copy, `Unsupported` if another version wrote the file; others are the disk's.
@@ -123,7 +124,7 @@ impl<D: RunDisk> Run<D> {
         (self.filter_bytes.load(Ordering::Relaxed), self.fence_bytes.load(Ordering::Relaxed))
     }
 
-    /// Remembers what a loaded filter and outline say about the run.
+    /// Caches the sizes of a loaded filter and outline, and the histogram of purge times.
     pub(super) fn note_index(&self, filter: &RunFilter, outline: Option<&Outline>) {
         if !filter.is_missing() {
             self.filter_bytes.store(filter.memory_bytes(), Ordering::Relaxed);
@@ -134,7 +135,7 @@ impl<D: RunDisk> Run<D> {
         }
     }
 
-    /// `None` until its outline was loaded.
+    /// The histogram of purge times; `None` until the outline has been loaded.
     pub(super) fn expiry(&self) -> Option<&Expiry> {
         self.expiry.get()
     }
@@ -185,7 +186,7 @@ impl<D: RunDisk> Run<D> {
         Tokens { from: self.stretches[at].token, to }
     }
 
-    /// The entries of a stretch that count for this shard, to be read with [`entries`].
+    /// The entries of a stretch that belong to this shard, to be read with [`entries`].
     ///
     /// # Errors
     /// `InvalidData` if both the entries and their records are damaged.
@@ -197,7 +198,7 @@ impl<D: RunDisk> Run<D> {
         }
     }
 
-    /// The same with the entries of other shards.
+    /// Like `summary`, but includes the entries of other shards.
     pub(super) fn whole_summary(&self, at: usize, buffer: &mut ReadAhead) -> io::Result<Bytes> {
         self.written_summary(at, buffer).or_else(|error| {
             tracing::warn!(run = %self.label, stretch = at, %error, "a summary cannot be read; it is rebuilt from its records");
@@ -241,7 +242,7 @@ impl<D: RunDisk> Run<D> {
 }
 
 impl Run<StdDisk> {
-    /// Prevents that parts of the file are freed while this run is open. Blocks for a moment.
+    /// Takes a shared lock, so that no holes are punched into the file while this run is open. May block briefly.
     pub(crate) fn keep_whole(&self) {
         if let Err(error) = self.file.data.file().lock_shared() {
             tracing::debug!(run = %self.label, %error, "the file cannot be locked");
@@ -267,7 +268,7 @@ impl<D: RunDisk> RunFile for Run<D> {
     }
 }
 
-/// Data that the disk cannot return count as damaged, too.
+/// Converts an unreadable-sector error to `InvalidData`, so that it counts as damage.
 fn as_damage(error: io::Error) -> io::Error {
     if is_unreadable(&error) { damaged(error.to_string()) } else { error }
 }

@@ -1,4 +1,4 @@
-//! Parts of a run, for [`crate::testing::Format`].
+//! Samples and readers of the parts of a run, for [`crate::testing::Format`].
 
 use super::format::{FOOTER_BYTES, Footer};
 use super::name::Tokens;
@@ -10,7 +10,7 @@ use crate::record::Lsn;
 use bytes::Bytes;
 use rkyv::util::AlignedVec;
 
-/// A footer with something in every field.
+/// A footer with a value in every field.
 pub(crate) fn footer() -> Vec<u8> {
     let (since, upto, directory_crc) = (Lsn(3), Lsn(9), 5);
     let purgeable = Purgeable { count: 1, bytes: 100, latest: 7 };
@@ -53,7 +53,7 @@ pub(crate) fn seal_filter(bytes: &mut [u8]) {
     }
 }
 
-/// Reads a filter, and gives what it would write. Asking it for keys must not panic.
+/// Decodes a filter and encodes it again. Querying it must not panic.
 pub(crate) fn read_filter(bytes: &[u8]) -> Option<Vec<u8>> {
     let mut aligned = AlignedVec::new();
     aligned.extend_from_slice(bytes);
@@ -80,7 +80,7 @@ pub(crate) fn outline_checksum_at(bytes: &[u8]) -> Option<usize> {
     Outline::checksum_at(bytes)
 }
 
-/// Reads an outline, and gives what it would write. Its windows must not be empty.
+/// Decodes an outline and encodes it again. Its windows must not be empty.
 pub(crate) fn read_outline(bytes: &[u8]) -> Option<Vec<u8>> {
     let outline = Outline::decode(bytes).ok()?;
     let Tokens { from, to } = outline.fences.tokens;

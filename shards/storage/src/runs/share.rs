@@ -1,7 +1,8 @@
-//! Determines which keys of a run count for a shard.
+//! Determines which keys of a shared run belong to a shard.
 //!
-//! Virtual nodes are distributed over the shards of a node round-robin. When the number of shards changes, the runs are not rewritten. Each
-//! new shard gets links to all of them, under names that say which virtual nodes count for it, and ignores the others.
+//! Virtual nodes are distributed over the shards of a node round-robin. When the number of shards changes, the runs are
+//! not rewritten. Each new shard gets hard links to them, under names that say which virtual nodes belong to it, and
+//! ignores the others.
 
 use super::format::{entries, write_entry};
 use crate::planted::{Planted, is_planted};
@@ -18,7 +19,7 @@ const VNODES_MAX: u32 = 1 << 16;
 /// The virtual nodes whose number modulo `of` is `rest`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Share {
-    /// b: the ring has 2^b virtual nodes, 1 to 16.
+    /// The ring has `2^vnode_bits` virtual nodes; 1 to 16.
     pub(super) vnode_bits: u8,
     pub(super) of: u32,
     pub(super) rest: u32,

@@ -1,4 +1,4 @@
-//! Files beside the runs whose content can be made again: each is replaced as a whole, and read as a whole.
+//! Auxiliary files beside the runs, whose content can be rebuilt. Each is written and read as a whole.
 
 use super::RunDisk;
 use super::name::NEW;
@@ -30,7 +30,7 @@ pub(super) fn read_side_file<D: RunDisk>(
     }
 }
 
-/// Writes a file, which takes the place of an older one when all of it is durable. No two threads may write the same one.
+/// Writes a temporary file, syncs it, and renames it to `name`. No two threads may write the same file.
 pub(super) fn write_side_file<D: RunDisk>(disk: &D, name: &str, bytes: &[u8]) -> io::Result<()> {
     let new = format!("{NEW}{name}");
     let write = || -> io::Result<()> {

@@ -1,11 +1,12 @@
-//! The current set of runs, shared by the store, its flushes and compaction; how a run joins it, and how files leave the disk.
+//! The current set of runs, shared by the store, its flushes and compaction. Publishes new runs and deletes replaced
+//! ones.
 //!
 //! ```text
 //! written ──renamed, directory synced──► published ──replaced──► file removed ──no reader left──► closed
 //!                                            └──partly replaced──no reader of an older set left──► holes
 //! ```
-//! Closing a removed file blocks, so an executor must never drop the last handle of a run. Each set that was ever published therefore stays
-//! here until it has no other holder.
+//! Closing a removed file blocks, so an executor must never drop the last handle of a run. Each set that was ever
+//! published therefore stays here until it has no other holder.
 
 use super::RunDisk;
 use super::compaction_signal::CompactionSignal;
@@ -36,25 +37,25 @@ pub(super) struct StoreState<D: RunDisk> {
     pub(super) index_bytes_max: usize,
     run_set: Mutex<Arc<RunSet<D>>>,
     retired: Mutex<Retired<D>>,
-    /// Locked for changes of the run set: the last number that a run was given.
+    /// The last run number that was assigned. This lock serializes changes of the run set.
     changing: Mutex<u32>,
     pub(super) signal: CompactionSignal,
     /// Size of all runs written since the store was opened.
     pub(super) written_bytes: AtomicU64,
-    /// The part of them that compaction has written.
+    /// The part of `written_bytes` that compaction has written.
     pub(super) merged_bytes: AtomicU64,
     /// Objects whose purge time is at most this (and not 0) may be purged.
     pub(super) horizon: AtomicU64,
     /// The disk accepts no puts until there is more space.
     pub(super) is_full: AtomicBool,
-    /// Ranges in which a merge has found neither entries nor records, and whether the shard has recorded that loss. Until then no merge
-    /// may pass them.
+    /// Ranges in which a merge could read neither entries nor records, and whether the shard has recorded that loss.
+    /// Until it has, merges over them fail.
     pub(super) unreadable: Mutex<Vec<(Wound, bool)>>,
-    /// The counts that the next start will find.
+    /// The counts of replaced records, as last saved to disk.
     pub(super) replaced: Mutex<Replaced>,
 }
 
-/// What readers may still use.
+/// Replaced sets and runs that readers may still use.
 struct Retired<D: RunDisk> {
     /// Earlier sets, the oldest first.
     sets: Vec<Arc<RunSet<D>>>,
@@ -62,14 +63,14 @@ struct Retired<D: RunDisk> {
     runs: Vec<Arc<Run<D>>>,
 }
 
-/// What a new run does to the store.
+/// How a new run changes the store.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Placement {
     /// It adds records at the next position.
     Newest,
-    /// It holds what the runs in its area hold.
+    /// It replaces the runs in its area with the same content.
     Merged(Area),
-    /// It gives its area another content.
+    /// It replaces the runs in its area with different content.
     Rewritten(Area),
 }
 
@@ -78,7 +79,7 @@ pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl<D: RunDisk> StoreState<D> {
-    /// `is_paced`: compaction has a thread of its own, which rests between its steps.
+    /// Opens the runs on `disk`. `is_paced`: compaction has its own thread, which pauses between its steps.
     pub(super) fn open(
         disk: D,
         limits: RunLimits,
@@ -88,7 +89,7 @@ impl<D: RunDisk> StoreState<D> {
         let replaced = read_replaced(&disk);
         let (run_set, newest) = open_runs(&disk, replaced.keys().filter_map(|name| RunName::parse(name)))?;
         for Part { run, live, .. } in &run_set.parts {
-            // The saved count refers to the part of the run that counts. Compaction repeats a measurement that fails.
+            // The saved count refers to the live part of the run. Compaction repeats a measurement that fails.
             if let (Ok(()), Some(bytes)) = (run.measure(live), replaced.get(&run.name.to_string())) {
                 let mut usage = run.usage();
                 (usage.dead_bytes, usage.is_counted) = (*bytes, true);
@@ -145,7 +146,7 @@ impl<D: RunDisk> StoreState<D> {
         Ok(None)
     }
 
-    /// Calls `write` with a writer of the temporary file `name`. Afterwards no such file is left.
+    /// Calls `write` with a writer of the temporary file `name`, and removes any such file afterwards.
     pub(super) fn write_run<T>(&self, name: &str, write: impl FnOnce(RunWriter<D>) -> io::Result<T>) -> io::Result<T> {
         let outcome = RunWriter::create(&self.disk, name, &self.limits).and_then(write);
         if let Err(error) = remove_file(&self.disk, name) {
@@ -161,8 +162,8 @@ impl<D: RunDisk> StoreState<D> {
         self.place(name, written, Placement::Newest, &run_set).map(drop)
     }
 
-    /// Gives the temporary file `name` the name of a run, upon which it counts. Returns `None` and changes nothing if its area has other runs
-    /// than in the set `base`, from which it was made.
+    /// Renames the temporary file `name` to the name of a run, which makes it live. Returns `None` and changes nothing
+    /// if the runs in its area differ from those in `base`, the set that it was built from.
     pub(super) fn place(
         &self,
         name: &str,
@@ -208,7 +209,8 @@ impl<D: RunDisk> StoreState<D> {
         Ok(Some(run))
     }
 
-    /// Has readers use another set of runs, and removes the files that it lacks. The caller holds the lock on changes.
+    /// Makes `run_set` the current set, and removes the files of the runs that are not in it. The caller holds the lock
+    /// on changes.
     pub(super) fn publish(&self, run_set: RunSet<D>) {
         let numbers: BTreeSet<u32> = run_set.parts.iter().map(|part| part.run.name.number).collect();
         let before = core::mem::replace(&mut *lock(&self.run_set), Arc::new(run_set));
@@ -225,7 +227,8 @@ impl<D: RunDisk> StoreState<D> {
         retired.sets.push(before);
     }
 
-    /// Closes replaced runs and punches holes into partly replaced ones, as far as no reader needs them. Returns false if one does.
+    /// Closes replaced runs and punches holes into partly replaced ones, unless a reader still needs them. Returns
+    /// false if one does.
     pub(super) fn release(&self) -> bool {
         let (oldest, is_done, unused) = {
             let _changing = self.change();
@@ -245,7 +248,8 @@ impl<D: RunDisk> StoreState<D> {
         is_done
     }
 
-    /// Fails unless the shard has recorded the loss of all these ranges, and remembers the others for it.
+    /// Fails unless the shard has recorded the loss of all these ranges. Unrecorded ones are remembered, to be reported
+    /// to the shard.
     pub(super) fn check_recorded(&self, gaps: &[Wound]) -> io::Result<()> {
         let mut unreadable = lock(&self.unreadable);
         let mut outcome = Ok(());
@@ -263,7 +267,8 @@ impl<D: RunDisk> StoreState<D> {
         outcome
     }
 
-    /// The shard has recorded all losses: puts empty runs in the place of lost ones, and lets merges pass what cannot be read.
+    /// Called when the shard has recorded all losses. Replaces lost runs with empty ones, and lets merges skip
+    /// unreadable ranges.
     pub(super) fn forget_losses(&self) -> io::Result<()> {
         const NAME: &str = "new-gap";
         lock(&self.unreadable).iter_mut().for_each(|(_, is_recorded)| *is_recorded = true);

@@ -32,7 +32,7 @@ use std::time::Instant;
 
 /// The nice value of the compaction thread: on a busy core it gets a quarter of the time.
 const NICE: i32 = 5;
-/// Delay before compaction checks again whether readers have left replaced runs.
+/// Delay before compaction checks again whether readers have released replaced runs.
 const READERS_LOOK_INTERVAL: Duration = Duration::from_millis(50);
 /// Delay before work that failed or lacked space is tried again: other processes may have freed some.
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
@@ -51,7 +51,8 @@ pub struct RunStore<D: RunDisk = StdDisk> {
 }
 
 impl RunStore {
-    /// Opens or creates the store in the directory `path`, with a compaction thread. Reads only the directories and indexes of the runs.
+    /// Opens or creates the store in the directory `path`, with a compaction thread. Reads only the directories and
+    /// indexes of the runs.
     pub fn open(path: &Path, config: &StoreConfig) -> Result<RunStore, SortedStoreError> {
         let name: Arc<str> = path.display().to_string().into();
         let failed = |error: io::Error| SortedStoreError::failed(&name, &error);
@@ -96,17 +97,18 @@ impl<D: RunDisk> RunStore<D> {
         RunStore { path, state, buffers: PageBuffers::default(), delayed_micros: Arc::default(), background }
     }
 
-    /// Opens the store on any kind of disk, without a thread: [`compact`](RunStore::compact) does its work. For tests and tools.
+    /// Opens the store on any kind of disk, without a thread: [`compact`](RunStore::compact) does its work. For tests
+    /// and tools.
     pub fn on(disk: D) -> io::Result<RunStore<D>> {
         RunStore::with_limits(disk, RunLimits::default(), usize::MAX)
     }
 
-    /// The same with other limits. `index_bytes`: memory for directories, filters and fences.
+    /// Like `on`, with other limits. `index_bytes`: memory for directories, filters and fences.
     pub fn with_limits(disk: D, limits: RunLimits, index_bytes: usize) -> io::Result<RunStore<D>> {
         Ok(RunStore::new(STORE_DIR.into(), Arc::new(StoreState::open(disk, limits, index_bytes, false)?), None))
     }
 
-    /// The runs that count, in the order of their numbers.
+    /// The names of the live runs, ordered by number.
     pub(crate) fn names(&self) -> Vec<RunName> {
         let mut names: Vec<RunName> = self.state.run_set().parts.iter().map(|part| part.run.name).collect();
         names.sort_unstable_by_key(|name| name.number);
@@ -149,7 +151,8 @@ impl<D: RunDisk> RunStore<D> {
         })
     }
 
-    /// Writes a memtable as a run. `is_ingest`: the objects bypass the log, and only those of keys without an object are written.
+    /// Writes a memtable as a run. `is_ingest`: the objects bypass the log, and only those of keys without an object
+    /// are written.
     fn write(&self, table: &Arc<FrozenTable>, is_ingest: bool) -> FlushTask {
         let (table, delayed_micros) = (table.clone(), self.delayed_micros.clone());
         self.task(move |state| {
@@ -233,7 +236,7 @@ impl<D: RunDisk> SortedStore for RunStore<D> {
 
     fn import(&mut self, chunks: Vec<Bytes>, mut accept: Accept) -> FlushTask {
         self.task(move |state| {
-            // The files of this store are not to blame for these bytes.
+            // Convert the error, so that it is not reported as damage of this store's files.
             let records = imported_records(&chunks, &mut accept);
             state.import(&records.map_err(|error| io::Error::other(format!("a peer sent damaged records: {error}")))?)
         })
@@ -283,7 +286,7 @@ impl<D: RunDisk> SortedStore for RunStore<D> {
     fn sizes(&self) -> StoreSizes {
         let (run_set, horizon) = (self.state.run_set(), self.state.horizon.load(Ordering::Relaxed));
         let sum = |of: &dyn Fn(&Part<D>) -> u64| run_set.parts.iter().map(of).sum::<u64>();
-        // Its share of the file is that of its records.
+        // The live fraction of a file is taken to be that of its records.
         let live_bytes = |Part { run, .. }: &Part<D>| {
             let records = run.footer().summary_at.saturating_sub(PAGE_BYTES as u64).max(1);
             (run.file_bytes() as f64 * run.weight(Tokens::ALL, 0).live as f64 / records as f64) as u64
@@ -307,7 +310,7 @@ impl<D: RunDisk> Drop for RunStore<D> {
     fn drop(&mut self) {
         self.state.signal.stop();
         if let Some(background) = self.background.take() {
-            // The thread catches its panics, so the result has no content.
+            // The thread catches its panics, so the result can be ignored.
             let _ = background.join();
         }
     }

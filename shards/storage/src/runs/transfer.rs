@@ -1,4 +1,5 @@
-//! Changes whole ranges of the store without the log: imports the records of another replica, and drops ranges that have moved away.
+//! Changes whole ranges of the store without the log: imports the records of another replica, and drops ranges that
+//! have moved away.
 //!
 //! Both rewrite their range over all positions, so the result is one finished run that compaction need not touch.
 
@@ -18,10 +19,10 @@ use std::io;
 
 /// Temporary name of the run that is written.
 const NEW_RANGE: &str = "new-range";
-/// Attempts to rewrite a range whose runs compaction replaces meanwhile.
+/// The most attempts to rewrite a range whose runs compaction replaces concurrently.
 const ATTEMPTS_MAX: usize = 16;
 
-/// Decides whether an imported object is taken: see [`crate::SortedStore::import`].
+/// Decides whether an imported object is accepted: see [`crate::SortedStore::import`].
 pub type Accept = Box<dyn FnMut(u128, &[u8], &Bytes) -> bool + Send>;
 
 /// The lowest and the highest token in the output of [`crate::SortedStore::export`]. Checks nothing but the lengths.
@@ -56,7 +57,7 @@ pub(crate) fn imported_records(chunks: &[Bytes], accept: &mut Accept) -> io::Res
 }
 
 impl<D: RunDisk> StoreState<D> {
-    /// Adds `records`, which ascend, under the number 0. Keys that have an object keep it.
+    /// Adds `records`, which must be ascending, with LSN 0. Keys that have an object keep it.
     pub(super) fn import(&self, records: &[Record]) -> io::Result<()> {
         let (Some(first), Some(last)) = (records.first(), records.last()) else { return Ok(()) };
         let tokens = Tokens { from: token_at(first.key()), to: token_at(last.key()) };
@@ -113,7 +114,8 @@ impl<D: RunDisk> StoreState<D> {
         groups.into_iter().try_for_each(|(group, _)| self.rewrite(group, &group.without(&ranges), &[]))
     }
 
-    /// Replaces all runs for `tokens` by one with their records in the ranges `kept`, and with those of `imported` whose keys have no object.
+    /// Replaces all runs for `tokens` by one with their records in the ranges `kept`, and with those of `imported`
+    /// whose keys have no object.
     fn rewrite(&self, tokens: Tokens, kept: &[Tokens], imported: &[Record]) -> io::Result<()> {
         for _ in 0..ATTEMPTS_MAX {
             let run_set = self.run_set();

@@ -1,4 +1,4 @@
-//! How much of a run is still in use, and the holes that free the rest.
+//! Tracks how much of a run is live, and punches holes to free the rest.
 
 use super::RunDisk;
 use super::format::entries;
@@ -15,13 +15,13 @@ const PAGE: u64 = PAGE_BYTES as u64;
 
 #[derive(Clone, Debug)]
 pub(super) struct Usage {
-    /// The ranges for which the run counts, each with the offsets of its records.
+    /// The ranges in which the run is live, each with the offsets of its records.
     extents: Vec<(Tokens, Range<u64>)>,
     /// Estimated bytes of those records that newer runs have replaced.
     pub(super) dead_bytes: u64,
-    /// The records of older runs that this one replaces are counted there.
+    /// The records that this run replaces have been added to the `dead_bytes` of the older runs.
     pub(super) is_counted: bool,
-    /// The ranges that counted when holes were punched last.
+    /// The ranges that were live when holes were last punched.
     unpunched: Vec<Tokens>,
     pub(super) punched_bytes: u64,
 }
@@ -32,13 +32,13 @@ impl Usage {
         Usage { extents, dead_bytes: 0, is_counted: false, unpunched, punched_bytes: 0 }
     }
 
-    /// Bytes of the records in the ranges for which the run counts.
+    /// Bytes of the records in the ranges in which the run is live.
     pub(super) fn bytes(&self) -> u64 {
         self.extents.iter().map(|(_, records)| records.end.saturating_sub(records.start)).sum()
     }
 }
 
-/// Bytes of records: those that count, and those that a merge would drop.
+/// Bytes of records: live ones, and dead ones that a merge would drop.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) struct Weight {
     pub(super) live: u64,
@@ -62,7 +62,7 @@ fn scaled(bytes: u64, part: u64, whole: u64) -> u64 {
 }
 
 impl<D: RunDisk> Run<D> {
-    /// Finds the records of the ranges for which the run counts. Replaced records are taken to be spread evenly.
+    /// Locates the records of the `live` ranges, and scales `dead_bytes` to them, assuming an even distribution.
     pub(super) fn measure(&self, live: &[Tokens]) -> io::Result<()> {
         let extents = self.extents_of(live)?;
         let mut usage = self.usage();
@@ -111,7 +111,7 @@ impl<D: RunDisk> Run<D> {
         start + (part * self.records_at(at + 1).saturating_sub(start) as f64) as u64
     }
 
-    /// Estimates the weight of the records with these tokens, as far as the run counts for them.
+    /// Estimates the live and dead bytes of the records with these tokens, within the run's live ranges.
     pub(super) fn weight(&self, tokens: Tokens, horizon: u64) -> Weight {
         let usage = self.usage();
         let extents = &usage.extents[usage.extents.partition_point(|(extent, _)| extent.to < tokens.from)..];
@@ -134,7 +134,8 @@ impl<D: RunDisk> Run<D> {
         all.saturating_sub(self.expiry().map_or(0, |expiry| expiry.due(horizon).objects))
     }
 
-    /// True if the file system can punch holes into the file. False while a backup reads it, or if it has a second name.
+    /// True if the file system can punch holes into the file. False while a backup reads it, or if it has a second
+    /// name.
     pub(super) fn may_punch(&self) -> bool {
         run_ready(self.file().punch(self.file_bytes().next_multiple_of(PAGE) + 2 * PAGE, PAGE)).is_ok()
     }

@@ -1,6 +1,7 @@
 //! Writes one run, from its first record to its footer.
 //!
-//! The file has a temporary name until all of it is durable. A writer dropped earlier leaves a file that the next writer replaces.
+//! The file has a temporary name until all of it is durable. A writer dropped earlier leaves a file that the next
+//! writer replaces.
 
 use super::RunDisk;
 use super::format::{FOOTER_BYTES, Footer, Stretch, encode_directory, entries, identity_of, write_entry};
@@ -23,7 +24,7 @@ const WRITE_BYTES: usize = 512 << 10;
 /// Bytes between two syncs: few enough that a sync of the log does not wait long for the cache of the disk.
 const SYNC_BYTES: u64 = 4 << 20;
 
-/// The result of a writer: a durable run without a name.
+/// A finished run that is durable, but still has its temporary name.
 pub(crate) struct WrittenRun<D: RunDisk> {
     pub(super) content: RunContent<D>,
     pub(super) filter: RunFilter,
@@ -69,12 +70,13 @@ impl<D: RunDisk> RunWriter<D> {
         })
     }
 
-    /// Gives the run a smaller filter. No older run has its tokens, so a false positive costs a read for absent keys only.
+    /// Gives the run a smaller filter. No older run has its tokens, so a false positive costs a read for absent keys
+    /// only.
     pub(super) fn set_oldest(&mut self) {
         self.filter = FilterBuilder::small();
     }
 
-    /// How full the run would be with `more` bytes, if it may have `bytes_max`: it is full at 1.
+    /// The fill ratio (1 is full) that the run would have with `more` bytes, given a limit of `bytes_max`.
     pub(crate) fn fill(&self, more: u32, bytes_max: u64) -> f64 {
         let bytes = self.at - PAGE_BYTES as u64 + (self.pending.len() + self.summary.len()) as u64 + u64::from(more);
         (bytes as f64 / bytes_max as f64).max(self.summary.len() as f64 / RUN_SUMMARY_BYTES_MAX as f64)

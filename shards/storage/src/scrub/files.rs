@@ -1,4 +1,4 @@
-//! The files of a shard beside its sorted store: manifest, wounds, and the segments of the log but for the one that is being written.
+//! Scrubs the files of a shard outside its sorted store: manifest, wounds, and closed log segments.
 
 use super::Scrubbed;
 use crate::cluster_keys::Keyring;
@@ -42,7 +42,7 @@ pub fn check_shard_files(shard_path: &Path, keyring: &Keyring) -> Scrubbed {
     found
 }
 
-/// Checks the closed segments of the log, resting `rest_times` as long after each as it took. Blocks.
+/// Checks the closed segments of the log. After each one, sleeps `rest_times` as long as its check took. Blocks.
 pub fn check_shard_log(shard_path: &Path, keyring: &Keyring, rest_times: u32, is_cancelled: &AtomicBool) -> Scrubbed {
     let mut found = Scrubbed::default();
     let ids = match open_disk(shard_path, keyring).and_then(|disk| run_ready(segment_ids(&disk))) {
@@ -68,8 +68,8 @@ pub fn check_shard_log(shard_path: &Path, keyring: &Keyring, rest_times: u32, is
     found
 }
 
-/// A segment behind which another begins: the good batches must reach that one's first record. What was given up after a
-/// failed write ends torn, and its successor begins with the record that failed.
+/// Checks a closed segment: its intact batches must reach the first record of the next segment. A segment abandoned
+/// after a failed write has a torn end, and its successor begins with the record that failed.
 fn check_closed(
     path: &Path,
     keyring: &Keyring,

@@ -1,8 +1,8 @@
-//! A look at everything that is stored, whether it is still what was written.
+//! Scrubbing: verifies the checksums of all stored data.
 //!
-//! Disks forget in silence, and what nobody reads nobody misses until the replicas have forgotten it too. A scrub reads all files of
-//! a shard from a thread that may wait, with a share of its time. A running node replaces and removes files meanwhile: one that has
-//! gone when its turn comes is none to worry about.
+//! Disks corrupt data silently, and without a scrub unread data may be lost on all replicas before it is missed. A
+//! scrub reads all files of a shard on a thread that may block, using a limited share of the time. A running node
+//! replaces and removes files meanwhile; a file that has disappeared is skipped.
 
 mod files;
 mod store;
@@ -15,15 +15,15 @@ use crate::limits::BACKUP_LOSSES_MAX;
 use crate::wounds::Wound;
 use serde::Serialize;
 
-/// Something that is not as it was written.
+/// One piece of damage found by a scrub.
 #[derive(Serialize, Clone, PartialEq, Eq, Debug)]
 pub struct Damage {
-    /// The file and the byte, or the token and the key.
+    /// The location: file and byte offset, or token and key.
     pub place: String,
     pub what: String,
 }
 
-/// What a scrub has found so far.
+/// The findings of a scrub so far.
 #[derive(Serialize, Clone, PartialEq, Eq, Debug, Default)]
 pub struct Scrubbed {
     pub objects: u64,
@@ -31,12 +31,12 @@ pub struct Scrubbed {
     /// Bytes read.
     pub bytes: u64,
     pub damaged: u64,
-    /// The first [`BACKUP_LOSSES_MAX`] of them.
+    /// Details of the first [`BACKUP_LOSSES_MAX`] findings.
     pub damage: Vec<Damage>,
-    /// What the damaged objects mean for reads: see [`crate::ShardStore::add_wounds`]. At most as many as are named.
+    /// Wounds for the damaged data, to be passed to [`crate::ShardStore::add_wounds`].
     #[serde(skip)]
     pub wounds: Vec<Wound>,
-    /// It could not go on, and why: what was not looked at may be damaged too.
+    /// Why the scrub stopped early, if it did. The unchecked data may be damaged too.
     #[serde(skip)]
     pub cut_short: Option<String>,
 }
@@ -49,7 +49,7 @@ impl Scrubbed {
         }
     }
 
-    /// Takes in what another part has found.
+    /// Adds the findings of another part of the scrub.
     pub fn add(&mut self, other: Scrubbed) {
         self.objects += other.objects;
         self.files += other.files;
@@ -62,7 +62,7 @@ impl Scrubbed {
     }
 }
 
-/// How many times as long as it worked a part of a scrub rests, so that it takes `share_percent` (1 to 100) of the time.
+/// The ratio of sleep time to work time at which a scrub works `share_percent` (1 to 100) of the time.
 pub fn rest_times(share_percent: u8) -> u32 {
     let share = u32::from(share_percent.clamp(1, 100));
     (100 - share).div_ceil(share)

@@ -1,4 +1,4 @@
-//! The files of a sorted store, read from their beginnings to their ends.
+//! Scrubs the runs of a sorted store.
 
 use super::Scrubbed;
 use crate::cluster_keys::Keyring;
@@ -16,8 +16,8 @@ use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::Instant;
 
-/// Reads every record of the store of a shard that may be running, resting `rest_times` as long after each stretch as it took. What
-/// `known` covers is counted and makes no wound again. Blocks.
+/// Verifies every record in the store of a shard, which may be running. After each stretch, sleeps `rest_times` as long
+/// as its check took. Damage that `known` covers is counted, but yields no new wound. Blocks.
 pub fn check_shard_store(
     shard_path: &Path,
     keyring: &Keyring,
@@ -32,7 +32,7 @@ pub fn check_shard_store(
         let names = standing(&disk)?;
         for (place, (name, _)) in (0..).zip(&names) {
             let run = match Run::open(&disk, &name.to_string(), *name) {
-                // It was merged, and so read, meanwhile.
+                // Compaction has merged the run meanwhile, and thereby read it.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
                 Err(error) if error.kind() == io::ErrorKind::InvalidData => {
                     found.note(path.join(name.to_string()).display().to_string(), error.to_string());
@@ -41,7 +41,7 @@ pub fn check_shard_store(
                 run => run?,
             };
             found.files += 1;
-            // The other parts may be holes. No further ones come after the lock.
+            // Only the live ranges are checked; the rest may be holes. The lock prevents further holes.
             run.keep_whole();
             let live = standing(&disk)?.into_iter().find(|(other, _)| other == name).map(|(_, live)| live);
             let mut check = StretchCheck::new(&run, path.join(name.to_string()));
@@ -66,7 +66,7 @@ pub fn check_shard_store(
     found
 }
 
-/// Was the record replaced? Then nobody misses it, and a merge is going to leave it behind.
+/// True if a newer record has replaced this one. Its damage is then harmless, and compaction will drop it.
 fn has_newer(disk: &StdDisk, key: &[u8], lsn: Lsn) -> bool {
     let counts = |source: &&Source<StdDisk>| source.tokens.iter().any(|tokens| tokens.contains(token_at(key)));
     let is_newer = |source: &Source<StdDisk>| matches!(source.run.find(key), Ok(Some(entry)) if lsn < entry.lsn);
@@ -90,7 +90,7 @@ impl<'a> StretchCheck<'a> {
     /// Reads the summary of a stretch, and its records among `tokens`. Damage counts unless the record `is_replaced`.
     ///
     /// # Errors
-    /// The system refused.
+    /// An I/O error other than damage.
     pub(crate) fn check(
         &mut self,
         stretch: usize,

@@ -3,15 +3,16 @@
 use super::ShardStore;
 use super::checkpoint::Frozen;
 
-/// True if a token lies in one of these ascending ranges.
+/// True if one of these ascending ranges contains the token.
 #[inline]
 pub(super) fn covers(ranges: &[(u128, u128)], token: u128) -> bool {
     ranges.get(ranges.partition_point(|(_, last)| *last < token)).is_some_and(|(first, _)| *first <= token)
 }
 
 impl ShardStore {
-    /// The tokens of a range whose newest entries only the memtables have, ascending. The sorted store's objects of these keys are
-    /// outdated, and must not reach another replica: a tombstone that all others have purged may hide them.
+    /// The tokens of a range whose newest entries only the memtables have, ascending. The sorted store's objects of
+    /// these keys are outdated, and must not reach another replica: a tombstone that all others have purged may hide
+    /// them.
     pub fn tokens_in_memory(&self, range: (u128, u128)) -> Vec<u128> {
         let ranges = [range];
         let tables = [Some(&self.active), self.frozen.table().filter(|_| self.frozen.is_owed())].into_iter().flatten();
@@ -21,24 +22,25 @@ impl ShardStore {
         tokens
     }
 
-    /// Records of these ranges are about to be imported. Ranges are ascending and disjoint.
+    /// Starts an import into these ranges, which are ascending and disjoint.
     pub fn begin_import(&mut self, ranges: Vec<(u128, u128)>) {
         (self.sorted_is_empty, self.importing) = (false, ranges);
     }
 
-    /// The import has ended, so keys that were absent may have objects.
+    /// Ends the import. Drops cached absences, because those keys may have objects now.
     pub fn imported(&mut self) {
         self.cache.forget_absences(&core::mem::take(&mut self.importing));
         self.drop_settling_table();
     }
 
-    /// The sorted store has dropped these ranges, which are ascending and disjoint.
+    /// Evicts the ranges that the sorted store has dropped. They are ascending and disjoint.
     pub fn dropped(&mut self, ranges: &[(u128, u128)]) {
         self.cache.forget_ranges(ranges);
         self.drop_settling_table();
     }
 
-    /// A table that the sorted store has written would go on to answer for it, and to fill the cache.
+    /// Drops a table that is already checkpointed: it would keep answering reads and filling the cache with stale
+    /// entries.
     fn drop_settling_table(&mut self) {
         if let Frozen::Settling(_) = self.frozen {
             self.frozen = Frozen::None;

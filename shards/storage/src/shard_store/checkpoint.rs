@@ -1,5 +1,5 @@
-//! Moves the memtable into the sorted store: when that is due, which table goes, and what happens to its entries. Writes are
-//! refused when it cannot keep up, so that memory stays bounded.
+//! Moves the memtable into the sorted store: decides when a checkpoint is due, freezes the table, and moves its entries
+//! into the cache afterwards. Writes are refused when checkpoints cannot keep up, so that memory stays bounded.
 
 use super::ShardStore;
 use crate::limits::SETTLE_ENTRIES;
@@ -46,9 +46,9 @@ impl ShardStore {
         }
     }
 
-    /// Returns the table that a checkpoint must write. `None` while an earlier checkpoint is unfinished, while some records are not durable
-    /// in the log (call again after [`committed`](ShardStore::committed)), or if there is nothing to write. May be called before a
-    /// checkpoint is due, for example at shutdown.
+    /// Returns the table that a checkpoint must write. `None` while an earlier checkpoint is unfinished, while some
+    /// records are not durable in the log (call again after [`committed`](ShardStore::committed)), or if there is
+    /// nothing to write. May be called before a checkpoint is due, for example at shutdown.
     pub fn freeze(&mut self) -> Option<Arc<FrozenTable>> {
         if !self.frozen.is_owed() {
             self.rotate();
@@ -70,7 +70,7 @@ impl ShardStore {
         }
         let room = self.room.take().unwrap_or_else(|| Table::with_room_for(self.active.len()));
         let table = core::mem::replace(&mut self.active, room);
-        // Entries that have not settled are in the sorted store; they are dropped.
+        // Entries that have not moved into the cache yet are dropped; the sorted store has them.
         let leftover = match core::mem::replace(&mut self.frozen, Frozen::None) {
             Frozen::Settling(leftover) => Some(leftover),
             Frozen::None => None,
@@ -84,7 +84,8 @@ impl ShardStore {
         self.log_bytes = 0;
     }
 
-    /// The checkpoint up to `lsn` is in the sorted store and in the manifest: the frozen entries may move into the cache.
+    /// Records that the checkpoint up to `lsn` is in the sorted store and in the manifest. The frozen entries may then
+    /// move into the cache.
     pub fn checkpointed(&mut self, lsn: Lsn) {
         let Frozen::Writing(frozen) = core::mem::replace(&mut self.frozen, Frozen::None) else {
             panic!("a checkpoint up to {lsn} ended that nobody had begun");
@@ -94,7 +95,8 @@ impl ShardStore {
         self.stats.checkpoints_total += 1;
     }
 
-    /// The checkpoint failed: the entries stay frozen and readable, and writes are refused once the active table is full.
+    /// Counts a failed checkpoint. The entries stay frozen and readable, and writes are refused once the active table
+    /// is full.
     pub fn checkpoint_failed(&mut self) {
         self.stats.checkpoints_failed_total += 1;
     }
@@ -124,12 +126,13 @@ impl ShardStore {
         is_behind || is_forgotten || self.pending_bytes >= self.limits.pending_bytes_max
     }
 
-    /// How full the active memtable is, as a fraction, while the one before it is being written to the sorted store; otherwise 0.
+    /// How full the active memtable is, as a fraction, while the one before it is being written to the sorted store;
+    /// otherwise 0.
     pub fn fill_beside_checkpoint(&self) -> f64 {
         if self.frozen.is_owed() { self.active.bytes() as f64 / self.limits.memtable_bytes_max as f64 } else { 0.0 }
     }
 
-    /// Considers both tables: after a recovery the frozen one may be larger than usual.
+    /// True if both tables together are at their limit: after a recovery the frozen one may be larger than usual.
     fn tables_are_full(&self) -> bool {
         let frozen = self.frozen.table().map_or(0, Table::bytes);
         self.active.bytes() + frozen >= 2 * self.limits.memtable_bytes_max
@@ -139,9 +142,10 @@ impl ShardStore {
         self.active.bytes() >= self.limits.memtable_bytes_max || self.log_bytes >= self.limits.log_bytes_max
     }
 
-    /// For recovery of a log larger than memory: hands over the active table, which must be written to the sorted store at once. The table
-    /// may grow to the usual size of both tables, so that the memory content of the previous run fits. The first checkpoint writes it while
-    /// the shard serves, and faster than the start could.
+    /// For the recovery of a log larger than memory: returns the active table if it is full. It must be written to the
+    /// sorted store at once. The table may grow to the size of two memtables, so that everything that was in memory
+    /// before the restart fits. The first checkpoint then writes it while the shard serves, which is faster than
+    /// writing it during startup.
     pub(crate) fn spill_if_full(&mut self) -> Option<FrozenTable> {
         (2 * self.limits.memtable_bytes_max <= self.active.bytes()).then(|| self.spill())
     }
@@ -155,15 +159,16 @@ impl ShardStore {
         FrozenTable::new(table, self.last_lsn, self.hlc_bound, None)
     }
 
-    /// Counts the log files that wait for the next checkpoint, in bytes. Each start leaves one behind, full or not, which the next start
-    /// must read completely. After several starts in a row this makes a checkpoint due, even with little data.
+    /// Counts the log files that wait for the next checkpoint, in bytes. Each start leaves one behind, full or not,
+    /// which the next start must read completely. After several starts in a row this makes a checkpoint due, even with
+    /// little data.
     pub(crate) fn count_log_files(&mut self, bytes: u64) {
         if self.last_lsn != self.frozen_upto {
             self.log_bytes = self.log_bytes.max(bytes);
         }
     }
 
-    /// Makes a checkpoint due with the next record, after which the present log files go.
+    /// Makes a checkpoint due with the next record, so that the current log files are deleted.
     pub(crate) fn want_checkpoint(&mut self) {
         self.log_bytes = self.limits.log_bytes_max;
     }

@@ -1,25 +1,26 @@
-//! Has the processor fetch the objects of many keys from memory at once.
+//! Prefetches the objects of many keys into the CPU cache.
 //!
-//! A lookup needs the index, then the entry, then key and object. Each step is taken for all keys before the next one, so that their
-//! accesses to memory overlap. Nothing is kept: the lookups that follow begin anew.
+//! A lookup reads the index, then the entry, then key and object. Each step is done for all keys before the next one,
+//! so that their cache misses overlap. No result is kept: the actual lookups start from scratch.
 
 use super::ShardStore;
 use crate::table::TokenHash;
 
-/// Keys of one call of [`ShardStore::fetch_ahead`]. The processor has as many accesses under way, and the objects fit into its cache.
+/// The most keys per call of [`ShardStore::fetch_ahead`]. The CPU can have about that many memory accesses in flight,
+/// and the objects fit into its cache.
 pub const FETCHED_TOGETHER_MAX: usize = 32;
 
-/// What follows a call of [`ShardStore::fetch_ahead`].
+/// How the objects will be used after [`ShardStore::fetch_ahead`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Purpose {
     /// The objects are read.
     Read,
-    /// Others are merged with the objects, or replace them. The result is written into their memory.
+    /// The objects are merged with new versions or replaced, and their memory is overwritten.
     Write,
 }
 
 impl ShardStore {
-    /// Brings the objects of up to [`FETCHED_TOGETHER_MAX`] keys into the processor's cache.
+    /// Prefetches the objects of up to [`FETCHED_TOGETHER_MAX`] keys into the CPU cache.
     pub fn fetch_ahead(&self, tokens: &[u128], purpose: Purpose) {
         let mut entries = [None; FETCHED_TOGETHER_MAX];
         for (entry, token) in entries.iter_mut().zip(tokens) {
@@ -38,7 +39,8 @@ impl ShardStore {
             };
         }
         let objects = || objects.iter().take(tokens.len()).flatten();
-        // A clone or drop changes the count of references, which lies elsewhere. Only this call reads it.
+        // A clone or drop changes the reference count, which is in another allocation. `is_unique` is the only way to
+        // load it.
         core::hint::black_box(objects().filter(|object| object.is_unique()).count());
         match purpose {
             Purpose::Read => objects().for_each(|object| rondo_prefetch::for_read(&object[..])),

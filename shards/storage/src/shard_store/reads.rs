@@ -1,5 +1,5 @@
-//! Finds objects in memory, and merges them with what the store thread has read. Memory has the newer object, because the
-//! sorted store gets it later.
+//! The read path of a shard: looks up objects in memory, and merges them with reads from the sorted store. An object in
+//! memory is the newer one, because the sorted store receives it later.
 
 use super::checkpoint::Frozen;
 use super::{ShardStore, bulk};
@@ -36,19 +36,19 @@ pub enum Delivery {
     },
     /// The stored object is damaged.
     Lost,
-    /// The store cannot be read at present.
+    /// The store is currently unreadable.
     Unreadable,
 }
 
-/// The state of a key that memory knows.
+/// The result of a lookup that was answered from memory.
 #[derive(Debug)]
 pub struct Present<'a> {
     pub found: Delivery,
-    /// `None` without an object.
+    /// The cached checksum and digest; `None` if there is no entry to hold them.
     pub kept: Option<Kept<'a>>,
 }
 
-/// Numbers that whoever reads an object may keep beside it: 0 at first, and after each change.
+/// A checksum and a digest that readers may cache beside an object. Both are 0 initially and after each change.
 #[derive(Clone, Copy, Debug)]
 pub struct Kept<'a> {
     pub sum: &'a AtomicU32,
@@ -77,26 +77,27 @@ fn deliver(entry: &Entry, check: fn(&Bytes) -> bool, wounds: &Wounds) -> Deliver
     Delivery::of(entry.object.clone(), entry.lsn, wounds.doubt(entry.token, entry.lsn))
 }
 
-/// True if an object with this token may be on its way into the sorted store.
+/// True if an ingestion or import in progress may add an object with this token.
 fn is_ingesting<T>(ingest: &Option<(T, KeyFilter)>, importing: &[(u128, u128)], token: u128) -> bool {
     ingest.as_ref().is_some_and(|(_, filter)| filter.contains(token)) || bulk::covers(importing, token)
 }
 
 impl ShardStore {
-    /// Finds the newest object of a key without blocking. `None`: only the sorted store can tell; call [`ShardStore::begin_get`].
+    /// Finds the newest object of a key without blocking. `None`: only the sorted store can tell; call
+    /// [`ShardStore::begin_get`].
     pub fn lookup(&mut self, token: u128, routed: &[u8]) -> Option<Delivery> {
         let found = self.in_memory(token, routed);
         self.stats.cold_total += u64::from(found.is_none());
         found
     }
 
-    /// The same for callers that do not ask the store thread.
+    /// Like `lookup`, for callers that do not fall back on the sorted store. A miss is not counted.
     #[inline]
     pub fn in_memory(&mut self, token: u128, routed: &[u8]) -> Option<Delivery> {
         self.present(token, routed).map(|present| present.found)
     }
 
-    /// The same, with the numbers that are kept beside the object.
+    /// Like `in_memory`, but also returns the object's cached checksum and digest.
     #[inline]
     pub fn present(&mut self, token: u128, routed: &[u8]) -> Option<Present<'_>> {
         let key = HashedKey::new(&self.seeds, token, routed);
@@ -126,8 +127,8 @@ impl ShardStore {
         self.cache.peek(&HashedKey::new(&self.seeds, token, routed)).map(|known| known.object.clone())
     }
 
-    /// Begins a get from the runs. After [`ColdStep::Done`], or when the store thread has answered a [`ColdStep::Slow`] one, call
-    /// [`ShardStore::loaded`].
+    /// Begins a get from the runs. After [`ColdStep::Done`], or when the store thread has answered a [`ColdStep::Slow`]
+    /// one, call [`ShardStore::loaded`].
     pub fn begin_get(&mut self, read: ColdRead) -> (ColdGet, ColdStep) {
         let mut get = ColdGet::new(read, self.filter.clone());
         let step = get.next_run();
@@ -135,7 +136,7 @@ impl ShardStore {
         (get, step)
     }
 
-    /// Goes on with the result of the read that a get has asked for.
+    /// Continues a get with the result of the disk read that it requested.
     pub fn continue_get(&mut self, get: &mut ColdGet, pages: io::Result<&mut [u8]>) -> ColdStep {
         let step = get.on_pages(pages);
         self.checked(get, step)
@@ -154,9 +155,9 @@ impl ShardStore {
         step
     }
 
-    /// Takes the result of a read from the sorted store into the cache, and returns what to deliver. Read results and checkpoints must be
-    /// handled in the order in which the store thread sent them. Then anything written after the read is still in a table here, and an
-    /// outdated object cannot enter the cache.
+    /// Caches the result of a read from the sorted store, and returns the result for the caller. Read results and
+    /// checkpoints must be handled in the order in which the store thread sent them. Then anything written after the
+    /// read is still in a table here, and an outdated object cannot enter the cache.
     pub fn loaded(&mut self, token: u128, routed: &[u8], found: ColdFound) -> Delivery {
         let key = HashedKey::new(&self.seeds, token, routed);
         if let Some(newer) = newest(&self.active, &self.frozen, &key) {
@@ -185,8 +186,9 @@ impl ShardStore {
         Delivery::of(object, Lsn(0), is_doubtful)
     }
 
-    /// Merges the objects in memory into a page from the sorted store: newer objects replace older ones, and keys that only memory has are
-    /// added. Pages must be handled in the order of the store's answers, as with [`ShardStore::loaded`].
+    /// Merges the objects in memory into a page from the sorted store: newer objects replace older ones, and keys that
+    /// only memory has are added. Pages must be handled in the order of the store's answers, as with
+    /// [`ShardStore::loaded`].
     pub fn scanned(&self, page: Scanned) -> Scanned {
         let (covered, keyspace) = (page.covered(), page.scan.keyspace.clone());
         let mut newer: Vec<&Entry> = self.active.entries_for(&covered, keyspace.as_deref()).collect();

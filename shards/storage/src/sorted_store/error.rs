@@ -7,7 +7,7 @@ pub enum SortedStoreError {
     /// The object is damaged. Other objects are not affected.
     #[error("the stored object is damaged: {what}")]
     Unreadable {
-        /// What was expected and found.
+        /// The expected and the found values.
         what: String,
     },
     /// The whole store has failed. The text names the store, the reason and the remedy.

@@ -26,10 +26,11 @@ pub type FlushTask = Box<dyn FnOnce() -> Result<(), SortedStoreError> + Send>;
 pub trait SortedStore: Send {
     /// The object of a key, unless it is absent or removed.
     fn get(&self, token: u128, routed: &[u8]) -> Result<Option<Stored>, SortedStoreError>;
-    /// Returns up to one page of the entries whose tokens lie in this range, bounds included. A page never ends within a token. Unless
-    /// `whole` asks for the objects, damage in them may go unnoticed.
+    /// Returns up to one page of the entries in this token range, bounds included. A page never ends within a token.
+    /// Unless `whole` asks for the objects, damage in them may go unnoticed.
     fn scan(&self, first: u128, last: u128, limits: PageLimits, whole: bool) -> Result<ScanPage, SortedStoreError>;
-    /// Like [`SortedStore::scan`], for the entries that records after `since` have written. Reads only the runs that may have some.
+    /// Like [`SortedStore::scan`], for the entries that records after `since` have written. Reads only the runs that
+    /// may have some.
     fn scan_since(
         &self,
         first: u128,
@@ -38,8 +39,9 @@ pub trait SortedStore: Send {
         whole: bool,
         since: Lsn,
     ) -> Result<ScanPage, SortedStoreError>;
-    /// Returns the newest objects of a range as records for [`SortedStore::import`], and the token at which the next page begins. It passes
-    /// about `bytes_max` bytes of records, and leaves out damaged ones and those whose token and routed key `keep` refuses.
+    /// Returns the newest objects of a range as records for [`SortedStore::import`], and the token at which the next
+    /// page begins. Reads about `bytes_max` bytes of records. Omits damaged ones, and those whose token and routed key
+    /// `keep` rejects.
     fn export(
         &self,
         first: u128,
@@ -47,23 +49,26 @@ pub trait SortedStore: Send {
         bytes_max: usize,
         keep: &dyn Fn(u128, &[u8]) -> bool,
     ) -> Result<(Bytes, Option<u128>), SortedStoreError>;
-    /// Like [`SortedStore::ingest`], for the output of [`SortedStore::export`]. The task verifies each record, and fails if one is damaged. It
-    /// takes those whose token, routed key and object `accept` agrees to.
+    /// Like [`SortedStore::ingest`], for the output of [`SortedStore::export`]. The task verifies each record, and
+    /// fails if one is damaged. It imports the records for which `accept` returns true, given token, routed key and
+    /// object.
     fn import(&mut self, chunks: Vec<Bytes>, accept: Accept) -> FlushTask;
-    /// Removes all entries in these ranges of tokens, bounds included, without reading them. A task like that of a checkpoint.
+    /// Removes all entries in these token ranges, bounds included, without reading them. The task is run like that of a
+    /// checkpoint.
     fn drop_ranges(&mut self, ranges: &[(u128, u128)]) -> FlushTask;
-    /// Writes a table, replacing older entries. A removal is kept as an entry without an object. The returned task does the slow part and
-    /// may run on another thread while this store is read; nothing else may be written until it has ended. Then the entries are durable,
-    /// and so is the mark that the store covers all records up to the last one of the table. After an error the whole table must be written
-    /// again.
+    /// Writes a table, replacing older entries. A removal is kept as an entry without an object. The returned task does
+    /// the slow part and may run on another thread while this store is read; nothing else may be written until it has
+    /// ended. Then the entries are durable, and so is the mark that the store covers all records up to the last one of
+    /// the table. After an error the whole table must be written again.
     fn checkpoint(&mut self, table: &Arc<FrozenTable>) -> FlushTask;
-    /// Like [`SortedStore::checkpoint`], for objects that bypass the log. A key that has an object keeps it, even a damaged one, because
-    /// that may be newer, and memory may still hold it.
+    /// Like [`SortedStore::checkpoint`], for objects that bypass the log. A key that has an object keeps it, even a
+    /// damaged one, because that may be newer, and memory may still hold it.
     fn ingest(&mut self, table: &Arc<FrozenTable>) -> FlushTask;
-    /// Writes deletes ahead of their checkpoint, without moving the mark, so that the deleted objects can leave the disk. The deletes stay
-    /// in memory and in the log, and their checkpoint writes them again. Like a flush, this must not run beside another one.
+    /// Writes deletes ahead of their checkpoint, without moving the mark, so that the deleted objects can leave the
+    /// disk. The deletes stay in memory and in the log, and their checkpoint writes them again. Like a flush, this must
+    /// not run beside another one.
     fn write_deletes(&mut self, deletes: &Arc<FrozenTable>) -> Result<(), SortedStoreError>;
-    /// Tells which keys the store certainly lacks at this moment.
+    /// The current key filter, which tells which keys the store certainly lacks.
     fn filter(&self) -> KeyFilter {
         KeyFilter::unknown()
     }
@@ -77,7 +82,7 @@ pub trait SortedStore: Send {
     fn losses(&self) -> Vec<Wound> {
         Vec::new()
     }
-    /// The losses are recorded durably.
+    /// Clears the known losses, after the caller has recorded them durably.
     fn forget_losses(&mut self) -> Result<(), SortedStoreError> {
         Ok(())
     }

@@ -11,14 +11,15 @@ use std::path::Path;
 /// The directory of the sorted store inside its shard's.
 pub const STORE_DIR: &str = "runs";
 
-/// An engine for the [`crate::catalogue`]. Objects are stored in runs whatever the engine, so another one can rebuild the catalogue.
+/// An engine for the [`crate::catalogue`]. Objects are stored in runs whatever the engine, so another one can rebuild
+/// the catalogue.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Engine {
     /// sled 0.34: a B-tree over a log of pages.
     #[default]
     Sled,
-    /// The `lsm-tree` crate: sorted tables.
+    /// The `lsm-tree` crate: an LSM-tree of sorted tables.
     Lsm,
     /// RocksDB, the system's library: like `Lsm`. Only in builds with the cargo feature `rocksdb`.
     RocksDb,
@@ -54,7 +55,7 @@ impl fmt::Display for Engine {
 pub enum UnknownEngine {
     #[error("no engine is called {0:?}; choose \"sled\", \"lsm\" or \"rocksdb\"")]
     Name(String),
-    /// Other builds have the engine.
+    /// The engine exists, but is not part of this build.
     #[error(
         "this build lacks the engine \"rocksdb\": it needs the cargo feature `rocksdb` (Debian: apt-get install librocksdb-dev \
          libclang-dev; then cargo build --release --features rocksdb)"
@@ -77,13 +78,14 @@ pub struct StoreConfig {
     pub engine: Engine,
     /// Memory for the catalogue, in bytes.
     pub cache_bytes: u64,
-    /// Memory for the filters, fences and directories of the runs, in bytes. A store that needs more reads more.
+    /// Memory for the filters, fences and directories of the runs, in bytes. If they do not fit, gets read more from
+    /// the disk.
     pub filter_bytes: usize,
     pub keyring: Keyring,
 }
 
-/// Opens or creates the store in the directory of a shard. Call it from a thread that is not pinned: the store's own threads inherit its
-/// affinity.
+/// Opens or creates the store in the directory of a shard. Call it from a thread that is not pinned: the store's own
+/// threads inherit its affinity.
 pub fn open_store(shard_path: &Path, config: &StoreConfig) -> Result<Box<dyn SortedStore>, SortedStoreError> {
     Ok(Box::new(RunStore::open(&shard_path.join(STORE_DIR), config)?))
 }

@@ -33,11 +33,11 @@ pub struct ScanEntry {
     pub digest: Option<u64>,
     /// The canonical bytes, if requested.
     pub object: Option<Bytes>,
-    /// Their length, requested or not.
+    /// The length of the object, even if it was not requested.
     pub object_bytes: u32,
     /// The log record that wrote the entry.
     pub lsn: Lsn,
-    /// The horizon from which on it may be purged ([`crate::set_purge_rule`]); 0: never.
+    /// The purge time of the object ([`crate::set_purge_rule`]); 0: never.
     pub gone: u64,
 }
 

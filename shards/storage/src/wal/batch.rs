@@ -1,6 +1,7 @@
 //! Batches of records for the log.
 //!
-//! A batch shares its objects with the requests that have brought them. Their bytes are copied once, into the disk's buffer, when the batch is written.
+//! A batch shares its objects with the requests that have brought them. Their bytes are copied once, into the disk's
+//! buffer, when the batch is written.
 
 use super::format::{self, BATCH_HEADER_BYTES, RECORD_HEAD_BYTES};
 use crate::limits::PAGE_BYTES;
@@ -44,7 +45,7 @@ impl Batch {
         Batch { first_lsn, records: Vec::new(), payload_bytes: 0 }
     }
 
-    /// Makes room for so many records.
+    /// Reserves capacity for `records` more records.
     pub(crate) fn reserve(&mut self, records: usize) {
         self.records.reserve(records);
     }
@@ -66,7 +67,7 @@ impl Batch {
         Lsn(self.first_lsn.0 + self.records.len() as u64 - 1)
     }
 
-    /// At least one.
+    /// The number of records; at least one.
     pub fn records(&self) -> usize {
         self.records.len()
     }

@@ -1,9 +1,10 @@
 //! Encoding and decoding of the log. `docs/spec/disk.md` has the tables.
 //!
-//! All numbers are little-endian. A batch consists of a header, a directory with a head for each record, and the bodies of the records. The
-//! batch's checksum covers header and directory, each record's checksum its own head and body. Damage in one object therefore loses only
-//! that object, and the directory tells its key. Each checksum also covers the segment's salt, so that bytes of another segment, or a
-//! client's value shaped like a batch, never pass as a batch of this one.
+//! All numbers are little-endian. A batch consists of a header, a directory with a head for each record, and the bodies
+//! of the records. The batch's checksum covers header and directory, each record's checksum its own head and body.
+//! Damage in one object therefore loses only that object, and the directory tells its key. Each checksum also covers
+//! the segment's salt, so that bytes of another segment, or a client's value shaped like a batch, never pass as a batch
+//! of this one.
 
 use super::batch::PendingRecord;
 use crate::bytes_at::{u16_at, u32_at, u64_at, u128_at};
@@ -37,9 +38,9 @@ pub(crate) struct SegmentHeader {
     pub(crate) salt: u64,
     /// The preallocated length; a shorter file is truncated.
     pub(crate) bytes: u64,
-    /// The segment's records replace those with the same numbers in earlier segments, which the writer gave up.
+    /// The segment's records replace those with the same numbers in earlier segments, which the writer abandoned.
     pub(crate) replaces: bool,
-    /// The file was a segment before: its old content follows the batches and one page of zeros.
+    /// The file is a recycled segment: its old content follows the batches and one page of zeros.
     pub(crate) is_reused: bool,
 }
 
@@ -69,7 +70,8 @@ impl SegmentHeader {
         pages.chunks_exact_mut(PAGE_BYTES).for_each(|page| page[..text.len()].copy_from_slice(&text));
     }
 
-    /// Decodes the header of a segment, or its copy if the first one is damaged. Also returns the fault of the first one in that case.
+    /// Decodes the header of a segment, or its copy if the first one is damaged. Also returns the fault of the first
+    /// one in that case.
     pub(crate) fn decode(segment: &[u8]) -> Result<(SegmentHeader, Option<String>), Fault> {
         let mut pages = segment.chunks(PAGE_BYTES).map(|page| SEGMENT.decode(page));
         match pages.next().unwrap_or_else(|| Err(Fault::Bad("it is empty".to_owned()))) {
@@ -88,7 +90,7 @@ fn batch_crc(salt: u64, after_crc: &[u8]) -> u32 {
     rondo_checksum::crc32c_append(rondo_checksum::crc32c(&salt.to_le_bytes()), after_crc)
 }
 
-/// Covers salt and number, the head (which contains the key's own checksum) and the object.
+/// The checksum of a record. Covers salt and LSN, the head (which contains the key's own checksum) and the object.
 pub(crate) fn record_crc(salt: u64, lsn: Lsn, head: &[u8], object: &[u8]) -> u32 {
     let mut start = [0; 16 + HEAD_CHECKED_BYTES];
     start[0..8].copy_from_slice(&salt.to_le_bytes());
@@ -141,7 +143,8 @@ pub(crate) fn seal_batch(salt: u64, first_lsn: Lsn, records: usize, body_bytes: 
 }
 
 impl BatchHeader {
-    /// Decodes a header and checks only its bounds; the error describes the fault. `bytes` extends to the end of the segment.
+    /// Decodes a header and checks only its bounds; the error describes the fault. `bytes` extends to the end of the
+    /// segment.
     pub(crate) fn decode(bytes: &[u8]) -> Result<BatchHeader, String> {
         let Some(header) = bytes.get(..BATCH_HEADER_BYTES) else {
             return Err(format!("{} bytes are too few for a batch header", bytes.len()));
@@ -181,8 +184,8 @@ impl BatchHeader {
         Err(format!("batch checksum {found:08x}, expected {expected:08x}"))
     }
 
-    /// The records of the batch at the start of `bytes`: each with its head, and its content or the fault in it. `is_checked` is false only
-    /// if a test has planted a bug.
+    /// The records of the batch at the start of `bytes`: each with its head, and its content or the fault in it.
+    /// `is_checked` is false only if a test has planted a bug.
     pub(crate) fn records<'a>(
         &self,
         salt: u64,
@@ -237,7 +240,7 @@ impl RecordHead {
         Err(format!("checksums {found:08x?}, expected {expected:08x?}"))
     }
 
-    /// Copies the object, so that it does not keep the whole segment in memory.
+    /// Decodes the record. Copies the object, so that it does not keep the whole segment in memory.
     fn open<'a>(&self, body: &'a [u8]) -> Result<LogRecord<'a>, String> {
         match (self.kind, body.len()) {
             (KIND_OBJECT, _) => {

@@ -1,8 +1,9 @@
 //! The write-ahead log.
 //!
-//! A segment consists of two header pages and batches. Each batch begins on a page boundary and is synced before the next one is written.
-//! Only the last batch can therefore be torn; a bad batch before a good one is damage. `format` encodes and decodes, `segment` reads,
-//! `writer` writes, `removal` removes old segments, and `reserve` keeps space for a full disk.
+//! A segment consists of two header pages and batches. Each batch begins on a page boundary and is synced before the
+//! next one is written. Only the last batch can therefore be torn; a bad batch before a good one is damage. `format`
+//! encodes and decodes, `segment` reads, `writer` writes, `removal` removes old segments, and `reserve` keeps space for
+//! a full disk.
 
 mod batch;
 pub(crate) mod format;
@@ -30,8 +31,8 @@ pub(crate) const SPARE_PATH: &str = "wal/spare";
 /// The reserve: a segment preallocated for a full disk.
 pub const RESERVE_PATH: &str = "wal/reserve";
 
-/// Identifies a segment by its first record and the number of the attempt to begin a segment with that record. A later attempt replaces an
-/// earlier one, of which nothing was acknowledged.
+/// Identifies a segment by its first record and the number of the attempt to begin a segment with that record. A later
+/// attempt replaces an earlier one, of which nothing was acknowledged.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct SegmentId {
     pub first: Lsn,

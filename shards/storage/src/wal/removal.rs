@@ -1,6 +1,6 @@
 //! Removes old segments, except for one that is kept for reuse.
 //!
-//! On a full disk no segment is kept, and the reserve gives up some of its space if the files of a checkpoint have none.
+//! On a full disk no segment is kept, and the reserve shrinks if there is no space for the files of a checkpoint.
 
 use super::{RESERVE_PATH, SPARE_PATH, SegmentId, WAL_DIR, WalWriter, make_reserve};
 use crate::disk::Disk;
@@ -14,8 +14,8 @@ impl<D: Disk> WalWriter<D> {
         self.keeps_spare = is_kept;
     }
 
-    /// Frees the space of the spare segment. If there is none and `lends_reserve`, frees half of the reserve. Returns true if the reserve
-    /// has shrunk.
+    /// Frees the space of the spare segment. If there is none and `lends_reserve`, frees half of the reserve. Returns
+    /// true if the reserve has shrunk.
     pub async fn give_room(&mut self, lends_reserve: bool) -> Result<bool, StorageError> {
         if core::mem::take(&mut self.has_spare) {
             self.disk.remove(SPARE_PATH).await.map_err(StorageError::io("remove", SPARE_PATH))?;
@@ -33,8 +33,9 @@ impl<D: Disk> WalWriter<D> {
         Ok(true)
     }
 
-    /// Removes the segments without records from `lsn` on, the oldest first, and returns their number. The open segment stays, and one of
-    /// the others may become the spare. After an error the rest stays until the next call or the next start removes it.
+    /// Removes the segments without records from `lsn` on, the oldest first, and returns their number. The open segment
+    /// stays, and one of the others may become the spare. After an error the rest stays until the next call or the next
+    /// start removes it.
     pub async fn remove_before(&mut self, lsn: Lsn) -> Result<usize, StorageError> {
         let removable = self.removable_before(lsn);
         let mut is_spared = false;
@@ -45,14 +46,14 @@ impl<D: Disk> WalWriter<D> {
         }
         if removable > 0 {
             self.disk.sync_dir(WAL_DIR).await.map_err(StorageError::io("sync", WAL_DIR))?;
-            // Not earlier: until the directory is synced, a power cut may restore the old name, and the file must still have its old
-            // content then.
+            // Not earlier: until the directory is synced, a power cut may restore the old name, and the file must still
+            // have its old content then.
             self.has_spare |= is_spared;
         }
         Ok(removable)
     }
 
-    /// Removes a segment's name. Returns true if its file has become the spare.
+    /// Deletes a segment, or renames it to the spare. Returns true if it has become the spare.
     async fn let_go(&mut self, id: SegmentId, wants_spare: bool) -> Result<bool, StorageError> {
         let path = id.path();
         let filled = self.filled.iter().position(|filled| *filled == id).map(|at| self.filled.swap_remove(at));

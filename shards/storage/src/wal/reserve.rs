@@ -4,8 +4,8 @@ use super::{RESERVE_PATH, WAL_DIR};
 use crate::disk::{Disk, DiskFile};
 use crate::error::{DiskTrouble, StorageError};
 
-/// Preallocates a reserve of `bytes`, in place of any existing one. Returns false if there is no space. Then, and after an error, there is
-/// no reserve (or a shorter one, which the next start removes).
+/// Preallocates a reserve of `bytes`, in place of any existing one. Returns false if there is no space. Then, and after
+/// an error, there is no reserve (or a shorter one, which the next start removes).
 pub(crate) async fn make_reserve<D: Disk>(disk: &D, bytes: u64) -> Result<bool, StorageError> {
     let Err(error) = make(disk, bytes).await else { return Ok(true) };
     // Best effort: the incomplete file only takes space.

@@ -1,7 +1,8 @@
 //! Reads a segment batch by batch, and classifies its end.
 //!
-//! A batch is written only after the one before it was synced. If nothing valid follows a bad batch, the batch was being written at a power
-//! cut and was never acknowledged. If a valid batch follows, the bad one had been durable and was damaged later.
+//! A batch is written only after the one before it was synced. If nothing valid follows a bad batch, the batch was
+//! being written at a power cut and was never acknowledged. If a valid batch follows, the bad one had been durable and
+//! was damaged later.
 //!
 //! This module works on bytes in memory. Recovery, which knows the next segment, judges whether the end is acceptable.
 
@@ -14,15 +15,15 @@ use crate::record::{LogRecord, Lsn};
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum SegmentEnd {
     Clean,
-    /// There are data that form no batch.
+    /// The remaining data is not a valid batch.
     Torn {
-        /// Offset of these data.
+        /// Offset of that data.
         offset: u64,
         what: String,
     },
-    /// A good batch follows a bad place.
+    /// A valid batch follows a damaged part.
     Damaged {
-        /// Offset of the bad place.
+        /// Offset of the damage.
         offset: u64,
         what: String,
     },
@@ -124,7 +125,8 @@ impl<'a> SegmentReader<'a> {
         }
     }
 
-    /// Batches after the bad place with a valid header and directory, at any page, ordered by record number.
+    /// The batches from the current offset on that have a valid header and directory, ordered by record number. Every
+    /// page boundary is tried.
     pub(crate) fn later_batches(&self) -> Vec<(usize, BatchHeader)> {
         let places = (self.offset..self.bytes.len()).step_by(PAGE_BYTES);
         let found = places.filter_map(|at| {

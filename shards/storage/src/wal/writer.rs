@@ -3,16 +3,16 @@
 //! ```text
 //! write ──fits──► write_durable_at ──► durable
 //!   ├─full───► new segment: create, preallocate, header, sync_data, rename, sync_dir ──► write
-//!   └─error──► the segment is given up; the same batch, passed in again, begins a new one
+//!   └─error──► the segment is abandoned; the same batch, passed in again, begins a new one
 //! ```
-//! One old segment is kept as the *spare*, of which the next segment is made. Its blocks are allocated and written, so a sync has no
-//! metadata to update and takes about two thirds of the time. Recovery recognises old batches by their salt, and a page of zeros marks the
-//! end of the new ones. In a new file, zeros are written ahead of small batches for the same reason: one metadata update then serves many
-//! of them.
+//! One old segment is kept as the *spare*, and recycled as the next segment. Its blocks are allocated and written, so a
+//! sync has no metadata to update and takes about two thirds of the time. Recovery recognises old batches by their
+//! salt, and a page of zeros marks the end of the new ones. In a new file, zeros are written ahead of small batches for
+//! the same reason: one metadata update then serves many of them.
 //!
-//! Each start begins a new segment, so data of earlier runs is never overwritten. After a failed write or sync the content of the file is
-//! uncertain, and a later successful sync would prove nothing. The file is therefore never written again, and the next segment's header
-//! says that it replaces the uncertain tail.
+//! Each start begins a new segment, so data of earlier runs is never overwritten. After a failed write or sync the
+//! content of the file is uncertain, and a later successful sync would prove nothing. The file is therefore never
+//! written again, and the next segment's header says that it replaces the uncertain tail.
 
 use super::batch::Batch;
 use super::format::{DATA_AT, SegmentHeader};
@@ -61,7 +61,8 @@ pub(super) struct OpenSegment<F> {
 }
 
 impl<F> OpenSegment<F> {
-    /// The number of zeros to write after a batch. In a reused file they mark the end, in a new one they are written ahead.
+    /// The number of zeros to write after a batch. In a reused file they mark the end, in a new one they are written
+    /// ahead.
     fn zeros_behind(&self, batch_bytes: u64) -> usize {
         let end = self.offset + batch_bytes;
         let wanted = if self.is_reused {
@@ -84,10 +85,10 @@ pub struct WalWriter<D: Disk> {
     pub(super) open: Option<OpenSegment<D::File>>,
     /// Segments of the standard length that this writer has filled without errors. Only these may become the spare.
     pub(super) filled: Vec<SegmentId>,
-    /// A spare segment lies at [`SPARE_PATH`], and its old name is durably gone.
+    /// A spare segment exists at [`SPARE_PATH`], and the rename is durable.
     pub(super) has_spare: bool,
     pub(super) keeps_spare: bool,
-    /// A segment was given up: the next one replaces its tail.
+    /// A segment was abandoned: the next one replaces its tail.
     replaces: bool,
     /// A write is in progress. If this is still set at the next write, the future was dropped, and its batch with it.
     is_writing: bool,
@@ -101,9 +102,9 @@ impl<D: Disk> WalWriter<D> {
         WalWriter { disk, limits, position, open, filled, has_spare, keeps_spare, replaces, is_writing }
     }
 
-    /// Writes and syncs the batch, and returns its last record, up to which the log is durable. After a failure, pass in the same batch
-    /// again; it goes to a new segment. If the future is dropped before it completes, the batch is lost, and the writer fails all further
-    /// writes.
+    /// Writes and syncs the batch, and returns its last record, up to which the log is durable. After a failure, pass
+    /// in the same batch again; it goes to a new segment. If the future is dropped before it completes, the batch is
+    /// lost, and the writer fails all further writes.
     ///
     /// # Panics
     /// If the batch does not follow the last one.
@@ -111,8 +112,8 @@ impl<D: Disk> WalWriter<D> {
         self.write_with(batch, false).await
     }
 
-    /// Like [`WalWriter::write`], for records that must not wait for disk space (deletes). If there is none for a new segment, the reserve
-    /// becomes one.
+    /// Like [`WalWriter::write`], for records that must not wait for disk space (deletes). If there is none for a new
+    /// segment, the reserve becomes one.
     pub async fn write_from_reserve(&mut self, batch: Batch) -> Result<Lsn, WriteFailure> {
         self.write_with(batch, true).await
     }
@@ -156,7 +157,7 @@ impl<D: Disk> WalWriter<D> {
         Ok(())
     }
 
-    /// Closes the segment for good. Tries to remove it if it contains nothing durable.
+    /// Abandons the open segment after an error. Tries to remove it if it contains nothing durable.
     async fn give_up_segment(&mut self) {
         let Some(open) = self.open.take() else { return };
         self.replaces = true;
@@ -166,10 +167,10 @@ impl<D: Disk> WalWriter<D> {
         }
     }
 
-    /// Opens a new segment with room for at least `bytes`. Its header and name are durable when this returns.
+    /// Opens a new segment with space for at least `bytes`. Its header and name are durable when this returns.
     async fn begin_segment(&mut self, bytes: u64, may_use_reserve: bool) -> Result<(), StorageError> {
         if let Some(full) = self.open.take() {
-            // All of it is durable.
+            // The segment is already durable, so an error of the close does not matter.
             let _ = full.file.close().await;
             if full.bytes == self.limits.segment_bytes {
                 self.filled.extend(self.position.segments.last());
@@ -210,8 +211,8 @@ impl<D: Disk> WalWriter<D> {
         outcome
     }
 
-    /// Turns the file at `path` into the open segment. The file has `bytes` bytes of zeros, or old content if it is reused. A segment gets
-    /// its name only after its header is durable.
+    /// Turns the file at `path` into the open segment. The file has `bytes` bytes of zeros, or old content if it is
+    /// reused. A segment gets its name only after its header is durable.
     async fn name_segment(
         &mut self,
         file: D::File,
@@ -245,7 +246,8 @@ impl<D: Disk> WalWriter<D> {
         Ok(())
     }
 
-    /// Preallocates the reserve if it is missing or too small. Returns whether there is one; lack of space is not an error.
+    /// Preallocates the reserve if it is missing or too small. Returns whether there is one; lack of space is not an
+    /// error.
     pub async fn refill_reserve(&mut self) -> Result<bool, StorageError> {
         let bytes = self.limits.reserve_bytes;
         if bytes == 0 || self.position.reserve_bytes >= bytes {
@@ -271,7 +273,7 @@ impl<D: Disk> WalWriter<D> {
     }
 }
 
-/// Writes a batch durably, before it is acknowledged. The planted bugs are those that a log must not have.
+/// Writes a batch durably, unless a test has planted a bug.
 async fn write_batch<F: DiskFile>(file: &F, buffer: F::Buffer, offset: u64) -> std::io::Result<()> {
     if is_planted(Planted::SkipSync) {
         return file.write_at(buffer, offset).await;

@@ -29,7 +29,7 @@ impl DirectoryHome {
         self.path.join(format!("{kind}-{number}"))
     }
 
-    /// The numbers of the existing names of one kind, ascending.
+    /// The numbers of the existing `KIND-NUMBER` entries of one kind, ascending.
     fn numbers(&self, kind: &str) -> io::Result<Vec<u64>> {
         let files = match fs::read_dir(&self.path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
@@ -85,7 +85,7 @@ impl CatalogueHome for DirectoryHome {
     fn take_seal(&mut self) -> io::Result<Option<u64>> {
         let seals = self.numbers(SEAL)?;
         seals.iter().try_for_each(|number| fs::remove_file(self.path_of(SEAL, *number)))?;
-        // Also without a seal: an earlier attempt may have removed it, and failed here.
+        // Sync even if no seal was found: an earlier attempt may have removed it and then failed to sync.
         match File::open(&self.path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             directory => directory?.sync_all()?,

@@ -12,7 +12,7 @@ const NEWEST: SeqNo = SeqNo::MAX;
 
 struct LsmEngine {
     tree: AnyTree,
-    /// Number of changes. It orders the entries of a key: the latest one counts.
+    /// Sequence number of the last change. Of several entries for a key, the highest number wins.
     changes: AtomicU64,
     /// Changes gather in memory until they have this size, and are then written as a table.
     memtable_bytes: u64,
@@ -35,7 +35,7 @@ fn failed(error: lsm_tree::Error) -> io::Error {
 }
 
 impl LsmEngine {
-    /// `change` gets its number, and returns its size and that of the memtable.
+    /// Calls `change` with the next sequence number. `change` returns the sizes of the entry and of the memtable.
     fn change(&self, change: impl FnOnce(SeqNo) -> (u64, u64)) -> io::Result<()> {
         let (_, bytes) = change(self.changes.fetch_add(1, Ordering::Relaxed) + 1);
         if self.memtable_bytes < bytes { self.sync() } else { Ok(()) }

@@ -1,4 +1,4 @@
-//! An engine in memory that fails in all ways that a real one may. For tests and the simulator.
+//! In-memory engine that can fail in all the ways that a real one may. For tests and the simulator.
 
 use super::{CatalogueEngine, CatalogueHome, EnginePairs};
 use crate::catalogue::lock;
@@ -13,7 +13,7 @@ pub struct MemoryHome(Arc<Mutex<Content>>);
 #[derive(Clone, Debug, Default)]
 struct Content {
     entries: BTreeMap<Vec<u8>, Vec<u8>>,
-    /// Each change since the engine was erased: the key, and its value before.
+    /// Undo log since the engine was erased: each changed key with its previous value.
     undo: Vec<(Vec<u8>, Option<Vec<u8>>)>,
     /// The length of `undo` at each sync.
     syncs: Vec<usize>,
@@ -28,7 +28,8 @@ impl MemoryHome {
         MemoryHome(Arc::new(Mutex::new(lock(&self.0).clone())))
     }
 
-    /// Returns to the last sync, or to one so many before it, and keeps at most `changes_kept` of the changes after that.
+    /// Rolls back to the last sync, or `syncs_lost` syncs further, and keeps at most `changes_kept` of the later
+    /// changes.
     pub fn roll_back(&self, syncs_lost: usize, changes_kept: usize) {
         let content = &mut *lock(&self.0);
         content.syncs.truncate(content.syncs.len().saturating_sub(syncs_lost));

@@ -35,12 +35,12 @@ pub trait CatalogueEngine: Send + Sync {
     fn disk_bytes(&self) -> u64;
 }
 
-/// The place of an engine's files, and of the seal. Unlike the engine, the seal never returns to an earlier state.
+/// Manages the files of an engine, and the seal. Unlike the engine, the seal never rolls back to an earlier state.
 pub trait CatalogueHome: Send {
     /// Opens the engine, which is empty at first and after [`CatalogueHome::erase`].
     fn open(&mut self) -> io::Result<Arc<dyn CatalogueEngine>>;
     fn erase(&mut self) -> io::Result<()>;
-    /// Sets the seal. There is none at that time.
+    /// Writes the seal. No seal may exist when this is called.
     fn seal(&mut self, number: u64) -> io::Result<()>;
     /// Removes the seal durably, and returns it. Needs no space on the disk.
     fn take_seal(&mut self) -> io::Result<Option<u64>>;

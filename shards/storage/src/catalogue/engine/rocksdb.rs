@@ -69,7 +69,7 @@ impl CatalogueEngine for RocksEngine {
 
     fn range(&self, first: &[u8], last: &[u8]) -> EnginePairs<'_> {
         let mut options = ReadOptions::default();
-        // The bound is excluded, and this is the next key after `last`.
+        // The upper bound is exclusive, so use the next key after `last`.
         options.set_iterate_upper_bound([last, &[0]].concat());
         let pairs = self.db.iterator_opt(IteratorMode::From(first, Direction::Forward), options);
         Box::new(pairs.map(|pair| pair.map(|(key, value)| (key.into_vec(), value.into_vec())).map_err(failed)))

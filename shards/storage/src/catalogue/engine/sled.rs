@@ -1,4 +1,5 @@
-//! A catalogue in sled 0.34. It uses no batches or transactions: these take a lock that all instances of the process share.
+//! A catalogue in sled 0.34. It uses no batches or transactions: these take a lock that all instances of the process
+//! share.
 
 use super::{CatalogueEngine, EnginePairs};
 use std::fs::{self, File};
@@ -17,7 +18,7 @@ const LOCK_LOOK_INTERVAL: Duration = Duration::from_millis(5);
 struct SledEngine {
     /// `None` only while it is dropped.
     db: Option<sled::Db>,
-    /// sled's flush does not sync its file.
+    /// Kept for syncing, because sled's flush does not sync its file.
     file: File,
 }
 
@@ -38,7 +39,7 @@ pub(super) fn open(path: &Path, cache_bytes: u64) -> io::Result<Arc<dyn Catalogu
     Ok(Arc::new(SledEngine { db, file: File::open(path.join("db"))? }))
 }
 
-/// The threads of a closed instance release its lock a moment later.
+/// Waits for the file lock: the threads of a closed instance release it with a short delay.
 fn wait_until_unlocked(file: &File) -> io::Result<()> {
     let until = Instant::now() + CLOSED_WITHIN;
     loop {
@@ -83,7 +84,7 @@ impl CatalogueEngine for SledEngine {
 }
 
 impl Drop for SledEngine {
-    /// Closes sled on another thread: it waits for its flusher, for ever if that has panicked.
+    /// Closes sled on another thread, because closing waits for sled's flusher, forever if that has panicked.
     fn drop(&mut self) {
         let (db, (closing, closed)) = (self.db.take(), flume::bounded::<()>(0));
         if thread::Builder::new().name("sled-close".to_owned()).spawn(move || drop((db, closing))).is_ok()
