@@ -1,7 +1,9 @@
-//! Every power cut: at each change of a life, in every state that the disk may then be in, all that was acknowledged is there.
+//! Crash consistency: after a power cut at any change of a workload, in every possible disk state, all acknowledged
+//! writes survive.
 //!
-//! The states are enumerated, not rolled, as far as they are few: unsynced writes lost, kept, or torn by sectors; names
-//! before or after each change since their directory was synced; lengths before or after. Recovery itself is cut short, too.
+//! The states are enumerated if they are few, and sampled otherwise: unsynced writes lost, kept, or torn by sectors;
+//! names before or after each change since their directory was synced; lengths before or after. Recovery itself is
+//! interrupted, too.
 
 use rondo_storage::{Lsn, Manifest, MemorySortedStore, SortedStore, run_ready};
 
@@ -9,7 +11,7 @@ use crate::support::life::{Life, Mark, after_power_cut, eventful, power_cuts, re
 use crate::support::traced::{Files, TracedDisk};
 use crate::support::{Dice, Shard, small_options, stride};
 
-/// States below which the enumeration has not done its work.
+/// The fewest states that the enumeration must cover.
 const STATES_MIN: usize = 4_000;
 
 fn check_all(life: &Life) -> Result<usize, String> {
@@ -26,7 +28,8 @@ fn check_all(life: &Life) -> Result<usize, String> {
     Ok(states)
 }
 
-/// Recovers one state, and then what is left when the power goes again during that; says how many states it was.
+/// Recovers one disk state, then the states after a second power cut during that recovery. Returns the number of
+/// states.
 fn check(
     files: &Files,
     sorted: &MemorySortedStore,
@@ -98,7 +101,7 @@ fn every_step_may_fail_and_nothing_acknowledged_is_lost_and_no_number_left_out()
             }
             assert_eq!(life.shard.recovered.store.last_lsn().0, 10);
             assert!(!life.disk.touched_after_failure(), "{kind:?} at step {step}");
-            // The states at the very end are enough here.
+            // Checking only the final states is enough here.
             let (mark, trace) = (life.marks.last().expect("many").clone(), life.disk.trace());
             let (_, cut) = power_cuts(&Files::new(), &trace).last().expect("one at least");
             let mut dice = Dice(step as u64);
@@ -116,7 +119,8 @@ fn every_step_may_fail_and_nothing_acknowledged_is_lost_and_no_number_left_out()
     assert!(failed * stride() > 100, "{failed} steps");
 }
 
-/// A checkpoint is complete when the manifest records it. A recovery that repeated it would not notice that the store was replaced.
+/// A checkpoint is complete when the manifest records it. A recovery that repeated it would not notice that the store
+/// was replaced.
 #[test]
 fn segments_that_cannot_be_removed_do_not_keep_a_checkpoint_from_its_end() {
     let mut life = Life::begin();
@@ -138,14 +142,14 @@ fn a_recovery_from_rot_may_be_cut_short_anywhere_and_loses_no_more() {
         life.put(key, 900);
     }
     life.shard.seal().expect("sealed");
-    // The object of key 3; and the batches of key 4 and 5 change places.
+    // Corrupt the object of key 3, and swap the batches of keys 4 and 5.
     life.disk.spoil("wal/0000000000000001.log", |segment| {
         segment[(2 + 3) * 4096 + 500] ^= 1;
         let (left, right) = segment.split_at_mut((2 + 5) * 4096);
         left[(2 + 4) * 4096..].swap_with_slice(&mut right[..4096]);
     });
     let (files, mark, mut dice, mut states) = (life.disk.files(), life.marks.last().expect("many").clone(), Dice(5), 0);
-    // Key 2 has the token of key 3, and is older than what is lost.
+    // Key 2 has the token of key 3, and is older than the lost record.
     let found = |key: u64| if key < 8 { Some(key + 1) } else { Some(0) };
     let expected: Vec<Option<u64>> = (0..12).map(|key| if matches!(key, 2 | 3) { None } else { found(key) }).collect();
     let (disk, mut sorted) = (TracedDisk::with(&files), mark.sorted.clone());
@@ -167,8 +171,8 @@ fn a_recovery_from_rot_may_be_cut_short_anywhere_and_loses_no_more() {
     assert!(states > 80, "{states}");
 }
 
-/// The sorted store that may lie beside these files: the one from before a recovery, or the one from after it. What a
-/// manifest says to be in the store is in it.
+/// Picks a sorted store that is consistent with these files: the one from before or from after a recovery. It has at
+/// least the records that the manifest claims.
 fn store_beside(
     files: &Files,
     before: &MemorySortedStore,
@@ -181,7 +185,7 @@ fn store_beside(
     if may_be_old && dice.roll(2) == 0 { before.clone() } else { after.clone() }
 }
 
-/// Each of these bugs loses something acknowledged in one of the states, or gives what was never written.
+/// In some state, each of these bugs loses an acknowledged write or returns data that was never written.
 #[cfg(feature = "planted")]
 #[test]
 fn the_planted_bugs_are_found() {

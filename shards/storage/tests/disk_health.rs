@@ -1,4 +1,4 @@
-//! A disk's life as a list of what happened to it, and what it takes after each.
+//! `DiskHealth`: sequences of disk events, and the writes that are accepted after each.
 
 use core::time::Duration;
 use rondo_storage::limits::{DISK_RETRY_MAX, REFILL_FREE_BYTES};
@@ -118,7 +118,7 @@ fn a_probe_that_does_not_come_back_stalls_the_shard_though_nothing_is_written() 
     assert_eq!(health.next_look(at(1099)), Some(at(1100)));
     assert_eq!(health.look(at(1100), ENOUGH), Some(Takes::Nothing));
     assert_eq!(health.report().stalled_since, Some(at(100)));
-    // A write that gets through says nothing of the probe: that speaks for itself.
+    // A successful write does not end the stall while the probe is still pending.
     health.began(at(1200));
     health.written(Attempt::Commit);
     assert_eq!(health.look(at(1201), ENOUGH), None);

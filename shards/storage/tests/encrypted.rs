@@ -1,4 +1,4 @@
-//! The suites of recovery, power cuts and relayout once more, on encrypted files.
+//! Runs the recovery, power-cut and relayout suites again on encrypted files.
 
 #[macro_use]
 extern crate rondo_time_limit;
@@ -35,7 +35,7 @@ fn the_files_of_these_suites_are_encrypted() {
     assert!(!files.is_empty() && files.values().all(|bytes| bytes.starts_with(b"RONDOENC")));
 }
 
-/// A start with another first line in the file of the cluster keys wraps the keys of all files again.
+/// A start with a new first cluster key rewraps the keys of all files.
 #[test]
 fn no_power_cut_while_keys_are_wrapped_again_loses_a_file() {
     let mut life = Life::begin();

@@ -1,4 +1,5 @@
-//! On a full disk deletes make room: whatever fits is done, the rest when it fits, and no power cut meanwhile loses anything.
+//! Deletes free space on a full disk: compaction does what fits and the rest later, and no power cut meanwhile loses
+//! data.
 
 use bytes::Bytes;
 use rondo_storage::testing::table_of;
@@ -11,25 +12,25 @@ use crate::support::traced::{Files, TracedDisk};
 use crate::support::{Dice, stride};
 
 const DISK_BYTES: usize = 3 << 20;
-/// What the reserve of the log lends.
+/// The space that the log's reserve gives up on a full disk.
 const LENT_BYTES: usize = 256 << 10;
 const VALUE_BYTES: usize = 20_000;
 const KEYS: u64 = 16;
 
-/// What each key is at: the record that wrote it, and whether that was a delete.
+/// For each key: the record that wrote it last, and whether that was a delete.
 type Model = BTreeMap<u64, (u64, bool)>;
 
 fn token(key: u64) -> u128 {
     u128::from(key) << 100
 }
 
-/// A store on a small disk, and what it holds.
+/// A store on a small disk, with a model of its content.
 struct Small {
     disk: TracedDisk,
     store: RunStore<TracedDisk>,
     model: Model,
     lsn: u64,
-    /// How long the trace was when a write had ended, and what was there then.
+    /// The length of the trace and the model after each write.
     marks: Vec<(usize, Model)>,
 }
 
@@ -73,14 +74,14 @@ impl Small {
         Ok(())
     }
 
-    /// As a shard does it.
+    /// Reacts to a full disk as a shard does.
     fn find_full(&mut self) {
         self.disk.limit(DISK_BYTES + LENT_BYTES);
         self.store.set_full(true);
         self.store.compact().expect("nothing is due");
     }
 
-    /// Writes values of new keys until there is no room; how many.
+    /// Writes new keys until the disk is full, and returns their number.
     fn fill(&mut self, first: u64) -> u64 {
         let mut keys = 0;
         loop {
@@ -94,7 +95,7 @@ impl Small {
 }
 
 impl Small {
-    /// Each key is at what was written last, or is being written.
+    /// Checks that after any power cut each key has its last written version, or the one being written.
     fn check_power_cuts(&self) {
         let (trace, mut dice, mut states) = (self.disk.trace(), Dice(1), 0);
         for (at, cut) in power_cuts(&Files::new(), &trace).step_by(4 * stride()) {
@@ -112,7 +113,7 @@ impl Small {
     }
 }
 
-/// Is each key at what one of these says?
+/// Asserts that each key matches one of the models.
 fn check(store: &dyn SortedStore, models: &[(usize, Model)]) {
     let (_, last) = models.last().expect("one at least");
     for key in last.keys() {
@@ -132,7 +133,7 @@ fn deletes_make_room_again_and_no_power_cut_meanwhile_loses_anything() {
     let keys = small.fill(0);
     assert!(2 * KEYS < keys, "{keys}");
     small.find_full();
-    // A few keys of each run, then the rest of them: first no run is worth it, then some are, in the end all of them.
+    // Delete a quarter of each run per round: at first no run is worth compacting, then some are, finally all.
     for part in 0..4 {
         small.write((0..keys).filter(|key| key % 4 == part), true, part % 2 == 0).expect("deletes are small");
         small.store.compact().expect("merged as far as there is room");

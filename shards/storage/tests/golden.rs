@@ -1,7 +1,8 @@
-//! The files of a shard, byte for byte: what this version writes, and what it must go on reading.
+//! Golden files of a shard: the exact bytes that this version writes and must continue to read.
 //!
-//! A golden file has a line for each sixteen bytes that are not all zero, and its length at the end. To write them anew after
-//! the format got a new version (the old ones stay, under their own names): `RONDO_GOLDEN=write cargo test -p rondo-storage --test storage golden::`.
+//! A golden file has a line for each sixteen bytes that are not all zero, and its length at the end. To regenerate them
+//! for a new format version (the old ones stay, under their own names):
+//! `RONDO_GOLDEN=write cargo test -p rondo-storage --test storage golden::`.
 
 use bytes::Bytes;
 use rondo_storage::testing::table_of;
@@ -30,7 +31,7 @@ fn written() -> TracedDisk {
     disk
 }
 
-/// What is left of it after rot: one object whose directory is good, and a batch whose directory is not.
+/// The same log after recovery from two corruptions: one in an object, and one in the directory of a batch.
 fn wounded() -> TracedDisk {
     let disk = written();
     disk.spoil(SEGMENT, |bytes| {
@@ -107,7 +108,7 @@ fn the_files_are_written_as_they_were() {
     assert_eq!(hurt.content("wounds"), hurt.content("wounds.copy"));
 }
 
-/// A file that is not understood would be written anew.
+/// A file that cannot be decoded would be rewritten, which the test detects.
 #[test]
 fn the_files_beside_runs_are_read_as_they_were_written() {
     let disk = beside_runs();

@@ -1,5 +1,5 @@
-//! A shard whose sorted store is gone or rotten opens all the same, says what is missing, and never gives an old value; one whose
-//! index is another engine's misses nothing.
+//! A shard whose sorted store is missing or corrupt still opens, reports the loss, and never returns an outdated value.
+//! A change of the engine loses nothing.
 
 use rondo_storage::{Engine, RecoverOptions, STORE_DIR, SortedStore, StdDisk, StoreLimits, WalLimits};
 use std::fs;
@@ -39,7 +39,7 @@ fn look((shard, sorted): &mut Opened, key: u64) -> Option<u8> {
     }
 }
 
-/// Opens twice: what was lost is reported once, and stays lost.
+/// Opens the shard twice: the loss is reported once, and the wounds persist.
 fn reopen(dir: &Path) -> Opened {
     let (first, _) = open(dir, Engine::Sled);
     let wounds = first.recovered.store.wounds().clone();

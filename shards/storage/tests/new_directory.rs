@@ -1,4 +1,4 @@
-//! A new directory holds nothing of what other replicas have, and says so until it was filled from them.
+//! A new directory lacks the data of the other replicas, and has a wound until it is filled from them.
 
 use rondo_storage::{Delivery, Lsn, Manifest, MemorySortedStore, RecoverOptions, WoundCause, Wounds, run_ready};
 
@@ -9,7 +9,7 @@ fn with_others() -> RecoverOptions {
     RecoverOptions { lacks_nothing: false, ..small_options() }
 }
 
-/// Is one wound all that the shard has, over the whole ring?
+/// True if the shard's only wound is `NewDirectory`, over the whole ring.
 fn lacks_everything(shard: &Shard) -> bool {
     let found: Vec<_> =
         shard.recovered.store.wounds().iter().map(|wound| (wound.from, wound.to, wound.cause)).collect();

@@ -1,4 +1,4 @@
-//! A data directory belongs to one node, and says so when somebody else comes.
+//! A data directory belongs to one node, and refuses others with a clear error.
 
 use crate::keyring;
 use rondo_storage::{Engine, HoldState, Identity, NodeDir, NodeDirOptions, read_topology, write_topology};
@@ -9,7 +9,7 @@ use tempfile::TempDir;
 
 const NAMES: [&str; 2] = ["identity", "identity.copy"];
 
-/// A directory for this user alone, whatever the umask says.
+/// A directory accessible to this user only, regardless of the umask.
 fn private_dir() -> TempDir {
     tempfile::Builder::new().permissions(fs::Permissions::from_mode(0o700)).tempdir().expect("a directory")
 }
@@ -89,7 +89,7 @@ fn a_second_process_is_refused_though_somebody_has_removed_the_file_that_is_lock
     fs::remove_file(dir.path().join("LOCK")).expect("removable");
     assert!(refusal(dir.path(), &options()).contains("is in use by another process"));
     assert!(!dir.path().join("LOCK").exists(), "whoever was refused has changed nothing");
-    // Version 0.1.0 locks nothing but that file: so it has to be there again.
+    // Version 0.1.0 locks only that file, so it must be recreated.
     assert_eq!(held.hold().look(), HoldState::Kept);
     let lock = fs::File::open(dir.path().join("LOCK")).expect("made again");
     assert!(lock.try_lock().is_err(), "and locked");
@@ -113,7 +113,7 @@ fn a_node_of_another_version_that_lost_its_lock_is_found_by_its_log() {
     symlink("/bin/sleep", program.path().join("rondo-old")).expect("a program of that name");
     let mut node = std::process::Command::new(program.path().join("rondo-old"));
     let mut node = node.arg("600").stdin(log).spawn().expect("a process");
-    // The kernel lets the parent go on a moment before the process has its name.
+    // The parent resumes a moment before the child process has its name.
     let name = format!("/proc/{}/comm", node.id());
     let until = std::time::Instant::now() + std::time::Duration::from_secs(60);
     while !fs::read_to_string(&name).is_ok_and(|name| name.starts_with("rondo-old")) {
@@ -173,7 +173,7 @@ fn every_flipped_bit_of_one_identity_costs_nothing_and_is_set_aside() {
     let dir = used();
     let good = NAMES.map(|name| fs::read(dir.path().join(name)).expect("readable"));
     for (name, good) in NAMES.iter().zip(&good) {
-        // Behind the text are zeros to the end of the page: a sample of them is enough.
+        // The text is padded with zeros to the end of the page: a sample of them is enough.
         let text = good.iter().rposition(|&byte| byte != 0).expect("text") * 8;
         for bit in (0..text + 16).step_by(3).chain((text..good.len() * 8).step_by(1001)) {
             let mut bad = good.clone();
@@ -212,7 +212,7 @@ fn one_missing_identity_costs_nothing_and_two_bad_ones_are_refused() {
     assert!(said.contains("identity:") && said.contains("identity.copy:") && said.contains("backup"), "{said}");
 }
 
-/// The first address of a process is no memory: reading there is an I/O error as a bad sector gives it.
+/// Links the file to `/proc/self/mem`. Address 0 is unmapped, so a read fails with the same I/O error as a bad sector.
 fn make_unreadable(file: &Path) {
     fs::remove_file(file).expect("there");
     symlink("/proc/self/mem", file).expect("linked");
@@ -244,7 +244,7 @@ fn of_two_identities_the_younger_one_counts() {
     let mut held = NodeDir::open(dir.path(), &at(2000)).expect("clean");
     held.renew_incarnation(2000).expect("durable");
     drop(held);
-    // As after a crash between the two.
+    // Simulate a crash between the writes of the two copies.
     fs::write(dir.path().join("identity.copy"), old).expect("writable");
     let read = Identity::read(dir.path()).expect("readable");
     assert_eq!((read.incarnation, read.is_clean), (2000, false));
@@ -390,7 +390,7 @@ fn on_a_full_disk_identity_and_topology_are_written_over_in_place() {
         assert_eq!((held.identity().incarnation, held.notices()), (1000, &[] as &[String]));
         held.renew_incarnation(2000).expect("durable");
         held.close_clean().expect("closed");
-        // A vote, or a member more.
+        // The topology grows a little, as with a vote or one more member.
         for bytes in [3000, 500] {
             write_topology(dir.path(), &keyring(), &vec![2; bytes]).expect("written over");
             assert_eq!(read_topology(dir.path(), &keyring()).expect("readable"), Some(vec![2; bytes]));

@@ -1,4 +1,4 @@
-//! The planted bugs are bugs: with them, the promises that the other tests check are broken.
+//! Checks that the planted bugs really break the guarantees that the other tests verify.
 #![cfg(feature = "planted")]
 
 use rondo_storage::planted::{Planted, plant};

@@ -66,7 +66,7 @@ impl World {
         self.model.extend(objects.into_iter().filter_map(|(key, object)| Some((key, object?))));
     }
 
-    /// Writes removals and objects that may be purged, in turns.
+    /// Deletes keys, alternating between removals and purgeable objects.
     fn delete(&mut self, keys: impl IntoIterator<Item = u64>) {
         let deletes =
             keys.into_iter().map(|key| (key, (key % 2 == 0).then(|| Bytes::from_static(GONE_AT_70)))).collect();
@@ -113,7 +113,7 @@ fn open(disk: &TracedDisk, index_bytes: usize) -> RunStore<TracedDisk> {
     RunStore::with_limits(disk.clone(), LIMITS, index_bytes).expect("opened")
 }
 
-/// What gets find. A scan must find the same.
+/// The content of the store according to gets. Asserts that a scan returns the same.
 fn content(store: &dyn SortedStore) -> Model {
     let found = |key| Some((key, cold_get(store, token(key), ROUTED).0.expect("readable")?.object));
     let got: Model = (0..KEYS).filter_map(found).filter(|(_, object)| object != GONE_AT_70).collect();

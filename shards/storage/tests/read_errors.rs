@@ -1,4 +1,4 @@
-//! Reads that fail: a bad sector costs what it held, and never the start.
+//! Read errors: a bad sector loses only its own data, and never prevents startup.
 
 use rondo_storage::limits::PAGE_BYTES;
 use rondo_storage::{MemorySortedStore, RecoveryReport};
@@ -12,7 +12,7 @@ fn object(key: u64) -> Vec<u8> {
     (0..900 + 100 * key as usize).map(|at| (key as usize * 31 + at) as u8).collect()
 }
 
-/// A shard with everything that one can have: something lost and noted, something in its sorted store, several segments.
+/// A shard with every kind of file: a recorded wound, data in its sorted store, and several segments.
 fn worn(is_sealed: bool) -> (TracedDisk, MemorySortedStore) {
     let (disk, mut sorted) = (TracedDisk::default(), MemorySortedStore::new());
     let mut shard = Shard::open(&disk, &mut sorted, small_options()).expect("fresh");
@@ -39,8 +39,8 @@ fn look(disk: &TracedDisk, sorted: &mut MemorySortedStore) -> (Vec<Seen>, Recove
     (seen, shard.recovered.report)
 }
 
-/// Opens what cannot be read in places, twice: no key is absent or old in silence, and the second start finds no more than the
-/// first. How many keys became unreadable, and what the first start said.
+/// Opens a partly unreadable shard twice. Checks that no key is silently absent or outdated, and that the second start
+/// finds no new loss. Returns the number of unreadable keys and the report of the first start.
 fn check(disk: &TracedDisk, sorted: &MemorySortedStore, right: &[Seen]) -> (usize, RecoveryReport) {
     let mut sorted = sorted.clone();
     let (seen, report) = look(disk, &mut sorted);
@@ -66,7 +66,7 @@ fn no_single_file_that_cannot_be_read_keeps_a_shard_from_opening() {
             let is_segment = path.ends_with(".log");
             segments += u64::from(is_segment);
             assert_eq!(lost > 0, is_segment, "{path}: {report:?}");
-            // Nothing is ever read of the reserve.
+            // The content of the reserve is never read.
             assert_eq!(report.set_aside.len(), usize::from(path != "wal/reserve"), "{path}: {report:?}");
         }
         assert!(segments > 1 && paths.contains(&"wounds.copy".to_owned()), "{paths:?}");
@@ -89,7 +89,7 @@ fn a_page_that_cannot_be_read_costs_no_more_than_one_that_rotted() {
     }
 }
 
-/// What was being written when the power went reads as something else, and never fails to be read.
+/// A torn write reads as wrong bytes, never as a read error.
 #[test]
 fn the_end_of_a_log_is_not_taken_for_torn_when_it_cannot_be_read() {
     let (disk, sorted) = worn(false);

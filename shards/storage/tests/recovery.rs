@@ -1,4 +1,4 @@
-//! What comes back after the power went: all that was acknowledged, or an error that says what is wrong.
+//! Recovery after a power cut returns all acknowledged writes, or an error that describes the problem.
 
 use proptest::prelude::*;
 use rondo_storage::{
@@ -15,7 +15,7 @@ fn object(seed: u64, bytes: usize) -> Vec<u8> {
     (0..bytes).map(|at| (seed as usize * 31 + at) as u8).collect()
 }
 
-/// A small log: ten puts in five batches, on one segment. Its path.
+/// Writes a small log of ten puts in five batches, and returns the path of its only segment.
 fn small_log(disk: &TracedDisk, sorted: &mut MemorySortedStore, is_sealed: bool) -> String {
     let mut shard = Shard::open(disk, sorted, small_options()).expect("fresh");
     for key in 0..10 {
@@ -32,8 +32,8 @@ fn small_log(disk: &TracedDisk, sorted: &mut MemorySortedStore, is_sealed: bool)
     path.to_owned()
 }
 
-/// Opens a log to which something was done, twice, and says which of the ten keys cannot be read and which are absent. What
-/// is read is right; and the second start finds what the first one found, without anything new.
+/// Opens a damaged log twice, and returns which of the ten keys are unreadable and which are absent. Checks that the
+/// readable ones are correct, and that the second start finds nothing new.
 fn reopen(disk: &TracedDisk) -> (Vec<u64>, Vec<u64>, RecoveryReport) {
     let mut sorted = MemorySortedStore::new();
     let mut shard = Shard::open(disk, &mut sorted, small_options()).expect("opened");
@@ -57,7 +57,7 @@ fn read_all(shard: &mut Shard, sorted: &MemorySortedStore) -> (Vec<u64>, Vec<u64
     (unreadable, absent)
 }
 
-/// Where the n-th batch of the small log lies.
+/// The offset of the n-th batch of the small log.
 fn batch_at(n: usize) -> usize {
     (2 + n) * 4096
 }
@@ -87,7 +87,7 @@ fn whatever_is_cut_off_is_missed_and_what_is_left_is_read() {
         cut.spoil(&path, |bytes| bytes.truncate(length));
         let (unreadable, absent, report) = reopen(&cut);
         assert_eq!(absent, [0; 0], "{length}: {report:?}");
-        // Whatever was cut off may have been written to any of the keys.
+        // The truncated records may have written any of the keys.
         assert_eq!(unreadable.len(), if report.has_lost() { 10 } else { 0 }, "{length}: {report:?}");
         assert_eq!(report.has_lost(), length < batch_at(5) + 4096, "{length}: {report:?}");
         assert_eq!(report.set_aside.len(), 1, "{length}: {report:?}");
@@ -110,7 +110,8 @@ fn every_flipped_bit_costs_at_most_the_record_or_the_batch_that_it_hit() {
         assert_eq!(report.records_lost > 0, !unreadable.is_empty(), "byte {at}: {report:?}");
         match report.records_lost {
             0 => none += 1,
-            // The token of the record is known. Two keys share it, and the later one is newer than what the first has lost.
+            // The token of the record is known. Two keys share it, and the later one is newer than the loss of the
+            // first.
             1 => {
                 let hit = (at / 4096 - 2) as u64;
                 let both = [2 * hit, 2 * hit + 1];
@@ -181,7 +182,7 @@ fn what_was_written_after_a_loss_is_read_and_heals_it() {
     let report = shard.recovered.report.clone();
     assert_eq!((report.records_lost, report.wounds.len(), report.wounds[0].from), (2, 1, token(2)), "{report:?}");
     assert_eq!(report.set_aside[0].0, format!("{path}.damaged-1800000000-rot"));
-    // Key 3 has the token of key 2, and is older than nothing that is lost.
+    // Key 3 has the token of key 2, but is newer than the lost record.
     let seen = [1, 2, 3].map(|key| shard.look(&sorted, key));
     assert_eq!(seen, [Seen::Object(object(1, 300)), Seen::Unreadable, Seen::Object(object(3, 300))]);
     shard.put(2, object(22, 10)).expect("written");
@@ -409,7 +410,7 @@ fn after_a_failed_sync_the_same_batch_goes_to_a_new_segment() {
     assert!((1..=3).all(|key| shard.get(&sorted, key) == Some(object(key, 10))));
 }
 
-/// One life: random puts and checkpoints until the power goes. Keeps the books on what must and what may be there.
+/// Runs random puts and checkpoints until a power cut, and tracks the acknowledged versions.
 fn live(
     disk: &TracedDisk,
     sorted: &mut MemorySortedStore,
@@ -423,7 +424,7 @@ fn live(
         let now = found.get(key).copied().unwrap_or(0);
         assert!(*oldest <= now, "key {key} was acknowledged at {oldest} and is at {now}");
     }
-    *acknowledged = found; // What was read is as good as acknowledged.
+    *acknowledged = found; // A version that was read counts as acknowledged.
     for _ in 0..60 {
         let mut appended = Vec::new();
         for _ in 0..=dice.roll(3) {

@@ -1,4 +1,4 @@
-//! A data directory gets other shards, and every object comes along.
+//! Changing the shard count of a data directory preserves every object.
 
 use bytes::Bytes;
 use core::ops::ControlFlow;
@@ -28,7 +28,7 @@ const WAL: WalLimits = WalLimits { segment_bytes: 1 << 20, reserve_bytes: 64 << 
 
 type Objects = BTreeMap<u64, Vec<u8>>;
 
-/// Neighbouring keys lie far from each other on the ring.
+/// Spreads consecutive keys far apart on the ring.
 fn token(key: u64) -> u128 {
     u128::from(key.wrapping_mul(0x9E37_79B9_7F4A_7C15)) << 64 | u128::from(key)
 }
@@ -62,7 +62,7 @@ fn open_directory(path: &Path) -> NodeDir {
     NodeDir::open_for_tool(path, &keyring(), 2000).expect("a used directory")
 }
 
-/// A node's shards, driven by hand.
+/// The shards of a node, driven directly by the test.
 struct Shards {
     directory: NodeDir,
     open: Vec<(Shard<StdDisk>, Box<dyn SortedStore>)>,
@@ -116,13 +116,13 @@ impl Shards {
 }
 
 fn object(key: u64, version: u8) -> Vec<u8> {
-    // Some are large enough to lie in chunks.
+    // Some objects span several pages.
     let bytes = if key.is_multiple_of(97) { 20_000 } else { 40 + (key % 50) as usize };
     (0..bytes).map(|at| version ^ (key as u8).wrapping_add(at as u8)).collect()
 }
 
-/// A directory with 600 keys: a third only in the log, a third only in the stores, a third in both with a newer version. Of
-/// forty more the stores have all and the removal of half, and the log has that of the others.
+/// Fills a directory with 600 keys: a third only in the log, a third only in the stores, and a third in both, with a
+/// newer version in the log. Forty more keys are stored and then removed; half of the removals are only in the log.
 fn filled(path: &Path, shards: u16) -> Objects {
     let mut objects = Objects::new();
     let mut node = Shards::open(NodeDir::open(path, &directory_options(shards)).expect("fresh"));
@@ -177,7 +177,7 @@ fn names(path: &Path) -> Vec<String> {
     names
 }
 
-/// Writes some keys anew and removes others, with a checkpoint for some of it.
+/// Overwrites some keys and removes others. In even rounds a checkpoint covers a part of that.
 fn change(path: &Path, objects: &mut Objects, round: u64) {
     let mut node = Shards::open(open_directory(path));
     for key in (0..600).filter(|key| (key * 7 + round) % 5 < 2) {
@@ -196,7 +196,7 @@ fn change(path: &Path, objects: &mut Objects, round: u64) {
     node.directory.close_as_found(false).expect("closed");
 }
 
-/// Has every shard merge what is due.
+/// Runs all due compaction on every shard.
 fn merge(path: &Path) {
     let directory = open_directory(path);
     let store = StoreConfig { engine: Engine::Sled, cache_bytes: 1 << 20, filter_bytes: 1 << 20, keyring: keyring() };
@@ -214,7 +214,7 @@ fn objects_follow_their_vnodes_to_any_number_of_shards_whatever_is_written_on_th
         let report = relayout_at(dir.path(), shards).expect("moved");
         assert_eq!(report, RelayoutReport { has_lost: false, leftover: None });
         check(dir.path(), &objects);
-        // What was removed, or written again, has older versions in files that several shards have.
+        // The removed and overwritten keys have older versions in files that several shards share.
         change(dir.path(), &mut objects, round);
         if round % 3 == 1 {
             merge(dir.path());
@@ -224,7 +224,7 @@ fn objects_follow_their_vnodes_to_any_number_of_shards_whatever_is_written_on_th
     assert_eq!(names(dir.path()), ["LOCK", "identity", "identity.copy", "layout-0005"]);
 }
 
-/// Its name in the environment of a process in which every shard believes that all of its files are its own.
+/// The environment variable that plants the bug by which every shard treats all keys in its files as its own.
 #[cfg(feature = "planted")]
 const PLANTED: &str = "RONDO_PLANTED";
 
@@ -321,7 +321,7 @@ fn what_was_set_aside_survives_its_layout() {
     assert_eq!(names(&dir.path().join("set-aside")), [format!("layout-0001-shard-001-{aside}")]);
 }
 
-/// Flips a bit in the stored object of `key`, behind the store's back.
+/// Flips a bit in the stored object of `key`, directly in the file.
 fn spoil(path: &Path, key: u64, shards: u16) {
     let store = path.join(format!("layout-0001/shard-{:03}/{STORE_DIR}", owner(key, shards)));
     let stored_key = [&token(key).to_be_bytes()[..], &key.to_be_bytes()].concat();
@@ -363,7 +363,7 @@ fn unreadable(path: &Path, objects: &Objects) -> Vec<u64> {
 fn what_cannot_be_read_stays_unreadable_wherever_it_goes_until_it_is_written_again() {
     let dir = private_dir();
     let mut objects = filled(dir.path(), 2);
-    // The third one has a newer version in the log: nothing of it is missing.
+    // The third key has a newer version in the log, so it loses nothing.
     [11, 42, 300].into_iter().for_each(|key| spoil(dir.path(), key, 2));
     relayout_at(dir.path(), 3).expect("moved");
     assert_eq!(unreadable(dir.path(), &objects), [11, 42]);
@@ -383,7 +383,7 @@ fn what_cannot_be_read_stays_unreadable_wherever_it_goes_until_it_is_written_aga
 fn an_old_object_that_a_wound_hides_stays_hidden_wherever_it_goes() {
     let dir = private_dir();
     let objects = filled(dir.path(), 1);
-    // The log rots where key 250 got its second version: what the store has of it is old.
+    // Corrupt the log record with the second version of key 250. The store's version is then outdated.
     let wal = dir.path().join("layout-0001/shard-000/wal");
     let newer = [&250u64.to_be_bytes()[..], &object(250, 2)].concat();
     assert!(rot(&wal, &newer, 20));
@@ -396,7 +396,7 @@ fn an_old_object_that_a_wound_hides_stays_hidden_wherever_it_goes() {
     assert_eq!(wounds.iter().map(|wound| (wound.from, wound.keys)).collect::<Vec<_>>(), [(token(250), Some(1))]);
 }
 
-/// A file that is gone after a move may have held whatever was written before it, and nothing of what came later.
+/// A run that is lost after a relayout may have held any earlier write, but no later one.
 #[test]
 fn a_run_that_vanishes_after_a_move_casts_doubt_on_all_that_is_older() {
     let dir = private_dir();

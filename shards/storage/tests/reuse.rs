@@ -1,4 +1,4 @@
-//! A segment whose file was one before: what stands behind its last batch is old, and must never count.
+//! Recycled log segments: the old content after the last batch must never be replayed.
 
 use rondo_storage::limits::PAGE_BYTES;
 use rondo_storage::{MemorySortedStore, StorageError};
@@ -11,7 +11,7 @@ fn object(key: u64) -> Vec<u8> {
     (0..300).map(|at| (key as usize * 31 + at) as u8).collect()
 }
 
-/// A shard that is writing into a used file, with `puts` new batches in it. The path of that segment, and the first key in it.
+/// A shard that has written `puts` batches into a recycled segment. Also returns the segment's path and its first key.
 fn reusing(disk: &TracedDisk, sorted: &mut MemorySortedStore, puts: u64) -> (Shard, String, u64) {
     let mut shard = Shard::open(disk, sorted, small_options()).expect("fresh");
     let mut key = 0;
@@ -20,7 +20,7 @@ fn reusing(disk: &TracedDisk, sorted: &mut MemorySortedStore, puts: u64) -> (Sha
         key += 1;
         key
     };
-    // Three segments are filled; one becomes the spare; the next one is made of it.
+    // Fill three segments. One becomes the spare, and is recycled as the next segment.
     while shard.writer.segments() < 4 {
         put(&mut shard);
     }
@@ -75,7 +75,7 @@ fn rot_in_the_middle_of_a_reused_segment_is_no_torn_end() {
     let (disk, mut sorted) = (TracedDisk::default(), MemorySortedStore::new());
     let (shard, path, first) = reusing(&disk, &mut sorted, 3);
     drop(shard);
-    // A zeroed page looks like the end, but for the batch behind it.
+    // A zeroed page looks like the end of the log, except that a batch follows it.
     disk.spoil(&path, |bytes| bytes[3 * PAGE_BYTES..4 * PAGE_BYTES].fill(0));
     let mut shard = Shard::open(&disk, &mut sorted, small_options()).expect("reopened");
     assert!(shard.recovered.report.has_lost());

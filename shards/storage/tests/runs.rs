@@ -1,5 +1,5 @@
-//! What runs promise beyond other sorted stores: no power cut leaves anything but one of their flushes, a fault costs at most what
-//! it hits, and neither filters nor fences matter.
+//! Guarantees specific to runs: a power cut leaves the state of some flush, a fault loses only the data that it hits,
+//! and results do not depend on filters or fences.
 
 use bytes::Bytes;
 use rondo_storage::testing::table_of;
@@ -18,7 +18,7 @@ use crate::support::{Dice, stride};
 
 const KEYS: u64 = 40;
 
-/// What a store holds: the record of each key, of which its object follows.
+/// Model of a store: the record number of each key, which determines its object.
 type Model = BTreeMap<u64, u64>;
 
 fn token(key: u64) -> u128 {
@@ -46,7 +46,7 @@ fn write(store: &mut dyn SortedStore, model: &mut Model, keys: impl IntoIterator
     upto
 }
 
-/// How many keys it says to be damaged; anything else but what the model says is wrong.
+/// Returns the number of keys that the store reports as damaged. Fails if any other key differs from the model.
 fn damaged(store: &dyn SortedStore, model: &Model) -> Result<usize, String> {
     let mut damaged = 0;
     for (key, lsn) in model {
@@ -64,7 +64,7 @@ fn damaged(store: &dyn SortedStore, model: &Model) -> Result<usize, String> {
     if readable && is_same { Ok(damaged) } else { Err(format!("a scan shows something else than gets: {page:?}")) }
 }
 
-/// A life with many flushes, and merges between them; after each flush, how long the trace was and what was there.
+/// Runs many flushes, with merges in between. Returns the trace length, last record and model after each flush.
 fn life(disk: &TracedDisk) -> Vec<(usize, Lsn, Model)> {
     let mut store = RunStore::on(disk.clone()).expect("opened");
     let (mut model, mut marks) = (Model::new(), vec![(0, Lsn(0), Model::new())]);
@@ -111,7 +111,7 @@ fn a_flipped_bit_costs_at_most_the_record_that_it_hits() {
             rotten.get_mut(path).expect("there")[at] ^= 1 << (at % 8);
             let store = RunStore::on(TracedDisk::with(&rotten)).expect("opened");
             let lost = damaged(&store, &model).unwrap_or_else(|what| panic!("{path}, byte {at}: {what}"));
-            // In an encrypted file 16 bytes rot together, and may belong to two records.
+            // In an encrypted file a flipped bit corrupts 16 bytes, which may belong to two records.
             let lost_max = if keyring().encrypts() { 2 } else { 1 };
             assert!(lost <= lost_max && store.losses().is_empty(), "{path}, byte {at}: {lost} keys");
             hit += lost;
@@ -120,7 +120,7 @@ fn a_flipped_bit_costs_at_most_the_record_that_it_hits() {
     assert!(hit * stride() > 500, "{hit}");
 }
 
-/// A store that trusts its disk gives wrong values: the test above would notice.
+/// Without checksum verification the store returns wrong values, so the test above would detect that bug.
 #[cfg(feature = "planted")]
 #[test]
 fn a_store_that_trusts_its_disk_gives_wrong_values() {
@@ -197,7 +197,7 @@ fn spoil_index_file(prefix: &str) {
     two_runs(&other, [2 * KEYS..3 * KEYS, 3 * KEYS..4 * KEYS]);
     let (files, foreign) = (filters_of(&home), fs::read(&filters_of(&other)[0]).expect("readable"));
     assert_eq!(files.len(), 2);
-    // Each encrypted file has keys of its own, so its bytes tell nothing.
+    // Each encrypted file has its own keys, so compare the decrypted content.
     let content = |file: &Path| {
         let bytes = fs::metadata(file).expect("there").len() as usize;
         let disk = StdDisk::open(home.path(), &keyring()).expect("a disk");
@@ -225,7 +225,7 @@ fn spoil_index_file(prefix: &str) {
     }
 }
 
-/// A store that takes the filter of another run for its own misses keys: the test above would notice.
+/// A store that accepts the filter of another run misses keys, so the test above would detect that bug.
 #[cfg(feature = "planted")]
 #[test]
 fn a_store_that_takes_any_filter_misses_keys() {
@@ -287,7 +287,7 @@ fn a_run_that_is_gone_is_told_until_it_is_noted() {
     assert_eq!((damaged(&store, &model), store.losses().len()), (Ok(0), 0));
 }
 
-/// Tokens of all keys that are there, and what their entries say of when they may go.
+/// The existing keys, each with its purge time.
 fn scan(store: &dyn SortedStore) -> Vec<(u64, u64)> {
     let all = PageLimits { entries_max: usize::MAX, bytes_max: usize::MAX };
     let page = store.scan(0, u128::MAX, all, false).expect("readable");

@@ -1,5 +1,5 @@
-//! A shard against a plain map: whatever is written, removed, checkpointed by halves and answered late, a reader sees the
-//! last object, and a page has what was there when it was taken.
+//! Model test of a shard against a map. With any interleaving of writes, removals, partial checkpoints and late
+//! answers, a read returns the newest object, and a scan page has the state at the time it was taken.
 
 use bytes::Bytes;
 use proptest::prelude::*;
@@ -29,7 +29,7 @@ enum Step {
     Put(u8, usize),
     Remove(u8),
     Read(u8),
-    /// From one token to another, the next one a while later, and a page of so many entries and bytes.
+    /// Requests one page of a token range, with these limits. The answer arrives later.
     Scan {
         from: u8,
         to: u8,
@@ -39,7 +39,7 @@ enum Step {
     },
     Commit,
     Freeze,
-    /// The store's worker does a piece of its work.
+    /// The store worker performs one step.
     Work,
     Hear,
 }

@@ -1,4 +1,4 @@
-//! What a scrub finds: every planted fault is named with its place, and what is sound is not.
+//! A scrub reports every injected fault with its location, and reports nothing for intact data.
 
 use bytes::Bytes;
 use rondo_storage::scrub::{Scrubbed, check_shard_files, check_shard_log, check_shard_store};

@@ -1,5 +1,5 @@
-//! What a shard has in memory, and what it can say of the rest. That readers see the last object, whatever happens in
-//! whatever order, is the lesson of `scan.rs`.
+//! The in-memory state of a shard, and the lookups that it can answer. `scan.rs` tests that reads return the newest
+//! object in any interleaving.
 
 use bytes::Bytes;
 use rondo_storage::limits::WOUNDS_MAX;
@@ -182,7 +182,7 @@ fn a_lost_key_is_not_answered_from_the_cache_however_many_are_lost() {
     assert!(matches!(store.loaded(7, b"k", found()), Delivery::Object { is_doubtful: false, .. }));
 }
 
-/// The worker does what it was asked, and what follows from it. The store takes each new filter.
+/// Runs the worker until it answers the request, and installs each new filter in the store.
 fn answer(store: &mut ShardStore, worker: &mut StoreWorker, request: StoreRequest) -> StoreAnswer {
     worker.ask(request);
     loop {
@@ -198,7 +198,7 @@ fn answer(store: &mut ShardStore, worker: &mut StoreWorker, request: StoreReques
     }
 }
 
-/// Puts keys, each where a good hash would have it, and has them written to the sorted store.
+/// Puts keys with evenly distributed tokens, and checkpoints them.
 fn put_all(store: &mut ShardStore, worker: &mut StoreWorker, keys: Range<u32>) {
     for key in keys {
         let object = Bytes::from_static(b"object");
@@ -228,7 +228,7 @@ fn the_filter_denies_no_key_that_left_memory_and_most_strangers() {
         put_all(&mut store, &mut worker, keys..keys + 700);
         keys += 700;
     }
-    // What follows takes the last table apart.
+    // These puts evict the previous table from memory.
     put_all(&mut store, &mut worker, keys..keys + 700);
     let mut found = |key| store.lookup(spread(key), &key.to_le_bytes());
     assert!((0..keys).all(|key| found(key).is_none()), "it is there, and no longer in memory");

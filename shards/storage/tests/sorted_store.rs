@@ -1,4 +1,4 @@
-//! What every sorted store promises, told once and checked for each of them.
+//! The contract of `SortedStore`, checked for every implementation.
 
 use bytes::Bytes;
 use rondo_storage::sorted_store::ScanEntry;
@@ -10,13 +10,13 @@ use crate::engines::{Home, all_entries, checkpoint, get, large, put};
 
 const PAGE_OF_TWO: PageLimits = PageLimits { entries_max: 2, bytes_max: 1 << 20 };
 
-/// Runs one story on each engine, and on the one in memory.
+/// Runs a scenario on each engine, and on the in-memory store.
 fn on_each_store(story: fn(&mut dyn SortedStore)) {
     story(&mut MemorySortedStore::new());
     on_each_engine(|home| story(&mut *home.open()));
 }
 
-/// Runs one story on each engine that has a directory.
+/// Runs a scenario on each on-disk store.
 fn on_each_engine(story: impl Fn(&Home)) {
     Home::all().for_each(|home| story(&home));
 }

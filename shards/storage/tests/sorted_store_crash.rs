@@ -1,10 +1,11 @@
-//! Killed at any moment, a store opens again and holds at least what its note says.
+//! A store that is killed at any moment opens again, and holds at least the records up to its `durable_upto`.
 //!
-//! The work is done by a child: this test program once more, told by its environment where to write. It writes records of
-//! a fixed history and says after each flush how far it came; the parent kills it in between, looks, and lets the next
-//! child go on from the note. `RONDO_CRASH_ROUNDS` sets the rounds.
+//! The writer is a child process: this test program, with its directory passed in the environment. It writes a fixed
+//! sequence of records, and prints its progress after each flush. The parent kills it, checks the store, and starts the
+//! next child, which continues from `durable_upto`. `RONDO_CRASH_ROUNDS` sets the number of rounds.
 //!
-//! `kill -9` leaves the page cache alone, so this is about half-done work, not about syncs; power cuts are tested apart.
+//! `kill -9` does not affect the page cache, so this tests interrupted work, not syncs. Power cuts are tested
+//! separately.
 
 use bytes::Bytes;
 use rondo_storage::testing::table_of;
@@ -26,7 +27,7 @@ const KEYS: u64 = 150;
 const CHECKPOINT: u64 = 80;
 const ROUNDS: u32 = 6;
 
-/// The record of number `lsn`: key, and object.
+/// The key and object of record `lsn`.
 fn record(lsn: u64) -> (u64, Bytes) {
     let mix = lsn.wrapping_mul(0x9E37_79B9_7F4A_7C15) >> 20;
     let bytes = match mix % 8 {
@@ -46,7 +47,7 @@ fn open(dir: &Path, engine: Engine, filter_bytes: usize) -> Box<dyn SortedStore>
         .expect("opened after a kill")
 }
 
-/// The child's work; does nothing in a run of the tests themselves.
+/// The body of the child process; does nothing in a normal test run.
 #[test]
 fn writes_until_it_is_killed() {
     let (Ok(dir), Ok(engine)) = (env::var("RONDO_CRASH_DIR"), env::var("RONDO_CRASH_ENGINE")) else { return };
@@ -70,12 +71,12 @@ fn writes_until_it_is_killed() {
     }
 }
 
-/// Ends the child, however the test ends.
+/// Kills the child process when dropped.
 struct Killed(Child);
 
 impl Killed {
     fn kill(&mut self) {
-        // It may have ended by itself; the caller looks at what it said.
+        // The child may have exited already; the caller checks its output.
         let _ = self.0.kill();
         let _ = self.0.wait();
     }
@@ -111,7 +112,8 @@ fn spawn(home: &Home) -> (Killed, Receiver<u64>) {
     (Killed(child), flushed)
 }
 
-/// Lets a child work for `checkpoints` checkpoints and some microseconds, kills it, and says how far it told it came.
+/// Lets a child run for `checkpoints` checkpoints and `micros` microseconds, kills it, and returns the last record that
+/// it reported.
 fn work_and_kill(home: &Home, checkpoints: u32, micros: u64) -> u64 {
     let (mut child, flushed) = spawn(home);
     let mut told = 0;
@@ -126,7 +128,8 @@ fn work_and_kill(home: &Home, checkpoints: u32, micros: u64) -> u64 {
     flushed.iter().last().unwrap_or(told)
 }
 
-/// Every key holds its newest record up to the note, or a later one that was on its way; true if some are on their way.
+/// Checks that every key has its newest record up to `durable_upto`, or one of the interrupted checkpoint. Returns true
+/// if any key has the latter.
 fn check(home: &Home, told: u64) -> bool {
     let store = open(home.dir.path(), home.engine, home.filter_bytes);
     let upto = store.durable_upto().expect("a note").0;
@@ -147,7 +150,7 @@ fn check(home: &Home, told: u64) -> bool {
                 is_some_coming |= is_coming(lsn);
             }
             Ok(None) => assert!(!newest.contains_key(&key), "{}: key {key} is lost; upto {upto}", home.engine),
-            // The pieces of a long object that was on its way; its record comes again from the log.
+            // A partly written object of the interrupted checkpoint; the log would replay its record.
             Err(SortedStoreError::Unreadable { .. }) => {
                 assert!(coming.iter().any(|&lsn| is_coming(lsn)), "key {key} is unreadable");
                 is_some_coming = true;

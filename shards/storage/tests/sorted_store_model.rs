@@ -1,7 +1,7 @@
-//! Each engine against a `BTreeMap`: whatever is done, it holds what the map holds.
+//! Model test of each engine against a `BTreeMap`.
 //!
-//! A restart without a flush is a crash of the process: the store gets what came after its note again, as recovery gives it from
-//! the log.
+//! A restart without a flush models a process crash: the records after `durable_upto` are written again, as recovery
+//! replays them from the log.
 
 use bytes::Bytes;
 use proptest::prelude::*;
@@ -14,7 +14,7 @@ use crate::engines::{FILTER_BYTES, Home, all_entries, large};
 
 #[derive(Clone, Debug)]
 enum Step {
-    /// Put these keys, each with an object of so many bytes or as removed.
+    /// Put these keys, each with an object of the given size, or as a removal.
     Put(Vec<(u8, Option<usize>)>),
     Get(u8),
     Scan {
@@ -99,7 +99,7 @@ impl World {
     }
 
     fn restart(&mut self) {
-        // Closed before it is opened again: two stores in one directory would be no restart.
+        // Close the store before reopening it: a restart never has two stores in one directory.
         self.store = Box::new(rondo_storage::MemorySortedStore::new());
         self.store = self.home.open();
         let upto = self.store.durable_upto().expect("a note");
@@ -121,7 +121,7 @@ impl World {
         let expected = self.model.range(stored_key(at, b"")..);
         let expected =
             expected.take_while(|(key, _)| split_stored_key(key).is_some_and(|(token, _)| token <= token_last));
-        // Of what was removed nothing may be left, or a note.
+        // A removed key may be absent, or have an entry without an object.
         let mut expected = expected.filter(|(_, (_, object))| object.is_some());
         loop {
             let page = self.store.scan(at, token_last, limits, true).expect("scanned");
@@ -181,7 +181,7 @@ proptest! {
         check(Home::with_filters(FILTER_BYTES), &steps);
     }
 
-    /// The filters outgrow their memory on the way.
+    /// The filters exceed their memory limit during the test.
     #[test]
     fn filters_and_then_an_index_find_what_a_map_holds(steps in steps()) {
         check(Home::with_filters(2048), &steps);

@@ -1,5 +1,5 @@
-//! Each way that a store can go, with stores that fail when they are told to. There is no thread and no clock: the play below
-//! is a loop around the worker, as the simulator's is.
+//! Tests of `StoreWorker`, with a store that fails on demand. There is no thread and no clock: `Play` drives the worker
+//! in a loop, as the simulator does.
 
 use bytes::Bytes;
 use core::time::Duration;
@@ -14,7 +14,7 @@ use rondo_storage::{
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// Turns after which an answer does not come any more.
+/// The most turns to wait for an answer.
 const TURNS_MAX: usize = 10_000;
 
 fn read(token: u128) -> ColdRead {
@@ -31,7 +31,7 @@ fn frozen(keys: u64) -> Arc<FrozenTable> {
     store.freeze().expect("all durable")
 }
 
-/// A store in memory that fails when it is told to.
+/// An in-memory store whose checkpoints fail on demand.
 struct Moody {
     inner: MemorySortedStore,
     fails: Arc<AtomicBool>,
@@ -89,12 +89,12 @@ impl SortedStore for Moody {
     }
 }
 
-/// A worker over a moody store, and the strings to pull.
+/// Test harness: a worker on a `Moody` store, with a simulated clock and a switch for failures.
 struct Play {
     worker: StoreWorker,
     now: Duration,
     fails: Arc<AtomicBool>,
-    /// What is done beside the worker takes until the test says so.
+    /// While set, flush tasks do not complete.
     holds_tasks: bool,
     task: Option<FlushTask>,
 }
@@ -106,7 +106,7 @@ impl Play {
         Play { worker: StoreWorker::new(Box::new(store)), now: Duration::ZERO, fails, holds_tasks: false, task: None }
     }
 
-    /// One step when it is due, or the end of a task.
+    /// Completes the pending task, or advances the clock and performs the next step.
     fn turn(&mut self) {
         self.task = self.task.take().or_else(|| self.worker.take_task());
         if let Some(task) = self.task.take_if(|_| !self.holds_tasks) {
@@ -127,7 +127,7 @@ impl Play {
         panic!("no answer");
     }
 
-    /// What a read of `token` finds.
+    /// Reads `token` through the worker.
     fn read(&mut self, token: u128) -> ColdFound {
         self.worker.ask(StoreRequest::Get(vec![read(token)]));
         match self.next() {
@@ -231,7 +231,7 @@ fn reads_go_on_while_a_flush_takes_its_time_and_a_stop_waits_for_it() {
     let mut play = Play::new();
     play.holds_tasks = true;
     play.worker.ask(StoreRequest::Checkpoint(frozen(500)));
-    // Found only once it was applied; the flush ends no sooner than the test says.
+    // The key is found once the checkpoint has begun; the flush stays pending until the test releases it.
     while play.read(500) == Ok(None) {
         play.turn();
     }

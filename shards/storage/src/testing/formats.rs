@@ -1,10 +1,10 @@
-//! Bytes that a disk gives back, as somebody else might have written them: for fuzzing, and for the laws of every reader.
+//! The on-disk formats with their samples and readers, for fuzzing and property tests.
 //!
-//! No fuzzer guesses a checksum, so each [`Format`] can put the right ones over whatever is there. What then comes to the
-//! reader is what only a broken or a hostile writer makes: it may be refused, it may be taken, but it must not panic, and
-//! what is taken must still be the same after it was written again.
+//! A fuzzer cannot guess a checksum, so each [`Format`] can compute valid checksums over arbitrary bytes. The reader
+//! then gets input that only a broken or hostile writer produces. It may reject or accept that input, but must not
+//! panic, and accepted input must survive a round trip unchanged.
 //!
-//! The batches of the log have their own entrance: [`segment_around`] and [`crate::wal::check_segment`].
+//! Log batches have separate entry points: [`segment_around`] and [`crate::wal::check_segment`].
 
 use crate::backup::{BackupManifest, KeyspaceRule, RunFile, ShardPart};
 use crate::catalogue;
@@ -25,7 +25,7 @@ use crate::wounds::{self, Wound, WoundCause, Wounds};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-/// A kind of bytes with a reader of its own.
+/// An on-disk format with its own reader.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Format {
     /// A shard's `manifest`.
@@ -44,7 +44,7 @@ pub enum Format {
     RunOutline,
     /// The name of a run's file.
     RunName,
-    /// The header of a log segment: one that is new, was a spare, or was the reserve.
+    /// The header of a log segment.
     SegmentHeader,
     /// The manifest of a backup.
     BackupManifest,
@@ -70,7 +70,7 @@ impl Format {
         Format::CatalogueHeader,
     ];
 
-    /// Good bytes, with something in every field.
+    /// A valid sample, with a value in every field.
     pub fn sample(self) -> Vec<u8> {
         match self {
             Format::Manifest => manifest::FILE.format.encode(&sample_manifest()),
@@ -95,7 +95,7 @@ impl Format {
         }
     }
 
-    /// Puts the checksums over `bytes` that their writer would have put there, as far as they are long enough to have any.
+    /// Writes valid checksums into `bytes`, if they are long enough to have any.
     pub fn seal(self, bytes: &mut Vec<u8>) {
         match self {
             Format::RunFooter => put_crc(bytes, 76, |bytes| rondo_checksum::crc32c(&bytes[..76])),
@@ -117,7 +117,7 @@ impl Format {
         }
     }
 
-    /// Reads `bytes`, and gives what was understood as its writer would write it; `None` if they were refused.
+    /// Decodes `bytes` and encodes the result again; `None` if they are rejected.
     pub fn read(self, bytes: &[u8]) -> Option<Vec<u8>> {
         match self {
             Format::Manifest => reread::<Manifest>(manifest::FILE.format, bytes),
@@ -140,7 +140,7 @@ fn reread<T: Serialize + DeserializeOwned>(format: CheckedJson, bytes: &[u8]) ->
     Some(format.encode(&format.decode::<T>(bytes).ok()?))
 }
 
-/// Writes a checksum of four bytes at `at`, if there is room for it.
+/// Writes a four-byte checksum at `at`, if it fits.
 fn put_crc(bytes: &mut [u8], at: usize, crc: impl Fn(&[u8]) -> u32) {
     if at + 4 <= bytes.len() {
         let crc = crc(bytes);
@@ -210,8 +210,8 @@ fn sample_backup() -> BackupManifest {
     }
 }
 
-/// A segment with one batch of `records` records, whose directory and bodies are `payload` (filled up with zeros if that is
-/// too short), with the checksums that the writer would have written: which no fuzzer would guess.
+/// Builds a segment with one batch of `records` records and valid checksums, which a fuzzer would not guess. `payload`
+/// is the directory and the bodies, padded with zeros if it is too short.
 pub fn segment_around(payload: &[u8], records: u8) -> Vec<u8> {
     let head = BATCH_HEADER_BYTES + RECORD_HEAD_BYTES * usize::from(records);
     let used = head.max(BATCH_HEADER_BYTES + payload.len());
@@ -226,7 +226,7 @@ pub fn segment_around(payload: &[u8], records: u8) -> Vec<u8> {
     segment
 }
 
-/// Seals the batch at the start of `bytes` as if the writer had written it, whatever is in it.
+/// Writes valid checksums into `batch`, whatever its content.
 fn seal_whatever(salt: u64, first_lsn: Lsn, records: usize, batch: &mut [u8]) {
     let (head, bodies) = batch.split_at_mut(BATCH_HEADER_BYTES + RECORD_HEAD_BYTES * records);
     let (mut lsn, mut rest) = (first_lsn, &*bodies);
@@ -262,7 +262,7 @@ mod tests {
 
     #[test]
     fn no_flipped_bit_and_no_cut_makes_another_value() {
-        // A name has no checksum of ours: the file system guards it.
+        // A run name has no checksum: the file system protects it.
         for format in Format::ALL.into_iter().filter(|format| *format != Format::RunName) {
             let sample = format.sample();
             let check = |bytes: &[u8], what: &str| {
@@ -280,7 +280,7 @@ mod tests {
         }
     }
 
-    /// A change of the sample: bytes written over it at some place, and where it ends.
+    /// A mutation of the sample: an offset, the bytes to write there, and an optional length to truncate it to.
     fn change() -> impl Strategy<Value = (Index, Vec<u8>, Option<Index>)> {
         let bytes = prop_oneof![
             prop::collection::vec(any::<u8>(), 1..24),
@@ -292,7 +292,7 @@ mod tests {
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(4096))]
 
-        /// Bytes with the right checksums that no writer of ours ever wrote.
+        /// Mutated samples with valid checksums, which rondo itself never writes.
         #[test]
         fn what_a_strange_writer_sealed_is_refused_or_stays_what_it_is(
             format in select(Format::ALL.to_vec()),
@@ -309,7 +309,7 @@ mod tests {
             format.seal(&mut bytes);
             if let Some(taken) = format.read(&bytes) {
                 prop_assert_eq!(format.read(&taken), Some(taken.clone()));
-                // Nothing grows past what came in but by a page of zeros.
+                // Re-encoding adds at most zero padding.
                 prop_assert!(taken.len() <= bytes.len() + DATA_AT);
             }
         }

@@ -1,6 +1,6 @@
 //! A sorted store in memory, for tests and the simulator.
 //!
-//! Two maps: what a reader sees, and what a power cut would leave.
+//! It has two maps: the data that readers see, and the data that would survive a power cut.
 
 use crate::filter::KeyFilter;
 use crate::gone::gone;
@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use xxhash_rust::xxh3::xxh3_64;
 
-/// One object (or that it was removed), and whether it can still be read.
+/// One object or removal, and whether it is damaged.
 #[derive(Clone, Debug)]
 struct Kept {
     object: Option<Bytes>,
@@ -30,7 +30,7 @@ impl Kept {
     }
 }
 
-/// What a power cut would leave, and what of the rest it may leave.
+/// The simulated disk: entries that survive a power cut, and unflushed ones that may survive.
 #[derive(Clone, Debug, Default)]
 struct Platter {
     durable: BTreeMap<Vec<u8>, Kept>,
@@ -43,14 +43,14 @@ struct Platter {
 #[derive(Debug, Default)]
 pub struct MemorySortedStore {
     seen: BTreeMap<Vec<u8>, Kept>,
-    /// That of `seen`; `None`: it has changed since.
+    /// The cached filter of `seen`; `None` after a change.
     filter: Mutex<Option<KeyFilter>>,
     horizon: u64,
     platter: Arc<Mutex<Platter>>,
 }
 
 impl Clone for MemorySortedStore {
-    /// A store of its own: nothing is shared with the first.
+    /// A deep copy that shares nothing with the original.
     fn clone(&self) -> MemorySortedStore {
         MemorySortedStore {
             seen: self.seen.clone(),
@@ -66,7 +66,6 @@ fn lock(platter: &Mutex<Platter>) -> MutexGuard<'_, Platter> {
 }
 
 impl MemorySortedStore {
-    /// An empty store.
     pub fn new() -> MemorySortedStore {
         MemorySortedStore::default()
     }
@@ -75,8 +74,8 @@ impl MemorySortedStore {
         lock(&self.platter)
     }
 
-    /// A power cut: what was not flushed is gone, except for the entries that `keep` says happened to reach the disk
-    /// (asked once for each stored key changed since the last flush, in key order).
+    /// Simulates a power cut: unflushed entries are lost unless `keep` returns true. It is called once for each stored
+    /// key changed since the last flush, in key order.
     pub fn crash(&mut self, mut keep: impl FnMut(&[u8]) -> bool) {
         let mut platter = self.platter();
         let mut changed = core::mem::take(&mut platter.changed);
@@ -86,7 +85,7 @@ impl MemorySortedStore {
         drop(platter);
         self.seen = left.durable.clone();
         self.filter = Mutex::default();
-        // A flush that was under way belongs to the life before: it must not touch this one.
+        // A flush that began before the crash must not affect the new state.
         self.platter = Arc::new(Mutex::new(left));
     }
 
@@ -103,7 +102,7 @@ impl MemorySortedStore {
         self.seen.values().filter(|kept| kept.object.is_some()).count()
     }
 
-    /// Is there no object?
+    /// True if the store has no object.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
@@ -246,7 +245,7 @@ impl SortedStore for MemorySortedStore {
         Ok(self.platter().upto)
     }
 
-    /// Removes at once what a merge would leave behind.
+    /// Purges immediately the objects that compaction would drop.
     fn set_horizon(&mut self, horizon: u64) {
         let stays = |_: &Vec<u8>, kept: &mut Kept| !(1..=horizon).contains(&kept.gone());
         self.horizon = horizon;

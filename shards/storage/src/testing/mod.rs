@@ -1,5 +1,5 @@
-//! Parts of the crate that only tests, the simulator and the fuzz targets are built with (feature `testing`): they see what
-//! the crate keeps to itself, and no node carries them.
+//! Support for tests, the simulator and the fuzz targets (feature `testing`). It exposes internals of the crate, and is
+//! not built into a node.
 
 mod backups;
 mod formats;
@@ -15,7 +15,7 @@ use crate::sorted_store::SortedEntry;
 use crate::table::{FrozenTable, HashedKey, Table};
 use std::sync::Arc;
 
-/// What a checkpoint up to `upto` writes if these are the entries. Of two for one key the later counts.
+/// Builds the frozen table for a checkpoint up to `upto`. Of two entries for one key, the later one wins.
 pub fn table_of<'a>(entries: impl IntoIterator<Item = SortedEntry<'a>>, upto: Lsn) -> Arc<FrozenTable> {
     let (mut table, seeds) = (Table::default(), ahash::RandomState::new());
     for SortedEntry { token, routed, object, lsn } in entries {

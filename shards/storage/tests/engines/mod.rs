@@ -1,4 +1,4 @@
-//! Stores of every engine for the tests, and what they share.
+//! Test fixtures: stores with each engine, and shared helpers.
 use crate::keyring;
 use bytes::Bytes;
 use rondo_storage::sorted_store::ScanEntry;
@@ -17,11 +17,11 @@ pub const CACHE_BYTES: u64 = 1 << 20;
 /// Memory for all filters that a test needs.
 pub const FILTER_BYTES: usize = 1 << 20;
 
-/// Objects that may be purged when the horizon reaches 70, and at the highest horizon alone.
+/// Objects whose purge times are 70 and `u64::MAX`.
 pub const GONE_AT_70: &[u8] = b"gone at 70";
 pub const GONE_LAST: &[u8] = b"deleted";
 
-/// The same for all tests, because a process has one rule.
+/// Installs the purge rule. All tests share it, because a process has only one.
 pub fn set_purge_rule() {
     rondo_storage::set_purge_rule(|object| match object {
         GONE_AT_70 => 70,
@@ -44,7 +44,7 @@ impl Home {
         Home { engine, filter_bytes: 0, dir: TempDir::new().expect("a directory") }
     }
 
-    /// A store that finds its keys with filters, as long as these take no more memory.
+    /// A store with this much memory for filters and fences.
     pub fn with_filters(filter_bytes: usize) -> Home {
         Home { filter_bytes, ..Home::new(Engine::Sled) }
     }
@@ -82,7 +82,7 @@ pub fn put(store: &mut dyn SortedStore, lsn: u64, token: u128, routed: &str, obj
     write_checkpoint(store, &table_of([entry], Lsn(lsn))).expect("written");
 }
 
-/// A checkpoint of so many objects: the next records after `upto`, one for each of the first tokens.
+/// A table with one object for each of the first `keys` tokens, numbered from `upto + 1`.
 pub fn checkpoint(upto: u64, keys: u64, object: impl Fn(u64) -> Vec<u8>) -> Arc<FrozenTable> {
     let objects: Vec<Bytes> = (0..keys).map(|key| object(key).into()).collect();
     let entries = objects.iter().zip(1..).map(|(object, n)| SortedEntry {
@@ -98,7 +98,7 @@ pub fn get(store: &dyn SortedStore, token: u128, routed: &str) -> Option<Vec<u8>
     store.get(token, routed.as_bytes()).expect("readable").map(|stored| stored.object.to_vec())
 }
 
-/// Bytes that no compression makes small, and that tell `seed`.
+/// Incompressible bytes, determined by `seed`.
 pub fn large(seed: u8, bytes: usize) -> Vec<u8> {
     let mut state = u64::from(seed) + 1;
     let mut next = || {
@@ -108,7 +108,7 @@ pub fn large(seed: u8, bytes: usize) -> Vec<u8> {
     (0..bytes).map(|_| next()).collect()
 }
 
-/// Everything in it, page by page; nothing may be unreadable.
+/// Scans the whole store page by page. Panics if anything is unreadable.
 pub fn all_entries(store: &dyn SortedStore) -> Vec<ScanEntry> {
     let (mut from, mut entries) = (0, Vec::new());
     loop {
@@ -121,8 +121,8 @@ pub fn all_entries(store: &dyn SortedStore) -> Vec<ScanEntry> {
     }
 }
 
-/// Gets a key as a shard does: by the fences, and after any doubt by the summaries. Also returns the number of reads by the fences, or
-/// `None` if these did not suffice.
+/// Gets a key as a shard does: by the fences, falling back on the summaries. Also returns the number of reads by the
+/// fences, or `None` after a fallback.
 pub fn cold_get(store: &dyn SortedStore, token: u128, routed: &[u8]) -> (ColdFound, Option<usize>) {
     let limits = StoreLimits { memtable_bytes_max: 0, cache_bytes_max: 0, ..StoreLimits::default() };
     let (mut memory, mut reads) = (ShardStore::new(limits, 1, Lsn(0), 0, false), 0);

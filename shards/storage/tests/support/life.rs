@@ -1,5 +1,5 @@
-//! A life of a shard with a bit of everything in it, and the books that it keeps: what must, and what may be read after a
-//! power cut at any moment of it.
+//! A varied workload on one shard (a *life*), with a record of which versions must and may be readable after a power
+//! cut at any point.
 
 use super::power_cut::{AtPowerCut, Change};
 use super::traced::{Files, TracedDisk};
@@ -8,7 +8,7 @@ use rondo_storage::{MemorySortedStore, StorageError, finish_checkpoint, run_read
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
-/// Keys that a life writes.
+/// The number of keys in the workload.
 pub const KEYS: u64 = 12;
 
 /// The n-th version of a key. Its pattern is 31 bytes long, so that no sector is like its neighbour.
@@ -26,27 +26,27 @@ pub fn version(key: u64, found: &[u8]) -> u64 {
     version
 }
 
-/// What was known at a place in the trace.
+/// The expected state at one position in the trace.
 #[derive(Clone, Debug)]
 pub struct Mark {
     pub at: usize,
     /// The newest version of each key that was acknowledged.
     pub acknowledged: BTreeMap<u64, u64>,
-    /// The newest version of all that was written.
+    /// The highest version written to any key.
     pub issued: u64,
-    /// Keys and versions of all removals of that life.
+    /// Keys and versions of all removals in the workload.
     pub removed: BTreeSet<(u64, u64)>,
     pub sorted: MemorySortedStore,
 }
 
 impl Mark {
-    /// The newest version that leaves nothing of a key to be read, among those up to `issued`.
+    /// The version of the key's newest removal up to `issued`; 0 if there is none.
     pub fn newest_absence(&self, key: u64, issued: u64) -> u64 {
         self.removed.range((key, 0)..=(key, issued)).next_back().map_or(0, |(_, version)| *version)
     }
 }
 
-/// A shard at work on a traced disk.
+/// A running shard on a traced disk, with the expected state at each point.
 pub struct Life {
     pub disk: TracedDisk,
     pub sorted: MemorySortedStore,
@@ -100,7 +100,7 @@ impl Life {
         self.appended.push((key, self.issued));
     }
 
-    /// Writes what was appended; a batch that is refused is handed in again, `tries` times in all.
+    /// Writes the appended records. A failed batch is retried, up to `tries` attempts in all.
     pub fn commit(&mut self, tries: usize, from_reserve: bool) -> Result<(), StorageError> {
         self.mark();
         while let Some(mut batch) = self.shard.recovered.store.take_batch() {
@@ -129,7 +129,7 @@ impl Life {
         self.commit(4, false).expect("written");
     }
 
-    /// A checkpoint, its second half tried `tries` times.
+    /// Runs a checkpoint, with up to `tries` attempts for its second half.
     pub fn checkpoint(&mut self, tries: usize) -> Result<(), StorageError> {
         let Some(frozen) = self.shard.recovered.store.freeze() else { return Ok(()) };
         write_checkpoint(&mut self.sorted, &frozen).expect("memory does not fail");
@@ -146,7 +146,7 @@ impl Life {
         Ok(())
     }
 
-    /// The process ends and another begins; the disk goes on.
+    /// Restarts the shard without a power cut.
     pub fn restart(&mut self) {
         self.shard = Shard::open(&self.disk, &mut self.sorted, small_options()).expect("opened");
         assert!(!self.shard.recovered.report.has_lost(), "{:?}", self.shard.recovered.report);
@@ -154,7 +154,8 @@ impl Life {
     }
 }
 
-/// Puts, removals, checkpoints, new segments, failures of every kind, a full disk with its reserve, a clean stop, a start.
+/// A workload with puts, removals, checkpoints, new segments, failures of every kind, a full disk with its reserve, a
+/// clean stop and a restart.
 pub fn eventful() -> Life {
     let mut life = Life::begin();
     for key in 0..KEYS {
@@ -182,7 +183,7 @@ pub fn eventful() -> Life {
         life.put(8, 7000);
     }
     life.append(9, 17_000);
-    life.disk.fail(0, io::ErrorKind::StorageFull); // The segment that would have had room.
+    life.disk.fail(0, io::ErrorKind::StorageFull); // The creation of the next segment.
     life.append(10, 10);
     life.commit(4, false).expect("written");
     life.append(11, 20_000);
@@ -192,7 +193,7 @@ pub fn eventful() -> Life {
     life.commit(4, true).expect("written into the reserve");
     assert!(run_ready(life.shard.writer.refill_reserve()).expect("no trouble"));
     life.checkpoint(3).expect("checkpointed");
-    // As on a full disk: first the spare segment goes, then half of the reserve.
+    // As on a full disk: free the spare segment first, then half of the reserve.
     assert!(!run_ready(life.shard.writer.give_room(true)).expect("no trouble"));
     assert!(run_ready(life.shard.writer.give_room(true)).expect("no trouble"));
     life.shard.writer.keep_spare(false);
@@ -210,7 +211,7 @@ pub fn eventful() -> Life {
     life
 }
 
-/// What a reader is told of each key: `None` for unreadable, 0 for absent, else the version.
+/// Reads each key: `None` if it is unreadable, 0 if absent, otherwise its version.
 pub fn read_all(shard: &mut Shard, sorted: &MemorySortedStore) -> Vec<Option<u64>> {
     let look = |key: u64| match shard.look(sorted, key) {
         Seen::Object(found) => Some(version(key, &found)),
@@ -220,7 +221,7 @@ pub fn read_all(shard: &mut Shard, sorted: &MemorySortedStore) -> Vec<Option<u64
     (0..KEYS).map(look).collect()
 }
 
-/// Goes through a trace: the disk before its first change, and after each.
+/// Iterates over the points for a power cut in a trace: before the first change, and after each one.
 pub fn power_cuts<'a>(before: &Files, trace: &'a [Change]) -> impl Iterator<Item = (usize, AtPowerCut)> + use<'a> {
     let mut cut = AtPowerCut::begin(before);
     (0..=trace.len()).map(move |at| {
@@ -231,7 +232,7 @@ pub fn power_cuts<'a>(before: &Files, trace: &'a [Change]) -> impl Iterator<Item
     })
 }
 
-/// What is left of the sorted store: what was not flushed is there or not, as the dice say.
+/// The sorted store after a power cut: unflushed entries survive at random.
 pub fn after_power_cut(sorted: &MemorySortedStore, dice: &mut Dice) -> MemorySortedStore {
     let mut after = sorted.clone();
     let kept = dice.roll(3);

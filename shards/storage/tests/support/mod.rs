@@ -1,4 +1,4 @@
-//! A shard on a disk in memory, as the tests of log and recovery use it.
+//! A shard on an in-memory disk, for the tests of log and recovery.
 
 pub mod life;
 pub mod power_cut;
@@ -12,7 +12,7 @@ use rondo_storage::{
 use std::path::Path;
 use traced::TracedDisk;
 
-/// A small generator, so that tests repeat.
+/// A small deterministic random number generator.
 #[derive(Clone, Debug)]
 pub struct Dice(pub u64);
 
@@ -23,13 +23,13 @@ impl Dice {
     }
 }
 
-/// Encryption lies below what these suites test. So of many similar cases, the program with encrypted files takes every fifth, which is no
-/// divisor of the number of changes that a file or a batch makes.
+/// The step with which suites go through many similar cases. Encryption is below the layer that they test, so the
+/// encrypted run takes only every fifth case. Five does not divide the number of changes that a file or a batch makes.
 pub fn stride() -> usize {
     if keyring().encrypts() { 5 } else { 1 }
 }
 
-/// Small bounds, so that segments roll and memtables fill soon.
+/// Small limits, so that segments roll over and memtables fill quickly.
 pub fn small_options() -> RecoverOptions {
     RecoverOptions {
         shard: 3,
@@ -47,7 +47,7 @@ pub fn small_options() -> RecoverOptions {
     }
 }
 
-/// What a reader is told of a key.
+/// The result of reading a key.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Seen {
     Object(Vec<u8>),
@@ -55,14 +55,14 @@ pub enum Seen {
     Unreadable,
 }
 
-/// A shard on a disk: store, log and sorted store, driven by hand.
+/// The store and log writer of a shard, driven directly by a test.
 pub struct Shard<D: Disk = TracedDisk> {
     pub recovered: Recovered,
     pub writer: WalWriter<D>,
 }
 
 impl Shard<StdDisk> {
-    /// A shard in a directory, and its sorted store.
+    /// Opens a shard in a real directory, and returns it with its sorted store.
     pub fn open_in(path: &Path, engine: Engine, options: RecoverOptions) -> (Shard<StdDisk>, Box<dyn SortedStore>) {
         let store = StoreConfig { engine, cache_bytes: 1 << 20, filter_bytes: 1 << 20, keyring: keyring() };
         let OpenShard { recovered, sorted } = open_shard(path, &store, options).expect("opened");
@@ -96,7 +96,7 @@ impl<D: Disk> Shard<D> {
         lsn
     }
 
-    /// Writes everything appended; what it returns is acknowledged.
+    /// Writes all appended records, and returns the last durable one.
     pub fn commit(&mut self) -> Result<Lsn, StorageError> {
         while let Some(batch) = self.recovered.store.take_batch() {
             let upto = run_ready(self.writer.write(batch)).map_err(|failure| failure.error)?;
@@ -117,7 +117,7 @@ impl<D: Disk> Shard<D> {
         }
     }
 
-    /// The object of a key, asking the sorted store if need be; nothing may be missing.
+    /// Reads the object of a key, from the sorted store if necessary. Panics if it is unreadable.
     pub fn get(&mut self, sorted: &dyn SortedStore, key: u64) -> Option<Vec<u8>> {
         match self.look(sorted, key) {
             Seen::Object(object) => Some(object),
@@ -126,7 +126,7 @@ impl<D: Disk> Shard<D> {
         }
     }
 
-    /// What a reader is told of a key.
+    /// Reads a key. A doubtful result counts as unreadable.
     pub fn look(&mut self, sorted: &dyn SortedStore, key: u64) -> Seen {
         self.look_at(sorted, token(key), format!("key-{key}").as_bytes())
     }

@@ -1,15 +1,15 @@
-//! The states in which a power cut may leave a disk, in every way that a file system allows: unsynced writes lost, kept or torn by
-//! sectors, names before or after a change, lengths before or after.
+//! The states in which a power cut may leave a disk, in every way that a file system allows: unsynced writes lost, kept
+//! or torn by sectors, names before or after a change, lengths before or after.
 
 use super::Dice;
 use super::traced::Files;
 use std::collections::BTreeMap;
 
 const SECTOR_BYTES: usize = 512;
-/// All combinations are tried up to here; beyond, the extremes and as many that the dice choose.
+/// Up to this many states, all are tried. Beyond that, the extreme ones and a random sample, this many in all.
 const STATES_MAX: usize = 24;
 
-/// One change, as it was asked for.
+/// One operation in the trace of a disk.
 #[derive(Clone, Debug)]
 pub enum Change {
     Write {
@@ -24,7 +24,7 @@ pub enum Change {
     Sync {
         file: usize,
     },
-    /// What was to be synced may never get there, whatever a later sync says.
+    /// The unsynced writes may never become durable, even if a later sync succeeds.
     SyncFailed {
         file: usize,
     },
@@ -44,11 +44,12 @@ pub enum Change {
     },
 }
 
-/// What is durable at a place in a trace, and what hangs in the air.
+/// The durable state and the unsynced changes at one position in a trace.
 #[derive(Clone, Debug, Default)]
 pub struct AtPowerCut {
     durable: Vec<Vec<u8>>,
-    /// Writes and lengths since the last sync, in order; the flag says that a failed sync has given them up.
+    /// Writes and length changes since the last sync, in order. The flag is set if a failed sync has abandoned the
+    /// change.
     pending: Vec<(Change, bool)>,
     names: BTreeMap<String, usize>,
     /// Creations, renames and removals since the last sync of their directory, in order.
@@ -56,7 +57,7 @@ pub struct AtPowerCut {
 }
 
 impl AtPowerCut {
-    /// Before the first change of a disk with these files.
+    /// The state of a disk with these files, before its first change.
     pub fn begin(files: &Files) -> AtPowerCut {
         let names = files.keys().cloned().zip(0..).collect();
         AtPowerCut { durable: files.values().cloned().collect(), names, ..AtPowerCut::default() }
@@ -86,13 +87,13 @@ impl AtPowerCut {
         }
     }
 
-    /// How many ways there are for each pending change of a file, and for all names together.
+    /// The number of possible outcomes of each pending file change, followed by that of all name changes together.
     pub fn choices(&self) -> Vec<u64> {
         let names = self.pending_names.len() as u64 + 1;
         self.pending.iter().map(|_| VARIANTS).chain([names]).collect()
     }
 
-    /// What the disk may hold when the power is back.
+    /// The possible contents of the disk after the power cut.
     pub fn states(&self, dice: &mut Dice) -> Vec<Files> {
         let choices = self.choices();
         let all = choices.iter().try_fold(1u64, |all, choice| all.checked_mul(*choice)).unwrap_or(u64::MAX);
@@ -106,7 +107,7 @@ impl AtPowerCut {
         [lowest, highest, names_only].into_iter().chain(rolled).map(|choice: Vec<u64>| self.state(&choice)).collect()
     }
 
-    /// The disk if garbage stands wherever something was written and not synced.
+    /// The disk with garbage in place of every unsynced write.
     pub fn garbled(&self) -> Files {
         let mut cut = self.clone();
         for (change, _) in &mut cut.pending {
@@ -132,8 +133,8 @@ impl AtPowerCut {
 /// Ways in which an unsynced write may have reached the disk.
 const VARIANTS: u64 = 6;
 
-/// Did the sector at `place` of so many reach the disk? Not at all, the first half, the second half, the first alone, the
-/// last alone, or everything.
+/// True if sector `place` of `sectors` has reached the disk. The variants keep: nothing, the first half, the second
+/// half, only the first sector, only the last one, or everything.
 fn is_kept(variant: u64, (place, sectors): (usize, usize)) -> bool {
     match variant {
         0 => false,

@@ -1,4 +1,4 @@
-//! A disk in memory that remembers every change, so that the power can be cut at any of them.
+//! An in-memory disk that records every change, so that a power cut can be simulated at any of them.
 
 use super::Dice;
 use super::power_cut::{AtPowerCut, Change, write};
@@ -19,7 +19,7 @@ struct State {
     trace: Vec<Change>,
     contents: Vec<Vec<u8>>,
     names: BTreeMap<String, usize>,
-    /// What was there before the first change.
+    /// The files before the first change.
     before: Files,
     faults: BTreeMap<usize, io::ErrorKind>,
     power_off_at: Option<usize>,
@@ -29,7 +29,7 @@ struct State {
     /// Files of which a write or a sync has failed, and whether they were touched afterwards.
     failed: BTreeSet<usize>,
     touched_after_failure: bool,
-    /// Bytes that all files together may have; `None`: as many as they like.
+    /// The limit on the total size of all files, in bytes; `None`: unlimited.
     capacity: Option<usize>,
 }
 
@@ -47,7 +47,7 @@ impl State {
         self.names.values().map(|&file| pages(&self.contents[file])).sum::<usize>() * PAGE_BYTES
     }
 
-    /// May a file be as long as that?
+    /// Fails with `StorageFull` if the file cannot grow to `bytes`.
     fn check_room(&self, file: usize, bytes: usize) -> io::Result<()> {
         let more = bytes.saturating_sub(self.contents[file].len());
         let fits = self.capacity.is_none_or(|capacity| more == 0 || self.used() + more <= capacity);
@@ -66,12 +66,12 @@ pub struct TracedDisk(Arc<Mutex<State>>);
 #[derive(Debug)]
 pub struct TracedFile(DataFile<StoredFile>);
 
-/// What the disk has of a file.
+/// The raw file below the encryption layer.
 #[derive(Debug)]
 pub struct StoredFile {
     disk: TracedDisk,
     id: usize,
-    /// Its head is written as a part of its creation, which is one step.
+    /// False while the head is written, so that creating a file counts as one step.
     is_begun: AtomicBool,
 }
 
@@ -87,19 +87,19 @@ impl TracedDisk {
         TracedDisk(Arc::new(Mutex::new(State { contents, names, before: files.clone(), ..State::default() })))
     }
 
-    /// From now on it has room for so many bytes.
+    /// Sets the capacity of the disk, in bytes.
     pub fn limit(&self, bytes: usize) {
         self.state().capacity = Some(bytes);
     }
 
-    /// The `step`-th change from now on (0 is the next) fails like this.
+    /// Makes the `step`-th change from now (0 is the next) fail with `kind`.
     pub fn fail(&self, step: usize, kind: io::ErrorKind) {
         let mut state = self.state();
         let at = state.steps + step;
         state.faults.insert(at, kind);
     }
 
-    /// From the `step`-th change from now on all fail.
+    /// Makes all changes fail, starting with the `step`-th from now.
     pub fn power_off_after(&self, step: usize) {
         let mut state = self.state();
         state.power_off_at = Some(state.steps + step);
@@ -114,7 +114,7 @@ impl TracedDisk {
         TracedDisk::with(&cut.state(&choice))
     }
 
-    /// The same files on a disk of their own, all of them durable.
+    /// A new disk with the same files, all of them durable.
     pub fn copy(&self) -> TracedDisk {
         TracedDisk::with(&self.files())
     }
@@ -125,12 +125,12 @@ impl TracedDisk {
         file.0.read(0, bytes).expect("readable")
     }
 
-    /// Changes what is stored of a file, as rot does.
+    /// Corrupts the content of a file by applying `change`.
     pub fn spoil(&self, path: &str, change: impl FnOnce(&mut Vec<u8>)) {
         let mut content = self.content(path);
         change(&mut content);
         let mut bytes = stored(&content);
-        // Rot may cut a file within a page.
+        // Corruption may truncate a file within a page.
         bytes.truncate(head_bytes() + content.len());
         let mut state = self.state();
         let file = state.names[path];
@@ -142,7 +142,7 @@ impl TracedDisk {
         run_ready(self.open(path)).and_then(|file| file.0.wrap_again(key)).expect("the disk is well");
     }
 
-    /// These pages of a file cannot be read any more.
+    /// Makes these pages of a file unreadable.
     pub fn fail_reads(&self, path: &str, pages: Range<usize>) {
         let mut state = self.state();
         let file = state.names[path];
@@ -160,14 +160,14 @@ impl TracedDisk {
         state.names.insert(path.to_owned(), file);
     }
 
-    /// Gives a file another name, in place of any other one.
+    /// Renames a file, replacing any existing one.
     pub fn name_anew(&self, from: &str, to: &str) {
         let bytes = self.content(from);
         self.lose(from);
         self.put_file(to, &bytes);
     }
 
-    /// Changes asked for, failed ones included.
+    /// The number of attempted changes, failed ones included.
     pub fn steps(&self) -> usize {
         self.state().steps
     }
@@ -180,7 +180,7 @@ impl TracedDisk {
         self.state().trace.clone()
     }
 
-    /// Was a file written or synced after one of its writes or syncs had failed?
+    /// True if a file was written or synced after one of its writes or syncs had failed.
     pub fn touched_after_failure(&self) -> bool {
         self.state().touched_after_failure
     }
@@ -189,14 +189,14 @@ impl TracedDisk {
         self.state().names.keys().cloned().collect()
     }
 
-    /// What a reader sees now.
+    /// The current bytes of all files, unsynced writes included.
     pub fn files(&self) -> Files {
         let state = self.state();
         state.names.iter().map(|(path, &file)| (path.clone(), state.contents[file].clone())).collect()
     }
 }
 
-/// What a disk has of a file with this content.
+/// The on-disk bytes of a file with this content.
 fn stored(content: &[u8]) -> Vec<u8> {
     let disk = TracedDisk::default();
     let file = run_ready(disk.create("file")).expect("it is empty");
@@ -330,7 +330,7 @@ impl RawFile for StoredFile {
         Ok(())
     }
 
-    /// A hole is there after the next sync, or before it.
+    /// A hole is traced as a write of zeros: it is durable after the next sync, and possibly earlier.
     fn punch(&self, offset: u64, bytes: u64) -> io::Result<()> {
         let mut state = self.disk.state();
         if state.contents[self.id].len() as u64 <= offset {
@@ -364,7 +364,7 @@ impl DiskFile for TracedFile {
     }
 
     async fn read_at(&self, offset: u64, bytes: usize) -> io::Result<Vec<u8>> {
-        // A length that has rotted may be any.
+        // A corrupted length may be arbitrarily large.
         let available = self.0.content_bytes()?.saturating_sub(offset);
         self.0.read(offset, bytes.min(available as usize))
     }
