@@ -12,17 +12,17 @@ pub struct Arguments {
 }
 
 impl Arguments {
-    /// Their number.
+    /// The number of arguments, including the command name.
     pub fn len(&self) -> usize {
         self.places.len()
     }
 
-    /// True for an empty line, which asks nothing.
+    /// True for an empty line, which is not a command.
     pub fn is_empty(&self) -> bool {
         self.places.is_empty()
     }
 
-    /// Bytes that the command takes.
+    /// The size of the command, in bytes.
     pub fn size(&self) -> usize {
         self.bytes.len()
     }
@@ -33,7 +33,7 @@ impl Arguments {
         self.bytes.slice(start as usize..end as usize)
     }
 
-    /// A copy that keeps nothing else in memory.
+    /// A copy of the argument at `index`, which does not keep the command's buffer alive.
     pub fn copied(&self, index: usize) -> Bytes {
         Bytes::copy_from_slice(&self[index])
     }
@@ -45,7 +45,7 @@ impl Arguments {
             .map(|place| &self.bytes[place.start as usize..place.end as usize])
     }
 
-    /// True if the argument is this word, in any case.
+    /// True if the argument equals `word`, ignoring case.
     pub fn is(&self, index: usize, word: &str) -> bool {
         self[index].eq_ignore_ascii_case(word.as_bytes())
     }

@@ -1,7 +1,7 @@
-//! Answers `CLUSTER`: tells clients which node has which hash slots.
+//! The `CLUSTER` command, which reports the hash slots of each node.
 //!
-//! Each node takes any key, so slots only divide the work, and no client is sent to another node. All slots are dealt evenly to the nodes that
-//! take requests.
+//! Every node accepts every key, so slots only spread the load, and clients are never redirected. The slots are divided
+//! evenly among the nodes that accept requests.
 
 use core::fmt::Write;
 use core::ops::Range;
@@ -16,7 +16,7 @@ use crate::slots::{SLOTS, share, slot_of};
 /// The nodes of a cluster that have a port for Redis clients.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct ClusterNodes {
-    /// The node that answers.
+    /// The ID of this node.
     pub me: u32,
     pub epoch: u64,
     /// In an order that is the same on all nodes.
@@ -26,19 +26,19 @@ pub struct ClusterNodes {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ClusterNode {
     pub id: u32,
-    /// Where clients reach it, as host and port. `None`: at the address that the asking client has reached.
+    /// The host and port for clients. `None`: the address to which the requesting client has connected.
     pub address: Option<(String, u16)>,
-    /// It can be reached, and does not refuse requests. Other nodes have no slots.
+    /// The node is reachable and accepts requests. Only such nodes have slots.
     pub takes_requests: bool,
 }
 
 impl ClusterNodes {
-    /// The slots of the node that answers.
+    /// The slots of this node.
     pub(crate) fn own_slots(&self) -> Range<u16> {
         self.shares().find(|(node, _)| node.id == self.me).map_or(0..0, |(_, slots)| slots)
     }
 
-    /// The nodes that have slots.
+    /// The nodes that have slots, each with its range.
     fn shares(&self) -> impl ExactSizeIterator<Item = (&ClusterNode, Range<u16>)> {
         let nodes = self.nodes.iter().filter(|node| node.takes_requests).take(SLOTS.into());
         let nodes: Vec<&ClusterNode> = nodes.collect();
@@ -47,7 +47,7 @@ impl ClusterNodes {
     }
 }
 
-/// Answers `CLUSTER` with its arguments, or returns the list of keys that is the answer.
+/// Replies to `CLUSTER`, or returns the key listing that the caller must run for the reply.
 pub(crate) fn cluster(
     arguments: &Arguments,
     client: &ClientFacts,
@@ -101,7 +101,7 @@ pub(crate) fn cluster(
     Ok(None)
 }
 
-/// The keys in the slot of this number.
+/// The listing of the keys in the slot with this number.
 fn keys_in(slot: &[u8], reply: ListReply) -> Result<KeyList, CommandError> {
     let slot = integer(slot).and_then(|slot| u16::try_from(slot).ok()).filter(|slot| *slot < SLOTS);
     let slot = slot.ok_or(CommandError::BAD_SLOT)?;
@@ -142,7 +142,7 @@ fn describe_shard(
     }
 }
 
-/// A line for each node, those included that have no slots.
+/// The text of `CLUSTER NODES`: a line for each node, including those without slots.
 fn list_nodes(cluster: &ClusterNodes, client: &ClientFacts, node: &NodeFacts) -> String {
     let (mut lines, mut shares) = (String::new(), cluster.shares());
     for member in &cluster.nodes {
@@ -154,7 +154,7 @@ fn list_nodes(cluster: &ClusterNodes, client: &ClientFacts, node: &NodeFacts) ->
             (false, false) => "master,fail",
         };
         let link = if member.takes_requests { "connected" } else { "disconnected" };
-        // A string takes everything. Port 0 stands for the cluster bus of a Redis.
+        // Writing to a `String` cannot fail. Port 0 stands in for the Redis cluster bus.
         let _ = write!(lines, "{} {host}:{port}@0 {flags} - 0 0 {} {link}", name(member.id), cluster.epoch);
         if member.takes_requests
             && let Some((_, slots)) = shares.next()
@@ -176,7 +176,7 @@ fn describe(cluster: &ClusterNodes) -> String {
     )
 }
 
-/// The name of a node, which has 40 hexadecimal digits in a Redis.
+/// The Redis node ID: 40 hexadecimal digits.
 fn name(id: u32) -> String {
     format!("{id:040x}")
 }

@@ -1,9 +1,9 @@
 //! Numbers as text: strict integers, and decimal fractions that are added exactly.
 
-/// Digits behind the point that are kept.
+/// The number of decimal places that are kept.
 const FRACTION_DIGITS: i32 = 17;
 
-/// A whole number as Redis writes it: no sign but `-`, no leading zeros, no spaces.
+/// Parses an integer in the strict form of Redis: no sign but `-`, no leading zeros, no spaces.
 pub(crate) fn integer(text: &[u8]) -> Option<i64> {
     let digits = text.strip_prefix(b"-").unwrap_or(text);
     let is_canonical = match digits {
@@ -14,20 +14,22 @@ pub(crate) fn integer(text: &[u8]) -> Option<i64> {
     is_canonical.then(|| core::str::from_utf8(text).ok()?.parse().ok()).flatten()
 }
 
-/// A finite number, with or without a fraction and an exponent.
+/// Parses a finite number, with an optional fraction and exponent.
 pub(crate) fn float(text: &[u8]) -> Option<f64> {
     let text = core::str::from_utf8(text).ok()?;
     let number: f64 = text.parse().ok()?;
     (number.is_finite() && !text.is_empty()).then_some(number)
 }
 
-/// True for `inf` and `-infinity`, which Redis takes for numbers that are too large, and not for a number with too many digits.
+/// True for the words `inf` and `infinity`, with an optional sign, which Redis treats as too large. False for a number
+/// that merely overflows.
 pub(crate) fn is_infinity(text: &[u8]) -> bool {
     let word = text.strip_prefix(b"-").or_else(|| text.strip_prefix(b"+")).unwrap_or(text);
     word.eq_ignore_ascii_case(b"inf") || word.eq_ignore_ascii_case(b"infinity")
 }
 
-/// The sum of two numbers that [`float`] accepts, without the rounding of binary fractions where it fits. `None`: it is infinite.
+/// Adds two numbers that [`float`] accepts: exactly in decimal if they fit, otherwise as `f64`. `None` if the sum is
+/// infinite.
 pub(crate) fn sum(one: &[u8], other: &[u8]) -> Option<String> {
     if let Some(sum) = scaled(one).zip(scaled(other)).and_then(|(one, other)| one.checked_add(other)) {
         return Some(unscaled(sum));
@@ -36,7 +38,7 @@ pub(crate) fn sum(one: &[u8], other: &[u8]) -> Option<String> {
     sum.is_finite().then(|| format!("{sum}"))
 }
 
-/// The number times 10^17. `None` if it has more digits than there is room for.
+/// The number times 10^17. `None` if it does not fit into an `i128`.
 fn scaled(text: &[u8]) -> Option<i128> {
     let (is_negative, text) = match text {
         [b'-', rest @ ..] => (true, rest),

@@ -1,4 +1,4 @@
-//! When values expire, and how a client says it.
+//! Expiry times: the TTL options of commands, and the TTL limits of keyspaces.
 
 use core::ops::Range;
 
@@ -7,28 +7,28 @@ use crate::commands::CommandError;
 use crate::decimal::integer;
 use crate::limits::EXPIRY_MAX;
 
-/// How long a keyspace keeps its values, in milliseconds; `None`: for ever.
+/// The default and maximum TTL of a keyspace, in milliseconds; `None`: unlimited.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Lifetimes {
-    /// Of a value that is written without one.
+    /// The TTL of a value that is written without one.
     pub default: Option<u64>,
     pub longest: Option<u64>,
 }
 
-/// The time at which a command is carried out, the lifetimes of its keyspace, and its seed.
+/// The context of a command: the current time, the TTL settings of its keyspace, and a random seed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Moment {
     /// Milliseconds of Unix time.
     pub now: u64,
     pub lifetimes: Lifetimes,
-    /// Differs between commands, for those that draw at random.
+    /// Seed for commands with random results; differs for each command.
     pub seed: u64,
 }
 
-/// How a time is given: a time to live, or a time of day.
+/// The unit of a time argument, and whether it is a TTL or an absolute Unix time.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct TimeUnit {
-    /// Milliseconds.
+    /// The length of one unit, in milliseconds.
     pub(crate) length: i64,
     pub(crate) is_absolute: bool,
 }
@@ -52,13 +52,13 @@ impl TimeUnit {
 }
 
 impl Moment {
-    /// When a value expires that is written now without a time to live.
+    /// The expiry time of a value that is written now without a TTL.
     pub fn fresh_expiry(&self) -> Option<u64> {
         let Lifetimes { default, longest } = self.lifetimes;
         default.or(longest).map(|lifetime| self.now.saturating_add(lifetime)).filter(|at| *at <= EXPIRY_MAX)
     }
 
-    /// The time that a client gives to a command that writes a value. It must be in the future.
+    /// Parses the expiry argument of a command that writes a value. The argument must be positive.
     pub(crate) fn expiry(
         &self,
         arguments: &Arguments,
@@ -73,7 +73,7 @@ impl Moment {
         self.checked(self.at(time, unit).ok_or_else(invalid)?)
     }
 
-    /// The time that a client gives to `EXPIRE` and its kin. It may have passed.
+    /// Parses the time argument of `EXPIRE` and its variants. It may be in the past.
     pub(crate) fn any_expiry(
         &self,
         arguments: &Arguments,
@@ -84,14 +84,14 @@ impl Moment {
         self.checked(self.at(time, unit).ok_or_else(|| CommandError::invalid_expire(&arguments[0]))?)
     }
 
-    /// Milliseconds of Unix time; times before 1970 become 0.
+    /// Converts a time argument to milliseconds of Unix time; times before 1970 become 0.
     fn at(&self, time: i64, unit: TimeUnit) -> Option<u64> {
         let millis = time.checked_mul(unit.length)?;
         let millis = if unit.is_absolute { millis } else { millis.checked_add(self.now as i64)? };
         Some(millis.max(0) as u64)
     }
 
-    /// Refuses times later than the keyspace allows. `None`: for ever.
+    /// Rejects times beyond the keyspace's maximum TTL. `None`: the value never expires.
     fn checked(&self, at: u64) -> Result<Option<u64>, CommandError> {
         match self.lifetimes.longest {
             Some(longest) if self.now.saturating_add(longest) < at => Err(CommandError::lives_too_long(longest)),

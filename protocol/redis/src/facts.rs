@@ -1,11 +1,11 @@
-//! What the caller knows of its node and of a connection, for the commands that tell it.
+//! Facts about the node and a connection, which the caller supplies for commands such as `INFO`.
 
 use core::net::SocketAddr;
 use std::sync::Arc;
 
 use crate::cluster::ClusterNodes;
 
-/// Databases that can be chosen by number.
+/// The number of databases that `SELECT` accepts by number.
 pub(crate) const DATABASES: u8 = 16;
 
 /// Facts about the node.
@@ -13,7 +13,8 @@ pub(crate) const DATABASES: u8 = 16;
 pub struct NodeFacts {
     pub version: &'static str,
     pub port: u16,
-    /// The host and port that clients of a Sentinel are told. `None`: the address that the asking client has reached.
+    /// The host and port announced to Sentinel clients. `None`: the address to which the requesting client has
+    /// connected.
     pub advertised: Option<(String, u16)>,
     /// The names under which `SENTINEL MASTERS` lists the node.
     pub master_names: Vec<String>,
@@ -24,42 +25,42 @@ pub struct NodeFacts {
     pub rules: RedisRules,
     /// The numbers of the databases that have a keyspace, ascending.
     pub databases: Vec<u8>,
-    /// The nodes that cluster clients are told, if the rules have any told.
+    /// The nodes announced to cluster clients, if cluster mode is enabled.
     pub cluster: Arc<ClusterNodes>,
     pub state: Arc<NodeState>,
 }
 
-/// The state of all shards of the node, a moment ago. Connections and bytes are those of all protocols.
+/// A recent snapshot of the node's state, over all shards. Connections and bytes include all protocols.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct NodeState {
-    /// It has a trouble that stops writes, or reaches too few replicas.
+    /// The node has a trouble that stops writes, or reaches too few replicas.
     pub refuses_writes: bool,
     pub connected_clients: usize,
     pub connections_opened: u64,
     pub connections_refused: u64,
-    /// Commands of Redis clients.
+    /// The number of commands from Redis clients.
     pub commands: u64,
     pub bytes_in: u64,
     pub bytes_out: u64,
     pub resident_bytes: u64,
-    /// By their numbers.
+    /// The key counts, indexed by database number.
     pub databases: [DatabaseKeys; DATABASES as usize],
 }
 
-/// The keys of a database in the whole cluster, estimated from those of this node.
+/// The key counts of a database in the whole cluster, estimated from those of this node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct DatabaseKeys {
     pub keys: u64,
-    /// Those of them that expire.
+    /// Keys with a TTL.
     pub expiring: u64,
 }
 
 /// The operator's settings for Redis clients.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct RedisRules {
-    /// They may empty databases.
+    /// `FLUSHDB` and `FLUSHALL` are allowed.
     pub may_flush: bool,
-    /// A transaction may name one key only, so that all are atomic in registers.
+    /// A transaction may name only one key, so that every transaction on registers is atomic.
     pub has_atomic_multi: bool,
     /// Cluster clients are served.
     pub is_cluster: bool,
@@ -77,7 +78,7 @@ pub struct ClientFacts {
 }
 
 impl RedisRules {
-    /// The mode in which clients take the node to run.
+    /// The server mode reported to clients.
     pub(crate) fn mode(&self) -> &'static str {
         if self.is_cluster { "cluster" } else { "standalone" }
     }

@@ -1,13 +1,13 @@
 //! Matches keys against patterns such as `user:*`.
 
-/// True if `text` matches `pattern`: `*` stands for any bytes, `?` for one, `[a-c]` and `[^a]` for one of a set, and `\` takes the next
-/// byte literally.
+/// True if `text` matches `pattern`: `*` stands for any bytes, `?` for one, `[a-c]` and `[^a]` for one of a set, and
+/// `\` takes the next byte literally.
 ///
-/// After a mismatch only the last star is tried again, because an earlier one could not match more. So the time is at most the product of
-/// the lengths.
+/// After a mismatch only the last star is tried again, because an earlier one could not match more. So the time is at
+/// most the product of the lengths.
 pub fn matches(pattern: &[u8], text: &[u8]) -> bool {
     let (mut pattern_at, mut text_at) = (0, 0);
-    // Behind the last star, and the text that it has not swallowed.
+    // The pattern position after the last star, and the first text position that the star has not consumed.
     let mut star: Option<(usize, usize)> = None;
     while text_at < text.len() {
         if pattern.get(pattern_at) == Some(&b'*') {
@@ -25,7 +25,7 @@ pub fn matches(pattern: &[u8], text: &[u8]) -> bool {
     pattern[pattern_at.min(pattern.len())..].iter().all(|byte| *byte == b'*')
 }
 
-/// The bytes with which each match begins.
+/// The literal prefix of the pattern, with which every match begins.
 pub fn prefix(pattern: &[u8]) -> &[u8] {
     let end = pattern.iter().position(|byte| b"*?[\\".contains(byte));
     &pattern[..end.unwrap_or(pattern.len())]
@@ -44,7 +44,8 @@ fn match_one(pattern: &[u8], at: usize, byte: u8) -> Option<usize> {
     }
 }
 
-/// True if the set that begins at `at` contains `byte`, and where the pattern continues. A set without an end ends with the pattern.
+/// Returns whether the set that begins at `at` contains `byte`, and where the pattern continues. An unterminated set
+/// extends to the end of the pattern.
 fn match_set(pattern: &[u8], mut at: usize, byte: u8) -> (bool, usize) {
     let is_negated = pattern.get(at) == Some(&b'^');
     at += usize::from(is_negated);

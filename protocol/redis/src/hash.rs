@@ -25,7 +25,7 @@ pub enum HashCommand {
         names: bool,
         values: bool,
     },
-    /// `HSCAN`, with a cursor that is the end.
+    /// `HSCAN`. Returns all matching fields at once, with cursor 0.
     Scan {
         pattern: Option<Bytes>,
         has_values: bool,
@@ -34,7 +34,7 @@ pub enum HashCommand {
     Exists(Bytes),
     Length(Bytes),
     Random(RandomFields),
-    /// The number of new fields, or `OK`.
+    /// `HSET` replies with the number of new fields, `HMSET` (`says_ok`) with `OK`.
     Set {
         fields: Vec<(Bytes, Bytes)>,
         says_ok: bool,
@@ -44,7 +44,7 @@ pub enum HashCommand {
     /// Returns the fields, and deletes them.
     GetAndDelete(Vec<Bytes>),
     Add(Bytes, i64),
-    /// Adds a number as the client wrote it.
+    /// `HINCRBYFLOAT`, with the increment as the client's text.
     AddFloat(Bytes, Bytes),
 }
 
@@ -218,7 +218,7 @@ impl Fields {
         self.0.len() - before
     }
 
-    /// The indexes of the fields with these names, found in one pass: a command may name thousands, and a hash have as many.
+    /// The indexes of the fields with these names, found in one pass: both the command and the hash may have thousands.
     fn indexes<'a>(&self, names: impl Iterator<Item = &'a Bytes>) -> BTreeMap<&'a [u8], Option<usize>> {
         let mut indexes: BTreeMap<&[u8], Option<usize>> = names.map(|name| (&name[..], None)).collect();
         for (index, (name, _)) in self.0.iter().enumerate() {

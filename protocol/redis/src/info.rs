@@ -1,4 +1,4 @@
-//! What a node tells of itself: `INFO`, `CONFIG GET`, `COMMAND` and `CLIENT INFO`.
+//! Introspection commands: `INFO`, `CONFIG GET`, `COMMAND` and `CLIENT INFO`.
 
 use core::fmt::Write;
 
@@ -71,10 +71,10 @@ pub(crate) fn info(node: &NodeFacts, now: u64, sections: &[String]) -> String {
     wanted.map(|(name, text)| format!("# {name}\r\n{text}")).collect::<Vec<_>>().join("\r\n")
 }
 
-/// A line for each database that exists. One without keys is not left out as in Redis: the counts are some seconds old, and a tool that
-/// copies databases must not miss one.
+/// A line for each existing database. Unlike in Redis, empty ones are included: the counts are a few seconds old, and a
+/// tool that copies databases must not miss one.
 fn keyspace_lines(node: &NodeFacts) -> String {
-    // Cluster clients add up what all nodes tell, as with `DBSIZE`.
+    // Cluster clients add up the counts of all nodes, as with `DBSIZE`.
     let slots = if node.rules.is_cluster { node.cluster.own_slots().len() as u64 } else { SLOTS.into() };
     let line = |database: &u8| {
         let counts = node.state.databases[usize::from(*database)];
@@ -92,7 +92,7 @@ pub(crate) fn time(now: u64, reply: &mut Reply<'_>) {
     reply.bulk((now % 1000 * 1000).to_string().as_bytes());
 }
 
-/// Answers `CONFIG GET`. Only settings that programs ask for before they begin, with the values that describe rondo.
+/// Answers `CONFIG GET`. Knows only the settings that clients query at startup, with values that describe rondo.
 pub(crate) fn config<'a>(node: &NodeFacts, patterns: impl Iterator<Item = &'a [u8]> + Clone, reply: &mut Reply<'_>) {
     let port = node.port.to_string();
     let settings = [
@@ -130,7 +130,7 @@ pub(crate) fn client(
     let age = now.saturating_sub(*since) / 1000;
     let mut line = format!("id={id} addr={from} laddr={to} fd=-1 name={} age={age} idle=0 flags=N ", text(names[0]));
     let (library, version) = (text(names[1]), text(names[2]));
-    // A string takes everything.
+    // Writing to a `String` cannot fail.
     let _ = write!(line, "db={database} sub={channels} psub={patterns} multi=-1 cmd=client user=default ");
     let _ = write!(line, "lib-name={library} lib-ver={version} resp={protocol}");
     line

@@ -1,4 +1,4 @@
-//! The commands on one key, apart from how they are written.
+//! The semantics of single-key commands, independent of their syntax.
 
 use bytes::Bytes;
 
@@ -9,7 +9,7 @@ use crate::key_state::KeyState;
 use crate::reply::Reply;
 use crate::strings;
 
-/// A command on one key. Equal commands on equal states have equal results, so it can be applied again.
+/// A command on one key. It is deterministic, so it can be applied again on a retry.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum KeyCommand {
     Get,
@@ -23,7 +23,7 @@ pub enum KeyCommand {
         end: i64,
     },
     Type,
-    /// When the value expires.
+    /// Returns the TTL or the expiry time of the value.
     Expiry(TimeUnit),
     MemoryUsage,
     Set(Box<Set>),
@@ -37,7 +37,7 @@ pub enum KeyCommand {
     ExpireAt(Option<u64>, ExpireCondition),
     Persist,
     Add(i64),
-    /// Adds a number as the client wrote it.
+    /// `INCRBYFLOAT`, with the increment as the client's text.
     AddFloat(Bytes),
     Append(Bytes),
     /// Overwrites the value from an offset on.
@@ -45,36 +45,36 @@ pub enum KeyCommand {
     Hash(Box<HashCommand>),
 }
 
-/// `SET` and its kin.
+/// `SET` and its variants, such as `SETNX` and `GETSET`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Set {
     pub value: Bytes,
-    /// In milliseconds of Unix time; `None`: never.
+    /// The expiry time in milliseconds of Unix time; `None`: never.
     pub expires_at: Option<u64>,
-    /// The expiry of the present value is kept, if there is one.
+    /// `KEEPTTL`: the expiry of the current value is kept, if there is one.
     pub keeps_expiry: bool,
     pub condition: SetCondition,
     pub reply: SetReply,
 }
 
-/// What a key must hold to be set.
+/// The condition under which a `SET` takes effect.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum SetCondition {
     Always,
     Absent,
     Present,
     Equal(Bytes),
-    /// Another value than this, or none.
+    /// The key is absent, or has a different value.
     Different(Bytes),
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum SetReply {
-    /// `OK`, or nothing if the condition does not hold.
+    /// `OK`, or null if the condition does not hold.
     Ok,
-    /// The value before.
+    /// The previous value.
     Old,
-    /// 1 or 0.
+    /// 1 if the value was set, otherwise 0.
     Flag,
 }
 
@@ -142,7 +142,7 @@ impl KeyCommand {
         }
     }
 
-    /// The new value, if the command sets it whatever the key holds, and only says so.
+    /// Returns the `Set` if this is a blind write: neither its effect nor its reply depends on the current value.
     pub fn as_blind_set(&self) -> Option<&Set> {
         match self {
             KeyCommand::Set(set)
@@ -285,7 +285,7 @@ impl SetCondition {
 }
 
 impl ExpireCondition {
-    /// A value without expiry counts as the latest.
+    /// True if the new expiry may replace the current one. No expiry counts as the latest.
     fn holds(self, present: Option<u64>, new: Option<u64>) -> bool {
         let (before, after) = (present.unwrap_or(u64::MAX), new.unwrap_or(u64::MAX));
         (!self.is_absent || present.is_none())
@@ -295,7 +295,7 @@ impl ExpireCondition {
     }
 }
 
-/// -2: no value; -1: it does not expire.
+/// The reply to `TTL` and its variants: -2 if there is no value, -1 if it does not expire.
 fn expiry_in(unit: TimeUnit, moment: &Moment, state: &KeyState) -> i64 {
     match (&state.value, state.expires_at) {
         (None, _) => -2,

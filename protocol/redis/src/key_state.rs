@@ -1,21 +1,21 @@
-//! What a key holds, as a command finds and leaves it.
+//! The state of a key before and after a command.
 
 use bytes::Bytes;
 
 use crate::commands::CommandError;
 use crate::stored::{encode_hash, encode_string, fields_of, text_of};
 
-/// What a key holds. The default: nothing.
+/// The value and expiry of a key. The default is an absent key.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct KeyState {
-    /// As it is stored.
+    /// The value in its stored encoding.
     pub value: Option<Bytes>,
     /// When the value expires, in milliseconds of Unix time; `None`: never.
     pub expires_at: Option<u64>,
 }
 
 impl KeyState {
-    /// The string; `None` if the key holds nothing.
+    /// The string value; `None` if the key is absent.
     pub(crate) fn text(&self) -> Result<Option<&[u8]>, CommandError> {
         match &self.value {
             None => Ok(None),
@@ -23,7 +23,7 @@ impl KeyState {
         }
     }
 
-    /// The type of the value as `TYPE` tells it.
+    /// The type name that `TYPE` returns.
     pub fn type_name(&self) -> &'static str {
         match self.text() {
             Ok(None) => "none",
@@ -32,7 +32,7 @@ impl KeyState {
         }
     }
 
-    /// The fields of the hash; `None` if the key holds nothing.
+    /// The encoded fields of the hash; `None` if the key is absent.
     pub(crate) fn hash(&self) -> Result<Option<Bytes>, CommandError> {
         let Some(value) = &self.value else { return Ok(None) };
         let fields = fields_of(value).ok_or(CommandError::WRONG_TYPE)?;
@@ -49,13 +49,14 @@ impl KeyState {
         self.value = Some(encode_string(text.into()));
     }
 
-    /// The buffer of the value and its expiry. A command that only reads leaves them the same.
+    /// The address and length of the value, and its expiry, to detect writes. A read-only command leaves them
+    /// unchanged.
     pub(crate) fn identity(&self) -> (Option<(*const u8, usize)>, Option<u64>) {
         (self.value.as_ref().map(|value| (value.as_ptr(), value.len())), self.expires_at)
     }
 
-    /// The time at which a command that began at `now` sees this state. The replicas have found the value alive, and only they
-    /// may decide that it has expired, so the time is before its expiry.
+    /// The time at which to evaluate a command that began at `now`, clamped to before the value's expiry. The replicas
+    /// have returned the value as live, and only they may decide that it has expired.
     pub fn time_of_reading(&self, now: u64) -> u64 {
         self.expires_at.map_or(now, |at| now.min(at.saturating_sub(1)))
     }

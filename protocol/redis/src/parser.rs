@@ -1,7 +1,8 @@
-//! Cuts received bytes into commands.
+//! Incremental parser of RESP commands.
 //!
-//! A command is an array of strings with their lengths, or one line of words. Each length is checked when it is read, and memory is taken
-//! only for bytes that have arrived. An incomplete command is not read again from its beginning.
+//! A command is an array of bulk strings, or an inline command (one line of words). Each length is checked when it is
+//! read, and memory is allocated only for bytes that have arrived. Parsing of an incomplete command resumes where it
+//! stopped.
 
 use core::ops::Range;
 
@@ -16,26 +17,27 @@ use crate::limits::{
 /// Reads the commands of one connection.
 #[derive(Debug, Default)]
 pub struct Parser {
-    /// Arguments of the present command that have not arrived. `None` at the beginning of a command.
+    /// The number of arguments of the current command that have not arrived. `None` at the beginning of a command.
     missing: Option<usize>,
-    /// Bytes of the present command that were read.
+    /// Bytes of the current command that have been parsed.
     read: usize,
-    /// The arguments that were read.
+    /// The byte ranges of the arguments parsed so far.
     places: Vec<Range<u32>>,
-    /// The words of a command that came as a line.
+    /// The unquoted words of an inline command.
     words: Option<Bytes>,
     /// The client must log in first, so its commands must be short.
     is_restricted: bool,
 }
 
-/// The bytes are no command. The connection must be closed, because the beginning of the next command is unknown.
+/// The input is not a valid command. The connection must be closed, because the beginning of the next command is
+/// unknown.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ProtocolError {
     ArrayLength,
     BulkLength,
-    /// Another byte than `$` before an argument.
+    /// An argument begins with this byte instead of `$`.
     NoBulk(u8),
-    /// Something else than a line end behind an argument.
+    /// An argument is not followed by CRLF.
     NoLineEnd,
     Quotes,
     LineTooLong,
@@ -70,8 +72,8 @@ impl Parser {
         self.is_restricted = is_restricted;
     }
 
-    /// The length of the command at the beginning of `input`, or `None` if it is incomplete. Until it is complete, `input` must begin with
-    /// the same bytes at each call. Then [`Parser::take`] returns its arguments.
+    /// The length of the command at the beginning of `input`, or `None` if it is incomplete. Until it is complete,
+    /// `input` must begin with the same bytes at each call. Then [`Parser::take`] returns its arguments.
     pub fn next(&mut self, input: &[u8]) -> Result<Option<usize>, ProtocolError> {
         if self.missing.is_none() {
             match input.first() {
@@ -122,13 +124,13 @@ impl Parser {
         Arguments { bytes, places: core::mem::take(&mut self.places) }
     }
 
-    /// Forgets the beginning of a command that the caller has removed from the input by itself.
+    /// Resets the parser after the caller has consumed a partly parsed command itself.
     pub fn restart(&mut self) {
         (self.missing, self.read) = (None, 0);
         self.places.clear();
     }
 
-    /// Takes the memory of handled arguments back for the next command.
+    /// Recycles the allocation of handled arguments for the next command.
     pub fn reuse(&mut self, arguments: Arguments) {
         if self.places.capacity() == 0 && arguments.places.capacity() <= 64 {
             self.places = arguments.places;
@@ -136,7 +138,7 @@ impl Parser {
         }
     }
 
-    /// A command that came as a line of words.
+    /// Parses an inline command.
     fn next_line(&mut self, input: &[u8]) -> Result<Option<usize>, ProtocolError> {
         let Some(end) = input.iter().take(INLINE_BYTES_MAX).position(|byte| *byte == b'\n') else {
             return if input.len() < INLINE_BYTES_MAX { Ok(None) } else { Err(ProtocolError::LineTooLong) };
@@ -232,8 +234,8 @@ fn split(line: &[u8], places: &mut Vec<Range<u32>>) -> Option<Bytes> {
     }
 }
 
-/// Reads a `GET` of one key at the beginning of `input`: the key, and the length of the command. `None`: it is another command, or
-/// incomplete.
+/// Reads a `GET` of one key at the beginning of `input`: the key, and the length of the command. `None`: it is another
+/// command, or incomplete.
 #[inline]
 pub fn read_get(input: &[u8]) -> Option<(&[u8], usize)> {
     let (before, name) = (b"*2\r\n$3\r\n", input.get(8..11)?);

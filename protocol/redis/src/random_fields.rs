@@ -9,7 +9,7 @@ use crate::reply::Reply;
 /// The number and form of the fields that `HRANDFIELD` returns.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct RandomFields {
-    /// `None`: one field, and not an array. Negative: the same field may come more than once.
+    /// `None`: one field, not in an array. Negative: fields may repeat.
     pub(crate) count: Option<i64>,
     pub(crate) has_values: bool,
     /// Equal commands with equal seeds draw the same fields.
@@ -60,7 +60,7 @@ impl RandomFields {
     }
 }
 
-/// A number below `end`, or 0. It is SplitMix64, which needs no state but the seed.
+/// A random number below `end`, or 0 if `end` is 0. Uses SplitMix64, whose only state is the seed.
 fn draw(seed: &mut u64, end: usize) -> usize {
     *seed = seed.wrapping_add(0x9e37_79b9_7f4a_7c15);
     let mixed = (*seed ^ (*seed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);

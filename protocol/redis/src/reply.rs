@@ -1,4 +1,4 @@
-//! Writes replies in either version of the protocol.
+//! Encodes replies in RESP2 or RESP3.
 
 /// The version of the replies. Clients choose it with `HELLO`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -29,7 +29,7 @@ impl<'a> Reply<'a> {
         self.simple("OK");
     }
 
-    /// A short text without line ends.
+    /// A simple string, which must not contain line ends.
     pub fn simple(&mut self, text: &str) {
         self.line(b'+', text.as_bytes());
     }
@@ -58,7 +58,7 @@ impl<'a> Reply<'a> {
         self.out.extend_from_slice(b"\r\n");
     }
 
-    /// A value that does not exist.
+    /// A null bulk string.
     #[inline]
     pub fn null(&mut self) {
         self.out.extend_from_slice(match self.protocol {
@@ -67,7 +67,6 @@ impl<'a> Reply<'a> {
         });
     }
 
-    /// An array that does not exist.
     pub fn null_array(&mut self) {
         self.out.extend_from_slice(match self.protocol {
             Protocol::Resp2 => b"*-1\r\n",
@@ -93,7 +92,7 @@ impl<'a> Reply<'a> {
         self.array(if self.protocol == Protocol::Resp3 { pairs } else { 2 * pairs });
     }
 
-    /// Begins a pair. The older protocol does not tell them apart.
+    /// Begins a pair: a nested array in RESP3, nothing in RESP2.
     pub(crate) fn pair(&mut self) {
         if self.protocol == Protocol::Resp3 {
             self.array(2);
@@ -105,12 +104,12 @@ impl<'a> Reply<'a> {
         self.header(if self.protocol == Protocol::Resp3 { b'~' } else { b'*' }, items);
     }
 
-    /// The header of a message that answers no command; `items` replies must follow.
+    /// The header of a push message; `items` replies must follow.
     pub fn push(&mut self, items: usize) {
         self.header(if self.protocol == Protocol::Resp3 { b'>' } else { b'*' }, items);
     }
 
-    /// Text for people.
+    /// Human-readable text: a verbatim string in RESP3, a bulk string in RESP2.
     pub fn text(&mut self, text: &str) {
         if self.protocol == Protocol::Resp2 {
             return self.bulk(text.as_bytes());
@@ -121,7 +120,7 @@ impl<'a> Reply<'a> {
         self.out.extend_from_slice(b"\r\n");
     }
 
-    /// Replies that are encoded already.
+    /// Appends replies that are already encoded.
     pub fn encoded(&mut self, replies: &[u8]) {
         self.out.extend_from_slice(replies);
     }

@@ -1,4 +1,4 @@
-//! Scripts: what a client asks for, and how the commands of a script change its key. The interpreter is elsewhere.
+//! Script requests, and the effect of a script's commands on its key. The interpreter is not in this crate.
 
 use bytes::Bytes;
 
@@ -15,11 +15,11 @@ use crate::session::Queued;
 pub enum ScriptTask {
     Run(Script),
     Transaction(ScriptTransaction),
-    /// Keep this script, and reply with its hash.
+    /// `SCRIPT LOAD`: cache this script, and reply with its hash.
     Load(Bytes),
-    /// Reply for each of these hashes whether its script is kept.
+    /// `SCRIPT EXISTS`: reply for each of these hashes whether its script is cached.
     Exists(Vec<Bytes>),
-    /// Forget all scripts.
+    /// `SCRIPT FLUSH`: clear the script cache.
     Flush,
 }
 
@@ -46,7 +46,7 @@ pub struct ScriptTransaction {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ScriptSource {
     Text(Bytes),
-    /// The SHA-1 of a script that is kept, in hexadecimal digits.
+    /// The SHA-1 of a cached script, in hexadecimal digits.
     Hash(Bytes),
 }
 
@@ -55,12 +55,12 @@ pub enum ScriptSource {
 pub struct ScriptKey {
     /// `None`: the script may use no key.
     pub key: Option<Bytes>,
-    /// What the key holds. Commands of the script change it.
+    /// The current state of the key, which the script's commands change.
     pub state: KeyState,
     pub moment: Moment,
     /// The error for commands that write; `None`: they are allowed.
     pub write_error: Option<CommandError>,
-    /// A command of the script has written the key, perhaps with what it held before.
+    /// A command of the script has written the key, even if the value is unchanged.
     pub is_written: bool,
 }
 
@@ -103,7 +103,7 @@ impl ScriptTask {
 }
 
 impl ScriptKey {
-    /// Carries out a command of the script. Appends the reply in RESP2, which may be an error.
+    /// Executes a command of the script. Appends the reply in RESP2, which may be an error.
     pub fn call(&mut self, arguments: &Arguments, out: &mut Vec<u8>) {
         if let Err(error) = self.try_call(arguments, out) {
             Reply::new(out, Protocol::Resp2).error(&error.to_string());
@@ -137,14 +137,15 @@ impl ScriptKey {
         Ok(())
     }
 
-    /// Carries out a command on the key, and appends the reply.
+    /// Executes a command on the key, and appends the reply.
     pub fn apply(&mut self, request: &KeyRequest, protocol: Protocol, out: &mut Vec<u8>) {
         self.is_written |= request.apply(&self.moment, &mut self.state, protocol, out);
     }
 }
 
 impl KeyRequest {
-    /// Changes `state` by all commands, whose key holds it, and appends the reply. Returns whether the key was written.
+    /// Applies all commands to `state`, and appends the reply. They must all name the key of that state. Returns
+    /// whether the key was written.
     pub fn apply(&self, moment: &Moment, state: &mut KeyState, protocol: Protocol, out: &mut Vec<u8>) -> bool {
         match self {
             KeyRequest::One(_, command) => command.apply(moment, state, &mut Reply::new(out, protocol)),

@@ -1,14 +1,14 @@
-//! Answers clients that ask a Sentinel where the master is.
+//! Sentinel emulation: answers clients that ask for the address of the master.
 //!
-//! Each node takes writes, so the master is the node that is asked. Clients that know several nodes as Sentinels go on with another one
-//! when theirs is gone, or names no master because it takes no writes.
+//! Every node accepts writes, so each names itself as the master. Clients that list several nodes as Sentinels fail
+//! over to another one when theirs is down, or names no master because it refuses writes.
 
 use crate::arguments::Arguments;
 use crate::commands::CommandError;
 use crate::facts::{ClientFacts, NodeFacts};
 use crate::reply::Reply;
 
-/// Answers `SENTINEL` with its arguments. Any name of a master is right.
+/// Answers `SENTINEL`. Any master name is accepted.
 pub(crate) fn sentinel(
     arguments: &Arguments,
     client: &ClientFacts,

@@ -1,4 +1,4 @@
-//! What a connection remembers between commands: protocol, database, names, and an open transaction.
+//! The state of a connection between commands: protocol, database, client names, and an open transaction.
 
 mod client;
 mod step;
@@ -29,12 +29,12 @@ pub struct Session {
     facts: ClientFacts,
     protocol: Protocol,
     keyspace: Arc<str>,
-    /// The names of the client, of its library, and the version of that.
+    /// The client name, library name and library version.
     names: [Bytes; 3],
     reads_own_copy: bool,
-    /// A new connection may do nothing before it has logged in.
+    /// Authentication is required, so `RESET` logs the client out.
     is_closed: bool,
-    /// Only `AUTH` and the like are allowed.
+    /// The client has not logged in: only `AUTH`, `HELLO`, `QUIT` and `RESET` are allowed.
     needs_login: bool,
     transaction: Option<Box<Transaction>>,
     watch: Watch,
@@ -42,7 +42,7 @@ pub struct Session {
 }
 
 impl Session {
-    /// A new connection. `is_closed`: it may do nothing before it has logged in.
+    /// Creates the session of a new connection. `is_closed`: the client must log in first.
     pub fn new(facts: ClientFacts, is_closed: bool) -> Session {
         Session {
             facts,
@@ -80,7 +80,7 @@ impl Session {
         self.needs_login
     }
 
-    /// True if a read is carried out at once, so that the caller may answer one without [`Session::handle`].
+    /// True if reads are executed immediately, so that the caller may answer one without [`Session::handle`].
     pub fn takes_plain_reads(&self) -> bool {
         !self.needs_login && self.transaction.is_none() && !self.is_subscriber()
     }
@@ -90,12 +90,12 @@ impl Session {
         self.transaction.as_ref().map_or(0, |transaction| transaction.size())
     }
 
-    /// Forgets an open transaction, because no `EXEC` can come.
+    /// Discards an open transaction, when no `EXEC` can arrive any more.
     pub fn abandon_transaction(&mut self) {
         self.transaction = None;
     }
 
-    /// True if the command depends on the replies to all earlier ones, or ends what they belong to.
+    /// True if the command must wait for all earlier ones: it depends on their results, or ends their session.
     pub fn waits_for_all(&self, arguments: &Arguments) -> bool {
         let is_among = |names: &[&str]| !arguments.is_empty() && names.iter().any(|name| arguments.is(0, name));
         if self.transaction.is_some() {
@@ -105,11 +105,11 @@ impl Session {
             || is_among(&["SCAN", "KEYS", "DBSIZE", "RANDOMKEY", "CLUSTER", "FLUSHDB", "FLUSHALL"])
     }
 
-    /// Handles a command, which has at least one argument. Appends the reply to `out` if the step is [`Step::Replied`], [`Step::Quit`] or
-    /// [`Step::Reset`].
+    /// Handles a command, which has at least one argument. Appends the reply to `out` if the step is [`Step::Replied`],
+    /// [`Step::Quit`] or [`Step::Reset`].
     ///
-    /// `is_allowed` tells whether the user may use a keyspace. It is asked for the commands of a transaction while they are queued;
-    /// the caller checks all others.
+    /// `is_allowed` tells whether the user may use a keyspace. It is asked for the commands of a transaction while they
+    /// are queued; the caller checks all others.
     pub fn handle(
         &mut self,
         arguments: &Arguments,
@@ -118,7 +118,7 @@ impl Session {
         out: &mut Vec<u8>,
     ) -> Step {
         let step = match parse(arguments, moment) {
-            // A client that may do nothing learns nothing of the commands.
+            // Check the login first, so that parse errors reveal nothing to an unauthenticated client.
             ref parsed if self.needs_login && !parsed.as_ref().is_ok_and(is_for_all) => {
                 Err(CommandError::NOT_LOGGED_IN)
             }
@@ -147,7 +147,7 @@ impl Session {
         })
     }
 
-    /// Lets the client in, and replies to `AUTH` or `HELLO`.
+    /// Marks the client as logged in, and replies to `AUTH` or `HELLO`.
     pub fn log_in(&mut self, hello: Option<Hello>, node: &NodeFacts, out: &mut Vec<u8>) {
         self.needs_login = false;
         match hello {
@@ -164,12 +164,12 @@ impl Session {
         self.watch != Watch::Nothing
     }
 
-    /// What the next `EXEC` depends on.
+    /// The `WATCH` state, on which the next `EXEC` depends.
     pub fn watch(&mut self) -> &mut Watch {
         &mut self.watch
     }
 
-    /// True if the connection takes messages, which version 2 of the protocol cannot tell from replies.
+    /// True if the connection is in RESP2 subscriber mode, in which messages cannot be told from replies.
     fn is_subscriber(&self) -> bool {
         self.protocol == Protocol::Resp2 && !self.subscriptions.is_empty()
     }
@@ -261,7 +261,7 @@ impl Session {
                 info::config(node, patterns.iter().map(|pattern| &pattern[..]), &mut reply);
             }
             ConnectionCommand::Info(sections) => reply.text(&info::info(node, moment.now, &sections)),
-            // Cluster clients ask all nodes, and put the lists together.
+            // Cluster clients ask all nodes and concatenate the lists, so each node lists only its own slots.
             ConnectionCommand::List(list) if node.rules.is_cluster && list.reply != ListReply::Any => {
                 return Ok(Step::List(KeyList { slots: Some(node.cluster.own_slots()), ..list }));
             }

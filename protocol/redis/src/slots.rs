@@ -20,7 +20,8 @@ const REMAINDERS: [u16; 256] = {
     remainders
 };
 
-/// The hash slot of a key. If the key has text between its first `{` and the next `}`, only that counts.
+/// The hash slot of a key. If the key has a hash tag (text between its first `{` and the next `}`), only the tag is
+/// hashed.
 pub fn slot_of(key: &[u8]) -> u16 {
     let place = |bytes: &[u8], wanted| bytes.iter().position(|byte| *byte == wanted);
     let tag = place(key, b'{').and_then(|open| {
@@ -31,7 +32,7 @@ pub fn slot_of(key: &[u8]) -> u16 {
     tag.unwrap_or(key).iter().fold(0, add) % SLOTS
 }
 
-/// The slots of the node at `place` among `nodes`, which have equal shares.
+/// The slots of the node at index `place` among `nodes` nodes with equal shares.
 pub(crate) fn share(place: usize, nodes: usize) -> Range<u16> {
     let begin = |place: usize| (place * usize::from(SLOTS) / nodes) as u16;
     begin(place)..begin(place + 1)

@@ -1,7 +1,7 @@
-//! How the values of Redis are stored in the values of a key.
+//! The encoding of Redis strings and hashes as rondo values.
 //!
-//! A string is stored as it is, so that the other protocols read it. Values of other types begin with [`MARK`], a byte for the type and one
-//! for its version; a string that begins with [`MARK`] gets the type `00` in front.
+//! A string is stored as it is, so that the other protocols read it. Values of other types begin with [`MARK`], a byte
+//! for the type and one for its version; a string that begins with [`MARK`] gets the type `00` in front.
 
 use bytes::{Bytes, BytesMut};
 

@@ -1,4 +1,4 @@
-//! Changes of strings.
+//! The commands that modify string values.
 
 use bytes::BytesMut;
 
@@ -101,7 +101,7 @@ pub(crate) fn overwrite(
     Ok(())
 }
 
-/// A value that is created gets the expiry of its keyspace; one that is changed keeps its own.
+/// Gives a new value the default expiry of its keyspace. An existing value keeps its own.
 pub(crate) fn prepare(moment: &Moment, state: &mut KeyState) {
     if state.value.is_none() {
         state.expires_at = moment.fresh_expiry();

@@ -1,6 +1,7 @@
-//! `SUBSCRIBE` to the channels on which a Sentinel tells of another master.
+//! `SUBSCRIBE` for the channels on which a Sentinel announces a failover.
 //!
-//! Clients that know nodes as Sentinels subscribe and wait. Each node is a master for good, so the channels stay silent.
+//! Clients that use nodes as Sentinels subscribe and wait. Every node is always a master, so no message is ever
+//! published.
 
 use bytes::Bytes;
 
@@ -11,13 +12,13 @@ use crate::reply::Reply;
 /// The events of a Sentinel that do not begin with `+` or `-`.
 const EVENTS: [&[u8]; 4] = [b"failover-", b"no-good-slave", b"selected-slave", b"switch-master"];
 
-/// `SUBSCRIBE`, `PSUBSCRIBE` and their opposites.
+/// `SUBSCRIBE`, `PSUBSCRIBE`, `UNSUBSCRIBE` or `PUNSUBSCRIBE`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Subscription {
     pub(crate) begins: bool,
     /// The names are patterns.
     pub(crate) has_patterns: bool,
-    /// None: all, to be ended.
+    /// The channels or patterns. Empty means unsubscribe from all.
     pub(crate) names: Vec<Bytes>,
 }
 
@@ -29,7 +30,7 @@ pub(crate) struct Subscriptions {
 }
 
 impl Subscription {
-    /// The command, as replies name it.
+    /// The command name, as it appears in replies.
     fn command(&self) -> &'static str {
         match (self.begins, self.has_patterns) {
             (true, false) => "subscribe",
@@ -50,7 +51,7 @@ impl Subscriptions {
         self.counts() == [0, 0]
     }
 
-    /// Replies once for each name.
+    /// Subscribes or unsubscribes, with one reply for each name.
     pub(crate) fn change(&mut self, subscription: &Subscription, reply: &mut Reply<'_>) -> Result<(), CommandError> {
         let command = subscription.command();
         let is_of_sentinel = |name: &Bytes| {

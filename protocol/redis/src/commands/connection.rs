@@ -11,29 +11,29 @@ use crate::reply::Protocol;
 use crate::script::ScriptTask;
 use crate::subscriptions::Subscription;
 
-/// A command that names no key, or that the connection itself remembers.
+/// A command that names no key, or that changes the state of the connection.
 #[derive(Clone, PartialEq, Debug)]
 pub enum ConnectionCommand {
     Ping(Option<Bytes>),
     Echo(Bytes),
-    /// A number of a database, or the name of a keyspace.
+    /// A database number or a keyspace name.
     Select(String),
     Quit,
     Reset,
     Time,
     Role,
-    /// Reads are answered from the copy of this node (`true`), or as the keyspace says.
+    /// `READONLY` (`true`): reads use this node's copy. `READWRITE` (`false`): they use the keyspace's settings.
     ReadOnly(bool),
     Hello(Hello),
     Auth(Login),
     Client(ClientCommand),
-    /// A question about commands, with its arguments.
+    /// `COMMAND`, with its arguments.
     Command(Arguments),
-    /// A question to a Sentinel, with its arguments.
+    /// `SENTINEL`, with its arguments.
     Sentinel(Arguments),
-    /// A question about the nodes of the cluster, with its arguments.
+    /// `CLUSTER`, with its arguments.
     Cluster(Arguments),
-    /// Follows a redirection, and has no effect: each node takes any key.
+    /// Sent by clients after a redirection. Has no effect: every node accepts every key.
     Asking,
     ConfigGet(Vec<Bytes>),
     Info(Vec<String>),
@@ -72,7 +72,7 @@ pub enum ClientCommand {
     Id,
     Info,
     List,
-    /// Accepted, and without effect: nothing is evicted, and reads change no order.
+    /// Accepted without effect: rondo has no eviction, and so no LRU order for reads to change.
     NoEffect,
 }
 
@@ -99,7 +99,8 @@ fn connection(command: ConnectionCommand) -> Parsed {
 }
 
 impl Login {
-    /// A password alone may be `USER:PASSWORD`, as the other protocols write it; otherwise it is that of the user `default`.
+    /// Parses credentials. A single word may be `USER:PASSWORD`, as in the other protocols; otherwise it is the
+    /// password of the user `default`.
     fn of(words: &[&[u8]]) -> Option<Login> {
         let (user, password) = match words {
             [password] => match text(password).split_once(':') {
@@ -129,7 +130,7 @@ pub(super) fn select(arguments: &Arguments, _: &Moment) -> Parsed {
     connection(ConnectionCommand::Select(text(&arguments[1])))
 }
 
-/// Commands whose name says everything.
+/// Parses the commands that take no arguments.
 pub(super) fn simple(arguments: &Arguments, _: &Moment) -> Parsed {
     connection(match &arguments[0].to_ascii_uppercase()[..] {
         b"QUIT" => ConnectionCommand::Quit,
@@ -239,7 +240,7 @@ pub(super) fn watch(arguments: &Arguments, _: &Moment) -> Parsed {
     connection(ConnectionCommand::Watch(keys.collect::<Result<_, _>>()?))
 }
 
-/// `SUBSCRIBE`, `PSUBSCRIBE` and their opposites.
+/// `SUBSCRIBE`, `PSUBSCRIBE`, `UNSUBSCRIBE` and `PUNSUBSCRIBE`.
 pub(super) fn subscribe(arguments: &Arguments, _: &Moment) -> Parsed {
     connection(ConnectionCommand::Subscribe(Subscription {
         begins: arguments.is(0, "SUBSCRIBE") || arguments.is(0, "PSUBSCRIBE"),

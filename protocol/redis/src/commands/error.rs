@@ -11,7 +11,8 @@ use crate::limits::{COMMAND_BYTES_MAX, VALUE_BYTES_MAX};
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct CommandError {
     text: Cow<'static, str>,
-    /// After `MULTI` it is the reply at once, and `EXEC` does nothing. Other errors are items in the reply to `EXEC`.
+    /// Within `MULTI`, the error is sent immediately and `EXEC` runs nothing. Other errors are items in the reply to
+    /// `EXEC`.
     aborts_transaction: bool,
 }
 
@@ -54,8 +55,8 @@ impl CommandError {
         CommandError { text: text.into(), aborts_transaction: false }
     }
 
-    /// An error that aborts a transaction: a command that Redis would not queue either, or one that only rondo refuses, so that
-    /// the client does not expect the others to take effect without it.
+    /// An error that aborts a transaction. Used for commands that Redis would not queue either, and for those that only
+    /// rondo refuses, so that the other commands do not take effect without them.
     pub(crate) fn aborting(text: String) -> CommandError {
         CommandError::new(text).into_aborting()
     }
@@ -68,7 +69,7 @@ impl CommandError {
         self.aborts_transaction
     }
 
-    /// The user lacks a right for the selected keyspace.
+    /// The user lacks a permission for the selected keyspace.
     pub fn no_right(need: KeyAccess) -> CommandError {
         CommandError::aborting(match need {
             KeyAccess::Read => "NOPERM this user has no right to read this keyspace".to_owned(),
@@ -111,7 +112,7 @@ impl fmt::Display for CommandError {
     }
 }
 
-/// A name from a client, as error texts quote it.
+/// A client-supplied name for error texts: truncated, in lower case and escaped.
 pub(super) fn lower(name: &[u8]) -> String {
     name[..name.len().min(128)].to_ascii_lowercase().escape_ascii().to_string()
 }

@@ -22,7 +22,7 @@ fn names(arguments: &Arguments) -> Vec<Bytes> {
     (2..arguments.len()).map(|index| arguments.shared(index)).collect()
 }
 
-/// Commands on the whole hash or on one field, which differ in their names alone.
+/// Parses the commands that read a hash, such as `HGET` and `HGETALL`.
 pub(super) fn read(arguments: &Arguments, _: &Moment) -> Parsed {
     let name = || arguments.shared(2);
     one(
@@ -40,7 +40,7 @@ pub(super) fn read(arguments: &Arguments, _: &Moment) -> Parsed {
     )
 }
 
-/// All fields come at once, so the cursor is checked alone.
+/// `HSCAN`. All fields are returned at once, so the cursor is only validated.
 pub(super) fn scan(arguments: &Arguments, _: &Moment) -> Parsed {
     let ScanOptions { pattern, has_values, .. } = scan_options(arguments, 2)?;
     one(arguments, HashCommand::Scan { pattern, has_values })

@@ -12,7 +12,7 @@ use crate::limits::KEY_BYTES_MAX;
 
 type Parsed = Result<Request, CommandError>;
 
-/// The key at `index`.
+/// The key at `index`, checked for its length.
 pub(super) fn key_of(arguments: &Arguments, index: usize) -> Result<Bytes, CommandError> {
     match arguments[index].len() {
         0 => Err(CommandError::aborting("ERR keys of rondo have at least one byte".to_owned())),
@@ -41,7 +41,7 @@ pub(super) fn number(arguments: &Arguments, index: usize) -> Result<i64, Command
     integer(&arguments[index]).ok_or(CommandError::NO_INTEGER)
 }
 
-/// Checks what is to be added to a fraction.
+/// Validates a floating-point increment. Returns the error `infinite` for an infinity.
 pub(super) fn check_fraction(text: &[u8], infinite: CommandError) -> Result<(), CommandError> {
     match float(text) {
         Some(_) => Ok(()),
@@ -89,7 +89,7 @@ pub(super) fn memory(arguments: &Arguments, _: &Moment) -> Parsed {
     Ok(Request::Keys(KeyRequest::One(key_of(arguments, 2)?, KeyCommand::MemoryUsage)))
 }
 
-/// `TTL` and its kin: their names differ in the unit alone.
+/// The time unit of a command such as `TTL`, `PTTL` or `EXPIREAT`, derived from its name.
 fn unit_of(arguments: &Arguments) -> TimeUnit {
     let name = arguments[0].to_ascii_uppercase();
     match (name.starts_with(b"P"), name.ends_with(b"TIME") || name.ends_with(b"AT")) {

@@ -12,15 +12,15 @@ use crate::expiry::Moment;
 use crate::glob::matches;
 use crate::slots::slot_of;
 
-/// Keys that a page has if the client does not say.
+/// The page size if the client gives no `COUNT`.
 const PAGE_KEYS: u16 = 10;
 
 /// A command that lists keys of the selected keyspace.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct KeyList {
-    /// Where the list begins, as a client has received it; 0 is the beginning.
+    /// The cursor from the previous page; 0 for the first page.
     pub cursor: u64,
-    /// `None`: all keys.
+    /// Only keys that match this glob pattern. `None`: all keys.
     pub pattern: Option<Bytes>,
     /// Only keys with these hash slots. `None`: all keys.
     pub slots: Option<Range<u16>>,
@@ -37,11 +37,11 @@ pub enum ListReply {
     Page,
     /// All keys.
     All,
-    /// At most this many.
+    /// At most this many keys.
     First(usize),
-    /// Their number.
+    /// The number of keys.
     Count,
-    /// One of them, from anywhere.
+    /// One arbitrary key.
     Any,
 }
 
@@ -55,10 +55,10 @@ pub enum Flushed {
 }
 
 impl KeyList {
-    /// The most keys of a page. More may be asked for.
+    /// The largest page size. A larger `COUNT` is reduced to this.
     pub(crate) const PAGE_KEYS_MAX: u16 = 10_000;
 
-    /// Does the list have a key, as far as pattern and slots say?
+    /// True if the key matches the pattern and the slots.
     pub fn has(&self, key: &[u8]) -> bool {
         self.pattern.as_ref().is_none_or(|pattern| matches(pattern, key))
             && self.slots.as_ref().is_none_or(|slots| slots.contains(&slot_of(key)))
@@ -66,7 +66,7 @@ impl KeyList {
 }
 
 impl Flushed {
-    /// The command, as errors name it.
+    /// The command name, for error texts.
     pub fn command(self) -> &'static str {
         match self {
             Flushed::Selected => "FLUSHDB",
@@ -74,7 +74,7 @@ impl Flushed {
         }
     }
 
-    /// The error of a node that does not allow it.
+    /// The error if flushing is disabled on this node.
     pub(crate) fn refusal(self) -> CommandError {
         CommandError::aborting(format!("ERR {} is off here; set redis-flush = true", self.command()))
     }
@@ -104,14 +104,14 @@ pub(super) struct ScanOptions {
     pub(super) has_values: bool,
 }
 
-/// Reads them from the cursor on, which is at `first`.
+/// Parses the cursor at index `first`, and the options after it.
 pub(super) fn scan_options(arguments: &Arguments, first: usize) -> Result<ScanOptions, CommandError> {
     let cursor = core::str::from_utf8(&arguments[first]).ok().and_then(|cursor| cursor.parse().ok());
     let cursor = cursor.ok_or_else(|| CommandError::new("ERR invalid cursor".to_owned()))?;
     let mut options = ScanOptions { cursor, pattern: None, keys_max: PAGE_KEYS, type_name: None, has_values: true };
     let mut index = first + 1;
     while index < arguments.len() {
-        // Only a scan of fields may leave their values out.
+        // Only `HSCAN` accepts `NOVALUES`.
         if first != 1 && arguments.is(index, "NOVALUES") {
             options.has_values = false;
             index += 1;
@@ -163,7 +163,7 @@ pub(super) fn count(_: &Arguments, _: &Moment) -> Parsed {
     })
 }
 
-/// `FLUSHDB` and `FLUSHALL`. Both end when the keys are deleted, also with `ASYNC`.
+/// `FLUSHDB` and `FLUSHALL`. Both reply only after the keys are deleted, even with `ASYNC`.
 pub(super) fn flush(arguments: &Arguments, _: &Moment) -> Parsed {
     let is_plain = arguments.len() == 1;
     if !is_plain && !(arguments.len() == 2 && (arguments.is(1, "ASYNC") || arguments.is(1, "SYNC"))) {

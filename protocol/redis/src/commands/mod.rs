@@ -39,25 +39,25 @@ pub enum KeyRequest {
     Many(Vec<(Bytes, KeyCommand)>, Joined),
 }
 
-/// What a command does to the keys of its database, and so the right that it needs.
+/// Whether a command reads or writes keys, which determines the permission that it needs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum KeyAccess {
     Read,
     Write,
 }
 
-/// How the replies for several keys become one. If there are errors, the first one is the reply.
+/// How the replies for several keys are combined. If there are errors, the first one is the reply.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Joined {
-    /// An array of them.
+    /// An array of the replies.
     Array,
-    /// The sum of numbers.
+    /// The sum of the integer replies.
     Sum,
     /// `OK`.
     Ok,
 }
 
-/// Checks a command. It has at least one argument, its name.
+/// Parses and validates a command. It must have at least one argument, its name.
 pub(crate) fn parse(arguments: &Arguments, moment: &Moment) -> Result<Request, CommandError> {
     let Some(info) = find(&arguments[0]) else { return Err(refused::unknown(arguments).into_aborting()) };
     info.check_arity(arguments).map_err(CommandError::into_aborting)?;

@@ -44,7 +44,7 @@ pub(super) fn set_of(arguments: &Arguments, moment: &Moment) -> Result<Set, Comm
     })
 }
 
-/// A set without options.
+/// A `SET` without options.
 pub(super) fn plain_set(value: Bytes, expires_at: Option<u64>) -> Set {
     Set { value, expires_at, keeps_expiry: false, condition: SetCondition::Always, reply: SetReply::Ok }
 }
@@ -63,7 +63,7 @@ pub(super) fn getex_expiry(arguments: &Arguments, moment: &Moment) -> Result<Opt
     }
 }
 
-/// A value that is short enough to be stored.
+/// The value at `index`, checked for its length.
 pub(super) fn value_of(arguments: &Arguments, index: usize) -> Result<Bytes, CommandError> {
     let value = arguments.shared(index);
     if crate::limits::VALUE_BYTES_MAX < value.len() { Err(CommandError::TOO_LONG.into_aborting()) } else { Ok(value) }

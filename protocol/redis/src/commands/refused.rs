@@ -1,10 +1,10 @@
-//! Commands of Redis that rondo lacks, and why.
+//! Redis commands that rondo does not support, with the reasons.
 
 use super::CommandError;
 use super::error::lower;
 use crate::arguments::Arguments;
 
-/// Groups of commands, and what is said of them.
+/// Groups of unsupported commands, each with the explanation for its error.
 const LACKING: &[(&str, &[&str])] = &[
     (
         "rondo has no lists",
@@ -164,7 +164,7 @@ const LACKING: &[(&str, &[&str])] = &[
     ),
 ];
 
-/// True if rondo says why it lacks the command.
+/// True if the command is a known Redis command that rondo does not support.
 pub(super) fn is_lacking(name: &[u8]) -> bool {
     LACKING.iter().any(|(_, names)| names.contains(&lower(name).as_str()))
 }

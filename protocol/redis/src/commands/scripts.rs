@@ -31,7 +31,7 @@ pub(crate) fn parse_in_script(arguments: &Arguments, moment: &Moment) -> Parsed 
     }
 }
 
-/// `EVAL` and its kin.
+/// `EVAL`, `EVALSHA` and their read-only variants.
 pub(super) fn eval(arguments: &Arguments, _: &Moment) -> Parsed {
     let keys = integer(&arguments[2]).ok_or(CommandError::NO_INTEGER)?;
     let key = match usize::try_from(keys) {

@@ -11,10 +11,10 @@ pub(crate) struct CommandInfo {
     pub(crate) name: &'static str,
     /// See [`number_of`].
     number: u128,
-    /// Its arguments with the name; a negative number is the least.
+    /// The number of arguments, including the name; -n means at least n.
     pub(crate) arity: i32,
     pub(crate) kind: CommandKind,
-    /// The places of the first and last key, and the step between them; the last may be negative, from the end.
+    /// The indexes of the first and last key, and the step between keys. A negative last index counts from the end.
     pub(crate) keys: (i32, i32, i32),
     pub(crate) summary: &'static str,
     pub(super) parse: fn(&Arguments, &Moment) -> Result<Request, CommandError>,
@@ -38,7 +38,7 @@ impl CommandInfo {
 /// Bytes of the longest name.
 const NAME_BYTES_MAX: usize = 16;
 
-/// A name as a number, which is faster to compare. The order is the same.
+/// Packs a lower-cased name into an integer, which is faster to compare and sorts in the same order.
 const fn number_of(name: &[u8]) -> u128 {
     let (mut bytes, mut place) = ([0; NAME_BYTES_MAX], 0);
     while place < name.len() {
@@ -48,9 +48,9 @@ const fn number_of(name: &[u8]) -> u128 {
     u128::from_be_bytes(bytes)
 }
 
-/// The command of this name, in any case.
+/// Looks up a command by name, ignoring case.
 pub(crate) fn find(name: &[u8]) -> Option<&'static CommandInfo> {
-    // Names are padded with zero bytes, so one that ends with them would be taken for a shorter one.
+    // Names are padded with zero bytes, so one that ends with them would match a shorter name.
     if NAME_BYTES_MAX < name.len() || name.last() == Some(&0) {
         return None;
     }
@@ -77,7 +77,7 @@ macro_rules! commands {
     };
 }
 
-/// Ascending by name.
+/// All commands, sorted by name.
 pub(crate) static COMMANDS: &[CommandInfo] = commands! {
     "append" 3 Write ONE_KEY, keys::append, "Appends to a string, or creates it.";
     "asking" 1 Connection NO_KEYS, connection::simple, "Does nothing: each node takes any key.";

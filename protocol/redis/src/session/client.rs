@@ -1,4 +1,4 @@
-//! `HELLO` and `CLIENT`: what client and node tell each other of themselves.
+//! The `HELLO` and `CLIENT` commands.
 
 use super::Session;
 use crate::commands::{ClientCommand, CommandError, Hello};

@@ -1,4 +1,4 @@
-//! The steps that a session leaves to its caller, which has the keys and the connection.
+//! The steps that a session delegates to its caller, which owns the store and the connection.
 
 use std::sync::Arc;
 
@@ -11,22 +11,22 @@ use crate::script::ScriptTask;
 /// A parsed command of a transaction on one key.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Queued {
-    /// It names no key, and this is its reply.
+    /// The encoded reply of a command that names no key.
     Answered(Bytes),
     Keys(KeyRequest),
     Script(Arc<ScriptTask>),
 }
 
-/// The part of a command that the caller carries out.
+/// The part of a command that the caller must execute.
 #[derive(Debug)]
 pub enum Step {
-    /// Nothing: the reply was appended.
+    /// Nothing to do: the reply has been appended.
     Replied,
     /// Close the connection when the reply is sent.
     Quit,
     /// Apply commands to keys, and reply.
     Keys(KeyRequest),
-    /// Carry out these commands, if the watched key has not changed, and reply with an array.
+    /// Execute these commands if the watched key has not changed, and reply with an array.
     Execute(Box<Transaction>),
     /// Add these keys to [`Session::watch`](crate::Session::watch), and reply `OK`.
     Watch(Vec<Bytes>),
@@ -34,12 +34,12 @@ pub enum Step {
     Select(String),
     /// Check the login, then call [`Session::log_in`](crate::Session::log_in) or reply with an error.
     Login(Login, Option<Hello>),
-    /// The connection is as new: without a login.
+    /// The session was reset to its initial state, without a login.
     Reset,
     List(KeyList),
     /// Delete these keys, and reply `OK`. Begin no later command before that.
     Flush(Flushed),
-    /// Have the interpreter do this, and reply.
+    /// Run this task in the interpreter, and reply.
     Script(Arc<ScriptTask>),
     /// Reply with the number of other replicas that have the last write.
     Wait,

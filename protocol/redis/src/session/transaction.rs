@@ -1,7 +1,7 @@
 //! The commands between `MULTI` and `EXEC`.
 //!
-//! They are kept as they were sent, and parsed again when they are carried out. So each has its effect, its error and its time to live
-//! at `EXEC`, as in Redis, and sees the database that a `SELECT` before it has chosen.
+//! They are stored as they were sent, and parsed again on execution. So effects, errors and TTLs are evaluated at
+//! `EXEC`, as in Redis, and each command sees the database that an earlier `SELECT` has chosen.
 
 use std::sync::Arc;
 
@@ -18,13 +18,13 @@ use crate::reply::{Protocol, Reply};
 /// A transaction. After `EXEC` it is an iterator over its commands.
 #[derive(Clone, Debug)]
 pub struct Transaction {
-    /// Each command as an array of strings.
+    /// The queued commands, each encoded as a RESP array.
     commands: Vec<u8>,
     /// Bytes of the commands that the iterator has returned.
     taken: usize,
     count: usize,
     scope: TransactionScope,
-    /// The keyspace that is selected behind the last command.
+    /// The keyspace that is selected after the last command.
     keyspace: Arc<str>,
     changes_session: bool,
     has_scripts: bool,
@@ -41,7 +41,7 @@ pub enum TransactionScope {
         keyspace: Arc<str>,
         key: Bytes,
     },
-    /// Also if a command concerns a whole database.
+    /// Several keys, or a whole database.
     SeveralKeys,
 }
 
@@ -60,7 +60,7 @@ impl Transaction {
         }
     }
 
-    /// Adds a command. An error is its reply.
+    /// Queues a command. A returned error is the reply to that command.
     pub(super) fn queue(
         &mut self,
         arguments: &Arguments,
@@ -70,7 +70,7 @@ impl Transaction {
     ) -> Result<(), CommandError> {
         let checked = parsed.and_then(|request| self.note(&request, arguments, rules, is_allowed));
         match checked {
-            // The transaction goes on without these two.
+            // These two errors reject the command without aborting the transaction.
             Err(error) if error == CommandError::NESTED_MULTI || error == CommandError::WATCH_IN_MULTI => Err(error),
             Err(error) if error.aborts_transaction() => Err(self.abort(error)),
             Ok(()) | Err(_) if self.is_aborted => Ok(()),
@@ -104,7 +104,7 @@ impl Transaction {
         &self.scope
     }
 
-    /// What was watched at `EXEC`.
+    /// The `WATCH` state at the time of `EXEC`.
     pub fn watch(&self) -> &Watch {
         &self.watch
     }
@@ -144,7 +144,7 @@ impl Transaction {
         }
     }
 
-    /// Returns what the command does to the selected database.
+    /// Like `note`, for a connection command. Returns the access to the selected database that it needs.
     fn note_other(
         &mut self,
         command: &ConnectionCommand,

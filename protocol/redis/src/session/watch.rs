@@ -4,23 +4,25 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-/// What a connection watches. Only a transaction on one key can depend on a key, so only one version is kept.
+/// The `WATCH` state of a connection. Only single-key transactions can be conditional, so only one version is kept.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub enum Watch {
     #[default]
     Nothing,
-    /// The command of this number is reading the version of the key.
+    /// The `WATCH` command with this number is still reading the version of the key.
     Reading { keyspace: Arc<str>, key: Bytes, number: u32 },
-    /// `version` is opaque: it is equal if nothing has changed.
+    /// The watched key. `version` is opaque, and stays equal while the key is unchanged.
     Key { keyspace: Arc<str>, key: Bytes, version: [u64; 2] },
     /// More than one key. `EXEC` is refused.
     Several,
-    /// The version could not be read. `EXEC` does nothing, because a pipeline has sent it without knowing that.
+    /// The version could not be read. `EXEC` runs nothing, because a pipelining client may have sent it before seeing
+    /// the error.
     Failed,
 }
 
 impl Watch {
-    /// Adds the keys of the `WATCH` with this number. Returns the key whose version is to be read for [`Watch::finish`].
+    /// Adds the keys of the `WATCH` with this number. Returns the key whose version is to be read for
+    /// [`Watch::finish`].
     pub fn add<'a>(&mut self, keyspace: &Arc<str>, keys: &'a [Bytes], number: u32) -> Option<&'a Bytes> {
         let first = keys.first()?;
         let is_another = self.key().is_some_and(|watched| watched != (keyspace, first));
@@ -37,7 +39,8 @@ impl Watch {
         None
     }
 
-    /// Takes the version that the `WATCH` with this number has read; `None` if it has failed. It is ignored after `UNWATCH`.
+    /// Stores the version that the `WATCH` with this number has read; `None` if the read failed. Ignored after
+    /// `UNWATCH`.
     pub fn finish(&mut self, finished: u32, version: Option<[u64; 2]>) {
         if let Watch::Reading { keyspace, key, number } = self
             && *number == finished
