@@ -1,4 +1,4 @@
-//! Many operations at once, each with a result of its own.
+//! A batch of operations, each with its own result.
 //!
 //! `cargo run -p rondo-client --example batch` against `rondo dev`; another address may follow `--`.
 
@@ -18,7 +18,7 @@ pub async fn main() -> Result<(), Error> {
         }
     }
 
-    // Keys that are only borrowed are copied by the constructors called `…_slice`.
+    // The `…_slice` constructors copy borrowed keys.
     let wanted = String::from("lima rome atlantis");
     let gets = wanted.split(' ').map(Operation::get_slice).collect();
     for (city, result) in wanted.split(' ').zip(client.batch(gets, &options).await) {

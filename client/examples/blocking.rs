@@ -11,7 +11,7 @@ pub fn main() -> Result<(), Error> {
     let address = std::env::args().nth(1).unwrap_or_else(|| "127.0.0.1:7600".to_owned());
     let client = Client::connect(&[address])?;
     let options = Options::new();
-    // Calls of several threads travel on the same connections at the same time.
+    // The calls of all threads are pipelined on the same connections.
     thread::scope(|scope| {
         let writers = [1, 2, 3].map(|number| {
             let (client, options) = (&client, &options);

@@ -14,7 +14,7 @@ pub async fn main() -> Result<(), Box<dyn std::error::Error>> {
 
     let line = String::from("user:1 ada");
     let (key, name) = line.split_once(' ').ok_or("a key and a name")?;
-    // The value is borrowed from `line`, so it is copied. `put` takes over what it can keep.
+    // `put_slice` copies the borrowed value; `put` takes ownership of its value.
     client.put_slice(key, name, &options).await?;
     client.put("user:2", format!("{name}'s friend"), &options).await?;
 

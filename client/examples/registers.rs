@@ -1,4 +1,4 @@
-//! A counter, a lock, and a write only if nothing has changed, in a keyspace whose replicas agree on each change.
+//! Registers (linearizable keys): a counter, a lock, and compare-and-set.
 //!
 //! `cargo run -p rondo-client --example registers` against `rondo dev`; another address may follow `--`.
 
@@ -12,11 +12,12 @@ pub async fn main() -> Result<(), Error> {
     let client = Client::connect(&[address]).await?;
     let registers = Options::new().keyspace("registers");
 
-    // Counted once, however often the request had to be sent.
+    // Applied exactly once, even if the request is retried.
     let sum = client.change("visits", Condition::Always, Action::Add(1), &registers).await?;
     println!("visits: {:?}", sum.value);
 
-    // The first writer gets the lock. The lock expires if its holder dies, so the holder stops working a second before that.
+    // The first writer gets the lock. The lock expires if its holder dies, so the holder stops working a second before
+    // that.
     let lease = registers.clone().ttl(Duration::from_secs(10));
     let lock = client.change("lock", Condition::Absent, Action::Put("me".into()), &lease).await?;
     if lock.is_made {
@@ -27,7 +28,7 @@ pub async fn main() -> Result<(), Error> {
         println!("the lock is held by {:?}", lock.value);
     }
 
-    // Read, compute, and write only if nobody has written in between.
+    // Compare-and-set: the write succeeds only if the key has not changed since the read.
     loop {
         let seen = client.get("motto", &registers).await?;
         let motto = seen.value().map_or_else(String::new, |motto| String::from_utf8_lossy(motto).into_owned());

@@ -1,4 +1,4 @@
-//! Two writers who know nothing of each other, and a third who merges what they wrote, in a keyspace that keeps both.
+//! Siblings: two concurrent writes are both kept, and a third write merges them.
 //!
 //! `cargo run -p rondo-client --example siblings` against `rondo dev`; another address may follow `--`.
 
@@ -10,7 +10,7 @@ pub async fn main() -> Result<(), Error> {
     let client = Client::connect(&[address]).await?;
     let carts = Options::new().keyspace("carts");
 
-    // Without a context a put has seen nothing, so it replaces nothing.
+    // A put without a context replaces nothing: it adds a sibling.
     client.put("cart:7", "apples", &carts).await?;
     client.put("cart:7", "pears", &carts).await?;
 

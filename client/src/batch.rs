@@ -1,8 +1,8 @@
-//! Operations on their way, one or many: split by owning core and kind, sent, and sent again where that may help.
+//! Executes single operations and batches: groups them by owning shard and kind, sends them, and retries them.
 //!
-//! Each round sends what is still open, one frame (or several, if it is much) for each core and kind; what may be tried again goes
-//! into the next round, at the next target of its key. Each operation keeps its place, so the answers stand in order.
-//! A change of a register is the same in each round, so it is made once.
+//! Each round sends the pending operations in one frame per shard and kind, or in several if they are large. A
+//! retryable operation enters the next round, at the next target of its key. Results keep the order of the operations.
+//! A register change has the same identity in every round, so it is applied once.
 
 use core::time::Duration;
 use std::sync::Arc;
@@ -30,17 +30,18 @@ use crate::pool::Pool;
 use crate::routing::Target;
 use crate::session::Answer;
 
-/// One operation that has no answer yet.
+/// A pending operation.
 struct Open {
-    /// Its place in the batch.
+    /// Its index in the batch.
     place: usize,
     request: DataRequest,
 }
 
-/// What goes to one target as one kind, with one time to live: the targets to try in turn, and the members.
+/// Pending operations grouped by first target, kind and TTL. Each group has the targets to try, in order, and its
+/// operations.
 type Groups = AHashMap<(Option<Target>, BatchKind, Option<Duration>), (Vec<Target>, Vec<Open>)>;
 
-/// What goes into one frame.
+/// The operations of one frame.
 struct Chunk {
     kind: BatchKind,
     targets: Vec<Target>,
@@ -51,7 +52,7 @@ struct Chunk {
 /// Decides whether the outcome at this index is kept: see [`Client::batch_within`](crate::Client::batch_within).
 pub(crate) type Admit<'a> = &'a mut (dyn FnMut(usize, &mut Outcome) -> bool + Send);
 
-/// Until each operation is done, is refused for good, or its time is over. Counts them for the client's metrics.
+/// Runs the operations until each has succeeded, failed permanently or timed out. Records them in the client's metrics.
 pub(crate) async fn perform(
     pool: &Arc<Pool>,
     operations: Vec<Operation>,
@@ -128,7 +129,7 @@ async fn attempt_all(
                     }
                 }
                 let result = result.and_then(|outcome| admitted(*place, outcome, admit));
-                // Kept even if it is tried again: it is the answer if there will be no better one.
+                // Stored even if a retry follows: it is the final result unless a later one is more informative.
                 if attempt == 1 || says_more(&result, &results[*place], is_read) {
                     results[*place] = result;
                 }
@@ -155,7 +156,7 @@ async fn attempt_all(
         .collect()
 }
 
-/// The outcome of a write that was made is always kept.
+/// Applies `admit` to an outcome. The outcome of a successful write is always kept.
 fn admitted(index: usize, mut outcome: Outcome, admit: Admit<'_>) -> Result<Outcome, Error> {
     let has_written = matches!(outcome, Outcome::Written(_) | Outcome::Change(outcome::Change { is_made: true, .. }));
     if has_written || admit(index, &mut outcome) {
@@ -164,17 +165,20 @@ fn admitted(index: usize, mut outcome: Outcome, admit: Admit<'_>) -> Result<Outc
     Err(Error::Refused { refusal: Refusal::Busy, retry_after: None })
 }
 
-/// Whether the result of a retry tells more than the one before. That time has run out does not; and after a write that may have
-/// happened, it means little that the next one did not.
+/// True if the result of a retry should replace the previous result. An expired deadline never replaces an earlier
+/// error. An error after which a write may have happened is not replaced by one that says "nothing changed".
 fn says_more(result: &Result<Outcome, Error>, before: &Result<Outcome, Error>, is_read: bool) -> bool {
     let (Err(error), Err(before)) = (result, before) else { return true };
     let is_over = matches!(error, Error::NotSent | Error::Refused { refusal: Refusal::DeadlinePassed, .. });
     !is_over && (is_read || error.changed() == Changed::Perhaps || before.changed() == Changed::Nothing)
 }
 
-/// The register has forgotten so many clients that it cannot tell whether `request`, a change, was made before. It was not, for this was
-/// the first try: who has looked at the key since is known to be new. `Err` if the change has its outcome then: none, if the key could
-/// not be read; else that the version which it was for is gone.
+/// Handles a change that was refused with `NotRemembered`: the register has evicted so many clients that it cannot tell
+/// whether the change is a duplicate. No earlier attempt can have been applied, so this reads the key and returns the
+/// request with the fresh context, which proves that it is new.
+///
+/// Returns `Err(None)` if the read failed, and `Err(Some(conflict))` if the version that the change requires has been
+/// replaced.
 async fn look_again(
     pool: &Arc<Pool>,
     request: DataRequest,
@@ -199,8 +203,8 @@ async fn look_again(
     Ok(DataRequest::Change { key, options: on_the_wire, change })
 }
 
-/// What is sent for an operation. In a keyspace of registers a put or delete is a change: with a context only of the version that the
-/// context names, without one of whatever the key holds.
+/// Validates an operation and builds its request. In a register keyspace a put or delete becomes a change: conditional
+/// on the context's version if there is a context, otherwise unconditional.
 fn request_of(operation: Operation, options: &Options, pool: &Pool) -> Result<DataRequest, BadInput> {
     options.check()?;
     let routing = pool.routing();
@@ -248,7 +252,7 @@ fn request_of(operation: Operation, options: &Options, pool: &Pool) -> Result<Da
     })
 }
 
-/// Groups by target and kind, in frames of bounded size.
+/// Groups operations by target and kind into frames of bounded size.
 fn split(pool: &Pool, open: Vec<Open>, attempt: usize) -> Vec<Chunk> {
     let mut groups = Groups::new();
     for open in open {
@@ -280,7 +284,7 @@ fn results_of(answer: Result<Answer, Error>, count: usize) -> Vec<Result<Outcome
     match answer {
         Ok(Answer::Data(result)) => vec![result],
         Ok(Answer::Batch(results)) => results,
-        // The session lets none of them answer an operation.
+        // The session never returns these for a data request.
         Ok(Answer::Pong | Answer::Topology(_) | Answer::NotUnderstood(_)) => Vec::new(),
         Err(error) => vec![Err(error); count],
     }

@@ -1,7 +1,8 @@
-//! The front for programs without an async runtime: the same client, each call waiting for its answer.
+//! The blocking client, for programs without an async runtime.
 //!
-//! A thread of its own, started with the client and ended with its last clone, moves the bytes. So calls of several
-//! threads are pipelined on the same connections, and a connection notices its end even while nobody calls.
+//! A background thread does the I/O. It starts with the client and ends when the last clone is dropped. Calls from
+//! several threads are therefore pipelined on the same connections, and a closed connection is detected even between
+//! calls.
 //!
 //! ```
 //! use rondo_client::blocking::Client;
@@ -43,17 +44,17 @@ use crate::outcome::{Change, Get, Operation, Outcome, Written};
 use crate::retry::RetryPolicy;
 use crate::routing::Routing;
 
-/// A client of one cluster that blocks its caller. `Send`, `Sync` and cheap to clone: calls of several threads share the
+/// A blocking client of one cluster. `Send`, `Sync` and cheap to clone: calls from several threads share the
 /// connections and are pipelined.
 ///
-/// Not for use inside an async runtime: its calls panic there, as blocking calls must.
+/// Do not use it inside an async runtime: its calls panic there.
 #[derive(Clone, Debug)]
 pub struct Client {
     client: crate::Client,
     driver: Arc<Driver>,
 }
 
-/// The thread that moves the bytes. It ends when this is dropped.
+/// The background I/O thread. It ends when this is dropped.
 #[derive(Debug)]
 struct Driver {
     handle: Handle,
@@ -64,12 +65,12 @@ impl Client {
     /// Connects to the first of `addresses` that answers; see [`crate::Client::connect`].
     ///
     /// # Errors
-    /// As there, or the thread could not be started.
+    /// The errors of the async method, or the background thread could not be started.
     pub fn connect<A: AsRef<str>>(addresses: &[A]) -> Result<Client, Error> {
         Client::connect_with(RetryPolicy::default(), addresses)
     }
 
-    /// The same, with a word on when to send again what may be sent again.
+    /// Like `connect`, with a custom retry policy.
     ///
     /// # Errors
     /// As [`Client::connect`].
@@ -77,7 +78,7 @@ impl Client {
         Client::start(crate::Client::connect_with(policy, addresses))
     }
 
-    /// Connects as the user of `login`, and with TLS if it has the file of a certificate authority; see [`crate::Client::connect_as`].
+    /// Connects as the user of `login`, with TLS if the login has a CA file; see [`crate::Client::connect_as`].
     ///
     /// ```
     /// use rondo_client::{Login, Options, blocking::Client};
@@ -93,7 +94,7 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// As there, or the thread could not be started.
+    /// The errors of the async method, or the background thread could not be started.
     pub fn connect_as<A: AsRef<str>>(login: Login, addresses: &[A]) -> Result<Client, Error> {
         Client::start(crate::Client::connect_as(login, addresses))
     }
@@ -105,7 +106,7 @@ impl Client {
         Ok(Client { client, driver: Arc::new(driver) })
     }
 
-    /// Reads a key. That it holds nothing is no error.
+    /// Reads a key (1 B to 4 KiB). A missing key is not an error.
     ///
     /// # Errors
     /// See [`Error`].
@@ -113,7 +114,7 @@ impl Client {
         self.driver.handle.block_on(self.client.get(key, options))
     }
 
-    /// Writes a key, having seen the context of `options`; see [`crate::Client::put`].
+    /// Writes a value (at most 1 MiB) with the causal context of `options`; see [`crate::Client::put`].
     ///
     /// # Errors
     /// See [`Error`]; [`Error::changed`] tells whether the write may have happened.
@@ -121,7 +122,7 @@ impl Client {
         self.driver.handle.block_on(self.client.put(key, value, options))
     }
 
-    /// Writes a copy of a value that is only borrowed; see [`crate::Client::put_slice`].
+    /// Writes a copy of a borrowed value (at most 1 MiB); see [`crate::Client::put_slice`].
     ///
     /// # Errors
     /// See [`Error`]; [`Error::changed`] tells whether the write may have happened.
@@ -134,7 +135,7 @@ impl Client {
         self.driver.handle.block_on(self.client.put_slice(key, value, options))
     }
 
-    /// Deletes a key, having seen the context of `options`.
+    /// Deletes a key (1 B to 4 KiB) with the causal context of `options`.
     ///
     /// # Errors
     /// See [`Error`]; [`Error::changed`] tells whether the deletion may have happened.
@@ -142,7 +143,7 @@ impl Client {
         self.driver.handle.block_on(self.client.delete(key, options))
     }
 
-    /// Changes a key of a keyspace of registers; see [`crate::Client::change`].
+    /// Atomically changes a key in a register keyspace if `condition` holds; see [`crate::Client::change`].
     ///
     /// # Errors
     /// See [`Error`]; [`Error::changed`] tells whether the change may have been made.
@@ -156,13 +157,13 @@ impl Client {
         self.driver.handle.block_on(self.client.change(key, condition, action, options))
     }
 
-    /// Does many operations at once; see [`crate::Client::batch`].
+    /// Runs many operations concurrently and returns their results in order; see [`crate::Client::batch`].
     #[must_use = "each operation has a result of its own, which may be an error"]
     pub fn batch(&self, operations: Vec<Operation>, options: &Options) -> Vec<Result<Outcome, Error>> {
         self.driver.handle.block_on(self.client.batch(operations, options))
     }
 
-    /// One page of the keys of a keyspace; see [`crate::Client::keys`].
+    /// Returns one page of the keys of a keyspace; see [`crate::Client::keys`].
     ///
     /// # Errors
     /// See [`Error`].
@@ -170,12 +171,12 @@ impl Client {
         self.driver.handle.block_on(self.client.keys(wanted, options))
     }
 
-    /// How much may be kept for gets with [`Options::max_staleness`]; see [`crate::Client::bound_cache`].
+    /// Sets the limits of the cache for gets with [`Options::max_staleness`]; see [`crate::Client::bound_cache`].
     pub fn bound_cache(&self, bounds: CacheBounds) {
         self.client.bound_cache(bounds);
     }
 
-    /// The time to a node and back: the node is that of `address`, or any.
+    /// Measures the round-trip time to the node at `address`, or to any node if it is `None`.
     ///
     /// # Errors
     /// The node could not be reached or did not answer.
@@ -183,15 +184,15 @@ impl Client {
         self.driver.handle.block_on(self.client.ping(address))
     }
 
-    /// The topology as this client knows it.
+    /// Returns the client's current copy of the topology.
     pub fn routing(&self) -> Arc<Routing> {
         self.client.routing()
     }
 
-    /// Asks for the topology anew.
+    /// Fetches the topology from the cluster.
     ///
     /// # Errors
-    /// No node could be asked: then the error of the last.
+    /// No node returned the topology.
     pub fn refresh(&self) -> Result<Arc<Routing>, Error> {
         self.driver.handle.block_on(self.client.refresh())
     }
@@ -203,7 +204,7 @@ impl Driver {
         let handle = runtime.handle().clone();
         let (sender, dropped) = oneshot::channel::<()>();
         std::thread::Builder::new().name("rondo-client".to_owned()).spawn(move || {
-            // Ends with an error when the sender is dropped: that is the signal.
+            // Returns an error when the sender is dropped, which is the signal to stop.
             let _ = runtime.block_on(dropped);
         })?;
         Ok(Driver { handle, _ends_when_dropped: sender })

@@ -1,9 +1,9 @@
-//! What this client was answered a moment ago, for reads that are content with that.
+//! Client-side cache of recent get results.
 //!
-//! Caches results for gets that set [`Options::max_staleness`](crate::Options::max_staleness). An entry is served while it is younger than
-//! that bound. A write through this client invalidates it.
+//! Serves gets that set [`Options::max_staleness`](crate::Options::max_staleness). An entry is served while it is
+//! younger than that bound. A write through this client invalidates it.
 //!
-//! One answer is kept for each key, with the level that it was given for. Pure: time comes in as an argument.
+//! Holds one result per key, with the consistency level of its request. Reads no clock: time is an argument.
 
 use core::time::Duration;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -19,12 +19,12 @@ use crate::limits::{CACHE_BYTES_MAX, CACHE_ENTRIES_MAX, CACHE_ENTRY_BYTES};
 use crate::options::Options;
 use crate::outcome::{Context, Get};
 
-/// How much a client may keep.
+/// Size limits of the client's cache of get results.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct CacheBounds {
-    /// Keys.
+    /// Maximum number of cached keys.
     pub entries: usize,
-    /// Bytes of keys, contexts and values, with 200 for each entry itself.
+    /// Maximum total size of keys, contexts and values, in bytes. Each entry counts 200 bytes of overhead.
     pub bytes: usize,
 }
 
@@ -38,26 +38,27 @@ impl Default for CacheBounds {
 /// Keyspace and key.
 pub(crate) type Name = (Bytes, Bytes);
 
-/// How strong an answer was asked for.
+/// The consistency level and quorum kind of a get.
 type Strength = (Level, QuorumKind);
 
-/// The answers of one client and its clones.
+/// The cache that a client and its clones share.
 #[derive(Debug, Default)]
 pub(crate) struct Cache {
-    /// Somebody has been content with an older answer: until then there is nothing to forget.
+    /// Set by the first lookup. Until then, writes have nothing to invalidate and skip the lock.
     is_used: AtomicBool,
     slices: Mutex<Shelves>,
 }
 
-/// Two shelves: what is wanted is put on the new one, and when that is full, the old one is emptied and they change places.
+/// Approximate LRU with two generations. New and accessed entries go into `new`. When it is full, it replaces `old`,
+/// whose entries are evicted.
 #[derive(Debug, Default)]
 struct Shelves {
     bounds: CacheBounds,
     new: CacheSlice,
     old: CacheSlice,
-    /// What the cluster was asked and has not answered yet.
+    /// Gets in flight, by key.
     asked: AHashMap<Name, Asked>,
-    /// Of the next question.
+    /// The sequence number of the latest get that missed the cache.
     number: u64,
 }
 
@@ -70,9 +71,9 @@ struct CacheSlice {
 #[derive(Clone, Debug)]
 struct Entry {
     strength: Strength,
-    /// The cluster knew at least what had been written by then.
+    /// When the get was sent. The entry's age counts from here.
     asked_at: Duration,
-    /// It is not right any more from then on.
+    /// When the TTL of the first value ends, which invalidates the entry.
     expires_at: Duration,
     get: Get,
 }
@@ -85,18 +86,18 @@ struct Asked {
     answer: watch::Receiver<Option<Get>>,
 }
 
-/// What there is for a reader.
+/// The result of a cache lookup.
 #[derive(Debug)]
 pub(crate) enum CacheLookup<'a> {
-    /// This answer is recent enough.
+    /// A hit: the cached result is recent enough.
     Answer(Get),
     /// A recent enough get is in progress. If it ends without an answer, the reader must send its own.
     Coming(watch::Receiver<Option<Get>>),
-    /// The reader is to ask, and to tell.
+    /// A miss: the caller must send the get and report its result.
     Nothing(CacheMiss<'a>),
 }
 
-/// A question to the cluster, for whose answer others may wait.
+/// A get in flight after a cache miss. Other readers may wait for its result.
 #[derive(Debug)]
 pub(crate) struct CacheMiss<'a> {
     cache: &'a Cache,
@@ -105,19 +106,19 @@ pub(crate) struct CacheMiss<'a> {
     answer: watch::Sender<Option<Get>>,
 }
 
-/// A write under way: when it is over, however it ends, what was known of its keys is forgotten.
+/// Guard for a write in progress. Dropping it invalidates the written keys, whatever the write's outcome.
 #[derive(Debug)]
 pub(crate) struct Forgetting<'a>(&'a Cache, Vec<Name>);
 
 impl Cache {
-    /// From now on.
+    /// Sets the size limits and clears the cache.
     pub(crate) fn bound(&self, bounds: CacheBounds) {
         let slices = &mut *self.lock();
         slices.bounds = bounds;
         (slices.new, slices.old) = Default::default();
     }
 
-    /// What there is for somebody who reads `name` now, `now` counted from any fixed moment.
+    /// Looks up `name`. `now` is the time since any fixed start.
     pub(crate) fn look(&self, name: Name, options: &Options, now: Duration) -> CacheLookup<'_> {
         self.is_used.store(true, Ordering::SeqCst);
         let strength = (options.level, options.quorum);
@@ -128,7 +129,7 @@ impl Cache {
         if let Some(entry) = slices.take(&name) {
             let is_right = now < entry.expires_at && suits(entry.strength, entry.asked_at);
             let get = is_right.then(|| entry.get.clone());
-            slices.put(name.clone(), entry); // On the new shelf.
+            slices.put(name.clone(), entry); // Promotes it to the new generation.
             if let Some(get) = get {
                 return CacheLookup::Answer(get);
             }
@@ -145,20 +146,21 @@ impl Cache {
         CacheLookup::Nothing(CacheMiss { cache: self, name, number, answer: sender })
     }
 
-    /// The keys `names` are being written.
+    /// Returns a guard that invalidates `names` when the write ends.
     pub(crate) fn writing(&self, names: Vec<Name>) -> Forgetting<'_> {
         Forgetting(self, names)
     }
 
     fn lock(&self) -> MutexGuard<'_, Shelves> {
-        // Nothing is left half done by a panic: at worst an answer is missing.
+        // Poisoning is harmless: after a panic, at worst an entry is missing.
         self.slices.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl CacheMiss<'_> {
-    /// The cluster has answered by `now`, which is `wall` on the clock. Kept until a value expires, unless the key was written
-    /// meanwhile: the answer may be from before.
+    /// Caches the result of the get and passes it to waiting readers. `now` and `wall` are the monotonic and the
+    /// wall-clock time of the reply. The result is not cached if the key was written meanwhile, because it may predate
+    /// that write.
     pub(crate) fn answered(self, get: &Get, now: Duration, wall: SystemTime) {
         let left = get.expires_at.map_or(Duration::MAX, |at| at.duration_since(wall).unwrap_or_default());
         let expires_at = now.saturating_add(left);
@@ -168,7 +170,7 @@ impl CacheMiss<'_> {
                 let entry = Entry { strength: asked.strength, asked_at: asked.asked_at, expires_at, get: compact(get) };
                 slices.put(self.name.clone(), entry);
             } else {
-                slices.asked.insert(self.name.clone(), asked); // Somebody else's.
+                slices.asked.insert(self.name.clone(), asked); // It belongs to a later get.
             }
         }
         drop(slices);
@@ -207,7 +209,7 @@ impl Shelves {
     fn put(&mut self, name: Name, entry: Entry) {
         self.take(&name);
         let bytes = bytes_of(&name, &entry);
-        // Each shelf has half of the room.
+        // Each generation gets half of the capacity.
         let (entries_max, bytes_max) = (self.bounds.entries / 2, self.bounds.bytes / 2);
         if bytes_max < bytes || entries_max == 0 {
             return;
@@ -233,7 +235,7 @@ fn bytes_of((keyspace, key): &Name, Entry { get, .. }: &Entry) -> usize {
     CACHE_ENTRY_BYTES + keyspace.len() + key.len() + get.context.as_bytes().len() + values
 }
 
-/// A copy: the answer is a piece of everything that its connection has read with it.
+/// Deep-copies a result. The original points into the connection's receive buffer and would keep all of it alive.
 fn compact(get: &Get) -> Get {
     Get {
         values: get.values.iter().map(|value| Bytes::copy_from_slice(value)).collect(),
@@ -263,7 +265,7 @@ mod tests {
         Options::new().max_staleness(max_staleness)
     }
 
-    /// The cluster is asked at `now`, and answers `value`.
+    /// Simulates a get that misses the cache at `now` and returns `value`.
     fn ask(cache: &Cache, key: &str, now: Duration, value: &str) {
         let CacheLookup::Nothing(question) = cache.look(name(key), &content_with(Duration::ZERO), now) else {
             panic!("{key} is known")
@@ -286,7 +288,7 @@ mod tests {
             let known = known(&cache, "k", &content_with(max_staleness * SECOND), now * SECOND);
             assert_eq!(known.is_some(), is_known, "{max_staleness} s at {now} s");
         }
-        // The age counts from the question, not from the answer.
+        // The age counts from the request, not from the reply.
         let CacheLookup::Nothing(question) = cache.look(name("slow"), &content_with(SECOND), 20 * SECOND) else {
             panic!()
         };
@@ -323,7 +325,7 @@ mod tests {
         let cache = Cache::default();
         ask(&cache, "k", SECOND, "old");
         let write = cache.writing(vec![name("k")]);
-        // Asked while the write is under way: the answer may be either.
+        // This get is concurrent with the write, so it may return the old or the new value.
         let options = content_with(100 * SECOND);
         let early = cache.look(name("k"), &content_with(Duration::ZERO), 2 * SECOND);
         drop(write);

@@ -1,4 +1,4 @@
-//! The socket of a connection of the tokio front: plain, or with TLS.
+//! The transport of an async connection: plain TCP or TLS.
 
 use std::io::{self, IoSlice, Write};
 
@@ -15,21 +15,21 @@ pub(crate) enum Channel {
 }
 
 impl Channel {
-    /// Reads what is there into `session`, and returns the number of bytes read; 0 at the end.
+    /// Reads the available bytes into `session`. Returns the number of bytes read, 0 at end of stream.
     pub(crate) fn read<T>(&mut self, stream: &TcpStream, session: &mut Session<T>) -> io::Result<usize> {
         let Channel::Tls(tls) = self else { return stream.try_read_buf(session.receive_buffer(READ_BYTES)) };
-        // An idle connection holds no such buffer.
+        // Allocated per read, so that an idle connection holds no such buffer.
         let mut sealed = Vec::with_capacity(SEALED_READ_BYTES);
         let bytes = stream.try_read_buf(&mut sealed)?;
         let received = tls.receive(&sealed, |opened| session.receive(opened));
         if received.is_err() {
-            // The node is told why; the error is that of the bytes.
+            // Sends the TLS alert if possible. The caller gets the receive error either way.
             let _ = tls.send(&mut Vec::new(), &mut Waitless(stream));
         }
         received.map(|()| bytes)
     }
 
-    /// Writes of `out` what can be written without waiting.
+    /// Writes as much of `out` as possible without blocking.
     pub(crate) fn write(&mut self, stream: &TcpStream, out: &mut Vec<u8>) -> io::Result<()> {
         match self {
             Channel::Tls(tls) => tls.send(out, &mut Waitless(stream)),
@@ -54,7 +54,7 @@ impl Channel {
     }
 }
 
-/// Writes what the socket takes at once.
+/// Adapts the socket to non-blocking `Write` calls.
 struct Waitless<'a>(&'a TcpStream);
 
 impl Write for Waitless<'_> {

@@ -1,8 +1,8 @@
-//! The front for programs on tokio.
+//! The async client, for programs on tokio.
 //!
-//! A request is sent to the core that owns its key. If that node cannot be reached, the next on the key's
-//! preference list is asked, then any node at all: every node answers every request, only with a hop more. Connections
-//! are opened when first needed, one for each core, and shared by all clones of a client.
+//! A request is sent to the shard (core) that owns its key. If that node is unreachable, the client tries the next one
+//! on the key's preference list, then any node: every node serves every request, at the cost of an extra hop.
+//! Connections are opened on demand, one per shard, and shared by all clones of a client.
 //!
 //! ```
 //! use rondo_client::{Client, Error, Options};
@@ -54,15 +54,16 @@ pub struct Client {
 }
 
 impl Client {
-    /// Connects to the first of `addresses` (`HOST:PORT`, any nodes of the cluster) that answers, and learns the topology from it.
+    /// Connects to the first of `addresses` (`HOST:PORT`, any nodes of the cluster) that answers, and learns the
+    /// topology from it.
     ///
     /// # Errors
-    /// No address was given, or none answers: then the error of the last.
+    /// `addresses` is empty, or no node answers. In that case the error is that of the last address.
     pub async fn connect<A: AsRef<str>>(addresses: &[A]) -> Result<Client, Error> {
         Client::connect_with(RetryPolicy::default(), addresses).await
     }
 
-    /// The same, with a word on when to send again what may be sent again.
+    /// Like `connect`, with a custom retry policy.
     ///
     /// # Errors
     /// As [`Client::connect`].
@@ -70,8 +71,8 @@ impl Client {
         Client::open(Login::anonymous(), policy, addresses).await
     }
 
-    /// The same as [`Client::connect`], as the user of `login`, and with TLS if it has the file of a certificate authority. All
-    /// connections of this client and its clones use it.
+    /// Like [`Client::connect`], but logs in as the user of `login`, with TLS if the login has a CA file. The login
+    /// applies to all connections of this client and its clones.
     ///
     /// ```
     /// use rondo_client::{Client, Error, Login, Options};
@@ -93,12 +94,12 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// As [`Client::connect`]. [`Error::Rejected`] if a node refuses the login, has no certificate for its address that the authority has
-    /// signed, or is on another machine and would get the password without TLS. Its reason says what to do, and further addresses
-    /// are not tried.
+    /// As [`Client::connect`]. Also [`Error::Rejected`] if a node refuses the login, has no certificate for its address
+    /// signed by the CA, or is on another machine and would receive the password without TLS. The reason says what to
+    /// do. The remaining addresses are not tried.
     ///
-    /// Later calls return [`Error::Rejected`] when the user is removed or has another password. A write that was not sent has
-    /// [`Changed::Nothing`](crate::Changed::Nothing) then.
+    /// Later calls return [`Error::Rejected`] if the user is removed or the password changes. For a write that was not
+    /// sent, the error then reports [`Changed::Nothing`](crate::Changed::Nothing).
     pub async fn connect_as<A: AsRef<str>>(login: Login, addresses: &[A]) -> Result<Client, Error> {
         Client::open(login, RetryPolicy::default(), addresses).await
     }
@@ -108,16 +109,17 @@ impl Client {
         Ok(Client { pool: Arc::new(Pool::connect(login, seeds, None, policy).await?) })
     }
 
-    /// Connects to the node `neighbour` at `address`, and asks it first for every key, whoever owns that: for programs that
-    /// stand beside one node and may not reach the others as clients do. Those are asked where the neighbour refuses.
+    /// Connects to the node `neighbour` at `address` and sends every request there first, regardless of the key's
+    /// owner. For programs that run next to one node and may be unable to reach the others. Other nodes are tried if
+    /// the neighbour refuses a request or is unreachable.
     ///
     /// # Errors
-    /// It does not answer.
+    /// The node does not answer.
     pub async fn connect_beside(neighbour: NodeId, address: &str) -> Result<Client, Error> {
         Client::connect_beside_as(Login::anonymous(), neighbour, address).await
     }
 
-    /// The same as [`Client::connect_beside`], as the user of `login`.
+    /// Like [`Client::connect_beside`], but logs in as the user of `login`.
     ///
     /// # Errors
     /// As [`Client::connect_as`].
@@ -126,10 +128,10 @@ impl Client {
         Ok(Client { pool: Arc::new(pool) })
     }
 
-    /// Reads a key. That it holds nothing is no error.
+    /// Reads a key (1 B to 4 KiB). A missing key is not an error.
     ///
     /// # Errors
-    /// See [`Error`]; a get never changes anything and is sent again where that may help.
+    /// See [`Error`]. A get changes nothing, so it is retried after every retryable error.
     pub async fn get(&self, key: impl AsRef<[u8]>, options: &Options) -> Result<Get, Error> {
         let key = Bytes::copy_from_slice(key.as_ref());
         if options.max_staleness.is_zero() {
@@ -138,8 +140,9 @@ impl Client {
         self.read_or_recall(key, options).await
     }
 
-    /// Writes a key, having seen the context of `options`. The value is taken over without a copy: a `String`, `Vec<u8>`, [`Bytes`], or a
-    /// literal. [`Client::put_slice`] takes one that is only borrowed.
+    /// Writes a value (at most 1 MiB) under a key (1 B to 4 KiB), with the causal context of `options`. Takes ownership
+    /// of the value without copying: a `String`, `Vec<u8>`, [`Bytes`], or a literal. For a borrowed value, use
+    /// [`Client::put_slice`].
     ///
     /// # Errors
     /// See [`Error`]; [`Error::changed`] tells whether the write may have happened.
@@ -154,7 +157,7 @@ impl Client {
         self.write(operation, options).await
     }
 
-    /// Writes a copy of a value that is only borrowed, such as a `&str` or `&[u8]`; otherwise as [`Client::put`].
+    /// Like [`Client::put`], but copies a borrowed value, such as a `&str` or `&[u8]`.
     ///
     /// # Errors
     /// As [`Client::put`].
@@ -168,7 +171,7 @@ impl Client {
         self.put(key, value, options).await
     }
 
-    /// Deletes a key, having seen the context of `options`.
+    /// Deletes a key (1 B to 4 KiB) with the causal context of `options`.
     ///
     /// # Errors
     /// See [`Error`]; [`Error::changed`] tells whether the deletion may have happened.
@@ -177,8 +180,8 @@ impl Client {
         self.write(Operation::Delete { key, context: options.context.clone() }, options).await
     }
 
-    /// Changes a key of a keyspace of registers, if it holds what `condition` wants: once, however often that has to be sent. If it holds
-    /// something else, that is no error: [`Change::is_made`] says so.
+    /// Atomically applies `action` to a key in a register keyspace if `condition` holds. The change is applied at most
+    /// once, even if it is retried. A failed condition is not an error: check [`Change::is_made`].
     ///
     /// # Errors
     /// See [`Error`]; [`Error::changed`] tells whether the change may have been made.
@@ -197,19 +200,19 @@ impl Client {
         }
     }
 
-    /// Does many operations at once, split by owning core; the answers stand in the order of `operations`, each with its
-    /// own result. Operations of one batch are concurrent: two on the same key may happen in either order. Contexts are
-    /// those of the operations.
+    /// Runs many operations concurrently, split by owning shard. Returns one result per operation, in the order of
+    /// `operations`. Two operations on the same key may take effect in either order. Each operation carries its own
+    /// context; the context of `options` is ignored.
     #[must_use = "each operation has a result of its own, which may be an error"]
     pub async fn batch(&self, operations: Vec<Operation>, options: &Options) -> Vec<Result<Outcome, Error>> {
         self.batch_within(operations, options, |_, _| true).await
     }
 
-    /// The same as [`Client::batch`], for a caller that limits its memory.
+    /// Like [`Client::batch`], but lets the caller limit the memory that results use.
     ///
-    /// `admit` gets the index and the outcome of each get, and of each change that was not made, as soon as it arrives. If it returns
-    /// false, the outcome is dropped, and the result is [`Refusal::Busy`](crate::Refusal::Busy). Values are slices of a larger receive
-    /// buffer, which `admit` may replace by copies.
+    /// `admit` gets the index and the outcome of each get, and of each change that was not made, as soon as it arrives.
+    /// If it returns false, the outcome is dropped, and the result is [`Refusal::Busy`](crate::Refusal::Busy). Values
+    /// are slices of a larger receive buffer, which `admit` may replace by copies.
     #[must_use = "each operation has a result of its own, which may be an error"]
     pub async fn batch_within(
         &self,
@@ -223,9 +226,10 @@ impl Client {
         batch::perform(&self.pool, operations, options, &mut admit).await
     }
 
-    /// One page of the keys of a keyspace. It may have fewer keys than wanted, and even none, before the end.
+    /// Returns one page of the keys of a keyspace. A page before the last may have fewer keys than requested, or none.
     ///
-    /// A key that exists all the time is listed exactly once, whichever nodes are asked, and also while the cluster changes.
+    /// A key that exists throughout the listing is returned exactly once, whichever nodes serve it, even while the
+    /// topology changes.
     ///
     /// ```no_run
     /// # async fn count(client: rondo_client::Client) -> Result<usize, rondo_client::Error> {
@@ -243,17 +247,17 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// See [`Error`]. A node of a version that cannot list keys is named.
+    /// See [`Error`]. If a node's version is too old to list keys, the error names that node.
     pub async fn keys(&self, wanted: &KeysWanted, options: &Options) -> Result<Keys, Error> {
         keys::list(&self.pool, wanted, options).await
     }
 
-    /// How much may be kept for gets with [`Options::max_staleness`], for all clones; what is kept now is forgotten.
+    /// Sets the limits of the cache for gets with [`Options::max_staleness`], and clears it. Applies to all clones.
     pub fn bound_cache(&self, bounds: CacheBounds) {
         self.pool.cache.bound(bounds);
     }
 
-    /// The time to a node and back: the node is that of `address`, or any.
+    /// Measures the round-trip time to the node at `address`, or to any node if it is `None`.
     ///
     /// # Errors
     /// The node could not be reached or did not answer.
@@ -270,20 +274,21 @@ impl Client {
         Ok(asked_at.elapsed())
     }
 
-    /// The topology as this client knows it.
+    /// Returns the client's current copy of the topology.
     pub fn routing(&self) -> Arc<Routing> {
         self.pool.routing()
     }
 
-    /// Asks for the topology anew. The client does so by itself when an answer names a newer epoch, and when a connection is lost.
+    /// Fetches the topology from the cluster. The client does this automatically when a reply has a newer epoch or a
+    /// connection is lost.
     ///
     /// # Errors
-    /// No node could be asked: then the error of the last.
+    /// No node returned the topology.
     pub async fn refresh(&self) -> Result<Arc<Routing>, Error> {
         self.pool.refresh().await
     }
 
-    /// How many retries the budget would allow now, and how often it has said no.
+    /// Returns the number of retries left in the retry budget, and the number of retries that it has denied.
     pub fn retry_budget(&self) -> (u64, u64) {
         self.pool.retry_budget()
     }
@@ -295,7 +300,7 @@ impl Client {
         }
     }
 
-    /// What the cluster was asked a moment ago will do.
+    /// Serves a get from the cache or from a matching get in flight, and otherwise from the cluster.
     async fn read_or_recall(&self, key: Bytes, options: &Options) -> Result<Get, Error> {
         options.check().map_err(Error::BadInput)?;
         let until = Instant::now() + options.timeout;
@@ -319,7 +324,8 @@ impl Client {
             if let Some(get) = told.ok().and_then(|told| told.ok()?.clone()) {
                 return Ok(get);
             }
-            // The get in progress was abandoned, perhaps because its timeout was shorter. The next reader sends its own.
+            // The get in progress was abandoned, perhaps because its timeout was shorter. The next reader sends its
+            // own.
         }
     }
 

@@ -1,8 +1,8 @@
-//! One connection of the tokio front: a task that owns a socket and a session.
+//! One connection of the async client: a task that owns a socket and a session.
 //!
-//! Callers put requests into its queue; the task encodes whatever has gathered and sends it with one write, and hands
-//! answers back as they come. When the connection ends, what was never encoded is told apart from what was: the former is
-//! certain not to have happened.
+//! Callers queue requests. The task encodes all queued requests, sends them with one write, and delivers replies as
+//! they arrive. When the connection ends, requests that were never encoded fail with a different error than those in
+//! flight, because they certainly had no effect.
 
 use core::time::Duration;
 use std::io;
@@ -29,7 +29,7 @@ use crate::routing::{Routing, Target};
 use crate::session::{Answer, Completed, NotEncoded, Session, SessionError};
 use crate::tls::{self, ClientTls};
 
-/// What can be asked on a connection.
+/// A request that a connection can send.
 #[derive(Clone, Debug)]
 pub(crate) enum Ask {
     Data(DataRequest),
@@ -39,7 +39,7 @@ pub(crate) enum Ask {
     Topology,
 }
 
-/// A request on its way to the task.
+/// A request in the task's queue.
 #[derive(Debug)]
 struct Command {
     ask: Ask,
@@ -53,7 +53,7 @@ struct Waiter {
     reply: oneshot::Sender<Result<Answer, Error>>,
 }
 
-/// A handle to the task. The connection ends when the last handle is gone.
+/// A handle to the connection's task. The connection closes when the last handle is dropped.
 #[derive(Clone, Debug)]
 pub(crate) struct Connection {
     address: Arc<str>,
@@ -79,7 +79,7 @@ impl Connection {
         Ok((Connection { address, commands }, routing))
     }
 
-    /// Asks, and waits for the answer until `deadline` and the grace after it.
+    /// Sends a request and waits for its reply until `deadline` plus the grace period.
     pub(crate) async fn ask(&self, ask: Ask, deadline: Instant) -> Result<Answer, Error> {
         let asked_at = Instant::now();
         let (reply, answer) = oneshot::channel();
@@ -91,7 +91,7 @@ impl Connection {
         }
         match tokio::time::timeout_at(deadline + ANSWER_GRACE, answer).await {
             Err(_) => Err(Error::NoAnswer { address: self.address.clone(), waited: asked_at.elapsed() }),
-            // The task is gone without a word: only if the runtime is going down.
+            // The task ends without replying only if the runtime is shutting down.
             Ok(Err(_)) => Err(lost(&self.address, "the client was shut down")),
             Ok(Ok(answer)) => answer,
         }
@@ -147,7 +147,7 @@ impl Opening {
         while opening.session.welcome().is_none() {
             opening.write().map_err(not_reached)?;
             opening.stream.readable().await.map_err(not_reached)?;
-            // Before the welcome nothing was asked, so whatever goes wrong, nothing has happened.
+            // No request is sent before the handshake completes, so an error here means that nothing changed.
             if opening.read().map_err(not_reached)? {
                 let now = opening.clock(Instant::now());
                 opening.session.next_completed(now).map_err(|error| not_welcome(address, login, error))?;
@@ -156,12 +156,12 @@ impl Opening {
         Ok(opening)
     }
 
-    /// A moment as the session counts it.
+    /// Converts `moment` to the session's clock.
     fn clock(&self, moment: Instant) -> now::Instant {
         now::Instant::default() + moment.saturating_duration_since(self.began_at)
     }
 
-    /// Reads what is there; false if nothing is.
+    /// Reads the available bytes. Returns false if there are none.
     fn read(&mut self) -> io::Result<bool> {
         match self.channel.read(&self.stream, &mut self.session) {
             Ok(0) => Err(io::Error::new(io::ErrorKind::UnexpectedEof, "the server closed the connection")),
@@ -171,12 +171,12 @@ impl Opening {
         }
     }
 
-    /// Writes what can be written without waiting.
+    /// Writes as much as possible without blocking.
     fn write(&mut self) -> io::Result<()> {
         self.channel.write(&self.stream, &mut self.out)
     }
 
-    /// True if something waits for room in the socket.
+    /// True if bytes are waiting for the socket to become writable.
     fn has_unsent(&self) -> bool {
         !self.out.is_empty() || self.channel.has_unsent()
     }
@@ -186,11 +186,11 @@ fn is_too_long(user: &str, password: &str) -> bool {
     USER_NAME_BYTES_MAX < user.len() || PASSWORD_BYTES_MAX < password.len()
 }
 
-/// Why a node does not answer the hello with a welcome.
+/// Converts a failed handshake to the error for the caller.
 fn not_welcome(address: &Arc<str>, login: &Login, error: SessionError) -> Error {
     match error {
         SessionError::Rejected { code: ErrorCode::Authentication, reason } => Error::login_refused(address, reason),
-        // The hello has a login, which earlier versions do not know.
+        // Older nodes reject a hello with a login as malformed.
         SessionError::Rejected { code: ErrorCode::Malformed, .. } if login.user().is_some() => {
             Error::node_refused(address, "it knows no users: upgrade the node, or connect without a login")
         }
@@ -202,7 +202,7 @@ struct Task {
     link: Opening,
     address: Arc<str>,
     queue: mpsc::Receiver<Command>,
-    /// When the server last said something, and the latest deadline of what it was asked.
+    /// When bytes last arrived from the server.
     heard_at: Instant,
     latest_deadline: Instant,
     _is_counted: OpenConnection,
@@ -228,7 +228,7 @@ impl Task {
         }
     }
 
-    /// Until nobody holds the connection any more, or it fails.
+    /// Runs the connection until all handles are dropped or it fails.
     async fn converse(&mut self) -> Result<(), Error> {
         let mut look_for_silence = tokio::time::interval(SILENCE_MAX / 4);
         loop {
@@ -252,7 +252,7 @@ impl Task {
         }
     }
 
-    /// Encodes `first` and whatever else has gathered meanwhile, and sends all of it with one write.
+    /// Encodes `first` and further queued requests, and sends them with one write.
     fn take(&mut self, first: Command) -> Result<(), Error> {
         self.encode(first);
         while self.link.session.has_room() && self.link.out.len() < WRITE_BYTES_MAX {
@@ -304,7 +304,7 @@ impl Task {
         }
     }
 
-    /// Nobody will ask any more; some still wait for answers.
+    /// Reads outstanding replies after the last handle was dropped.
     async fn read_last(&mut self) -> Result<(), Error> {
         if timeout(Duration::from_secs(1), self.link.stream.readable()).await.is_err() {
             return Err(lost(&self.address, "closed by this client"));
@@ -314,7 +314,7 @@ impl Task {
 
     fn failure(&self, error: SessionError) -> Error {
         match error {
-            // Whatever it has not answered it has not begun.
+            // A stopping node has not started any request that it left unanswered.
             SessionError::Rejected { code: ErrorCode::Stopping, .. } => {
                 Error::Refused { refusal: Refusal::Stopping, retry_after: None }
             }
@@ -335,8 +335,8 @@ impl Task {
         }
     }
 
-    /// A server that owes answers past their deadline and says nothing is taken for dead, so that its place goes to another
-    /// connection. One that talks is asked for its clock.
+    /// Fails the connection if replies are overdue and nothing has arrived for `SILENCE_MAX`. Otherwise refreshes the
+    /// estimate of the server's clock.
     fn check_liveness(&mut self) -> Result<(), Error> {
         let silent_since = self.heard_at.max(self.latest_deadline);
         if self.link.session.in_flight() != 0 && silent_since.elapsed() > SILENCE_MAX {
@@ -353,7 +353,7 @@ fn hand_over(completed: Completed<Waiter>, address: &Arc<str>) {
         Answer::NotUnderstood(error) if error.code == ErrorCode::PeerTooOld => {
             Err(Error::request_refused(address, error.message))
         }
-        // Released nodes know all requests but that for keys.
+        // `KEYS` is the only request that a released node may not know.
         Answer::NotUnderstood(error) if error.code == ErrorCode::UnknownOpcode => {
             Err(Error::request_refused(address, "this node cannot list keys yet: upgrade it"))
         }
@@ -363,6 +363,6 @@ fn hand_over(completed: Completed<Waiter>, address: &Arc<str>) {
         }),
         answer => Ok(answer),
     };
-    // A caller that left has dropped its end; the answer is late then.
+    // Fails if the caller has stopped waiting; the reply is then dropped.
     let _ = completed.tag.reply.send(answer);
 }

@@ -1,4 +1,4 @@
-//! What can go wrong, and the two things that a caller wants to know of it: did anything change, does trying again help.
+//! Client errors. Each one reports whether a write may have happened and whether a retry may help.
 
 use core::fmt::Display;
 use core::time::Duration;
@@ -6,24 +6,24 @@ use std::sync::Arc;
 
 use rondo_protocol::wire::reply::{Receipt, Refusal};
 
-/// Why an operation has no result.
+/// The error of a failed operation.
 ///
-/// [`Error::changed`] says whether a write may have happened all the same; [`Error::is_retryable`] whether the same call
-/// may do better a moment later.
+/// [`Error::changed`] reports whether a write may have happened despite the error. [`Error::is_retryable`] reports
+/// whether the same call may succeed later.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum Error {
-    /// The cluster said no before it did anything.
+    /// The cluster refused the request and changed nothing.
     #[error("refused: {}", words_of(*refusal).1)]
     Refused {
         /// The reason.
         refusal: Refusal,
-        /// When to return, if the server said.
+        /// How long to wait before a retry, if the server sent a hint.
         retry_after: Option<Duration>,
     },
     /// A write reached some replica, but fewer acknowledged in time than were required. It may still appear.
     #[error("unknown: {} of {} required replicas acknowledged in time; the write may still appear", receipt.answered, receipt.required)]
     Unknown {
-        /// The replicas that had answered.
+        /// The number of replicas that were required and that had acknowledged.
         receipt: Receipt,
     },
     /// The request was sent and no answer came in time: a get changed nothing, a write may have happened.
@@ -31,7 +31,7 @@ pub enum Error {
     NoAnswer {
         /// The node that the request was sent to.
         address: Arc<str>,
-        /// How long.
+        /// How long the client waited.
         waited: Duration,
     },
     /// The connection ended after the request was sent: a get changed nothing, a write may have happened.
@@ -39,7 +39,7 @@ pub enum Error {
     ConnectionLost {
         /// The node that the request was sent to.
         address: Arc<str>,
-        /// What the socket said.
+        /// The cause, such as the socket error.
         reason: Arc<str>,
     },
     /// No known node could be reached, so nothing was sent.
@@ -47,90 +47,91 @@ pub enum Error {
     Unreachable {
         /// The last address that was tried.
         address: Arc<str>,
-        /// What it said.
+        /// Why the connection to it failed.
         reason: Arc<str>,
     },
     /// The timeout passed before the request could be sent; nothing happened.
     #[error("the timeout passed while the request waited for its turn; nothing was sent")]
     NotSent,
-    /// The server speaks something else, or not sense. Nothing more is sent on that connection.
+    /// The server violated the protocol. The connection is closed.
     #[error("{address} does not speak the protocol as it should: {reason}")]
     Protocol {
         /// The address of the node.
         address: Arc<str>,
-        /// What was wrong with the bytes.
+        /// The violation that was detected.
         reason: Arc<str>,
     },
-    /// The server ended the connection with a reason of its own, or it does not let this client in: then nothing was sent, and
+    /// The server closed the connection with an error, or rejected the request. Also returned if the login or the
+    /// node's certificate is refused, or a node is too old for the request: then nothing was executed, and
     /// [`Error::changed`] is [`Changed::Nothing`].
     #[error("{address}{} {reason}", if is_entry_refused(reason) { ":" } else { " ended the connection:" })]
     Rejected {
         /// The address of the node.
         address: Arc<str>,
-        /// Its words.
+        /// The reason, as text for the user.
         reason: Arc<str>,
     },
-    /// The call itself cannot be right; nothing was sent.
+    /// An argument is invalid; nothing was sent.
     #[error("{0}")]
     BadInput(BadInput),
 }
 
-/// What is wrong with a call.
+/// An invalid argument, detected by the client before it sends anything.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BadInput {
     /// Keys have 1 to [`rondo_protocol::limits::KEY_BYTES_MAX`] bytes.
     #[error("a key has 1 to 4096 bytes, this one has {bytes}")]
     Key {
-        /// How many it has.
+        /// The actual length, in bytes.
         bytes: usize,
     },
     /// Values have at most [`rondo_protocol::limits::VALUE_BYTES_MAX`] bytes.
     #[error("a value has at most 1048576 bytes, this one has {bytes}")]
     Value {
-        /// How many it has.
+        /// The actual length, in bytes.
         bytes: usize,
     },
     /// Keyspace names have 1 to [`rondo_protocol::limits::KEYSPACE_NAME_BYTES_MAX`] bytes.
     #[error("a keyspace name has 1 to 64 bytes, this one has {bytes}")]
     Keyspace {
-        /// How many it has.
+        /// The actual length, in bytes.
         bytes: usize,
     },
     /// Contexts have at most [`rondo_protocol::limits::CONTEXT_BYTES_MAX`] bytes.
     #[error("a context has at most 16448 bytes, this one has {bytes}")]
     Context {
-        /// How many it has.
+        /// The actual length, in bytes.
         bytes: usize,
     },
     /// Timeouts are at most [`rondo_protocol::limits::REQUEST_TIMEOUT_MAX`] and not zero.
     #[error("a timeout is more than zero and at most 60 s, this one is {timeout:?}")]
     Timeout {
-        /// What it is.
+        /// The rejected timeout.
         timeout: Duration,
     },
-    /// Nothing can be written for no time.
+    /// The TTL must be greater than zero.
     #[error("a time to live is more than zero")]
     Ttl,
-    /// A client needs at least one address to begin with.
+    /// The list of seed addresses is empty.
     #[error("no address was given")]
     NoAddress,
 }
 
-/// How the reasons of [`Error::Rejected`] begin if the node has refused the login, or this client the node. Released programs match
-/// all variants and their fields, so there can be no new one.
+/// Prefixes of the reason in [`Error::Rejected`]: the node refused the login, or this client refused the node. They are
+/// not separate variants because programs match the released enum exhaustively.
 const LOGIN_REFUSED: &str = "login refused: ";
 const NODE_REFUSED: &str = "not connected: ";
-/// The same if a node has an older version than the request needs.
+/// Prefix of the reason if a node's version is too old for the request.
 const REQUEST_REFUSED: &str = "refused: ";
 
-/// Why no connection could be opened. If several nodes were tried, the greatest is told.
+/// Why a connection could not be opened. If several nodes were tried, the greatest value is reported.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum NotOpened {
-    /// Other nodes may be fit.
+    /// The client refused this node; other nodes may be acceptable.
     NodeRefused,
-    /// The node may return.
+    /// The node is unreachable and may come back.
     Unreachable,
-    /// All nodes know the same users, but for those that are cut off.
+    /// The node refused the login. Other nodes would too, unless one is partitioned and has an outdated list of users.
     LoginRefused,
 }
 
@@ -141,29 +142,30 @@ fn is_entry_refused(reason: &str) -> bool {
 /// Whether a write may have happened.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Changed {
-    /// Certainly not.
+    /// The write did not happen and never will.
     Nothing,
-    /// It may have happened, or may still happen.
+    /// The write may have happened, or may still happen.
     Perhaps,
 }
 
 impl Error {
-    /// The node at `address` does not take the login.
+    /// The node at `address` refused the login.
     pub(crate) fn login_refused(address: &Arc<str>, reason: impl Display) -> Error {
         Error::Rejected { address: address.clone(), reason: format!("{LOGIN_REFUSED}{reason}").into() }
     }
 
-    /// The node at `address` cannot prove that it is the right one, or may not hear the password.
+    /// The client refuses the node at `address`, for example because its certificate is invalid or the password would
+    /// be sent without TLS.
     pub(crate) fn node_refused(address: &Arc<str>, reason: impl Display) -> Error {
         Error::Rejected { address: address.clone(), reason: format!("{NODE_REFUSED}{reason}").into() }
     }
 
-    /// The node at `address`, or one that it needs, does not know the request. The connection stays.
+    /// The node at `address`, or a node that it needs, does not support the request. The connection stays open.
     pub(crate) fn request_refused(address: &Arc<str>, reason: impl Display) -> Error {
         Error::Rejected { address: address.clone(), reason: format!("{REQUEST_REFUSED}{reason}").into() }
     }
 
-    /// Why no connection could be opened, if that is the error. Nothing was sent, so another node may be asked.
+    /// Classifies a failure to connect; `None` for other errors. Nothing was sent, so another node may be tried.
     pub(crate) fn not_opened(&self) -> Option<NotOpened> {
         match self {
             Error::Rejected { reason, .. } if reason.starts_with(LOGIN_REFUSED) => Some(NotOpened::LoginRefused),
@@ -173,7 +175,7 @@ impl Error {
         }
     }
 
-    /// Whether a write that ended in this error may have happened all the same. For a get the answer does not matter.
+    /// Whether a write that failed with this error may have happened anyway. Irrelevant for gets.
     pub fn changed(&self) -> Changed {
         match self {
             Error::Refused { .. } | Error::Unreachable { .. } | Error::NotSent | Error::BadInput(_) => Changed::Nothing,
@@ -186,9 +188,9 @@ impl Error {
         }
     }
 
-    /// Whether the same call may do better a moment later. It says nothing about safety: a write whose error has
-    /// [`Changed::Perhaps`] may then happen twice, which in a last-write-wins keyspace is a later write of the same
-    /// value, and in a siblings keyspace may be a second sibling.
+    /// Whether the same call may succeed later. This does not mean that a retry is safe: after [`Changed::Perhaps`] the
+    /// write may be applied twice. In a last-write-wins keyspace that is a later write of the same value; in a siblings
+    /// keyspace it may add a second sibling.
     pub fn is_retryable(&self) -> bool {
         match self {
             Error::Refused { refusal, .. } => refusal.is_retryable(),
@@ -201,7 +203,7 @@ impl Error {
         }
     }
 
-    /// One word for tables and logs, the same for all errors of a kind.
+    /// A short identifier of the kind of error, such as `no_answer`, for logs and metric labels.
     pub fn kind(&self) -> &'static str {
         match self {
             Error::Refused { refusal, .. } => words_of(*refusal).0,
@@ -217,7 +219,7 @@ impl Error {
     }
 }
 
-/// What to call a refusal in tables, logs and JSON, and what to say of it to people.
+/// Returns a refusal's identifier (for tables, logs and JSON) and its message for users.
 fn words_of(refusal: Refusal) -> (&'static str, &'static str) {
     match refusal {
         Refusal::NotEnoughReplicas => (

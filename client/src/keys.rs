@@ -14,7 +14,7 @@ use crate::outcome::{Get, Outcome};
 use crate::pool::Pool;
 use crate::session::Answer;
 
-/// Selects the keys of a list. By default the first 1,000 of the keyspace.
+/// The parameters of a key listing. The default selects the first 1,000 keys of the keyspace.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct KeysWanted {
     prefix: Bytes,
@@ -25,9 +25,9 @@ pub struct KeysWanted {
 /// One page of a keyspace's keys.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Keys {
-    /// In no order that has a meaning.
+    /// The keys, in no meaningful order.
     pub keys: Vec<Bytes>,
-    /// Where the next page begins; `None` after the last one.
+    /// The cursor of the next page; `None` on the last page.
     pub next: Option<KeyCursor>,
 }
 
@@ -43,21 +43,22 @@ impl KeysWanted {
         KeysWanted::default()
     }
 
-    /// Only keys that begin with this. All others are read, too, so a prefix makes the answer shorter and not quicker.
+    /// Returns only keys with this prefix (at most 4 KiB). The server still reads all keys, so a prefix makes the reply
+    /// smaller but not faster.
     #[must_use]
     pub fn prefix(mut self, prefix: impl AsRef<[u8]>) -> KeysWanted {
         self.prefix = Bytes::copy_from_slice(prefix.as_ref());
         self
     }
 
-    /// How many keys a page has at most: 1 to 10,000.
+    /// Sets the maximum number of keys per page, clamped to 1 to 10,000. Default: 1,000.
     #[must_use]
     pub fn count(mut self, count: u16) -> KeysWanted {
         self.count = count;
         self
     }
 
-    /// Begins where an earlier page has ended: see [`Keys::next`]. Any node knows the cursor.
+    /// Continues after an earlier page: see [`Keys::next`]. A cursor is valid at every node.
     #[must_use]
     pub fn cursor(mut self, cursor: KeyCursor) -> KeysWanted {
         self.cursor = cursor;

@@ -1,5 +1,5 @@
-//! The client of rondo, a leaderless key-value store. It sends each request to the core that owns the key, tries again where that is safe, and says
-//! of every error whether a write may have happened.
+//! The client of rondo, a leaderless key-value store. It sends each request to the shard (core) that owns the key and
+//! retries when that is safe. Every error reports whether a write may have happened.
 //!
 //! ```no_run
 //! use rondo_client::{Client, Error, Level, Options};
@@ -29,12 +29,14 @@
 //! | log in, and use TLS | [`Client::connect_as`], [`Login`] |
 //! | know what an error means for a write | [`Error::changed`], [`Error::is_retryable`] |
 //!
-//! Keys are borrowed. Values are taken over without a copy (`String`, `Vec<u8>`, [`Bytes`], literals); the methods called `…_slice` copy borrowed ones.
+//! Keys are borrowed. Values are moved without a copy (`String`, `Vec<u8>`, [`Bytes`], literals); the `…_slice` methods
+//! copy borrowed values.
 //!
-//! # For drivers of their own
+//! # Custom I/O drivers
 //!
-//! The client has three layers, each usable without the one above: [`session`] is the protocol of one connection as a state machine without input,
-//! output or clock, and [`tls`] its encryption; [`routing`] and [`retry`] say which core owns a key and what may be sent again; the two clients add connections and time.
+//! The client has three layers, each usable without those above it. [`session`] is the protocol of one connection as a
+//! state machine without I/O or clock, and [`tls`] encrypts it. [`routing`] and [`retry`] decide which shard owns a key
+//! and which requests may be retried. The async and the blocking client add connections and timers.
 
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]

@@ -1,46 +1,47 @@
-//! Every bound of the client, with its unit and its reason.
+//! The client's limits, each with its unit and reason.
 
 use core::time::Duration;
 
-/// Requests that one connection may have unanswered: the server stops reading beyond it.
+/// Maximum number of requests in flight per connection. The server stops reading beyond it.
 pub const IN_FLIGHT_MAX: usize = rondo_protocol::limits::CONNECTION_IN_FLIGHT_MAX;
-/// Requests that may wait inside this process for one connection; a caller beyond it waits its turn (until its timeout).
+/// Maximum number of requests queued in this process per connection. Further callers wait, at most until their timeout.
 pub const QUEUED_PER_CONNECTION_MAX: usize = 1024;
-/// Bytes of requests gathered for one write; what comes later goes with the next.
+/// Bytes of requests collected for one socket write. Later requests wait for the next write.
 pub const WRITE_BYTES_MAX: usize = 256 * 1024;
-/// Bytes asked from the socket at a time.
+/// Bytes requested per socket read.
 pub const READ_BYTES: usize = 64 * 1024;
-/// Bytes asked from the socket at a time on a TLS connection: three records of the greatest length.
+/// Bytes requested per socket read on a TLS connection: three records of maximum length.
 pub const SEALED_READ_BYTES: usize = 48 * 1024;
 /// Time to open a connection and finish the handshake.
 pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-/// Time beyond its timeout that an answer is still waited for: the server says `Unknown` or `Refused` at the timeout
-/// itself, and that answer knows more than our silence.
+/// How long the client waits for a reply after the request's timeout. The server replies `Unknown` or `Refused` at the
+/// timeout itself, which is more informative than a local timeout.
 pub const ANSWER_GRACE: Duration = Duration::from_millis(250);
-/// A connection that owes an answer this long past its timeout, and has said nothing since, is taken for dead.
+/// A connection is considered dead if replies are overdue by this long and nothing has arrived in that time.
 pub const SILENCE_MAX: Duration = Duration::from_secs(2);
-/// After a failed connect or a lost connection, an address is tried last for this long; after an answer that did not come,
-/// for as long as the caller waited, but no shorter.
-/// A node that does not let this client in is not asked again before.
+/// How long an address is tried last after a failed connect or a lost connection. After a missing reply, the period is
+/// as long as the caller waited, but at least this. A node that rejected this client is not contacted at all during
+/// this period.
 pub const ADDRESS_SHUNNED: Duration = Duration::from_secs(1);
-/// The longest time for which it is, if it cannot be reached again and again: whoever tries then waits for [`CONNECT_TIMEOUT`].
+/// Maximum period for which an unreachable address is tried last. The period doubles with each failure, because each
+/// attempt may cost a caller [`CONNECT_TIMEOUT`].
 pub const ADDRESS_SHUNNED_MAX: Duration = Duration::from_secs(30);
-/// A node's clock that was read this long ago is read again: it may have gone wrong by 5 ms since.
+/// Age at which the estimate of a node's clock is refreshed. It may have drifted by 5 ms by then.
 pub const CLOCK_AGE_MAX: Duration = Duration::from_secs(5);
-/// The topology is asked for again at most this often.
+/// Minimum interval between automatic topology refreshes.
 pub const REFRESH_INTERVAL_MIN: Duration = Duration::from_millis(100);
-/// Connections that one client holds; beyond it a request for a further shard goes to a shard already connected, which
-/// forwards it.
+/// Maximum number of connections per client. Beyond it, a request for another shard is sent to a connected shard of the
+/// same node, which forwards it.
 pub const CONNECTIONS_MAX: usize = 4096;
-/// Keys whose answers a client keeps for readers who are content with them, unless it is told otherwise.
+/// Default maximum number of keys in the cache of get results.
 pub const CACHE_ENTRIES_MAX: usize = 10_000;
-/// Bytes of these answers, unless it is told otherwise.
+/// Default maximum size of the cache of get results, in bytes.
 pub const CACHE_BYTES_MAX: usize = 64 * 1024 * 1024;
-/// Bytes that count for an answer, beside its key, context and values.
+/// Overhead counted per cache entry, in bytes, in addition to its key, context and values.
 pub const CACHE_ENTRY_BYTES: usize = 200;
-/// Attempts of one request, whatever the budget says.
+/// Default maximum number of attempts per request, regardless of the retry budget.
 pub const ATTEMPTS_MAX: usize = 16;
-/// Bytes of requests that go into one batch frame, well below the frame's own bound.
+/// Maximum bytes of requests per batch frame, well below the protocol's frame limit.
 pub const BATCH_FRAME_BYTES: usize = rondo_protocol::limits::FRAME_BODY_BYTES_MAX / 4;
 
 const _: () = assert!(rondo_protocol::limits::VALUE_BYTES_MAX < BATCH_FRAME_BYTES);

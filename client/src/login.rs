@@ -1,4 +1,4 @@
-//! The login of a client: its user, and the authorities whose certificates it trusts.
+//! Client credentials and trusted certificate authorities (CAs).
 
 use core::fmt;
 use core::net::IpAddr;
@@ -13,10 +13,10 @@ use rustls::pki_types::pem::PemObject;
 use rustls::version::TLS13;
 use rustls::{CipherSuite, ClientConfig, RootCertStore};
 
-/// A user with a password, and the certificate authorities by which the client knows the nodes. Cheap to clone.
+/// A user name and password, and the certificate authorities (CAs) that authenticate the nodes. Cheap to clone.
 ///
-/// With authorities, all connections use TLS 1.3, and each node must have a certificate for the host of its address. Without them,
-/// connections are plain, and the password is sent to nodes on the same machine only.
+/// With CAs, all connections use TLS 1.3, and each node needs a certificate for the host in its address. Without CAs,
+/// connections are unencrypted, and the password is sent only to nodes on the same machine.
 ///
 /// ```no_run
 /// use rondo_client::{Client, Login};
@@ -35,52 +35,53 @@ pub struct Login {
     client_name: Arc<str>,
 }
 
-/// The name of clients whose program has set none.
+/// The default client name.
 const CLIENT_NAME: &str = concat!("rondo-client/", env!("CARGO_PKG_VERSION"));
 
 /// Why [`Login::trust_pem`] cannot use a file. The message says what to do.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum CaFileError {
-    /// It has no block that begins with `-----BEGIN CERTIFICATE-----`.
+    /// The file has no block that begins with `-----BEGIN CERTIFICATE-----`.
     #[error("it has no certificate, but {found}: take what `rondo cluster ca` prints")]
     NoCertificate {
-        /// The content that the file has, such as `other text`.
+        /// A description of the file's content, such as `other text`.
         found: String,
     },
-    /// A block is damaged, or is no certificate.
+    /// A PEM block is damaged or is not a certificate.
     #[error("certificate {number} in it cannot be read ({reason}): save again what `rondo cluster ca` prints")]
     BadCertificate {
-        /// Its place in the file, from 1 on.
+        /// The position of the block in the file, counted from 1.
         number: usize,
-        /// The fault that the TLS library found in the block.
+        /// The error from the TLS library.
         reason: String,
     },
 }
 
 impl Login {
-    /// The user of this name (1 to 64 bytes, without a colon). Whether the user exists is checked when a client connects.
+    /// Creates a login from a user name (1 to 64 bytes, without a colon) and a password (at most 256 bytes). They are
+    /// checked when a client connects.
     pub fn new(user: impl Into<String>, password: impl Into<String>) -> Login {
         Login { user: Some(Arc::new((user.into(), password.into()))), ..Login::anonymous() }
     }
 
-    /// No user: for TLS to a cluster that lets everybody in.
+    /// Creates a login without a user, for TLS to a cluster that allows anonymous clients.
     pub fn anonymous() -> Login {
         Login { user: None, tls: None, client_name: CLIENT_NAME.into() }
     }
 
-    /// Sets the name by which operators find the program, for example among the clients without a login that `rondo status` lists.
-    /// At most 64 bytes of it are sent. Default: `rondo-client/VERSION`.
+    /// Sets the name by which operators find the program, for example among the clients without a login that
+    /// `rondo status` lists. At most 64 bytes of it are sent. Default: `rondo-client/VERSION`.
     #[must_use]
     pub fn client_name(self, name: impl AsRef<str>) -> Login {
         Login { client_name: name.as_ref().into(), ..self }
     }
 
-    /// Uses TLS, and trusts nodes whose certificate is signed by one of the authorities in `pem`: the bytes of the file that
-    /// `rondo cluster ca` prints. Text around the certificates is skipped. Authorities of an earlier call are replaced.
+    /// Enables TLS and trusts nodes whose certificate is signed by a CA in `pem`, the output of `rondo cluster ca`.
+    /// Text around the certificates is ignored. Replaces the CAs of an earlier call.
     ///
     /// # Errors
-    /// There is no certificate in `pem`, or one that cannot be read.
+    /// `pem` contains no certificate, or one that cannot be parsed.
     pub fn trust_pem(self, pem: impl AsRef<[u8]>) -> Result<Login, CaFileError> {
         let text = &*text::without_mark(pem.as_ref());
         let mut authorities = RootCertStore::empty();
@@ -92,7 +93,7 @@ impl Login {
         if authorities.is_empty() {
             return Err(CaFileError::NoCertificate { found: describe(text) });
         }
-        // The handshake with AES-128 hashes with SHA-256, for which processors have instructions: it costs both sides less.
+        // Prefers AES-128: its handshake uses SHA-256, which CPUs accelerate, so it is cheaper for both sides.
         let mut library = library::default_provider();
         library.cipher_suites.sort_by_key(|suite| suite.suite() != CipherSuite::TLS13_AES_128_GCM_SHA256);
         let mut config = ClientConfig::builder_with_provider(Arc::new(library))
@@ -104,7 +105,7 @@ impl Login {
         Ok(Login { tls: Some(Arc::new(config)), ..self })
     }
 
-    /// The name and the password.
+    /// The user name and password; `None` if anonymous.
     pub fn user(&self) -> Option<(&str, &str)> {
         self.user.as_deref().map(|(user, password)| (user.as_str(), password.as_str()))
     }
@@ -113,12 +114,13 @@ impl Login {
         &self.client_name
     }
 
-    /// How to open TLS connections. `None`: connections are plain.
+    /// The TLS configuration; `None` if connections are unencrypted.
     pub fn tls(&self) -> Option<Arc<ClientConfig>> {
         self.tls.clone()
     }
 
-    /// True if this login may be sent on a connection from `own` to `peer`: no password leaves the machine in plain.
+    /// True if this login may be sent on a connection from `own` to `peer`. A password never leaves the machine
+    /// unencrypted.
     pub fn may_be_sent(&self, own: IpAddr, peer: IpAddr) -> bool {
         self.user.is_none() || self.tls.is_some() || is_same_machine(own, peer)
     }
@@ -134,7 +136,7 @@ fn describe(file: &[u8]) -> String {
     let label = label.and_then(|label| label.split(|byte| *byte == b'-').next());
     match label {
         Some(label) => format!("a block {:?}", String::from_utf8_lossy(&label[..label.len().min(40)])),
-        // The beginning of each certificate in the binary form.
+        // Every DER certificate begins with these bytes.
         None if file.starts_with(&[0x30, 0x82]) => "binary data (DER)".to_owned(),
         None => "other text".to_owned(),
     }

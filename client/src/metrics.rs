@@ -1,7 +1,7 @@
-//! What a client tells the `metrics` facade. The README lists the names.
+//! Client metrics, reported through the `metrics` facade. The README lists their names.
 //!
-//! Handles are resolved once, when the client connects: looking one up costs more than counting. Labels are words of this file and of
-//! [`Error::kind`], never keys, values or addresses.
+//! Handles are resolved once, when the client connects, because a lookup costs more than an increment. Label values
+//! come from this file and from [`Error::kind`]; they are never keys, values or addresses.
 
 use core::time::Duration;
 
@@ -17,7 +17,7 @@ const LATENCY: &str = "rondo_client_latency_seconds";
 const CONNECTIONS: &str = "rondo_client_connections";
 const CONNECTIONS_OPENED: &str = "rondo_client_connections_opened_total";
 
-/// By the label `operation`.
+/// The values of the label `operation`.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum RequestKind {
     Get,
@@ -39,7 +39,7 @@ impl RequestKind {
     }
 }
 
-/// By the label `outcome`, with the words of `rondo_requests_total`, in which a node counts the same requests.
+/// The values of the label `outcome`. They match those of the node's metric `rondo_requests_total`.
 #[derive(Clone, Copy, Debug)]
 enum RequestOutcome {
     Done,
@@ -66,12 +66,12 @@ impl RequestOutcome {
     }
 }
 
-/// The handles of a client and its clones.
+/// The metric handles that a client and its clones share.
 #[derive(Debug)]
 pub(crate) struct ClientMetrics {
-    /// By [`RequestKind`] and [`RequestOutcome`].
+    /// Indexed by [`RequestKind`] and [`RequestOutcome`].
     requests: [[Counter; OUTCOMES.len()]; KINDS.len()],
-    /// By [`RequestKind`].
+    /// Indexed by [`RequestKind`].
     latencies: [Histogram; KINDS.len()],
     batch_latency: Histogram,
     retries: Counter,
@@ -80,7 +80,7 @@ pub(crate) struct ClientMetrics {
 }
 
 impl ClientMetrics {
-    /// Handles of the recorder that the process has now; they do nothing if it has none.
+    /// Resolves the handles with the current recorder. They are no-ops if none is installed.
     pub(crate) fn new() -> ClientMetrics {
         describe();
         let requests = KINDS.map(|operation| {
@@ -97,12 +97,12 @@ impl ClientMetrics {
         }
     }
 
-    /// A call has ended after `took`, with the results of these operations.
+    /// Records the results of a finished call and its latency `took`.
     pub(crate) fn count_call(&self, kinds: &[RequestKind], results: &[Result<Outcome, Error>], took: Duration) {
         for (kind, result) in kinds.iter().zip(results) {
             self.requests[*kind as usize][RequestOutcome::of(*kind, result) as usize].increment(1);
             if let Err(error) = result {
-                // Failures are few, and the handles of all reasons would be many.
+                // Looked up on demand: failures are rare, and there are many reasons.
                 metrics::counter!(ERRORS, "reason" => error.kind()).increment(1);
             }
         }
@@ -113,12 +113,11 @@ impl ClientMetrics {
         }
     }
 
-    /// An operation is sent again.
     pub(crate) fn count_retry(&self) {
         self.retries.increment(1);
     }
 
-    /// A connection is open until the result is dropped.
+    /// Counts a connection as open until the returned guard is dropped.
     pub(crate) fn count_connection(&self) -> OpenConnection {
         self.connections_opened.increment(1);
         self.connections.increment(1);
@@ -126,7 +125,7 @@ impl ClientMetrics {
     }
 }
 
-/// Counts a connection as open.
+/// Guard that decrements the gauge of open connections when dropped.
 #[derive(Debug)]
 pub(crate) struct OpenConnection(Gauge);
 

@@ -1,4 +1,4 @@
-//! What a request may say beside its key: the keyspace, how many replicas must answer and who counts, how long to wait.
+//! Request options: keyspace, consistency level, quorum kind, timeout, context and TTL.
 
 use core::time::Duration;
 
@@ -9,7 +9,7 @@ use rondo_protocol::wire::request::{Level, QuorumKind, RequestOptions};
 use crate::error::BadInput;
 use crate::outcome::Context;
 
-/// The options of a request, in builder style. What is not said is the keyspace's own choice.
+/// The options of a request, in builder style. An unset level, quorum kind or TTL takes the keyspace's default.
 ///
 /// ```
 /// use rondo_client::{Level, Options};
@@ -45,7 +45,7 @@ impl Default for Options {
 }
 
 impl Options {
-    /// Keyspace `default`, its own R, W and kind of quorum, five seconds, no context.
+    /// Returns the defaults: keyspace `default`, the keyspace's R, W and quorum kind, a timeout of 5 s, and no context.
     pub fn new() -> Options {
         Options::default()
     }
@@ -57,52 +57,56 @@ impl Options {
         self
     }
 
-    /// R of a get, W of a put or delete.
+    /// Sets the consistency level: R for a get, W for a put or delete.
     #[must_use]
     pub fn level(mut self, level: Level) -> Options {
         self.level = level;
         self
     }
 
-    /// Whether only the key's replicas count, or others in their place too. The receipt says how it was.
+    /// Selects a strict quorum (only the key's replicas count) or a sloppy one (fallback nodes count too). The receipt
+    /// reports whether the quorum was strict.
     #[must_use]
     pub fn quorum(mut self, quorum: QuorumKind) -> Options {
         self.quorum = quorum;
         self
     }
 
-    /// How long the caller waits, all retries counted. The deadline travels with the request: the cluster drops it unworked afterwards.
+    /// Sets the total timeout, including retries: greater than zero and at most 60 s; default 5 s. The deadline is sent
+    /// with the request, and the cluster starts no work on it afterwards.
     #[must_use]
     pub fn timeout(mut self, timeout: Duration) -> Options {
         self.timeout = timeout;
         self
     }
 
-    /// What the writer has seen: the context of an earlier get or put of the same key. A put or delete replaces exactly that.
+    /// Sets the causal context, from an earlier get or put of the same key. A put or delete replaces the versions that
+    /// it covers.
     #[must_use]
     pub fn context(mut self, context: Context) -> Options {
         self.context = context;
         self
     }
 
-    /// Says that it does no harm if this write happens twice, so that it may be sent again after an unknown outcome.
+    /// Declares that applying this write twice is harmless, so that the client may retry it after an unknown outcome.
     ///
-    /// True of a write in a last-write-wins keyspace where nobody else writes the key at the same time: the second is a
-    /// later write of the same value. Between two writers it can bring an overwritten value back, and in a
-    /// siblings keyspace it can leave the value as two siblings; so it is off unless asked for.
+    /// That holds in a last-write-wins keyspace if the key has no concurrent writer: the retry is a later write of the
+    /// same value. With two writers, a retry can restore an overwritten value. In a siblings keyspace it can leave the
+    /// value as two siblings. The default is therefore false.
     #[must_use]
     pub fn repeatable(mut self, is_repeatable: bool) -> Options {
         self.is_repeatable = is_repeatable;
         self
     }
 
-    /// Says that a get is content with an answer that the cluster gave to this client (or a clone) for the same key and level, if it
-    /// was asked no longer than this before the call. Gets that come while it is being asked wait for the same answer. Zero, the
-    /// default, always asks the cluster.
+    /// Allows a get to return a result from the cache that this client and its clones share. The result must be for the
+    /// same key and level, and must have been requested at most `max_staleness` before the call. Concurrent gets share
+    /// one request. Zero, the default, bypasses the cache.
     ///
-    /// For keys that are read much more often than they change: a client that reads one a thousand times a second asks for it ten
-    /// times with 100 ms. Everything that the level promises holds, as of that much earlier: what others have written since may be
-    /// missing. What this client writes is never hidden: the next get after a write asks the cluster. A batch always does.
+    /// Use it for keys that are read much more often than they change: with 100 ms, a thousand gets per second become
+    /// ten requests. The level's guarantees hold as of the time of the cached request, so later writes of other clients
+    /// may be missing. This client's own writes are always visible, because they invalidate the entry. Batches bypass
+    /// the cache.
     ///
     /// ```
     /// use rondo_client::Options;
@@ -116,18 +120,18 @@ impl Options {
         self
     }
 
-    /// How long the value stays that a put or change writes: then the key holds nothing. More than zero; [`Duration::MAX`] means for
-    /// ever. If it is not said, the keyspace's own time holds.
+    /// Sets the TTL of the value that a put or change writes. It must be greater than zero; [`Duration::MAX`] means no
+    /// expiry. If unset, the keyspace's default TTL applies.
     ///
-    /// Nodes use their own clocks, so the value may expire half a second earlier or later. The holder of a lock must therefore stop a
-    /// second before it expires. An addition does not extend the TTL of a counter.
+    /// Nodes use their own clocks, so the value may expire half a second earlier or later. The holder of a lock must
+    /// therefore stop a second before it expires. An addition does not extend the TTL of a counter.
     #[must_use]
     pub fn ttl(mut self, ttl: impl Into<Option<Duration>>) -> Options {
         self.ttl = ttl.into();
         self
     }
 
-    /// Whether the options can be right; what only the cluster knows is not looked at.
+    /// Validates the keyspace name's length and the timeout. The cluster checks everything else.
     pub(crate) fn check(&self) -> Result<(), BadInput> {
         let keyspace = self.keyspace.len();
         if !(1..=KEYSPACE_NAME_BYTES_MAX).contains(&keyspace) {
@@ -139,7 +143,7 @@ impl Options {
         Ok(())
     }
 
-    /// What travels in the frame; until when the caller waits, the session says, and how long a value stays, its operation.
+    /// Converts to wire options. The session adds the deadline, and the operation adds the TTL.
     pub(crate) fn on_the_wire(&self) -> RequestOptions {
         RequestOptions { level: self.level, quorum: self.quorum, ..RequestOptions::default() }
     }

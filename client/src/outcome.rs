@@ -1,4 +1,4 @@
-//! What comes back when all went well.
+//! Operations and their successful results.
 
 use core::time::Duration;
 use std::time::SystemTime;
@@ -10,42 +10,44 @@ use rondo_protocol::wire::request::{Action, Condition};
 
 use crate::error::{BadInput, Error};
 
-/// What a reply says that its reader has seen: opaque bytes, to be given back with the next put or delete of the same key.
+/// A causal context: opaque bytes that identify the versions that a client has seen. Pass it with the next put or
+/// delete of the same key. At most 16,448 bytes.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Context(Bytes);
 
 impl Context {
-    /// Takes bytes that [`Context::as_bytes`] gave; whether they are a context, the cluster says.
+    /// Restores a context from the bytes of [`Context::as_bytes`]. The cluster validates them when the context is used.
     pub fn from_bytes(bytes: impl Into<Bytes>) -> Context {
         Context(bytes.into())
     }
 
-    /// The bytes, for keeping them somewhere.
+    /// Returns the bytes, for example to store them.
     pub fn as_bytes(&self) -> &[u8] {
         &self.0
     }
 
-    /// True for "has seen nothing".
+    /// True for the empty context, which covers no version.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// The bytes for a request, if they may be a context at all.
+    /// Returns the bytes for a request, or an error if they are too long.
     pub(crate) fn checked(self) -> Result<Bytes, BadInput> {
         if self.0.len() > CONTEXT_BYTES_MAX { Err(BadInput::Context { bytes: self.0.len() }) } else { Ok(self.0) }
     }
 }
 
-/// The answer to a get.
+/// The result of a get.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Get {
-    /// The live values: none if the key holds nothing, one as a rule, several if writers were concurrent in a siblings keyspace.
+    /// The live values: none if the key is absent, usually one, and several after concurrent writes in a siblings
+    /// keyspace.
     pub values: Vec<Bytes>,
-    /// What a following put of this key should carry to replace exactly these.
+    /// The context for a later put that replaces exactly these values.
     pub context: Context,
-    /// When the first of the values expires, if one does, by the cluster's clocks.
+    /// The earliest expiry time of the values, by the cluster's clocks; `None` if none expires.
     pub expires_at: Option<SystemTime>,
-    /// How the answer came about.
+    /// The coordinator, epoch and replica counts of the request.
     pub receipt: Receipt,
 }
 
@@ -55,109 +57,111 @@ impl Get {
         !self.values.is_empty()
     }
 
-    /// The first value, if any: *the* value wherever there is at most one.
+    /// Returns the first value, if any. It is the only one unless the key has siblings.
     pub fn value(&self) -> Option<&Bytes> {
         self.values.first()
     }
 }
 
-/// The answer to a put or delete: it is durable on `receipt.answered` replicas.
+/// The result of a put or delete, which is durable on `receipt.answered` replicas.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Written {
-    /// What the key's next writer has seen if it starts from here. Empty if the reply of a batch had no room for it.
+    /// The context for the next write of this key. Empty if it did not fit into a batch reply.
     pub context: Context,
-    /// How the answer came about.
+    /// The coordinator, epoch and replica counts of the request.
     pub receipt: Receipt,
-    /// Live versions that the key has now. If there are more than one, `context` covers some that this writer may never
-    /// have seen: a put that carries it would replace them, so get and merge them first.
+    /// The number of live versions after the write. If it is above 1, `context` covers siblings that this writer may
+    /// not have seen. A put with that context would replace them, so get and merge them first.
     pub versions: u16,
 }
 
-/// The answer to a change of a register. It was made only if [`Change::is_made`] says so.
+/// The result of a register change. It was applied only if [`Change::is_made`] is true.
 #[must_use = "a change is not made if the register held something else: look at `is_made`"]
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Change {
-    /// Was it made? Else the register held something else than the change was made for, and still does.
+    /// True if the change was applied. False if its condition failed or an addition was impossible; nothing was written
+    /// then.
     pub is_made: bool,
-    /// If it was made, the sum if something was added, as decimal digits. If not, what the register holds.
+    /// If an addition was applied, the sum as decimal digits. If the change was not applied, the register's current
+    /// value.
     pub value: Option<Bytes>,
-    /// What the key's next writer has seen if it starts from here.
+    /// The context for the next write of this key.
     pub context: Context,
-    /// How the answer came about.
+    /// The coordinator, epoch and replica counts of the request.
     pub receipt: Receipt,
 }
 
-/// One step of a batch.
+/// One operation of a batch.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Operation {
     /// Reads a key.
     Get {
-        /// 1 B to 4 KiB.
+        /// The key, 1 B to 4 KiB.
         key: Bytes,
     },
     /// Writes a key.
     Put {
-        /// 1 B to 4 KiB.
+        /// The key, 1 B to 4 KiB.
         key: Bytes,
-        /// Up to 1 MiB.
+        /// The value, at most 1 MiB.
         value: Bytes,
-        /// What the writer has seen; empty for nothing.
+        /// The causal context; empty for a blind write.
         context: Context,
-        /// How long the value stays, if that is not what the options of the batch say.
+        /// The TTL, greater than zero. Overrides the TTL in the batch's options.
         ttl: Option<Duration>,
     },
     /// Deletes a key.
     Delete {
-        /// 1 B to 4 KiB.
+        /// The key, 1 B to 4 KiB.
         key: Bytes,
-        /// What the writer has seen; empty for nothing.
+        /// The causal context; empty for a blind delete.
         context: Context,
     },
-    /// Changes a register: made once, however often it has to be sent.
+    /// Changes a register. Applied at most once, even if it is retried.
     Change {
-        /// 1 B to 4 KiB.
+        /// The key, 1 B to 4 KiB.
         key: Bytes,
-        /// What must be true before.
+        /// The condition that the register must meet.
         condition: Condition,
-        /// What is to be true afterwards.
+        /// The action to apply if the condition holds.
         action: Action,
-        /// What the writer has seen; empty for nothing.
+        /// The context from the last reply for this key, or empty.
         context: Context,
     },
 }
 
 impl Operation {
-    /// Reads `key`, which is taken over without a copy; [`Operation::get_slice`] takes one that is only borrowed.
+    /// A get. Takes ownership of `key` without copying; for a borrowed key, use [`Operation::get_slice`].
     pub fn get(key: impl Into<Bytes>) -> Operation {
         Operation::Get { key: key.into() }
     }
 
-    /// Writes `value` under `key`, having seen nothing.
+    /// A put without a context (a blind write).
     pub fn put(key: impl Into<Bytes>, value: impl Into<Bytes>) -> Operation {
         Operation::Put { key: key.into(), value: value.into(), context: Context::default(), ttl: None }
     }
 
-    /// Deletes `key`, having seen nothing.
+    /// A delete without a context.
     pub fn delete(key: impl Into<Bytes>) -> Operation {
         Operation::Delete { key: key.into(), context: Context::default() }
     }
 
-    /// Reads a key that is only borrowed, such as a `&str` or `&String`.
+    /// A get. Copies a borrowed key, such as a `&str` or `&String`.
     pub fn get_slice(key: impl AsRef<[u8]>) -> Operation {
         Operation::get(Bytes::copy_from_slice(key.as_ref()))
     }
 
-    /// Writes a copy of `value` under `key`, both only borrowed, having seen nothing.
+    /// A put without a context (a blind write). Copies `key` and `value`.
     pub fn put_slice(key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Operation {
         Operation::put(Bytes::copy_from_slice(key.as_ref()), Bytes::copy_from_slice(value.as_ref()))
     }
 
-    /// Deletes a key that is only borrowed, having seen nothing.
+    /// A delete without a context. Copies `key`.
     pub fn delete_slice(key: impl AsRef<[u8]>) -> Operation {
         Operation::delete(Bytes::copy_from_slice(key.as_ref()))
     }
 
-    /// The same with what its writer has seen; a get carries no context and stays as it is.
+    /// Sets the causal context. Has no effect on a get.
     #[must_use]
     pub fn seen(self, context: Context) -> Operation {
         match self {
@@ -168,7 +172,7 @@ impl Operation {
         }
     }
 
-    /// The same with a value that stays for so long (see [`Options::ttl`](crate::Options::ttl)); only a put has one.
+    /// Sets the TTL of a put (see [`Options::ttl`](crate::Options::ttl)). Has no effect on other operations.
     #[must_use]
     pub fn ttl(mut self, time: impl Into<Option<Duration>>) -> Operation {
         if let Operation::Put { ttl, .. } = &mut self {
@@ -188,20 +192,20 @@ impl Operation {
     }
 }
 
-/// The answer to one [`Operation`].
+/// The successful result of one [`Operation`].
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Outcome {
-    /// Of a get (found or not).
+    /// The result of a get, whether or not the key was found.
     Get(Get),
-    /// Of a put or delete.
+    /// The result of a put or delete.
     Written(Written),
-    /// Of a change of a register.
+    /// The result of a register change.
     Change(Change),
 }
 
 impl Outcome {
-    /// A put or delete of a register is answered as one, whereas a change tells what it met. It conflicts only if the register is not the
-    /// one that its context names.
+    /// Converts the outcome to the kind that the caller requested. A put or delete of a register is sent as a change:
+    /// its success becomes `Written`, and a conflict (an outdated context) becomes `BadContext`.
     pub(crate) fn for_whom(self, is_change: bool) -> Result<Outcome, Error> {
         match self {
             Outcome::Change(Change { is_made: false, .. }) if !is_change => {
@@ -214,7 +218,7 @@ impl Outcome {
         }
     }
 
-    /// How the answer came about.
+    /// The coordinator, epoch and replica counts of the request.
     pub fn receipt(&self) -> &Receipt {
         match self {
             Outcome::Get(get) => &get.receipt,

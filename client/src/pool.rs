@@ -1,4 +1,4 @@
-//! What all clones of a client share: connections by target, the topology, and the retry budget.
+//! The state that all clones of a client share: connection pool, topology and retry budget.
 
 use core::time::Duration;
 use std::collections::hash_map::RandomState;
@@ -20,7 +20,7 @@ use crate::retry::{RetryBudget, RetryPolicy};
 use crate::routing::{Routing, Target};
 use crate::session::Answer;
 
-/// One target's connection, opened by the first who needs it while the others wait for the same one.
+/// The slot for one target's connection. The first caller opens the connection while the others wait for the lock.
 type Place = Arc<tokio::sync::Mutex<Option<Connection>>>;
 
 #[derive(Debug)]
@@ -28,33 +28,33 @@ pub(crate) struct Pool {
     pub(crate) cache: Cache,
     pub(crate) metrics: ClientMetrics,
     policy: RetryPolicy,
-    /// Each connection uses it.
+    /// The login for all connections.
     login: Login,
     seeds: Vec<Arc<str>>,
     /// The node that is tried first for every key.
     neighbour: Option<NodeId>,
     places: Mutex<AHashMap<Target, Place>>,
-    /// Addresses that could not be reached or kept silent.
+    /// Addresses that recently failed or timed out.
     shunned: Mutex<AHashMap<Arc<str>, Shunned>>,
     routing: RwLock<Arc<Routing>>,
     refreshed_at: Mutex<Option<Instant>>,
     budget: Mutex<RetryBudget>,
-    /// Names under which registers can be changed, each with the number of its next change.
+    /// Idle client ids for register changes, each with the sequence number of its next change.
     changers: Mutex<Vec<(u64, u64)>>,
     started_at: Instant,
 }
 
-/// An address that is tried last for a time.
+/// The penalty of a failed address, which is tried last until `until`.
 #[derive(Debug)]
 struct Shunned {
     until: Instant,
     time: Duration,
-    /// Why this client cannot use the node. It is not asked again before that time has passed.
+    /// Set if the login or the node was rejected. Returned instead of reconnecting until the penalty ends.
     rejection: Option<Error>,
 }
 
 impl Pool {
-    /// Connects to the first of `seeds` that answers. If there is a `neighbour`, they are its address.
+    /// Connects to the first of `seeds` that answers. With a `neighbour`, `seeds` holds that node's address.
     pub(crate) async fn connect(
         login: Login,
         seeds: Vec<Arc<str>>,
@@ -84,7 +84,7 @@ impl Pool {
                         started_at: Instant::now(),
                     });
                 }
-                // Another node would say the same, or hide what is wrong with this one.
+                // Trying another node would give the same error or hide this node's misconfiguration.
                 Err(error @ Error::Rejected { .. }) => return Err(error),
                 Err(error) => last = error,
             }
@@ -92,7 +92,7 @@ impl Pool {
         Err(last)
     }
 
-    /// A moment as the cache counts it.
+    /// Converts `now` to the cache's clock: the time since the pool was created.
     pub(crate) fn age(&self, now: Instant) -> Duration {
         now - self.started_at
     }
@@ -101,8 +101,8 @@ impl Pool {
         self.routing.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Whom to ask for a key, best first: the neighbour if there is one, its owners, then any node at all. Each attempt (the
-    /// first is 1) begins one further.
+    /// Returns the targets for a token, best first: the neighbour if there is one, the preference list, then all other
+    /// nodes. Each retry rotates the list by one; `attempt` counts from 1.
     pub(crate) fn targets(&self, token: Token, attempt: usize) -> Vec<Target> {
         let routing = self.routing();
         let vnode = routing.ring().vnode(token);
@@ -114,7 +114,7 @@ impl Pool {
         targets
     }
 
-    /// Adds any shard of any further node that is known, then the addresses that the client began with.
+    /// Appends all other known nodes (any shard), then the seed addresses.
     pub(crate) fn with_any_node(&self, mut targets: Vec<Target>) -> Vec<Target> {
         for address in self.routing().addresses().chain(&self.seeds) {
             if !targets.iter().any(|target| target.address == *address) {
@@ -124,8 +124,8 @@ impl Pool {
         targets
     }
 
-    /// Sends to the first of `targets` that can be reached: nothing was sent to those before it, so this is no retry.
-    /// Addresses that failed a moment ago come last.
+    /// Sends to the first reachable target. Skipping an unreachable one is not a retry, because nothing was sent to it.
+    /// Recently failed addresses are tried last.
     pub(crate) async fn ask_first(
         self: &Arc<Pool>,
         targets: &[Target],
@@ -136,7 +136,7 @@ impl Pool {
             targets.iter().partition(|target| self.is_shunned(&target.address));
         let mut last = Error::BadInput(BadInput::NoAddress);
         for target in likely.into_iter().chain(last_resorts) {
-            // Nobody waits for a dead node after others have refused the login.
+            // Once a node has refused the login, do not wait for nodes that are probably dead.
             if last.not_opened() == Some(NotOpened::LoginRefused) && self.is_shunned(&target.address) {
                 continue;
             }
@@ -164,8 +164,8 @@ impl Pool {
             self.refresh_later();
         }
         match &answer {
-            // A node that hangs still accepts requests: without this every one of its keys would wait its full time.
-            // It is tried last for as long as it kept us waiting, so that at most half of a caller's time goes to it.
+            // A hung node still accepts requests, so every request for its keys would wait for the full timeout. It is
+            // tried last for as long as the caller waited, which limits the time lost on it to half.
             Err(Error::NoAnswer { waited, .. }) => self.shun(&target.address, (*waited).max(ADDRESS_SHUNNED), None),
             Err(Error::ConnectionLost { .. }) => self.shun(&target.address, ADDRESS_SHUNNED, None),
             Err(_) | Ok(_) => {}
@@ -184,8 +184,8 @@ impl Pool {
         if let Some(rejection) = self.rejection(&target.address) {
             return Err(rejection);
         }
-        // The previous holder of the slot has just failed to connect. If every waiting caller tried too, the last would wait for all of
-        // their timeouts.
+        // The previous holder of the slot has just failed to connect. If every waiting caller tried too, the last would
+        // wait for all of their timeouts.
         if !was_shunned && self.is_shunned(&target.address) {
             return Err(unreachable(&target.address, "it could not be reached a moment ago"));
         }
@@ -225,7 +225,8 @@ impl Pool {
         lock(&self.shunned).insert(address.clone(), Shunned { until: Instant::now() + time, time, rejection });
     }
 
-    /// Each time in a row twice as long: a machine without power refuses nobody, and whoever tries waits for nothing.
+    /// Penalises an unreachable address, doubling the period with each consecutive failure. A powered-off machine does
+    /// not refuse connections, so each attempt waits for the connect timeout.
     fn shun_unreachable(&self, address: &Arc<str>) {
         let time = match lock(&self.shunned).get(address) {
             Some(Shunned { until, time, .. }) if Instant::now() < *until => *time,
@@ -235,7 +236,7 @@ impl Pool {
         self.shun(address, time, None);
     }
 
-    /// Why this client could not use the node at `address` a moment ago.
+    /// Returns the recent rejection for `address`, if its penalty still applies.
     fn rejection(&self, address: &Arc<str>) -> Option<Error> {
         let shunned = lock(&self.shunned);
         shunned.get(address).filter(|shunned| Instant::now() < shunned.until)?.rejection.clone()
@@ -245,7 +246,7 @@ impl Pool {
         lock(&self.shunned).get(address).is_some_and(|shunned| Instant::now() < shunned.until)
     }
 
-    /// Takes a topology if it is better than the one in use.
+    /// Adopts a topology of the same cluster if it is newer or more complete than the current one.
     fn learn(&self, routing: Routing) {
         let mut current = self.routing.write().unwrap_or_else(PoisonError::into_inner);
         if routing.cluster_id() == current.cluster_id() && routing.is_better_than(&current) {
@@ -253,14 +254,14 @@ impl Pool {
         }
     }
 
-    /// An answer was given in the topology of `epoch`.
+    /// Schedules a topology refresh if `epoch`, taken from a reply, is newer than the known one.
     pub(crate) fn notice_epoch(self: &Arc<Pool>, epoch: u64) {
         if epoch > self.routing().epoch() {
             self.refresh_later();
         }
     }
 
-    /// Asks for the topology soon, unless that was done a moment ago.
+    /// Refreshes the topology in the background, at most once per `REFRESH_INTERVAL_MIN`.
     fn refresh_later(self: &Arc<Pool>) {
         let now = Instant::now();
         let mut refreshed_at = lock(&self.refreshed_at);
@@ -286,7 +287,7 @@ impl Pool {
         lock(&self.budget).deposit();
     }
 
-    /// When to try again after an error: the policy's word, if there is time and budget for it.
+    /// Returns the delay before a retry, or `None` if the policy, the deadline or the retry budget forbids one.
     pub(crate) fn retry_after(
         &self,
         error: &Error,
@@ -294,7 +295,7 @@ impl Pool {
         attempt: usize,
         deadline: Instant,
     ) -> Option<Duration> {
-        // Spreads the waits of many clients: each hasher has keys of its own.
+        // Source of jitter: each `RandomState` has different keys.
         let random = RandomState::new().hash_one(attempt);
         let after = self.policy.retry_after(error, is_repeatable, attempt, random)?;
         let may_retry = Instant::now() + after < deadline && lock(&self.budget).withdraw(self.started_at.elapsed());
@@ -304,13 +305,13 @@ impl Pool {
         may_retry.then_some(after)
     }
 
-    /// Under which name and number to change a register. Changes that are under way together need different names: who asks for a
-    /// later one has given up the one before.
+    /// Takes a client id and sequence number for a register change. Concurrent changes need different ids, because a
+    /// register treats a higher number as abandoning the earlier change.
     pub(crate) fn take_changer(&self) -> (u64, u64) {
         lock(&self.changers).pop().unwrap_or_else(|| (RandomState::new().hash_one(self.started_at), 0))
     }
 
-    /// What was asked under this name is over.
+    /// Returns a client id to the pool after its change has ended, with the next sequence number.
     pub(crate) fn put_back_changer(&self, (name, number): (u64, u64)) {
         lock(&self.changers).push((name, number + 1));
     }
@@ -321,7 +322,7 @@ impl Pool {
     }
 }
 
-/// A panic while a lock was held leaves nothing half done here.
+/// Locks `mutex`, ignoring poisoning: no update here can be left half done.
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

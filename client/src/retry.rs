@@ -1,8 +1,7 @@
-//! What may be sent again, and when.
+//! Retry policy and retry budget.
 //!
-//! Two questions are kept apart. *May it happen twice?* decides whether a retry is safe; *does it pay?* decides whether it is
-//! worth the load. The budget answers the second one for all requests of a client together: when a cluster is
-//! in trouble, every client that doubles its load makes the trouble last.
+//! The policy decides whether a retry is safe and how long to wait. The budget limits the retries of all requests of a
+//! client together, because retry storms prolong a cluster's overload.
 //!
 //! Pure: time and randomness are arguments.
 
@@ -13,14 +12,14 @@ use rondo_protocol::wire::reply::Refusal;
 use crate::error::{Changed, Error};
 use crate::limits::ATTEMPTS_MAX;
 
-/// How long to wait between attempts, and how many there are.
+/// Exponential backoff between attempts, and the maximum number of attempts.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct RetryPolicy {
-    /// The longest wait before the first retry; it doubles with each further one.
+    /// Maximum delay before the first retry; it doubles with each further retry. Default: 10 ms.
     pub backoff_first: Duration,
-    /// The longest wait there is.
+    /// Upper limit of the backoff. Default: 1 s.
     pub backoff_max: Duration,
-    /// Attempts of one request, the first counted; 1 means never to retry.
+    /// Maximum number of attempts per request, including the first; 1 disables retries. Default: 16.
     pub attempts_max: usize,
 }
 
@@ -35,22 +34,22 @@ impl Default for RetryPolicy {
 }
 
 impl RetryPolicy {
-    /// A policy that never sends anything twice.
+    /// A policy that never retries.
     pub fn never() -> RetryPolicy {
         RetryPolicy { attempts_max: 1, ..RetryPolicy::default() }
     }
 
-    /// After which wait to try again, at the next target, when attempt number `attempt` (the first is 1) has ended in `error`;
-    /// `None` to leave it at that. `is_repeatable` says that it does no harm if the cluster carries the request out twice, as is
-    /// true of every get; `random` is any random number.
+    /// Returns the delay before the next attempt, or `None` if the request must not be retried. `attempt` is the number
+    /// of the attempt that failed with `error`, counted from 1. `is_repeatable` means that executing the request twice
+    /// is harmless, as for every get. `random` is a random number for jitter.
     pub fn retry_after(&self, error: &Error, is_repeatable: bool, attempt: usize, random: u64) -> Option<Duration> {
         let is_safe = is_repeatable || error.changed() == Changed::Nothing;
         let may_help = error.is_retryable() && attempt < self.attempts_max;
         (is_safe && may_help).then(|| self.wait(error, attempt, random))
     }
 
-    /// Somewhere between nothing and the doubled backoff ("full jitter"), but no sooner than the server asked for. When
-    /// another node can do at once what this one could not, the first retry does not wait.
+    /// Exponential backoff with full jitter, but at least the delay that the server requested. The first retry is
+    /// immediate if the failure is specific to one node.
     fn wait(&self, error: &Error, attempt: usize, random: u64) -> Duration {
         if attempt == 1 && is_the_nodes_own_trouble(error) {
             return Duration::ZERO;
@@ -87,8 +86,8 @@ fn is_the_nodes_own_trouble(error: &Error) -> bool {
     }
 }
 
-/// A bucket of permissions to retry: requests fill it a little, retries empty it, and time drips a few in so that a client
-/// with little traffic can retry at all.
+/// A token bucket that limits retries. Each request adds a fraction of a token, and each retry takes one. Tokens also
+/// accrue over time, so that a client with little traffic can retry.
 #[derive(Clone, Debug)]
 pub struct RetryBudget {
     /// In thousandths of a retry, so that the arithmetic is exact.
@@ -97,13 +96,13 @@ pub struct RetryBudget {
     refused: u64,
 }
 
-/// What one first attempt pays in, in thousandths of a retry: at most one retry for five requests in the long run.
+/// Tokens added per first attempt, in thousandths of a retry: one retry per five requests in the long run.
 const DEPOSIT_MILLIS: u64 = 200;
-/// What one retry costs.
+/// The cost of one retry, in thousandths of a retry.
 const RETRY_MILLIS: u64 = 1_000;
-/// What time pays in a second: ten retries.
+/// Refill per second, in thousandths of a retry: ten retries.
 const DRIP_MILLIS_PER_SECOND: u64 = 10_000;
-/// The bucket's size: a node's death under full load fails as many requests as were in flight, all at once.
+/// The bucket's capacity. It is large because a node failure under full load fails all requests in flight at once.
 const BUDGET_MILLIS_MAX: u64 = 4 * 1024 * RETRY_MILLIS;
 
 impl Default for RetryBudget {
@@ -113,12 +112,12 @@ impl Default for RetryBudget {
 }
 
 impl RetryBudget {
-    /// A first attempt was made.
+    /// Credits the budget for a first attempt: a fifth of a retry.
     pub fn deposit(&mut self) {
         self.add(DEPOSIT_MILLIS);
     }
 
-    /// True if a retry may be made at `now` (since some fixed start); it is then paid for.
+    /// Takes one retry from the budget; returns false if none is left. `now` is the time since any fixed start.
     pub fn withdraw(&mut self, now: Duration) -> bool {
         let waited = now.saturating_sub(self.last_drip).min(Duration::from_secs(3600));
         self.last_drip = self.last_drip.max(now);
@@ -131,12 +130,12 @@ impl RetryBudget {
         true
     }
 
-    /// Retries that could be made now, without what time has paid since the last one.
+    /// The number of retries available, excluding the time-based refill since the last withdrawal.
     pub fn retries_left(&self) -> u64 {
         self.millis_of_retries / RETRY_MILLIS
     }
 
-    /// How often the bucket was empty.
+    /// The number of retries denied because the budget was empty.
     pub fn refused_total(&self) -> u64 {
         self.refused
     }

@@ -1,9 +1,9 @@
-//! From a key to the core that owns it.
+//! Routes a key to the shard (core) that owns it.
 //!
-//! The token of the key names a vnode, the vnode its preference list of nodes, and inside each node the vnode names
-//! the core. All of it comes from one topology reply, so a client sends each request straight to a core that keeps the key.
+//! The key's token determines its vnode. The vnode determines the preference list and the shard within each node. One
+//! topology reply has all this information, so a client sends each request directly to a shard that stores the key.
 //!
-//! Pure: when to ask for the topology again is the fronts' work.
+//! No I/O: the caller decides when to refresh the topology.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use rondo_protocol::trouble::Troubles;
 use rondo_protocol::view::Keyspace;
 use rondo_protocol::wire::{SyncState, TopologyNode, TopologyReply};
 
-/// The topology as clients use it: immutable, replaced as a whole when there is a newer one.
+/// An immutable snapshot of the cluster's topology. A newer one replaces it as a whole.
 #[derive(Clone, Debug)]
 pub struct Routing {
     cluster_id: u64,
@@ -25,7 +25,7 @@ pub struct Routing {
     keyspaces: Vec<Keyspace>,
 }
 
-/// Where to send a request.
+/// The destination of a request: a node and optionally a shard.
 #[derive(Clone, PartialEq, Eq, Debug, Hash)]
 pub struct Target {
     /// The node's address for clients.
@@ -35,37 +35,37 @@ pub struct Target {
 }
 
 impl Routing {
-    /// Takes a topology reply of the cluster `cluster_id`.
+    /// Builds the routing table from a topology reply of the cluster `cluster_id`.
     ///
     /// # Errors
-    /// The reply makes no ring; the node that sent it is at fault.
+    /// The reply does not describe a valid ring; the node that sent it is at fault.
     pub fn new(cluster_id: u64, topology: TopologyReply) -> Result<Routing, RingError> {
         let ring = topology.ring()?;
         let TopologyReply { epoch, sync, nodes, keyspaces, .. } = topology;
         Ok(Routing { cluster_id, epoch, sync, troubles: Troubles::default(), ring, nodes, keyspaces })
     }
 
-    /// The same, told by a node that has these troubles.
+    /// Attaches the troubles reported by the node that sent this topology.
     pub(crate) fn with_troubles(self, troubles: Troubles) -> Routing {
         Routing { troubles, ..self }
     }
 
-    /// Names the cluster.
+    /// The cluster's identifier.
     pub fn cluster_id(&self) -> u64 {
         self.cluster_id
     }
 
-    /// Counts changes of the topology.
+    /// The topology's epoch, which grows with each change.
     pub fn epoch(&self) -> u64 {
         self.epoch
     }
 
-    /// How far the node that told this topology had caught up with the other replicas of its keys.
+    /// The repair progress of the node that sent this topology: how far it had caught up with the other replicas.
     pub fn sync(&self) -> SyncState {
         self.sync
     }
 
-    /// What was wrong with the node that told this topology in its welcome. None is known of a node that speaks version 1 of the protocol.
+    /// The problems that the node reported in the handshake that delivered this topology. Empty for protocol version 1.
     pub fn troubles(&self) -> Troubles {
         self.troubles
     }
@@ -75,7 +75,7 @@ impl Routing {
         &self.nodes
     }
 
-    /// The member of that number.
+    /// Returns the member with this id.
     pub fn node(&self, id: NodeId) -> Option<&TopologyNode> {
         self.nodes.iter().find(|node| node.id == id)
     }
@@ -90,8 +90,8 @@ impl Routing {
         &self.ring
     }
 
-    /// The targets for a slice of the ring, best first: the owning shards along the preference list. Nodes without a known
-    /// address are skipped.
+    /// Returns the targets for a vnode, best first: its shard on each node of the preference list. Nodes without a
+    /// known address are skipped.
     pub fn targets(&self, vnode: VNode) -> impl Iterator<Item = Target> {
         self.ring.preference_list(vnode).iter().filter_map(move |id| {
             let address = self.node(*id)?.client_addr.clone()?;
@@ -99,25 +99,27 @@ impl Routing {
         })
     }
 
-    /// The shard for a slice of the ring at the node `id`, which is reached under `address`.
+    /// Returns the target for `vnode` on the node `id`, which is reachable at `address`.
     pub(crate) fn target_at(&self, id: NodeId, address: Arc<str>, vnode: VNode) -> Target {
         let shards = self.node(id).and_then(|node| node.shards);
         Target { address, shard: shards.map(|shards| shard_of(vnode, shards)) }
     }
 
-    /// The known addresses of all members: whom to ask when no owner of a key can be reached.
+    /// The known client addresses of all members: the fallbacks if no replica of a key is reachable.
     pub fn addresses(&self) -> impl Iterator<Item = &Arc<str>> {
         self.nodes.iter().filter_map(|node| node.client_addr.as_ref())
     }
 
-    /// True if this topology should replace `current`: it is newer, or as new and knows more nodes' addresses and shards.
+    /// True if this topology should replace `current`: its epoch is higher, or the epoch is equal and it has different
+    /// node details with at least as many known addresses and shard counts.
     pub fn is_better_than(&self, current: &Routing) -> bool {
         let is_known = |node: &&TopologyNode| node.client_addr.is_some() && node.shards.is_some();
         let known = |routing: &Routing| routing.nodes.iter().filter(is_known).count();
         if self.epoch != current.epoch {
             return self.epoch > current.epoch;
         }
-        // An address or shard count that changed with a restart is news too, as long as nothing is forgotten for it.
+        // A restart can change an address or shard count within an epoch. Accept that unless fewer nodes would be
+        // known.
         known(self) >= known(current) && self.nodes != current.nodes
     }
 }
@@ -129,7 +131,7 @@ mod tests {
     use rondo_protocol::ring::{RingNode, Token, VNodeBits};
     use rondo_protocol::view::ClusterView;
 
-    /// Nodes a, b, c, each with its own rack; those named in `known` have an address and `shards` shards.
+    /// Nodes a, b, c, each in its own rack; those named in `known` have an address and `shards` shards.
     fn routing(epoch: u64, known: &str, shards: u16) -> Routing {
         let ring_nodes = ["a", "b", "c"].map(|name| RingNode::new(name, name)).to_vec();
         let bits = VNodeBits::new(4).expect("4 is a number of bits");

@@ -1,6 +1,8 @@
-//! TLS of one connection, without input or output: for drivers of their own, between the socket and a [`session`](crate::session).
+//! TLS for one connection, without I/O of its own. Custom drivers put it between the socket and a
+//! [`session`](crate::session).
 //!
-//! The driver reads from the socket and passes the bytes to [`ClientTls::receive`]. [`ClientTls::send`] writes to the socket.
+//! The driver reads from the socket and passes the bytes to [`ClientTls::receive`]. [`ClientTls::send`] writes to the
+//! socket.
 
 use std::io::{self, BufRead, ErrorKind, Write};
 
@@ -17,8 +19,8 @@ pub struct ClientTls {
 }
 
 impl ClientTls {
-    /// For a connection to `address` (`HOST:PORT`, IPv6 in brackets), whose certificate must be for its host. `None` if connections of
-    /// this login are plain.
+    /// Creates the TLS state for a connection to `address` (`HOST:PORT`, IPv6 in brackets). The node's certificate must
+    /// be valid for that host. Returns `None` if `login` does not use TLS.
     ///
     /// # Errors
     /// The host is neither a name nor an IP address.
@@ -33,13 +35,13 @@ impl ClientTls {
         Ok(Some(Box::new(ClientTls { connection })))
     }
 
-    /// Takes in `sealed`, which came from the socket, and passes its content on piece by piece.
+    /// Decrypts `sealed`, bytes from the socket, and passes the plaintext to `pass_on` in chunks.
     ///
     /// # Errors
-    /// The connection is of no use: the node is another one, or the bytes were changed. [`explain`] may know what to do. A last
-    /// [`ClientTls::send`] tells the node.
+    /// A fatal TLS error, such as an invalid certificate or corrupted data. [`explain`] may give advice. A final
+    /// [`ClientTls::send`] sends the alert to the node.
     pub fn receive(&mut self, mut sealed: &[u8], mut pass_on: impl FnMut(&[u8])) -> io::Result<()> {
-        // It takes nothing more once the node has said that nothing more comes.
+        // `read_tls` returns 0 after the node's `close_notify`.
         while !sealed.is_empty() && self.connection.read_tls(&mut sealed)? != 0 {
             self.connection.process_new_packets().map_err(|error| io::Error::new(ErrorKind::InvalidData, error))?;
             let mut reader = self.connection.reader();
@@ -52,11 +54,12 @@ impl ClientTls {
         Ok(())
     }
 
-    /// Takes bytes out of `out`, and sends what `socket` takes without waiting. To be called again when `socket` has room, until
-    /// `out` is empty and [`ClientTls::has_unsent`] is false; and after each [`ClientTls::receive`], which may have a reply.
+    /// Encrypts bytes from `out`, removing them, and writes as much as `socket` accepts without blocking. Call it again
+    /// when `socket` is writable, until `out` is empty and [`ClientTls::has_unsent`] is false. Also call it after each
+    /// [`ClientTls::receive`], which may produce a TLS message.
     ///
     /// # Errors
-    /// Those of `socket`, but for [`ErrorKind::WouldBlock`].
+    /// Any error of `socket` except [`ErrorKind::WouldBlock`].
     pub fn send(&mut self, out: &mut Vec<u8>, socket: &mut dyn Write) -> io::Result<()> {
         loop {
             let taken = self.connection.writer().write(out)?;
@@ -74,18 +77,19 @@ impl ClientTls {
         }
     }
 
-    /// True if bytes that were taken are still to be sent.
+    /// True if encrypted bytes are waiting to be written to the socket.
     pub fn has_unsent(&self) -> bool {
         self.connection.wants_write()
     }
 }
 
-/// Explains an error that the node at the other end causes, and says what to do. `None` if `error` is no error of TLS, or may pass.
+/// Explains a TLS error caused by the node's configuration, and says how to fix it. Returns `None` if `error` is not a
+/// TLS error or may be transient.
 pub fn explain(error: &io::Error) -> Option<String> {
     let error = error.get_ref()?.downcast_ref::<rustls::Error>()?;
     let certificate = match error {
         rustls::Error::InvalidCertificate(certificate) => certificate,
-        // The first bytes of the node are no TLS. Bytes that are changed on the way later give another error.
+        // The node's first bytes are not TLS. Corruption later in the stream gives a different error.
         rustls::Error::InvalidMessage(_) => {
             return Some("it speaks no TLS: upgrade the node, or connect without a CA file".to_owned());
         }
@@ -122,7 +126,7 @@ mod tests {
     use rondo_fake_server::FakeServer;
     use rustls::ServerConnection;
 
-    /// A socket that takes some bytes, and then none before they have arrived.
+    /// A socket with a send buffer of 10,000 bytes, which returns `WouldBlock` when it is full.
     #[derive(Default)]
     struct SmallSocket(Vec<u8>);
 

@@ -1,6 +1,6 @@
-//! Both fronts against servers that behave well, badly, or not at all.
+//! Tests the async and the blocking client against correct, faulty and silent servers.
 //!
-//! The servers live in this process; what is waited for are answers, never the clock.
+//! The servers run in this process. The tests wait for replies and never sleep.
 
 use std::time::Duration;
 
@@ -167,7 +167,7 @@ async fn many_requests_share_a_connection_and_their_answers_may_come_in_any_orde
     for (number, got) in gets.join_all().await {
         assert_eq!(got.expect("an answer").values, [format!("v{number}")]);
     }
-    // One to begin with, one for the shard that owns the keys.
+    // One connection to the seed address, one to the shard that owns the keys.
     assert_eq!(servers[0].wanted_shards(), [None, Some(ShardIndex(0))]);
 }
 
@@ -231,7 +231,7 @@ async fn a_machine_without_power_is_waited_for_once_by_all_together() {
             put.await.expect("no panic").expect("stored by another node");
         }
     };
-    // One after the other they would wait for half a minute.
+    // If the puts waited for the connect timeout one after another, they would take half a minute.
     tokio::time::timeout(Duration::from_secs(10), all).await.expect("nobody waits for those before him");
 }
 

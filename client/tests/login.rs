@@ -1,4 +1,4 @@
-//! Users, and TLS.
+//! Tests of logins and TLS.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ fn login(server: &FakeServer) -> Login {
     Login::new("shop", "secret").trust_pem(server.ca_file()).expect("a certificate")
 }
 
-/// The error of a client that cannot connect, which no further attempt would change.
+/// Asserts that connecting fails with a permanent error, and returns its message.
 async fn refused(login: Login, address: &str) -> String {
     let error = Client::connect_as(login, &[address]).await.expect_err("it must not connect");
     assert!(matches!(error, Error::Rejected { .. }), "{error}");
@@ -28,7 +28,7 @@ async fn refused(login: Login, address: &str) -> String {
 async fn a_user_reads_and_writes_over_tls() {
     let server = FakeServer::start_closed("shop", "secret");
     let client = Client::connect_as(login(&server), &[server.address()]).await.expect("let in");
-    // Longer than all buffers on the way.
+    // Larger than all socket and TLS buffers.
     let long = "x".repeat(1 << 20);
     let puts = (0..20).map(|number| Operation::put(format!("k{number}"), long.clone())).collect();
     assert!(client.batch(puts, &options()).await.iter().all(Result::is_ok));

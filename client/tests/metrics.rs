@@ -1,4 +1,4 @@
-//! What a client tells a recorder of the `metrics` facade.
+//! Tests the metrics that the client reports through the `metrics` facade.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -7,7 +7,7 @@ use metrics_exporter_prometheus::{PrometheusBuilder, PrometheusHandle};
 use rondo_client::{Client, Error, Operation, Options, Refusal};
 use rondo_fake_server::{Behaviour, FakeServer};
 
-/// Runs `work` on this thread, with a recorder that only this thread has.
+/// Runs `work` on this thread with a thread-local recorder.
 fn record<F: Future<Output = Result<(), Error>>>(work: impl FnOnce(PrometheusHandle) -> F) -> PrometheusHandle {
     let recorder = PrometheusBuilder::new().build_recorder();
     let handle = recorder.handle();
@@ -17,7 +17,7 @@ fn record<F: Future<Output = Result<(), Error>>>(work: impl FnOnce(PrometheusHan
     handle
 }
 
-/// The series with a value other than 0, without times.
+/// Returns the non-zero series, except the latency sums and quantiles.
 fn series(handle: &PrometheusHandle) -> BTreeMap<String, f64> {
     let page = handle.render();
     let lines = page.lines().filter(|line| !line.starts_with('#')).filter_map(|line| line.rsplit_once(' '));

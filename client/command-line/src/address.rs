@@ -1,13 +1,13 @@
-//! Addresses by name, and as people type them.
+//! Parses and resolves `HOST:PORT` addresses.
 
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs};
 
-/// All addresses of `address`, HOST:PORT, IPv4 first. `localhost` is the machine itself in both, whatever its table of hosts says: browsers
-/// and many libraries take it so.
+/// Resolves `address` (`HOST:PORT`) to all its socket addresses, IPv4 first. `localhost` always resolves to both
+/// loopback addresses, regardless of the hosts file, as in browsers and many libraries.
 ///
 /// # Errors
-/// The name has no address now, or there is no port.
+/// The name does not resolve, or the port is missing.
 pub fn look_up(address: &str) -> io::Result<Vec<SocketAddr>> {
     let local = address.rsplit_once(':').filter(|(host, _)| host.eq_ignore_ascii_case("localhost"));
     if let Some(port) = local.and_then(|(_, port)| port.parse::<u16>().ok()) {
@@ -23,11 +23,11 @@ pub fn look_up(address: &str) -> io::Result<Vec<SocketAddr>> {
     }
 }
 
-/// `typed` as `HOST:PORT`, the form that clients take. A URL such as `http://n1:7602/` names the same as
-/// `n1:7602`; without a port the address gets `default_port`. An IPv6 address may stand with or without brackets.
+/// Normalises user input to `HOST:PORT`, the form that clients accept. A URL such as `http://n1:7602/` becomes
+/// `n1:7602`; a missing port becomes `default_port`. Brackets around an IPv6 address are optional.
 ///
 /// # Errors
-/// Why `typed` names no address, for people.
+/// A message for the user that says why `typed` is not an address.
 ///
 /// ```
 /// use rondo_command_line::host_and_port;
@@ -46,7 +46,7 @@ pub fn host_and_port(typed: &str, default_port: u16) -> Result<String, String> {
     };
     let colons = address.matches(':').count();
     let (host, port) = match address.rsplit_once(':') {
-        // The colons of an IPv6 address without brackets, or with them and without a port.
+        // An IPv6 address without a port: all colons belong to the host.
         Some(_) if colons > 1 && (!address.starts_with('[') || address.ends_with(']')) => (address, None),
         Some((host, port)) => (host, Some(port)),
         None => (address, None),

@@ -1,4 +1,4 @@
-//! The command line, with what every flag of every program has in common.
+//! Command-line parsing with the conventions that all programs share.
 
 use std::ffi::OsStr;
 use std::path::PathBuf;
@@ -8,10 +8,11 @@ use clap::{Arg, Command, Parser};
 
 use crate::expand_home;
 
-/// Reads the command line and the environment; ends the process with a message if they make no sense.
+/// Parses the command line and the environment. Exits the process with a message if they are invalid.
 ///
-/// An environment variable that is set and empty counts as not set: `NAME= program`, and an empty value in a unit or a manifest, are how
-/// people switch one off. `~` at the beginning of a path is the home directory, because a shell leaves `--data=~/rondo` as it is.
+/// An empty environment variable counts as unset, because `NAME= program` or an empty value in a unit file or manifest
+/// is the usual way to disable one. A leading `~` in a path is expanded, because shells do not expand it in
+/// `--data=~/rondo`.
 pub fn parse<P: Parser>() -> P {
     let matches =
         adapt(P::command(), &|name| std::env::var_os(name).is_some_and(|value| value.is_empty())).get_matches();

@@ -1,11 +1,11 @@
-//! `~`, which stands for the home directory.
+//! Expands `~` to the home directory.
 
 use std::path::{Path, PathBuf};
 
-/// `path` with `~` at its beginning replaced by the home directory.
+/// Returns `path` with a leading `~` replaced by the home directory.
 ///
 /// # Errors
-/// The home directory is not known, or another user's is meant; the message says what to write instead.
+/// The home directory is unknown, or the path begins with `~user`. The message says what to write instead.
 pub fn expand_home(path: &Path) -> Result<PathBuf, String> {
     expand(path, std::env::home_dir())
 }

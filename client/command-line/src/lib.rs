@@ -1,4 +1,4 @@
-//! What `rondo` and `rondo-loadgen` share in reading what people type and save: the command line, addresses, text files and paths.
+//! Parsing of user input for `rondo` and `rondo-loadgen`: command lines, addresses, text files and paths.
 
 #[cfg(test)]
 #[macro_use]

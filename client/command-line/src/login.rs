@@ -1,4 +1,4 @@
-//! The login of commands, from the environment.
+//! Reads the login from environment variables.
 
 use std::env;
 use std::fs::File;
@@ -12,13 +12,14 @@ use crate::{TextReader, expand_home};
 const USER: &str = "RONDO_USER";
 const PASSWORD: &str = "RONDO_PASSWORD";
 const CA_FILE: &str = "RONDO_CACERT";
-/// Advice for users whose node lets nobody in without a login.
+/// Advice for the user when a node requires a login.
 pub const LOGIN_REMEDY: &str = "set RONDO_USER and RONDO_PASSWORD, and for TLS RONDO_CACERT to the path of the file that `rondo cluster ca` prints";
-/// Longest CA file, in bytes. A cluster has at most two authorities, of less than 1 KiB each; files of a company or a system have hundreds.
+/// Maximum size of a CA file, in bytes. A cluster has at most two CA certificates of less than 1 KiB each; corporate
+/// and system bundles have hundreds.
 const CA_FILE_BYTES_MAX: u64 = 4 * 1024 * 1024;
 
-/// The login of `RONDO_USER`, `RONDO_PASSWORD` and `RONDO_CACERT`, the path of the CA file. `None` if none of them is set. An empty
-/// variable counts as not set.
+/// Builds a login from `RONDO_USER`, `RONDO_PASSWORD` and `RONDO_CACERT` (the path of the CA file). Returns `None` if
+/// none is set. An empty variable counts as unset.
 ///
 /// # Errors
 /// One variable is missing, or the CA file cannot be used. The message says which and what to do.
@@ -31,7 +32,8 @@ pub fn login_of_environment() -> Result<Option<Login>, String> {
 }
 
 fn login_of(variable: impl Fn(&str) -> Result<Option<String>, String>) -> Result<Option<Login>, String> {
-    // Passwords and names have no space, but secrets from files often end with a line break.
+    // Trimming is safe because names and passwords contain no whitespace. Secrets from files often end with a line
+    // break.
     let read = |name| Ok::<_, String>(variable(name)?.map(|value| value.trim().to_owned()).filter(|it| !it.is_empty()));
     let (user, password, ca_file) = (read(USER)?, read(PASSWORD)?, read(CA_FILE)?);
     let login = match (user, password) {
@@ -46,7 +48,7 @@ fn login_of(variable: impl Fn(&str) -> Result<Option<String>, String>) -> Result
     let path_of_home = expand_home(Path::new(&path)).map_err(unfit)?;
     let file = File::open(path_of_home).map_err(|error| unfit(error.to_string()))?;
     let mut pem = Vec::new();
-    // PowerShell saves what a command prints as UTF-16.
+    // PowerShell saves redirected output as UTF-16.
     TextReader::new(file).take(CA_FILE_BYTES_MAX).read_to_end(&mut pem).map_err(|error| unfit(error.to_string()))?;
     login.trust_pem(pem).map(Some).map_err(|error| unfit(error.to_string()))
 }

@@ -1,4 +1,4 @@
-//! Whole text files, and what is wrong with one that makes no sense.
+//! Reads whole text files, and diagnoses wrong encodings and look-alike characters.
 
 use std::fs::File;
 use std::io::{self, Read};
@@ -9,26 +9,26 @@ use crate::TextReader;
 /// Why a text file cannot be read. The message says what to do.
 #[derive(Debug, thiserror::Error)]
 pub enum TextFileError {
-    /// The system does not give it.
+    /// Opening or reading the file failed.
     #[error("{0}")]
     Io(#[from] io::Error),
-    /// It is longer than any that makes sense.
+    /// The file exceeds the size limit.
     #[error("it has more than {bytes_max} bytes: is it the right file?")]
     TooLong {
-        /// The bound.
+        /// The limit, in bytes.
         bytes_max: usize,
     },
-    /// It has another encoding, or is no text.
+    /// The file has an unsupported encoding, or is not text.
     #[error("line {line} is not UTF-8 text (byte 0x{byte:02x}): save the file as UTF-8")]
     NotText {
-        /// Where, from 1 on.
+        /// The line of the first invalid byte, counted from 1.
         line: usize,
-        /// What was found.
+        /// The first invalid byte.
         byte: u8,
     },
 }
 
-/// The text of the file at `path`, in whatever Unicode encoding it was saved, if it has at most `bytes_max` bytes as UTF-8.
+/// Reads a UTF-8 or UTF-16 text file of at most `bytes_max` bytes, measured as UTF-8.
 ///
 /// # Errors
 /// See [`TextFileError`].
@@ -36,7 +36,7 @@ pub fn read_text_file(path: &Path, bytes_max: usize) -> Result<String, TextFileE
     read_text(File::open(path)?, bytes_max)
 }
 
-/// The same of something that is open.
+/// Reads UTF-8 or UTF-16 text of at most `bytes_max` bytes, measured as UTF-8, from an open reader.
 ///
 /// # Errors
 /// See [`TextFileError`].
@@ -53,7 +53,8 @@ pub fn read_text(source: impl Read, bytes_max: usize) -> Result<String, TextFile
     })
 }
 
-/// Characters that look like ASCII, or like nothing, and are neither to a program. Word processors, chats and web pages put them there.
+/// Characters that look like ASCII or are invisible, each with its name and replacement. They come from word
+/// processors, chat programs and web pages.
 const ODD_CHARACTERS: [(char, &str, &str); 14] = [
     ('\u{a0}', "a non-breaking space", "an ordinary space"),
     ('\u{202f}', "a narrow non-breaking space", "an ordinary space"),
@@ -71,7 +72,7 @@ const ODD_CHARACTERS: [(char, &str, &str); 14] = [
     ('\u{2212}', "a minus sign of typography", "-"),
 ];
 
-/// Names the first character of `text` that people take for another one: for the message about a place that makes no sense.
+/// Describes the first look-alike or invisible character in `text`, as a hint for a parse error.
 pub fn name_odd_character(text: &str) -> Option<String> {
     let (found, name, instead) = text.chars().find_map(|c| ODD_CHARACTERS.iter().find(|(odd, ..)| *odd == c))?;
     Some(format!("there is {name} (U+{:04X}); write {instead} instead", u32::from(*found)))

@@ -1,25 +1,25 @@
-//! Text as editors, shells and spreadsheets save it, as UTF-8 without a byte-order mark.
+//! Converts UTF-8 and UTF-16 input to UTF-8 without a byte-order mark.
 //!
-//! A byte-order mark names the encoding. UTF-16 without one is known by the zero byte in its first character: text has no such
-//! character, and every format that is read here begins with ASCII.
+//! A byte-order mark determines the encoding. UTF-16 without one is detected by the zero byte in its first character:
+//! text contains no NUL, and all supported formats begin with ASCII.
 
 use std::io::{self, Read};
 
 /// Bytes of UTF-16 that are decoded at once.
 const PIECE_BYTES: usize = 8 * 1024;
 
-/// Reads `source` as UTF-8, whatever Unicode encoding it has. Bytes that are no UTF-8 arrive as they are, for whoever knows the line
-/// that they stand in.
+/// A reader that converts UTF-8 or UTF-16 input to UTF-8. Invalid UTF-8 is passed through, so that the caller can
+/// report its line number.
 ///
-/// Hands on what has come without waiting for more, so that lines can be taken from a pipe as they are written.
+/// Returns available bytes without waiting for more, so that lines can be read from a pipe as they are written.
 #[derive(Debug)]
 pub struct TextReader<R> {
     source: R,
     encoding: Option<Encoding>,
-    /// UTF-8 that has not been handed on, from `handed_on` on.
+    /// Decoded UTF-8. The bytes from index `handed_on` have not been returned yet.
     ready: Vec<u8>,
     handed_on: usize,
-    /// Bytes of UTF-16 that are no whole character yet.
+    /// UTF-16 bytes that do not form a complete character yet.
     rest: Vec<u8>,
 }
 
@@ -30,12 +30,12 @@ enum Encoding {
 }
 
 impl<R: Read> TextReader<R> {
-    /// Reads from `source`, which is at its beginning.
+    /// Wraps `source`, which must be at the start of the text.
     pub fn new(source: R) -> TextReader<R> {
         TextReader { source, encoding: None, ready: Vec::new(), handed_on: 0, rest: Vec::new() }
     }
 
-    /// Reads as many bytes as tell the encoding, three at most.
+    /// Detects the encoding from the first bytes, at most three.
     fn begin(&mut self) -> io::Result<Encoding> {
         let mut first = Vec::new();
         let (encoding, mark_bytes) = loop {
@@ -62,7 +62,7 @@ impl<R: Read> TextReader<R> {
         Ok(encoding)
     }
 
-    /// Decodes the next piece of UTF-16; false at the end.
+    /// Decodes the next chunk of UTF-16. Returns false at the end of the input.
     fn decode(&mut self, unit_of: fn([u8; 2]) -> u16) -> io::Result<bool> {
         let mut piece = [0; PIECE_BYTES];
         let read = read_some(&mut self.source, &mut piece)?;
@@ -70,7 +70,7 @@ impl<R: Read> TextReader<R> {
         let (pairs, odd) = self.rest.as_chunks::<2>();
         let mut units: Vec<u16> = pairs.iter().map(|pair| unit_of(*pair)).collect();
         let mut left = odd.to_vec();
-        // The first half of a pair waits for the second one.
+        // Keeps a trailing high surrogate until its low surrogate arrives.
         if read > 0 && units.last().is_some_and(|unit| (0xd800..0xdc00).contains(unit)) {
             units.pop();
             left = self.rest[2 * units.len()..].to_vec();
@@ -113,7 +113,7 @@ impl<R: Read> Read for TextReader<R> {
     }
 }
 
-/// Reads what there is; interrupted by a signal it goes on.
+/// Reads once, retrying if a signal interrupts the call.
 fn read_some(source: &mut impl Read, buffer: &mut [u8]) -> io::Result<usize> {
     loop {
         match source.read(buffer) {
@@ -137,7 +137,7 @@ mod tests {
         text.encode_utf16().flat_map(bytes_of).collect()
     }
 
-    /// Gives a byte at a time, as a slow pipe does.
+    /// Returns one byte at a time, like a slow pipe.
     struct Slow<'a>(&'a [u8]);
 
     impl Read for Slow<'_> {

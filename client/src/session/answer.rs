@@ -1,4 +1,4 @@
-//! Answers as a driver gets them.
+//! The replies and errors that a session returns to its I/O driver.
 
 use core::time::Duration;
 use std::time::UNIX_EPOCH;
@@ -14,73 +14,73 @@ use crate::routing::Routing;
 /// One completed request.
 #[derive(Debug)]
 pub struct Completed<T> {
-    /// What the driver gave with it.
+    /// The tag that the driver passed with the request.
     pub tag: T,
-    /// What came.
+    /// The server's reply.
     pub answer: Answer,
 }
 
-/// An answer by kind.
+/// A decoded reply, by kind of request.
 #[derive(Clone, Debug)]
 pub enum Answer {
-    /// To a request on a key: refused and unknown are errors here.
+    /// The reply to a single-key request. Refusals and unknown outcomes are errors.
     Data(Result<Outcome, Error>),
-    /// To a batch: one for each item, in order.
+    /// The reply to a batch: one result per item, in order.
     Batch(Vec<Result<Outcome, Error>>),
-    /// To a ping.
+    /// The reply to a ping.
     Pong,
-    /// To a topology request.
+    /// The reply to a topology request.
     Topology(Box<Routing>),
-    /// The server did not understand this request; the connection goes on.
+    /// The server did not understand this request; the connection stays open.
     NotUnderstood(ErrorReply),
 }
 
-/// The request was not encoded, nothing was appended, and the tag comes back.
+/// Why a request was not encoded. Nothing was appended to the output, and each variant returns the tag.
 #[derive(Debug, PartialEq, Eq)]
 pub enum NotEncoded<T> {
-    /// As many requests are unanswered as the connection may have. Try again when one is answered.
+    /// The limit of requests in flight is reached. Retry after a reply has arrived.
     Full(T),
     /// The handshake is not done, or the connection has failed.
     NotOpen(T),
-    /// Longer than a frame may be. It never fits.
+    /// The request exceeds the maximum frame size. A retry cannot succeed.
     TooLong(T, EncodeError),
 }
 
-/// The connection makes no sense any more: close it. All requests in flight are lost.
+/// A fatal error of a session. Close the connection; all requests in flight are lost.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SessionError {
-    /// Bytes that are no message.
+    /// The received bytes are not a valid message.
     #[error(transparent)]
     Decode(#[from] DecodeError),
-    /// The topology makes no ring.
+    /// The topology does not describe a valid ring.
     #[error("the topology makes no ring: {0}")]
     Ring(#[from] RingError),
-    /// The server said why it ends the connection.
+    /// The server closed the connection with an error.
     #[error("the server ended the connection: {reason}")]
     Rejected {
-        /// What kind of trouble.
+        /// The server's error code.
         code: ErrorCode,
-        /// Its words.
+        /// The server's error message.
         reason: String,
     },
     /// An answer to a request that was never sent.
     #[error("an answer to request {id}, which was never asked")]
     Unasked {
-        /// The request it names.
+        /// The request id in the reply.
         id: u32,
     },
-    /// An answer of another kind than its request.
+    /// The kind of a reply does not match its request.
     #[error("the answer to request {id} is of another kind than the request")]
     OtherKind {
-        /// The request.
+        /// The request id.
         id: u32,
     },
-    /// The first reply is no welcome, or a second one came.
+    /// The first reply was not `HELLO_REPLY`, or a second `HELLO_REPLY` arrived.
     #[error("the handshake is not what it should be")]
     Handshake,
 }
 
-/// One page of keys: see [`super::Session::keys`].
+/// Wraps a page of keys as the outcome of a get: see [`super::Session::keys`].
 pub(super) fn outcome_of_keys(KeysReply { receipt, next, keys }: KeysReply) -> Outcome {
     let context = Context::from_bytes(next.to_string());
     Outcome::Get(Get { values: keys, context, expires_at: None, receipt })

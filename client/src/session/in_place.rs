@@ -1,5 +1,5 @@
-//! Receives answers in the driver's own buffer: an alternative to [`Session::receive`] and [`Session::next_completed`] for drivers that look at
-//! values and do not keep them.
+//! Zero-copy decoding of replies in the driver's own buffer. An alternative to [`Session::receive`] and
+//! [`Session::next_completed`] for drivers that inspect values without keeping them.
 
 use rondo_protocol::now::Instant;
 use rondo_protocol::wire::{FoundValue, missing_bytes, take_found_value};
@@ -8,8 +8,8 @@ use super::unanswered::{Asked, Expected};
 use super::{Completed, RequestId, Session, SessionError};
 
 impl<T> Session<T> {
-    /// The next request that `input` completes, if that is a get which has found one value. `input` has the bytes that the socket gave; those of
-    /// the answer are taken off it, and the value stays where it is. `None`: go on with [`Session::next_completed_in`].
+    /// Fast path: decodes the next reply in `input` if it is a get result with exactly one value. Advances `input` past
+    /// the reply; the value borrows from it. On `None`, continue with [`Session::next_completed_in`].
     ///
     /// # Errors
     /// As [`Session::next_completed`].
@@ -28,14 +28,14 @@ impl<T> Session<T> {
         Ok(None)
     }
 
-    /// The next request that `input` completes, whatever its answer. Takes the bytes of the answer off `input`, and all of them if there is no
-    /// such request: then read more. `now` was read after the bytes had come.
+    /// Decodes the next reply of any kind and advances `input` past it. On `None`, all of `input` is consumed: read
+    /// more. `now` must be taken after the bytes arrived.
     ///
     /// # Errors
     /// As [`Session::next_completed`].
     pub fn next_completed_in(&mut self, input: &mut &[u8], now: Instant) -> Result<Option<Completed<T>>, SessionError> {
         loop {
-            // Only as far as the next frame goes, so that those behind it stay where they are.
+            // Copies only up to the end of the next frame, so that later frames can be decoded in place.
             let (next, rest) = input.split_at(missing_bytes(&self.buffer).min(input.len()));
             self.buffer.extend_from_slice(next);
             *input = rest;

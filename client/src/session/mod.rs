@@ -1,11 +1,11 @@
-//! The protocol of one connection, without input, output or clock.
+//! The client protocol of one connection, as a state machine without I/O or clock.
 //!
-//! Each request gets a ticket, which its answer repeats, so answers may arrive in any order. A caller that gives up returns its ticket, and
-//! the late answer is recognised.
+//! Each request has an id, which its reply repeats, so replies may arrive in any order. If a caller gives up, the late
+//! reply is recognised and dropped.
 //!
-//! The driver moves bytes: what is appended to `out` goes to the socket, what the socket gives goes to
-//! [`Session::receive`]. Time is the driver's too: it decides when to [`Session::give_up`], and says in its own clock until when a
-//! request is worth an answer. The node is told so in the node's clock, which the session has heard from it.
+//! The driver does the I/O: it writes the bytes appended to `out` to the socket, and passes received bytes to
+//! [`Session::receive`]. It also owns the timers: it decides when to [`Session::give_up`], and gives each deadline in
+//! its own clock. The session converts the deadline to the node's clock, which it estimates from the node's replies.
 //!
 //! ```
 //! use rondo_client::session::Session;
@@ -48,43 +48,45 @@ use crate::routing::Routing;
 pub use answer::{Answer, Completed, NotEncoded, SessionError};
 use unanswered::{Asked, Expected, Unanswered};
 
-/// One connection's state; `T` is what the driver wants back with each answer (who waits, since when).
+/// The protocol state of one connection. `T` is a tag that the driver passes with each request and gets back with the
+/// reply, such as a handle of the waiting caller.
 #[derive(Debug)]
 pub struct Session<T> {
     stage: SessionStage,
     in_flight_max: usize,
     unanswered: Unanswered<T>,
     buffer: BytesMut,
-    /// The node's clock.
+    /// The estimate of the node's clock.
     clock: RemoteClock,
     is_reading_clock: bool,
     late_answers: u64,
     admin: Option<AdminPort>,
 }
 
-/// The number of a request on its connection.
+/// The id of a request, unique among those in flight on its connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Hash)]
 pub struct RequestId(pub u32);
 
 #[derive(Debug)]
 enum SessionStage {
-    /// The hello is sent, the welcome has not come.
+    /// `HELLO` is sent; its reply has not arrived.
     Greeting,
     Open(Box<Routing>),
     Failed,
 }
 
-/// The request id of what the session asks for itself: the hello, and later what time it is.
+/// The request id of the session's own requests: `HELLO`, and pings that read the node's clock.
 const OWN_ID: u32 = 0;
 
 impl<T> Session<T> {
-    /// A session with at most `in_flight_max` unanswered requests (at least 1, and no more than the server allows); says hello
-    /// into `out` as `client_name`, asking for `shard` (`None`: any).
+    /// Creates a session and appends its `HELLO`, with `client_name` and the wanted `shard` (`None`: any), to `out`.
+    /// `in_flight_max` limits the requests in flight; it is clamped to at least 1 and at most the server's limit.
     pub fn open(in_flight_max: usize, shard: Option<ShardIndex>, client_name: &str, out: &mut Vec<u8>) -> Session<T> {
         Session::open_as(&Login::anonymous(), in_flight_max, shard, client_name, out)
     }
 
-    /// The same as the user of `login`. The hello has the password: see [`Login::may_be_sent`].
+    /// Like `open`, but logs in as the user of `login`. `HELLO` contains the password, so check [`Login::may_be_sent`]
+    /// first.
     pub fn open_as(
         login: &Login,
         in_flight_max: usize,
@@ -107,7 +109,8 @@ impl<T> Session<T> {
         }
     }
 
-    /// The topology that the server welcomed us with; `None` until then. Requests may only be made after it.
+    /// The topology from the handshake; `None` before the handshake completes or after a failure. Requests are accepted
+    /// only while this is `Some`.
     pub fn welcome(&self) -> Option<&Routing> {
         match &self.stage {
             SessionStage::Open(routing) => Some(routing),
@@ -115,15 +118,15 @@ impl<T> Session<T> {
         }
     }
 
-    /// Where operators reach the server. `None` until the welcome has come, and if the server speaks version 1 of the protocol.
+    /// The server's admin port. `None` before the handshake completes, and with protocol version 1.
     pub fn admin_port(&self) -> Option<&AdminPort> {
         self.admin.as_ref()
     }
 
-    /// Appends a request on one key to `out`: nobody works for it after `until`.
+    /// Appends a single-key request to `out`. The cluster starts no work on it after the deadline `until`.
     ///
     /// # Errors
-    /// See [`NotEncoded`]; `out` is as it was.
+    /// See [`NotEncoded`]; `out` is unchanged.
     pub fn request(
         &mut self,
         request: &DataRequest,
@@ -135,11 +138,11 @@ impl<T> Session<T> {
         self.ask(Expected::Data, tag, |id| encode_data(id, &options, request, out))
     }
 
-    /// Appends a batch of requests of one kind to `out`: nobody works for them after `until`. `options` hold for all of them,
-    /// whatever theirs are.
+    /// Appends a batch of requests of one kind to `out`, with the deadline `until`. `options` override those of the
+    /// items.
     ///
     /// # Errors
-    /// See [`NotEncoded`]; `out` is as it was.
+    /// See [`NotEncoded`]; `out` is unchanged.
     pub fn batch(
         &mut self,
         kind: BatchKind,
@@ -154,8 +157,8 @@ impl<T> Session<T> {
         self.ask(expected, tag, |id| encode_batch(id, kind, &options, items, out))
     }
 
-    /// Appends a query for keys to `out`: nobody works for it after `until`. Programs match all kinds of answers, so it has none of its
-    /// own: it comes as a get that has found the keys as values, with the next cursor as its context.
+    /// Appends a key listing to `out`, with the deadline `until`. Programs match `Answer` exhaustively, so the reply
+    /// has no variant of its own: it is a get whose values are the keys and whose context is the next cursor.
     pub(crate) fn keys(
         &mut self,
         query: &KeyQuery,
@@ -173,7 +176,7 @@ impl<T> Session<T> {
     /// Appends a ping to `out`.
     ///
     /// # Errors
-    /// See [`NotEncoded`]; `out` is as it was.
+    /// See [`NotEncoded`]; `out` is unchanged.
     pub fn ping(&mut self, tag: T, out: &mut Vec<u8>) -> Result<RequestId, NotEncoded<T>> {
         self.ask(Expected::Pong, tag, |id| {
             encode_ping(id, b"", out);
@@ -181,8 +184,8 @@ impl<T> Session<T> {
         })
     }
 
-    /// Appends a question for the node's clock to `out`, if it was not read lately. To be called about once a second, for what
-    /// was read long ago is trusted less: deadlines are told the earlier, the older it is.
+    /// Appends a ping to `out` if the estimate of the node's clock is old. Call it about once a second: the older the
+    /// estimate, the earlier the deadlines that are sent, to allow for drift.
     pub fn read_clock(&mut self, now: Instant, out: &mut Vec<u8>) {
         let is_old = self.clock.age(now).is_some_and(|age| CLOCK_AGE_MAX <= age);
         if is_old && !self.is_reading_clock && matches!(self.stage, SessionStage::Open(_)) {
@@ -194,7 +197,7 @@ impl<T> Session<T> {
     /// Appends a request for the topology to `out`.
     ///
     /// # Errors
-    /// See [`NotEncoded`]; `out` is as it was.
+    /// See [`NotEncoded`]; `out` is unchanged.
     pub fn topology(&mut self, tag: T, out: &mut Vec<u8>) -> Result<RequestId, NotEncoded<T>> {
         self.ask(Expected::Topology, tag, |id| {
             encode_topology_request(id, out);
@@ -220,16 +223,16 @@ impl<T> Session<T> {
         Err(NotEncoded::TooLong(asked.expect("it was put there a moment ago"), error))
     }
 
-    /// True if one more request would be taken.
+    /// True if the session can accept another request.
     pub fn has_room(&self) -> bool {
         matches!(self.stage, SessionStage::Open(_)) && self.unanswered.len() < self.in_flight_max
     }
 
-    /// Appends a get of the key `routed` to `out`, as [`Session::request`] does for a key that is kept: nobody works for it after `until`.
-    /// The key is in routed form (see [`rondo_protocol::ring::ObjectKey`]) and of valid lengths.
+    /// Appends a get to `out`, like [`Session::request`] but with a borrowed key. `routed` must be a key in routed form
+    /// (see [`rondo_protocol::ring::ObjectKey`]) with valid lengths. `until` is the deadline.
     ///
     /// # Errors
-    /// See [`NotEncoded`]; `out` is as it was.
+    /// See [`NotEncoded`]; `out` is unchanged.
     pub fn get(
         &mut self,
         routed: &[u8],
@@ -245,21 +248,22 @@ impl<T> Session<T> {
         })
     }
 
-    /// Takes in what the socket gave.
+    /// Appends bytes from the socket to the receive buffer.
     pub fn receive(&mut self, bytes: &[u8]) {
         self.buffer.extend_from_slice(bytes);
     }
 
-    /// Where the socket may put bytes directly; at least `bytes` of them are reserved.
+    /// Returns the receive buffer with at least `bytes` of spare capacity, for reading from the socket directly.
     pub fn receive_buffer(&mut self, bytes: usize) -> &mut BytesMut {
         self.buffer.reserve(bytes);
         &mut self.buffer
     }
 
-    /// The next completed request, until `Ok(None)`: then feed more bytes. `now` was read after the bytes had come.
+    /// Returns the next completed request, or `Ok(None)` if more bytes are needed. `now` must be taken after the bytes
+    /// arrived.
     ///
     /// # Errors
-    /// The connection makes no sense any more: close it. What was in flight is in [`Session::close`].
+    /// The session has failed: close the connection. [`Session::close`] returns the tags of the requests in flight.
     pub fn next_completed(&mut self, now: Instant) -> Result<Option<Completed<T>>, SessionError> {
         self.advance(now).map_err(|error| self.fail(error))
     }
@@ -306,7 +310,7 @@ impl<T> Session<T> {
         Ok(())
     }
 
-    /// The requester of a reply, or `None` if there is none any more.
+    /// Matches a reply to its request. Returns `None` if the caller has given up.
     fn match_reply(&mut self, id: RequestId, reply: ClientReply) -> Result<Option<Completed<T>>, SessionError> {
         let SessionStage::Open(routing) = &self.stage else { return Err(SessionError::Handshake) };
         let Asked { requester, expected } = self.unanswered.remove(id).ok_or(SessionError::Unasked { id: id.0 })?;
@@ -319,7 +323,7 @@ impl<T> Session<T> {
             (Expected::Batch { items }, ClientReply::Batch(answers)) if answers.len() == items => {
                 Answer::Batch(answers.into_iter().map(answer::outcome_of).collect())
             }
-            // A batch that is refused as a whole: each of its items is.
+            // The whole batch was refused: each item gets that refusal.
             (Expected::Batch { items }, ClientReply::Data(answer)) => {
                 Answer::Batch(vec![answer::outcome_of(answer); items])
             }
@@ -335,28 +339,28 @@ impl<T> Session<T> {
         Ok(Some(Completed { tag, answer }))
     }
 
-    /// The driver waits no longer for `id`: its tag comes back (`None` if it was answered or given up already). Its place
-    /// stays taken until the late answer comes, for the server is still busy with it.
+    /// Abandons the request `id` and returns its tag; `None` if it was already answered or abandoned. It counts as in
+    /// flight until its late reply arrives, because the server is still working on it.
     pub fn give_up(&mut self, id: RequestId) -> Option<T> {
         self.unanswered.give_up(id)
     }
 
-    /// The driver waits no longer for any request whose tag `is_overdue`: their tags come back, as from [`Session::give_up`].
+    /// Abandons all requests whose tag satisfies `is_overdue` and returns their tags, like [`Session::give_up`].
     pub fn give_up_where(&mut self, is_overdue: impl Fn(&T) -> bool) -> Vec<T> {
         self.unanswered.give_up_where(is_overdue)
     }
 
-    /// Unanswered requests, given up ones counted.
+    /// The number of requests in flight, including abandoned ones.
     pub fn in_flight(&self) -> usize {
         self.unanswered.len()
     }
 
-    /// Answers that came after their requester had given up.
+    /// The number of replies that arrived for abandoned requests.
     pub fn late_answers(&self) -> u64 {
         self.late_answers
     }
 
-    /// The connection is gone: the tags of all requests that will never be answered. The session takes no further requests.
+    /// Closes the session and returns the tags of all unanswered requests. No further requests are accepted.
     pub fn close(&mut self) -> Vec<T> {
         self.stage = SessionStage::Failed;
         self.unanswered.drain()

@@ -1,4 +1,4 @@
-//! The session against a server made of the protocol's own encoders.
+//! Tests the session with replies built by the protocol's own encoders.
 
 use super::*;
 use core::num::NonZeroU16;
@@ -262,7 +262,8 @@ fn a_request_that_was_not_understood_leaves_the_connection_open() {
     assert!(session.has_room());
 }
 
-/// The deadline that a get tells whose client waits `until`, in milliseconds.
+/// Returns the deadline, in milliseconds of the server's clock, that is encoded for a get with the local deadline
+/// `until`.
 fn told(session: &mut Session<char>, until: Instant) -> u32 {
     let mut out = Vec::new();
     session.request(&get(), until, 'a', &mut out).expect("room for it");
@@ -273,9 +274,9 @@ fn told(session: &mut Session<char>, until: Instant) -> u32 {
 #[test]
 fn until_when_somebody_waits_is_told_in_the_servers_clock() {
     let mut session = open();
-    // It showed 70 s when ours showed 0.
+    // The server's clock read 70 s when the client's read 0.
     assert_eq!(told(&mut session, Instant::from_millis(500)), 70_499);
-    // What was read long ago is trusted less, until it is read again.
+    // An old clock reading gives earlier deadlines until it is refreshed.
     let later = Instant::from_millis(100_000);
     assert_eq!(told(&mut session, later), 169_900);
     let mut ping = Vec::new();

@@ -1,17 +1,17 @@
-//! The requests that wait for answers, each under the id that it has on the wire.
+//! The table of requests in flight, by request id.
 
 use rondo_protocol::slab::Slab;
 use rondo_protocol::ticket::Ticket;
 
 use super::RequestId;
 
-/// How many bits of a request id name its place; the others count how often the place was used, so that a late answer is not
-/// taken for another request's. Places count from 1: no request has the session's own id, which is 0.
+/// Bits of a request id that hold its slot number. The other bits hold the slot's generation, so that a late reply
+/// cannot match a later request. Slots count from 1, because id 0 is reserved for the session's own requests.
 const PLACE_BITS: u32 = 11;
 
 const _: () = assert!(crate::limits::IN_FLIGHT_MAX < 1 << PLACE_BITS);
 
-/// What kind of answer fits.
+/// The kind of reply that a request expects.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Expected {
     Data,
@@ -21,7 +21,7 @@ pub(super) enum Expected {
     Keys,
 }
 
-/// A request, and who waits for its answer: nobody, if the requester gave up.
+/// A request in flight. `requester` is `None` if the caller has given up.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Asked<T> {
     pub(super) requester: Option<T>,
@@ -38,7 +38,7 @@ impl<T> Default for Unanswered<T> {
 }
 
 impl<T> Unanswered<T> {
-    /// How many there are, given up ones counted: the server is still busy with them.
+    /// The number of requests in flight, including abandoned ones, on which the server is still working.
     pub(super) fn len(&self) -> usize {
         self.0.len()
     }
@@ -47,23 +47,23 @@ impl<T> Unanswered<T> {
         id_of(self.0.insert(Asked { requester: Some(requester), expected }))
     }
 
-    /// Its answer came, or it was never sent. `None` if there is no such request.
+    /// Removes a request that was answered or never sent. Returns `None` for an unknown id.
     pub(super) fn remove(&mut self, id: RequestId) -> Option<Asked<T>> {
         self.0.remove(self.ticket(id)?)
     }
 
-    /// The requester leaves; the request stays until its answer comes.
+    /// Takes the requester out. The request keeps its slot until the reply arrives.
     pub(super) fn give_up(&mut self, id: RequestId) -> Option<T> {
         self.0.get_mut(self.ticket(id)?)?.requester.take()
     }
 
-    /// All requesters that want to leave do.
+    /// Takes out all requesters that satisfy `wants_to_leave`.
     pub(super) fn give_up_where(&mut self, wants_to_leave: impl Fn(&T) -> bool) -> Vec<T> {
         let asked = self.0.iter_mut().map(|(_, asked)| asked);
         asked.filter_map(|asked| asked.requester.take_if(|requester| wants_to_leave(requester))).collect()
     }
 
-    /// Those who will never be answered.
+    /// Removes all requests and returns the requesters that were still waiting.
     pub(super) fn drain(&mut self) -> Vec<T> {
         let mut all = core::mem::take(&mut self.0);
         all.iter_mut().filter_map(|(_, asked)| asked.requester.take()).collect()

@@ -1,7 +1,7 @@
-//! A program that uses the public items as the first release had them, in the ways in which programs do. It is never adapted: what does not compile
-//! here any more does not compile with its users either. What a later release adds is tested elsewhere.
+//! API compatibility test: uses the public items of the first release as applications do. Never adapt it: if it stops
+//! compiling, users' code breaks too. Later additions are tested elsewhere.
 //!
-//! `values.rs` writes and takes apart every public type; here the clients are called.
+//! `values.rs` constructs and destructures every public type; this file calls the clients.
 
 mod values;
 
@@ -17,7 +17,7 @@ use rondo_client::{
 };
 use rondo_fake_server::FakeServer;
 
-/// A program's own type that knows how to become bytes.
+/// An application's own type that converts into `Bytes`.
 struct Name(&'static str);
 
 impl From<Name> for Bytes {
@@ -26,7 +26,7 @@ impl From<Name> for Bytes {
     }
 }
 
-/// A program's own layer, which passes on whatever the client takes.
+/// An application's generic wrapper with the same bounds as `put`.
 async fn store<K: AsRef<[u8]>, V: Into<Bytes>>(client: &Client, key: K, value: V) -> Result<Written, Error> {
     client.put(key, value, &Options::new()).await
 }

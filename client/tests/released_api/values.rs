@@ -1,4 +1,5 @@
-//! Every public type, written as a literal and matched without a wildcard: a new field or variant would break both.
+//! Constructs every public type as a literal and matches it without a wildcard, so that a new field or variant fails to
+//! compile.
 
 use std::collections::HashMap;
 use std::error::Error as StdError;
@@ -85,7 +86,7 @@ fn is_conditional(condition: &Condition, action: &Action) -> bool {
     }
 }
 
-/// Whether the requester has to ask again.
+/// True if the request must be sent again.
 fn is_open(answer: Answer) -> bool {
     match answer {
         Answer::Data(result) => result.is_err(),
