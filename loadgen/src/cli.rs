@@ -14,13 +14,15 @@ use crate::pacing::Arrivals;
 use crate::slo::{Slo, parse_duration};
 use crate::workload::{KeyChoice, Mix, ValueSizes, WorkloadFile};
 
-/// Puts load on a rondo cluster, measures it, and says whether an objective was met.
+/// Generates load on a rondo cluster, measures it, and checks the objectives.
 ///
-/// `load` fills the cluster, `run` asks it, `verify` reads back what was written; `find-peak` and `step` run again and again with other rates. With --record, `load` and `run` note every
-/// acknowledged write, and `verify --record` fails if one of them is missing: kill nodes in between and find out.
+/// `load` fills the cluster, `run` measures it, and `verify` reads back what was written. `find-peak` and `step` repeat
+/// the run at different rates. With --record, `load` and `run` log every acknowledged write, and `verify --record`
+/// fails if one is missing: kill nodes in between to test durability.
 ///
-/// Latency in an open loop (--rate) counts from the moment a request was due, whether or not it could be sent then. Exit status: 0 the
-/// objectives were met and nothing is missing, 1 not so, 2 the command line or the cluster's address is wrong. Ctrl-C ends a measurement early, with its result so far.
+/// In an open loop (--rate), latency counts from the time at which a request was due, even if it was sent later. Exit
+/// status: 0 if the objectives were met and nothing is missing, 1 otherwise, 2 if the command line or the cluster's
+/// address is wrong. Ctrl-C ends a measurement early and prints the result so far.
 #[derive(Parser, Debug)]
 #[command(name = "rondo-loadgen", version, max_term_width = 120)]
 pub(crate) struct Cli {
@@ -30,22 +32,22 @@ pub(crate) struct Cli {
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum Command {
-    /// Ask the cluster for some time, at a fixed rate or as fast as it answers
+    /// Send requests for a fixed duration, at a fixed rate or as fast as the cluster answers
     Run(TimedArguments),
-    /// Find the highest rate that holds the objectives (--slo), by trying rates of --duration each
+    /// Find the highest rate that meets the objectives (--slo); each trial lasts --duration
     FindPeak(TimedArguments),
-    /// Ask for half the peak up to ten times as much, and see how much is still answered in time. The peak is --rate, or is searched for first
+    /// Measure goodput from half the peak rate up to ten times the peak. The peak is --rate, or is searched for first
     Step {
         #[command(flatten)]
         timed: TimedArguments,
-        /// Rates to ask for, as multiples of the peak
+        /// Rates to offer, as multiples of the peak
         #[arg(long, value_name = "FACTOR,…", value_delimiter = ',', default_value = "0.5,0.8,1,1.5,2,5,10",
               value_parser = |text: &str| parse_number(text, 0.01, 100.0))]
         factors: Vec<f64>,
     },
-    /// Write a page that compares results of --json: latency, over time, errors, machine, command
+    /// Write an HTML page that compares --json results: latency, timeline, errors, machine, command
     Report {
-        /// The results
+        /// Result files written with --json
         #[arg(value_name = "FILE", required = true)]
         results: Vec<PathBuf>,
         /// Where to write the page
@@ -63,13 +65,14 @@ pub(crate) enum Command {
     Verify {
         #[command(flatten)]
         common: CommonArguments,
-        /// Check the keys of this record: each must hold its latest acknowledged write, or a later or unknown one [default: all keys must hold a sound value]
+        /// Check the keys of this record: each must hold its latest acknowledged write, a later one, or one with an
+        /// unknown outcome [default: all keys must hold an intact value]
         #[arg(long, value_name = "FILE")]
         record: Option<PathBuf>,
     },
 }
 
-/// All that says how a cluster is asked for some time, once or again and again.
+/// The arguments of `run`, `find-peak` and `step`.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct TimedArguments {
     #[command(flatten)]
@@ -80,16 +83,17 @@ pub(crate) struct TimedArguments {
     pub(crate) run: RunArguments,
 }
 
-/// Where the cluster is, how it is asked, and for which keys.
+/// Arguments of all commands that send requests: addresses, request options, concurrency, keys and output.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct CommonArguments {
-    /// Nodes to begin with, HOST or HOST:PORT; the first that answers tells of the others
+    /// Seed nodes, HOST or HOST:PORT; the first that answers supplies the topology
     #[arg(long, value_name = "ADDR,…", env = "RONDO_ADDR", value_delimiter = ',', value_parser = parse_node, default_value = "127.0.0.1:7600")]
     pub(crate) addr: Vec<String>,
-    /// A Redis to ask instead, redis://HOST:PORT: the same schedule, keys, values and histograms, with GET and SET
+    /// Test a Redis server instead, redis://HOST:PORT, with GET and SET and the same schedule, keys, values and
+    /// histograms
     #[arg(long, value_name = "URL", value_parser = parse_target, conflicts_with_all = ["addr", "read", "write", "strict", "keyspace"])]
     pub(crate) target: Option<String>,
-    /// The keyspace. In one of registers all replicas agree on each write
+    /// The keyspace. In a register keyspace each write uses consensus
     #[arg(long, value_name = "NAME", default_value = "default")]
     pub(crate) keyspace: String,
     /// Replicas that a read waits for: one, quorum, all or a number [default: the keyspace's]
@@ -98,63 +102,66 @@ pub(crate) struct CommonArguments {
     /// Durable copies that a write waits for: one, quorum, all or a number [default: the keyspace's]
     #[arg(short = 'w', long = "w", value_name = "LEVEL")]
     pub(crate) write: Option<Level>,
-    /// Let only the key's replicas count [default: as the keyspace says]
+    /// Use strict quorums: only the key's replicas count [default: the keyspace's]
     #[arg(long)]
     pub(crate) strict: bool,
     /// How long each attempt may take (at most 60s)
     #[arg(long, value_name = "TIME", value_parser = parse_timeout, default_value = "2s")]
     pub(crate) timeout: Duration,
-    /// How long an operation is tried again after refusals and lost connections before it counts as failed
+    /// How long an operation is retried after refusals and lost connections before it counts as failed
     #[arg(long, value_name = "TIME", value_parser = parse_duration, default_value = "10s")]
     pub(crate) retry_for: Duration,
-    /// Do not send a write again whose outcome is unknown (each key has one writer here, so it does no harm)
+    /// Do not retry writes whose outcome is unknown (by default they are retried, which is harmless with one writer per
+    /// key)
     #[arg(long)]
     pub(crate) no_retry_unknown: bool,
-    /// Connections in all, dealt to threads and shards; at least one for each thread and shard
+    /// Total number of connections, divided among threads and shards; at least one per thread and shard
     #[arg(short = 'c', long, value_name = "COUNT", default_value = "1")]
     pub(crate) connections: NonZeroUsize,
-    /// Threads, each with an executor of its own
+    /// Number of threads, each with its own event loop
     #[arg(short = 't', long, value_name = "COUNT", default_value = "1")]
     pub(crate) threads: NonZeroUsize,
-    /// Processors to pin the threads to, one each [default: not pinned]
+    /// CPUs to pin the threads to, one per thread [default: not pinned]
     #[arg(long, value_name = "CPU,…", value_delimiter = ',')]
     pub(crate) cpus: Vec<usize>,
-    /// Requests in flight on a connection: kept up in a closed loop, the most there may be in an open one
+    /// Requests in flight per connection: the constant number in a closed loop, the maximum in an open loop
     #[arg(short = 'd', long, value_name = "COUNT", value_parser = value_parser!(u16).range(1..=CONNECTION_IN_FLIGHT_MAX as i64))]
     pub(crate) depth: Option<u16>,
     /// Send each request to any node and shard instead of the owner of its key
     #[arg(long)]
     pub(crate) unrouted: bool,
-    /// Processes whose processor time is measured meanwhile; may be given several times
+    /// Server process whose CPU time is measured during the run; may be repeated
     #[arg(long, value_name = "PID")]
     pub(crate) server_pid: Vec<u32>,
-    /// Show the measurement to Prometheus while it runs, at http://ADDRESS/metrics
+    /// Serve Prometheus metrics at http://ADDRESS/metrics during the run
     #[arg(long, value_name = "ADDRESS")]
     pub(crate) metrics_listen: Option<SocketAddr>,
-    /// No progress on the terminal
+    /// Do not show progress
     #[arg(short = 'q', long)]
     pub(crate) quiet: bool,
     /// Write the result as JSON to a file, or to the standard output with -
     #[arg(long, value_name = "FILE")]
     pub(crate) json: Option<PathBuf>,
-    /// A preset (ycsb-a, ycsb-b, ycsb-c, ycsb-d, ycsb-f) or a TOML file that says keys, sizes and operations; other flags count more
+    /// A preset (ycsb-a, ycsb-b, ycsb-c, ycsb-d, ycsb-f) or a TOML file that defines keys, sizes and operations; other
+    /// flags override it
     #[arg(long, value_name = "NAME|FILE")]
     pub(crate) workload: Option<WorkloadFile>,
-    /// How many keys there are [default: 100000]
+    /// Number of keys [default: 100000]
     #[arg(short = 'k', long, value_name = "COUNT")]
     pub(crate) keys: Option<NonZeroU64>,
-    /// What the keys begin with; a number of twelve digits follows
+    /// Key prefix; a number of twelve digits follows it
     #[arg(long, value_name = "TEXT", default_value = "key-")]
     pub(crate) prefix: String,
 }
 
-/// What is written, and noted.
+/// Arguments of the commands that write: value size, TTL and record file.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct ValueArguments {
-    /// Bytes of a value: 1024, or 100-4000, or with a tail 1000:50000 (median and 99th percentile); below 24 there is no room for the stamp that lets a reader check it [default: 1024]
+    /// Value size in bytes: fixed (1024), a range (100-4000), or long-tailed (1000:50000, median and 99th percentile);
+    /// values below 24 bytes have no stamp and cannot be verified [default: 1024]
     #[arg(short = 's', long, value_name = "BYTES")]
     pub(crate) value_size: Option<ValueSizes>,
-    /// How long a value stays; what has expired is missing, like a key that was never written [default: the keyspace's]
+    /// TTL of the values; an expired key counts as missing [default: the keyspace's]
     #[arg(long, value_name = "TIME", value_parser = parse_ttl, conflicts_with_all = ["record", "target"])]
     pub(crate) ttl: Option<Duration>,
     /// Append every acknowledged write to this file, for `verify --record`
@@ -162,25 +169,28 @@ pub(crate) struct ValueArguments {
     pub(crate) record: Option<PathBuf>,
 }
 
-/// How it is asked for some time.
+/// Arguments of a timed run: rate, operation mix, duration and objectives.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct RunArguments {
-    /// Requests a second in all (open loop) [default: as fast as the answers come (closed loop)]; `find-peak` begins with it, `step` takes it for the peak, and searches for the peak without it
+    /// Total requests per second (open loop) [default: as fast as replies arrive (closed loop)]; `find-peak` starts at
+    /// this rate; `step` uses it as the peak instead of searching
     #[arg(long, value_name = "PER_SECOND", value_parser = |text: &str| parse_number(text, 0.001, 1e9))]
     pub(crate) rate: Option<f64>,
     /// How requests of an open loop arrive
     #[arg(long, value_enum, default_value_t = Arrivals::Even)]
     pub(crate) arrivals: Arrivals,
-    /// Share of the requests that read, from 0 to 1; the others write [default: 0.9]
+    /// Fraction of the requests that are reads, from 0 to 1; the rest are writes [default: 0.9]
     #[arg(long, value_name = "SHARE", value_parser = |text: &str| parse_number(text, 0.0, 1.0).map(Mix::of_reads))]
     pub(crate) reads: Option<Mix>,
-    /// Which keys are asked for: uniform, zipfian or zipfian:THETA, latest or latest:THETA (the newest most), ycsb-zipfian and ycsb-latest (as YCSB draws them), hot-set or hot-set:KEYS:REQUESTS (0.01:0.9: 1 % of the keys take 90 % of the requests) [default: uniform]
+    /// Key distribution: uniform, zipfian or zipfian:THETA, latest or latest:THETA (favours the newest keys),
+    /// ycsb-zipfian and ycsb-latest (as in YCSB), hot-set or hot-set:KEYS:REQUESTS (0.01:0.9: 1 % of the keys get 90 %
+    /// of the requests) [default: uniform]
     #[arg(long, value_name = "NAME")]
     pub(crate) distribution: Option<KeyChoice>,
     /// How long to measure
     #[arg(long, value_name = "TIME", value_parser = parse_duration, default_value = "10s")]
     pub(crate) duration: Duration,
-    /// How long to run before that without measuring
+    /// Warm-up time before the measurement
     #[arg(long, value_name = "TIME", value_parser = parse_duration, default_value = "1s")]
     pub(crate) warmup: Duration,
     /// The same seed gives the same keys and values
@@ -191,12 +201,12 @@ pub(crate) struct RunArguments {
     pub(crate) slo: Vec<Slo>,
 }
 
-/// The address of a node.
+/// Parses a node's address; the default port is 7600.
 fn parse_node(typed: &str) -> Result<String, String> {
     host_and_port(typed, 7600)
 }
 
-/// The address of a Redis.
+/// Parses `redis://HOST:PORT` into `HOST:PORT`.
 fn parse_target(url: &str) -> Result<String, String> {
     let address = url.strip_prefix("redis://").map(|address| address.trim_end_matches('/'));
     let is_address = |address: &&str| {

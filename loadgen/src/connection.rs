@@ -1,4 +1,4 @@
-//! One connection of one thread: a socket that never waits, opened again whenever it is lost.
+//! One connection of a thread: a non-blocking socket that is reopened whenever it is lost.
 //!
 //! ```text
 //! apart ──a moment later──► greeting ──welcome──► open
@@ -26,15 +26,15 @@ use crate::worker::Operation;
 
 #[derive(Debug)]
 pub(crate) enum Connection {
-    /// Not connected until then.
+    /// Disconnected; reconnects at `again_at`.
     Apart { again_at: Instant },
-    /// The hello is on its way, and must be answered by then.
+    /// The handshake is in progress and must complete by `until`.
     Greeting { socket: Socket, dialogue: Box<Dialogue<Operation>>, hello: Vec<u8>, until: Instant },
-    /// The worker has the dialogue.
+    /// Connected. The worker owns the protocol state.
     Open { socket: Socket },
 }
 
-/// A non-blocking socket, and how much it has taken of what it is to send.
+/// A non-blocking socket with optional TLS. `sent` counts the bytes of the output buffer that are already written.
 #[derive(Debug)]
 pub(crate) struct Socket {
     fd: OwnedFd,
@@ -42,11 +42,11 @@ pub(crate) struct Socket {
     tls: Option<Box<ClientTls>>,
 }
 
-/// Memory for what is read, shared by all connections of a thread.
+/// Receive buffers, shared by all connections of a thread.
 #[derive(Debug)]
 pub(crate) struct Input {
     received: Vec<u8>,
-    /// The content of what was received over TLS.
+    /// The decrypted bytes of a TLS read.
     opened: Vec<u8>,
 }
 
@@ -54,7 +54,7 @@ pub(crate) struct Input {
 #[derive(Debug)]
 pub(crate) struct Received<'a> {
     pub(crate) bytes: &'a [u8],
-    /// There was no more when it was read.
+    /// The read drained the socket.
     pub(crate) is_all: bool,
 }
 
@@ -65,7 +65,7 @@ impl Default for Input {
 }
 
 impl Connection {
-    /// Lost, or never there.
+    /// Returns a disconnected connection that reconnects after a short delay.
     pub(crate) fn apart(now: Instant) -> Connection {
         Connection::Apart { again_at: now + RECONNECT_AFTER }
     }
@@ -75,8 +75,8 @@ impl Connection {
         matches!(self, Connection::Greeting { .. })
     }
 
-    /// Begins to connect, to a Redis if there is no `login`; `epoll` will tell of it by the number `lane`. A name is looked up here and
-    /// now: members are usually known by number.
+    /// Starts a non-blocking connect and registers the socket with `epoll` under the number `lane`. Without a `login`,
+    /// the target is a Redis server. Name resolution blocks, but members usually have IP addresses.
     pub(crate) fn open(
         target: &Target,
         login: Option<&Login>,
@@ -103,7 +103,7 @@ impl Connection {
                 ClientTls::new(login, &target.address)?
             }
         };
-        // Edges only: what can be read is read to its end, and what cannot be written is written when there is room again.
+        // Edge-triggered: reads drain the socket, and blocked writes resume when it becomes writable.
         let events = epoll::EventFlags::IN | epoll::EventFlags::OUT | epoll::EventFlags::RDHUP | epoll::EventFlags::ET;
         epoll::add(epoll, &fd, epoll::EventData::new_u64(lane as u64), events)?;
         let mut hello = Vec::new();
@@ -113,7 +113,7 @@ impl Connection {
 }
 
 impl Socket {
-    /// What is there; `None` if there is nothing now.
+    /// Reads the available bytes; `None` if there are none.
     ///
     /// # Errors
     /// The connection is lost, or was closed by the other side.
@@ -131,7 +131,8 @@ impl Socket {
         Ok(Some(Received { bytes: &input.opened, is_all }))
     }
 
-    /// Sends of `out` what the socket takes, and empties it when all is gone. The rest goes when there is room again.
+    /// Writes as much of `out` as the socket accepts, and clears it once all is written. Call again when the socket is
+    /// writable.
     pub(crate) fn send(&mut self, out: &mut Vec<u8>) -> io::Result<()> {
         if let Some(tls) = &mut self.tls {
             return tls.send(out, &mut Sink(&self.fd));
@@ -170,7 +171,7 @@ impl Write for Sink<'_> {
     }
 }
 
-/// Takes in what answers a hello; true once we are welcome.
+/// Processes received handshake bytes. Returns true once the handshake is complete.
 pub(crate) fn greet(dialogue: &mut Dialogue<Operation>, mut bytes: &[u8], clock: now::Instant) -> io::Result<bool> {
     dialogue.next_completed(&mut bytes, clock)?;
     Ok(dialogue.is_welcome())

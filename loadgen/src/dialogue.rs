@@ -1,4 +1,4 @@
-//! One connection's protocol: rondo's own or that of Redis, behind the same methods.
+//! A common interface to the session of a connection, in rondo's protocol or that of Redis.
 
 use std::io::{self, Read, Write};
 use std::net::TcpStream;
@@ -14,17 +14,17 @@ use rondo_protocol::wire::request::{DataRequest, RequestOptions};
 use crate::limits::CONNECT_TIMEOUT;
 use crate::redis::RedisSession;
 
-/// One connection's protocol state; `T` comes back with each answer.
+/// The protocol state of one connection. `T` is a tag that is returned with each reply.
 #[derive(Debug)]
 pub(crate) enum Dialogue<T> {
     Rondo(Session<T>),
     Redis(RedisSession<T>),
 }
 
-/// One value, in the buffer that the socket has filled.
+/// A get result with one value, borrowed from the receive buffer.
 #[derive(Debug)]
 pub(crate) enum Found<'a> {
-    /// Not verified.
+    /// The frame's checksum has not been verified yet.
     Rondo(FoundValue<'a>),
     Redis(&'a [u8]),
 }
@@ -37,7 +37,7 @@ impl<'a> Found<'a> {
         }
     }
 
-    /// What a put that replaces the value has seen.
+    /// The causal context for a put that replaces the value.
     pub(crate) fn context(&self) -> &'a [u8] {
         match self {
             Found::Rondo(found) => found.context,
@@ -55,7 +55,7 @@ impl<'a> Found<'a> {
 }
 
 impl<T> Dialogue<T> {
-    /// Says hello into `out`, to a Redis if there is no `login`.
+    /// Creates the session and appends its handshake to `out`. Without a `login`, it uses the Redis protocol.
     pub(crate) fn open(target: &Target, login: Option<&Login>, out: &mut Vec<u8>) -> Dialogue<T> {
         match login {
             None => Dialogue::Redis(RedisSession::open(out)),
@@ -63,7 +63,7 @@ impl<T> Dialogue<T> {
         }
     }
 
-    /// The other side has answered the hello.
+    /// True once the handshake is complete.
     pub(crate) fn is_welcome(&self) -> bool {
         match self {
             Dialogue::Rondo(session) => session.welcome().is_some(),
@@ -71,7 +71,7 @@ impl<T> Dialogue<T> {
         }
     }
 
-    /// The topology that came with the welcome, if there is such a thing.
+    /// The topology from the handshake; `None` for Redis.
     pub(crate) fn routing(&self) -> Option<&Routing> {
         match self {
             Dialogue::Rondo(session) => session.welcome(),
@@ -79,7 +79,7 @@ impl<T> Dialogue<T> {
         }
     }
 
-    /// Appends a request to `out`; false if it is not taken.
+    /// Appends a request to `out`. Returns false if the session does not accept it.
     pub(crate) fn request(&mut self, request: &DataRequest, until: Instant, tag: T, out: &mut Vec<u8>) -> bool {
         match self {
             Dialogue::Rondo(session) => session.request(request, until, tag, out).is_ok(),
@@ -90,7 +90,7 @@ impl<T> Dialogue<T> {
         }
     }
 
-    /// Appends a get of a key in routed form to `out`; false if it is not taken.
+    /// Appends a get of a key in routed form to `out`. Returns false if the session does not accept it.
     pub(crate) fn get(
         &mut self,
         routed: &[u8],
@@ -108,11 +108,11 @@ impl<T> Dialogue<T> {
         }
     }
 
-    /// The next request that `input`, the bytes which the socket gave, completes, if that is a get which has found one value. `None`: go on with
-    /// [`Dialogue::next_completed`].
+    /// Fast path: decodes the next reply in `input` if it is a get result with exactly one value. On `None`, continue
+    /// with [`Dialogue::next_completed`].
     ///
     /// # Errors
-    /// What came makes no sense: the connection must be closed.
+    /// The input violates the protocol; the connection must be closed.
     pub(crate) fn next_found<'a>(&mut self, input: &mut &'a [u8]) -> io::Result<Option<(T, Found<'a>)>> {
         match self {
             Dialogue::Rondo(session) => {
@@ -123,7 +123,7 @@ impl<T> Dialogue<T> {
         }
     }
 
-    /// The next request that `input` completes, whatever its answer. `None` once all of `input` is taken.
+    /// Decodes the next reply of any kind. Returns `None` once all of `input` is consumed.
     ///
     /// # Errors
     /// As [`Dialogue::next_found`].
@@ -134,7 +134,7 @@ impl<T> Dialogue<T> {
         }
     }
 
-    /// The tags of all requests that `is_overdue`. Their answers count as late.
+    /// Abandons the requests that satisfy `is_overdue` and returns their tags. Their replies count as late.
     pub(crate) fn give_up_where(&mut self, is_overdue: impl Fn(&T) -> bool) -> Vec<T> {
         match self {
             Dialogue::Rondo(session) => session.give_up_where(is_overdue),
@@ -142,7 +142,7 @@ impl<T> Dialogue<T> {
         }
     }
 
-    /// Unanswered requests, given up ones counted.
+    /// The number of requests in flight, including abandoned ones.
     pub(crate) fn in_flight(&self) -> usize {
         match self {
             Dialogue::Rondo(session) => session.in_flight(),
@@ -150,7 +150,7 @@ impl<T> Dialogue<T> {
         }
     }
 
-    /// Answers that came after their requester had given up.
+    /// The number of replies that arrived for abandoned requests.
     pub(crate) fn late_answers(&self) -> u64 {
         match self {
             Dialogue::Rondo(session) => session.late_answers(),
@@ -158,7 +158,7 @@ impl<T> Dialogue<T> {
         }
     }
 
-    /// Asks for the other side's clock, where deadlines are told in it.
+    /// Refreshes the estimate of the server's clock, which deadlines need. Does nothing for Redis.
     pub(crate) fn read_clock(&mut self, now: Instant, out: &mut Vec<u8>) {
         if let Dialogue::Rondo(session) = self {
             session.read_clock(now, out);
@@ -174,7 +174,7 @@ impl<T> Dialogue<T> {
     }
 }
 
-/// Asks a Redis whether it is one, so that a wrong address is told before anything begins.
+/// Checks with `PING` that a Redis server is at `address`, so that a wrong address is reported before the run.
 pub(crate) fn try_redis(address: &str) -> io::Result<()> {
     let resolved = look_up(address)?[0];
     let mut stream = TcpStream::connect_timeout(&resolved, CONNECT_TIMEOUT)?;

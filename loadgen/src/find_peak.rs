@@ -1,7 +1,7 @@
-//! Searches the highest rate that holds the objectives.
+//! Searches for the highest rate that meets the objectives.
 //!
-//! The rate doubles or halves until one rate is held and one is missed, and is then bisected by ratio. A rate counts as too high only if
-//! it fails twice, because a single trial may fail for another reason.
+//! The rate doubles or halves until one rate passes and one fails; the interval is then bisected geometrically. A rate
+//! counts as too high only if it fails twice, because a single trial may fail for another reason.
 //!
 //! The search itself is pure; [`find`] tries the rates.
 
@@ -13,27 +13,27 @@ use crate::interrupt;
 use crate::limits::{PEAK_PRECISION, SENT_SHARE_MIN, TRIALS_MAX};
 use crate::measure::Measured;
 
-/// A rate that was tried.
+/// The result of running at one rate.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct Trial {
     pub(crate) rate: f64,
     pub(crate) is_held: bool,
-    /// What was found, objective by objective, and what else spoke against it.
+    /// The measured value for each objective, and any other reasons for failure.
     pub(crate) found: Vec<String>,
 }
 
-/// What came of a search.
+/// The result of a search.
 #[derive(Debug)]
 pub(crate) struct Peak {
-    /// The highest rate that was held.
+    /// The highest rate that passed.
     pub(crate) rate: Option<f64>,
-    /// What was measured at it.
+    /// The measurement at that rate.
     pub(crate) best: Option<Measured>,
     pub(crate) trials: Vec<Trial>,
 }
 
-/// Searches from `rate`, with `measure` to try one and `judge` to say whether it was held. Tells of each trial when it is over. An
-/// interrupt ends the search with what it knows by then.
+/// Searches for the peak, starting at `rate`. `measure` runs a trial and `judge` decides whether it passed. Prints each
+/// trial's result. An interrupt ends the search with the best result so far.
 pub(crate) fn find(
     rate: f64,
     mut measure: impl FnMut(f64) -> io::Result<Measured>,
@@ -57,7 +57,8 @@ pub(crate) fn find(
     Ok(peak)
 }
 
-/// A rate is held if all objectives are met, and if it was the rate: what is never sent has no latency.
+/// A trial passes if all objectives are met and nearly all requests were sent. Unsent requests have no latency, so the
+/// objectives alone would miss them.
 pub(crate) fn judge(rate: f64, measured: &Measured) -> Trial {
     let Measured { result, verdicts, .. } = measured;
     let mut found: Vec<String> = verdicts.iter().map(|verdict| format!("{} {}", verdict.slo, verdict.found)).collect();
@@ -72,15 +73,15 @@ pub(crate) fn judge(rate: f64, measured: &Measured) -> Trial {
     Trial { rate, is_held: is_sent && measured.is_good(), found }
 }
 
-/// The search, between what was held and what was not.
+/// The state of the search: the bounds on the peak so far.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct Search {
-    /// The highest rate that was held; 0 if none was.
+    /// The highest rate that passed; 0 if none did.
     held: f64,
-    /// The lowest rate that was not.
+    /// The lowest rate that failed twice.
     missed: Option<f64>,
     next: f64,
-    /// The next rate was missed once.
+    /// The rate `next` has failed once.
     is_second_try: bool,
     trials: usize,
 }
@@ -90,13 +91,13 @@ impl Search {
         Search { held: 0.0, missed: None, next: rate, is_second_try: false, trials: 0 }
     }
 
-    /// The rate to try now; `None` once the peak is known well enough, or nothing is held.
+    /// The next rate to try; `None` once the peak is precise enough, the trials are used up, or the rate is below 1/s.
     pub(crate) fn next(&self) -> Option<f64> {
         let is_exact = self.missed.is_some_and(|missed| missed <= self.held * (1.0 + PEAK_PRECISION));
         (!is_exact && self.trials < TRIALS_MAX && self.next >= 1.0).then_some(self.next)
     }
 
-    /// What came of the rate that was to be tried.
+    /// Records the result of the current trial and chooses the next rate.
     pub(crate) fn record(&mut self, is_held: bool) {
         self.trials += 1;
         if !is_held && !self.is_second_try {
@@ -112,12 +113,12 @@ impl Search {
         self.next = match self.missed {
             None => self.held * 2.0,
             Some(missed) if self.held == 0.0 => missed / 2.0,
-            // The middle by ratio: rates are compared by factors.
+            // The geometric mean, because the precision is relative.
             Some(missed) => (self.held * missed).sqrt(),
         };
     }
 
-    /// The highest rate that was held; `None` if none was.
+    /// The highest rate that passed; `None` if none did.
     pub(crate) fn peak(&self) -> Option<f64> {
         (self.held > 0.0).then_some(self.held)
     }
@@ -127,7 +128,7 @@ impl Search {
 mod tests {
     use super::*;
 
-    /// Searches for `peak` from `start`; `spoilt` says which trials fail for no reason.
+    /// Searches for `peak` from `start`; `spoilt` selects trials that fail spuriously.
     fn search(start: f64, peak: f64, spoilt: impl Fn(usize) -> bool) -> Search {
         let mut search = Search::from(start);
         while let Some(rate) = search.next() {

@@ -1,4 +1,5 @@
-//! SIGINT and SIGTERM. The first signal ends a measurement early and publishes its result so far; a second one ends the process at once.
+//! SIGINT and SIGTERM. The first signal ends a measurement early and publishes its result so far; a second one ends the
+//! process at once.
 //!
 //! Signals affect the whole process, so their state is global.
 
@@ -9,10 +10,10 @@ use std::sync::{Arc, LazyLock, OnceLock};
 use signal_hook::consts::{SIGINT, SIGTERM};
 use signal_hook::{flag, low_level};
 
-/// The signal that came; 0 if none did.
+/// The number of the received signal; 0 if there was none.
 static SIGNAL: LazyLock<Arc<AtomicUsize>> = LazyLock::new(Arc::default);
 
-/// Listens from now on, however often it is called.
+/// Installs the signal handlers. Further calls have no effect.
 pub(crate) fn listen() -> io::Result<()> {
     static IS_LISTENING: OnceLock<()> = OnceLock::new();
     if IS_LISTENING.set(()).is_err() {
@@ -28,15 +29,15 @@ pub(crate) fn listen() -> io::Result<()> {
     Ok(())
 }
 
-/// True once a signal has come.
+/// True once a signal has been received.
 pub(crate) fn is_interrupted() -> bool {
     SIGNAL.load(Ordering::Relaxed) != 0
 }
 
-/// Ends the process by the signal that has come, if one has, so that the calling shell sees it and ends its loops too.
+/// If a signal was received, terminates the process with it, so that the calling shell sees it and ends its loops too.
 pub(crate) fn end_process() {
     if is_interrupted() {
-        // It returns only if the signal cannot end a process, and these two can.
+        // Returns only for signals that do not terminate a process; SIGINT and SIGTERM do.
         let _ = low_level::emulate_default_handler(SIGNAL.load(Ordering::Relaxed) as i32);
     }
 }

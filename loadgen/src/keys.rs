@@ -5,13 +5,13 @@ use core::fmt::Write as _;
 use bytes::Bytes;
 use rondo_protocol::ring::ObjectKey;
 
-/// Digits of a key's number, at least.
+/// Minimum number of digits in a key's number.
 const DIGITS: usize = 12;
 
-/// All keys that a run may touch.
+/// Generates the keys of a run from their indices.
 #[derive(Debug)]
 pub(crate) struct Keys {
-    /// What every key begins with, in routed form: length of the keyspace's name, the name, the prefix.
+    /// The common prefix of all keys in routed form: length of the keyspace name, the name, the key prefix.
     start: Vec<u8>,
 }
 
@@ -26,7 +26,7 @@ impl Keys {
         Ok(Keys { start: [&length, keyspace.as_bytes(), prefix.as_bytes()].concat() })
     }
 
-    /// Writes key number `index` in routed form into `routed`, in place of what that holds.
+    /// Overwrites `routed` with key number `index` in routed form.
     pub(crate) fn write(&self, index: u64, routed: &mut Vec<u8>) {
         routed.clear();
         routed.extend_from_slice(&self.start);
@@ -46,18 +46,18 @@ impl Keys {
     }
 }
 
-/// The key that [`Keys::write`] wrote, to be kept.
+/// Copies the output of [`Keys::write`] into an owned key.
 pub(crate) fn kept(routed: &[u8]) -> ObjectKey {
     ObjectKey::from_routed(Bytes::copy_from_slice(routed)).expect("the longest key was tried at the start")
 }
 
-/// The key as it is called in its keyspace.
+/// Strips the keyspace from a routed key.
 pub(crate) fn without_keyspace(routed: &[u8]) -> &[u8] {
     let (length, names) = routed.split_first_chunk().expect("a routed key begins with the length of its keyspace");
     &names[usize::from(u16::from_le_bytes(*length))..]
 }
 
-/// What key number `index` is called.
+/// Returns the name of key number `index`.
 pub(crate) fn name(prefix: &str, index: u64) -> String {
     let mut name = prefix.to_owned();
     write!(name, "{index:0DIGITS$}").expect("writing to memory cannot fail");

@@ -1,67 +1,69 @@
-//! Every bound of the load generator, with its unit and its reason.
+//! The load generator's limits, each with its unit and reason.
 
 use core::time::Duration;
 
-/// Bytes that may wait to be written on a connection; beyond it another connection is taken.
+/// Maximum unsent bytes per connection; beyond it, requests use another connection.
 pub(crate) const OUT_BYTES_MAX: usize = 8 * 1024 * 1024;
-/// Bytes read from a socket at a time: what fits the processor's cache, with room for many answers.
+/// Bytes per socket read: fits the CPU cache and holds many replies.
 pub(crate) const READ_BYTES: usize = 256 * 1024;
-/// Sockets that are served before a thread looks for what is due: more would make it late.
+/// Sockets served before a thread checks for due requests; more would delay them.
 pub(crate) const EVENTS_MAX: usize = 16;
-/// Requests due together that go out on one connection, with one write, before the next connection's turn.
+/// Maximum number of due requests sent with one write on one connection before the next connection is used.
 pub(crate) const TOGETHER_MAX: usize = 16;
-/// The first wait before another attempt.
+/// Maximum delay before the first retry.
 pub(crate) const BACKOFF_FIRST: Duration = Duration::from_millis(2);
-/// The longest wait before another attempt: short, because a load generator is to see how soon a cluster recovers.
+/// Maximum delay before any retry. It is short, so that a run shows how soon a cluster recovers.
 pub(crate) const BACKOFF_MAX: Duration = Duration::from_millis(200);
-/// The longest line that a Redis may say; values are no lines.
+/// Maximum length of a line in a Redis reply, in bytes. Does not apply to values.
 pub(crate) const REDIS_LINE_BYTES_MAX: usize = 4096;
-/// Time to open a connection and shake hands.
+/// Timeout for connecting and completing the handshake.
 pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// The wait before a lost connection is opened again.
 pub(crate) const RECONNECT_AFTER: Duration = Duration::from_millis(100);
 /// Time within which the threads must have their first connection.
 pub(crate) const READY_WITHIN: Duration = Duration::from_secs(10);
-/// How often a thread that has nothing due looks around: for overdue answers, lost connections, and the end. Timeouts are much longer,
-/// and each time costs as much as an operation.
+/// How often an idle thread checks for overdue replies, lost connections and the end of the run. Timeouts are much
+/// longer, and each check costs as much as an operation.
 pub(crate) const TICK: Duration = Duration::from_millis(20);
-/// How often a thread that is ready looks whether the others are.
+/// How often a ready thread checks whether the run has started.
 pub(crate) const START_TICK: Duration = Duration::from_millis(2);
-/// How often it is looked whether a signal has come.
+/// How often the main thread checks for a signal.
 pub(crate) const SIGNAL_TICK: Duration = Duration::from_millis(100);
-/// How long answers are waited for after an interrupt: who has pressed Ctrl-C waits for the result.
+/// How long to wait for outstanding replies after an interrupt. It is short, because the user is waiting for the
+/// result.
 pub(crate) const ANSWERS_AFTER_INTERRUPT: Duration = Duration::from_secs(1);
-/// Reports of threads that may wait to be read.
+/// Capacity of the channel for the threads' reports.
 pub(crate) const REPORTS_MAX: usize = 1024;
-/// Keys that are named when something is wrong with them; the others are counted.
+/// Maximum number of wrong keys listed by name; the rest are only counted.
 pub(crate) const BAD_KEYS_SHOWN: usize = 20;
-/// Writes of two runs that began within this time of each other may have been applied in either order: the usual timeout.
+/// Writes of two runs that began within this time of each other may have been applied in either order: the usual
+/// timeout.
 pub(crate) const CONCURRENT_WITHIN: Duration = Duration::from_secs(2);
-/// How often latencies that were published are put into their buckets, and no longer kept each: 16 bytes for each operation meanwhile.
+/// How often the exporter moves latency samples into buckets. Until then each sample takes 16 bytes.
 pub(crate) const METRICS_UPKEEP: Duration = Duration::from_secs(1);
-/// How long a thread may be silent at the end before the run is given up: longer than any timeout and retry.
+/// How long the threads may send no report before the run is aborted: longer than any timeout and retry.
 pub(crate) const SILENCE_MAX: Duration = Duration::from_secs(120);
 
 /// Bytes of a value's stamp: checksum, key and sequence. A shorter value cannot be checked.
 pub(crate) const STAMP_BYTES: usize = 24;
-/// Bytes of a workload file: it has a few lines.
+/// Maximum size of a workload file, in bytes. Real ones have a few lines.
 pub(crate) const WORKLOAD_BYTES_MAX: usize = 1024 * 1024;
-/// Bytes of a result that is compared: some hundred for each second of a run.
+/// Maximum size of a result file, in bytes. A result grows by a few hundred bytes per second of the run.
 pub(crate) const RESULT_BYTES_MAX: usize = 256 * 1024 * 1024;
 
-/// A thread that was busy for more than this share of the time was the limit, not the server.
+/// If a thread is busy for more than this fraction of the time, the load generator is the bottleneck.
 pub(crate) const BUSY_SHARE_MAX: f64 = 0.97;
-/// If so much of the latency at P99 can be the load generator's own lateness, it was the limit.
+/// If the p99 send lag exceeds this fraction of the p99 latency, the load generator is the bottleneck.
 pub(crate) const LAG_SHARE_MAX: f64 = 0.5;
-/// The peak is known well enough when a rate that is higher by this share was missed.
+/// Relative precision of the peak search: it ends when a rate at most this much higher has failed.
 pub(crate) const PEAK_PRECISION: f64 = 0.05;
-/// Trials after which a search for the peak ends with what it knows.
+/// Maximum number of trials in a peak search.
 pub(crate) const TRIALS_MAX: usize = 30;
-/// A rate counts as tried if so much of it was sent.
+/// Minimum fraction of the planned requests that must be sent for a trial to pass.
 pub(crate) const SENT_SHARE_MIN: f64 = 0.98;
-/// A rate counts as answered if so much of it was answered in time.
+/// Minimum fraction of the requests that must be answered in time for a trial of `step` to pass.
 pub(crate) const GOOD_SHARE_MIN: f64 = 0.98;
-/// Requests in flight on each connection where it is found out how much a cluster answers at all.
+/// Requests in flight per connection in the closed-loop probe that finds the search's first rate.
 pub(crate) const PROBE_DEPTH: u16 = 16;
 
 /// The longest duration on the command line, about 31 years: its nanoseconds fit into 64 bits.

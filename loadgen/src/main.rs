@@ -1,8 +1,8 @@
 //! Puts load on a rondo cluster, measures it, and reports whether the objectives were met.
 //!
-//! The command line becomes a plan. `measure` runs it on threads and adds up their results, which become a table and JSON. Exit status:
-//! 0 the objectives were met, 1 they were not, 2 the command line, an address or a file was wrong. An interrupted run publishes its
-//! result so far, and then ends by the signal.
+//! The command line becomes a plan. `measure` runs it on threads and adds up their results, which become a table and
+//! JSON. Exit status: 0 the objectives were met, 1 they were not, 2 the command line, an address or a file was wrong.
+//! An interrupted run publishes its result so far, and then ends by the signal.
 
 #[cfg(test)]
 #[macro_use]
@@ -67,7 +67,7 @@ fn main() {
     std::process::exit(status);
 }
 
-/// True if all is as it should be.
+/// Runs the command. Returns true if the objectives were met and nothing is missing.
 fn perform(command: Command) -> io::Result<bool> {
     match command {
         Command::Run(timed) => once(Plan::of_run(timed)?),
@@ -86,14 +86,14 @@ fn once(plan: Plan) -> io::Result<bool> {
 }
 
 impl TimedArguments {
-    /// The same at another rate.
+    /// Builds the plan for a run at `rate`; `None` means a closed loop.
     fn plan(&self, rate: Option<f64>) -> io::Result<Plan> {
         let mut timed = self.clone();
         timed.run.rate = rate;
         Plan::of_run(timed)
     }
 
-    /// The rate that was given, or what the cluster answers when it is asked as fast as it can.
+    /// The first rate of a peak search: `--rate`, or else the throughput of a closed-loop run.
     fn first_rate(&self) -> io::Result<f64> {
         if let Some(rate) = self.run.rate {
             return Ok(rate);
@@ -176,7 +176,7 @@ fn of_file(path: &Path, error: &io::Error) -> io::Error {
     io::Error::new(error.kind(), format!("{}: {error}", path.display()))
 }
 
-/// JSON to the standard output replaces the table, which then goes to the terminal's other stream.
+/// Prints the table and writes the JSON result. With `--json -`, the JSON goes to stdout and the table to stderr.
 fn publish(common: &CommonArguments, text: &str, mut document: Value) -> io::Result<()> {
     let Some(path) = &common.json else { return io::stdout().write_all(text.as_bytes()) };
     report::add_circumstances(&mut document);

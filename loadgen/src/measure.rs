@@ -23,7 +23,7 @@ use crate::slo::{Slo, Verdict};
 use crate::threads::Threads;
 use crate::watch::{Result, Watch};
 
-/// What was asked for, what happened, and whether the objectives were met.
+/// A finished run: its plan, its result, and the verdicts on its objectives.
 #[derive(Debug)]
 pub(crate) struct Measured {
     pub(crate) plan: Arc<Plan>,
@@ -53,13 +53,13 @@ pub(crate) fn measure(plan: Plan) -> io::Result<Measured> {
     Ok(Measured { plan, result, verdicts })
 }
 
-/// The topology of the cluster.
+/// Connects to the cluster, checks that the keyspace exists, and returns the topology.
 fn meet_rondo(common: &CommonArguments, login: Login) -> io::Result<Arc<Routing>> {
     let is_anonymous = login.user().is_none();
     let client = metrics::unobserved(|| Client::connect_as(login, &common.addr)).map_err(|error| {
         let remedy = match &error {
             Error::Rejected { .. } if is_anonymous => LOGIN_REMEDY,
-            // It says what to do.
+            // The error already includes advice.
             Error::Rejected { .. } => return io::Error::other(error),
             _ => "--addr is where nodes take clients, port 7600 unless told otherwise",
         };
@@ -72,7 +72,7 @@ fn meet_rondo(common: &CommonArguments, login: Login) -> io::Result<Arc<Routing>
     Ok(routing)
 }
 
-/// A Redis at `address`, as a cluster of one node that owns all keys.
+/// Checks the Redis server at `address`, and returns a topology of one node that owns all keys.
 fn meet_redis(address: &str) -> io::Result<Routing> {
     try_redis(address).map_err(|error| io::Error::new(error.kind(), format!("{address}: {error}")))?;
     let node = RingNode::new("redis", "redis");
@@ -95,7 +95,7 @@ impl Measured {
     }
 }
 
-/// What clap cannot see.
+/// Validates the arguments that clap cannot check.
 fn check(plan: &Plan) -> io::Result<()> {
     let common = &plan.common;
     if !common.cpus.is_empty() && common.cpus.len() != plan.threads() {

@@ -1,6 +1,7 @@
 //! Serves the metrics of a running measurement to Prometheus (`--metrics-listen`).
 //!
-//! Each thread counts for itself. Once a second [`Watch`](crate::watch::Watch) publishes their sum here, so no request waits for the exporter.
+//! Each thread counts for itself. Once a second [`Watch`](crate::watch::Watch) publishes their sum here, so no request
+//! waits for the exporter.
 
 use std::io;
 use std::net::SocketAddr;
@@ -13,7 +14,7 @@ use crate::limits::METRICS_UPKEEP;
 use crate::tally::{Kind, Tally};
 use crate::watch::Second;
 
-/// The ends of the buckets in seconds: those of a node's latencies, and some for outages.
+/// Upper bounds of the histogram buckets, in seconds: those of a node's latency metrics, plus longer ones for outages.
 const BUCKETS: [f64; 33] = [
     20e-6, 30e-6, 50e-6, 70e-6, 100e-6, 150e-6, 200e-6, 300e-6, 500e-6, 700e-6, 1e-3, 1.5e-3, 2e-3, 3e-3, 5e-3, 7e-3,
     10e-3, 15e-3, 20e-3, 30e-3, 50e-3, 70e-3, 100e-3, 150e-3, 200e-3, 300e-3, 500e-3, 700e-3, 1.0, 2.0, 5.0, 10.0,
@@ -31,15 +32,15 @@ pub(crate) fn listen(address: SocketAddr) -> io::Result<()> {
     exporter.install().map_err(|error| io::Error::other(format!("--metrics-listen {address}: {error}")))
 }
 
-/// Performs `connect` without metrics of the client that it makes: that one asks for the topology only, and is no part of the load.
+/// Runs `connect` with metrics disabled. Its client only fetches the topology and is not part of the load.
 pub(crate) fn unobserved<T>(connect: impl FnOnce() -> T) -> T {
     metrics::with_local_recorder(&NoopRecorder, connect)
 }
 
-/// The handles of all series but `rondo_load_failed_total`, whose labels are known when something fails.
+/// The handles of all series except `rondo_load_failed_total`, whose labels are known only when an operation fails.
 #[derive(Debug)]
 pub(crate) struct LoadMetrics {
-    /// By [`Kind`].
+    /// Indexed by [`Kind`].
     done: [Counter; Kind::ALL.len()],
     latencies: [Histogram; Kind::ALL.len()],
     lags: Histogram,
@@ -67,7 +68,7 @@ impl LoadMetrics {
         metrics
     }
 
-    /// Adds a second of all threads.
+    /// Publishes one second of results, summed over all threads.
     pub(crate) fn publish(&self, tally: &Tally, second: &Second, busy_share: f64) {
         for kind in Kind::ALL {
             self.done[kind as usize].increment(tally.done(kind));

@@ -1,7 +1,7 @@
-//! Measures the load generator itself, to detect results that it has limited.
+//! Measures the load generator's own CPU use and lag, to detect when it is the bottleneck.
 //!
-//! A thread that is never idle cannot send faster, whatever the server could answer. Requests that left late contain the load generator's
-//! own delay in their latency. The kernel counts for each thread how long it ran and how long it waited for a processor.
+//! A thread that is never idle cannot send faster, however fast the server is. The latency of a request that was sent
+//! late includes the load generator's own delay. The kernel counts each thread's run time and run-queue wait.
 
 use core::ops::AddAssign;
 use core::time::Duration;
@@ -9,22 +9,22 @@ use core::time::Duration;
 use crate::limits::{BUSY_SHARE_MAX, LAG_SHARE_MAX};
 use crate::tally::Tally;
 
-/// Of one thread, or of all together, while it was measured.
+/// CPU use of one thread, or of all threads together, during the measured window.
 #[derive(Clone, Copy, Default, Debug)]
 pub(crate) struct OwnCost {
     pub(crate) cpu: Duration,
-    /// Time that it could have run and had no processor.
+    /// Time spent runnable but waiting for a CPU.
     pub(crate) waited: Duration,
-    /// The share of the time in which the busiest thread had something to do, from 0 to 1.
+    /// The fraction of the time in which the busiest thread was running or runnable, from 0 to 1.
     pub(crate) busy_share: f64,
 }
 
-/// Reads a thread's account where the measured window begins and ends.
+/// Samples a thread's scheduler statistics at the start and end of the measured window.
 #[derive(Default, Debug)]
 pub(crate) struct ThreadClock {
-    /// Where the measured window began and ended.
+    /// The samples at the start and end of the window, with their times.
     readings: Vec<(u64, Account)>,
-    /// At the last report.
+    /// The sample at the last report.
     last: (u64, Account),
 }
 
@@ -35,7 +35,8 @@ struct Account {
 }
 
 impl ThreadClock {
-    /// To be called every few milliseconds by the thread itself; `now` and the window are nanoseconds since the start.
+    /// Takes a sample if a boundary of the window has passed. The measured thread must call it every few milliseconds.
+    /// All times are nanoseconds since the start.
     pub(crate) fn look(&mut self, (start, end): (u64, u64), now: u64) {
         let border = [start, end].get(self.readings.len()).copied();
         if border.is_some_and(|border| border <= now) {
@@ -43,13 +44,13 @@ impl ThreadClock {
         }
     }
 
-    /// The share of the time since the last call in which the thread had something to do, from 0 to 1.
+    /// The fraction of the time since the last call in which the thread was running or runnable, from 0 to 1.
     pub(crate) fn busy_share_since_last(&mut self, now: u64) -> f64 {
         let present = (now, account());
         cost_between(core::mem::replace(&mut self.last, present), present).busy_share
     }
 
-    /// What was taken between the two readings, or until now if the window has not ended.
+    /// Returns the CPU use in the window, or up to `now` if the window has not ended.
     pub(crate) fn finish(mut self, window: (u64, u64), now: u64) -> OwnCost {
         self.look(window, now);
         self.look((0, 0), now);
@@ -64,10 +65,11 @@ fn cost_between((begin, first): (u64, Account), (end, last): (u64, Account)) -> 
     OwnCost { cpu, waited, busy_share: ((cpu + waited).as_secs_f64() / window.as_secs_f64()).min(1.0) }
 }
 
-/// Nanoseconds on a processor, nanoseconds waiting for one, and the number of turns. Some kernels are built without it.
+/// The thread's scheduler statistics: nanoseconds running, nanoseconds waiting for a CPU, and the number of time
+/// slices. Some kernels lack this file.
 const ACCOUNT: &str = "/proc/thread-self/schedstat";
 
-/// Where the kernel does not count, all is zero.
+/// Reads the current thread's scheduler statistics; zeros if the kernel has none.
 fn account() -> Account {
     let text = std::fs::read_to_string(ACCOUNT).unwrap_or_default();
     let mut numbers =
@@ -84,7 +86,7 @@ impl AddAssign for OwnCost {
 }
 
 impl OwnCost {
-    /// Why the result says more of the load generator than of the server; `None` if it does not.
+    /// Explains why the load generator, not the server, was the bottleneck; `None` if it was not.
     pub(crate) fn limit(&self, tally: &Tally) -> Option<String> {
         let waited = if self.waited > self.cpu / 4 {
             "it waited for a processor that others had: give it one of its own (--cpus), or a machine"

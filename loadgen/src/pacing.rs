@@ -1,8 +1,8 @@
 //! Schedules when the next request is due.
 //!
-//! In an open loop requests arrive independently of the server's speed. Their times are therefore fixed in advance, latency counts from
-//! them, and a backlog is sent in order and never skipped. A load generator that waits for slow answers before it sends the next request
-//! would hide those delays (coordinated omission).
+//! In an open loop requests arrive independently of the server's speed. Their times are therefore fixed in advance,
+//! latency counts from them, and a backlog is sent in order and never skipped. A load generator that waits for slow
+//! answers before it sends the next request would hide those delays (coordinated omission).
 //!
 //! Pure: time and randomness are arguments, in nanoseconds since the start of the run.
 
@@ -10,12 +10,12 @@ use rand::RngExt;
 use rand::rngs::SmallRng;
 use rand_distr::Exp1;
 
-/// How the moments lie.
+/// The arrival process of an open loop.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
 pub(crate) enum Arrivals {
-    /// At equal distances.
+    /// At equal intervals.
     Even,
-    /// At random, independent of each other, as many callers together do.
+    /// At random, independent times, as from many clients.
     Poisson,
 }
 
@@ -23,17 +23,17 @@ pub(crate) enum Arrivals {
 #[derive(Clone, Debug)]
 pub(crate) struct Pacing {
     arrivals: Arrivals,
-    /// Mean distance in nanoseconds.
+    /// Mean interval between requests, in nanoseconds.
     interval: f64,
-    /// When the first one is due.
+    /// When the first request is due.
     phase: f64,
     due: f64,
     taken: u64,
 }
 
 impl Pacing {
-    /// `rate` requests a second by this thread, which is number `thread` of `threads`: they are out of step, so that together
-    /// they are even as well.
+    /// Creates a schedule of `rate` requests per second for thread number `thread` of `threads`. The threads are
+    /// staggered, so that their combined arrivals are even too.
     pub(crate) fn new(arrivals: Arrivals, rate: f64, thread: usize, threads: usize) -> Pacing {
         assert!(rate > 0.0, "the command line refuses a rate of {rate}");
         let interval = 1e9 / rate;
@@ -46,7 +46,7 @@ impl Pacing {
         self.due as u64
     }
 
-    /// The intended start of the next request, if that is `now` or before; the one after it is then next.
+    /// If the next request is due by `now`, returns its scheduled time and advances the schedule.
     pub(crate) fn take_due(&mut self, now: u64, random: &mut SmallRng) -> Option<u64> {
         let intended = self.next_due();
         if intended > now {
@@ -54,14 +54,14 @@ impl Pacing {
         }
         self.taken += 1;
         self.due = match self.arrivals {
-            // From the count, not by adding up: a day of additions would drift.
+            // Computed from the count: repeated addition would accumulate rounding errors.
             Arrivals::Even => self.phase + self.taken as f64 * self.interval,
             Arrivals::Poisson => self.due + random.sample::<f64, _>(Exp1) * self.interval,
         };
         Some(intended)
     }
 
-    /// About how many requests are due and not taken.
+    /// Estimates the number of requests that are due but not yet taken.
     pub(crate) fn backlog(&self, now: u64) -> u64 {
         let late = now as f64 - self.due;
         if late < 0.0 { 0 } else { (late / self.interval) as u64 + 1 }

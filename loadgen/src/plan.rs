@@ -17,48 +17,50 @@ use crate::random;
 use crate::record::Record;
 use crate::workload::{KeyDistribution, WorkloadFile};
 
-/// The same for all threads.
+/// The parameters of a run, shared by all threads.
 #[derive(Debug)]
 pub(crate) struct Plan {
     pub(crate) work: Work,
     pub(crate) common: CommonArguments,
-    /// `None` for a Redis.
+    /// `None` if the target is a Redis server.
     pub(crate) login: Option<Login>,
     pub(crate) keys: Keys,
-    /// What it consists of: a workload file, and what the command line has changed of it.
+    /// The workload file with the command line's overrides applied.
     pub(crate) workload: WorkloadFile,
     /// `None` where nothing is written.
     pub(crate) values: Option<ValueArguments>,
     pub(crate) nanos: PlanNanos,
-    /// Callers leave when their timeout, counted from the planned moment, has passed, and at once if no connection has room for them.
-    /// Otherwise they would queue here, and a server would be judged by requests that came to it too late.
+    /// Models callers that give up: an operation fails when its timeout, counted from its scheduled time, has passed,
+    /// and at once if all connections are full. Otherwise requests would queue in the load generator, and the server
+    /// would be blamed for that delay.
     pub(crate) callers_leave: bool,
-    /// When it was interrupted, in nanoseconds since the start: nothing is begun or tried again from then on.
+    /// The time of the interrupt, in nanoseconds since the start. No operation is started or retried afterwards.
     pub(crate) interrupted_at: OnceLock<u64>,
 }
 
-/// Times of the plan in nanoseconds, as each request needs them.
+/// The plan's durations, converted to nanoseconds once because every request needs them.
 #[derive(Debug)]
 pub(crate) struct PlanNanos {
     /// How long each attempt may take.
     pub(crate) timeout: u64,
-    /// How long an operation is tried again.
+    /// How long an operation is retried.
     pub(crate) retry_for: u64,
-    /// When requests begin to be measured and when they end, counted from the start.
+    /// Start and end of the measured window, counted from the start of the run.
     window: (u64, u64),
 }
 
 #[derive(Debug)]
 pub(crate) enum Work {
-    /// Random keys for some time.
+    /// Requests random keys for a fixed duration.
     Run(RunArguments, KeyDistribution),
-    /// Every key once.
+    /// Writes every key once.
     Load,
     /// Reads these keys and checks them.
     Verify { keys: Vec<u64>, record: Option<Record> },
 }
 
-/// Requests in flight on a connection where the command line does not say.
+/// Default numbers of requests in flight per connection: for a closed loop, for `load` and `verify`, and for an open
+/// loop.
 const CLOSED_DEPTH: usize = 1;
 const BULK_DEPTH: usize = 32;
 const OPEN_DEPTH: usize = rondo_client::limits::IN_FLIGHT_MAX;
@@ -75,7 +77,7 @@ impl PlanNanos {
 }
 
 impl Plan {
-    /// Random keys for some time.
+    /// The plan of `run`: requests random keys for a fixed duration.
     pub(crate) fn of_run(TimedArguments { common, values, run }: TimedArguments) -> io::Result<Plan> {
         let mut workload = workload_of(&common, Some(&values));
         workload.distribution = run.distribution.unwrap_or(workload.distribution);
@@ -84,13 +86,13 @@ impl Plan {
         Plan::new(Work::Run(run, distribution), common, workload, Some(values))
     }
 
-    /// Every key once.
+    /// The plan of `load`: writes every key once.
     pub(crate) fn of_load(common: CommonArguments, values: ValueArguments) -> io::Result<Plan> {
         let workload = workload_of(&common, Some(&values));
         Plan::new(Work::Load, common, workload, Some(values))
     }
 
-    /// All keys, or those of a record.
+    /// The plan of `verify`: reads all keys, or those in `record`.
     pub(crate) fn of_verify(common: CommonArguments, record: Option<&Path>) -> io::Result<Plan> {
         let read = |path| Record::read(path).map_err(|error| of_file(path, &error));
         let record = record.map(read).transpose()?;
@@ -137,7 +139,7 @@ impl Plan {
         (self.common.connections.get() / (self.threads() * targets.max(1))).max(1)
     }
 
-    /// What a request says beside its key.
+    /// Returns the request options for a write or a read.
     pub(crate) fn options(&self, writes: bool) -> RequestOptions {
         let level = if writes { self.common.write } else { self.common.read };
         let quorum = if self.common.strict { QuorumKind::Strict } else { QuorumKind::Default };
@@ -145,7 +147,7 @@ impl Plan {
         RequestOptions { level: level.unwrap_or_default(), quorum, ttl, ..RequestOptions::default() }
     }
 
-    /// True if every acknowledged write is noted.
+    /// True if acknowledged writes are logged to a record file.
     pub(crate) fn is_recording(&self) -> bool {
         self.values.as_ref().is_some_and(|values| values.record.is_some())
     }
@@ -159,18 +161,17 @@ impl Plan {
         }
     }
 
-    /// When, in nanoseconds since the start, requests begin to be measured and when they end.
+    /// Start and end of the measured window, in nanoseconds since the start of the run. An interrupt ends it early.
     pub(crate) fn window(&self) -> (u64, u64) {
         let (start, end) = self.nanos.window;
         (start, self.interrupted_at.get().map_or(end, |at| end.min(start.max(*at))))
     }
 
-    /// True once it was interrupted.
     pub(crate) fn is_interrupted(&self) -> bool {
         self.interrupted_at.get().is_some()
     }
 
-    /// The random numbers of one thread.
+    /// Returns the seeded random number generator of one thread.
     pub(crate) fn random(&self, thread: usize) -> SmallRng {
         let seed = match &self.work {
             Work::Run(run, _) => run.seed,
@@ -180,7 +181,7 @@ impl Plan {
     }
 }
 
-/// What the file says, or what is usual, and what the command line has changed of it.
+/// Returns the workload file, or the default workload, with the command line's overrides applied.
 fn workload_of(common: &CommonArguments, values: Option<&ValueArguments>) -> WorkloadFile {
     let mut workload = common.workload.clone().unwrap_or_default();
     workload.keys = common.keys.unwrap_or(workload.keys);

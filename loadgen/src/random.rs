@@ -4,7 +4,7 @@ use rand::SeedableRng;
 use rand::rngs::SmallRng;
 use twox_hash::XxHash3_64;
 
-/// A stream of its own for part number `part` of what `seed` stands for.
+/// Derives an independent random stream from `seed` and the stream number `part`.
 pub(crate) fn stream(seed: u64, part: u64) -> SmallRng {
     SmallRng::seed_from_u64(XxHash3_64::oneshot_with_seed(seed, &part.to_le_bytes()))
 }

@@ -1,9 +1,9 @@
 //! The record of acknowledged writes, against which `verify` checks the cluster.
 //!
-//! An append-only text file: `A key sequence` for an acknowledged write, `U key sequence` for one whose outcome is unknown. One thread
-//! writes each key, one write at a time, with increasing sequences. After the run a key must therefore hold its latest acknowledged
-//! write, a later one, or one with an unknown outcome. Lines lost from the end, because the generator was killed, make the check weaker
-//! but never wrong.
+//! An append-only text file: `A key sequence` for an acknowledged write, `U key sequence` for one whose outcome is
+//! unknown. One thread writes each key, one write at a time, with increasing sequences. After the run a key must
+//! therefore hold its latest acknowledged write, a later one, or one with an unknown outcome. Lines lost from the end,
+//! because the generator was killed, make the check weaker but never wrong.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, BufRead, BufReader, BufWriter, Read, Seek, SeekFrom, Write};
@@ -16,30 +16,32 @@ use crate::value::{Stamp, Wrong};
 
 const TITLE: &str = "rondo-loadgen record 1";
 
-/// What is known of one key.
+/// The recorded writes of one key.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct KeyRecord {
     /// The latest acknowledged write.
     pub(crate) acknowledged: Option<u64>,
-    /// The acknowledged writes shortly before it: those that another run's write can have been concurrent with.
+    /// The latest acknowledged write and those shortly before it. They distinguish a stale value of this record from a
+    /// concurrent write of another run.
     pub(crate) recent: Vec<u64>,
     /// Writes whose outcome is unknown.
     pub(crate) unknown: Vec<u64>,
 }
 
 impl KeyRecord {
-    /// A write that is not in the record and began at about the same time as the latest acknowledged one.
+    /// True if the write `sequence` is not in the record and began at about the same time as the latest acknowledged
+    /// one.
     fn is_of_another_run(&self, sequence: u64, acknowledged: u64) -> bool {
         is_concurrent(sequence, acknowledged) && !self.recent.contains(&sequence)
     }
 }
 
-/// Whether two writes, whose sequences are the times when they began, may have been under way together.
+/// True if two writes may have been concurrent. A sequence is the write's start time in nanoseconds.
 fn is_concurrent(earlier: u64, later: u64) -> bool {
     later.saturating_sub(earlier) < CONCURRENT_WITHIN.as_nanos() as u64
 }
 
-/// What is known of all keys.
+/// The recorded writes of all keys.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Record {
     keys: AHashMap<u64, KeyRecord>,
@@ -59,7 +61,7 @@ impl Record {
         self.keys.entry(key_index).or_default().unknown.push(sequence);
     }
 
-    /// The keys that must hold something, or may.
+    /// The sorted indices of all keys with an acknowledged or unknown write.
     pub(crate) fn key_indices(&self) -> Vec<u64> {
         let mut indices: Vec<u64> = self.keys.keys().copied().collect();
         indices.sort_unstable();
@@ -71,8 +73,8 @@ impl Record {
         self.keys.values().filter(|key| key.acknowledged.is_some()).count() as u64
     }
 
-    /// Compares what was read back (each value with its stamp, all of them where there are siblings) with what was acknowledged. Recorded
-    /// values all have stamps, so one without was written by somebody else.
+    /// Checks the values read from a key (several if it has siblings) against its recorded writes. All recorded values
+    /// have stamps, so a value without one comes from another writer.
     pub(crate) fn judge(&self, key_index: u64, values: &[Result<Option<Stamp>, Wrong>]) -> Result<(), Wrong> {
         let (mut stamps, mut is_overwritten) = (Vec::new(), false);
         for value in values {
@@ -96,7 +98,7 @@ impl Record {
         }
     }
 
-    /// Reads a record file. A last line without its end is left out: the generator was killed while it wrote it.
+    /// Reads a record file. Ignores an unterminated last line, which a killed generator leaves behind.
     pub(crate) fn read(path: &Path) -> io::Result<Record> {
         let mut reader = BufReader::new(File::open(path)?);
         let mut line = String::new();
@@ -133,7 +135,8 @@ fn broken(line: usize, why: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, format!("line {line}: {why}"))
 }
 
-/// Opens `path` to append whole lines to it, or begins it. A last line that was cut is ended first, so that it stays the only loss.
+/// Opens or creates a record file for appending. Removes an unterminated last line first, so that it cannot corrupt the
+/// next one.
 pub(crate) fn open(path: &Path) -> io::Result<BufWriter<File>> {
     let mut file = OpenOptions::new().read(true).append(true).create(true).open(path)?;
     if file.metadata()?.len() == 0 {
@@ -145,7 +148,7 @@ pub(crate) fn open(path: &Path) -> io::Result<BufWriter<File>> {
     Ok(BufWriter::new(file))
 }
 
-/// Takes a last line without its end off the file.
+/// Truncates the file after its last complete line.
 fn cut_unfinished_line(file: &mut File) -> io::Result<()> {
     // No line is longer: a letter, two numbers of at most 20 digits, two spaces.
     const LINE_BYTES_MAX: u64 = 64;

@@ -1,6 +1,7 @@
-//! The protocol of one Redis connection, with the methods of rondo's session. Both get the same schedule and the same histograms.
+//! The protocol of one Redis connection, with the methods of rondo's session. Both get the same schedule and the same
+//! histograms.
 //!
-//! Gets become `GET`, puts become `SET`. A Redis answers in the order of the requests, so a queue assigns the answers.
+//! Gets become `GET`, puts become `SET`. Redis replies in request order, so a queue matches replies to requests.
 
 use std::collections::VecDeque;
 use std::io::{self, Write};
@@ -15,18 +16,18 @@ use crate::dialogue::Found;
 use crate::keys;
 use crate::limits::REDIS_LINE_BYTES_MAX;
 
-/// One connection's state; `T` is given back with each answer.
+/// The protocol state of one connection. `T` is a tag that is returned with each reply.
 #[derive(Debug)]
 pub(crate) struct RedisSession<T> {
-    /// In the order of the questions; `None` where the requester has given up.
+    /// The tags of the requests in flight, in order; `None` for abandoned requests.
     unanswered: VecDeque<Option<T>>,
-    /// The start of a reply that has not come completely.
+    /// The received part of an incomplete reply.
     unfinished: Vec<u8>,
     is_welcome: bool,
     late_answers: u64,
 }
 
-/// What a Redis may answer to what it is asked here.
+/// The RESP replies that the load generator's commands can get.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Reply<'a> {
     Line(&'a [u8]),
@@ -35,25 +36,25 @@ enum Reply<'a> {
 }
 
 impl<T> RedisSession<T> {
-    /// Says hello into `out`: a Redis answers `PONG`.
+    /// Creates a session and appends `PING` to `out` as its handshake.
     pub(crate) fn open(out: &mut Vec<u8>) -> RedisSession<T> {
         append_command(&[b"PING"], out);
         RedisSession { unanswered: VecDeque::new(), unfinished: Vec::new(), is_welcome: false, late_answers: 0 }
     }
 
-    /// True once the hello was answered as it should be.
+    /// True once the initial `PING` was answered with `PONG`.
     pub(crate) fn is_welcome(&self) -> bool {
         self.is_welcome
     }
 
-    /// Appends a put to `out`.
+    /// Appends the Redis command for `request` to `out`.
     pub(crate) fn request(&mut self, request: &DataRequest, tag: T, out: &mut Vec<u8>) {
         let key = request.key().key();
         match request {
             DataRequest::Get { .. } => append_command(&[b"GET", key], out),
             DataRequest::Put { value, .. } => append_command(&[b"SET", key, value], out),
             DataRequest::Delete { .. } => append_command(&[b"DEL", key], out),
-            // No workload has any.
+            // No workload sends these to Redis.
             DataRequest::Change { .. } | DataRequest::Edit { .. } | DataRequest::ListKeys { .. } => {
                 append_command(&[b"PING"], out)
             }
@@ -67,7 +68,8 @@ impl<T> RedisSession<T> {
         self.unanswered.push_back(Some(tag));
     }
 
-    /// The next request that `input` completes, if that is a get which has found a value. `None`: go on with [`RedisSession::next_completed`].
+    /// Fast path: decodes the next reply in `input` if it is a value. On `None`, continue with
+    /// [`RedisSession::next_completed`].
     ///
     /// # Errors
     /// As [`RedisSession::next_completed`].
@@ -83,10 +85,10 @@ impl<T> RedisSession<T> {
         Ok(None)
     }
 
-    /// The next request that `input` completes, whatever its answer. `None` once all of `input` is taken.
+    /// Decodes the next reply of any kind. Returns `None` once all of `input` is consumed.
     ///
     /// # Errors
-    /// This is no Redis, or it wants something that we do not give: the words say which.
+    /// The server is not Redis, or it rejected the handshake, for example because it requires a password.
     pub(crate) fn next_completed(&mut self, input: &mut &[u8]) -> io::Result<Option<Completed<T>>> {
         let mut unfinished = core::mem::take(&mut self.unfinished);
         if !unfinished.is_empty() {
@@ -117,7 +119,7 @@ impl<T> RedisSession<T> {
         Ok(requester.map(|tag| Completed { tag, answer: Answer::Data(outcome_of(reply)) }))
     }
 
-    /// The request that this reply belongs to, if it is still waiting.
+    /// Returns the tag of the request that `reply` answers; `None` for the handshake or an abandoned request.
     fn requester(&mut self, reply: Reply<'_>) -> io::Result<Option<T>> {
         if !self.is_welcome {
             self.take_welcome(reply)?;
@@ -137,22 +139,22 @@ impl<T> RedisSession<T> {
         Ok(())
     }
 
-    /// The tags of all requests that `is_overdue`; their answers will be recognised as late.
+    /// Abandons the requests that satisfy `is_overdue` and returns their tags. Their replies count as late.
     pub(crate) fn give_up_where(&mut self, is_overdue: impl Fn(&T) -> bool) -> Vec<T> {
         self.unanswered.iter_mut().filter_map(|asked| asked.take_if(|tag| is_overdue(tag))).collect()
     }
 
-    /// Unanswered requests, given up ones counted.
+    /// The number of requests in flight, including abandoned ones.
     pub(crate) fn in_flight(&self) -> usize {
         self.unanswered.len()
     }
 
-    /// Answers that came after their requester had given up.
+    /// The number of replies that arrived for abandoned requests.
     pub(crate) fn late_answers(&self) -> u64 {
         self.late_answers
     }
 
-    /// The connection is gone: who will never be answered.
+    /// Closes the session, and returns the tags of all unanswered requests.
     pub(crate) fn close(&mut self) -> Vec<T> {
         self.unanswered.drain(..).flatten().collect()
     }
@@ -185,10 +187,10 @@ fn outcome_of(reply: Reply<'_>) -> Result<Outcome, Error> {
     }
 }
 
-/// The first reply in `bytes`, and how many of them it takes; `None` if it has not come completely.
+/// Parses the first reply in `bytes` and returns it with its length; `None` if it is incomplete.
 fn first_reply(bytes: &[u8]) -> io::Result<Option<(Reply<'_>, usize)>> {
     let Some(end) = bytes.iter().take(REDIS_LINE_BYTES_MAX).position(|byte| *byte == b'\n') else {
-        // What is none is seen by its first byte, and need not end its line first.
+        // The first byte reveals a wrong protocol, without waiting for the end of the line.
         let is_possible = bytes.len() < REDIS_LINE_BYTES_MAX && bytes.first().is_none_or(|kind| b"+-:$".contains(kind));
         return if is_possible { Ok(None) } else { Err(wrong("its answer is none of a Redis")) };
     };
@@ -226,7 +228,7 @@ mod tests {
         session
     }
 
-    /// What the answers say, in the order of their requests, if they come in pieces of `length` bytes.
+    /// Feeds `bytes` in chunks of `length` bytes, and describes the replies in request order.
     fn answers(session: &mut RedisSession<char>, bytes: &[u8], length: usize) -> Vec<(char, String)> {
         let mut answers = Vec::new();
         for mut piece in bytes.chunks(length) {

@@ -15,7 +15,7 @@ use crate::value::Wrong;
 use crate::watch::Result;
 pub(crate) use json::{add_circumstances, as_json};
 
-/// The points of the distribution that are shown.
+/// The reported latency percentiles.
 const PERCENTILES: [(&str, f64); 5] = [("p50", 50.0), ("p90", 90.0), ("p99", 99.0), ("p99.9", 99.9), ("max", 100.0)];
 
 pub(crate) fn as_text(Measured { plan, result, verdicts }: &Measured) -> String {
@@ -77,7 +77,7 @@ pub(crate) fn as_text(Measured { plan, result, verdicts }: &Measured) -> String 
     text
 }
 
-/// What the load generator took itself, and how late it was.
+/// Formats the load generator's own CPU use and send lag.
 fn own_cost(result: &Result) -> String {
     let (own, tally) = (&result.own_cost, &result.measured);
     let mut text = format!(
@@ -124,7 +124,7 @@ fn latencies(result: &Result) -> Table {
     table
 }
 
-/// Percent of one core, and microseconds an operation.
+/// The servers' CPU use, in percent of one core and in microseconds per operation.
 fn cpu_per_operation(result: &Result) -> Option<(f64, f64)> {
     let spent = result.server_cpu?.as_secs_f64();
     let done = result.measured.done_total();

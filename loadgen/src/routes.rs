@@ -1,25 +1,26 @@
-//! Maps keys to this thread's connections. The map has a small entry for each virtual node, so that it stays in the processor's cache.
+//! Maps keys to this thread's connections. The map has a small entry for each virtual node, so that it stays in the
+//! processor's cache.
 
 use ahash::AHashMap;
 use rondo_client::Routing;
 use rondo_client::routing::Target;
 use rondo_protocol::ring::{Token, VNode, VNodeBits};
 
-/// A set of connections to one target, by its number.
+/// The index of a target, and of the group of connections to it.
 pub(crate) type Group = usize;
 
-/// Which groups to ask for a key, best first.
+/// The routing table: maps each key to its connection groups, best first.
 #[derive(Debug)]
 pub(crate) struct Routes {
     bits: VNodeBits,
-    /// For each vnode, the number of its list. Empty where requests are not routed: then there is one list.
+    /// For each vnode, an index into `lists`. Empty with `--unrouted`, where there is only one list.
     lists_of_vnodes: Vec<u32>,
-    /// Many vnodes have the same one.
+    /// The distinct preference lists; many vnodes share one.
     lists: Vec<Vec<Group>>,
 }
 
 impl Routes {
-    /// Where `routing` sends each vnode. Targets that were not known yet get the next numbers, in `targets`.
+    /// Builds the table from `routing`. New targets are appended to `targets`, so existing indices stay valid.
     pub(crate) fn new(routing: &Routing, is_routed: bool, targets: &mut Vec<Target>) -> Routes {
         let bits = routing.ring().bits();
         let mut numbers: AHashMap<Target, Group> = targets.iter().cloned().zip(0..).collect();

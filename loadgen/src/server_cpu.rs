@@ -1,13 +1,13 @@
-//! Processor time of the server processes, from `/proc`. The time per operation varies far less than the rate when other programs use the
-//! machine.
+//! Processor time of the server processes, from `/proc`. The time per operation varies far less than the rate when
+//! other programs use the machine.
 
 use core::time::Duration;
 use std::io;
 
-/// What `/proc` counts in: a hundredth of a second on every architecture that rondo runs on.
+/// Clock ticks per second in `/proc`: 100 on every architecture that rondo runs on.
 const TICKS_PER_SECOND: u64 = 100;
 
-/// What `pids` have spent together since they started, in user mode and in the kernel, all threads counted.
+/// Returns the total user and system CPU time of the processes `pids` since they started, including all threads.
 pub(crate) fn time_of(pids: &[u32]) -> io::Result<Duration> {
     let mut ticks = 0;
     for pid in pids {
@@ -20,8 +20,8 @@ pub(crate) fn time_of(pids: &[u32]) -> io::Result<Duration> {
     Ok(Duration::from_millis(ticks * 1000 / TICKS_PER_SECOND))
 }
 
-/// User and system ticks of a `/proc/PID/stat` line. The process's name stands in parentheses and may hold anything, so
-/// fields are counted from the last closing one.
+/// Parses the user and system ticks of a `/proc/PID/stat` line. The process name is in parentheses and may contain any
+/// character, so fields are counted from the last closing parenthesis.
 fn parse_stat(stat: &str) -> Option<(u64, u64)> {
     let (_, after_name) = stat.rsplit_once(')')?;
     let mut fields = after_name.split_ascii_whitespace().skip(11);

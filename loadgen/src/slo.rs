@@ -1,6 +1,7 @@
 //! Objectives for latency and errors, and whether they were met.
 //!
-//! `p99=10ms` covers all operations together, `get.p99=5ms` one kind, `errors=0.01%` the share of operations that failed.
+//! `p99=10ms` covers all operations together, `get.p99=5ms` one kind, `errors=0.01%` the share of operations that
+//! failed.
 
 use core::str::FromStr;
 use core::time::Duration;
@@ -16,7 +17,7 @@ pub(crate) struct Slo {
 
 #[derive(Clone, Copy, PartialEq, Debug)]
 enum Bound {
-    /// So many of a hundred operations (of one kind, or all together) may take at most so long.
+    /// The latency percentile `percent` must not exceed `max`, for one kind of operation or for all together.
     Latency { kind: Option<Kind>, percent: f64, max: Duration },
     /// At most this share of the operations may fail, from 0 to 1.
     Errors { share_max: f64 },
@@ -27,14 +28,14 @@ enum Bound {
 pub(crate) struct Verdict {
     /// The objective as it was given.
     pub(crate) slo: String,
-    /// What was found, in the same unit.
+    /// The measured value, formatted with its unit.
     pub(crate) found: String,
-    /// Whether it was met. An objective that nothing was measured for is not met.
+    /// Whether the objective was met; false if nothing was measured for it.
     pub(crate) is_met: bool,
 }
 
 impl Slo {
-    /// Compares with what was measured.
+    /// Checks the objective against `tally`.
     pub(crate) fn judge(&self, tally: &Tally) -> Verdict {
         let (found, is_met) = match self.bound {
             Bound::Errors { share_max } => {

@@ -1,8 +1,8 @@
 //! Measures goodput under overload.
 //!
-//! An answer counts if it arrives within the timeout, measured from the planned time of the request: a later answer is of no use to the
-//! caller. A server under ten times its peak load should keep the goodput of the peak. A request that finds all connections full fails at
-//! once.
+//! An answer counts if it arrives within the timeout, measured from the planned time of the request: a later answer is
+//! of no use to the caller. A server under ten times its peak load should keep the goodput of the peak. A request that
+//! finds all connections full fails at once.
 
 use comfy_table::Table;
 use serde::Serialize;
@@ -12,7 +12,7 @@ use crate::limits::GOOD_SHARE_MIN;
 use crate::measure::Measured;
 use crate::watch::Result;
 
-/// One rate, and what came of it.
+/// The result at one offered rate.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct Step {
     /// The rate as a multiple of the peak.
@@ -22,12 +22,12 @@ pub(crate) struct Step {
     pub(crate) failed_per_second: f64,
     pub(crate) p50_micros: Option<f64>,
     pub(crate) p99_micros: Option<f64>,
-    /// Why the load generator was the limit, if it was.
+    /// Why the load generator was the bottleneck, if it was.
     pub(crate) was_the_limit: Option<String>,
 }
 
 impl Step {
-    /// What `result` says of `offered` requests a second, each of which had `timeout` to be answered.
+    /// Summarises a run at `offered` requests per second. Only replies within `timeout` count as goodput.
     pub(crate) fn of(factor: f64, offered: f64, timeout: core::time::Duration, result: &Result) -> Step {
         let tally = &result.measured;
         let micros = |percent| tally.latency(None, percent).map(|latency| latency.as_secs_f64() * 1e6);
@@ -43,7 +43,7 @@ impl Step {
     }
 }
 
-/// A rate lies below the peak if (nearly) all of it is answered in time, and the objectives are met where there are any.
+/// A trial passes if nearly all requests are answered in time and the objectives, if any, are met.
 pub(crate) fn judge(rate: f64, measured: &Measured) -> Trial {
     let (result, timeout) = (&measured.result, measured.plan.common.timeout);
     let good = result.per_second(result.measured.done_within(timeout));

@@ -1,6 +1,7 @@
 //! Counts latencies, failures and other outcomes.
 //!
-//! Each thread has its own tally, and the result is their sum. Latencies have three significant digits, from 100 ns to 10 minutes.
+//! Each thread has its own tally, and the result is their sum. Latencies have three significant digits, from 100 ns to
+//! 10 minutes.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -11,23 +12,23 @@ use hdrhistogram::Histogram;
 pub(crate) enum Kind {
     Get,
     Put,
-    /// Reads, then writes with what it has seen; the time of both counts.
+    /// Read-modify-write: a get, then a put with its context. The latency covers both.
     Modify,
 }
 
-/// What happened in some time.
+/// Latency histograms and counters for a period of time.
 #[derive(Debug)]
 pub(crate) struct Tally {
-    /// For each [`Kind`].
+    /// Indexed by [`Kind`].
     latencies: [Histogram<u64>; Kind::ALL.len()],
-    /// How late requests were sent though nothing but the load generator kept them.
+    /// Send lag: how late requests were sent because of the load generator alone.
     lags: Histogram<u64>,
     failures: BTreeMap<(Kind, &'static str), u64>,
     /// Gets that found nothing (they are done, not failed).
     pub(crate) not_found: u64,
     /// Attempts beyond the first.
     pub(crate) retries: u64,
-    /// Answers that came after their requester had given up.
+    /// Replies that arrived for abandoned requests.
     pub(crate) late_answers: u64,
     /// Connections that ended while they were in use.
     pub(crate) connections_lost: u64,
@@ -35,7 +36,7 @@ pub(crate) struct Tally {
     pub(crate) behind: u64,
     /// Requests that were due and never sent.
     pub(crate) unsent: u64,
-    /// Keys that do not hold what they should.
+    /// The index of each key that failed verification, with the reason.
     pub(crate) wrong_keys: Vec<(u64, &'static str)>,
 }
 
@@ -44,14 +45,14 @@ const NANOS_MIN: u64 = 100;
 /// Latencies above this are counted as this: longer than any timeout and any outage worth waiting for.
 const NANOS_MAX: u64 = 600_000_000_000;
 
-/// What to say of gets that mostly find nothing.
+/// The warning shown if most gets find nothing.
 pub(crate) const MISSES: &str = "most gets found nothing, so this measures misses: `rondo-loadgen load` writes the keys first, given the same --keys, --prefix, --keyspace and --workload";
 
 impl Kind {
-    /// In the order of reports.
+    /// All kinds, in the order in which reports list them.
     pub(crate) const ALL: [Kind; 3] = [Kind::Get, Kind::Put, Kind::Modify];
 
-    /// As the command line and the report say it.
+    /// The name used on the command line and in reports.
     pub(crate) fn name(self) -> &'static str {
         match self {
             Kind::Get => "get",
@@ -78,17 +79,17 @@ impl Tally {
         }
     }
 
-    /// An operation was answered after `latency`.
+    /// Records a successful operation.
     pub(crate) fn record_done(&mut self, kind: Kind, latency: Duration) {
         record(&mut self.latencies[kind as usize], latency);
     }
 
-    /// A request was sent `lag` after it could have been.
+    /// Records that a request was sent `lag` later than it could have been.
     pub(crate) fn record_lag(&mut self, lag: Duration) {
         record(&mut self.lags, lag);
     }
 
-    /// An operation ended in an error, all retries counted.
+    /// Records an operation that failed after all retries.
     pub(crate) fn record_failed(&mut self, kind: Kind, failure: &'static str) {
         *self.failures.entry((kind, failure)).or_default() += 1;
     }
@@ -126,7 +127,7 @@ impl Tally {
         self.latencies.iter().map(Histogram::len).sum()
     }
 
-    /// True if more than half of what was read was not there.
+    /// True if more than half of the reads found no value.
     pub(crate) fn are_misses(&self) -> bool {
         self.not_found * 2 > self.done(Kind::Get) + self.done(Kind::Modify)
     }
@@ -147,13 +148,13 @@ impl Tally {
         self.failures.iter().map(|((kind, failure), count)| (*kind, *failure, *count))
     }
 
-    /// Failed operations as a share of all; `None` if there were none at all.
+    /// The fraction of operations that failed; `None` if there were no operations.
     pub(crate) fn error_share(&self) -> Option<f64> {
         let all = self.done_total() + self.failed_total();
         (all != 0).then(|| self.failed_total() as f64 / all as f64)
     }
 
-    /// The latency that `percent` of a hundred operations did not exceed, of one kind or of all; `None` if nothing was answered.
+    /// The latency percentile `percent` (0 to 100) of one kind or of all; `None` if nothing was answered.
     pub(crate) fn latency(&self, kind: Option<Kind>, percent: f64) -> Option<Duration> {
         match kind {
             Some(kind) => quantile(&self.latencies[kind as usize], percent),
@@ -171,12 +172,12 @@ impl Tally {
         recorded(&self.latencies[kind as usize])
     }
 
-    /// The same of how late requests were sent.
+    /// The send lags in seconds, and how many requests had each.
     pub(crate) fn lags(&self) -> impl Iterator<Item = (f64, usize)> {
         recorded(&self.lags)
     }
 
-    /// How late `percent` of a hundred requests were sent at most; `None` in a closed loop, where nothing is due.
+    /// The send lag percentile `percent` (0 to 100); `None` in a closed loop, which has no schedule.
     pub(crate) fn lag(&self, percent: f64) -> Option<Duration> {
         quantile(&self.lags, percent)
     }
@@ -193,7 +194,7 @@ fn record(histogram: &mut Histogram<u64>, time: Duration) {
     histogram.saturating_record(nanos.clamp(NANOS_MIN, NANOS_MAX));
 }
 
-/// Seconds, and how often they were recorded.
+/// Iterates over the recorded values in seconds, each with its count.
 fn recorded(histogram: &Histogram<u64>) -> impl Iterator<Item = (f64, usize)> {
     let values = histogram.iter_recorded();
     values.map(|found| (found.value_iterated_to() as f64 / 1e9, found.count_since_last_iteration() as usize))

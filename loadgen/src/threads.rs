@@ -1,7 +1,7 @@
 //! The threads of the load generator. Each has its own connections and event loop; they share no mutable state.
 //!
-//! A turn of the loop sends what is due, waits for sockets until the next request is due, and processes the answers. All answers of one
-//! read are processed together, and the requests that follow from them leave with one write.
+//! A turn of the loop sends what is due, waits for sockets until the next request is due, and processes the answers.
+//! All answers of one read are processed together, and the requests that follow from them leave with one write.
 
 use core::num::NonZeroU64;
 use core::time::Duration;
@@ -39,7 +39,7 @@ pub(crate) enum Report {
     Failed(io::Error),
 }
 
-/// The moment from which all threads count, once it is there.
+/// The common start time of all threads, set once all are ready.
 pub(crate) type Start = Arc<OnceLock<Instant>>;
 
 #[derive(Debug)]
@@ -49,7 +49,7 @@ pub(crate) struct Threads {
 }
 
 impl Threads {
-    /// Starts one thread for each of the plan's.
+    /// Spawns the threads of the plan.
     pub(crate) fn start(plan: &Arc<Plan>, routing: &Arc<Routing>) -> io::Result<Threads> {
         let (reports, received) = flume::bounded(REPORTS_MAX);
         let start = Start::default();
@@ -69,7 +69,7 @@ impl Threads {
 struct Thread {
     plan: Arc<Plan>,
     worker: Worker,
-    /// By the numbers of the worker's lanes.
+    /// Indexed by the worker's lane number.
     connections: Vec<Connection>,
     epoll: OwnedFd,
     input: Input,
@@ -88,7 +88,7 @@ impl Thread {
         {
             return Err(io::Error::other(format!("cannot pin a thread to processor {id}")));
         }
-        // The kernel may otherwise wake us 50 us late, in order to wake several at once.
+        // The default timer slack may delay a wake-up by 50 us.
         rustix::thread::set_current_timer_slack(NonZeroU64::new(1))?;
         let now = Instant::now();
         Ok(Thread {
@@ -104,10 +104,10 @@ impl Thread {
         })
     }
 
-    /// From the first connection to the last answer.
+    /// Connects, waits for the common start, and runs the event loop until the last operation has ended.
     fn run(mut self, reports: &flume::Sender<Report>, start: &Start) -> io::Result<Report> {
         self.open_connections(self.began_at);
-        // A connection that comes later would find the others with its share of the requests.
+        // Waits for all handshakes: otherwise the early connections would take the late ones' share of the requests.
         while !self.worker.is_connected() || self.connections.iter().any(Connection::is_greeting) {
             self.turn()?;
         }
@@ -148,7 +148,7 @@ impl Thread {
         self.started_at.map_or(0, |started_at| started_at.elapsed().as_nanos() as u64)
     }
 
-    /// What the sessions' clock shows at `moment`.
+    /// Converts `moment` to the sessions' clock.
     fn session_clock(&self, moment: Instant) -> now::Instant {
         now::Instant::default() + moment.saturating_duration_since(self.began_at)
     }
@@ -170,7 +170,7 @@ impl Thread {
             if self.serve(lane).is_err() {
                 self.lose(lane);
             }
-            // A closed loop has no time to keep: its requests for one connection leave together.
+            // Only an open loop must send at once. A closed loop has no schedule and batches its writes.
             if self.worker.is_open_loop() {
                 self.send_all();
             }
@@ -179,8 +179,8 @@ impl Thread {
         Ok(())
     }
 
-    /// Waits for events, at most `timeout`. The milliseconds of `epoll_wait` are too coarse for a request that is due, so it is `poll`
-    /// that sleeps then.
+    /// Waits at most `timeout` for events. The millisecond resolution of `epoll_wait` is too coarse for due requests,
+    /// so short waits use `poll`.
     fn wait(&self, events: &mut [epoll::Event], timeout: Duration) -> io::Result<usize> {
         let zero = Timespec { tv_sec: 0, tv_nsec: 0 };
         if timeout == TICK {
@@ -202,7 +202,7 @@ impl Thread {
         }
     }
 
-    /// Something happened on a socket.
+    /// Handles a readiness event of the socket of `lane`.
     fn serve(&mut self, lane: usize) -> io::Result<()> {
         match &mut self.connections[lane] {
             Connection::Apart { .. } => return Ok(()),
@@ -214,7 +214,7 @@ impl Thread {
                         self.welcome(lane);
                         break;
                     }
-                    // The hello follows when TLS has seen the certificate.
+                    // With TLS, `HELLO` can be sent only after the TLS handshake.
                     socket.send(hello)?;
                     if received.is_all {
                         break;
@@ -222,7 +222,7 @@ impl Thread {
                 }
             }
             Connection::Open { socket } => {
-                // There may be room again for what waits.
+                // The socket may have become writable.
                 socket.send(&mut self.worker.lanes[lane].out)?;
                 while let Some(received) = socket.receive(&mut self.input)? {
                     let moment = Instant::now();
@@ -239,7 +239,7 @@ impl Thread {
         Ok(())
     }
 
-    /// The worker may use the connection from now on.
+    /// Hands a connection whose handshake is complete to the worker.
     fn welcome(&mut self, lane: usize) {
         let connection = core::mem::replace(&mut self.connections[lane], Connection::apart(self.began_at));
         let Connection::Greeting { socket, dialogue, .. } = connection else { return };

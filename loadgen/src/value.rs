@@ -1,7 +1,7 @@
-//! Self-describing values, by which a reader detects stale, foreign and damaged ones.
+//! Self-describing values, which let a reader detect stale, foreign and damaged data.
 //!
-//! `u64 XXH3-64 of all that follows | u64 key index | u64 sequence | fill`, little-endian. The fill is random, so that no layer can
-//! compress it, and is derived from key and sequence, so that a value can be generated again.
+//! `u64 XXH3-64 of all that follows | u64 key index | u64 sequence | fill`, little-endian. The fill is random, so that
+//! no layer can compress it, and is derived from key and sequence, so that a value can be generated again.
 
 use rand::RngExt;
 use twox_hash::XxHash3_64;
@@ -10,16 +10,16 @@ use crate::limits::STAMP_BYTES;
 use crate::random;
 use crate::workload::ValueSizes;
 
-/// What a value says about itself.
+/// The header of a value, which identifies its write.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Stamp {
     /// The key it was written under.
     pub(crate) key_index: u64,
-    /// Which write it was: later writes of a key have larger ones.
+    /// The write's sequence number, which increases with each write of a key.
     pub(crate) sequence: u64,
 }
 
-/// What is wrong with what a key holds.
+/// Why a key failed verification.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Wrong {
     /// An acknowledged write is gone: the key holds nothing.
@@ -28,7 +28,8 @@ pub(crate) enum Wrong {
     Stale,
     /// A value of the load generator whose bytes have changed.
     Damaged,
-    /// Something that no recorded run wrote there: another program has, or a run at the same time, or one with values too short for a stamp.
+    /// A value that no recorded run wrote. It comes from another program, a concurrent run, or a run with values too
+    /// short for a stamp.
     Overwritten,
     /// A value of another key.
     OfOtherKey,
@@ -47,7 +48,8 @@ impl Wrong {
     }
 }
 
-/// The value of a write, of one of these sizes; one too short for its stamp is plain fill.
+/// Generates the value for `stamp`, with a size drawn from `sizes`. A value too short for a stamp has only random
+/// bytes.
 pub(crate) fn value_of(stamp: Stamp, sizes: &ValueSizes) -> Vec<u8> {
     let mut random = random::stream(stamp.key_index, stamp.sequence);
     let mut value = vec![0; sizes.draw(&mut random)];
@@ -73,8 +75,8 @@ pub(crate) fn read_value(value: &[u8], key_index: u64) -> Result<Option<Stamp>, 
     if stamp.key_index == key_index { Ok(Some(stamp)) } else { Err(Wrong::OfOtherKey) }
 }
 
-/// Whether a value with a wrong checksum was once a stamped value of `key_index`: it still names that key, or is right but for the name, or
-/// begins with zeros, as blocks that a disk has lost do.
+/// Guesses whether a value with a wrong checksum is a damaged value of `key_index`. It is if its stamp names that key,
+/// if only the key field is wrong, or if it begins with zeros, like a lost disk block.
 fn was_stamped(value: &[u8], key_index: u64) -> bool {
     let (checksum, rest) = value.split_at(8);
     let mut renamed = rest.to_vec();

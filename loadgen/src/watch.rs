@@ -1,4 +1,5 @@
-//! Follows the threads during a run: shows the progress, writes the record, reads the servers' processor time, and adds up the results.
+//! Follows the threads during a run: shows the progress, writes the record, reads the servers' processor time, and adds
+//! up the results.
 
 use core::time::Duration;
 use std::fs::File;
@@ -17,22 +18,22 @@ use crate::tally::{MISSES, Tally};
 use crate::threads::{Report, Threads};
 use crate::worker::Recent;
 
-/// What came of it all.
+/// The combined result of all threads.
 #[derive(Debug)]
 pub(crate) struct Result {
     pub(crate) measured: Tally,
-    /// The time that was measured.
+    /// The length of the measured window.
     pub(crate) took: Duration,
     /// Processor time of the servers in that time.
     pub(crate) server_cpu: Option<Duration>,
-    /// What the load generator took itself.
+    /// The load generator's own CPU use.
     pub(crate) own_cost: OwnCost,
-    /// What happened in each second.
+    /// The results of each second.
     pub(crate) timeline: Vec<Second>,
 }
 
 impl Result {
-    /// So many in the time that was measured, as a rate.
+    /// Converts a count in the measured window to a rate per second.
     pub(crate) fn per_second(&self, count: u64) -> f64 {
         if self.took.is_zero() { 0.0 } else { count as f64 / self.took.as_secs_f64() }
     }
@@ -57,13 +58,13 @@ pub(crate) struct Watch<'a> {
     bar: Option<ProgressBar>,
     metrics: Option<LoadMetrics>,
     started_at: Instant,
-    /// The servers' processor time where the measured window began, and where it ended.
+    /// The servers' CPU time at the start and end of the measured window.
     server_cpu: Vec<Duration>,
-    /// What the threads have said in the present second.
+    /// The threads' reports for the current second.
     recent: Vec<Recent>,
     timeline: Vec<Second>,
     done: u64,
-    /// It was said that most gets find nothing.
+    /// The warning that most gets find nothing has been shown.
     has_told_misses: bool,
 }
 
@@ -84,7 +85,7 @@ impl<'a> Watch<'a> {
         }
     }
 
-    /// Until all threads have finished.
+    /// Starts the run once all threads are ready, and collects their reports until all have finished.
     pub(crate) fn follow(mut self, threads: &Threads) -> io::Result<Result> {
         let (mut ready, asked_at) = (0, Instant::now());
         while ready < self.plan.threads() {
@@ -134,7 +135,7 @@ impl<'a> Watch<'a> {
         self.started_at.elapsed().as_nanos() as u64
     }
 
-    /// Where the measured window begins or ends, whichever comes next.
+    /// The next boundary of the measured window, in nanoseconds since the start; `None` after its end.
     fn next_border(&self) -> Option<u64> {
         let (start, end) = self.plan.window();
         [start, end].get(self.server_cpu.len()).copied()
@@ -147,13 +148,13 @@ impl<'a> Watch<'a> {
         Ok(())
     }
 
-    /// Until the next border of the window, or until it is looked for signals.
+    /// The time until the next boundary of the window or the next check for signals, whichever is first.
     fn until_next_look(&self) -> Duration {
         let border = self.next_border().unwrap_or(u64::MAX);
         Duration::from_nanos(border.saturating_sub(self.now())).min(SIGNAL_TICK)
     }
 
-    /// One thread's second; when all have spoken, it is shown.
+    /// Handles one thread's report for a second. Shows the progress once all threads have reported.
     fn on_report(&mut self, recent: Recent) -> io::Result<()> {
         if let Some(record) = &mut self.record {
             record.write_all(&recent.record_lines)?;
@@ -212,7 +213,7 @@ impl<'a> Watch<'a> {
         }
     }
 
-    /// Tells something on the terminal, above the progress.
+    /// Prints a line on the terminal, above the progress bar.
     fn say(&self, line: &str) {
         match &self.bar {
             Some(bar) => bar.println(line),

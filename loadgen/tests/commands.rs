@@ -1,4 +1,4 @@
-//! The binary itself against servers inside this process: filling, asking, and finding what was lost.
+//! Runs the binary against fake servers in this process: loading, measuring, and detecting lost writes.
 
 use std::io::Write;
 use std::os::unix::process::ExitStatusExt;
@@ -191,7 +191,7 @@ fn a_node_that_dies_fails_no_request() {
     });
 }
 
-/// A workload file of its own, with a few new keys and changed ones.
+/// A custom workload with a few inserts and updates.
 const NEWS: &str = "keys = 50
 distribution = \"latest\"
 value-size = \"24-100\"
@@ -351,7 +351,7 @@ fn a_closed_cluster_is_asked_as_the_user_of_the_environment() {
             command.env("RONDO_USER", "shop").env("RONDO_PASSWORD", password).output().expect("the binary runs");
         (output.status.code(), String::from_utf8_lossy(&output.stderr).into_owned())
     };
-    // Some batches are longer than what TLS takes at a time.
+    // Some batches exceed the TLS send buffer.
     for arguments in ["load --keys 500 --value-size 20000 --threads 2 -c 4", "verify --keys 500"] {
         let (status, errors) = run(arguments, "secret");
         assert_eq!(status, Some(0), "{arguments}: {errors}");

@@ -1,4 +1,4 @@
-//! What the load generator tells Prometheus, and whether the dashboard for it finds all that it asks for.
+//! Tests the load generator's Prometheus metrics, and that they cover all queries of its dashboard.
 
 use std::net::{SocketAddr, TcpListener};
 use std::process::{Child, Command, Stdio};
@@ -11,7 +11,7 @@ use crate::support::prometheus::Prometheus;
 use crate::support::skip::skip;
 use crate::support::{eventually, http_get};
 
-/// A load generator that works until this is dropped.
+/// A load generator process that runs until this is dropped.
 struct Load {
     child: Child,
     metrics: SocketAddr,
@@ -29,7 +29,8 @@ impl Load {
         Load { child, metrics }
     }
 
-    /// Waits until the page of metrics is as it should be, and returns it. A second is published piece by piece.
+    /// Polls the metrics page until `is_right` accepts it, and returns it. The metrics of a second are not published
+    /// atomically.
     fn wait_for_page(&self, is_right: impl Fn(&str) -> bool) -> String {
         let mut page = String::new();
         let is_there = eventually(|| {

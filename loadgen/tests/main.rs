@@ -1,4 +1,4 @@
-//! The load generator as a program.
+//! Integration tests of the load generator's binary.
 
 #[macro_use]
 extern crate rondo_time_limit;

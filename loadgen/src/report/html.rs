@@ -9,7 +9,7 @@ use serde_json::Value;
 use crate::limits::RESULT_BYTES_MAX;
 use crate::of_file;
 
-/// The page, with `RUNS` where the runs go.
+/// The page template. `RUNS` is the placeholder for the results.
 const PAGE: &str = include_str!("page.html");
 
 /// Reads results and writes the page that compares them.
@@ -32,7 +32,7 @@ fn read(path: &Path) -> io::Result<Value> {
 }
 
 fn page_of(runs: Vec<Value>) -> String {
-    // A text in the runs must not end the element that they stand in.
+    // Escapes `<`, so that a string in the results cannot close the script element.
     let runs = Value::from(runs).to_string().replace('<', "\\u003c");
     PAGE.replacen("RUNS", &runs, 1)
 }

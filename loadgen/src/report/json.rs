@@ -9,7 +9,7 @@ use super::{PERCENTILES, cpu_per_operation, title};
 use crate::measure::Measured;
 use crate::tally::{Kind, Tally};
 
-/// For programs. Times are in microseconds.
+/// Converts a result to JSON. Latencies and CPU times are in microseconds.
 pub(crate) fn as_json(Measured { plan, result, verdicts }: &Measured) -> Value {
     let tally = &result.measured;
     let micros = |latency: Option<Duration>| latency.map(|latency| latency.as_nanos() as f64 / 1e3);
@@ -75,8 +75,8 @@ fn wrong_keys_by_kind(tally: &Tally) -> BTreeMap<&'static str, u64> {
     kinds
 }
 
-/// The latencies of a kind as `[rarity, microseconds]`: at rarity 2, one of 10^2 operations takes longer. It ends where there are too few
-/// operations to say.
+/// The latency distribution as `[rarity, microseconds]` pairs: at rarity r, one in 10^r operations takes longer. It
+/// ends where there are too few samples.
 fn distribution(tally: &Tally, kind: Kind) -> Vec<(f64, f64)> {
     let rarities = (0..=50u32).map(|tenths| f64::from(tenths) / 10.0);
     let known = rarities.take_while(|rarity| 10f64.powf(*rarity) <= tally.done(kind) as f64);
@@ -87,7 +87,7 @@ fn distribution(tally: &Tally, kind: Kind) -> Vec<(f64, f64)> {
     known.filter_map(point).collect()
 }
 
-/// Adds what a reader must know to believe or repeat a result: the command, the machine, and when it was.
+/// Adds the command line, the machine and the time, which a reader needs to judge or reproduce a result.
 pub(crate) fn add_circumstances(document: &mut Value) {
     let read = |path: &str| std::fs::read_to_string(path).unwrap_or_default();
     let cpus = read("/proc/cpuinfo");

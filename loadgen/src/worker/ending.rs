@@ -1,4 +1,4 @@
-//! Ends operations: answered, to be retried, or failed; and records each.
+//! Handles the end of an attempt: counts the operation as done or failed, or schedules a retry.
 
 use core::time::Duration;
 use std::io;
@@ -17,18 +17,18 @@ use crate::record::append_line;
 use crate::tally::{Kind, Tally};
 use crate::value::{Stamp, Wrong, read_value};
 
-/// Time alone ends the attempts.
+/// The number of attempts is unlimited; only the operation's deadline ends them.
 const POLICY: RetryPolicy =
     RetryPolicy { backoff_first: BACKOFF_FIRST, backoff_max: BACKOFF_MAX, attempts_max: usize::MAX };
 
-/// What happened to the requests of a connection that has ended.
+/// The error for requests that were in flight on a lost connection.
 pub(super) fn connection_lost() -> Error {
     Error::ConnectionLost { address: "".into(), reason: "".into() }
 }
 
 impl Worker {
-    /// A get has found one value. The stamp of the value covers its bytes and its key. If it is right, nothing else of the reply matters
-    /// unless a write follows; so only then, and if it is wrong, the reply itself is verified.
+    /// Handles a get reply with one value. The value's stamp already covers its bytes and its key, so the frame's
+    /// checksum is verified only if the stamp is wrong or missing, or if a write will use the reply's context.
     ///
     /// # Errors
     /// The reply is damaged, and the connection must be closed.
@@ -44,7 +44,7 @@ impl Worker {
         Ok(())
     }
 
-    /// A request has any other answer.
+    /// Handles any reply that the fast path does not.
     pub(super) fn completed(&mut self, Completed { tag: operation, answer }: Completed<Operation>, now: u64) {
         match answer {
             Answer::Data(Ok(Outcome::Get(get))) => {
@@ -59,7 +59,7 @@ impl Worker {
                 self.done(operation, now);
             }
             Answer::Data(Err(error)) => self.failed(operation, &error, now),
-            // The session lets no other kind answer a request on a key.
+            // Of these, the session returns only `NotUnderstood` for a single-key request.
             Answer::NotUnderstood(_) | Answer::Batch(_) | Answer::Pong | Answer::Topology(_) => {
                 let error = Error::Rejected { address: "".into(), reason: "not understood".into() };
                 self.failed(operation, &error, now);
@@ -67,7 +67,7 @@ impl Worker {
         }
     }
 
-    /// A key was read, and holds these values.
+    /// Checks the values of a get. Then ends the operation, or sends its write if it is a read-modify-write.
     fn got(&mut self, operation: Operation, values: &[Result<Option<Stamp>, Wrong>], context: &[u8], now: u64) {
         let key_index = operation.stamp.key_index;
         if let Work::Verify { record, .. } = &self.plan.work {
@@ -97,7 +97,8 @@ impl Worker {
         self.end(operation);
     }
 
-    /// An attempt failed: the next one is planned, if it may be made and there is time for it.
+    /// Handles a failed attempt: schedules a retry if one is allowed and time remains, and otherwise fails the
+    /// operation.
     pub(super) fn failed(&mut self, mut operation: Operation, error: &Error, now: u64) {
         let is_writing = self.is_writing(&operation);
         if is_writing && error.changed() == Changed::Perhaps && !operation.is_suspect {
@@ -139,7 +140,7 @@ impl Worker {
         }
     }
 
-    /// Where an operation is counted: apart from the others if it lies outside the measured window.
+    /// Returns the tally for an operation. Those scheduled outside the measured window are counted separately.
     pub(super) fn tally_of(&mut self, operation: &Operation) -> &mut Tally {
         let (start, end) = self.plan.window();
         if (start..end).contains(&operation.intended) { &mut self.recent } else { &mut self.recent_beside }

@@ -40,17 +40,17 @@ use source::OperationSource;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Operation {
     kind: Kind,
-    /// The key, and of a put the sequence.
+    /// The key index and, for a write, the sequence number.
     stamp: Stamp,
     /// When it should have been sent first, in nanoseconds since the start: latency counts from here.
     intended: u64,
-    /// When it is not tried again any more.
+    /// The deadline for retries, in nanoseconds since the start.
     retry_until: u64,
-    /// When the present attempt is given up.
+    /// When the current attempt times out, in nanoseconds since the start.
     overdue_at: u64,
-    /// Counted from 1.
+    /// The number of the current attempt, counted from 1.
     attempt: usize,
-    /// An earlier attempt may have happened.
+    /// An earlier attempt of this write has an unknown outcome.
     is_suspect: bool,
 }
 
@@ -63,12 +63,13 @@ pub(crate) struct Lane {
 }
 
 impl Lane {
-    /// It has `depth` requests in flight, or cannot have any.
+    /// True if the lane has `depth` requests in flight or is disconnected.
     fn is_full(&self, depth: usize) -> bool {
         self.dialogue.as_ref().is_none_or(|dialogue| dialogue.in_flight() >= depth)
     }
 
-    /// What a request is encoded with, if there may be one more with `depth` in flight.
+    /// Returns the session and output buffer if the lane can accept another request: it is connected, has fewer than
+    /// `depth` in flight, and its buffer is not full.
     fn with_room(&mut self, depth: usize) -> Option<(&mut Dialogue<Operation>, &mut Vec<u8>)> {
         let dialogue = self.dialogue.as_mut().filter(|dialogue| dialogue.in_flight() < depth)?;
         (self.out.len() <= OUT_BYTES_MAX).then_some((dialogue, &mut self.out))
@@ -82,22 +83,22 @@ pub(crate) struct Recent {
     pub(crate) connections: usize,
     pub(crate) backlog: u64,
     pub(crate) record_lines: Vec<u8>,
-    /// The share of the time since then in which the thread had something to do.
+    /// The fraction of that period in which the thread was busy.
     pub(crate) busy_share: f64,
 }
 
 #[derive(Debug)]
 pub(crate) struct Worker {
     plan: Arc<Plan>,
-    /// Under which name it changes registers, if the keyspace has them.
+    /// The client id for register changes; `None` unless the keyspace holds registers.
     changer: Option<u64>,
     routing: Arc<Routing>,
     routes: Routes,
     targets: Vec<Target>,
-    /// For each target, the first lane of its group; groups are equally large.
+    /// The number of lanes per target. The lanes of target `t` start at index `t * lanes_per_target`.
     lanes_per_target: usize,
     pub(crate) lanes: Vec<Lane>,
-    /// Lanes that have something to send since it was last looked.
+    /// Lanes with new output that the thread has not flushed yet.
     pub(crate) to_send: Vec<usize>,
     /// Which of a target's lanes is next in an open loop.
     next_lane: usize,
@@ -105,33 +106,33 @@ pub(crate) struct Worker {
     filled_lanes: Vec<usize>,
     source: OperationSource,
     pacing: Option<Pacing>,
-    /// There was no room for requests that were due; until when.
+    /// Backpressure is holding back new requests. `held_until` is when that last ended.
     is_held: bool,
     held_until: u64,
     expiry_at: u64,
-    /// Operations that wait for their next attempt, by its time and their sequence.
+    /// Operations waiting for a retry, keyed by retry time and sequence number.
     retries: BTreeMap<(u64, u64), Operation>,
-    /// Of operations that read before they write, by their sequence: the context that they have read.
+    /// The contexts that read-modify-write operations have read, by sequence number.
     seen: AHashMap<u64, Bytes>,
     /// Operations in flight or waiting.
     active: usize,
     begun: usize,
-    /// Of the latest operation.
+    /// The sequence number of the latest operation.
     sequence: u64,
     is_done: bool,
     /// The measured window is over.
     is_past_end: bool,
-    /// What the sessions' clock showed when the run began.
+    /// The sessions' clock at the start of the run.
     clock_at_start: Instant,
-    /// What the machine's clock showed then, in nanoseconds since 1970.
+    /// The wall clock at the start of the run, in nanoseconds since 1970.
     wall_clock_at_start: u64,
-    /// Operations since the last report: those of the measured window, and those before and after it.
+    /// Operations since the last report. `recent` has those in the measured window, `recent_beside` all others.
     recent: Tally,
     recent_beside: Tally,
-    /// The result so far: all that is not in `recent`.
+    /// The result of the measured window so far, excluding `recent`.
     measured: Tally,
     pub(crate) record_lines: Vec<u8>,
-    /// Memory for the key of the request that is being sent.
+    /// Reusable buffer for the routed key of the request being sent.
     routed: Vec<u8>,
 }
 
@@ -147,7 +148,8 @@ impl Worker {
         };
         let is_register =
             |known: &Keyspace| known.name == plan.common.keyspace && known.policy == ConflictPolicy::Register;
-        // The same in each run, for a register remembers few; the numbers of a later run are larger.
+        // Every run uses the same ids, because a register remembers few clients. Later runs have higher sequence
+        // numbers.
         let changer = routing.keyspaces().iter().any(is_register).then_some(thread as u64);
         let lanes_per_target = plan.connections_per_target(targets.len());
         let mut worker = Worker {
@@ -185,7 +187,7 @@ impl Worker {
         worker
     }
 
-    /// The run begins, and the clocks show this: the sessions', and the machine's in nanoseconds since 1970.
+    /// Records the start of the run on the sessions' clock and on the wall clock (nanoseconds since 1970).
     pub(crate) fn start(&mut self, clock: Instant, wall_clock: u64) {
         (self.clock_at_start, self.wall_clock_at_start) = (clock, wall_clock);
     }
@@ -201,7 +203,7 @@ impl Worker {
         self.targets[lane / self.lanes_per_target].clone()
     }
 
-    /// A connection was opened: its topology may be better than ours, and then there may be more lanes.
+    /// Attaches an opened connection to `lane`. Adopts its topology if that is better, which may add lanes.
     pub(crate) fn opened(&mut self, lane: usize, dialogue: Dialogue<Operation>) {
         if let Some(routing) = dialogue.routing().filter(|routing| routing.is_better_than(&self.routing)) {
             self.routes = Routes::new(routing, !self.plan.common.unrouted, &mut self.targets);
@@ -211,7 +213,7 @@ impl Worker {
         self.lanes[lane].dialogue = Some(dialogue);
     }
 
-    /// A connection ended: what was in flight on it is tried again or failed.
+    /// Handles a lost connection: retries or fails its operations in flight.
     pub(crate) fn closed(&mut self, lane: usize, now: u64) {
         let Some(mut dialogue) = self.lanes[lane].dialogue.take() else { return };
         self.lanes[lane].out.clear();
@@ -223,7 +225,7 @@ impl Worker {
         }
     }
 
-    /// The result, once all reports were made.
+    /// Returns the final result. Call it after the last report.
     pub(crate) fn sum_up(&mut self, now: u64) -> Tally {
         let open = self.lanes.iter().filter_map(|lane| lane.dialogue.as_ref());
         self.measured.late_answers += open.map(Dialogue::late_answers).sum::<u64>();
@@ -231,7 +233,7 @@ impl Worker {
         core::mem::replace(&mut self.measured, Tally::new())
     }
 
-    /// True if requests begin at planned times, not when others are answered.
+    /// True if requests start on a schedule, not in response to replies.
     pub(crate) fn is_open_loop(&self) -> bool {
         self.pacing.is_some()
     }
@@ -241,7 +243,7 @@ impl Worker {
         self.lanes.iter().any(|lane| lane.dialogue.is_some())
     }
 
-    /// Requests due and not sent. What would be due at the end of the window is not sent any more.
+    /// The number of requests that are due but not sent. Excludes those scheduled at or after the end of the window.
     pub(crate) fn backlog(&self, now: u64) -> u64 {
         let (_, end) = self.plan.window();
         self.pacing.as_ref().map_or(0, |pacing| pacing.backlog(now.min(end.saturating_sub(1))))
@@ -252,14 +254,15 @@ impl Worker {
         self.is_done && self.active == 0
     }
 
-    /// When the next request is due, or one that is tried again. Without room, an answer or a new connection must come first.
+    /// When the next new request or retry is due. Under backpressure only retries count, because new requests must wait
+    /// for a reply or a connection.
     pub(crate) fn next_due(&self) -> Option<u64> {
         let planned = self.pacing.as_ref().filter(|_| !self.is_done && !self.is_held).map(Pacing::next_due);
         let again = self.retries.first_key_value().map(|((at, _), _)| *at);
         planned.into_iter().chain(again).min()
     }
 
-    /// What happened since the last time it was asked.
+    /// Takes the results since the previous call.
     pub(crate) fn recent(&mut self, now: u64, busy_share: f64) -> Recent {
         let mut tally = core::mem::replace(&mut self.recent, Tally::new());
         self.measured.add(&tally);
@@ -273,7 +276,7 @@ impl Worker {
         }
     }
 
-    /// Begins what is due now, gives up what has waited too long, and tries again what has waited long enough.
+    /// Times out overdue attempts, sends due retries, and starts due operations.
     pub(crate) fn turn(&mut self, now: u64) {
         if self.plan.window().1 <= now && !self.is_past_end {
             self.is_past_end = true;
@@ -292,11 +295,11 @@ impl Worker {
         self.begin_more(None, now);
     }
 
-    /// Takes in what a connection has given, and begins what can be begun now: in a closed loop, new requests take the places of
-    /// those that were answered.
+    /// Processes bytes received on `lane`, then starts further operations. In a closed loop, they replace the completed
+    /// ones.
     ///
     /// # Errors
-    /// It makes no sense, and the connection must be closed.
+    /// The bytes violate the protocol; the connection must be closed.
     pub(crate) fn receive(&mut self, lane: usize, mut bytes: &[u8], now: u64, clock: Instant) -> io::Result<()> {
         while let Some(dialogue) = &mut self.lanes[lane].dialogue {
             if let Some((operation, found)) = dialogue.next_found(&mut bytes)? {
@@ -307,14 +310,15 @@ impl Worker {
                 break;
             }
         }
-        // Before the start nothing was asked, and nothing is due.
+        // `now` is 0 until the run starts.
         if now != 0 {
             self.begin_more(Some(lane), now);
         }
         Ok(())
     }
 
-    /// Begins what is due in an open loop, or whatever comes next in a closed one, as long as connections and depth allow.
+    /// Starts operations while connections and depth allow: the due ones in an open loop, the next ones in a closed
+    /// loop.
     fn begin_more(&mut self, lane: Option<usize>, now: u64) {
         let (_, end) = self.plan.window();
         let room = self.lanes.len() * self.plan.depth();
@@ -349,7 +353,7 @@ impl Worker {
     }
 
     fn begin(&mut self, kind: Kind, key_index: u64, intended: u64, lane: Option<usize>, now: u64) {
-        // By the time of the write, so that of two runs on the same keys the later write has the larger sequence.
+        // Based on the wall clock, so that later writes have higher sequence numbers across runs too.
         self.sequence = (self.sequence + 1).max(self.wall_clock_at_start + now);
         self.begun += 1;
         self.active += 1;
@@ -374,7 +378,7 @@ impl Worker {
         self.send(operation, lane, now);
     }
 
-    /// Requests whose answer is overdue are tried again or failed; the late answer will be recognised.
+    /// Retries or fails requests whose reply is overdue. The session drops their late replies.
     fn expire(&mut self, now: u64) {
         if now < self.expiry_at {
             return;
@@ -391,7 +395,7 @@ impl Worker {
         }
     }
 
-    /// Asks the servers for their clocks.
+    /// Refreshes the estimates of the servers' clocks.
     pub(crate) fn read_clocks(&mut self, now: u64) {
         let clock = self.clock_at_start + Duration::from_nanos(now);
         for (number, Lane { dialogue, out }) in self.lanes.iter_mut().enumerate() {

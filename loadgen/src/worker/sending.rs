@@ -1,4 +1,4 @@
-//! Sends operations as requests, each on the best connection that has room.
+//! Sends operations as requests, each on the best connection with free capacity.
 
 use rondo_client::limits::{ANSWER_GRACE, IN_FLIGHT_MAX};
 use rondo_protocol::now::Instant;
@@ -15,7 +15,7 @@ use crate::value::value_of;
 const ANSWER_GRACE_NANOS: u64 = ANSWER_GRACE.as_nanos() as u64;
 
 impl Worker {
-    /// Encodes an operation for the best connection that takes it; if none does, it waits a moment.
+    /// Encodes an operation on the best connection that accepts it. If none does, schedules another try shortly.
     pub(super) fn send(&mut self, mut operation: Operation, preferred: Option<usize>, now: u64) {
         let timeout_at = now + self.plan.nanos.timeout;
         // A request that left the queue late has less time than its timeout, and the server must know that.
@@ -47,7 +47,8 @@ impl Worker {
         self.retry(operation, now + BACKOFF_FIRST.as_nanos() as u64);
     }
 
-    /// Has a request encoded for the best connection that takes it. False if none does.
+    /// Calls `encode` on the connections for `token`, best first, until one accepts the request. Returns false if none
+    /// does.
     fn offer(
         &mut self,
         operation: Operation,
@@ -56,10 +57,10 @@ impl Worker {
         encode: impl Fn(&mut Dialogue<Operation>, Operation, &mut Vec<u8>) -> bool,
     ) -> bool {
         let groups = self.routes.groups(token);
-        // An open loop is bounded for each connection, a closed one by how many there are in all.
+        // An open loop limits the requests per connection; a closed loop limits their total.
         let is_open_loop = self.is_open_loop();
         let room = if is_open_loop { self.plan.depth() } else { IN_FLIGHT_MAX };
-        // A retry goes elsewhere first, and so does each unrouted request.
+        // Each retry, and each unrouted request, starts at the next target.
         let turn = if self.plan.common.unrouted { self.begun } else { operation.attempt - 1 };
         let skipped = if turn == 0 { 0 } else { turn % groups.len().max(1) };
         for group in groups.iter().cycle().skip(skipped).take(groups.len()) {
@@ -98,7 +99,7 @@ impl Worker {
         DataRequest::Change { key, options, change }
     }
 
-    /// The operation has come to its write.
+    /// True for a put, and for a read-modify-write whose read has completed.
     pub(super) fn is_writing(&self, operation: &Operation) -> bool {
         match operation.kind {
             Kind::Get => false,
@@ -108,8 +109,8 @@ impl Worker {
     }
 }
 
-/// The place among the `lanes` of one target for the next request of a closed loop: `preferred` if it has room. Otherwise the lanes are
-/// filled up one after the other, so that requests leave together, as those of a client with a pipeline do.
+/// Chooses the index among one target's `lanes` for the next request of a closed loop: `preferred` unless it is full.
+/// Otherwise the lanes are filled one after another, so that requests are batched as by a pipelining client.
 fn lane_to_fill<L>(lanes: &[L], preferred: Option<usize>, filled: &mut usize, is_full: impl Fn(&L) -> bool) -> usize {
     let has_room = |place: &usize| lanes.get(*place).is_some_and(|lane| !is_full(lane));
     preferred.filter(has_room).or(Some(*filled).filter(has_room)).unwrap_or_else(|| {

@@ -14,9 +14,9 @@ pub(super) struct OperationSource {
     plan: Arc<Plan>,
     thread: u64,
     random: SmallRng,
-    /// The next place, where each key is visited once.
+    /// The next key position, for `load` and `verify`, which visit each key once.
     cursor: u64,
-    /// New keys that this thread has begun to write, and those that were acknowledged.
+    /// The number of inserts that this thread has started. `inserted` counts up to the latest one that has ended.
     inserts: u64,
     inserted: u64,
     /// A key has one write at a time, because writes are recorded or change registers.
@@ -25,7 +25,7 @@ pub(super) struct OperationSource {
     written: AHashSet<u64>,
 }
 
-/// Draws of a key that is not being written before a get is made instead.
+/// Attempts to draw a key without a write in progress. After that many, the operation becomes a get.
 const DRAWS_MAX: usize = 16;
 
 impl OperationSource {
@@ -83,7 +83,8 @@ impl OperationSource {
         if place < count { place } else { self.new_key(place - count) }
     }
 
-    /// The index of the new key number `insert` of this thread. Threads insert disjoint keys, so that they need no coordination.
+    /// The index of the new key number `insert` of this thread. Threads insert disjoint keys, so that they need no
+    /// coordination.
     fn new_key(&self, insert: u64) -> u64 {
         let threads = self.plan.threads() as u64;
         (self.plan.workload.keys.get().div_ceil(threads) + insert) * threads + self.thread
@@ -112,7 +113,7 @@ impl OperationSource {
         }
     }
 
-    /// The next of `count` places that belongs to this thread.
+    /// Returns this thread's next position below `count`; `None` at the end.
     fn visit(&mut self, count: u64) -> Option<u64> {
         let place = self.cursor;
         if place >= count {

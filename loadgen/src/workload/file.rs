@@ -26,7 +26,7 @@ const PRESETS: [(&str, &str); 5] = [
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 #[serde(deny_unknown_fields, default, rename_all = "kebab-case")]
 pub(crate) struct WorkloadFile {
-    /// Keys that there are from the beginning.
+    /// The number of keys before any inserts.
     pub(crate) keys: NonZeroU64,
     #[serde(deserialize_with = "from_text")]
     pub(crate) distribution: KeyChoice,
@@ -40,7 +40,7 @@ pub(crate) struct WorkloadFile {
 #[serde(try_from = "Shares")]
 pub(crate) struct Mix(pub(crate) Shares);
 
-/// As the file says them.
+/// The shares of the operations as written in the file, before validation.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub(crate) struct Shares {
@@ -48,7 +48,7 @@ pub(crate) struct Shares {
     /// Writes a key without having read it.
     pub(crate) put: f64,
     pub(crate) insert: f64,
-    /// Reads a key, then writes it with what it has seen: one operation of two requests.
+    /// Read-modify-write: a get, then a put with its context. Counts as one operation.
     pub(crate) modify: f64,
 }
 
@@ -64,7 +64,7 @@ impl Default for WorkloadFile {
 }
 
 impl Mix {
-    /// This share of gets, the others are puts.
+    /// A mix of `share` gets; the rest are puts.
     pub(crate) fn of_reads(share: f64) -> Mix {
         Mix(Shares { get: share, put: 1.0 - share, ..Shares::default() })
     }
@@ -99,7 +99,7 @@ impl fmt::Display for Mix {
     }
 }
 
-/// Takes a number or a text for what the command line takes as text.
+/// Deserialises a TOML number or string with the parser of the corresponding command-line flag.
 fn from_text<'de, T: FromStr<Err = String>, D: Deserializer<'de>>(deserializer: D) -> Result<T, D::Error> {
     let text = match toml::Value::deserialize(deserializer)? {
         toml::Value::String(text) => text,
@@ -111,7 +111,7 @@ fn from_text<'de, T: FromStr<Err = String>, D: Deserializer<'de>>(deserializer: 
 impl FromStr for WorkloadFile {
     type Err = String;
 
-    /// Takes the name of a preset, or else of a file.
+    /// Loads the preset of this name, or else the file at this path.
     fn from_str(name: &str) -> Result<WorkloadFile, String> {
         if let Some((_, text)) = PRESETS.iter().find(|(preset, _)| *preset == name) {
             return toml::from_str(text).map_err(|error| error.to_string());

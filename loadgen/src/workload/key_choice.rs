@@ -1,8 +1,8 @@
 //! Distributions of the requested keys.
 //!
-//! By Zipf's law key number k is requested in proportion to 1 / k^theta, as real caches observe. With theta 0.99 over a million keys the
-//! first key gets about 7 % of all requests. With a hot set, a share of the keys gets a share of the requests. *Latest* applies Zipf's law
-//! from the newest key backwards.
+//! By Zipf's law key number k is requested in proportion to 1 / k^theta, as real caches observe. With theta 0.99 over a
+//! million keys the first key gets about 7 % of all requests. With a hot set, a share of the keys gets a share of the
+//! requests. *Latest* applies Zipf's law from the newest key backwards.
 
 use core::fmt;
 use core::num::NonZeroU64;
@@ -13,24 +13,24 @@ use rand_distr::{Distribution, Zipf};
 
 use super::ycsb::YcsbKeys;
 
-/// How keys are chosen, as the command line or a workload file says it.
+/// A key distribution, as specified on the command line or in a workload file.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub(crate) enum KeyChoice {
-    /// All alike.
+    /// All keys are equally likely.
     Uniform,
-    /// By Zipf's law, the first keys most.
+    /// Zipf's law; the first keys are the hottest.
     Zipfian { theta: f64 },
-    /// By Zipf's law, the newest keys most.
+    /// Zipf's law; the newest keys are the hottest.
     Latest { theta: f64 },
-    /// As YCSB's zipfian: the hottest key takes 3.8 %, and hot keys lie anywhere.
+    /// YCSB's zipfian: the hottest key gets 3.8 % of the requests, and hot keys are scattered.
     YcsbZipfian,
-    /// As YCSB's latest.
+    /// YCSB's latest.
     YcsbLatest,
-    /// This share of the keys takes this share of the requests.
+    /// The fraction `keys` of the keys gets the fraction `requests` of the requests.
     HotSet { keys: f64, requests: f64 },
 }
 
-/// Draws keys by their place: 0 to the number of keys.
+/// A sampler of key indices, counted from 0.
 #[derive(Debug)]
 pub(crate) enum KeyDistribution {
     Uniform { keys: u64 },
@@ -89,7 +89,7 @@ impl fmt::Display for KeyChoice {
 }
 
 impl KeyDistribution {
-    /// Over `keys` keys.
+    /// Creates a sampler over `keys` keys.
     pub(crate) fn new(choice: KeyChoice, keys: NonZeroU64) -> KeyDistribution {
         let keys = keys.get();
         let ranked = |theta, is_from_newest| {
@@ -108,7 +108,7 @@ impl KeyDistribution {
         }
     }
 
-    /// The place of the next key, where `newer` keys have been added to those it was made for.
+    /// Draws a key index. `newer` is the number of keys inserted since the sampler was created.
     pub(crate) fn draw(&self, newer: u64, random: &mut SmallRng) -> u64 {
         match self {
             KeyDistribution::Ycsb(keys) => keys.draw(newer, random),

@@ -11,15 +11,14 @@ use rondo_protocol::limits::VALUE_BYTES_MAX;
 
 use crate::limits::STAMP_BYTES;
 
-/// Sizes in bytes, as the command line or a workload file says them.
+/// A distribution of value sizes in bytes, as specified on the command line or in a workload file.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub(crate) enum ValueSizes {
-    /// All alike.
+    /// All values have this size.
     Fixed(usize),
-    /// From the first to the second, all equally often.
+    /// Uniform between these bounds, inclusive.
     Between(usize, usize),
-    /// Half of them are at most `median`, one of a hundred is larger than `p99`; none is larger than a value may be, or too small to
-    /// be checked.
+    /// Log-normal with this median and 99th percentile, clamped between the size of a stamp and the maximum value size.
     Tailed { median: usize, p99: usize, sizes: LogNormal<f64> },
 }
 

@@ -1,8 +1,9 @@
-//! Keys as YCSB draws them, so that results compare with published ones.
+//! YCSB's key distributions, so that results are comparable with published ones.
 //!
-//! Its *zipfian* draws a rank among 10^10 items, however many keys there are, and hashes it onto the keys: the hottest key takes 3.8 % of the
-//! requests. Its *latest* draws among the keys there are, counted back from the newest. Both draw by the method of Gray et al. ("Quickly
-//! generating billion-record synthetic databases"), which follows Zipf's law closely and not exactly.
+//! YCSB's *zipfian* draws a rank among 10^10 items, regardless of the number of keys, and hashes it onto the keys: the
+//! hottest key gets 3.8 % of the requests. Its *latest* draws among the existing keys, counted back from the newest.
+//! Both use the method of Gray et al. ("Quickly generating billion-record synthetic databases"), which approximates
+//! Zipf's law.
 
 use rand::RngExt;
 use rand::rngs::SmallRng;
@@ -11,10 +12,10 @@ use rand::rngs::SmallRng;
 const THETA: f64 = 0.99;
 /// Items that a rank is drawn from before it is hashed.
 const ITEMS: u64 = 10_000_000_000;
-/// Terms of a sum that are added one by one; the others are integrated.
+/// Terms of the zeta sum that are added exactly; the rest are approximated by an integral.
 const TERMS_ADDED: u64 = 10_000;
 
-/// Draws ranks, the most frequent first.
+/// A sampler of Zipf ranks; rank 0 is the most frequent.
 #[derive(Clone, Copy, Debug)]
 struct Ranks {
     items: f64,
@@ -23,7 +24,7 @@ struct Ranks {
     eta: f64,
 }
 
-/// Draws keys by their place.
+/// A sampler of key indices with a YCSB distribution.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct YcsbKeys {
     ranks: Ranks,
@@ -42,7 +43,7 @@ impl YcsbKeys {
         YcsbKeys { ranks: Ranks::new(keys), keys, is_latest: true }
     }
 
-    /// The place of the next key, where `newer` keys have been added to those it was made for.
+    /// Draws a key index. `newer` is the number of keys inserted since the sampler was created.
     pub(crate) fn draw(&self, newer: u64, random: &mut SmallRng) -> u64 {
         let rank = self.ranks.at(random.random());
         if self.is_latest { self.keys + newer - 1 - rank } else { hash(rank) % self.keys }
@@ -83,7 +84,7 @@ fn zeta(items: u64) -> f64 {
     sum + integral + (term(items) - term(added)) / 2.0
 }
 
-/// FNV-1 with 64 bits over the number's bytes, the low one first and each added before the product, as a positive number.
+/// YCSB's key hash: the absolute value of the 64-bit FNV-1a of the number's little-endian bytes.
 fn hash(number: u64) -> u64 {
     let mix = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(1_099_511_628_211);
     let hash = number.to_le_bytes().into_iter().fold(0xCBF2_9CE4_8422_2325, mix);
