@@ -41,7 +41,16 @@ impl Hash {
     /// False: the key is certainly not in the filter.
     pub(super) fn may_be_in(&self, blocks: &[ArchivedBlock]) -> bool {
         let block = blocks.get(self.place(blocks.len()));
-        block.is_some_and(|block| block.0.iter().zip(self.bits).all(|(word, bit)| word.to_native() & bit != 0))
+        // Without a branch for each word, which the processor cannot predict.
+        let missing = |block: &ArchivedBlock| {
+            block.0.iter().zip(self.bits).fold(0, |missing, (word, bit)| missing | !word.to_native() & bit)
+        };
+        block.is_some_and(|block| missing(block) == 0)
+    }
+
+    /// Has the processor fetch the block that [`Hash::may_be_in`] reads.
+    pub(super) fn prefetch(&self, blocks: &[ArchivedBlock]) {
+        blocks.get(self.place(blocks.len())).into_iter().for_each(rondo_prefetch::for_read);
     }
 
     /// The upper half of the hash, scaled to the number of blocks.

@@ -117,6 +117,8 @@ impl KeyFilter {
     /// The indexes of the runs that may have the key, the newest first.
     pub(crate) fn runs_with(&self, token: u128) -> impl Iterator<Item = usize> + '_ {
         let (stack, hash) = (self.stack(token).iter().rev(), Hash::of(hash_of(token)));
+        // Each filter is a cache miss. They overlap if all are requested first.
+        stack.clone().for_each(|index| self.0.runs[*index as usize].filter.prefetch(slice_of(token), &hash));
         stack.map(|index| *index as usize).filter(move |index| self.0.runs[*index].may_have(token, &hash))
     }
 

@@ -161,6 +161,10 @@ impl RunFilter {
         self.blocks(slice).is_none_or(|blocks| hash.may_be_in(blocks))
     }
 
+    pub(super) fn prefetch(&self, slice: usize, hash: &Hash) {
+        self.blocks(slice).into_iter().for_each(|blocks| hash.prefetch(blocks));
+    }
+
     pub(super) fn keys(&self) -> u64 {
         self.content().map_or(0, |content| content.keys.to_native())
     }

@@ -40,11 +40,34 @@ fn key_of(tokens: Tokens, token: u128) -> u32 {
     ((token - tokens.from) >> shift) as u32
 }
 
+/// The index of the first fence whose key is above `key`.
+///
+/// Keys are evenly spread, so two interpolations come within a few fences, with two cache misses where a binary search has a dozen. From
+/// there the steps double, which bounds the search for any other spread.
+fn first_above(fences: &[Fence], key: u32) -> usize {
+    let Some(last) = fences.last().filter(|last| key < last.key) else { return fences.len() };
+    let fences_a_key = (fences.len() - 1) as f64 / f64::from(last.key);
+    let guess_from = |index: usize, its_key: u32| {
+        let guess = index as f64 + (f64::from(key) - f64::from(its_key)) * fences_a_key;
+        (guess as usize).min(fences.len() - 1)
+    };
+    let first = guess_from(0, 0);
+    let guess = guess_from(first, fences[first].key);
+    let (mut low, mut high, mut step) = (guess, guess, 4);
+    while 0 < low && key < fences[low].key {
+        (high, low, step) = (low, low.saturating_sub(step), step * 2);
+    }
+    while fences[high].key <= key {
+        (low, high, step) = (high, (high + step).min(fences.len() - 1), step * 2);
+    }
+    low + fences[low..high].partition_point(|fence| fence.key <= key)
+}
+
 impl Fences {
     /// The bytes that contain the records with this token, from the start of a record to the end of one. `None`: there is no such record.
     pub(crate) fn window(&self, token: u128) -> Option<Range<u64>> {
         let key = self.tokens.contains(token).then(|| key_of(self.tokens, token))?;
-        let next = self.fences.partition_point(|fence| fence.key <= key);
+        let next = first_above(&self.fences, key);
         let end = self.fences.get(next).map_or(self.end, |next| next.offset.into());
         Some(self.fences[next.checked_sub(1)?].offset.into()..end)
     }
@@ -140,6 +163,15 @@ mod tests {
     }
 
     proptest! {
+        #[test]
+        fn interpolation_finds_the_same_fence_as_a_binary_search(
+            keys in prop::collection::btree_set(prop_oneof![any::<u32>(), 0u32..500], 0..300),
+            wanted in prop_oneof![any::<u32>(), 0u32..500],
+        ) {
+            let fences: Vec<Fence> = keys.into_iter().map(|key| Fence { key, offset: 0 }).collect();
+            prop_assert_eq!(first_above(&fences, wanted), fences.partition_point(|fence| fence.key <= wanted));
+        }
+
         #[test]
         fn the_window_of_a_token_has_its_records_and_ends_between_records(
             mut records in prop::collection::vec((prop_oneof![any::<u128>(), 0u128..50], 36u32..9000), 1..200),
