@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use rondo_protocol::node::NodeId;
-use rondo_protocol::ring::{ReplicaGroup, Ring, VNode};
+use rondo_protocol::ring::Ring;
 use rondo_protocol::topology::{Availability, RefusedDefault};
-use rondo_protocol::view::{ClusterView, Keyspace, Placement};
+use rondo_protocol::view::Keyspace;
 
 /// How many nodes the cluster can still lose, in a sentence.
 pub(crate) fn can_lose(availability: &Availability) -> String {
@@ -30,20 +30,6 @@ pub(crate) fn refused_default(RefusedDefault { keyspace, is_write }: &RefusedDef
         "{requests} of {keyspace} wait for more replicas than there would be, and are refused: `rondo keyspace alter {keyspace} {flag} quorum` \
          changes that"
     )
-}
-
-/// The same as a node sees it: while keys move, requests need a majority in the ring and in the one that is to replace it.
-pub(crate) fn vnodes_without_quorum(view: &ClusterView, answers: impl Fn(VNode, NodeId) -> bool) -> usize {
-    let is_below = |vnode: &VNode| {
-        view.copies().any(|copies| {
-            let Placement { nodes, ring, next } = view.placement(ReplicaGroup { vnode: *vnode, copies });
-            [ring, next].into_iter().any(|side| {
-                let answering = side.places().filter(|place| answers(*vnode, nodes[*place])).count();
-                answering <= usize::from(side.count()) / 2
-            })
-        })
-    };
-    (0..view.ring.bits().count()).map(|vnode| VNode(vnode as u16)).filter(is_below).count()
 }
 
 /// Nodes that have lost most of what they keep, of those that say in how many virtual nodes they lack something. Which these are only they
@@ -74,7 +60,7 @@ pub(crate) fn keyless(ring: &Ring) -> Vec<&str> {
 mod tests {
     use super::*;
     use rondo_protocol::ring::{NextRing, RingNode, VNodeBits};
-    use rondo_protocol::view::ConflictPolicy;
+    use rondo_protocol::view::{ClusterView, ConflictPolicy};
 
     #[test]
     fn while_keys_move_a_majority_has_to_answer_in_the_next_ring_too() {
@@ -85,7 +71,7 @@ mod tests {
         let keyspace = Keyspace::new("default", 3, ConflictPolicy::Lww);
         let mut view = ClusterView::new(1, 1, NodeId::of_name("a"), ring(&["a", "b", "c", "d", "e"]), vec![keyspace]);
         let without = |view: &ClusterView, away: &[&str]| {
-            vnodes_without_quorum(view, |_, node| !away.iter().any(|name| NodeId::of_name(name) == node))
+            view.vnodes_without_quorum(|_, node| !away.iter().any(|name| NodeId::of_name(name) == node)).count()
         };
         assert_eq!((without(&view, &[]), without(&view, &["d"])), (0, 0));
         let before = without(&view, &["d", "e"]);

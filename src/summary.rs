@@ -4,16 +4,19 @@
 //!
 //! Pure: the caller provides what the nodes have reported.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
-use rondo_protocol::limits::CLOCK_SKEW_MAX;
+use rondo_protocol::limits::{CLOCK_SKEW_MAX, DISK_SLOW_LAG};
+use rondo_protocol::node::NodeId;
 use rondo_protocol::trouble::Trouble;
-use rondo_protocol::wire::SyncState;
+use rondo_protocol::verdict::{MemberReport, Verdict};
 use serde::{Deserialize, Serialize};
 
 /// Names in the sentence; where there are more, the first stands for all.
 const NAMES_MAX: usize = 4;
+
+const PARTITION_REMEDY: &str =
+    "Check the network and the firewall between their ports for peers, and restart no node meanwhile.";
 
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Summary {
@@ -25,35 +28,57 @@ pub(crate) struct Summary {
     pub(crate) remedy: Option<String>,
 }
 
-/// What is known of a node, by its own words or those of another one.
+/// A member of the cluster and its report; `None` if it does not answer.
 #[derive(Clone, Debug)]
-pub(crate) struct NodeSaid<'a> {
+pub(crate) struct Member<'a> {
+    pub(crate) id: NodeId,
     pub(crate) name: &'a str,
-    /// Beside what `sync` tells.
-    pub(crate) troubles: Vec<Trouble>,
-    /// How far it has caught up.
-    pub(crate) sync: SyncState,
+    pub(crate) report: Option<MemberReport>,
+}
+
+/// The facts about the ring that the sentence needs.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct RingFacts<'a> {
+    /// The members that hold no keys.
+    pub(crate) keyless: Vec<&'a str>,
+    /// Virtual nodes for which no majority of the replicas is known to answer.
+    pub(crate) vnodes_below_quorum: usize,
 }
 
 impl Summary {
-    /// Of all `nodes` of a cluster, of which these are `keyless`; less than a majority of the replicas answers for `vnodes_below_quorum`
-    /// virtual nodes.
-    pub(crate) fn of(nodes: &[NodeSaid<'_>], keyless: Vec<&str>, vnodes_below_quorum: usize) -> Summary {
-        let mut names: BTreeMap<Trouble, Vec<&str>> = BTreeMap::new();
-        for node in nodes {
-            let is_behind = !node.troubles.contains(&Trouble::OutOfReach) && !node.sync.is_in_sync();
-            let behind = is_behind.then_some(Trouble::Behind);
-            node.troubles.iter().copied().chain(behind).for_each(|what| names.entry(what).or_default().push(node.name));
-        }
-        let time_left = nodes.iter().map(|node| node.sync.time_left).max().unwrap_or_default();
-        let absent = Names(names.get(&Trouble::OutOfReach).cloned().unwrap_or_default());
+    /// Judges all `members` of a cluster.
+    pub(crate) fn of(members: &[Member<'_>], ring: RingFacts<'_>) -> Summary {
+        let reports: Vec<_> = members.iter().map(|member| (member.id, member.report.clone())).collect();
+        let Verdict { mut troubles, partitions, keeps_quorum } = Verdict::of(&reports);
+        let names = |ids: &[NodeId]| {
+            Names(members.iter().filter(|member| ids.contains(&member.id)).map(|member| member.name).collect())
+        };
+        let time_left = members.iter().flat_map(|member| &member.report).map(|report| report.sync.time_left).max();
+        let absent = names(troubles.get(&Trouble::OutOfReach).map_or(&[], Vec::as_slice));
+        let mut partition = partitions.first().map(|(from, to)| {
+            let more = if 1 < partitions.len() { ", and other nodes lack links too" } else { "" };
+            format!("{} cannot reach {}{more}", names(&[*from]).list(), names(to).list())
+        });
         let mut said = Vec::new();
-        if 0 < vnodes_below_quorum {
-            said.push(no_quorum(vnodes_below_quorum, &absent));
-            // That is why.
-            names.remove(&Trouble::OutOfReach);
+        let refusing = troubles.remove(&Trouble::NoQuorum);
+        if 0 < ring.vnodes_below_quorum || refusing.is_some() {
+            let what = match ring.vnodes_below_quorum {
+                0 => format!("Some keys have no quorum at {}", names(&refusing.unwrap_or_default()).list()),
+                vnodes => format!("{vnodes} virtual nodes have no quorum"),
+            };
+            let is_counted = 0 < ring.vnodes_below_quorum;
+            said.push(no_quorum(&what, is_counted, &absent, partition.take()));
+            // The sentence has named them as the cause.
+            troubles.remove(&Trouble::OutOfReach);
         }
-        said.extend(names.into_iter().map(|(trouble, names)| describe(trouble, &Names(names), &absent, time_left)));
+        let facts = Facts { absent: &absent, time_left: time_left.unwrap_or_default(), keeps_quorum };
+        for (trouble, ids) in troubles {
+            if Trouble::OutOfReach < trouble {
+                said.extend(partition.take().map(describe_partition));
+            }
+            said.push(describe(trouble, &names(&ids), &facts));
+        }
+        said.extend(partition.map(describe_partition));
         let others = match said.len() {
             0 | 1 => String::new(),
             2 => " There is 1 other trouble.".to_owned(),
@@ -61,9 +86,17 @@ impl Summary {
         };
         match said.into_iter().next() {
             Some((text, remedy)) => Summary { is_well: false, text: text + &others, remedy: Some(remedy) },
-            None => Summary { is_well: true, text: all_is_well(nodes.len(), keyless), remedy: None },
+            None => Summary { is_well: true, text: all_is_well(members.len(), ring.keyless), remedy: None },
         }
     }
+}
+
+/// The facts about the whole cluster that some sentences need.
+struct Facts<'a> {
+    absent: &'a Names<'a>,
+    /// The time until all members have caught up; zero if unknown.
+    time_left: Duration,
+    keeps_quorum: bool,
 }
 
 fn all_is_well(nodes: usize, keyless: Vec<&str>) -> String {
@@ -78,19 +111,31 @@ fn all_is_well(nodes: usize, keyless: Vec<&str>) -> String {
     }
 }
 
-fn no_quorum(vnodes: usize, absent: &Names<'_>) -> (String, String) {
-    let what = format!("{vnodes} virtual nodes have no quorum, and requests for their keys are refused");
-    if absent.0.is_empty() {
-        return (
-            format!("{what}: too many replicas lack something."),
-            "Wait until they are filled from the others.".into(),
-        );
+/// `is_counted`: the current ring explains the lack.
+fn no_quorum(what: &str, is_counted: bool, absent: &Names<'_>, partition: Option<String>) -> (String, String) {
+    let what = format!("{what}, and requests for {} are refused", if is_counted { "their keys" } else { "them" });
+    let start = format!("Start {} again.", absent.list());
+    match partition {
+        Some(partition) if absent.0.is_empty() => (format!("{what}: {partition}."), PARTITION_REMEDY.to_owned()),
+        Some(partition) => (format!("{what}: {} out of reach, and {partition}.", absent.are()), start),
+        None if absent.0.is_empty() => {
+            (format!("{what}: too many replicas lack something."), "Wait until they are filled from the others.".into())
+        }
+        None if is_counted => (format!("{what}: {} out of reach.", absent.are()), start),
+        None => (
+            format!("{what}: {} out of reach, and other replicas are leaving or lack data.", absent.are()),
+            format!("{start} If keys are moving between nodes, `rondo cluster abort` ends that."),
+        ),
     }
-    (format!("{what}: {} out of reach.", absent.are()), format!("Start {} again.", absent.list()))
 }
 
-/// The sentence, and what to do. `absent` are out of reach; who is behind has caught up after `time_left`, if that is known.
-fn describe(trouble: Trouble, names: &Names<'_>, absent: &Names<'_>, time_left: Duration) -> (String, String) {
+fn describe_partition(partition: String) -> (String, String) {
+    (format!("{partition}."), PARTITION_REMEDY.to_owned())
+}
+
+/// The sentence for the members that have a trouble, and its remedy.
+fn describe(trouble: Trouble, names: &Names<'_>, facts: &Facts<'_>) -> (String, String) {
+    let Facts { absent, time_left, keeps_quorum } = *facts;
     let list = names.list();
     let (text, remedy) = match trouble {
         Trouble::ShardSilent => (
@@ -133,7 +178,7 @@ fn describe(trouble: Trouble, names: &Names<'_>, absent: &Names<'_>, time_left: 
             "Wait; if it stays so, `rondo status --admin ADDR` of that node says why.".into(),
         ),
         Trouble::OutOfReach => (
-            format!("{} out of reach; all keys keep their quorum.", names.are()),
+            format!("{} out of reach{}.", names.are(), if keeps_quorum { "; all keys keep their quorum" } else { "" }),
             format!("Start {list} again, or find out why nobody answers there."),
         ),
         Trouble::Stopping => (format!("{} stopping.", names.are()), "Start it again when it has ended.".into()),
@@ -144,6 +189,12 @@ fn describe(trouble: Trouble, names: &Names<'_>, absent: &Names<'_>, time_left: 
         Trouble::MergeBacklog => (
             format!("Compaction on {list} is far behind, and writes are slowed down."),
             "It ends by itself after a bulk load, an upgrade or a change of shards. If it lasts, free disk space, write less, or add nodes."
+                .into(),
+        ),
+        Trouble::NoQuorum => no_quorum(&format!("Some keys have no quorum at {list}"), false, absent, None),
+        Trouble::DiskSlow => (
+            format!("The disk of {list} is slow: its writes take {DISK_SLOW_LAG:?} or longer."),
+            "Requests that need that replica are as slow. Check the disk and its other users, and restart no other node meanwhile."
                 .into(),
         ),
         Trouble::ScriptsStuck => (
@@ -195,6 +246,7 @@ impl Names<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use rondo_protocol::wire::SyncState;
 
     const IN_SYNC: SyncState =
         SyncState { wounded_vnodes: 0, comparisons_left: 0, comparisons: 9, time_left: Duration::ZERO };
@@ -202,14 +254,14 @@ mod tests {
 
     fn check<const N: usize>(nodes: [(&[Trouble], SyncState); N], below_quorum: usize, text: &str, remedy: &str) {
         let names = ["n1", "n2", "n3", "n4", "n5", "n6"];
-        let said = |(name, (troubles, sync)): (&'static str, (&[Trouble], SyncState))| NodeSaid {
-            name,
-            troubles: troubles.to_vec(),
-            sync,
+        let member = |(name, (troubles, sync)): (&'static str, (&[Trouble], SyncState))| {
+            let report = MemberReport { troubles: troubles.iter().copied().collect(), sync, unreachable: Vec::new() };
+            Member { id: NodeId::of_name(name), name, report: (troubles != [Trouble::OutOfReach]).then_some(report) }
         };
-        let nodes: Vec<NodeSaid<'_>> = names.into_iter().zip(nodes).map(said).collect();
+        let nodes: Vec<Member<'_>> = names.into_iter().zip(nodes).map(member).collect();
         let keyless = nodes.get(3).map(|node| node.name).into_iter().filter(|_| nodes.len() == 4).collect();
-        let Summary { is_well, text: found, remedy: to_do } = Summary::of(&nodes, keyless, below_quorum);
+        let ring = RingFacts { keyless, vnodes_below_quorum: below_quorum };
+        let Summary { is_well, text: found, remedy: to_do } = Summary::of(&nodes, ring);
         assert_eq!((found.as_str(), is_well), (text, remedy.is_empty()));
         let to_do = to_do.unwrap_or_default();
         assert!(to_do.starts_with(remedy), "{to_do}");
@@ -273,6 +325,29 @@ mod tests {
         let filled = SyncState { wounded_vnodes: 1024, ..IN_SYNC };
         let text = format!("{what}: too many replicas lack something. There is 1 other trouble.");
         check([(WELL, filled); 3], 1024, &text, "Wait until they are filled");
+    }
+
+    #[test]
+    fn a_quorum_that_only_the_members_know_to_be_missing_is_named_with_its_cause() {
+        let (refusing, away) = ((&[Trouble::NoQuorum][..], IN_SYNC), (&[Trouble::OutOfReach][..], IN_SYNC));
+        let text = "Some keys have no quorum at n1 and n3, and requests for them are refused: n2 is out of reach, and other \
+                    replicas are leaving or lack data.";
+        check([refusing, away, refusing], 0, text, "Start n2 again. If keys are moving");
+        let stopping = (&[Trouble::Stopping][..], IN_SYNC);
+        check([(WELL, IN_SYNC), away, stopping], 0, "n2 is out of reach. There is 1 other trouble.", "Start n2");
+    }
+
+    #[test]
+    fn members_that_cannot_reach_each_other_are_named() {
+        let member = |name, unreachable: &[&str]| {
+            let unreachable = unreachable.iter().map(|name| NodeId::of_name(name)).collect();
+            Member { id: NodeId::of_name(name), name, report: Some(MemberReport { unreachable, ..Default::default() }) }
+        };
+        let members = [member("n1", &["n2"]), member("n2", &[]), member("n3", &[])];
+        let summary = Summary::of(&members, RingFacts::default());
+        assert_eq!((summary.text.as_str(), summary.is_well), ("n1 cannot reach n2.", false));
+        let summary = Summary::of(&members, RingFacts { vnodes_below_quorum: 7, ..RingFacts::default() });
+        assert!(summary.text.ends_with("refused: n1 cannot reach n2."), "{summary:?}");
     }
 
     #[test]

@@ -11,7 +11,7 @@ use rondo_protocol::node::{NodeId, ShardIndex};
 use rondo_protocol::ring::{Ring, RingError, VNode, shard_of};
 use rondo_protocol::trouble::Troubles;
 use rondo_protocol::view::Keyspace;
-use rondo_protocol::wire::{SyncState, TopologyNode, TopologyReply};
+use rondo_protocol::wire::{HelloExtras, SyncState, TopologyNode, TopologyReply};
 
 /// An immutable snapshot of the cluster's topology. A newer one replaces it as a whole.
 #[derive(Clone, Debug)]
@@ -20,6 +20,7 @@ pub struct Routing {
     epoch: u64,
     sync: SyncState,
     troubles: Troubles,
+    extras: Option<HelloExtras>,
     ring: Ring,
     nodes: Vec<TopologyNode>,
     keyspaces: Vec<Keyspace>,
@@ -42,12 +43,12 @@ impl Routing {
     pub fn new(cluster_id: u64, topology: TopologyReply) -> Result<Routing, RingError> {
         let ring = topology.ring()?;
         let TopologyReply { epoch, sync, nodes, keyspaces, .. } = topology;
-        Ok(Routing { cluster_id, epoch, sync, troubles: Troubles::default(), ring, nodes, keyspaces })
+        Ok(Routing { cluster_id, epoch, sync, troubles: Troubles::default(), extras: None, ring, nodes, keyspaces })
     }
 
-    /// Attaches the troubles reported by the node that sent this topology.
-    pub(crate) fn with_troubles(self, troubles: Troubles) -> Routing {
-        Routing { troubles, ..self }
+    /// Attaches the health that the node has reported with this topology.
+    pub(crate) fn with_health(self, troubles: Troubles, extras: Option<HelloExtras>) -> Routing {
+        Routing { troubles, extras, ..self }
     }
 
     /// The cluster's identifier.
@@ -68,6 +69,11 @@ impl Routing {
     /// The problems that the node reported in the handshake that delivered this topology. Empty for protocol version 1.
     pub fn troubles(&self) -> Troubles {
         self.troubles
+    }
+
+    /// The version of that node's program, and the troubles of the other members as it knows them. `None` for a node of version 0.1.0.
+    pub fn extras(&self) -> Option<&HelloExtras> {
+        self.extras.as_ref()
     }
 
     /// All members, sorted by name.

@@ -37,6 +37,7 @@ pub mod text;
 pub mod ticket;
 pub mod topology;
 pub mod trouble;
+pub mod verdict;
 pub mod view;
 pub mod wire;
 

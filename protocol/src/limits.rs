@@ -65,6 +65,15 @@ pub const REQUEST_TIMEOUT_DEFAULT: Duration = Duration::from_secs(5);
 pub const CLOCK_SKEW_MAX: Duration = Duration::from_millis(500);
 /// The distance of the durable bound from the clock. While there are writes, each half of it costs one log record.
 pub const HLC_BOUND_AHEAD: Duration = Duration::from_millis(400);
+/// A bound that takes longer to become durable shows a slow disk: writes would wait for each next one.
+pub const HLC_BOUND_LATE_AFTER: Duration = Duration::from_millis(200);
+/// The largest further distance of the bound on a slow disk: two syncs of a disk that does not count as stalled yet.
+/// After a crash the shard coordinates no writes for at most this time.
+pub const HLC_BOUND_LEAD_MAX: Duration = Duration::from_secs(2);
+/// A disk is reported as slow if each bound takes this long to become durable, for [`DISK_SLOW_FOR`].
+pub const DISK_SLOW_LAG: Duration = Duration::from_millis(400);
+/// Longer than the stalls that a checkpoint or another program causes on a healthy disk.
+pub const DISK_SLOW_FOR: Duration = Duration::from_secs(4);
 /// The longest time after which a read without a quorum asks further replicas. It is shorter where reads are faster.
 pub const READ_HEDGE_AFTER: Duration = Duration::from_millis(20);
 /// The shortest such time. Asking further replicas costs more than a shorter wait.

@@ -110,6 +110,12 @@ pub enum Planted {
     StrangerAdmitted,
     /// A removed member is told passwords and the keys of authorities.
     SecretsTold,
+    /// A clock bound is 400 ms ahead, however long it takes to become durable.
+    BoundIgnoresSlowDisk,
+    /// A node that reaches too few replicas does not report it.
+    MissingQuorumUnreported,
+    /// The status ignores which members cannot reach each other.
+    PartitionUnreported,
 }
 
 #[cfg(feature = "planted")]

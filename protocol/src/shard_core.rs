@@ -281,7 +281,7 @@ impl ShardCore {
         i32::try_from(ahead).unwrap_or(if ahead < 0 { i32::MIN } else { i32::MAX })
     }
 
-    /// The reasons for which this shard refuses requests for any key.
+    /// The reasons for which this shard refuses or delays requests.
     pub fn troubles(&self, now: Now) -> Troubles {
         self.state.troubles(now)
     }

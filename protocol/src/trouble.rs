@@ -39,6 +39,10 @@ numbered! {
         ScriptsStuck = 13,
         /// Compaction has been far behind for minutes, and writes are slowed down.
         MergeBacklog = 14,
+        /// The node reaches too few replicas of some keys, in the current ring or in the next one.
+        NoQuorum = 15,
+        /// Syncs of the log have taken hundreds of milliseconds for some seconds.
+        DiskSlow = 16,
         /// The operator's certificate for clients has expired.
         CertificateExpired = 20,
         /// The node shares no cluster key with some members, and its group is not the larger one.
@@ -64,10 +68,37 @@ impl Trouble {
             Trouble::NonVoting => "non-voting",
             Trouble::Behind => "behind",
             Trouble::MergeBacklog => "merge-backlog",
+            Trouble::NoQuorum => "no-quorum",
+            Trouble::DiskSlow => "disk-slow",
             Trouble::ScriptsStuck => "scripts-stuck",
             Trouble::CertificateExpired => "certificate-expired",
             Trouble::ClusterKeyApart => "cluster-key-apart",
             Trouble::Unknown => "unknown",
+        }
+    }
+
+    /// True if a node with this trouble may be unable to count towards a quorum.
+    pub fn weakens_quorum(self) -> bool {
+        match self {
+            Trouble::ShardSilent
+            | Trouble::LossWaits
+            | Trouble::DiskFailing
+            | Trouble::DiskStalled
+            | Trouble::DiskFull
+            | Trouble::ClockApart
+            | Trouble::ClockAhead
+            | Trouble::StoreDown
+            | Trouble::OutOfReach
+            | Trouble::Stopping
+            | Trouble::NonVoting
+            | Trouble::NoQuorum
+            | Trouble::DiskSlow
+            | Trouble::Unknown => true,
+            Trouble::Behind
+            | Trouble::ScriptsStuck
+            | Trouble::MergeBacklog
+            | Trouble::CertificateExpired
+            | Trouble::ClusterKeyApart => false,
         }
     }
 }

@@ -167,6 +167,22 @@ impl ClusterView {
         placement
     }
 
+    /// The virtual nodes in which no majority of the replicas `answers`, for some keyspace. While keys move, requests need
+    /// a majority in the current ring and in the next one.
+    pub fn vnodes_without_quorum(&self, answers: impl Fn(VNode, NodeId) -> bool) -> impl Iterator<Item = VNode> {
+        let all_copies: Vec<Copies> = self.copies().collect();
+        let lacks_quorum = move |vnode: &VNode| {
+            all_copies.iter().any(|copies| {
+                let Placement { nodes, ring, next } = self.placement(ReplicaGroup { vnode: *vnode, copies: *copies });
+                [ring, next].into_iter().any(|side| {
+                    let answering = side.places().filter(|place| answers(*vnode, nodes[*place])).count();
+                    answering <= usize::from(side.count()) / 2
+                })
+            })
+        };
+        (0..self.ring.bits().count()).map(|vnode| VNode(vnode as u16)).filter(lacks_quorum)
+    }
+
     /// The replicas that are not written off. If none is left, the next node of the list takes over without data.
     #[inline]
     fn left_of(&self, nodes: &[NodeId], replicas: ReplicaSet) -> ReplicaSet {

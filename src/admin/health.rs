@@ -5,7 +5,8 @@
 
 use axum::http::StatusCode;
 use rondo_protocol::limits::CLOCK_SKEW_MAX;
-use rondo_protocol::trouble::Trouble;
+use rondo_protocol::trouble::{Trouble, Troubles};
+use rondo_protocol::verdict::MemberReport;
 use rondo_protocol::wire::SyncState;
 use rondo_shards::{DiskCondition, MemberSaid, NodeStatus, PeerStatus, Phase, ShardStatus, StartStep};
 
@@ -13,7 +14,7 @@ use super::replicas::MissingReplicas;
 use crate::behind::behind;
 use crate::limits::TICK_AGE_UNREADY;
 use crate::quorums::keyless;
-use crate::summary::{NodeSaid, Summary};
+use crate::summary::{Member, RingFacts, Summary};
 use crate::supervisor::LifecycleStage;
 
 /// What a probe is told.
@@ -101,13 +102,17 @@ fn remarks(status: &NodeStatus) -> Option<String> {
 }
 
 /// How the cluster is, as this node sees it.
-pub(crate) fn summary(status: &NodeStatus) -> Summary {
+pub(crate) fn summary<'a>(status: &'a NodeStatus) -> Summary {
     let missing = MissingReplicas::of(status);
-    let own = NodeSaid { name: &status.name, troubles: own_troubles(status, &missing), sync: status.sync };
-    let others = status.peers.iter().map(|peer| peer_said(peer, &missing));
-    let nodes: Vec<NodeSaid<'_>> = std::iter::once(own).chain(others).collect();
-    let mut summary = Summary::of(&nodes, keyless(&status.view.ring), missing.vnodes_below_quorum);
-    let is_held_up = nodes.iter().flat_map(|node| &node.troubles).any(|trouble| holds_up_moves(*trouble));
+    let own = MemberReport { troubles: own_troubles(status, &missing), sync: status.sync, unreachable: Vec::new() };
+    let own = Member { id: status.node, name: &status.name, report: Some(own) };
+    let other = |peer: &'a PeerStatus| Member { id: peer.node, name: &peer.name, report: peer_report(peer, &missing) };
+    let members: Vec<Member<'_>> = std::iter::once(own).chain(status.peers.iter().map(other)).collect();
+    let ring = RingFacts { keyless: keyless(&status.view.ring), vnodes_below_quorum: missing.vnodes_below_quorum };
+    let mut summary = Summary::of(&members, ring);
+    let holds_up = |report: &MemberReport| report.troubles.iter().any(holds_up_moves);
+    let is_held_up = members.iter().any(|member| member.report.as_ref().is_none_or(holds_up))
+        && !summary.remedy.as_ref().is_some_and(|remedy| remedy.contains("cluster abort"));
     if let (Some(_), Some(remedy), true) = (&status.view.next, &mut summary.remedy, is_held_up) {
         *remedy += " Keys are moving between nodes, and that waits too; `rondo cluster abort` ends it.";
     }
@@ -123,6 +128,7 @@ fn holds_up_moves(trouble: Trouble) -> bool {
         | Trouble::DiskStalled
         | Trouble::DiskFull
         | Trouble::StoreDown
+        | Trouble::NoQuorum
         | Trouble::OutOfReach => true,
         Trouble::ClockApart
         | Trouble::ClockAhead
@@ -131,38 +137,38 @@ fn holds_up_moves(trouble: Trouble) -> bool {
         | Trouble::Behind
         | Trouble::ScriptsStuck
         | Trouble::MergeBacklog
+        | Trouble::DiskSlow
         | Trouble::CertificateExpired
         | Trouble::ClusterKeyApart
         | Trouble::Unknown => false,
     }
 }
 
-fn own_troubles(status: &NodeStatus, missing: &MissingReplicas<'_>) -> Vec<Trouble> {
+fn own_troubles(status: &NodeStatus, missing: &MissingReplicas<'_>) -> Troubles {
     let beside = [
         (Trouble::ShardSilent, status.phase == Phase::Failed),
         (Trouble::LossWaits, missing.are_awaited),
         (Trouble::Stopping, status.phase == Phase::Draining),
     ];
     let beside = beside.into_iter().filter_map(|(trouble, is_there)| is_there.then_some(trouble));
-    status.troubles.and(beside.collect()).iter().collect()
+    status.troubles.and(beside.collect())
 }
 
-/// What this node knows of another one.
-fn peer_said<'a>(peer: &'a PeerStatus, missing: &MissingReplicas<'_>) -> NodeSaid<'a> {
-    let name = peer.name.as_str();
-    if missing.nodes.contains(&name) {
-        return NodeSaid { name, troubles: vec![Trouble::OutOfReach], sync: SyncState::default() };
+/// The report of another member, as gossip has brought it. `None` if the member is unreachable.
+fn peer_report(peer: &PeerStatus, missing: &MissingReplicas<'_>) -> Option<MemberReport> {
+    if missing.nodes.contains(&peer.name.as_str()) {
+        return None;
     }
     let Some(MemberSaid { clock_ahead_millis, wounded_vnodes, pairs_behind, troubles, .. }) = peer.said else {
-        return NodeSaid { name, troubles: Vec::new(), sync: SyncState::default() };
+        return Some(MemberReport::default());
     };
     // While a node is unreachable, all others have comparisons with it pending. That does not count against them.
     let comparisons_left = if missing.nodes.is_empty() { pairs_behind } else { 0 };
-    let troubles = match troubles {
-        Some(troubles) => troubles.iter().collect(),
-        // An older version tells only how its clock is.
-        None if CLOCK_SKEW_MAX.as_millis() < clock_ahead_millis.unsigned_abs().into() => vec![Trouble::ClockApart],
-        None => Vec::new(),
-    };
-    NodeSaid { name, troubles, sync: SyncState { wounded_vnodes, comparisons_left, ..SyncState::default() } }
+    // An older version reports only its clock.
+    let is_apart = CLOCK_SKEW_MAX.as_millis() < clock_ahead_millis.unsigned_abs().into();
+    Some(MemberReport {
+        troubles: troubles.unwrap_or_else(|| is_apart.then_some(Trouble::ClockApart).into_iter().collect()),
+        sync: SyncState { wounded_vnodes, comparisons_left, ..SyncState::default() },
+        unreachable: peer.cannot_reach.clone(),
+    })
 }

@@ -9,7 +9,7 @@ use rondo_protocol::node::NodeId;
 use rondo_protocol::ring::VNode;
 use rondo_shards::{NodeStatus, PeerStatus};
 
-use crate::quorums::{emptied, vnodes_without_quorum};
+use crate::quorums::emptied;
 
 /// What does not answer, as this node sees it.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -69,7 +69,7 @@ impl<'a> MissingReplicas<'a> {
         MissingReplicas {
             are_awaited: wounded.iter().any(|vnode| peers.iter().any(|peer| keeps(vnode, peer))),
             nodes: peers.iter().map(|peer| peer.name.as_str()).collect(),
-            vnodes_below_quorum: vnodes_without_quorum(&status.view, |vnode, node| answering.has(vnode, node)),
+            vnodes_below_quorum: status.view.vnodes_without_quorum(|vnode, node| answering.has(vnode, node)).count(),
         }
     }
 

@@ -5,16 +5,15 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use indicatif::HumanDuration;
-use rondo_client::Login;
 use rondo_client::blocking::Client;
 use rondo_protocol::ring::RingShare;
-use rondo_protocol::topology::Availability;
-use rondo_protocol::trouble::{Trouble, Troubles};
-use rondo_protocol::wire::{SyncState, TopologyNode};
+use rondo_protocol::trouble::Trouble;
+use rondo_protocol::wire::TopologyNode;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::admin_port::{find, find_all, socket_instead};
+use super::survey::{Answer, Survey};
 use super::target::node_addresses;
 use super::text::parse_address;
 use super::users::lets_anonymous_in;
@@ -23,8 +22,8 @@ use crate::admin::status::sync_json;
 use crate::behind::behind;
 use crate::cli::http_client::{self, AdminAddress, HttpAnswer};
 use crate::limits::SWEEP_WAITS_SECONDS;
-use crate::quorums::{can_lose, emptied, keyless};
-use crate::summary::{NodeSaid, Summary};
+use crate::quorums::can_lose;
+use crate::summary::Summary;
 
 /// `rondo status`.
 #[derive(clap::Args, Debug)]
@@ -62,32 +61,10 @@ pub(crate) fn status(arguments: &StatusArguments) -> Outcome {
         Some(_) if is_exposed => find(None, &target.addr).ok().and_then(|admin| lets_anonymous_in(&admin)),
         Some(_) => None,
     };
-    let answers: Vec<_> = routing.nodes().iter().map(|node| (node, ask_node(&client, &login, node))).collect();
-    let node_json = |(node, answer): &(&TopologyNode, Answer)| {
-        json!({
-            "name": node.name,
-            "id": node.id.to_string(),
-            "rack": node.rack,
-            "address": node.client_addr.as_deref(),
-            "shards": node.shards,
-            "round_trip_us": answer.as_ref().ok().map(|(time, ..)| time.as_micros() as u64),
-            "sync": answer.as_ref().ok().map(|(_, sync, _)| sync_json(*sync)),
-            "troubles": answer.as_ref().ok().map(|(.., troubles)| troubles.iter().map(Trouble::word).collect::<Vec<_>>()),
-            "reason": answer.as_ref().err(),
-        })
-    };
-    let nodes: Vec<Value> = answers.iter().map(node_json).collect();
-    let lost = answers.iter().filter_map(|(node, answer)| Some((node.id, answer.as_ref().ok()?.1.wounded_vnodes)));
-    let emptied = emptied(routing.ring(), routing.keyspaces(), lost);
-    let is_there =
-        |_, id| answers.iter().any(|(node, answer)| node.id == id && answer.is_ok()) && !emptied.contains(&id);
-    let availability = Availability::of(routing.ring(), routing.keyspaces(), is_there);
+    let survey = Survey::take(&client, &login);
+    let (summary, availability) = survey.judge();
     let below_quorum = availability.vnodes_below_quorum;
-    let said = answers.iter().map(|(node, answer)| match answer {
-        Ok((_, sync, troubles)) => NodeSaid { name: &node.name, troubles: troubles.iter().collect(), sync: *sync },
-        Err(_) => NodeSaid { name: &node.name, troubles: vec![Trouble::OutOfReach], sync: SyncState::default() },
-    });
-    let summary = Summary::of(&said.collect::<Vec<_>>(), keyless(routing.ring()), below_quorum);
+    let nodes: Vec<Value> = survey.members().map(|(node, answer)| node_json(node, answer)).collect();
     let epoch = routing.epoch();
     let object = json!({
         "summary": summary, "epoch": epoch, "vnodes_below_quorum": below_quorum, "nodes": &nodes,
@@ -96,24 +73,47 @@ pub(crate) fn status(arguments: &StatusArguments) -> Outcome {
     });
     show(target.json, &object, |out| {
         print(out, &summary)?;
-        if below_quorum == 0 && 1 < nodes.len() {
+        if below_quorum == 0 && 1 < nodes.len() && survey.keeps_quorum() {
             writeln!(out, "{}", can_lose(&availability))?;
         }
         if is_exposed && anonymous == Some(true) {
             writeln!(out, "{OPEN}")?;
         }
-        let mut table = Table::new(["name", "rack", "address", "shards", "answers", "in sync"]);
-        for (node, (_, answer)) in nodes.iter().zip(&answers) {
+        let mut table = Table::new(["name", "rack", "address", "version", "shards", "answers", "in sync"]);
+        for (node, (_, answer)) in nodes.iter().zip(survey.members()) {
+            let unknown = || "not known".to_owned();
             let (answer, sync) = match answer {
-                Ok((time, sync, _)) => (format!("in {time:.1?}"), behind(*sync).unwrap_or_else(|| "yes".to_owned())),
-                Err(reason) => (format!("no: {reason}"), "not known".to_owned()),
+                Answer::Direct { time, report, .. } => {
+                    (format!("in {time:.1?}"), behind(report.sync).unwrap_or_else(|| "yes".to_owned()))
+                }
+                Answer::ByGossip { reason, .. } => (format!("only to members: {reason}"), unknown()),
+                Answer::None { reason } => (format!("no: {reason}"), unknown()),
             };
-            let known = ["name", "rack", "address", "shards"].map(|field| cell(node, field));
+            let known = ["name", "rack", "address", "version", "shards"].map(|field| cell(node, field));
             table.add_row(known.into_iter().chain([answer, sync]));
         }
         writeln!(out, "{table}")
     })?;
     Ok(if summary.is_well { Exit::Done } else { Exit::Unwell })
+}
+
+fn node_json(node: &TopologyNode, answer: &Answer) -> Value {
+    let (direct, reason) = match answer {
+        Answer::Direct { time, version, report } => (Some((time, version, report)), None),
+        Answer::ByGossip { reason, .. } | Answer::None { reason } => (None, Some(reason)),
+    };
+    json!({
+        "name": node.name,
+        "id": node.id.to_string(),
+        "rack": node.rack,
+        "address": node.client_addr.as_deref(),
+        "version": direct.map(|(_, version, _)| version),
+        "shards": node.shards,
+        "round_trip_us": direct.map(|(time, ..)| time.as_micros() as u64),
+        "sync": direct.map(|(.., report)| sync_json(report.sync)),
+        "troubles": direct.map(|(.., report)| report.troubles.iter().map(Trouble::word).collect::<Vec<_>>()),
+        "reason": reason,
+    })
 }
 
 /// Prints the status of the cluster as one node sees it.
@@ -152,22 +152,10 @@ fn starting(target: &Target) -> Option<Failure> {
     ports.into_iter().flatten().find_map(not_ready)
 }
 
-/// The time to a node and back, how far it has caught up, and what is wrong with it; or why it does not answer.
-type Answer = Result<(Duration, SyncState, Troubles), String>;
-
 /// The sentence that stands above everything else.
 fn print(out: &mut dyn Write, summary: &Summary) -> std::io::Result<()> {
     writeln!(out, "{}", summary.text)?;
     summary.remedy.iter().try_for_each(|remedy| writeln!(out, "{remedy}"))
-}
-
-fn ask_node(client: &Client, login: &Login, node: &TopologyNode) -> Answer {
-    let Some(address) = &node.client_addr else { return Err("its address is not known yet".to_owned()) };
-    let time = client.ping(Some(address)).map_err(|error| error.to_string())?;
-    // Each node speaks for itself, in its first words to a client.
-    let told = Client::connect_as(login.clone(), &[address]).map_err(|error| error.to_string())?;
-    let routing = told.routing();
-    Ok((time, routing.sync(), routing.troubles()))
 }
 
 /// Shows who owns how much.

@@ -49,14 +49,17 @@ impl Memory {
             "clock_ahead_millis": status.clock_ahead_millis,
         });
         let peer_json = |peer: &PeerStatus| {
+            let is_out_of_reach = peer.shards_linked < status.shards.len();
+            // The last figures of an unreachable node are stale.
+            let said = peer.said.filter(|_| !is_out_of_reach);
             json!({
                 "name": peer.name,
                 "rack": peer.rack,
                 "state": state_of_peer(status, peer),
-                "is_out_of_reach": peer.shards_linked < status.shards.len(),
-                "requests_per_second": peer.said.map(|said| said.requests_per_second),
-                "in_flight": peer.said.map(|said| said.in_flight),
-                "clock_ahead_millis": peer.said.map(|said| said.clock_ahead_millis),
+                "is_out_of_reach": is_out_of_reach,
+                "requests_per_second": said.map(|said| said.requests_per_second),
+                "in_flight": said.map(|said| said.in_flight),
+                "clock_ahead_millis": said.map(|said| said.clock_ahead_millis),
             })
         };
         std::iter::once(own).chain(status.peers.iter().map(peer_json)).collect()

@@ -303,7 +303,7 @@ impl<T> Session<T> {
         if !matches!(self.stage, SessionStage::Greeting) || id != OWN_ID {
             return Err(SessionError::Handshake);
         }
-        let routing = Routing::new(hello.cluster_id, hello.topology)?.with_troubles(hello.troubles);
+        let routing = Routing::new(hello.cluster_id, hello.topology)?.with_health(hello.troubles, hello.extras);
         self.in_flight_max = self.in_flight_max.min(hello.limits.in_flight_max.max(1) as usize);
         self.admin = hello.admin;
         self.stage = SessionStage::Open(Box::new(routing));

@@ -34,6 +34,7 @@ fn server_hello(in_flight_max: u32) -> ServerHello {
         topology: TopologyReply::of_view(&view, known),
         admin: None,
         troubles: Default::default(),
+        extras: None,
     }
 }
 

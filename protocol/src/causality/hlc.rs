@@ -82,13 +82,15 @@ pub struct HybridClock {
     /// The latest time returned or observed.
     last: Hlc,
     bound: Hlc,
+    /// How much further ahead bounds are chosen, because they take long to become durable.
+    lead: Duration,
 }
 
 impl HybridClock {
     /// Starts at `bound`, the durable bound of the previous run, which was never passed.
     pub fn new(bound: Hlc) -> HybridClock {
         let last = if is_planted(Planted::HlcBackwards) { Hlc::default() } else { bound };
-        HybridClock { last, bound }
+        HybridClock { last, bound, lead: Duration::ZERO }
     }
 
     /// Returns a time that is later than all times returned or observed, and not before the wall clock. Fails with
@@ -129,11 +131,16 @@ impl HybridClock {
     pub fn bound_wanted(&self, now: Now) -> Option<Hlc> {
         let next = self.next(now);
         // Limited as in `tick`, so that a node that restarts at its bound can write after a millisecond.
-        let wanted = next.plus(HLC_BOUND_AHEAD).min(latest_tolerated(now));
-        let is_low = self.bound < next.plus(HLC_BOUND_AHEAD / 2);
+        let wanted = next.plus(HLC_BOUND_AHEAD).min(latest_tolerated(now)).plus(self.lead);
+        let is_low = self.bound < next.plus(HLC_BOUND_AHEAD / 2 + self.lead);
         // Close to that limit each put could raise the bound a little. The clock waits until that is worth a record.
         let is_worth_it = self.bound < next || self.bound.plus(HLC_BOUND_AHEAD / 4) <= wanted;
         (is_low && is_worth_it && self.bound < wanted).then_some(wanted)
+    }
+
+    /// Chooses later bounds further ahead by `lead`. Ticks stay within [`CLOCK_SKEW_MAX`] of the wall clock.
+    pub fn set_lead(&mut self, lead: Duration) {
+        self.lead = lead;
     }
 
     /// Would every tick fail because the clock is too far ahead of the wall clock?

@@ -158,6 +158,14 @@ impl Context<'_> {
         }
     }
 
+    /// Keeps the clock bound ahead while the disk is slow, also if nothing is written.
+    pub(crate) fn renew_bound_on_slow_disk(&mut self) {
+        let state = &self.state;
+        if state.clock.wants_renewal() && !state.is_stopping && state.durability.check_append(false).is_ok() {
+            self.raise_bound();
+        }
+    }
+
     /// Returns true if record `lsn` is durable. Otherwise the operation of `ticket` is resumed once it is.
     pub(crate) fn await_durable(&mut self, lsn: Lsn, ticket: Ticket) -> bool {
         let is_durable = self.state.durability.is_durable(lsn);
@@ -249,7 +257,21 @@ impl CoreState {
         if self.clock_skew.is_ours_off(now) { Err(Refusal::ClockSkew) } else { Ok(()) }
     }
 
-    /// The reasons for which this shard refuses requests for any key.
+    /// True if this shard reaches too few replicas for a quorum in one of its virtual nodes.
+    fn lacks_quorum(&self) -> bool {
+        let view = &self.view;
+        let reaches_all = view.ring.nodes().iter().all(|node| node.id == view.me || self.reach.is_whole(node.id));
+        if reaches_all || is_planted(Planted::MissingQuorumUnreported) {
+            return false;
+        }
+        let answers = |vnode, node| match node == view.me {
+            true => !self.repair.wounds.touch(vnode),
+            false => self.is_reachable(node, vnode),
+        };
+        view.vnodes_without_quorum(answers).any(|vnode| shard_of(vnode, self.shards) == self.index)
+    }
+
+    /// The reasons for which this shard refuses or delays requests.
     pub(crate) fn troubles(&self, now: Now) -> Troubles {
         let has_registers = || self.view.keyspaces.iter().any(|keyspace| keyspace.policy == ConflictPolicy::Register);
         let troubles = [
@@ -259,6 +281,8 @@ impl CoreState {
             (Trouble::ClockAhead, self.clock.is_ahead(now)),
             (Trouble::Stopping, self.is_stopping),
             (Trouble::NonVoting, self.repair.is_non_voting() && has_registers()),
+            (Trouble::NoQuorum, self.lacks_quorum()),
+            (Trouble::DiskSlow, self.clock.has_slow_disk(now.instant)),
         ];
         troubles.into_iter().filter_map(|(trouble, is_there)| is_there.then_some(trouble)).collect()
     }

@@ -57,6 +57,8 @@ pub(crate) struct Get {
     /// When the wait for the local disk ended; `None` while it lasts.
     own_at: Option<Instant>,
     has_hedged: bool,
+    /// The replicas that had not answered when further ones were asked.
+    silent: ReplicaSet,
     /// The reason of the last refusal.
     refusal: Refusal,
 }
@@ -88,6 +90,7 @@ pub(crate) fn start(requester: Requester, key: ObjectKey, plan: Plan, operations
         begun: cx.now.instant,
         own_at,
         has_hedged: false,
+        silent: ReplicaSet::NONE,
         refusal: Refusal::NotEnoughReplicas,
     };
     let ticket = operations.insert(Operation::Get(get), Some(wake));
@@ -183,6 +186,7 @@ impl Get {
                 return Progress::Waits;
             }
             cx.state.stats.read_hedges += 1;
+            self.silent = self.plan.quorum.silent(self.asked);
             while let Some(place) = self.next_to_ask(others, cx) {
                 self.ask(place, self.whole.is_empty(), ticket, cx);
             }
@@ -249,6 +253,9 @@ impl Get {
     fn advance(&mut self, ticket: Ticket, cx: &mut Context<'_>) -> Progress {
         if self.plan.quorum.is_reached() && !self.whole.is_empty() {
             cx.state.hedging.note(cx.now.instant - self.begun, cx.now.instant);
+            if self.has_hedged && !self.plan.quorum.silent(self.silent).is_empty() {
+                cx.state.hedging.refund();
+            }
             self.notify_stale_replicas(cx);
             let reply = self.reply(cx);
             self.joined

@@ -1,7 +1,8 @@
 //! Decides when a get asks further replicas, and how many gets may do so.
 //!
 //! A hedge helps if an answer takes longer than nearly all others. If the whole cluster is slow, hedges only add load.
-//! So each get earns a twentieth of a hedge, and at most ten are saved up.
+//! So each get earns a twentieth of a hedge, and at most ten are saved up. A hedge that overtakes a silent replica is
+//! refunded: one slow replica can then be bypassed by all gets.
 
 use core::time::Duration;
 
@@ -55,6 +56,11 @@ impl Hedging {
         let left = self.credit.checked_sub(READS_PER_HEDGE);
         self.credit = left.unwrap_or(self.credit);
         left.is_some()
+    }
+
+    /// Returns the cost of a hedge that has brought the answer before a replica that was asked earlier.
+    pub(crate) fn refund(&mut self) {
+        self.credit = (self.credit + READS_PER_HEDGE).min(READS_PER_HEDGE * READ_HEDGES_SAVED_MAX);
     }
 
     fn judge(&mut self, now: Instant) {

@@ -136,6 +136,13 @@ impl Quorum {
         self.answered.has(place)
     }
 
+    /// Those of `asked` that have neither answered nor failed.
+    pub fn silent(&self, asked: ReplicaSet) -> ReplicaSet {
+        let mut silent = asked.without(self.failed());
+        asked.places().filter(|place| self.has_answered(*place)).for_each(|place| silent.clear(place));
+        silent
+    }
+
     /// The number of answers, for the current ring.
     #[inline]
     pub fn answered(&self) -> u8 {

@@ -47,6 +47,12 @@ impl Reach {
         self.nodes.iter().find(|node| node.id == id).map(|node| node.shards)
     }
 
+    /// True if all shards of a node are reachable.
+    pub(crate) fn is_whole(&self, id: NodeId) -> bool {
+        let place = self.nodes.binary_search_by_key(&id, |node| node.id);
+        place.is_ok_and(|place| self.nodes[place].is_up.iter().all(|is_up| *is_up))
+    }
+
     /// The shard of node `id` that owns `vnode` there, if it is reachable.
     #[inline]
     pub(crate) fn owner(&self, id: NodeId, vnode: VNode) -> Option<PeerShard> {

@@ -34,7 +34,7 @@ use super::in_flight::{InFlight, Operation};
 use super::plan::{Access, Plan};
 use super::replica_set::ReplicaSet;
 use crate::causality::Ballot;
-use crate::limits::{REGISTER_PAUSE, REGISTER_TRY_MAX};
+use crate::limits::{REGISTER_PAUSE, REGISTER_TRY_MAX, REQUEST_TIMEOUT_MAX};
 use crate::now::Instant;
 use crate::register::OlderOutcomes;
 use crate::register::record::{RegisterRecord, Version};
@@ -67,6 +67,8 @@ pub(crate) struct Register {
     is_spreading: bool,
     /// The highest promise for which a replica has refused.
     outbid: Option<Ballot>,
+    /// The replicas that had not answered when a read was hedged.
+    silent: ReplicaSet,
     pauses: u32,
     /// When the current ballot was chosen.
     bid_at: Instant,
@@ -142,7 +144,7 @@ pub(crate) fn settle(pull: Option<Ticket>, key: ObjectKey, operations: &mut InFl
 fn begin(purpose: Purpose, key: ObjectKey, mut plan: Plan, operations: &mut InFlight, cx: &mut Context<'_>) {
     let now = cx.now.instant;
     let is_get = matches!(purpose, Purpose::Get(_));
-    let attempt_end = plan.deadline.min(now + REGISTER_TRY_MAX);
+    let attempt_end = plan.deadline.min(now + attempt_time(&plan));
     // Clients repeat a change, at another node if need be. Nobody repeats an edit.
     let deadline = if matches!(purpose, Purpose::Edit(..)) { plan.deadline } else { attempt_end };
     plan.deadline = attempt_end;
@@ -156,6 +158,7 @@ fn begin(purpose: Purpose, key: ObjectKey, mut plan: Plan, operations: &mut InFl
         older: None,
         is_spreading: false,
         outbid: None,
+        silent: ReplicaSet::NONE,
         pauses: 0,
         bid_at: now,
         refusal: Refusal::NotEnoughReplicas,
@@ -165,6 +168,13 @@ fn begin(purpose: Purpose, key: ObjectKey, mut plan: Plan, operations: &mut InFl
     }
     let ticket = operations.insert(Operation::Register(register), Some(deadline));
     enter(ticket, operations, cx);
+}
+
+/// How long the promises of one attempt count. The limit covers a replica that forgets its promise while others vote
+/// on. A coordinator that is the only replica needs none, so it can wait for a slow disk.
+fn attempt_time(plan: &Plan) -> Duration {
+    let is_alone = plan.me.is_some() && plan.quorum.replicas().count() == 1;
+    if is_alone { REQUEST_TIMEOUT_MAX } else { REGISTER_TRY_MAX }
 }
 
 /// Waits before the next ballot.
@@ -189,6 +199,9 @@ pub(crate) fn woken(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<
     let is_waiting = matches!(register.stage, RegisterStage::Waiting);
     let is_attempt_over = is_waiting || register.plan.deadline <= now;
     let is_slow = matches!(register.stage, RegisterStage::Reading { is_first: true, .. });
+    if is_slow {
+        register.silent = register.plan.quorum.silent(register.plan.quorum.replicas());
+    }
     let (has_turn, wake) = (register.has_turn, register.wake());
     operations.wake_at(ticket, wake);
     if has_turn && is_attempt_over {
@@ -196,6 +209,8 @@ pub(crate) fn woken(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<
     } else if is_slow && cx.state.hedging.spend() {
         cx.state.stats.read_hedges += 1;
         read_again(ticket, operations, cx);
+    } else if let Some(register) = get_mut(ticket, operations) {
+        register.silent = ReplicaSet::NONE;
     }
 }
 

@@ -2,10 +2,19 @@
 //!
 //! The clock never passes the last durable bound. After a crash it starts at that bound, so it never gives the same
 //! time twice.
+//!
+//! A bound is 400 ms ahead of the wall clock. On a disk whose syncs take longer, each bound would have passed when it
+//! becomes durable, and no write would ever get a dot. So the clock measures that lag. While it is long:
+//!
+//! 1. Bounds are further ahead by twice the lag, because a record may wait for the sync before its own.
+//! 2. Each durable bound is followed by the next. Writes then never wait for this disk before they are sent to the other
+//!    replicas, and the first quick sync ends the slow mode.
+
+use core::time::Duration;
 
 use crate::causality::{ActorId, ClockError, Dot, Hlc, HybridClock, Incarnation};
-use crate::limits::HLC_BOUND_AHEAD;
-use crate::now::Now;
+use crate::limits::{DISK_SLOW_FOR, DISK_SLOW_LAG, HLC_BOUND_AHEAD, HLC_BOUND_LATE_AFTER, HLC_BOUND_LEAD_MAX};
+use crate::now::{Instant, Now};
 use crate::planted::{Planted, is_planted};
 use crate::ticket::Ticket;
 
@@ -19,6 +28,12 @@ pub(crate) struct ShardClock {
     clock: HybridClock,
     /// The highest bound appended to the log, durable or not.
     bound_appended: Hlc,
+    /// The bound whose lag is being measured, and when it was appended.
+    timed: Option<(Hlc, Instant)>,
+    /// How long the last measured bound took to become durable.
+    lag: Duration,
+    /// Since when each bound has taken [`DISK_SLOW_LAG`] or longer.
+    slow_since: Option<Instant>,
     /// Writes that wait for a bound to become durable.
     waiting: Vec<Ticket>,
     /// Dots given so far, for the planted bug that restarts the count.
@@ -34,6 +49,9 @@ impl ShardClock {
             has_handed_over: false,
             clock: HybridClock::new(bound),
             bound_appended: bound,
+            timed: None,
+            lag: Duration::ZERO,
+            slow_since: None,
             waiting: Vec::new(),
             given: 0,
         }
@@ -112,16 +130,36 @@ impl ShardClock {
         let is_on_its_way = self.clock.bound() < self.bound_appended;
         let step_millis = if is_on_its_way { HLC_BOUND_AHEAD.as_millis() as u64 / 2 } else { 0 };
         let is_news = self.bound_appended < wanted && self.bound_appended.millis() + step_millis <= wanted.millis();
-        if !(is_short || is_news) {
+        if !(is_short || is_news || self.wants_renewal()) {
             return None;
         }
-        self.bound_appended = wanted.max(Hlc(reached.0.saturating_add(1)));
+        self.bound_appended = wanted.max(Hlc(reached.max(self.bound_appended).0.saturating_add(1)));
+        self.timed.get_or_insert((self.bound_appended, now.instant));
         Some(self.bound_appended)
     }
 
     /// Allows the clock to run up to `bound`, which is durable.
-    pub(crate) fn raise_bound(&mut self, bound: Hlc) {
+    pub(crate) fn raise_bound(&mut self, bound: Hlc, now: Instant) {
         self.clock.raise_bound(bound);
+        let Some((_, appended_at)) = self.timed.take_if(|(timed, _)| *timed <= bound) else { return };
+        self.lag = now - appended_at;
+        self.slow_since = (DISK_SLOW_LAG <= self.lag).then(|| self.slow_since.unwrap_or(appended_at));
+        let lead = if self.is_lagging() { HLC_BOUND_LEAD_MAX.min(self.lag * 2) } else { Duration::ZERO };
+        self.clock.set_lead(lead);
+    }
+
+    /// True if the disk is slow and no bound is being measured.
+    pub(crate) fn wants_renewal(&self) -> bool {
+        self.is_lagging() && self.timed.is_none()
+    }
+
+    fn is_lagging(&self) -> bool {
+        HLC_BOUND_LATE_AFTER <= self.lag && !is_planted(Planted::BoundIgnoresSlowDisk)
+    }
+
+    /// True if all syncs have been slow for some seconds. A single long one does not count.
+    pub(crate) fn has_slow_disk(&self, now: Instant) -> bool {
+        self.slow_since.is_some_and(|since| DISK_SLOW_FOR + self.lag <= now - since)
     }
 
     /// Queues the write of `ticket` until the next bound is durable.
@@ -151,8 +189,27 @@ mod tests {
             assert_eq!(clock.next_dot(at(1000)), Err(ClockError::BoundReached), "{ahead_millis} ms ahead");
             let bound = clock.take_bound_to_append(at(1000)).expect("a put waits for it");
             assert_eq!(clock.take_bound_to_append(at(1000)), None, "one is on its way");
-            clock.raise_bound(bound);
+            clock.raise_bound(bound, Instant(0));
             assert!(clock.next_dot(at(1000)).is_ok());
+        }
+    }
+
+    #[test]
+    fn a_slow_disk_gets_bounds_that_are_still_ahead_when_they_are_durable() {
+        let after = |millis| Now { instant: Instant::from_millis(millis), wall: Hlc::from_millis(1000 + millis) };
+        for sync_millis in [250, 450, 900] {
+            let mut clock = ShardClock::new(ActorId::default(), Hlc::default());
+            let mut millis = 0;
+            for round in 0..20 {
+                let bound = clock.take_bound_to_append(after(millis)).expect("each bound is followed by the next");
+                millis += sync_millis;
+                assert!(round < 2 || clock.next_dot(after(millis)).is_ok(), "{sync_millis} ms, round {round}");
+                clock.raise_bound(bound, after(millis).instant);
+            }
+            assert_eq!(clock.has_slow_disk(after(millis).instant), 400 <= sync_millis);
+            let bound = clock.take_bound_to_append(after(millis)).expect("the disk is still slow");
+            clock.raise_bound(bound, after(millis + 1).instant);
+            assert!(!clock.wants_renewal() && !clock.has_slow_disk(after(millis + 1).instant));
         }
     }
 }

@@ -30,7 +30,8 @@ pub(crate) fn release(operations: &mut InFlight, cx: &mut Context<'_>) {
         let ticket = match waiter {
             Waiter::Operation(ticket) => ticket,
             Waiter::Bound(bound) => {
-                cx.state.clock.raise_bound(bound);
+                cx.state.clock.raise_bound(bound, cx.now.instant);
+                cx.renew_bound_on_slow_disk();
                 key_queue::retry_waiting(operations, cx);
                 continue;
             }
@@ -61,6 +62,7 @@ pub(crate) fn release(operations: &mut InFlight, cx: &mut Context<'_>) {
 /// bound have appended nothing, so they are tried again and refused if necessary.
 pub(crate) fn disk_changed(state: DiskState, operations: &mut InFlight, cx: &mut Context<'_>) {
     cx.state.durability.change_disk(state);
+    cx.renew_bound_on_slow_disk();
     if state != DiskState::Writable {
         key_queue::retry_waiting(operations, cx);
     }

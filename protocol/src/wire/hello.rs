@@ -148,7 +148,20 @@ pub struct ServerHello {
     pub admin: Option<AdminPort>,
     /// The troubles of the node. Version 1 does not carry them.
     pub troubles: Troubles,
+    /// `None` from version 0.1.0 of rondo, and in version 1 of the protocol.
+    pub extras: Option<HelloExtras>,
 }
+
+/// The last fields of a [`ServerHello`]. Older clients skip them.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct HelloExtras {
+    /// The version of the node's program.
+    pub program: String,
+    /// The troubles that the other members report by gossip, for a client that cannot ask them.
+    pub troubles_of_others: Troubles,
+}
+
+fields!(HelloExtras: program, troubles_of_others);
 
 impl ClientHello {
     pub fn encode(&self, request_id: u32, out: &mut Vec<u8>) {
@@ -206,6 +219,7 @@ impl ServerHello {
             self.admin.as_ref().map(|admin| Arc::clone(&admin.address)).append(out);
             port.append(out);
             self.troubles.append(out);
+            self.extras.iter().for_each(|extras| extras.append(out));
         }
         frame.finish(out);
     }
@@ -229,12 +243,14 @@ impl ServerHello {
             topology: reader.read("topology")?,
             admin: None,
             troubles: Troubles::default(),
+            extras: None,
         };
         if version >= 2 {
             let address: Option<Arc<str>> = reader.read("admin address")?;
             let client_port = reader.read("client port")?;
             hello.admin = address.map(|address| AdminPort { address, client_port });
             hello.troubles = reader.read("troubles")?;
+            hello.extras = reader.read("extras").ok();
         }
         Ok(hello)
     }

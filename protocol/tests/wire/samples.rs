@@ -434,6 +434,7 @@ fn server_hello() -> ServerHello {
         topology: topology(),
         admin: None,
         troubles: Troubles::default(),
+        extras: None,
     }
 }
 

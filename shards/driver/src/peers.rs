@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use rondo_protocol::Event;
 use rondo_protocol::access::{Entrance, NodeKey, PeerCredentials};
+use rondo_protocol::cluster::gossip::MemberView;
 use rondo_protocol::cluster::links::{Caller, DialFailure};
 use rondo_protocol::cluster::{KnownAddresses, Links, handshake};
 use rondo_protocol::node::PeerShard;
@@ -18,7 +19,8 @@ use rondo_protocol::trouble::Troubles;
 use rondo_protocol::view::ClusterView;
 use rondo_protocol::wire::peer::{PeerMessage, Stamp};
 use rondo_protocol::wire::{
-    AdminPort, Limits, PeerGreeting, PeerHello, PeerReject, PeerVersion, ServerHello, SyncState, TopologyReply,
+    AdminPort, HelloExtras, Limits, PeerGreeting, PeerHello, PeerReject, PeerVersion, ServerHello, SyncState,
+    TopologyReply,
 };
 
 use crate::output::Outputs;
@@ -210,6 +212,10 @@ impl Shard {
             topology: self.topology(),
             admin: self.introduction.admin.clone(),
             troubles: self.node_troubles,
+            extras: Some(HelloExtras {
+                program: env!("CARGO_PKG_VERSION").to_owned(),
+                troubles_of_others: self.troubles_of_others,
+            }),
         }
     }
 
@@ -231,6 +237,12 @@ impl Shard {
     /// Sets the combined sync state and troubles of all shards of this node, which clients can ask for.
     pub fn set_node_state(&mut self, sync: SyncState, troubles: Troubles) {
         (self.sync, self.node_troubles) = (sync, troubles);
+    }
+
+    /// Sets the troubles that the other members report by gossip, which only the first shard hears.
+    pub fn set_troubles_of_others(&mut self, members: &[MemberView]) {
+        let others = members.iter().filter(|member| member.node != self.view().me);
+        self.troubles_of_others = others.map(MemberView::troubles).fold(Troubles::default(), Troubles::and);
     }
 
     /// At each tick: detects silent peers and dials missing links.

@@ -138,6 +138,8 @@ fn refuses_requests(trouble: Trouble) -> bool {
         | Trouble::Behind
         | Trouble::ScriptsStuck
         | Trouble::MergeBacklog
+        | Trouble::NoQuorum
+        | Trouble::DiskSlow
         | Trouble::CertificateExpired
         | Trouble::ClusterKeyApart
         | Trouble::Unknown => false,

@@ -65,6 +65,8 @@ pub struct Shard {
     pub(crate) sync: SyncState,
     /// Combined over all shards of the node.
     pub(crate) node_troubles: Troubles,
+    /// Combined over all other members.
+    pub(crate) troubles_of_others: Troubles,
     pub(crate) links: Links,
     /// Decoded messages of a peer, for reuse of the memory.
     pub(crate) heard: Vec<(Stamp, PeerMessage)>,
@@ -171,6 +173,7 @@ impl Shard {
             introduction,
             sync: SyncState::default(),
             node_troubles: Troubles::default(),
+            troubles_of_others: Troubles::default(),
             links,
             heard: Vec::new(),
             links_looked: now,

@@ -167,6 +167,9 @@ impl Reactor {
         let troubles = self.watches.iter().map(|watch| watch.troubles(self.now.instant));
         let troubles = troubles.fold(Troubles::default(), Troubles::and);
         self.driver.set_node_state(sync, troubles);
+        if let Some(report) = self.watches[0].try_report() {
+            self.driver.set_troubles_of_others(&report.members);
+        }
         let (redis_nodes, redis_state) = self.update_redis_facts(troubles);
         self.watch.publish(ShardReport {
             losses: self.losses.look(self.index, self.driver.store().wounds(), self.driver.core()),

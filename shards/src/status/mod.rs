@@ -184,6 +184,9 @@ pub struct PeerStatus {
     pub standing: &'static str,
     /// Its shards that two members find silent.
     pub suspected_shards: Vec<u16>,
+    /// The members that it reports as unreachable.
+    #[serde(skip)]
+    pub cannot_reach: Vec<NodeId>,
     /// The state that it gossips about itself, once received.
     pub said: Option<MemberSaid>,
 }

@@ -1,6 +1,7 @@
 //! Combines the last reports of a node's shards into its status.
 
 use core::time::Duration;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use rondo_protocol::cluster::gossip::{MemberView, Standing};
@@ -117,6 +118,10 @@ fn peer_status(entry: &RingNode, reports: &[Arc<ShardReport>]) -> PeerStatus {
         phi: (said().map(|peer| peer.phi).fold(0.0, f64::max) * 10.0).round() / 10.0,
         standing: member.map_or(Standing::Unheard, |member| member.standing).name(),
         suspected_shards: member.iter().flat_map(|member| &member.suspected).map(|shard| shard.0).collect(),
+        cannot_reach: {
+            let silent = member.iter().flat_map(|member| &member.said).flat_map(|(_, state)| &state.silent);
+            silent.map(|peer| peer.node).collect::<BTreeSet<_>>().into_iter().collect()
+        },
         said: member.and_then(|member| member.said.as_ref()).map(member_said),
     }
 }

@@ -423,6 +423,7 @@ impl Node {
             topology: self.topology(),
             admin: None,
             troubles: Default::default(),
+            extras: None,
         }
     }
 

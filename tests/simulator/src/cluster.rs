@@ -113,6 +113,11 @@ impl Cluster {
         Seat(self.ids.iter().position(|known| *known == id).expect("cores only name members"))
     }
 
+    /// How many replicas a key has at first: [`REPLICAS`], unless a scenario has fewer nodes.
+    pub fn copies(&self) -> u8 {
+        self.ids.len().min(REPLICAS.into()) as u8
+    }
+
     /// The primaries of a key.
     pub fn replicas(&self, key: Key) -> Vec<Seat> {
         self.replicas_of(&key.object_key())
@@ -134,8 +139,8 @@ impl Cluster {
     pub fn required(&self, level: Level) -> u8 {
         match level {
             Level::One => 1,
-            Level::Default | Level::Quorum => REPLICAS / 2 + 1,
-            Level::All => REPLICAS,
+            Level::Default | Level::Quorum => self.copies() / 2 + 1,
+            Level::All => self.copies(),
             Level::Count(count) => count,
         }
     }

@@ -82,6 +82,10 @@ impl Network {
         self.closed[place] = closed;
     }
 
+    pub fn is_closed(&self, from: Seat, to: Seat) -> bool {
+        self.closed[self.place(from, to)]
+    }
+
     /// All ways are open, and messages are not lost any more.
     pub fn mend(&mut self) {
         self.closed.fill(false);
@@ -90,6 +94,11 @@ impl Network {
     /// From now on messages only take their time.
     pub fn calm_down(&mut self) {
         self.mend();
+        self.stop_random_faults();
+    }
+
+    /// Messages are no longer dropped, repeated or delayed at random. Partitions stay.
+    pub fn stop_random_faults(&mut self) {
         self.mix = NetworkMix { latency: self.mix.latency, ..NetworkMix::default() };
     }
 

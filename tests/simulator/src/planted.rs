@@ -46,7 +46,7 @@ pub enum Hunt {
 }
 
 impl Bug {
-    pub const ALL: [Bug; 68] = [
+    pub const ALL: [Bug; 71] = [
         Bug::Protocol(ProtocolBug::AckBeforeDurable),
         Bug::Protocol(ProtocolBug::CopyServedBeforeDurable),
         Bug::Protocol(ProtocolBug::AckOneShort),
@@ -98,6 +98,9 @@ impl Bug {
         Bug::Protocol(ProtocolBug::DoubtIgnored),
         Bug::Protocol(ProtocolBug::StrangerAdmitted),
         Bug::Protocol(ProtocolBug::SecretsTold),
+        Bug::Protocol(ProtocolBug::BoundIgnoresSlowDisk),
+        Bug::Protocol(ProtocolBug::MissingQuorumUnreported),
+        Bug::Protocol(ProtocolBug::PartitionUnreported),
         Bug::Storage(StorageBug::TornTailAccepted),
         Bug::Storage(StorageBug::SkipSync),
         Bug::Storage(StorageBug::RetryFailedSync),
@@ -350,6 +353,9 @@ impl Bug {
             }
             Bug::Protocol(ProtocolBug::CursorOutlivesWound) => story!("a_wound_voids_the_cursors_of_its_replica"),
             Bug::Protocol(ProtocolBug::CursorOutlivesFill) => story!("a_fill_voids_the_cursors_of_other_replicas"),
+            Bug::Protocol(ProtocolBug::BoundIgnoresSlowDisk) => story!("one_slow_disk_delays_no_quorum"),
+            Bug::Protocol(ProtocolBug::MissingQuorumUnreported) => story!("status_knows_the_quorum_of_the_next_ring"),
+            Bug::Protocol(ProtocolBug::PartitionUnreported) => story!("status_knows_of_a_cut_link"),
             Bug::Protocol(ProtocolBug::HintsGoEarly) => story!("hints_stay_until_the_last_replica_has_them"),
             Bug::Protocol(ProtocolBug::PulledBeforeSync) => {
                 story!("what_was_taken_over_is_on_disk_before_others_forget_it")

@@ -42,6 +42,8 @@ pub struct Profile {
     pub sweep_interval: Duration,
     /// Checkpoints are frequent, so that runs are merged all the time and many gets read from them, some of them late.
     pub is_cold: bool,
+    /// The verdict of `rondo status` is checked before the faults are healed.
+    pub checks_status: bool,
 }
 
 /// What may happen to a message on its way.
@@ -164,6 +166,7 @@ impl Profile {
             loses_nothing: false,
             sweep_interval: SWEEP_INTERVAL,
             is_cold: false,
+            checks_status: false,
         };
         if joining == 0 {
             profile.steps.set(FaultKind::Replaced, 0);
@@ -226,6 +229,7 @@ impl Profile {
             },
             sweep_interval: SWEEP_INTERVAL,
             is_cold: false,
+            checks_status: false,
         }
     }
 

@@ -149,6 +149,7 @@ impl Scenario {
                 self.profile.shards = vec![self.profile.shards[0]; nodes];
                 self.profile.racks = nodes;
             }
+            ["status"] => self.profile.checks_status = true,
             ["joining", count] => self.profile.joining = fault::number(count)?,
             ["shards", count] => self.profile.shards.fill(fault::number(count)?),
             ["held", permille] => self.profile.network.held = Permille(fault::number(permille)?),

@@ -15,7 +15,7 @@ use rondo_protocol::wire::reply::Refusal;
 use rondo_protocol::wire::request::Level;
 
 use crate::checkers::in_sync::{self, RegisterCopy};
-use crate::checkers::{self, Copy, Evidence, Violation, limits, linearizable, liveness, versions};
+use crate::checkers::{self, Copy, Evidence, Violation, limits, linearizable, liveness, status, versions};
 use crate::coverage::Coverage;
 use crate::fault::{FaultKind, Seat};
 use crate::history::{self, Key, Kind};
@@ -65,7 +65,10 @@ pub struct Report {
 pub fn run_seed(seed: u64, readable: bool) -> Report {
     let mut random = Random::from_seed(seed);
     // A quarter of the runs have none, so that some clusters have only the few keys of the other clients.
-    let profile = Profile { redis_clients: [3, 2, 0, 4][seed as usize % 4], ..Profile::draw(&mut random) };
+    let redis_clients = [3, 2, 0, 4][seed as usize % 4];
+    // In the other runs healing begins in the middle of the faults.
+    let checks_status = seed % 5 == 2;
+    let profile = Profile { redis_clients, checks_status, ..Profile::draw(&mut random) };
     run(profile, seed, readable)
 }
 
@@ -127,6 +130,9 @@ fn act(world: &mut World) -> Result<(), Violation> {
 
 /// Heals the world and holds it against every promise.
 pub fn conclude(world: &mut World) -> Result<(), Violation> {
+    if world.profile.checks_status {
+        status::check(world)?;
+    }
     world.heal();
     // A clock that was ahead gave times from the future; its peers believe them when the future has come.
     let settle = SETTLE_TIME + world.profile.clock_jump * 2;

@@ -35,6 +35,8 @@ struct State {
     backups: BackupChain<RunDirectory>,
     changes_since_backup: u32,
     is_compaction_due: bool,
+    /// The content at a version of the directory and a horizon. Reading it anew for each check would take a tenth of a run.
+    content: Option<((u64, u64), Arc<Content>)>,
 }
 
 impl State {
@@ -43,7 +45,23 @@ impl State {
         let runs = RunStore::with_limits(directory.clone(), LIMITS, INDEX_BYTES[lives % INDEX_BYTES.len()]);
         let runs = runs.expect("a disk that works opens, whatever a power cut has left");
         let backups = BackupChain::default();
-        State { directory, runs, lives, horizon: 0, backups, changes_since_backup: 0, is_compaction_due: true }
+        State {
+            directory,
+            runs,
+            lives,
+            horizon: 0,
+            backups,
+            changes_since_backup: 0,
+            is_compaction_due: true,
+            content: None,
+        }
+    }
+
+    fn content(&mut self) -> Arc<Content> {
+        let version = (self.directory.version(), self.horizon);
+        self.content.take_if(|(known, _)| *known != version);
+        let read = || (version, Arc::new(runs::content(&self.runs, self.horizon)));
+        Arc::clone(&self.content.get_or_insert_with(read).1)
     }
 }
 
@@ -91,9 +109,8 @@ impl SharedStore {
     }
 
     /// All objects that can be read and may not be purged.
-    pub fn content(&self) -> Content {
-        let state = self.state();
-        runs::content(&state.runs, state.horizon)
+    pub fn content(&self) -> Arc<Content> {
+        self.state().content()
     }
 
     pub fn is_compaction_due(&self) -> bool {
@@ -106,11 +123,12 @@ impl SharedStore {
     /// Describes what either has done wrong.
     pub fn compact(&self) -> Result<Option<Compacted>, String> {
         let state = &mut *self.state();
-        let before = runs::content(&state.runs, state.horizon);
+        let before = state.content();
         let step = state.runs.compact_step().ok();
         state.is_compaction_due = step != Some(Compacted::Idle);
         if step.is_none_or(|step| step == Compacted::Piece) {
-            runs::check_compaction(&before, &runs::content(&state.runs, state.horizon), &state.runs.losses())?;
+            state.content = None;
+            runs::check_compaction(&before, &state.content(), &state.runs.losses())?;
         }
         if BACKUP_EVERY <= state.changes_since_backup {
             state.changes_since_backup = 0;

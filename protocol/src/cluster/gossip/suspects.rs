@@ -10,6 +10,7 @@ use super::{Gossip, Heard, Member};
 use crate::limits::GOSSIP_ACCUSERS_MIN;
 use crate::node::{NodeId, PeerShard, ShardIndex};
 use crate::now::Instant;
+use crate::trouble::{Trouble, Troubles};
 use crate::wire::gossip::NodeState;
 
 /// The state of a member, as the cluster judges it.
@@ -48,6 +49,14 @@ pub struct MemberView {
     pub suspected: Vec<ShardIndex>,
     /// Its latest report, and the age of that.
     pub said: Option<(Duration, NodeState)>,
+}
+
+impl MemberView {
+    /// The troubles of its latest report, with [`Trouble::Behind`] if it lacks data.
+    pub fn troubles(&self) -> Troubles {
+        let Some((_, state)) = &self.said else { return Troubles::default() };
+        state.troubles().and((!state.is_whole()).then_some(Trouble::Behind).into_iter().collect())
+    }
 }
 
 /// The number of members that report each shard as silent.

@@ -3,11 +3,11 @@
 use super::ending::give_up;
 use super::requests::{EditsMade, Effect, Failure};
 use super::rounds::{accept, ask};
-use super::{Register, RegisterStage, get_mut, replan, take};
+use super::{Register, RegisterStage, attempt_time, get_mut, replan, take};
 use crate::causality::{Ballot, ClockError};
 use crate::coordinator::context::Context;
 use crate::coordinator::in_flight::{InFlight, Operation};
-use crate::limits::{REGISTER_CLIENTS_MAX, REGISTER_TRY_MAX};
+use crate::limits::REGISTER_CLIENTS_MAX;
 use crate::planted::{Planted, is_planted};
 use crate::register::OlderOutcomes;
 use crate::register::acceptor::Ask;
@@ -66,7 +66,7 @@ pub(super) fn bid(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_
     register.bid_at = cx.now.instant;
     let refused = replan(&mut register, cx).err();
     let last = register.requests.iter().map(|request| request.deadline).max();
-    register.plan.deadline = last.unwrap_or(cx.now.instant).min(cx.now.instant + REGISTER_TRY_MAX);
+    register.plan.deadline = last.unwrap_or(cx.now.instant).min(cx.now.instant + attempt_time(&register.plan));
     let (epoch, is_first, wake) = (register.plan.epoch, register.pauses == 0, register.wake());
     let key = register.key.clone();
     let ticket = operations.insert(Operation::Register(register), Some(wake));

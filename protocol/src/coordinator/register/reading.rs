@@ -58,6 +58,9 @@ pub(super) fn conclude_read(
     cx: &mut Context<'_>,
 ) {
     let Some(mut register) = take(ticket, operations) else { return };
+    if !register.plan.quorum.silent(core::mem::replace(&mut register.silent, ReplicaSet::NONE)).is_empty() {
+        cx.state.hedging.refund();
+    }
     let mut agreeing = register.plan.quorum;
     agreeing.recount(holders);
     let mut record = record.unwrap_or_default();

@@ -19,6 +19,7 @@ pub mod new_ring;
 pub mod runs;
 pub mod shown;
 pub mod siblings;
+pub mod status;
 #[cfg(test)]
 mod tests;
 pub mod versions;

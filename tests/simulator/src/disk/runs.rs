@@ -28,6 +28,8 @@ struct State {
     changes_left: Option<usize>,
     /// Set while the disk fails now and then.
     failing: Option<Random>,
+    /// Counts the attempts to change something.
+    version: u64,
 }
 
 impl RunDirectory {
@@ -38,6 +40,7 @@ impl RunDirectory {
     /// Makes a change, unless the disk fails.
     fn change<T>(&self, change: impl FnOnce(&mut Contents) -> io::Result<T>) -> io::Result<T> {
         let state = &mut *self.state();
+        state.version += 1;
         if let Some(left) = &mut state.changes_left {
             *left = left.checked_sub(1).ok_or_else(|| io::Error::other("the power is off"))?;
         }
@@ -45,6 +48,11 @@ impl RunDirectory {
             return Err(io::Error::other("the simulated disk fails"));
         }
         change(&mut state.contents)
+    }
+
+    /// A number that grows with each change of the files, but for a power cut.
+    pub fn version(&self) -> u64 {
+        self.state().version
     }
 
     /// Another directory with the same files.
@@ -70,6 +78,7 @@ impl RunDirectory {
 
     /// Changes a byte of a file for good.
     pub fn rot(&self, path: &str, offset: u64) {
+        self.state().version += 1;
         let contents = &mut self.state().contents;
         let Ok(file) = contents.open(path) else { return };
         let rotten = contents.read(file, offset, 1).iter().map(|byte| byte.wrapping_add(1)).collect();

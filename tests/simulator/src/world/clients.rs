@@ -11,7 +11,6 @@ use rondo_protocol::wire::request::{DataRequest, QuorumKind, RequestOptions};
 
 use super::{Occurrence, World};
 use crate::client::{ClientLink, Target, Waiting, Wish};
-use crate::cluster::REPLICAS;
 use crate::fault::Seat;
 use crate::history::{History, Key, Kind, OpId, Operation, Outcome};
 
@@ -122,7 +121,7 @@ impl World {
             kind,
             until: started + wish.timeout,
             required,
-            replicas: REPLICAS,
+            replicas: self.cluster.copies(),
             is_sloppy: wish.is_sloppy,
             ttl: wish.ttl,
             context,

@@ -1,0 +1,103 @@
+//! The verdict of `rondo status`, from what each member reports of itself and of its links.
+//!
+//! The rule: if a quorum request fails or would fail, [`Verdict::keeps_quorum`] and [`Verdict::is_well`] are false. The
+//! simulator holds both to it (`checkers/status.rs`). Whether the caller reaches a member proves nothing about the
+//! links between members, so each member is asked what it reaches, and whether that suffices for its quorums.
+
+use std::collections::BTreeMap;
+
+use crate::node::NodeId;
+use crate::planted::{Planted, is_planted};
+use crate::trouble::{Trouble, Troubles};
+use crate::wire::{SyncState, TopologyNode};
+
+/// The state of a member, as it reports it.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct MemberReport {
+    pub troubles: Troubles,
+    pub sync: SyncState,
+    /// The members that it cannot reach.
+    pub unreachable: Vec<NodeId>,
+}
+
+/// Everything that is wrong with a cluster.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Verdict {
+    /// The members that have each trouble. Those without a report are [`Trouble::OutOfReach`].
+    pub troubles: BTreeMap<Trouble, Vec<NodeId>>,
+    /// Members that cannot reach some others, although those report too.
+    pub partitions: Vec<(NodeId, Vec<NodeId>)>,
+    /// True if every member that reports can serve quorum requests for all keys.
+    pub keeps_quorum: bool,
+}
+
+impl MemberReport {
+    /// From a member's answer to `HELLO`, in which it has listed `nodes`.
+    pub fn new(troubles: Troubles, sync: SyncState, nodes: &[TopologyNode]) -> MemberReport {
+        let unreachable = nodes.iter().filter(|node| !node.up).map(|node| node.id).collect();
+        MemberReport { troubles, sync, unreachable }
+    }
+}
+
+impl Verdict {
+    /// Judges all members. `None` stands for one that does not answer.
+    pub fn of(members: &[(NodeId, Option<MemberReport>)]) -> Verdict {
+        let reports = |id: &NodeId| members.iter().any(|(member, report)| member == id && report.is_some());
+        let mut verdict = Verdict { keeps_quorum: true, ..Verdict::default() };
+        for (id, report) in members {
+            let Some(MemberReport { troubles, sync, unreachable }) = report else {
+                verdict.troubles.entry(Trouble::OutOfReach).or_default().push(*id);
+                continue;
+            };
+            let behind: Troubles = (!sync.is_in_sync()).then_some(Trouble::Behind).into_iter().collect();
+            troubles.and(behind).iter().for_each(|trouble| verdict.troubles.entry(trouble).or_default().push(*id));
+            verdict.keeps_quorum &= sync.wounded_vnodes == 0 && !troubles.iter().any(Trouble::weakens_quorum);
+            let cut_off: Vec<NodeId> = unreachable.iter().copied().filter(reports).collect();
+            if !cut_off.is_empty() && !is_planted(Planted::PartitionUnreported) {
+                verdict.partitions.push((*id, cut_off));
+            }
+        }
+        verdict
+    }
+
+    /// True if there is nothing to do and nothing to wait for. Any one node may then be restarted.
+    pub fn is_well(&self) -> bool {
+        self.troubles.is_empty() && self.partitions.is_empty()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const IDS: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
+
+    fn cannot_reach(others: &[NodeId]) -> Option<MemberReport> {
+        Some(MemberReport { unreachable: others.to_vec(), ..MemberReport::default() })
+    }
+
+    fn judge(reports: [Option<MemberReport>; 3]) -> Verdict {
+        Verdict::of(&IDS.into_iter().zip(reports).collect::<Vec<_>>())
+    }
+
+    #[test]
+    fn members_that_answer_but_cannot_reach_each_other_are_not_well() {
+        assert!(judge([cannot_reach(&[]), cannot_reach(&[]), cannot_reach(&[])]).is_well());
+        let verdict = judge([cannot_reach(&[IDS[1]]), cannot_reach(&[]), cannot_reach(&[])]);
+        assert_eq!(verdict.partitions, [(IDS[0], vec![IDS[1]])]);
+        assert!(!verdict.is_well() && verdict.keeps_quorum);
+    }
+
+    #[test]
+    fn a_dead_member_is_no_partition() {
+        let verdict = judge([cannot_reach(&[IDS[2]]), cannot_reach(&[IDS[2]]), None]);
+        assert_eq!(verdict.troubles, [(Trouble::OutOfReach, vec![IDS[2]])].into());
+        assert!(verdict.partitions.is_empty() && verdict.keeps_quorum);
+    }
+
+    #[test]
+    fn no_quorum_is_promised_while_a_remaining_member_refuses_requests() {
+        let stopping = MemberReport { troubles: [Trouble::Stopping].into_iter().collect(), ..MemberReport::default() };
+        assert!(!judge([cannot_reach(&[IDS[2]]), Some(stopping), None]).keeps_quorum);
+    }
+}
