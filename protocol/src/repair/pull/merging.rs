@@ -139,7 +139,9 @@ impl Pull {
     /// The source's record up to which the pull by cursor before this comparison claims to have brought everything.
     fn covered_upto(&self, current: SourceState) -> Option<Lsn> {
         let (first, current) = (self.source_state?.cursor?, current.cursor?);
-        (self.is_caught_up && (first.run, first.lineage) == (current.run, current.lineage)).then_some(first.upto)
+        // After a refusal the pull fails and keeps no cursor, so it claims nothing.
+        let claims = self.is_caught_up && self.refusal.is_none();
+        (claims && (first.run, first.lineage) == (current.run, current.lineage)).then_some(first.upto)
     }
 
     /// True if the source's old objects are accepted. They are not if they may have come back there through a loss, and
