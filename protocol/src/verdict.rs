@@ -1,6 +1,6 @@
 //! The verdict of `rondo status`, from what each member reports of itself and of its links.
 //!
-//! The rule: if a quorum request fails or would fail, [`Verdict::keeps_quorum`] and [`Verdict::is_well`] are false. The
+//! The rule: if a quorum request fails or would fail, [`Verdict::is_well`] is false, and so is [`Verdict::keeps_quorum`] unless the node was only busy. The
 //! simulator holds both to it (`checkers/status.rs`). Whether the caller reaches a member proves nothing about the
 //! links between members, so each member is asked what it reaches, and whether that suffices for its quorums.
 
@@ -55,6 +55,8 @@ impl Verdict {
             let cut_off: Vec<NodeId> = unreachable.iter().copied().filter(reports).collect();
             if !cut_off.is_empty() && !is_planted(Planted::PartitionUnreported) {
                 verdict.partitions.push((*id, cut_off));
+                // One side may have removed the other from the ring, which that one cannot know.
+                verdict.keeps_quorum = false;
             }
         }
         verdict
@@ -85,7 +87,7 @@ mod tests {
         assert!(judge([cannot_reach(&[]), cannot_reach(&[]), cannot_reach(&[])]).is_well());
         let verdict = judge([cannot_reach(&[IDS[1]]), cannot_reach(&[]), cannot_reach(&[])]);
         assert_eq!(verdict.partitions, [(IDS[0], vec![IDS[1]])]);
-        assert!(!verdict.is_well() && verdict.keeps_quorum);
+        assert!(!verdict.is_well() && !verdict.keeps_quorum);
     }
 
     #[test]

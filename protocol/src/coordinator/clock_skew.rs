@@ -80,6 +80,12 @@ impl ClockSkew {
         middle.min_by_key(|offset| offset.unsigned_abs()).map_or(0, |offset| -offset)
     }
 
+    /// The peers heard from recently whose clocks differ so much that they and this node may refuse each other's versions.
+    pub(crate) fn far_peers(&self, now: Now) -> Vec<NodeId> {
+        let heard = self.peers.iter().filter(|peer| now.instant <= peer.heard + CLOCK_HEARD_WITHIN);
+        heard.filter(|peer| peer.is_far()).map(|peer| peer.node).collect()
+    }
+
     /// Do most of the peers heard from recently differ too much from this node?
     pub(crate) fn is_ours_off(&self, now: Now) -> bool {
         let mut heard = 0;

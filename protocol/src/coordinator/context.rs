@@ -257,16 +257,17 @@ impl CoreState {
         if self.clock_skew.is_ours_off(now) { Err(Refusal::ClockSkew) } else { Ok(()) }
     }
 
-    /// True if this shard reaches too few replicas for a quorum in one of its virtual nodes.
-    fn lacks_quorum(&self) -> bool {
-        let view = &self.view;
+    /// True if this shard reaches too few replicas for a quorum in one of its virtual nodes. A replica whose clock is too far
+    /// from this node's does not count.
+    fn lacks_quorum(&self, now: Now) -> bool {
+        let (view, far) = (&self.view, self.clock_skew.far_peers(now));
         let reaches_all = view.ring.nodes().iter().all(|node| node.id == view.me || self.reach.is_whole(node.id));
-        if reaches_all || is_planted(Planted::MissingQuorumUnreported) {
+        if reaches_all && far.is_empty() || is_planted(Planted::MissingQuorumUnreported) {
             return false;
         }
         let answers = |vnode, node| match node == view.me {
             true => !self.repair.wounds.touch(vnode),
-            false => self.is_reachable(node, vnode),
+            false => self.is_reachable(node, vnode) && !far.contains(&node),
         };
         view.vnodes_without_quorum(answers).any(|vnode| shard_of(vnode, self.shards) == self.index)
     }
@@ -281,7 +282,7 @@ impl CoreState {
             (Trouble::ClockAhead, self.clock.is_ahead(now)),
             (Trouble::Stopping, self.is_stopping),
             (Trouble::NonVoting, self.repair.is_non_voting() && has_registers()),
-            (Trouble::NoQuorum, self.lacks_quorum()),
+            (Trouble::NoQuorum, self.lacks_quorum(now)),
             (Trouble::DiskSlow, self.clock.has_slow_disk(now.instant)),
         ];
         troubles.into_iter().filter_map(|(trouble, is_there)| is_there.then_some(trouble)).collect()

@@ -368,9 +368,14 @@ fn held(world: &mut World, node: Seat, key: &ObjectKey) -> (bool, Option<Encoded
 
 fn must(world: &mut World, seat: Seat, key: Key, kind: Kind) -> Result<(), Violation> {
     let mut id = liveness::ask(world, seat, key, kind, Level::All)?;
-    // A last sweep is being told to all shards: clients ask again.
-    let is_outdated = |world: &World, id| {
-        world.history.operation(id).outcome == history::Outcome::Refused(Some(Refusal::EpochTooOld))
+    let is_outdated = |world: &World, id| match world.history.operation(id).outcome {
+        // A last sweep is being told to all shards: clients ask again.
+        history::Outcome::Refused(Some(Refusal::EpochTooOld)) => true,
+        // This read has met a damaged record, which is being repaired.
+        history::Outcome::Refused(Some(Refusal::NotEnoughReplicas)) => {
+            world.shards().any(|shard| 0 < shard.core().stats().vnodes_wounded) && !world.losses.is_empty()
+        }
+        _ => false,
     };
     for _ in 0..EPOCH_TRIES_MAX {
         if id.is_some_and(|id| is_outdated(world, id)) {

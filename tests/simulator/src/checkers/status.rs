@@ -9,6 +9,7 @@ use rondo_protocol::trouble::{Trouble, Troubles};
 use rondo_protocol::verdict::{MemberReport, Verdict};
 use rondo_protocol::wire::SyncState;
 use rondo_protocol::wire::refusal_cause::Cause;
+use rondo_protocol::wire::reply::Refusal;
 use rondo_protocol::wire::request::Level;
 
 use super::{Violation, liveness};
@@ -55,13 +56,13 @@ fn holds_keys_with(world: &World, seat: Seat, other: Seat) -> bool {
 fn check_request(world: &mut World, seat: Seat, key: Key, kind: Kind) -> Result<(), Violation> {
     let mut outcome = None;
     for _ in 0..TRIES {
-        if !verdict(world, seat).is_some_and(|verdict| verdict.keeps_quorum) {
-            return Ok(());
-        }
+        let Some(verdict) = verdict(world, seat).filter(|verdict| verdict.keeps_quorum) else { return Ok(()) };
         let Some(id) = liveness::ask(world, seat, key, kind, Level::Quorum)? else { return Ok(()) };
         let operation = world.history.operation(id);
         let is_own_fault = matches!(operation.outcome, Outcome::Refused(Some(why)) if why.cause() == Cause::Request);
-        if operation.is_done() || is_own_fault {
+        // A node that catches up may ask its clients to come back later. It has not lost its quorum.
+        let is_explained = operation.outcome == Outcome::Refused(Some(Refusal::Busy)) && !verdict.is_well();
+        if operation.is_done() || is_own_fault || is_explained {
             return Ok(());
         }
         outcome = Some(operation.outcome.clone());
