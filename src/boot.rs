@@ -101,6 +101,8 @@ pub(crate) fn serve(flags: &ServeFlags) -> Outcome {
     lifecycle.enter(LifecycleStage::Serving(Box::new(node)));
     jobs::calls::serve(Arc::clone(&lifecycle), Arc::clone(&jobs)).map_err(failed("cannot answer other nodes"))?;
     keys.start(Arc::clone(&lifecycle)).map_err(failed("cannot compare the cluster keys"))?;
+    crate::backups::schedule::start(Arc::clone(&lifecycle), Arc::clone(&jobs))
+        .map_err(failed("cannot schedule backups"))?;
     supervisor::watch(Arc::clone(&lifecycle)).map_err(failed("cannot watch the shards"))?;
     if !settings.scrub.interval.is_zero() {
         jobs::start_scrub_schedule(jobs, settings.node.data.clone(), settings.scrub)

@@ -183,6 +183,28 @@ pub(crate) const JOBS_REMEMBERED: usize = 32;
 pub(crate) const BACKUP_LOOKS_MAX: u32 = 20;
 /// How often a backup of the cluster begins anew with the members whose backups are of an older epoch.
 pub(crate) const BACKUP_ROUNDS_MAX: u32 = 20;
+/// Time between two looks at the backup schedule.
+pub(crate) const BACKUP_SCHEDULE_LOOK_INTERVAL: Duration = Duration::from_millis(500);
+/// How much longer each member waits for a due backup than the one before it.
+pub(crate) const BACKUP_TURN: Duration = Duration::from_secs(10);
+/// Time after a failed scheduled backup until the next attempt, unless the interval is shorter.
+pub(crate) const BACKUP_RETRY_AFTER: Duration = Duration::from_secs(5 * 60);
+/// How long the second missing backup may take before the schedule is overdue, unless the interval is shorter.
+pub(crate) const BACKUP_GRACE: Duration = Duration::from_secs(6 * 3600);
+/// The longest default time between two full backups.
+pub(crate) const BACKUP_FULL_EVERY: Duration = Duration::from_secs(7 * 24 * 3600);
+/// The longest interval or retention of a schedule.
+pub(crate) const BACKUP_SCHEDULE_TIME_MAX: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
+/// The time of a backup that is further in the future than this comes from a wrong clock.
+pub(crate) const BACKUP_CLOCK_AHEAD_MAX: Duration = Duration::from_secs(10 * 60);
+/// Time to connect to object storage. Two attempts fit into [`ORDER_WITHIN`].
+pub(crate) const S3_CONNECT_WITHIN: Duration = Duration::from_secs(4);
+/// Time for one request to object storage: a part of 5 MiB at 1 Mbit/s.
+pub(crate) const S3_REQUEST_WITHIN: Duration = Duration::from_secs(45);
+/// The longest outage of object storage that a job or command waits out.
+pub(crate) const S3_OUTAGE_MAX: Duration = Duration::from_secs(120);
+/// Time between two attempts of a request to object storage.
+pub(crate) const S3_RETRY_PAUSE: Duration = Duration::from_millis(500);
 /// How long a node waits for what another one says of a job.
 pub(crate) const CALL_WITHIN: Duration = Duration::from_secs(30);
 /// How often the command line looks at a job that it follows; also how soon Ctrl-C is noticed.

@@ -10,6 +10,7 @@ extern crate rondo_time_limit;
 
 mod admin;
 mod api;
+mod backups;
 mod behind;
 mod boot;
 mod cli;

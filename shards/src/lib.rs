@@ -46,7 +46,7 @@ pub use rondo_driver::{Histogram, JobStart, ShardJob};
 pub use rondo_storage::DiskCondition;
 pub use rondo_storage::{Engine, sorted_store::UnknownEngine};
 pub use security::anonymous_clients::{AnonymousClient, AnonymousClients};
-pub use security::certificate::{CertificateError, CertificateFiles, ServerCertificate, new_authority};
+pub use security::certificate::{CertificateError, CertificateFiles, ServerCertificate, is_authority, new_authority};
 pub use status::counters::Counters;
 pub use status::watch::{PeerReport, ShardReport};
 pub use status::{LinkStatus, MemberSaid, NodeStatus, PeerStatus, Phase, ShardStatus, StoreStatus};

@@ -5,6 +5,7 @@
 //! The same routes are served on a Unix socket in the data directory ([`socket`]), where callers need no login.
 
 mod authorities;
+pub(crate) mod backup_schedule;
 pub(crate) mod cluster;
 mod damage;
 mod founding;
@@ -15,6 +16,7 @@ mod jobs;
 mod log_levels;
 mod metrics;
 mod replicas;
+pub(crate) mod restore;
 mod rights;
 mod ring;
 mod socket;
@@ -133,6 +135,8 @@ fn routes() -> Vec<(&'static str, MethodRouter<Admin>)> {
         ("/admin/jobs", get(jobs::list)),
         ("/admin/jobs/{id}/cancel", post(jobs::cancel)),
         ("/admin/backup", post(jobs::backup)),
+        (backup_schedule::SCHEDULE_PATH, get(backup_schedule::show).post(backup_schedule::change)),
+        (restore::RESTORE_PATH, post(restore::restore)),
         ("/admin/scrub", post(jobs::scrub)),
         ("/admin/repair", post(jobs::repair)),
         ("/admin/log-levels", get(log_levels::show).post(log_levels::change)),
@@ -146,7 +150,7 @@ fn routes() -> Vec<(&'static str, MethodRouter<Admin>)> {
 }
 
 const INDEX: &str = "rondo\n/metrics\n/health/live\n/health/ready\n/health/in-sync\n/status\n/ring\n/hotkeys\n/overview\n/key\n/admin/jobs\n\
-                     /admin/cluster\n/admin/damage\n/admin/log-levels\n/admin/users\n/admin/ca\n";
+                     /admin/backup/schedule\n/admin/cluster\n/admin/damage\n/admin/log-levels\n/admin/users\n/admin/ca\n";
 
 async fn status(State(admin): State<Admin>) -> Response {
     admin.ask_node(|node| {

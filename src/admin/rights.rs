@@ -32,6 +32,9 @@ const TABLE: &[(Method, &str, Needed)] = &[
     (Method::GET, "/admin/jobs", MONITOR),
     (Method::POST, "/admin/jobs/{id}/cancel", ADMINISTER),
     (Method::POST, "/admin/backup", ADMINISTER),
+    (Method::GET, "/admin/backup/schedule", MONITOR),
+    (Method::POST, "/admin/backup/schedule", ADMINISTER),
+    (Method::POST, "/admin/restore", ADMINISTER),
     (Method::POST, "/admin/scrub", ADMINISTER),
     (Method::POST, "/admin/repair", ADMINISTER),
     (Method::GET, "/admin/log-levels", ADMINISTER),
@@ -150,8 +153,17 @@ mod tests {
     fn monitoring_covers_no_keys_and_no_changes() {
         let covered = TABLE.iter().filter(|(.., needed)| *needed == MONITOR);
         let covered: Vec<String> = covered.map(|(method, route, _)| format!("{method} {route}")).collect();
-        let expected = ["/", "/metrics", "/status", "/ring", "/overview", "/admin/jobs", "/admin/cluster"]
-            .map(|route| format!("GET {route}"));
+        let expected = [
+            "/",
+            "/metrics",
+            "/status",
+            "/ring",
+            "/overview",
+            "/admin/jobs",
+            "/admin/backup/schedule",
+            "/admin/cluster",
+        ]
+        .map(|route| format!("GET {route}"));
         assert_eq!(covered, expected);
     }
 

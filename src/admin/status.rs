@@ -42,6 +42,7 @@ pub(super) fn status_json(status: &NodeStatus, data: &Path, keyring: &Keyring, j
         "anonymous_clients": status.anonymous_clients,
         "cluster_key_on_data_disk": cluster_key_is_beside(data, keyring),
         "shards": status.shards.iter().map(shard_json).collect::<Vec<_>>(),
+        "backup": crate::backups::age_json(status.backup_age),
         "last_backup": jobs.last_ended(JobKind::Backup),
         "last_scrub": jobs.last_ended(JobKind::Scrub),
         "peers": status.peers,

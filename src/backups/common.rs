@@ -3,59 +3,90 @@
 use std::collections::BTreeMap;
 use std::io::{self, Write};
 
-use rondo_storage::backup::{BackupError, BackupManifest, Repository};
+use rondo_storage::backup::{BackupError, BackupManifest, Listed, Repository};
 use serde_json::{Value, json};
 
 use crate::jobs::cover::{Coverage, judge};
 
-/// A backup of a whole cluster, or what of it lies in one directory.
-pub(super) struct CommonBackup {
+/// Stands for the newest backup of all keyspaces that holds every key.
+const LATEST: &str = "latest";
+
+/// A backup of a whole cluster, or the parts of it that one repository has.
+pub(crate) struct CommonBackup {
     /// When it was ordered.
-    pub(super) name: String,
-    pub(super) ids: Vec<String>,
-    pub(super) coverage: Coverage,
+    pub(crate) name: String,
+    /// Its only keyspace, if it has not all.
+    pub(crate) keyspace: Option<String>,
+    pub(crate) ids: Vec<String>,
+    /// Those of `ids` that cannot be restored in full.
+    broken: Vec<String>,
+    /// What the other parts hold.
+    pub(crate) coverage: Coverage,
 }
 
 impl CommonBackup {
     /// All that these belong to, the oldest first.
-    pub(super) fn among<'a>(manifests: impl Iterator<Item = &'a BackupManifest>) -> Vec<CommonBackup> {
-        let mut named: BTreeMap<&str, Vec<&BackupManifest>> = BTreeMap::new();
-        for manifest in manifests {
+    pub(crate) fn among(backups: &[Listed]) -> Vec<CommonBackup> {
+        let mut named: BTreeMap<&str, BTreeMap<&str, (&Listed, &BackupManifest)>> = BTreeMap::new();
+        for (listed, manifest) in backups.iter().filter_map(|listed| Some((listed, listed.manifest.as_ref().ok()?))) {
             if let Some(name) = manifest.cover.as_ref().and_then(|cover| cover.common.as_deref()) {
-                let parts = named.entry(name).or_default();
-                // A member makes another one if the cluster was changed meanwhile: an increment, so the newest counts.
-                parts.retain(|part| part.node != manifest.node || manifest.id < part.id);
-                if parts.iter().all(|part| part.node != manifest.node) {
-                    parts.push(manifest);
-                }
+                // A member adds an increment if the cluster was changed meanwhile, so its newest part counts.
+                named.entry(name).or_default().insert(&manifest.node, (listed, manifest));
             }
         }
-        let common = |(name, manifests): (&str, Vec<&BackupManifest>)| CommonBackup {
-            name: name.to_owned(),
-            ids: manifests.iter().map(|manifest| manifest.id.clone()).collect(),
-            coverage: judge(manifests),
+        let common = |(name, parts): (&str, BTreeMap<&str, (&Listed, &BackupManifest)>)| {
+            let listed = || parts.values().map(|(listed, _)| *listed);
+            CommonBackup {
+                name: name.to_owned(),
+                keyspace: parts.values().find_map(|(_, manifest)| manifest.keyspace.clone()),
+                ids: listed().map(|part| part.id.clone()).collect(),
+                broken: listed().filter(|part| part.usable().is_none()).map(|part| part.id.clone()).collect(),
+                coverage: judge(listed().filter_map(Listed::usable)),
+            }
         };
         named.into_iter().map(common).collect()
     }
 
-    /// The one called so, if there is no backup of a single node of that name.
-    pub(super) fn find(repository: &Repository, name: &str) -> Result<Option<CommonBackup>, BackupError> {
-        if repository.backup_path(name).is_dir() {
+    /// The one with this name, unless the backup of a single node has it.
+    pub(crate) fn find(repository: &Repository, name: &str) -> Result<Option<CommonBackup>, BackupError> {
+        if repository.has(name)? {
             return Ok(None);
         }
-        let manifests: Vec<_> =
-            repository.list()?.backups.into_iter().filter_map(|listed| listed.manifest.ok()).collect();
-        Ok(CommonBackup::among(manifests.iter()).into_iter().find(|common| common.name == name))
+        let mut all = CommonBackup::among(&repository.list()?.backups).into_iter();
+        if name != LATEST {
+            return Ok(all.find(|common| common.name == name));
+        }
+        let latest = all.rfind(|common| common.keyspace.is_none() && common.holds_all_keys());
+        let place = repository.path().display();
+        let remedy = "`rondo backup list` shows what is there; encrypted backups need --cluster-key-file";
+        let none =
+            || BackupError::unfit(format!("no backup of the whole cluster in {place} holds every key; {remedy}"));
+        latest.map(Some).ok_or_else(none)
     }
 
-    pub(super) fn to_json(&self) -> Value {
-        json!({ "name": self.name, "backups": self.ids, "whole": self.coverage.is_whole(), "coverage": self.coverage })
+    /// True if no part is broken, and every key is in them.
+    pub(crate) fn is_whole(&self) -> bool {
+        self.broken.is_empty() && self.holds_all_keys()
     }
 
-    pub(super) fn print(&self, out: &mut dyn Write) -> io::Result<()> {
-        let CommonBackup { name, ids, coverage } = self;
-        let state = if coverage.is_whole() == Some(true) { "every key is in it" } else { "NOT EVERY KEY is in it" };
-        writeln!(out, "{name}: the whole cluster, {} nodes: {state}", ids.len())?;
-        coverage.lines().iter().try_for_each(|line| writeln!(out, "  {line}"))
+    /// True if the parts that are not broken hold every key.
+    pub(crate) fn holds_all_keys(&self) -> bool {
+        self.broken.len() < self.ids.len() && self.coverage.is_whole() == Some(true)
+    }
+
+    pub(crate) fn to_json(&self) -> Value {
+        let whole = self.coverage.is_whole().map(|_| self.is_whole());
+        json!({ "name": self.name, "backups": self.ids, "broken": self.broken, "whole": whole, "coverage": self.coverage })
+    }
+
+    pub(crate) fn print(&self, out: &mut dyn Write) -> io::Result<()> {
+        let state = match (self.is_whole(), self.holds_all_keys()) {
+            (true, _) => "every key is in it",
+            (false, true) => "DAMAGED, but the intact parts are enough for a restore",
+            (false, false) => "NOT EVERY KEY is in it",
+        };
+        writeln!(out, "{}: the whole cluster, {} nodes: {state}", self.name, self.ids.len())?;
+        self.broken.iter().try_for_each(|id| writeln!(out, "  {id} cannot be restored in full"))?;
+        self.coverage.lines().iter().try_for_each(|line| writeln!(out, "  {line}"))
     }
 }

@@ -1,4 +1,5 @@
-//! Checks the target directory of a backup: it must lie outside the data directory, whatever links or mounts the path contains.
+//! Checks the target directory of a backup: it must lie outside the data directory, whatever links or mounts the path contains,
+//! and must not vanish with the process.
 
 use std::fs;
 use std::io;
@@ -28,12 +29,45 @@ pub(super) fn resolve(to: &Path, data: &Path) -> Result<PathBuf, String> {
             );
         }
     }
+    let mounts = fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
+    if is_private(&existing, &mounts, std::env::var_os("NOTIFY_SOCKET").is_some()) {
+        let remedy = "name another directory, and allow it with ReadWritePaths= in the unit";
+        return Err(format!(
+            "{} is private to the service (PrivateTmp), and vanishes when it stops; {remedy}",
+            to.display()
+        ));
+    }
     Ok(existing.join(to.strip_prefix(part).unwrap_or(Path::new(""))))
+}
+
+/// True if systemd has made the mount of `path` for this service alone. With `PrivateTmp=disconnected` that is a plain tmpfs.
+fn is_private(path: &Path, mountinfo: &str, is_service: bool) -> bool {
+    let mounts = mountinfo.lines().filter_map(|line| {
+        let (mount, source) = line.split_once(" - ")?;
+        let mut fields = mount.split(' ').skip(3);
+        Some((fields.next()?, fields.next()?, source.starts_with("tmpfs ")))
+    });
+    let mount = mounts.filter(|(_, point, _)| path.starts_with(point)).max_by_key(|(_, point, _)| point.len());
+    mount.is_some_and(|(root, point, is_tmpfs)| {
+        root.contains("systemd-private-") || is_service && is_tmpfs && ["/tmp", "/var/tmp"].contains(&point)
+    })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_private_directories_of_a_service_are_recognized() {
+        let mounts = "1 0 8:1 / / rw - ext4 /dev/sda1 rw\n\
+                      2 1 8:1 /var/tmp/systemd-private-0f-rondo.service-Ab/tmp /var/tmp rw shared:1 - ext4 /dev/sda1 rw\n\
+                      3 2 8:2 / /var/tmp/disk rw - xfs /dev/sdb rw\n\
+                      4 1 0:9 / /tmp rw - tmpfs tmpfs rw";
+        let paths = ["/backup", "/var/tmp/x", "/var/tmp/disk/x", "/var/tmp2", "/tmp/x"];
+        let judge = |is_service| paths.map(|path| is_private(Path::new(path), mounts, is_service));
+        assert_eq!(judge(true), [false, true, false, false, true]);
+        assert_eq!(judge(false), [false, true, false, false, false]);
+    }
 
     #[test]
     fn no_way_leads_into_the_data_directory() {

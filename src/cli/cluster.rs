@@ -19,6 +19,7 @@ use super::text::parse_address;
 use super::users::lets_anonymous_in;
 use super::{Exit, Failure, Fields, Outcome, Table, Target, show};
 use crate::admin::status::sync_json;
+use crate::backups::{age_json, age_line};
 use crate::behind::behind;
 use crate::cli::http_client::{self, AdminAddress, HttpAnswer};
 use crate::limits::SWEEP_WAITS_SECONDS;
@@ -65,11 +66,11 @@ pub(crate) fn status(arguments: &StatusArguments) -> Outcome {
     let (summary, availability) = survey.judge();
     let below_quorum = availability.vnodes_below_quorum;
     let nodes: Vec<Value> = survey.members().map(|(node, answer)| node_json(node, answer)).collect();
-    let epoch = routing.epoch();
+    let (epoch, backup) = (routing.epoch(), routing.extras().map(|extras| extras.backup).unwrap_or_default());
     let object = json!({
         "summary": summary, "epoch": epoch, "vnodes_below_quorum": below_quorum, "nodes": &nodes,
         "spare_nodes": availability.spare_nodes, "has_spare_rack": availability.has_spare_rack,
-        "anonymous": anonymous,
+        "anonymous": anonymous, "backup": age_json(backup),
     });
     show(target.json, &object, |out| {
         print(out, &summary)?;
@@ -92,7 +93,8 @@ pub(crate) fn status(arguments: &StatusArguments) -> Outcome {
             let known = ["name", "rack", "address", "version", "shards"].map(|field| cell(node, field));
             table.add_row(known.into_iter().chain([answer, sync]));
         }
-        writeln!(out, "{table}")
+        writeln!(out, "{table}")?;
+        age_line(backup).map_or(Ok(()), |line| writeln!(out, "{line}"))
     })?;
     Ok(if summary.is_well { Exit::Done } else { Exit::Unwell })
 }
@@ -213,6 +215,7 @@ fn describe_node(out: &mut dyn Write, status: &Value) -> std::io::Result<()> {
     if status["anonymous"] == true && is_beyond_loopback(status.text("listen")) {
         writeln!(out, "{OPEN}")?;
     }
+    status["backup"]["text"].as_str().map_or(Ok(()), |line| writeln!(out, "{line}"))?;
     status.words("warnings").iter().try_for_each(|warning| writeln!(out, "warning: {warning}"))?;
     let node = "name rack phase uptime_seconds incarnation listen peer_listen";
     writeln!(out, "{}", table(node, [status]))?;

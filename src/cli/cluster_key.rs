@@ -2,10 +2,11 @@
 
 use std::path::{Path, PathBuf};
 
-use rondo_storage::backup::{BackupError, Repository};
-use rondo_storage::{ClusterKeys, DirectoryError, Keyring};
+use rondo_storage::backup::Repository;
+use rondo_storage::{ClusterKeys, Keyring};
 
 use super::exit::{Exit, Failure};
+use crate::backups::Location;
 
 /// Flattened into the commands that read files of a node.
 #[derive(clap::Args, Debug)]
@@ -25,14 +26,13 @@ impl ClusterKeyFlag {
         Ok(keyring)
     }
 
-    /// Opens the backups in a directory; fails if they need another key.
-    pub(crate) fn open_backups(&self, backups: &Path) -> Result<Repository, Failure> {
-        let repository = Repository::open(backups, &self.keyring()?)?;
-        for backup in repository.list()?.backups {
-            if let Err(BackupError::Directory(error @ DirectoryError::Encrypted { .. })) = backup.manifest {
-                return Err(error.into());
-            }
-        }
-        Ok(repository)
+    /// Opens the backups in a directory or bucket.
+    pub(crate) fn open_backups(&self, place: &Path) -> Result<Repository, Failure> {
+        Ok(Repository::open(location_of(place)?.open()?, &self.keyring()?)?)
     }
+}
+
+/// Parses the place of backups. Clap does not, because its errors would repeat a secret in a URL.
+pub(super) fn location_of(typed: &Path) -> Result<Location, Failure> {
+    Location::try_from(typed.to_owned()).map_err(|why| Failure::new(Exit::BadInput, why))
 }

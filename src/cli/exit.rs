@@ -108,7 +108,7 @@ impl From<DirectoryError> for Failure {
 impl From<BackupError> for Failure {
     fn from(error: BackupError) -> Failure {
         let exit = match error {
-            BackupError::Damaged { .. } => Exit::Damaged,
+            BackupError::Damaged { .. } | BackupError::Parent(_) => Exit::Damaged,
             BackupError::Directory(DirectoryError::Encrypted { .. }) => Exit::Config,
             BackupError::Directory(_) => Exit::BadInput,
             BackupError::Cut | BackupError::Store { .. } => Exit::Failed,

@@ -7,7 +7,6 @@ pub(crate) mod backup;
 pub(crate) mod batch;
 pub(crate) mod cluster;
 mod cluster_key;
-mod common_backup;
 pub(crate) mod damage;
 pub(crate) mod data;
 pub(crate) mod engine;

@@ -63,7 +63,10 @@ impl Target {
     /// Connects to the first address that answers. If none was named and the usual one is silent, it connects to the installed node.
     pub(crate) fn connect(&self) -> Result<Client, Failure> {
         let login = login_of_environment().map_err(|reason| Failure::new(Exit::BadInput, reason))?;
-        let login = login.unwrap_or_else(Login::anonymous);
+        self.connect_as(login.unwrap_or_else(Login::anonymous))
+    }
+
+    pub(crate) fn connect_as(&self, login: Login) -> Result<Client, Failure> {
         let is_anonymous = login.user().is_none();
         let addresses = node_addresses(&self.addr)?;
         let is_named = addresses != node_addresses(&[])?;

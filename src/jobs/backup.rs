@@ -1,21 +1,27 @@
 //! Backs up this node. The plan is checked first, then one thread per shard copies its files, and the manifest completes the backup.
 
 use std::path::{Path, PathBuf};
-use std::sync::atomic::Ordering;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
-use rondo_protocol::node::ShardIndex;
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use rondo_protocol::access::Access;
+use rondo_protocol::topology::{ClusterSettings, Topology};
 use rondo_protocol::view::Keyspace;
-use rondo_shards::JobStart;
+use rondo_shards::{JobStart, Node};
+use rondo_storage::Keyring;
 use rondo_storage::backup::{
-    BackupError, BackupManifest, Chain, KeyspaceRule, Partial, Repository, ShardPart, ShardSnapshot, backup_id,
+    BackupError, BackupManifest, Chain, Cover, KeyspaceRule, Partial, Repository, ShardPart, ShardSnapshot, backup_id,
     copy_shard,
 };
-use rondo_storage::limits::BACKUP_CHAIN_MAX;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::cover::cover_of;
-use super::{Ended, Job, JobState, NotBegun, after_checkpoint, backup_path, on_each_shard, unix_millis};
+use super::backup_parent::{Base, NextBackup};
+use super::cover::{cover_of, judge};
+use super::{Ended, Job, JobState, NotBegun, after_checkpoint, on_each_shard, unix_millis};
+use crate::backups::Location;
 use crate::config::keyspaces::policy_word;
 use crate::limits::BACKUP_LOOKS_MAX;
 use crate::supervisor::Lifecycle;
@@ -24,38 +30,50 @@ use crate::supervisor::Lifecycle;
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct BackupOrder {
-    /// The directory of backups, an absolute path on the node's machine.
-    to: PathBuf,
+    /// An absolute path on the node's machine, or a bucket.
+    to: Location,
     /// Only this keyspace.
-    keyspace: Option<String>,
-    /// The backup that it is to be an increment of; not said: the newest one that fits, else a full one.
+    pub(super) keyspace: Option<String>,
+    /// The backup that it is an increment of. By default the newest one, if that fits.
     pub(super) parent: Option<String>,
     /// A full one in any case.
     #[serde(default)]
-    full: bool,
+    pub(super) full: bool,
+    /// A full one if the last full one is at least this old. Version 0.1.0 refuses the field.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) full_after_seconds: Option<u64>,
     /// Of all members, each into this directory on its own machine.
     #[serde(default)]
     pub(super) cluster: bool,
 }
 
-/// What is to be done, all of it checked.
+/// An order that was checked against the node.
 pub(super) struct Plan {
-    repository: Repository,
+    order: BackupOrder,
     /// The backup to be, without its files.
     pub(super) manifest: BackupManifest,
     lineages: Vec<u64>,
-    parent: Option<BackupManifest>,
+    data: PathBuf,
+    keyring: Keyring,
     /// The backup of the whole cluster that this one is a part of.
     common: Option<String>,
-    /// Why it is a full one, if that was not asked for.
-    full_because: Option<String>,
 }
 
-/// Checks the order against the node and the directory.
+/// A shard's store at one moment.
+type Store = (JobStart, ShardSnapshot);
+
+impl BackupOrder {
+    /// An order for the whole cluster.
+    pub(crate) fn scheduled(to: Location, full_after_seconds: u64) -> BackupOrder {
+        let full_after_seconds = Some(full_after_seconds);
+        BackupOrder { to, keyspace: None, parent: None, full: false, full_after_seconds, cluster: true }
+    }
+}
+
+/// Checks the order against the node, and against a directory. A bucket may be slow to answer, so the job checks that.
 pub(super) fn plan(lifecycle: &Lifecycle, order: BackupOrder, common: Option<String>) -> Result<Plan, NotBegun> {
-    let seen = lifecycle.with_node(|node| (node.status(), node.lineages().to_vec(), node.data().to_owned()));
-    let (status, lineages, data) = seen.ok_or(NotBegun::NotServing)?;
-    let to = backup_path::resolve(&order.to, &data).map_err(NotBegun::Bad)?;
+    let seen = |node: &Node| (node.status(), node.lineages().to_vec(), node.data().to_owned(), node.keyring().clone());
+    let (status, lineages, data, keyring) = lifecycle.with_node(seen).ok_or(NotBegun::NotServing)?;
     if order.full && order.parent.is_some() {
         return Err(NotBegun::bad("a full backup has no parent; say one or the other"));
     }
@@ -64,104 +82,116 @@ pub(super) fn plan(lifecycle: &Lifecycle, order: BackupOrder, common: Option<Str
     {
         return Err(NotBegun::bad(format!("there is no keyspace {keyspace:?}")));
     }
-    let cluster_id = u128::from(status.view.cluster_id);
-    let keyring = lifecycle.with_node(|node| node.keyring().clone()).ok_or(NotBegun::NotServing)?;
-    let repository = Repository::create(&to, &keyring, cluster_id).map_err(NotBegun::bad)?;
     let millis = unix_millis();
     let manifest = BackupManifest {
         id: backup_id(millis, &status.name),
         parent: None,
         created_unix: millis / 1000,
-        cluster: format!("{cluster_id:032x}"),
+        cluster: format!("{:032x}", status.view.cluster_id),
         node: status.name,
         incarnation: status.incarnation,
         vnode_bits: status.view.ring.bits().get(),
-        keyspace: order.keyspace,
+        keyspace: order.keyspace.clone(),
         keyspaces: Vec::new(),
         shards: Vec::new(),
         cover: None,
     };
-    let mut plan = Plan { repository, manifest, lineages, parent: None, common, full_because: None };
-    if order.full {
-        return Ok(plan);
-    }
-    let BackupManifest { node, keyspace, .. } = &plan.manifest;
-    let parent = match &order.parent {
-        Some(id) => plan.repository.manifest(id).map(Some),
-        None => plan.repository.newest(node, keyspace.as_deref()),
-    };
-    let Some(parent) = parent.map_err(NotBegun::bad)? else { return Ok(plan) };
-    // An increment would add the omitted keys, too, so a parent that the operator names is accepted.
-    let may_omit_keys = order.parent.is_none() && !parent.cover.as_ref().is_some_and(|cover| cover.has_filled_keys);
-    let omission = || "version 0.1.0 made it, which omits the keys that a new disk or member received".to_owned();
-    match plan.why_no_parent(&parent).or_else(|| may_omit_keys.then(omission)) {
-        None => {
-            plan.manifest.parent = Some(parent.id.clone());
-            plan.parent = Some(parent);
-        }
-        Some(why) if order.parent.is_some() => {
-            let remedy = "leave --parent away for another";
-            return Err(NotBegun::bad(format!("{} cannot be the parent: {why}; {remedy}", parent.id)));
-        }
-        Some(why) => plan.full_because = Some(format!("{}: {why}", parent.id)),
+    let plan = Plan { order, manifest, lineages, data, keyring, common };
+    if let Location::Directory(_) = plan.order.to {
+        let repository = plan.open(Arc::default()).map_err(NotBegun::bad)?;
+        plan.next_in(&repository).check_named_parent().map_err(NotBegun::bad)?;
     }
     Ok(plan)
 }
 
-impl Plan {
-    /// Why the node's next backup cannot go on where that one ends.
-    fn why_no_parent(&self, parent: &BackupManifest) -> Option<String> {
-        let next = &self.manifest;
-        if parent.node != next.node || parent.keyspace != next.keyspace {
-            return Some("it is of another node or another choice of keyspaces".to_owned());
-        }
-        if !parent.losses().is_empty() {
-            return Some("it is incomplete: objects were unreadable when it was made".to_owned());
-        }
-        if !parent.shards.iter().map(|part| part.lineage).eq(self.lineages.iter().copied())
-            || parent.vnode_bits != next.vnode_bits
-        {
-            return Some("the node's shards were built anew since, and their records are numbered anew".to_owned());
-        }
-        match Chain::resolve(&self.repository, &parent.id) {
-            Err(error) => Some(error.to_string()),
-            Ok(chain) if chain.links().len() >= BACKUP_CHAIN_MAX => {
-                Some(format!("its chain has {BACKUP_CHAIN_MAX} backups already"))
+/// Checks that this node can write backups to `to`.
+pub(crate) fn check_target(lifecycle: &Lifecycle, to: Location) -> Result<(), NotBegun> {
+    let plan = plan(lifecycle, BackupOrder::scheduled(to, 0), None)?;
+    // The flag is set, so that no outage is waited out.
+    let repository = plan.open(Arc::new(AtomicBool::new(true)));
+    repository.and_then(|repository| repository.check_writable()).map_err(NotBegun::bad)
+}
+
+pub(super) fn run(lifecycle: &Lifecycle, plan: &Plan, job: &Job) -> Ended {
+    let made = plan.open(Arc::clone(&job.stop)).and_then(|repository| {
+        let base = plan.next_in(&repository).choose()?;
+        match make(lifecycle, plan, &repository, &base, job) {
+            Err(BackupError::Parent(why)) if plan.order.parent.is_none() && !job.is_cancelled() => {
+                job.stop.store(false, Ordering::Release);
+                make(lifecycle, plan, &repository, &Base::Full(Some(format!("its parent: {why}"))), job)
             }
-            Ok(_) => None,
+            made => made,
         }
+    });
+    made.unwrap_or_else(|error| {
+        let state = if job.is_cancelled() { JobState::Cancelled } else { JobState::Failed };
+        Ended { state, ..Ended::failed(error) }
+    })
+}
+
+impl Plan {
+    fn open(&self, stop: Arc<AtomicBool>) -> Result<Repository, BackupError> {
+        let medium = self.order.to.open_for_node(&self.data, stop)?;
+        Repository::create(medium, &self.keyring, self.manifest.cluster_id().unwrap_or_default())
+    }
+
+    fn next_in<'a>(&'a self, repository: &'a Repository) -> NextBackup<'a> {
+        NextBackup { repository, order: &self.order, manifest: &self.manifest, lineages: &self.lineages }
     }
 }
 
-pub(super) fn run(lifecycle: &Lifecycle, mut plan: Plan, job: &Job) -> Ended {
-    let partial = match plan.repository.begin(&plan.manifest.id, &plan.manifest.node) {
-        Ok(partial) => partial,
-        Err(error) => return Ended::failed(error),
+fn make(
+    lifecycle: &Lifecycle,
+    plan: &Plan,
+    repository: &Repository,
+    base: &Base,
+    job: &Job,
+) -> Result<Ended, BackupError> {
+    let (mut manifest, parents) = match base {
+        Base::Increment(chain) => {
+            (BackupManifest { parent: Some(chain.newest().id.clone()), ..plan.manifest.clone() }, Some(&**chain))
+        }
+        // The name of a failed increment may be taken.
+        Base::Full(_) => {
+            (BackupManifest { id: backup_id(unix_millis(), &plan.manifest.node), ..plan.manifest.clone() }, None)
+        }
     };
-    let copied = look(lifecycle, &mut plan, job).and_then(|shards| copy(&plan, &partial, shards, job));
+    let partial = repository.begin(&manifest.id, &manifest.node)?;
+    let copied = look(lifecycle, plan, &mut manifest, job).and_then(|stores| {
+        manifest.shards = stores.iter().map(|(start, _)| empty_part(start, parents)).collect();
+        partial.make_resumable(&manifest);
+        copy(&manifest, parents, &partial, stores, job)
+    });
     match copied {
-        Ok(shards) => plan.manifest.shards = shards,
+        Ok(shards) => manifest.shards = shards,
         Err(error) => {
             partial.discard();
-            let state = if job.is_cancelled() { JobState::Cancelled } else { JobState::Failed };
-            return Ended { state, ..Ended::failed(error) };
+            return Err(error);
         }
     }
-    partial.finish(&plan.manifest).map_or_else(Ended::failed, |path| describe(&plan, &path))
+    partial.finish(&manifest).map(|path| describe(&manifest, base, &path))
 }
 
-fn describe(Plan { manifest, full_because, .. }: &Plan, path: &Path) -> Ended {
+fn describe(manifest: &BackupManifest, base: &Base, path: &Path) -> Ended {
     let losses = manifest.losses();
+    let (full_because, resumes) = match base {
+        Base::Full(why) => (why.as_ref(), false),
+        Base::Increment(chain) => (None, chain.newest().is_unfinished()),
+    };
+    let common = manifest.cover.as_ref().and_then(|cover| cover.common.as_ref());
+    let is_good = common.is_none() && manifest.keyspace.is_none() && losses.is_empty();
     let result = json!({
         "backup": manifest.id,
         "parent": manifest.parent,
         "full_because": full_because,
+        "resumes": resumes,
         "path": path.display().to_string(),
         "records": manifest.records(),
         "bytes": manifest.bytes(),
         "losses": losses,
-        "common": manifest.cover.as_ref().and_then(|cover| cover.common.as_ref()),
+        "common": common,
         "epoch": manifest.cover.as_ref().map(|cover| cover.epoch),
+        "good": is_good && judge([manifest]).is_whole() == Some(true),
     });
     let (state, message) = match losses.first() {
         None => (JobState::Done, String::new()),
@@ -170,12 +200,14 @@ fn describe(Plan { manifest, full_because, .. }: &Plan, path: &Path) -> Ended {
     Ended { state, message, result }
 }
 
-/// A shard's store at one moment.
-type Store = (JobStart, ShardSnapshot);
-
-/// Looks at all stores after a checkpoint, and notes what the cluster looks like then. Looks again if the ring has changed meanwhile, because
-/// keys may have come or gone.
-fn look(lifecycle: &Lifecycle, plan: &mut Plan, job: &Job) -> Result<Vec<Store>, BackupError> {
+/// Takes a snapshot of all stores after a checkpoint, and notes the state of the cluster in `manifest`. Repeats both if the ring has changed
+/// meanwhile, because keys may have come or gone.
+fn look(
+    lifecycle: &Lifecycle,
+    plan: &Plan,
+    manifest: &mut BackupManifest,
+    job: &Job,
+) -> Result<Vec<Store>, BackupError> {
     let view = || lifecycle.with_node(|node| node.status().view).ok_or(BackupError::Cut);
     for _ in 0..BACKUP_LOOKS_MAX {
         let before = view()?;
@@ -184,16 +216,17 @@ fn look(lifecycle: &Lifecycle, plan: &mut Plan, job: &Job) -> Result<Vec<Store>,
             return Err(BackupError::Cut);
         }
         let snapshot = |start: JobStart| {
-            ShardSnapshot::take(start.shard.0, &start.directory, plan.repository.keyring()).map(|taken| (start, taken))
+            ShardSnapshot::take(start.shard.0, &start.directory, &plan.keyring).map(|taken| (start, taken))
         };
-        let shards = starts.into_iter().map(snapshot).collect::<Result<_, _>>()?;
-        let after = view()?;
-        if before.epoch == after.epoch {
+        let stores = starts.into_iter().map(snapshot).collect::<Result<_, _>>()?;
+        let (topology, after) = (lifecycle.with_node(Node::topology).flatten(), view()?);
+        if let Some(topology) = topology.filter(|_| before.epoch == after.epoch) {
             let rule = |Keyspace { name, policy, .. }: &Keyspace| (name.clone(), policy_word(*policy).to_owned());
             let rules = after.keyspaces.iter().map(rule);
-            plan.manifest.keyspaces = rules.map(|(name, policy)| KeyspaceRule { name, policy }).collect();
-            plan.manifest.cover = Some(cover_of(&after, plan.common.clone()));
-            return Ok(shards);
+            manifest.keyspaces = rules.map(|(name, policy)| KeyspaceRule { name, policy }).collect();
+            let settings = Some(STANDARD.encode(settings_of(topology, &plan.order).encode()));
+            manifest.cover = Some(Cover { settings, ..cover_of(&after, plan.common.clone()) });
+            return Ok(stores);
         }
     }
     Err(BackupError::unfit(
@@ -201,16 +234,32 @@ fn look(lifecycle: &Lifecycle, plan: &mut Plan, job: &Job) -> Result<Vec<Store>,
     ))
 }
 
+/// A backup of one keyspace may be handed to others, so it has no users and no authority.
+fn settings_of(topology: Topology, order: &BackupOrder) -> ClusterSettings {
+    let Topology { keyspaces, access, backups, .. } = topology;
+    let (access, schedule) = if order.keyspace.is_none() { (access, backups) } else { (Access::default(), None) };
+    ClusterSettings { keyspaces, access, schedule }
+}
+
+fn empty_part(start: &JobStart, parents: Option<&Chain>) -> ShardPart {
+    let JobStart { shard, lineage, upto, hlc_bound, wounds, .. } = start;
+    let after = parents.map_or(0, |chain| chain.newest().shards[usize::from(shard.0)].upto);
+    let (lineage, hlc_bound, wounds) = (*lineage, *hlc_bound, wounds.clone());
+    ShardPart { shard: shard.0, lineage, upto: upto.0, after, hlc_bound, runs: Vec::new(), wounds }
+}
+
 /// Copies every shard; the first error ends them all.
-fn copy(plan: &Plan, partial: &Partial, shards: Vec<Store>, job: &Job) -> Result<Vec<ShardPart>, BackupError> {
-    let prefix = prefix_of(plan.manifest.keyspace.as_deref());
-    let parents = plan.parent.as_ref().map(|parent| Chain::resolve(&plan.repository, &parent.id)).transpose()?;
-    let parts = on_each_shard(job, shards, |(start, snapshot), progress| {
-        let JobStart { shard: ShardIndex(shard), lineage, upto, hlc_bound, wounds, .. } = start;
-        let parent = plan.parent.as_ref().map(|parent| &parent.shards[usize::from(shard)]);
-        let after = parent.map_or(0, |part| part.upto);
-        let part = ShardPart { shard, lineage, upto: upto.0, after, hlc_bound, runs: Vec::new(), wounds };
-        let copied = copy_shard(&snapshot, part, &prefix, parents.as_ref(), partial, progress, &job.stop);
+fn copy(
+    manifest: &BackupManifest,
+    parents: Option<&Chain>,
+    partial: &Partial,
+    stores: Vec<Store>,
+    job: &Job,
+) -> Result<Vec<ShardPart>, BackupError> {
+    let prefix = prefix_of(manifest.keyspace.as_deref());
+    let shards = stores.into_iter().zip(manifest.shards.clone()).collect();
+    let parts = on_each_shard(job, shards, |((_, snapshot), part), progress| {
+        let copied = copy_shard(&snapshot, part, &prefix, parents, partial, progress, &job.stop);
         copied.inspect_err(|_| job.stop.store(true, Ordering::Release))
     });
     // An error that came first may have cut the others short: it is the one to tell.

@@ -9,9 +9,10 @@ use std::time::Duration;
 use axum::http::StatusCode;
 use rondo_protocol::node::NodeId;
 use rondo_shards::{CallAnswer, CallFailure, IncomingCall, Node};
+use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use super::{BackupOrder, Jobs, NotBegun};
+use super::{Jobs, NotBegun, check_target};
 use crate::key_watch::KeyReport;
 use crate::limits::CALL_WITHIN;
 use crate::supervisor::Lifecycle;
@@ -28,6 +29,12 @@ pub(crate) enum CallKind {
     CancelJob = 3,
     /// How a node encrypts, `{}`: a [`KeyReport`].
     Keys = 4,
+    /// Whether a node can write backups to a place, `{"to"}`: `{}`.
+    CheckTarget = 5,
+    /// To merge a `BackupRecord`: `{"record", "is_busy"}`.
+    BackupRecord = 6,
+    /// To begin to prune, a `PruneOrder`: `{"job"}`.
+    Prune = 7,
 }
 
 /// Why a call did not bring what it asked for.
@@ -44,19 +51,33 @@ pub(crate) enum CallError {
 type Answered = Result<Value, (StatusCode, String)>;
 
 impl CallKind {
-    const ALL: [CallKind; 4] = [CallKind::Backup, CallKind::ShowJob, CallKind::CancelJob, CallKind::Keys];
+    const ALL: [CallKind; 7] = [
+        CallKind::Backup,
+        CallKind::ShowJob,
+        CallKind::CancelJob,
+        CallKind::Keys,
+        CallKind::CheckTarget,
+        CallKind::BackupRecord,
+        CallKind::Prune,
+    ];
 
     fn answer(self, question: &Value, jobs: &Jobs) -> Answered {
         let id = question["job"].as_u64().unwrap_or_default();
         let no_job = || (StatusCode::NOT_FOUND, format!("there is no job {id}: was the node restarted?"));
+        let refused = |why: NotBegun| (why.status(), why.to_string());
         match self {
             CallKind::Backup => {
-                let order: BackupOrder = serde_json::from_value(question["order"].clone())
-                    .map_err(|error| (StatusCode::BAD_REQUEST, error.to_string()))?;
                 let common = question["common"].as_str().map(str::to_owned);
-                let begun = jobs.backup(order, common).map_err(|why: NotBegun| (why.status(), why.to_string()))?;
-                Ok(json!({ "job": begun }))
+                Ok(json!({ "job": jobs.backup(parse(&question["order"])?, common).map_err(refused)? }))
             }
+            CallKind::CheckTarget => {
+                check_target(&jobs.lifecycle, parse(&question["to"])?).map(|()| json!({})).map_err(refused)
+            }
+            CallKind::BackupRecord => {
+                jobs.backup_record.merge(&parse(question)?);
+                Ok(json!({ "record": jobs.backup_record.get(), "is_busy": jobs.is_backing_up() }))
+            }
+            CallKind::Prune => Ok(json!({ "job": jobs.prune(parse(question)?).map_err(refused)? })),
             CallKind::ShowJob => jobs.find(id).map(|job| job.to_json()).ok_or_else(no_job),
             CallKind::CancelJob => jobs.cancel(id).then(|| json!({})).ok_or_else(no_job),
             CallKind::Keys => {
@@ -65,6 +86,10 @@ impl CallKind {
             }
         }
     }
+}
+
+fn parse<T: DeserializeOwned>(question: &Value) -> Result<T, (StatusCode, String)> {
+    T::deserialize(question).map_err(|error| (StatusCode::BAD_REQUEST, error.to_string()))
 }
 
 /// Asks all these members at once, this node included, and gives the answers in the same order.

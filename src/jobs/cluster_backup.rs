@@ -166,6 +166,9 @@ fn conclude(plan: &Plan, view: &ClusterView, parts: &BTreeMap<NodeId, Part>) -> 
     let manifest =
         |node: &String| BackupManifest { node: node.clone(), cover: Some(cover.clone()), ..plan.pattern.clone() };
     let coverage = judge(&made.keys().map(manifest).collect::<Vec<_>>());
+    let intact = made.iter().filter(|(_, result)| result["losses"].as_array().is_none_or(Vec::is_empty));
+    let intact: Vec<_> = intact.map(|(node, _)| manifest(node)).collect();
+    let is_good = plan.order.keyspace.is_none() && !intact.is_empty() && judge(&intact).is_whole() == Some(true);
     let sum = |field: &str| made.values().map(|result| result[field].as_u64().unwrap_or_default()).sum::<u64>();
     let result = json!({
         "backup": plan.common,
@@ -175,6 +178,7 @@ fn conclude(plan: &Plan, view: &ClusterView, parts: &BTreeMap<NodeId, Part>) -> 
         "members": made,
         "missing": missing,
         "whole": coverage.is_whole(),
+        "good": is_good,
         "coverage": coverage,
     });
     if made.is_empty() {

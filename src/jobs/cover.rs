@@ -51,6 +51,8 @@ pub(super) fn cover_of(view: &ClusterView, common: Option<String>) -> Cover {
     };
     Cover {
         has_filled_keys: true,
+        is_unfinished: false,
+        settings: None,
         common,
         epoch: view.epoch,
         members: view.ring.nodes().iter().map(member).collect(),
@@ -210,11 +212,11 @@ impl Coverage {
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use super::*;
 
     /// The backup of a node in a ring of these members; each owns virtual nodes in turn.
-    fn backup(node: &str, epoch: u64, members: &str, copies: u8) -> BackupManifest {
+    pub(crate) fn backup(node: &str, epoch: u64, members: &str, copies: u8) -> BackupManifest {
         let nodes: Vec<RingNode> = members.split(' ').map(|name| RingNode::new(name, name)).collect();
         let ring = Ring::lay_out(VNodeBits::new(4).expect("a number of bits"), nodes).expect("a ring");
         let keyspace = Keyspace::new("default", copies, ConflictPolicy::Lww);

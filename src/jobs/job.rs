@@ -15,6 +15,8 @@ pub(crate) enum JobKind {
     /// A copy of the node's objects.
     Backup,
     ClusterBackup,
+    /// The removal of expired backups.
+    Prune,
     /// A look at every checksum.
     Scrub,
     /// A comparison with the other replicas.
@@ -99,7 +101,7 @@ impl Job {
         *self.end.lock().unwrap_or_else(PoisonError::into_inner) = Some((unix_millis() / 1000, ended));
     }
 
-    pub(super) fn to_json(&self) -> Value {
+    pub(crate) fn to_json(&self) -> Value {
         let progress = self.progress.lock().unwrap_or_else(PoisonError::into_inner);
         let sum = |of: fn(&JobProgress) -> u64| progress.iter().map(|shard| of(shard)).sum::<u64>();
         let done = sum(|shard| shard.done.load(Ordering::Relaxed));
@@ -135,6 +137,7 @@ impl JobKind {
         match self {
             JobKind::Backup => "backup",
             JobKind::ClusterBackup => "cluster-backup",
+            JobKind::Prune => "prune",
             JobKind::Scrub => "scrub",
             JobKind::Repair => "repair",
         }

@@ -4,11 +4,12 @@
 //! This module keeps track of the jobs. The modules beside it implement them.
 
 mod backup;
-mod backup_path;
+mod backup_parent;
 pub(crate) mod calls;
 mod cluster_backup;
 pub(crate) mod cover;
 mod job;
+mod prune;
 mod repair;
 mod schedule;
 mod scrub;
@@ -25,11 +26,14 @@ use rondo_shards::{JobStart, ShardJob};
 use rondo_storage::JobProgress;
 use serde_json::{Value, json};
 
+use crate::backups::schedule::{exchange, reachable_peers};
+use crate::backups::{BackupRecord, RecordFile};
 use crate::limits::JOBS_REMEMBERED;
 use crate::supervisor::Lifecycle;
 
-pub(crate) use backup::BackupOrder;
+pub(crate) use backup::{BackupOrder, check_target};
 pub(crate) use job::{Ended, Job, JobKind, JobState};
+pub(crate) use prune::PruneOrder;
 pub(crate) use repair::RepairOrder;
 pub(crate) use schedule::{ScrubSchedule, start as start_scrub_schedule};
 pub(crate) use scrub::ScrubOrder;
@@ -72,6 +76,7 @@ pub(crate) struct Jobs {
     lifecycle: Arc<Lifecycle>,
     kept: Mutex<Kept>,
     totals: Arc<Totals>,
+    backup_record: Arc<RecordFile>,
 }
 
 #[derive(Debug, Default)]
@@ -83,18 +88,45 @@ struct Kept {
 impl Jobs {
     /// None yet.
     pub(crate) fn new(lifecycle: Arc<Lifecycle>) -> Jobs {
-        Jobs { lifecycle, kept: Mutex::default(), totals: Arc::default() }
+        Jobs { lifecycle, kept: Mutex::default(), totals: Arc::default(), backup_record: Arc::default() }
     }
 
     /// Begins a backup, of this node or of the whole cluster. `common` names the backup of the cluster that this node's is a part of.
     pub(crate) fn backup(&self, order: BackupOrder, common: Option<String>) -> Result<u64, NotBegun> {
+        let (record, began_at) = (Arc::clone(&self.backup_record), unix_millis());
+        let note = move |lifecycle: &Lifecycle, ended: Ended| {
+            if ended.result["good"] == true {
+                record.merge(&BackupRecord { good_at: began_at, ..BackupRecord::default() });
+                exchange(
+                    lifecycle,
+                    &record,
+                    &lifecycle.with_node(|node| reachable_peers(&node.status())).unwrap_or_default(),
+                );
+            }
+            ended
+        };
         if order.cluster {
             let plan = cluster_backup::plan(&self.lifecycle, order)?;
-            return self
-                .begin(JobKind::ClusterBackup, move |lifecycle, job| cluster_backup::run(lifecycle, &plan, job));
+            let run =
+                move |lifecycle: &Lifecycle, job: &Job| note(lifecycle, cluster_backup::run(lifecycle, &plan, job));
+            return self.begin(JobKind::ClusterBackup, run);
         }
         let plan = backup::plan(&self.lifecycle, order, common)?;
-        self.begin(JobKind::Backup, move |lifecycle, job| backup::run(lifecycle, plan, job))
+        self.begin(JobKind::Backup, move |lifecycle, job| note(lifecycle, backup::run(lifecycle, &plan, job)))
+    }
+
+    fn prune(&self, order: PruneOrder) -> Result<u64, NotBegun> {
+        self.begin(JobKind::Prune, move |lifecycle, job| prune::run(lifecycle, &order, job))
+    }
+
+    pub(crate) fn backup_record(&self) -> &RecordFile {
+        &self.backup_record
+    }
+
+    /// True if this node makes its own backup, or leads one of the cluster.
+    pub(crate) fn is_backing_up(&self) -> bool {
+        let kept = self.kept.lock().unwrap_or_else(PoisonError::into_inner);
+        kept.jobs.iter().any(|job| matches!(job.kind, JobKind::Backup | JobKind::ClusterBackup) && job.is_running())
     }
 
     pub(crate) fn scrub(&self, order: ScrubOrder) -> Result<u64, NotBegun> {

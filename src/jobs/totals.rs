@@ -37,7 +37,7 @@ impl Totals {
                 }
             }
             // The cores count what they compare, whoever wanted it, and each member counts its own backup.
-            JobKind::Repair | JobKind::ClusterBackup => {}
+            JobKind::Repair | JobKind::ClusterBackup | JobKind::Prune => {}
             JobKind::Backup if is_whole => {
                 add(&self.backup_bytes, "bytes");
                 self.backups.fetch_add(1, Ordering::Relaxed);

@@ -689,6 +689,16 @@ const JOBS: &[Family] = &[
         "When the last backup of this process was finished; 0 if there was none",
         Node(|scrape| get(&scrape.jobs.backup_ended_at)),
     ),
+    gauge(
+        "rondo_backup_last_good_timestamp_seconds",
+        "When the last backup that holds every key of the cluster was begun; 0 if there was none",
+        Node(|scrape| scrape.status.backup_age.good_at as f64),
+    ),
+    gauge(
+        "rondo_backup_overdue_timestamp_seconds",
+        "When the schedule is overdue unless a good backup ends before; 0 without a schedule",
+        Node(|scrape| scrape.status.backup_age.overdue_at as f64),
+    ),
     counter("rondo_scrub_runs_total", "Scrubs that looked at everything", Node(|scrape| get(&scrape.jobs.scrubs))),
     counter(
         "rondo_scrub_objects_total",

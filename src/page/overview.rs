@@ -27,6 +27,7 @@ impl Memory {
             "epoch": status.view.epoch,
             "ring_fingerprint": format!("{:016x}", status.view.ring.fingerprint()),
             "summary": summary(status),
+            "backup": crate::backups::age_json(status.backup_age),
             "members": self.members(status),
             "cores": self.cores(status),
             "keyspaces": keyspace_sizes_json(status),

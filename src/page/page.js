@@ -77,6 +77,7 @@ function drawHealing({ behind, comparisons, comparisons_left, ...healed }) {
 function draw() {
   say(part("node"), `${last.name} in ${last.rack} · epoch ${last.epoch} · up ${span(last.uptime_seconds)} · ${last.version}`);
   drawSummary(last.summary);
+  say(part("backup"), last.backup.text ?? "");
   drawMembers(last.members);
   drawHistory(last.history);
   drawKeyspaces(last.keyspaces);

@@ -8,7 +8,7 @@
 use core::time::Duration;
 
 use super::readmission::readmission_epoch;
-use super::{Goal, LostDisk, Member, Topology};
+use super::{BackupSchedule, Goal, LostDisk, Member, Topology};
 use crate::access::{Access, AccessError, NodeKey};
 use crate::causality::Hlc;
 use crate::limits::{KEYSPACES_MAX, NODES_MAX, RECOVERY_EPOCHS, REPLICAS_MAX};
@@ -89,6 +89,8 @@ pub enum Change {
         /// Data directories ([`Member::disk`]) with their keys, for members without one.
         keys: Vec<(u64, NodeKey)>,
     },
+    /// Replaces or ends the backup schedule. No member may run version 0.1.0.
+    SetBackups(Option<BackupSchedule>),
 }
 
 /// The nodes that vote on a change.
@@ -244,6 +246,7 @@ impl Topology {
                 topology.sweeps = self.sweeps.with(topology.epoch, *time);
             }
             Change::SetAccess { known, wanted, keys } => topology.set_access(known, wanted, keys)?,
+            Change::SetBackups(schedule) => topology.backups.clone_from(schedule),
         }
         // The members must not agree on a topology without a valid ring.
         topology.view(topology.members[0].id())?;

@@ -5,6 +5,7 @@
 
 pub mod agreement;
 pub mod availability;
+mod backups;
 pub mod change;
 mod goal;
 mod readmission;
@@ -16,6 +17,7 @@ pub use agreement::{
     Agreement, AgreementAction, AgreementMessage, DurableState, NOBODY, TopologyBallot, TopologyVote, Undecided,
 };
 pub use availability::{Availability, RefusedDefault};
+pub use backups::{BackupAge, BackupSchedule, ClusterSettings};
 pub use change::{Change, ChangeError, Voters};
 pub use goal::Goal;
 pub use sweeps::{Sweep, Sweeps};
@@ -74,6 +76,7 @@ pub struct Topology {
     pub sweeps: Sweeps,
     /// The users. The default, unless the members have keys: passwords and rights travel over TLS alone.
     pub access: Access,
+    pub backups: Option<BackupSchedule>,
 }
 
 /// A data directory that was given up.
@@ -89,11 +92,14 @@ fields!(LostDisk: disk, is_written_off);
 /// The bit beside the number of vnode bits that says that the keys of the members and the access follow at the end.
 /// Programs without TLS refuse such a topology.
 const HAS_KEYS: u8 = 0x80;
+/// Likewise for the backup schedule, which version 0.1.0 does not know.
+const HAS_BACKUPS: u8 = 0x40;
 
-/// All fields in order. If the members have keys, these follow in the order of the members, and then the access.
+/// All fields in order. If the members have keys, these follow in the order of the members, and then the access. The
+/// backup schedule comes last.
 impl Field for Topology {
     fn append(&self, out: &mut Vec<u8>) {
-        let flags = if self.has_keys() { HAS_KEYS } else { 0 };
+        let flags = if self.has_keys() { HAS_KEYS } else { 0 } | if self.backups.is_some() { HAS_BACKUPS } else { 0 };
         self.cluster_id.append(out);
         self.cluster.append(out);
         self.epoch.append(out);
@@ -109,13 +115,14 @@ impl Field for Topology {
             self.members.iter().for_each(|member| member.key.append(out));
             self.access.append(out);
         }
+        self.backups.iter().for_each(|schedule| schedule.append(out));
     }
 
     fn read(reader: &mut Reader, _: &'static str) -> Result<Topology, DecodeError> {
         let (cluster_id, cluster, epoch) = (reader.read("cluster_id")?, reader.read("cluster")?, reader.read("epoch")?);
         let bits: u8 = reader.read("vnode_bits")?;
         let has_keys = bits & HAS_KEYS != 0;
-        let vnode_bits = VNodeBits::new(bits & !HAS_KEYS);
+        let vnode_bits = VNodeBits::new(bits & !(HAS_KEYS | HAS_BACKUPS));
         let mut topology = Topology {
             cluster_id,
             cluster,
@@ -129,12 +136,16 @@ impl Field for Topology {
             dropped: reader.read("dropped")?,
             sweeps: reader.read("sweeps")?,
             access: Access::default(),
+            backups: None,
         };
         if has_keys {
             for member in &mut topology.members {
                 member.key = reader.read("key")?;
             }
             topology.access = reader.read("access")?;
+        }
+        if bits & HAS_BACKUPS != 0 {
+            topology.backups = Some(reader.read("backup schedule")?);
         }
         if topology.has_keys() == has_keys {
             Ok(topology)
@@ -184,6 +195,7 @@ impl Topology {
             dropped: Vec::new(),
             sweeps: Sweeps::default(),
             access,
+            backups: None,
         };
         if cluster_id == 0 {
             let mut bytes = Vec::new();

@@ -16,6 +16,7 @@ pub use crate::limits::HELLO_BODY_BYTES_MAX;
 use crate::limits::{self, CLIENT_NAME_BYTES_MAX, PASSWORD_BYTES_MAX, USER_NAME_BYTES_MAX};
 use crate::node::{NodeId, ShardIndex};
 use crate::now::Instant;
+use crate::topology::BackupAge;
 use crate::trouble::Troubles;
 
 pub const PROTOCOL_VERSION: u8 = 2;
@@ -159,9 +160,10 @@ pub struct HelloExtras {
     pub program: String,
     /// The troubles that the other members report by gossip, for a client that cannot ask them.
     pub troubles_of_others: Troubles,
+    pub backup: BackupAge,
 }
 
-fields!(HelloExtras: program, troubles_of_others);
+fields!(HelloExtras: program, troubles_of_others, backup);
 
 impl ClientHello {
     pub fn encode(&self, request_id: u32, out: &mut Vec<u8>) {

@@ -26,6 +26,7 @@ const _: () = assert!(
 
 /// A message on a link between nodes.
 #[derive(Clone, PartialEq, Eq, Debug)]
+#[expect(clippy::large_enum_variant, reason = "frames are decoded and taken apart at once, never stored")]
 pub enum PeerFrame {
     /// The first message of the node that opens a link.
     Hello(PeerHello),

@@ -622,6 +622,7 @@ fn agreed() -> Topology {
         keyspaces: Vec::new(),
         lost: vec![LostDisk { disk: 3, is_written_off: false }],
         dropped: vec!["old".to_owned()],
+        backups: None,
         sweeps: Sweeps::default().with(3, Hlc(HLC_1)).with(5, Hlc(HLC_2)),
         access: Access::default(),
     }

@@ -15,6 +15,7 @@ use rondo_protocol::cluster::{KnownAddresses, Links, handshake};
 use rondo_protocol::node::PeerShard;
 use rondo_protocol::now::{Instant, Now};
 use rondo_protocol::ticket::Ticket;
+use rondo_protocol::topology::BackupAge;
 use rondo_protocol::trouble::Troubles;
 use rondo_protocol::view::ClusterView;
 use rondo_protocol::wire::peer::{PeerMessage, Stamp};
@@ -215,6 +216,7 @@ impl Shard {
             extras: Some(HelloExtras {
                 program: env!("CARGO_PKG_VERSION").to_owned(),
                 troubles_of_others: self.troubles_of_others,
+                backup: self.backup_age,
             }),
         }
     }
@@ -243,6 +245,11 @@ impl Shard {
     pub fn set_troubles_of_others(&mut self, members: &[MemberView]) {
         let others = members.iter().filter(|member| member.node != self.view().me);
         self.troubles_of_others = others.map(MemberView::troubles).fold(Troubles::default(), Troubles::and);
+    }
+
+    /// Sets the age of the last good backup, which clients can ask for.
+    pub fn set_backup_age(&mut self, age: BackupAge) {
+        self.backup_age = age;
     }
 
     /// At each tick: detects silent peers and dials missing links.

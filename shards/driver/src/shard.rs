@@ -20,7 +20,7 @@ use rondo_protocol::repair::RepairLimits;
 use rondo_protocol::ring::ObjectKey;
 use rondo_protocol::shard_core::Boot;
 use rondo_protocol::ticket::{Lsn, Ticket};
-use rondo_protocol::topology::DurableState;
+use rondo_protocol::topology::{BackupAge, DurableState};
 use rondo_protocol::trouble::Troubles;
 use rondo_protocol::view::ClusterView;
 use rondo_protocol::wire::SyncState;
@@ -67,6 +67,7 @@ pub struct Shard {
     pub(crate) node_troubles: Troubles,
     /// Combined over all other members.
     pub(crate) troubles_of_others: Troubles,
+    pub(crate) backup_age: BackupAge,
     pub(crate) links: Links,
     /// Decoded messages of a peer, for reuse of the memory.
     pub(crate) heard: Vec<(Stamp, PeerMessage)>,
@@ -174,6 +175,7 @@ impl Shard {
             sync: SyncState::default(),
             node_troubles: Troubles::default(),
             troubles_of_others: Troubles::default(),
+            backup_age: BackupAge::default(),
             links,
             heard: Vec::new(),
             links_looked: now,

@@ -17,6 +17,7 @@ use crate::security::cluster_proof::{BINDING_LABEL, ClusterProof};
 use crate::security::tls::{FIRST_BYTE, NodeTls, peer_key};
 
 /// The answer of one of the named nodes.
+#[expect(clippy::large_enum_variant, reason = "there is one for each attempt to join")]
 pub(super) enum JoinAnswer {
     /// This node is a member of the topology.
     Admitted(Topology),

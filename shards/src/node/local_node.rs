@@ -4,13 +4,14 @@ use core::num::NonZeroU16;
 use core::time::Duration;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use rondo_driver::clients::{NodeFacts, RedisRules};
 use rondo_driver::{RedisReach, host_and_port};
 use rondo_protocol::causality::Hlc;
 use rondo_protocol::cluster::KnownAddresses;
 use rondo_protocol::node::NodeId;
+use rondo_protocol::topology::BackupAge;
 use rondo_protocol::topology::{Member, Topology};
 use rondo_protocol::trouble::{Trouble, Troubles};
 use rondo_protocol::wire::AdminPort;
@@ -59,6 +60,8 @@ pub(crate) struct LocalNode {
     pub(crate) proof: ClusterProof,
     /// See [`Trouble::ClusterKeyApart`]. The admin side compares the keys.
     pub(crate) is_key_apart: AtomicBool,
+    /// The two times of a [`BackupAge`]. The admin side makes the backups.
+    pub(crate) backup_age: [AtomicU64; 2],
 }
 
 /// Rejects a contradictory configuration.
@@ -133,7 +136,13 @@ impl LocalNode {
             certificate: Arc::clone(&config.certificate),
             proof: ClusterProof::new(config.cluster_keys.as_ref()),
             is_key_apart: AtomicBool::new(false),
+            backup_age: Default::default(),
         }
+    }
+
+    pub(crate) fn backup_age(&self) -> BackupAge {
+        let [good_at, overdue_at] = self.backup_age.each_ref().map(|time| time.load(Ordering::Relaxed));
+        BackupAge { good_at, overdue_at }
     }
 
     /// The troubles with the node's certificate and keys at `unix_millis`.

@@ -9,7 +9,7 @@ use rondo_protocol::limits::{
 };
 use rondo_script::limits::INTERPRETER_BYTES_MAX;
 use rondo_storage::StoreLimits;
-use rondo_storage::limits::BATCH_BYTES_MAX;
+use rondo_storage::limits::{BATCH_BYTES_MAX, BUCKET_PART_BYTES};
 
 use crate::config::{CacheSizing, NodeConfig};
 use crate::limits::OUTBOXES_BYTES_MAX;
@@ -20,6 +20,8 @@ const ENGINE_BYTES_BESIDE_CACHE: u64 = 120 << 20;
 const ENGINE_PEAK_BYTES: u64 = 56 << 20;
 /// An executor with its rings, read buffers and counters, in bytes.
 const SHARD_BYTES: u64 = 16 << 20;
+/// A backup to object storage, in bytes for each shard: two parts of an upload, and the copy of one that is sent.
+const UPLOAD_BYTES: u64 = 3 * BUCKET_PART_BYTES as u64;
 /// REST and gRPC requests in progress with their bodies and answers, in bytes. The HTTP server enforces it.
 pub const HTTP_BYTES_MAX: usize = 64 << 20;
 /// The program, its HTTP threads, the interpreter of scripts, and what the allocator retains, in bytes.
@@ -72,7 +74,7 @@ impl MemoryBound {
                 * has_peers
                 * (OUTBOXES_BYTES_MAX + LINKS_WAITING_BYTES_MAX + WRITE_BYTES_IN_FLIGHT_MAX) as u64,
             repair: shards * has_peers * REPAIR_BYTES as u64,
-            fixed: shards * SHARD_BYTES + PROCESS_BYTES,
+            fixed: shards * (SHARD_BYTES + UPLOAD_BYTES) + PROCESS_BYTES,
         }
     }
 
@@ -81,12 +83,12 @@ impl MemoryBound {
         log + memtables + cache + filter + engine + clients + peers + repair + fixed
     }
 
-    /// The memory below which a node with `config` is refused, in bytes: the bound without the peaks of merges, repair, HTTP and scripts.
+    /// The memory below which a node with `config` is refused, in bytes: the bound without the peaks of merges, uploads, repair, HTTP and scripts.
     /// These are short and seldom coincide, and a machine that sufficed for an earlier version must not be refused for them.
     pub fn required(config: &NodeConfig) -> u64 {
         let bound = MemoryBound::of(config);
-        let merges = u64::from(config.shards.get()) * ENGINE_PEAK_BYTES;
-        bound.total() - merges - bound.repair - (HTTP_BYTES_MAX + INTERPRETER_BYTES_MAX) as u64
+        let peaks = u64::from(config.shards.get()) * (ENGINE_PEAK_BYTES + UPLOAD_BYTES);
+        bound.total() - peaks - bound.repair - (HTTP_BYTES_MAX + INTERPRETER_BYTES_MAX) as u64
     }
 }
 

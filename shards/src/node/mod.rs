@@ -226,6 +226,13 @@ impl Node {
         self.local.is_key_apart.store(is_apart, std::sync::atomic::Ordering::Relaxed);
     }
 
+    /// Sets the age of the last good backup, for the status and for clients.
+    pub fn set_backup_age(&self, age: rondo_protocol::topology::BackupAge) {
+        for (stored, time) in self.local.backup_age.iter().zip([age.good_at, age.overdue_at]) {
+            stored.store(time, std::sync::atomic::Ordering::Relaxed);
+        }
+    }
+
     /// Time since the last tick of each executor, in shard order. One above a second is stalled.
     pub fn tick_ages(&self) -> Vec<Duration> {
         let now = self.local.clock.instant();

@@ -250,6 +250,12 @@ pub fn new_authority() -> Result<Authority, rcgen::Error> {
     Ok(Authority { certificate: certificate.der().to_vec().into(), private_key: key.serialize_der().into() })
 }
 
+/// True if nodes can sign their certificates with `authority`.
+pub fn is_authority(authority: &Authority) -> bool {
+    let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256);
+    key.and_then(|key| issue(&key, Some(authority), &BTreeSet::new())).is_ok()
+}
+
 /// The name is the same for all authorities. Clients tell them apart by the identifiers of their keys.
 fn authority_params() -> CertificateParams {
     let mut params = CertificateParams::default();

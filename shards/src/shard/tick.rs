@@ -167,6 +167,7 @@ impl Reactor {
         let troubles = self.watches.iter().map(|watch| watch.troubles(self.now.instant));
         let troubles = troubles.fold(Troubles::default(), Troubles::and);
         self.driver.set_node_state(sync, troubles);
+        self.driver.set_backup_age(self.local.backup_age());
         if let Some(report) = self.watches[0].try_report() {
             self.driver.set_troubles_of_others(&report.members);
         }

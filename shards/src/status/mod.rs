@@ -14,6 +14,7 @@ use std::sync::Arc;
 use rondo_protocol::node::{NodeId, ShardIndex};
 use rondo_protocol::ring::VNode;
 use rondo_protocol::stats::Stats;
+use rondo_protocol::topology::BackupAge;
 use rondo_protocol::trouble::{Trouble, Troubles};
 use rondo_protocol::view::ClusterView;
 use rondo_protocol::wire::SyncState;
@@ -59,6 +60,7 @@ pub struct NodeStatus {
     pub memory_bound: u64,
     /// When the operator's certificate expires, in seconds since 1970.
     pub certificate_expires_at: Option<u64>,
+    pub backup_age: BackupAge,
     /// The clients that have come to it without a login in the last hour.
     pub anonymous_clients: Vec<AnonymousClient>,
     /// The other members, in the ring's order.

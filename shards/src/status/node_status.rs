@@ -43,6 +43,7 @@ impl Node {
             shards: (0..).zip(&reports).map(|(shard, report)| self.shard_status(shard, report, now)).collect(),
             memory_bound: self.memory_bound,
             certificate_expires_at: self.local.certificate.expires_at(),
+            backup_age: self.local.backup_age(),
             anonymous_clients: self.local.anonymous_clients.list(),
             sync: self.watches.iter().map(|watch| watch.sync()).fold(SyncState::default(), SyncState::and),
             troubles: self.watches.iter().map(|watch| watch.troubles(now)).fold(Troubles::default(), Troubles::and),

@@ -108,6 +108,16 @@ pub const SET_ASIDE_NAMES_MAX: u32 = 100;
 pub const RESERVE_BYTES: u64 = 16 * 1024 * 1024;
 /// Longest chain of a full backup and its incremental backups; a reader keeps a block of each in memory.
 pub const BACKUP_CHAIN_MAX: usize = 128;
+/// The largest run of a backup in object storage, in bytes. An interrupted backup loses at most this much for each shard.
+pub const BUCKET_RUN_BYTES_MAX: u64 = 256 << 20;
+/// Bytes of one part of an upload: the least that S3 accepts. Each shard holds two parts.
+pub const BUCKET_PART_BYTES: usize = 5 << 20;
+/// Bytes that a restore reads ahead in all runs of one chain in object storage, where each read is a request.
+pub const BUCKET_AHEAD_BYTES: usize = 64 << 20;
+/// Manifests that a listing reads at the same time.
+pub const BACKUP_READERS: usize = 8;
+/// Bytes of its parents that are verified before an increment. Larger chains are sampled, with other files each time.
+pub const BACKUP_SAMPLE_BYTES: u64 = 512 << 20;
 /// Longest manifest of a backup, in bytes: 2^16 vnodes with several runs each, plus a margin.
 pub const BACKUP_MANIFEST_BYTES_MAX: u64 = 256 * 1024 * 1024;
 /// The most damaged keys or files that a report lists; all are counted.

@@ -5,10 +5,10 @@ use bytes::Bytes;
 use core::ops::ControlFlow;
 use proptest::prelude::*;
 use rondo_storage::backup::{
-    BackupManifest, Chain, Cover, CoverKeyspace, CoverMember, Losses, Repository, ShardPart, ShardSnapshot, backup_id,
-    common_name, copy_shard, place, verify_backup,
+    BackupError, BackupManifest, Chain, Cover, CoverKeyspace, CoverMember, Losses, Medium, Repository, ShardPart,
+    ShardSnapshot, backup_id, common_name, copy_shard, place, verify_backup,
 };
-use rondo_storage::testing::table_of;
+use rondo_storage::testing::{MemoryBucket, table_of};
 use rondo_storage::{
     Engine, JobProgress, Lsn, NodeDir, NodeDirOptions, PageLimits, RecoverOptions, RelayoutOptions, RunStore,
     STORE_DIR, SortedEntry, SortedStore, StdDisk, StoreConfig, StoreLimits, WalLimits, Wound, WoundCause, open_shard,
@@ -18,6 +18,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
+use std::sync::Arc;
 use tempfile::TempDir;
 
 const BITS: u8 = 2;
@@ -39,6 +40,8 @@ fn cover() -> Cover {
     let owners = vec![0; 1 << BITS];
     Cover {
         has_filled_keys: true,
+        is_unfinished: false,
+        settings: None,
         common: Some(common_name(0)),
         epoch: 7,
         members: vec![member],
@@ -54,15 +57,16 @@ struct Node {
     contents: Contents,
     lsn: u64,
     made: Vec<BackupManifest>,
+    begun: u64,
 }
 
 impl Node {
     fn new() -> Node {
         let home =
             tempfile::Builder::new().permissions(fs::Permissions::from_mode(0o700)).tempdir().expect("a directory");
-        let repository =
-            Repository::create(&home.path().join("backups"), &keyring(), CLUSTER).expect("an empty directory");
-        Node { home, repository, contents: Contents::new(), lsn: 0, made: Vec::new() }
+        let medium = Medium::Directory(home.path().join("backups"));
+        let repository = Repository::create(medium, &keyring(), CLUSTER).expect("an empty directory");
+        Node { home, repository, contents: Contents::new(), lsn: 0, made: Vec::new(), begun: 0 }
     }
 
     fn shard(&self, shard: u16) -> PathBuf {
@@ -107,18 +111,20 @@ impl Node {
 
     /// A backup of shards that have these wounds: an increment, if there is one already.
     fn back_up(&mut self, wounds: &[Wound]) -> BackupManifest {
+        self.try_backup(wounds).expect("copied")
+    }
+
+    fn try_backup(&mut self, wounds: &[Wound]) -> Result<BackupManifest, BackupError> {
         let chain = self.made.last().map(|parent| Chain::resolve(&self.repository, &parent.id).expect("a chain"));
-        let (parent, id) = (self.made.last(), backup_id(1_000_000 * (self.made.len() as u64 + 1), "n1"));
-        let partial = self.repository.begin(&id, "n1").expect("there is room");
-        let copy = |shard: u16| {
+        self.begun += 1;
+        let (parent, id) = (self.made.last(), backup_id(1_000_000 * self.begun, "n1"));
+        let partial = self.repository.begin(&id, "n1")?;
+        let part = |shard: u16| {
             let after = parent.map_or(0, |parent| parent.shards[usize::from(shard)].upto);
             let (upto, wounds) = (self.lsn, wounds.to_vec().into());
-            let part = ShardPart { shard, lineage: 9, upto, after, hlc_bound: 44, runs: Vec::new(), wounds };
-            let progress = JobProgress::default();
-            let (from, to) = (ShardSnapshot::take(shard, &self.shard(shard), &keyring()).expect("readable"), &partial);
-            copy_shard(&from, part, b"\x01\0k", chain.as_ref(), to, &progress, &false.into()).expect("copied")
+            ShardPart { shard, lineage: 9, upto, after, hlc_bound: 44, runs: Vec::new(), wounds }
         };
-        let manifest = BackupManifest {
+        let mut manifest = BackupManifest {
             id,
             parent: parent.map(|parent| parent.id.clone()),
             created_unix: 1000,
@@ -128,12 +134,18 @@ impl Node {
             vnode_bits: BITS,
             keyspace: None,
             keyspaces: Vec::new(),
-            shards: (0..SHARDS).map(copy).collect(),
+            shards: (0..SHARDS).map(part).collect(),
             cover: Some(cover()),
         };
-        partial.finish(&manifest).expect("finished");
+        partial.make_resumable(&manifest);
+        for part in &mut manifest.shards {
+            let from = ShardSnapshot::take(part.shard, &self.shard(part.shard), &keyring()).expect("readable");
+            let (parents, progress) = (chain.as_ref(), JobProgress::default());
+            *part = copy_shard(&from, part.clone(), b"\x01\0k", parents, &partial, &progress, &false.into())?;
+        }
+        partial.finish(&manifest)?;
         self.made.push(manifest.clone());
-        manifest
+        Ok(manifest)
     }
 
     /// What can be read of a backup, and what cannot.
@@ -300,6 +312,69 @@ fn foreign_files_and_a_missing_parent_are_named_and_half_a_chain_is_not_read() {
 }
 
 #[test]
+fn a_listing_names_missing_parents_and_files_and_needs_no_mark() {
+    let (node, [full, increment]) = two_backups();
+    let problems = |repository: &Repository| -> Vec<Option<String>> {
+        repository.list().expect("readable").backups.into_iter().map(|listed| listed.problem).collect()
+    };
+    for name in ["repository", "repository.copy"] {
+        fs::remove_file(node.repository.path().join(name)).expect("it is there");
+    }
+    let repository = Repository::open(node.repository.medium().clone(), &keyring()).expect("it has backups");
+    assert_eq!(problems(&repository), [None, None]);
+    fs::remove_file(&node.files(&full)[0]).expect("it is there");
+    let expected = ["its file shard-000-0000.run is missing", &format!("its parent {} cannot be restored", full.id)];
+    assert_eq!(problems(&repository), expected.map(|problem| Some(problem.to_owned())));
+    repository.remove(&full.id).expect("writable");
+    assert_eq!(problems(&repository), [Some(format!("its parent {} is missing", full.id))]);
+    let repository = Repository::create(repository.medium().clone(), &keyring(), CLUSTER).expect("it is marked again");
+    assert_eq!(repository.newest("n1", None).expect("readable").map(|listed| listed.id), Some(increment.id));
+}
+
+#[test]
+fn no_increment_rests_on_a_damaged_chain() {
+    let (node, [full, increment]) = two_backups();
+    let objection = || Chain::resolve(&node.repository, &increment.id).and_then(|chain| chain.why_no_increment(3));
+    assert_eq!(objection().expect("readable"), None);
+    let path = &node.files(&full)[0];
+    let mut bytes = fs::read(path).expect("readable");
+    let middle = bytes.len() / 2;
+    bytes[middle] ^= 1;
+    fs::write(path, bytes).expect("writable");
+    assert!(objection().expect("readable").is_some_and(|why| why.contains("is damaged")));
+}
+
+#[test]
+fn a_backup_to_a_bucket_that_fails_at_any_request_is_resumed_and_holds_the_store() {
+    let mut resumed = 0;
+    for requests in (1..120).step_by(7) {
+        let (mut node, bucket) = (Node::new(), Arc::new(MemoryBucket::default()));
+        node.repository = Repository::create(Medium::Bucket(bucket.clone()), &keyring(), CLUSTER).expect("empty");
+        node.write((0..200).map(|n| (n, vec![1; 1500])));
+        node.back_up(&[]);
+        // The resumed backup has to copy removals that are older than its unfinished parent, too.
+        node.write((0..200).map(|n| (n, vec![2; if n % 5 == 0 { 0 } else { 1500 }])));
+        bucket.fail_after_writes(Some(requests));
+        let interrupted = node.try_backup(&[]);
+        bucket.fail_after_writes(None);
+        let newest = node.repository.newest("n1", None).expect("readable").expect("there is one");
+        let is_resumed = newest.usable().is_none();
+        assert!(!is_resumed || interrupted.is_err());
+        if is_resumed {
+            node.made.push(newest.manifest.expect("an unfinished backup has a manifest"));
+        }
+        node.write([(7, vec![3; 10])]);
+        let last = node.back_up(&[]);
+        resumed += usize::from(is_resumed && last.records() < 190);
+        assert_eq!(node.read(&last.id), (node.contents.clone(), Losses::default()), "after {requests} writes");
+        let listing = node.repository.list().expect("readable");
+        assert!(listing.partial.is_empty() && listing.backups.iter().all(|listed| listed.problem.is_none()));
+        node.made.iter().for_each(|made| assert!(verify_backup(&node.repository, &made.id, &mut |_| ()).is_sound()));
+    }
+    assert!(2 < resumed, "only {resumed} backups went on from an unfinished one");
+}
+
+#[test]
 fn a_manifest_that_was_changed_or_is_of_another_version_is_refused_by_name() {
     let (node, [full, _]) = two_backups();
     let path = node.repository.backup_path(&full.id).join("manifest");
@@ -316,13 +391,14 @@ fn a_manifest_that_was_changed_or_is_of_another_version_is_refused_by_name() {
 fn a_directory_of_something_else_or_of_another_cluster_is_refused_and_left_alone() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     fs::write(directory.path().join("thesis.txt"), "dear").expect("writable");
-    let refused = Repository::create(directory.path(), &keyring(), CLUSTER).expect_err("foreign");
+    let refused =
+        Repository::create(Medium::Directory(directory.path().into()), &keyring(), CLUSTER).expect_err("foreign");
     assert!(refused.to_string().contains("thesis.txt"), "{refused}");
-    let refused = Repository::open(directory.path(), &keyring()).expect_err("foreign");
+    let refused = Repository::open(Medium::Directory(directory.path().into()), &keyring()).expect_err("foreign");
     assert!(refused.to_string().contains("is no backup directory of rondo"), "{refused}");
     assert_eq!(fs::read_dir(directory.path()).expect("readable").count(), 1);
-    let refused =
-        Repository::create(Node::new().repository.path(), &keyring(), CLUSTER + 1).expect_err("another cluster's");
+    let refused = Repository::create(Node::new().repository.medium().clone(), &keyring(), CLUSTER + 1)
+        .expect_err("another cluster's");
     assert!(refused.to_string().contains(&format!("belongs to cluster {CLUSTER:032x}")), "{refused}");
 }
 

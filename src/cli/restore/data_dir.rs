@@ -1,14 +1,10 @@
 //! Restores a node's data directory from its backup, under a new incarnation.
-//!
-//! The directory is built under a temporary name beside its final one, and renamed when it is complete. An interrupted restore therefore
-//! leaves nothing that a node would start on.
 
-use std::fs;
 use std::ops::ControlFlow;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use indicatif::HumanBytes;
-use rondo_storage::backup::{BackupError, BackupManifest, Chain, KeyspaceRule, Losses, place};
+use rondo_storage::backup::{BackupManifest, Chain, KeyspaceRule, Losses, place};
 use rondo_storage::node_dir::NodeDirOptions;
 use rondo_storage::{DirectoryError, Engine, Keyring, NodeDir, RelayoutOptions, StoreLimits, WalLimits, relayout};
 use serde_json::json;
@@ -16,6 +12,7 @@ use serde_json::json;
 use super::RestoreArguments;
 use super::fit::creation;
 use super::lost::{lost_json, print_losses};
+use super::staging::Staging;
 use crate::cli::{Exit, Failure, Outcome, bar_of, eprint_line, show};
 use crate::config::keyspaces::DEFAULT_KEYSPACE;
 use crate::jobs::unix_millis;
@@ -33,39 +30,17 @@ pub(super) fn restore(chain: &Chain, data: &Path, keyring: &Keyring, wanted: &Re
         let text = format!("{} holds one keyspace only; a data directory is built from a backup of all", manifest.id);
         return Err(Failure::new(Exit::BadInput, text));
     }
-    refuse_full(data)?;
-    let building = beside(data);
-    remove_leftover(&building)?;
-    let (incarnation, lost) = build(chain, wanted, &building, keyring)?;
-    take_name(&building, data)?;
-    report(chain, data, wanted.target.json, incarnation, &lost)
-}
-
-/// Only what is not there, or empty, may become the directory.
-fn refuse_full(data: &Path) -> Result<(), BackupError> {
-    let first = match fs::read_dir(data) {
-        Ok(mut files) => files.next().transpose(),
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(error),
-    };
-    let Some(file) = first.map_err(BackupError::io("look at", data))? else { return Ok(()) };
-    let (path, found) = (data.display(), file.file_name().to_string_lossy().into_owned());
-    let remedy = "a data directory is restored into an empty one";
-    Err(BackupError::unfit(format!("{path} is not empty (it holds {found:?}); {remedy}")))
-}
-
-/// What an interrupted restore left behind. Anything else of that name is left alone.
-fn remove_leftover(building: &Path) -> Result<(), BackupError> {
-    if !building.join("LOCK").exists() {
-        return refuse_full(building);
+    let staging = Staging::begin(data)?;
+    match build(chain, wanted, &staging.path(), keyring) {
+        Ok((incarnation, lost)) => {
+            staging.finish()?;
+            report(chain, data, wanted.target.json, incarnation, &lost)
+        }
+        Err(failure) => {
+            staging.discard();
+            Err(failure)
+        }
     }
-    fs::remove_dir_all(building).map_err(BackupError::io("remove", building))
-}
-
-fn beside(data: &Path) -> PathBuf {
-    let mut name = data.file_name().unwrap_or_default().to_owned();
-    name.push(".restoring");
-    data.with_file_name(name)
 }
 
 /// With as many shards as were backed up, and then with as many as are wanted. Returns the incarnation, and what was lost.
@@ -73,7 +48,7 @@ fn build(chain: &Chain, wanted: &RestoreArguments, path: &Path, keyring: &Keyrin
     let manifest = chain.newest();
     let unfit = |error: &dyn core::fmt::Display| Failure::new(Exit::BadInput, error);
     let mut directory = open_directory(manifest, wanted.engine, path, keyring).map_err(|error| unfit(&error))?;
-    let bytes = chain.links().iter().map(|(_, manifest)| manifest.bytes()).sum();
+    let bytes = chain.links().iter().map(BackupManifest::bytes).sum();
     let bar = bar_of(bytes, "{bar:40} {bytes}/{total_bytes} {bytes_per_sec} {eta} left");
     let salt = unix_millis().rotate_left(24) ^ u64::from(std::process::id());
     let losses = place(chain, &directory, salt, &mut |bytes| bar.inc(bytes))?;
@@ -111,22 +86,10 @@ fn open_directory(
     Ok(directory)
 }
 
-fn take_name(building: &Path, data: &Path) -> Result<(), BackupError> {
-    match fs::remove_dir(data) {
-        Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-            return Err(BackupError::io("replace", data)(error));
-        }
-        Ok(()) | Err(_) => {}
-    }
-    fs::rename(building, data).map_err(BackupError::io("rename", building))?;
-    let parent = data.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    fs::File::open(parent).and_then(|parent| parent.sync_all()).map_err(BackupError::io("sync", parent))
-}
-
 fn report(chain: &Chain, data: &Path, is_json: bool, incarnation: u32, lost: &Losses) -> Outcome {
     let manifest = chain.newest();
     let (losses, node, data) = (manifest.losses(), &manifest.node, data.display());
-    let sum = |of: fn(&BackupManifest) -> u64| chain.links().iter().map(|(_, manifest)| of(manifest)).sum::<u64>();
+    let sum = |of: fn(&BackupManifest) -> u64| chain.links().iter().map(of).sum::<u64>();
     let (records, bytes) = (sum(BackupManifest::records), sum(BackupManifest::bytes));
     let object = json!({
         "data": data.to_string(), "node": node, "incarnation": incarnation, "records": records, "bytes": bytes,

@@ -10,7 +10,7 @@ use rondo_protocol::causality::Hlc;
 use rondo_protocol::view::{ConflictPolicy, Keyspace};
 use rondo_storage::backup::{BackupManifest, Chain, KeyspaceRule};
 
-use super::merged::{Merged, Restored, now};
+use super::merged::{Merged, Restored, Selection, now};
 use crate::cli::text::ttl_word;
 use crate::cli::{Exit, Failure, bar_of, eprint_line};
 use crate::config::keyspaces::policy_word;
@@ -34,16 +34,25 @@ struct Misfits {
 ///
 /// # Errors
 /// Some do not fit, and `is_fitted` does not say that they may be changed. Nothing was put.
-pub(super) fn check(keyspaces: &Keyspaces, chains: &[Chain], is_fitted: bool) -> Result<(), Failure> {
+pub(super) fn check(
+    keyspaces: &Keyspaces,
+    chains: &[Chain],
+    selection: &Selection<'_>,
+    is_fitted: bool,
+) -> Result<(), Failure> {
     let rules = chains.iter().map(Chain::newest).flat_map(|manifest| {
         let is_in_it = move |rule: &&KeyspaceRule| manifest.keyspace.as_ref().is_none_or(|only| *only == rule.name);
         manifest.keyspaces.iter().filter(is_in_it)
     });
-    let rules: BTreeMap<&[u8], &KeyspaceRule> = rules.map(|rule| (rule.name.as_bytes(), rule)).collect();
+    let renamed = |rule: &KeyspaceRule| {
+        let name = selection.destination(&rule.name)?.to_owned();
+        Some((name.clone().into_bytes(), KeyspaceRule { name, policy: rule.policy.clone() }))
+    };
+    let rules: BTreeMap<Vec<u8>, KeyspaceRule> = rules.filter_map(renamed).collect();
     if !rules.values().any(|rule| may_misfit(keyspaces, rule)) {
         return Ok(());
     }
-    let mut merged = Merged::open(chains)?;
+    let mut merged = Merged::open(chains, selection)?;
     let bar = bar_of(merged.records, "comparing with the keyspaces {bar:40} {pos}/{len} records {eta} left");
     let mut found: BTreeMap<Vec<u8>, Misfits> = BTreeMap::new();
     while let Some(next) = merged.next()? {

@@ -11,7 +11,7 @@ use rondo_protocol::causality::Hlc;
 use rondo_protocol::object::EncodedObject;
 use rondo_protocol::ring::ObjectKey;
 use rondo_protocol::view::ConflictPolicy;
-use rondo_storage::backup::{Chain, ChainReader, Losses};
+use rondo_storage::backup::{BackupManifest, Chain, ChainReader, Losses};
 use rondo_storage::sorted_store::ScanEntry;
 
 use crate::cli::{Exit, Failure};
@@ -25,10 +25,28 @@ pub(super) struct Restored {
     pub(super) values: Vec<(Bytes, Option<Hlc>)>,
 }
 
+/// The keyspaces that are restored.
+pub(super) enum Selection<'a> {
+    All,
+    One { name: &'a str, new_name: &'a str },
+}
+
+impl<'a> Selection<'a> {
+    /// The keyspace to which the keys of `keyspace` go, if they are restored.
+    pub(super) fn destination(&self, keyspace: &'a str) -> Option<&'a str> {
+        match self {
+            Selection::All => Some(keyspace),
+            Selection::One { name, new_name } => (*name == keyspace).then_some(new_name),
+        }
+    }
+}
+
 /// Goes through the keys of all backups.
 pub(super) struct Merged {
     sources: Vec<(ChainReader, Option<ScanEntry>)>,
     policies: HashMap<Vec<u8>, ConflictPolicy>,
+    /// The only keyspace that is read, and its new name.
+    only: Option<(String, String)>,
     /// Records in all backups: a bound for the keys to come.
     pub(super) records: u64,
     pub(super) read: u64,
@@ -37,7 +55,7 @@ pub(super) struct Merged {
 
 impl Merged {
     /// Opens all of them at their first key.
-    pub(super) fn open(chains: &[Chain]) -> Result<Merged, Failure> {
+    pub(super) fn open(chains: &[Chain], selection: &Selection<'_>) -> Result<Merged, Failure> {
         let cluster = chains.first().map(|chain| chain.newest().cluster.clone()).unwrap_or_default();
         if let Some(other) = chains.iter().map(Chain::newest).find(|manifest| manifest.cluster != cluster) {
             let text = format!("{} is of cluster {}, the first backup of {cluster}", other.id, other.cluster);
@@ -46,7 +64,11 @@ impl Merged {
         let mut merged = Merged {
             sources: Vec::new(),
             policies: policies_of(chains),
-            records: chains.iter().flat_map(|chain| chain.links()).map(|(_, manifest)| manifest.records()).sum(),
+            only: match *selection {
+                Selection::All => None,
+                Selection::One { name, new_name } => Some((name.to_owned(), new_name.to_owned())),
+            },
+            records: chains.iter().flat_map(Chain::links).map(BackupManifest::records).sum(),
             read: 0,
             arena: BytesMut::new(),
         };
@@ -67,6 +89,18 @@ impl Merged {
 
     /// The next key, or its name if the backups hold bytes under it that are no object. `None` at the end.
     pub(super) fn next(&mut self) -> Result<Option<Result<Restored, String>>, Failure> {
+        loop {
+            let (next, only) = (self.next_of_any_keyspace()?, &self.only);
+            let (Some(Ok(Restored { key, values })), Some((name, new_name))) = (&next, only) else { return Ok(next) };
+            if key.keyspace() == name.as_bytes() {
+                let renamed = ObjectKey::new(new_name.as_bytes(), key.key())
+                    .ok_or_else(|| format!("key {}", key.key().escape_ascii()));
+                return Ok(Some(renamed.map(|key| Restored { key, values: values.clone() })));
+            }
+        }
+    }
+
+    fn next_of_any_keyspace(&mut self) -> Result<Option<Result<Restored, String>>, Failure> {
         let heads = self.sources.iter().filter_map(|(_, head)| head.as_ref());
         let Some(first) = heads.map(|entry| (entry.token, entry.routed.clone())).min() else { return Ok(None) };
         let mut objects = Vec::new();

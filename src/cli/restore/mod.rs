@@ -6,29 +6,42 @@ mod groups;
 mod lost;
 mod merged;
 mod put;
+mod settings;
+mod staging;
 mod tally;
 
 use std::path::{Path, PathBuf};
 
-use rondo_storage::backup::{Chain, Repository};
+use rondo_protocol::view::Keyspace;
+use rondo_storage::backup::{BackupError, Chain, Repository};
 use rondo_storage::{Engine, Keyring};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-use super::cluster_key::ClusterKeyFlag;
-use super::common_backup::CommonBackup;
+use super::cluster_key::{ClusterKeyFlag, location_of};
 use super::exit::{Exit, Failure, Outcome};
-use super::target::Target;
+use super::http_client::AdminAddress;
+use super::target::{Target, node_addresses};
+use super::text::parse_address;
+use super::{admin_port, eprint_line};
+use crate::backups::CommonBackup;
+use merged::Selection;
+use settings::{Destination, Settings, restore_keyspace};
 
 pub(crate) const HELP: &str = "Examples:
+  rondo backup restore s3://acme-backups/rondo latest --cluster --admin-port /var/lib/rondo/admin.sock
+  rondo backup restore /backup/rondo latest --keyspace carts --as carts-of-yesterday
   rondo backup restore /backup/rondo 20261125T195117.123Z-n1 --addr 10.0.0.1:7600
   rondo backup restore /backup/rondo 20261125T195117.123Z-n1 --with /backup/rondo:20261125T195118.004Z-n2 --with …
   rondo backup restore /backup/rondo 20261125T195117.123Z-n1 --to-data /var/lib/rondo --shards 8
 
-Through the ring (the first two): every value is put as a client would put it, so the cluster may have any number of nodes. A
+Through the ring (all but the last): every value is put as a client would put it, so the cluster may have any number of nodes. A
 backup is of one node; name those of all nodes with --with, and each key is merged from all of them before it is put. If they do not
 hold every key, that is said first, and the command ends with 5. It may be interrupted and repeated: what is there already is not put
 again. Values expire when they would have, or never. If the cluster's keyspaces do not allow that, the command says so before it puts
 anything.
+
+With --cluster the keyspaces, the users and the CA come back, too, so programs go on with their logins. Users that exist keep
+their passwords and rights.
 
 Where a backup is damaged, everything else is restored, what is not is listed, and the command ends with 5. If it must be all
 or nothing, run rondo backup verify first.
@@ -47,9 +60,9 @@ pub(super) enum Existing {
 /// `rondo backup restore`.
 #[derive(clap::Args, Debug)]
 pub(crate) struct RestoreArguments {
-    /// The directory of backups
+    /// The directory of backups, or s3://BUCKET/PREFIX
     dir: PathBuf,
-    /// The backup, of the whole cluster or of one node; its parents are read too
+    /// The backup, of the whole cluster or of one node, or latest; its parents are read too
     id: String,
     /// More backups to be merged in, as those of other nodes
     #[arg(long, value_name = "DIR:ID")]
@@ -60,8 +73,20 @@ pub(crate) struct RestoreArguments {
     /// Restore as much as the cluster's keyspaces allow where they do not take a value as it was
     #[arg(long)]
     fit: bool,
+    /// Restore the keyspaces, the users with their rights, and the CA, too
+    #[arg(long, conflicts_with = "keyspace")]
+    cluster: bool,
+    /// Restore only this keyspace, and create it if it is missing
+    #[arg(long, value_name = "NAME")]
+    keyspace: Option<String>,
+    /// Give that keyspace another name
+    #[arg(long = "as", value_name = "NAME", requires = "keyspace")]
+    new_name: Option<String>,
+    /// The admin port or socket, for creating keyspaces and users [env: RONDO_ADMIN] [default: that of the node at --addr]
+    #[arg(long, value_name = "ADDR", value_parser = parse_address)]
+    admin_port: Option<AdminAddress>,
     /// Build this data directory instead of putting through the ring
-    #[arg(long, value_name = "DIR", conflicts_with_all = ["with", "existing", "fit"])]
+    #[arg(long, value_name = "DIR", conflicts_with_all = ["with", "existing", "fit", "cluster", "keyspace", "admin_port"])]
     to_data: Option<PathBuf>,
     /// The node's name, as a check that it is the backup's [default: the backup's]
     #[arg(long, requires = "to_data")]
@@ -85,13 +110,52 @@ pub(crate) fn restore(arguments: &RestoreArguments) -> Outcome {
     let mut chains = chains(&arguments.dir, &keyring, &arguments.id)?;
     for source in &arguments.with {
         let Some((dir, id)) = source.rsplit_once(':') else {
-            return Err(Failure::new(Exit::BadInput, format!("{source:?} is not DIR:ID")));
+            return Err(Failure::new(Exit::BadInput, "--with takes DIR:ID"));
         };
         chains.extend(self::chains(&PathBuf::from(dir), &keyring, id)?);
     }
     match &arguments.to_data {
         Some(data) => data_dir::restore(chain_of_node(&chains, arguments.name.as_deref())?, data, &keyring, arguments),
-        None => put::restore(&chains, arguments.existing, arguments.fit, &arguments.target),
+        None if arguments.cluster => restore_cluster(&chains, arguments),
+        None => restore_keys(&chains, arguments),
+    }
+}
+
+fn restore_cluster(chains: &[Chain], arguments: &RestoreArguments) -> Outcome {
+    let settings = Settings::of(chains);
+    let destination = Destination::examine(arguments.find_admin()?, &settings)?;
+    destination.restore_keyspaces(&settings)?;
+    let exit = put::restore(destination.connect(&arguments.target)?, chains, &Selection::All, arguments)?;
+    if exit == Exit::Unknown {
+        eprint_line("rondo: the users are restored when no key is refused any more");
+    } else {
+        destination.restore_access(&settings)?;
+    }
+    Ok(exit)
+}
+
+fn restore_keys(chains: &[Chain], arguments: &RestoreArguments) -> Outcome {
+    let settings = Settings::of(chains);
+    let Some(name) = &arguments.keyspace else {
+        settings.mention_users();
+        return put::restore(arguments.target.connect()?, chains, &Selection::All, arguments);
+    };
+    let new_name = arguments.new_name.as_ref().unwrap_or(name);
+    let keyspace = Keyspace { name: new_name.clone(), ..settings.keyspace(name)?.clone() };
+    let client = arguments.target.connect()?;
+    if client.routing().keyspaces().iter().all(|known| known.name != *new_name) {
+        restore_keyspace(&arguments.find_admin()?, keyspace, false)?;
+    }
+    put::restore(client, chains, &Selection::One { name, new_name }, arguments)
+}
+
+impl RestoreArguments {
+    /// As for other commands, `RONDO_ADMIN` wins over `RONDO_ADDR` and the default, but not over `--addr`.
+    fn find_admin(&self) -> Result<AdminAddress, Failure> {
+        let addr = &self.target.addr;
+        let is_implied =
+            *addr == node_addresses(&[])? || std::env::var("RONDO_ADDR").is_ok_and(|set| set == addr.join(","));
+        admin_port::find(self.admin_port.as_ref(), if is_implied { &[] } else { addr })
     }
 }
 
@@ -102,11 +166,27 @@ fn allow_many_files() {
     let _ = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit });
 }
 
-/// One, or all that one order has made.
-fn chains(dir: &Path, keyring: &Keyring, id: &str) -> Result<Vec<Chain>, Failure> {
-    let repository = Repository::open(dir, keyring)?;
-    let ids = CommonBackup::find(&repository, id)?.map_or_else(|| vec![id.to_owned()], |common| common.ids);
-    Ok(ids.iter().map(|id| Chain::resolve(&repository, id)).collect::<Result<_, _>>()?)
+/// One, or all that one order has made. A member's part that cannot be used is left out: its replicas may have the keys.
+fn chains(place: &Path, keyring: &Keyring, id: &str) -> Result<Vec<Chain>, Failure> {
+    let repository = Repository::open(location_of(place)?.open()?, keyring)?;
+    let common = CommonBackup::find(&repository, id)?;
+    if let Some(common) = common.as_ref().filter(|common| common.name != id) {
+        eprint_line(format!("rondo: {id} is {}", common.name));
+    }
+    let resolve = |id: &String| match Chain::resolve(&repository, id)? {
+        chain if chain.newest().is_unfinished() => {
+            Err(BackupError::unfit(format!("{id} is unfinished; restore another backup")))
+        }
+        chain => Ok(chain),
+    };
+    let ids = common.map_or_else(|| vec![id.to_owned()], |common| common.ids);
+    let (mut chains, mut errors) = (Vec::new(), Vec::new());
+    ids.iter().for_each(|id| resolve(id).map_or_else(|error| errors.push(error), |chain| chains.push(chain)));
+    if chains.is_empty() {
+        return Err(errors.swap_remove(0).into());
+    }
+    errors.iter().for_each(|error| eprint_line(format!("rondo: left out: {error}")));
+    Ok(chains)
 }
 
 /// The one for a data directory.

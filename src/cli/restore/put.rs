@@ -18,25 +18,31 @@ use rondo_protocol::view::{ConflictPolicy, Keyspace};
 use rondo_protocol::wire::reply::Refusal;
 use rondo_storage::backup::Chain;
 
-use super::Existing;
 use super::fit::{Keyspaces, check, left};
 use super::groups::Groups;
-use super::merged::{Merged, Restored, now};
+use super::merged::{Merged, Restored, Selection, now};
 use super::tally::{Tally, report};
-use crate::cli::{Exit, Failure, Outcome, Target, bar_of, eprint_line};
+use super::{Existing, RestoreArguments};
+use crate::cli::{Exit, Failure, Outcome, bar_of, eprint_line};
 use crate::jobs::cover::judge;
 use crate::limits::{RESTORE_END_TOLERANCE, RESTORE_GROUPS_AT_ONCE, RESTORE_PAUSE, RESTORE_ROUNDS_MAX};
 
 /// Restores through the ring and reports.
-pub(super) fn restore(chains: &[Chain], existing: Existing, is_fitted: bool, target: &Target) -> Outcome {
-    let client = target.connect()?;
+pub(super) fn restore(
+    client: Client,
+    chains: &[Chain],
+    selection: &Selection<'_>,
+    arguments: &RestoreArguments,
+) -> Outcome {
+    let RestoreArguments { existing, fit, ref target, .. } = *arguments;
     let routing = client.refresh().map_err(|error| Failure::of_read(&error))?;
     let named = |keyspace: &Keyspace| (keyspace.name.clone().into_bytes(), keyspace.clone());
     let keyspaces: Keyspaces = routing.keyspaces().iter().map(named).collect();
-    check(&keyspaces, chains, is_fitted)?;
-    let coverage = judge(chains.iter().map(Chain::newest));
+    check(&keyspaces, chains, selection, fit)?;
+    let mut coverage = judge(chains.iter().map(Chain::newest));
+    coverage.gaps.retain(|gap| selection.destination(&gap.keyspace).is_some());
     coverage.lines().iter().for_each(|line| eprint_line(format!("rondo: {line}")));
-    let merged = Merged::open(chains)?;
+    let merged = Merged::open(chains, selection)?;
     let bar = bar_of(merged.records, "{bar:40} {pos}/{len} records {per_sec} {eta} left");
     let groups = Mutex::new(Groups::new(merged, bar.clone()));
     let worker = Worker { client, keyspaces, groups, existing, timeout: target.timeout };

@@ -1,77 +1,115 @@
 //! A backup with the ones that it is an increment of.
 
+use super::disk::BackupDisk;
 use super::error::BackupError;
 use super::manifest::BackupManifest;
 use super::reader::ChainReader;
 use super::repository::Repository;
-use crate::cluster_keys::Keyring;
-use crate::disk::StdDisk;
-use crate::limits::BACKUP_CHAIN_MAX;
+use crate::disk::Wrapped;
+use crate::limits::{BACKUP_CHAIN_MAX, BACKUP_SAMPLE_BYTES};
 use crate::runs::{Run, RunName, Source, Tokens};
 use std::collections::VecDeque;
-use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 /// A backup and its parents, oldest first: a full one, then the increments.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, Debug)]
 pub struct Chain {
-    links: Vec<(PathBuf, BackupManifest)>,
-    pub(super) keyring: Keyring,
+    pub(super) repository: Repository,
+    links: Vec<BackupManifest>,
+    /// The keys under which the links are encrypted.
+    keys: Vec<Wrapped>,
 }
 
 impl Chain {
     /// Follows the parents of backup `id`.
     pub fn resolve(repository: &Repository, id: &str) -> Result<Chain, BackupError> {
-        let mut links: VecDeque<(PathBuf, BackupManifest)> = VecDeque::new();
+        let (mut links, mut keys) = (VecDeque::<BackupManifest>::new(), Vec::new());
         let mut next = Some(id.to_owned());
         while let Some(id) = next {
             if links.len() >= BACKUP_CHAIN_MAX {
                 return Err(unusable(&id, &format!("its chain has more than {BACKUP_CHAIN_MAX} backups")));
             }
-            if let Some((_, child)) = links.front()
-                && !repository.backup_path(&id).is_dir()
-            {
-                let what = format!("its parent {id} is missing; put it back, or restore another backup");
-                return Err(unusable(&child.id, &what));
-            }
-            let manifest = repository.manifest(&id)?;
-            if let Some((_, child)) = links.front() {
-                check_link(&manifest, child)?;
-            }
+            let (manifest, key) = match (repository.manifest_and_key(&id), links.front()) {
+                (Err(_), Some(child)) if !repository.has(&id)? => {
+                    let what = format!("its parent {id} is missing; put it back, or restore another backup");
+                    return Err(unusable(&child.id, &what));
+                }
+                (read, _) => read?,
+            };
+            links.front().map_or(Ok(()), |child| check_link(&manifest, child))?;
             next = manifest.parent.clone();
-            links.push_front((repository.backup_path(&id), manifest));
+            links.push_front(manifest);
+            keys.push(key);
         }
-        let (_, first) = links.front().expect("the loop ran at least once");
+        let first = links.front().expect("the loop ran at least once");
         if first.shards.iter().any(|part| part.after > 0) {
             return Err(unusable(&first.id, "it is an increment, but names no parent"));
         }
-        Ok(Chain { links: links.into(), keyring: repository.keyring().clone() })
+        Ok(Chain { repository: repository.clone(), links: links.into(), keys })
     }
 
-    /// The backups, oldest first, with their directories.
-    pub fn links(&self) -> &[(PathBuf, BackupManifest)] {
+    /// The backups, oldest first.
+    pub fn links(&self) -> &[BackupManifest] {
         &self.links
     }
 
-    /// The newest one.
     pub fn newest(&self) -> &BackupManifest {
-        &self.links.last().expect("a chain has at least one backup").1
+        self.links.last().expect("a chain has at least one backup")
     }
 
-    /// Where the newest one lies.
-    pub(super) fn directory(&self) -> &Path {
-        &self.links.last().expect("a chain has at least one backup").0
+    /// Why no increment should rest on this chain. `seed` selects the files that are verified if they are many.
+    ///
+    /// # Errors
+    /// The medium cannot be read at present.
+    pub fn why_no_increment(&self, seed: u64) -> Result<Option<String>, BackupError> {
+        let encrypts = self.repository.keyring().encrypts();
+        if encrypts && self.keys.contains(&Wrapped::Plain) {
+            return Ok(Some("it is not encrypted; remove the plain backups when you need them no more".to_owned()));
+        }
+        if self.keys.contains(&Wrapped::Outdated) {
+            return Ok(Some("it is encrypted under a former cluster key".to_owned()));
+        }
+        if BACKUP_CHAIN_MAX <= self.links.len() {
+            return Ok(Some(format!("its chain has {BACKUP_CHAIN_MAX} backups already")));
+        }
+        let medium = self.repository.medium();
+        for link in &self.links {
+            if let Some(problem) = link.missing_file(&medium.list(&link.id)?) {
+                return Ok(Some(format!("{}: {problem}", link.id)));
+            }
+        }
+        let mut files: Vec<_> = self.links.iter().flat_map(|link| link.runs().map(|file| (&link.id, file))).collect();
+        let first = seed as usize % files.len().max(1);
+        files.rotate_left(first);
+        let mut read = 0;
+        for (id, file) in files {
+            if BACKUP_SAMPLE_BYTES <= read {
+                break;
+            }
+            read += file.bytes;
+            match medium.scan(&format!("{id}/{}", file.name), &mut |_| Ok(())) {
+                Ok(found) if found == (file.bytes, file.crc32c) => {}
+                Ok(_) => return Ok(Some(format!("{id}: its file {} is damaged", file.name))),
+                Err(error) => return error.damage().map(Some),
+            }
+        }
+        Ok(None)
     }
 
-    /// What all of them have of a shard, the oldest first.
-    pub(super) fn runs(&self, shard: u16) -> Result<Vec<Source<StdDisk>>, BackupError> {
+    /// The directory of one of its backups.
+    pub(super) fn disk_of(&self, link: &BackupManifest) -> BackupDisk {
+        BackupDisk::new(self.repository.medium(), &link.id, self.repository.keyring())
+    }
+
+    /// The runs that all its backups have of a shard, the oldest first.
+    pub(super) fn runs(&self, shard: u16) -> Result<Vec<Source<BackupDisk>>, BackupError> {
         let mut runs = Vec::new();
-        for (directory, manifest) in &self.links {
-            let disk = StdDisk::open(directory, &self.keyring).map_err(BackupError::io("open", directory))?;
-            for file in &manifest.shards[usize::from(shard)].runs {
+        for link in &self.links {
+            let (disk, directory) = (self.disk_of(link), self.repository.backup_path(&link.id));
+            for file in &link.shards[usize::from(shard)].runs {
                 let run = Run::open(&disk, &file.name, RunName::at(runs.len() as u32 + 1));
-                let run = Arc::new(run.map_err(BackupError::io("open", &directory.join(&file.name)))?);
-                runs.push(Source { run, tokens: vec![Tokens { from: file.from, to: file.to }] });
+                let run = run.map_err(|error| BackupError::of_parent(&directory.join(&file.name), error))?;
+                runs.push(Source { run: Arc::new(run), tokens: vec![Tokens { from: file.from, to: file.to }] });
             }
         }
         Ok(runs)

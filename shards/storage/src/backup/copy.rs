@@ -6,12 +6,11 @@
 use super::chain::Chain;
 use super::error::BackupError;
 use super::manifest::{RunFile, ShardPart};
-use super::repository::Partial;
-use super::verify::checksum;
+use super::partial::Partial;
 use crate::cluster_keys::Keyring;
 use crate::disk::StdDisk;
 use crate::job_progress::JobProgress;
-use crate::limits::{BACKUP_RUN_BYTES_MAX, MERGE_AHEAD_BYTES, RunLimits};
+use crate::limits::{MERGE_AHEAD_BYTES, RunLimits};
 use crate::planted::{Planted, is_planted};
 use crate::record::Lsn;
 use crate::runs::{CompactionSignal, Kind, Merged, Newest, RunDisk, RunWriter, Source, look};
@@ -48,46 +47,54 @@ pub fn copy_shard(
     is_cancelled: &AtomicBool,
 ) -> Result<ShardPart, BackupError> {
     let known = parents.map_or(Ok(Vec::new()), |parents| parents.runs(part.shard))?;
-    let disk = StdDisk::open(to.path(), to.keyring()).map_err(BackupError::io("open", to.path()))?;
     let (rate_limiter, shard) = (CompactionSignal::new(Some(Arc::default())), part.shard);
-    let mut part = copy_records(snapshot.0.clone(), known, part, prefix, (&disk, to.path()), &|token, bytes| {
+    let on_file = &|file: &mut RunFile| to.add_file(shard, file);
+    let target = CopyTarget { disk: to.disk(), path: &to.path(), run_bytes_max: to.run_bytes_max(), on_file };
+    let part = copy_records(snapshot.0.clone(), known, part, prefix, &target, &|token, bytes| {
         if is_cancelled.load(Ordering::Acquire) {
             return Err(BackupError::Cut);
         }
         progress.advance(1, bytes.into(), (token >> 112) as u64, JobProgress::WHOLE);
         rate_limiter.tick().map_err(|error| BackupError::Store { shard, what: error.to_string() })
     })?;
-    for file in &mut part.runs {
-        (file.bytes, file.crc32c) = checksum(&to.path().join(&file.name), &mut |_| ())?;
-    }
     progress.advance(0, 0, 1, 1);
     Ok(part)
 }
 
-/// The same on any disk, without the checksums of the files. `to`: the directory, and its path for messages. `on_key` gets the token of each
-/// key, and the bytes that are copied of it.
-pub(crate) fn copy_records<D: RunDisk>(
-    store: Vec<Source<D>>,
+/// Where the files of a backup are written.
+pub(crate) struct CopyTarget<'a, D: RunDisk> {
+    pub(crate) disk: &'a D,
+    /// The path of `disk`, for messages.
+    pub(crate) path: &'a Path,
+    pub(crate) run_bytes_max: u64,
+    /// Gets each file when it is closed.
+    pub(crate) on_file: &'a dyn Fn(&mut RunFile) -> Result<(), BackupError>,
+}
+
+/// The same on any disk. `on_key` gets the token of each key, and the bytes that are copied of it.
+pub(crate) fn copy_records<S: RunDisk, D: RunDisk>(
+    store: Vec<Source<S>>,
     parents: Vec<Source<D>>,
     part: ShardPart,
     prefix: &[u8],
-    to: (&D, &Path),
+    to: &CopyTarget<'_, D>,
     on_key: &dyn Fn(u128, u32) -> Result<(), BackupError>,
 ) -> Result<ShardPart, BackupError> {
+    let of_parent = |error| BackupError::of_parent(to.path.parent().unwrap_or(to.path), error);
     let unread = |error: io::Error| BackupError::Store { shard: part.shard, what: error.to_string() };
     let (mut files, mut lost) = (Files { to, part: &part, writer: None, done: Vec::new() }, Vec::new());
     let mut parents = Merged::new(parents, MERGE_AHEAD_BYTES);
-    let mut known = Known { next: parents.next().map_err(unread)?, merged: parents, same: None };
+    let mut known = Known { next: parents.next().map_err(of_parent)?, merged: parents, same: None };
     let mut merged = Merged::new(store, MERGE_AHEAD_BYTES);
     loop {
         let newest = merged.next().map_err(unread)?;
-        while let Some(key) = known.missing_before(newest.as_ref().map(|newest| &newest.key[..])).map_err(unread)? {
+        while let Some(key) = known.missing_before(newest.as_ref().map(|newest| &newest.key[..])).map_err(of_parent)? {
             files.append(&key, |writer| writer.append(&key, Lsn(part.upto), Kind::Removed, &[]))?;
         }
         let Some(newest) = newest else { break };
         let Some((token, routed)) = split_stored_key(&newest.key) else { continue };
         let lsn = newest.entry.lsn;
-        let is_unknown = newest.entry.spot.kind != Kind::Removed && !known.has(&newest);
+        let is_unknown = !known.has(&newest);
         let is_new = Lsn(part.after) < lsn || is_unknown && !is_planted(Planted::BackupSkipsFills);
         if !is_new || !routed.starts_with(prefix) || part.wounds.doubt(token, lsn) {
             on_key(token, 0)?;
@@ -133,8 +140,15 @@ impl<D: RunDisk> Known<D> {
         self.merged.none_missing().map(|()| None)
     }
 
-    /// True if the parents have this record. Its number alone cannot tell: all objects of a bulk fill have the number 0.
+    /// True if the parents have this record. Its number alone cannot tell: all objects of a bulk fill have the number 0, and an
+    /// unfinished parent lacks records of any number.
     fn has(&self, record: &Newest) -> bool {
+        if record.entry.spot.kind == Kind::Removed {
+            return !self
+                .same
+                .as_ref()
+                .is_some_and(|same| same.key == record.key && same.entry.spot.kind == Kind::Object);
+        }
         self.same.as_ref().is_some_and(|Newest { key, entry, .. }| {
             let is_same_object = entry.spot.kind == Kind::Object && entry.digest == record.entry.digest;
             *key == record.key && entry.lsn == record.entry.lsn && (entry.lsn != Lsn(0) || is_same_object)
@@ -144,7 +158,7 @@ impl<D: RunDisk> Known<D> {
 
 /// The runs of a shard's part, one after the other on the ring.
 struct Files<'a, D: RunDisk> {
-    to: (&'a D, &'a Path),
+    to: &'a CopyTarget<'a, D>,
     part: &'a ShardPart,
     writer: Option<(RunWriter<D>, RunFile)>,
     done: Vec<RunFile>,
@@ -159,11 +173,11 @@ impl<D: RunDisk> Files<'_, D> {
     ) -> Result<(), BackupError> {
         let token = token_at(key);
         let is_full =
-            |(writer, file): &(RunWriter<D>, RunFile)| 1.0 <= writer.fill(0, BACKUP_RUN_BYTES_MAX) && file.to < token;
+            |(writer, file): &(RunWriter<D>, RunFile)| 1.0 <= writer.fill(0, self.to.run_bytes_max) && file.to < token;
         if self.writer.as_ref().is_some_and(is_full) {
             self.finish()?;
         }
-        let (disk, path) = self.to;
+        let CopyTarget { disk, path, .. } = *self.to;
         let (writer, file) = match &mut self.writer {
             Some(open) => open,
             none => {
@@ -178,12 +192,14 @@ impl<D: RunDisk> Files<'_, D> {
     }
 
     fn finish(&mut self) -> Result<(), BackupError> {
-        let Some((writer, file)) = self.writer.take() else { return Ok(()) };
+        let Some((writer, mut file)) = self.writer.take() else { return Ok(()) };
         // If the run before this one is lost, this tells how far it went.
         let since = if self.done.is_empty() { self.part.after } else { self.part.upto };
         writer
             .finish(Lsn(since), Lsn(self.part.upto))
-            .map_err(BackupError::io("write", &self.to.1.join(&file.name)))?;
+            .and_then(|written| written.close())
+            .map_err(BackupError::io("write", &self.to.path.join(&file.name)))?;
+        (self.to.on_file)(&mut file)?;
         self.done.push(file);
         Ok(())
     }

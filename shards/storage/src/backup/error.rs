@@ -19,6 +19,9 @@ pub enum BackupError {
     /// The store could not be read.
     #[error("the store of shard {shard} cannot be copied: {what}")]
     Store { shard: u16, what: String },
+    /// The backup that an increment goes on from is damaged. A full backup does not need it.
+    #[error("its parent cannot be read: {0}")]
+    Parent(String),
 }
 
 impl BackupError {
@@ -30,6 +33,16 @@ impl BackupError {
     /// See [`DirectoryError::Unfit`].
     pub fn unfit(what: String) -> BackupError {
         DirectoryError::Unfit(what).into()
+    }
+
+    /// For an error in reading the file at `path`, which belongs to a parent.
+    pub(super) fn of_parent(path: &Path, error: io::Error) -> BackupError {
+        BackupError::io("read", path)(error).damage().map_or_else(|error| error, BackupError::Parent)
+    }
+
+    /// True if a file or directory does not exist.
+    pub(super) fn is_missing(&self) -> bool {
+        matches!(self, BackupError::Directory(DirectoryError::Io { source, .. }) if source.kind() == io::ErrorKind::NotFound)
     }
 
     /// What is wrong with a file that is gone, changed, or not given back by its disk.

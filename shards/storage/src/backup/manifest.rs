@@ -1,14 +1,9 @@
 //! What a backup holds.
 
-use super::error::BackupError;
-use super::repository::create_file;
+use super::bucket::ListedFile;
 use crate::checked_json::{CheckedJson, Fault};
-use crate::cluster_keys::Keyring;
-use crate::disk::{DataFile, read_file};
-use crate::limits::BACKUP_MANIFEST_BYTES_MAX;
 use crate::wounds::{Wound, WoundCause, Wounds};
 use serde::{Deserialize, Serialize};
-use std::path::Path;
 
 /// The manifest's name in the directory of a backup.
 pub(super) const MANIFEST: &str = "manifest";
@@ -57,6 +52,12 @@ pub struct Cover {
     /// The backup includes the objects of bulk fills. Version 0.1.0 left them out.
     #[serde(default)]
     pub has_filled_keys: bool,
+    /// The backup has only the files that were finished when it was interrupted, or so far.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub is_unfinished: bool,
+    /// The keyspaces, users and authorities of the cluster, in base64. Opaque here.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub settings: Option<String>,
 }
 
 /// A member of a cluster.
@@ -172,11 +173,21 @@ impl BackupManifest {
         self.shards.iter().flat_map(of_shard).collect()
     }
 
-    /// Writes it as a new file and syncs it.
-    pub(super) fn write(&self, path: &Path, keyring: &Keyring) -> Result<(), BackupError> {
-        let file = DataFile::begin(create_file(path)?, keyring).map_err(BackupError::io("write", path))?;
-        file.write(&mut self.encode(), 0).map_err(BackupError::io("write", path))?;
-        file.file().sync_all().map_err(BackupError::io("sync", path))
+    /// True if it was interrupted. It then serves only as the parent of the next backup.
+    pub fn is_unfinished(&self) -> bool {
+        self.cover.as_ref().is_some_and(|cover| cover.is_unfinished)
+    }
+
+    /// Describes the first of its files that is not among `found`, or has another length there.
+    pub(super) fn missing_file(&self, found: &[ListedFile]) -> Option<String> {
+        self.runs().find_map(|RunFile { name, bytes, .. }| {
+            match found.iter().find(|file| file.name == *name).and_then(|file| file.bytes) {
+                None => Some(format!("its file {name} is missing")),
+                Some(found) => {
+                    (found != *bytes).then(|| format!("its file {name} has {found} bytes instead of {bytes}"))
+                }
+            }
+        })
     }
 
     pub(crate) fn encode(&self) -> Vec<u8> {
@@ -185,14 +196,6 @@ impl BackupManifest {
         let cover = serde_json::to_string(cover).expect("plain data always serializes");
         whole.keyspaces.push(KeyspaceRule { name: COVER.to_owned(), policy: cover });
         FORMAT.encode(&whole)
-    }
-
-    pub fn read(path: &Path, keyring: &Keyring) -> Result<BackupManifest, BackupError> {
-        let bytes = read_file(path, keyring, BACKUP_MANIFEST_BYTES_MAX).map_err(BackupError::io("read", path))?;
-        BackupManifest::decode(&bytes).map_err(|fault| match fault {
-            Fault::Bad(what) => BackupError::damaged(path, what),
-            Fault::Version { .. } => BackupError::unfit(format!("{}: {fault}", path.display())),
-        })
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> Result<BackupManifest, Fault> {

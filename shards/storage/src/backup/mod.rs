@@ -1,4 +1,4 @@
-//! Backups of one node: made while it serves, kept in a directory, read in ring order.
+//! Backups of one node: made while it serves, kept in a directory or a bucket, read in ring order.
 //!
 //! ```text
 //! copy_shard: the runs of a shard, merged ─► runs of the backup: DIR/ID.partial ──all shards──► manifest, rename: DIR/ID
@@ -7,22 +7,31 @@
 //! ```
 //! Knows bytes, not objects: what a record means, and how two nodes' records of one key meet, is the restorer's affair.
 
+mod bucket;
 mod chain;
 mod copy;
+mod disk;
 mod error;
 mod manifest;
+mod medium;
+mod name;
+mod partial;
 mod place;
 mod reader;
 mod repository;
 mod verify;
 
+pub use bucket::{Bucket, ListedFile, MultipartUpload};
 pub use chain::Chain;
 #[cfg(any(test, feature = "testing"))]
-pub(crate) use copy::copy_records;
+pub(crate) use copy::{CopyTarget, copy_records};
 pub use copy::{ShardSnapshot, copy_shard};
 pub use error::BackupError;
 pub use manifest::{BackupManifest, Cover, CoverKeyspace, CoverMember, KeyspaceRule, RunFile, ShardPart};
+pub use medium::Medium;
+pub use name::{backup_id, common_name, node_of};
+pub use partial::Partial;
 pub use place::place;
 pub use reader::{ChainReader, Losses};
-pub use repository::{Listed, Listing, Partial, Repository, backup_id, common_name};
+pub use repository::{Listed, Listing, Repository};
 pub use verify::{Verified, verify_backup};

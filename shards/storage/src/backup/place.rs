@@ -4,7 +4,6 @@ use super::chain::Chain;
 use super::error::BackupError;
 use super::manifest::RunFile;
 use super::reader::Losses;
-use super::verify::checksum;
 use crate::error::sync_directory;
 use crate::manifest::Manifest;
 use crate::node_dir::NodeDir;
@@ -15,7 +14,7 @@ use crate::set_aside::unix_seconds;
 use crate::sorted_store::{STORE_DIR, SortedStore};
 use crate::wounds::Wound;
 use std::fs::{self, File};
-use std::io;
+use std::io::Write;
 
 /// Fills the shards of `directory`, which is new and has as many as were backed up. Record numbers go on where the backup ends, under
 /// a `lineage` that no other directory has. `progress` is told how many bytes were copied since the last time. Gives what is damaged.
@@ -31,24 +30,31 @@ pub fn place(
     for (at, part) in chain.newest().shards.iter().enumerate() {
         let (store, mut number) = (directory.shard_path(part.shard).join(STORE_DIR), 0);
         fs::create_dir_all(&store).map_err(BackupError::io("create", &store))?;
-        let links = chain.links().iter().map(|(source, manifest)| (source, &manifest.shards[at].runs));
+        let links = chain.links().iter().map(|manifest| (&manifest.id, &manifest.shards[at].runs));
         let links = (1..).zip(links.filter(|(_, runs)| !runs.is_empty()));
         for (source, run, area) in links.flat_map(|(position, (source, runs))| {
             runs.iter().zip(areas_of(runs, position)).map(move |(run, area)| (source, run, area))
         }) {
-            let from = source.join(&run.name);
             number += 1;
             let name = RunName { area, number, shared: None };
             let to = store.join(name.to_string());
             let mut copy = File::create(&to).map_err(BackupError::io("create", &to))?;
-            if let Err(error) = File::open(&from).and_then(|mut from| io::copy(&mut from, &mut copy)) {
-                BackupError::io("copy", &from)(error).damage()?;
-                fs::remove_file(&to).map_err(BackupError::io("remove", &to))?;
-                is_damaged = true;
-                continue;
+            let copied = chain.repository.medium().scan(&format!("{source}/{}", run.name), &mut |piece| {
+                progress(piece.len() as u64);
+                copy.write_all(piece)
+                    .map_err(|error| BackupError::unfit(format!("cannot write {}: {error}", to.display())))
+            });
+            match copied {
+                Ok(found) => {
+                    copy.sync_all().map_err(BackupError::io("sync", &to))?;
+                    is_damaged |= found != (run.bytes, run.crc32c);
+                }
+                Err(error) => {
+                    error.damage()?;
+                    fs::remove_file(&to).map_err(BackupError::io("remove", &to))?;
+                    is_damaged = true;
+                }
             }
-            copy.sync_all().map_err(BackupError::io("sync", &to))?;
-            is_damaged |= checksum(&to, progress)? != (run.bytes, run.crc32c);
         }
         sync_directory(&store)?;
     }

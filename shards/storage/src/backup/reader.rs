@@ -4,9 +4,10 @@
 //! may hold an old version, or what was deleted since: such a record is withheld.
 
 use super::chain::Chain;
+use super::disk::BackupDisk;
 use super::error::BackupError;
-use crate::disk::StdDisk;
-use crate::limits::SCAN_AHEAD_BYTES;
+use super::medium::Medium;
+use crate::limits::{BUCKET_AHEAD_BYTES, SCAN_AHEAD_BYTES};
 use crate::record::Lsn;
 use crate::runs::{Merged, Run, RunName, Source, Tokens, shard_of};
 use crate::set_aside::unix_seconds;
@@ -21,7 +22,7 @@ use std::sync::Arc;
 pub struct ChainReader {
     /// Of the newest backup.
     path: PathBuf,
-    merged: Merged<StdDisk>,
+    merged: Merged<BackupDisk>,
     /// The file of each run, by its number.
     files: Vec<PathBuf>,
     vnode_bits: u8,
@@ -58,8 +59,8 @@ impl ChainReader {
     pub(super) fn open(chain: &Chain) -> Result<ChainReader, BackupError> {
         let newest = chain.newest();
         let (mut runs, mut files, mut missing) = (Vec::new(), Vec::new(), Vec::new());
-        for (directory, manifest) in chain.links() {
-            let disk = StdDisk::open(directory, &chain.keyring).map_err(BackupError::io("open", directory))?;
+        for manifest in chain.links() {
+            let (disk, directory) = (chain.disk_of(manifest), chain.repository.backup_path(&manifest.id));
             for (shard, part) in manifest.shards.iter().enumerate() {
                 for file in &part.runs {
                     let (path, number) = (directory.join(&file.name), files.len() as u32);
@@ -78,9 +79,17 @@ impl ChainReader {
                 }
             }
         }
-        let (vnode_bits, path) = (newest.vnode_bits, chain.directory().to_owned());
+        let (vnode_bits, path) = (newest.vnode_bits, chain.repository.backup_path(&newest.id));
         let wounds = newest.shards.iter().map(|part| part.wounds.clone()).collect();
-        let merged = Merged::new(runs, SCAN_AHEAD_BYTES);
+        let ahead_bytes = match chain.repository.medium() {
+            Medium::Directory(_) => SCAN_AHEAD_BYTES,
+            Medium::Bucket(_) => {
+                // Each shard of each link has a buffer for records and one for summaries.
+                let buffers = 2 * chain.links().len() * newest.shards.len();
+                (BUCKET_AHEAD_BYTES / buffers).clamp(SCAN_AHEAD_BYTES, BUCKET_AHEAD_BYTES / 8)
+            }
+        };
+        let merged = Merged::new(runs, ahead_bytes);
         let mut reader = ChainReader { path, merged, files, vnode_bits, wounds, losses: Losses::default() };
         missing.into_iter().for_each(|(shard, wound)| reader.lose(shard, wound));
         Ok(reader)

@@ -1,257 +1,329 @@
-//! A directory of backups.
+//! The backups of one cluster, in a directory or a bucket.
 //!
 //! ```text
-//! DIR/repository            whose backups these are; kept twice
-//! DIR/ID.partial/…          one that is being written (or was: the node's next backup removes it)
-//! DIR/ID/manifest           a whole one
+//! DIR/repository            names the cluster; kept twice in a directory
+//! DIR/ID.partial/…          a backup that is being written or removed, in a directory
+//! DIR/ID/manifest           a backup
 //! DIR/ID/shard-000-0000.run
 //! ```
-//! A backup gets its name when all of it is durable, so what has a name is whole.
+//! The file `repository` only keeps two clusters from writing to one place. No backup needs it to be read.
 
+use super::bucket::ListedFile;
+use super::chain::check_link;
 use super::error::BackupError;
 use super::manifest::{BackupManifest, MANIFEST};
-use crate::checked_json::CheckedJson;
+use super::medium::{Medium, ignore_missing};
+use super::name::{is_id, node_of};
+use super::partial::Partial;
+use crate::checked_json::{CheckedJson, Fault};
 use crate::cluster_keys::Keyring;
-use crate::disk::{StdDisk, run_ready};
-use crate::error::sync_directory;
+use crate::disk::{StdDisk, Wrapped, run_ready};
+use crate::limits::{BACKUP_MANIFEST_BYTES_MAX, BACKUP_READERS, PAGE_BYTES};
 use crate::mirrored_file::MirroredFile;
-use std::fs::{self, DirBuilder, File, OpenOptions};
-use std::io;
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::fs::{self, DirBuilder};
+use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 /// Holds the cluster, in hexadecimal digits.
 const MARK: MirroredFile = MirroredFile { format: CheckedJson::new("repository", 2), growth_bytes: None };
-const PARTIAL: &str = ".partial";
+pub(super) const PARTIAL: &str = ".partial";
 
-/// A directory that holds the backups of one cluster.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, Debug)]
 pub struct Repository {
-    path: PathBuf,
+    medium: Medium,
     keyring: Keyring,
-    cluster_id: u128,
+    /// `None` if the file `repository` is missing or damaged.
+    cluster_id: Option<u128>,
 }
 
-/// A backup as the directory lists it.
+/// A backup as the repository lists it.
 #[derive(Debug)]
 pub struct Listed {
     pub id: String,
     /// Its manifest, or why it cannot be read.
     pub manifest: Result<BackupManifest, BackupError>,
+    /// Why it cannot be restored in full, though its manifest is intact: a file or a parent is missing.
+    pub problem: Option<String>,
 }
 
-/// What lies in a repository.
-#[derive(Debug)]
+/// The content of a repository.
+#[derive(Debug, Default)]
 pub struct Listing {
     /// The backups, oldest first.
     pub backups: Vec<Listed>,
-    /// Backups that were not finished.
+    /// Directories of backups that have no manifest yet, or none any more.
     pub partial: Vec<String>,
-    /// What rondo did not put there.
+    /// Entries that rondo did not create.
     pub foreign: Vec<String>,
 }
 
-/// A backup that is being written.
-#[derive(Debug)]
-pub struct Partial {
-    repository: PathBuf,
-    path: PathBuf,
-    keyring: Keyring,
-    id: String,
+impl Listed {
+    /// Its manifest, if it is finished and all files of its chain are there.
+    pub fn usable(&self) -> Option<&BackupManifest> {
+        self.manifest.as_ref().ok().filter(|manifest| self.problem.is_none() && !manifest.is_unfinished())
+    }
 }
 
 impl Repository {
-    /// Opens a repository to write to. A directory that is not there, or empty, becomes one.
-    pub fn create(path: &Path, keyring: &Keyring, cluster_id: u128) -> Result<Repository, BackupError> {
-        create_dir(path, true)?;
-        let names = names_in(path)?;
-        if !names.iter().any(|name| MARK.paths().contains(name)) {
-            names.iter().find(|name| !is_ours(name)).map_or(Ok(()), |stranger| Err(not_ours(path, stranger)))?;
-            let mark = format!("{cluster_id:032x}");
-            run_ready(MARK.write(&open_disk(path)?, &mark)).map_err(BackupError::within(path))?;
+    /// Opens a repository for writing. A place that is missing or empty becomes one.
+    pub fn create(medium: Medium, keyring: &Keyring, cluster_id: u128) -> Result<Repository, BackupError> {
+        if let Medium::Directory(path) = &medium {
+            create_dir(path, true)?;
         }
-        let repository = Repository::open(path, keyring)?;
-        check_cluster(path, repository.cluster_id, cluster_id)?;
-        Ok(repository)
+        let files = medium.list("")?;
+        if let Some(found) = read_mark(&medium, &files)? {
+            check_cluster(medium.path(), found, cluster_id)?;
+        } else if let Some(stranger) = files.iter().find(|file| !is_ours(&file.name) && !has_backups(&files)) {
+            return Err(not_ours(medium.path(), &stranger.name));
+        } else {
+            write_mark(&medium, cluster_id)?;
+        }
+        Ok(Repository { medium, keyring: keyring.clone(), cluster_id: Some(cluster_id) })
     }
 
-    /// Opens a repository to read.
-    pub fn open(path: &Path, keyring: &Keyring) -> Result<Repository, BackupError> {
-        let names = names_in(path)?;
-        let mark = run_ready(MARK.read::<_, String>(&open_disk(path)?)).and_then(|files| files.or_damaged(""));
-        let Some(cluster) = mark.map_err(BackupError::within(path))? else {
-            return Err(not_ours(path, names.iter().min().map_or("nothing", String::as_str)));
-        };
-        let cluster_id = u128::from_str_radix(&cluster, 16);
-        let cluster_id =
-            cluster_id.map_err(|error| BackupError::damaged(&path.join(MARK.format.name), error.to_string()))?;
-        Ok(Repository { path: path.to_owned(), keyring: keyring.clone(), cluster_id })
+    /// Opens a repository for reading.
+    pub fn open(medium: Medium, keyring: &Keyring) -> Result<Repository, BackupError> {
+        let files = medium.list("")?;
+        let cluster_id = read_mark(&medium, &files)?;
+        if cluster_id.is_none() && !has_backups(&files) {
+            return Err(not_ours(medium.path(), files.first().map_or("nothing", |file| &file.name)));
+        }
+        Ok(Repository { medium, keyring: keyring.clone(), cluster_id })
     }
 
+    /// Checks that this process may write to the repository.
+    pub fn check_writable(&self) -> Result<(), BackupError> {
+        match (&self.medium, self.cluster_id) {
+            (Medium::Bucket(_), Some(cluster_id)) => write_mark(&self.medium, cluster_id),
+            (Medium::Bucket(_), None) => Ok(()),
+            (Medium::Directory(path), _) => rustix::fs::access(path, rustix::fs::Access::WRITE_OK)
+                .map_err(|error| BackupError::io("write to", path)(error.into())),
+        }
+    }
+
+    pub fn medium(&self) -> &Medium {
+        &self.medium
+    }
+
+    /// The path of the directory, or the URL of the bucket.
     pub fn path(&self) -> &Path {
-        &self.path
+        self.medium.path()
     }
 
     pub fn keyring(&self) -> &Keyring {
         &self.keyring
     }
 
-    pub fn cluster_id(&self) -> u128 {
+    pub fn cluster_id(&self) -> Option<u128> {
         self.cluster_id
     }
 
+    /// Reads all manifests, and checks that the files and parents that they name exist.
     pub fn list(&self) -> Result<Listing, BackupError> {
-        let mut listing = Listing { backups: Vec::new(), partial: Vec::new(), foreign: Vec::new() };
-        let mut names = names_in(&self.path)?;
-        names.sort();
-        for name in names {
-            if is_ours(&name) {
-                continue;
+        let (mut listing, mut ids) = (Listing::default(), Vec::new());
+        for file in self.medium.list("")?.into_iter().filter(|file| !is_ours(&file.name)) {
+            match file.name {
+                name if name.ends_with(PARTIAL) => listing.partial.push(name),
+                name if file.bytes.is_none() && is_id(&name) => ids.push(name),
+                name => listing.foreign.push(name),
             }
-            if name.ends_with(PARTIAL) {
-                listing.partial.push(name);
-            } else if self.path.join(&name).is_dir() && is_id(&name) {
-                let manifest = self.manifest(&name);
-                listing.backups.push(Listed { id: name, manifest });
-            } else {
-                listing.foreign.push(name);
+        }
+        let examined = std::thread::scope(|scope| {
+            let chunks = ids.chunks(ids.len().div_ceil(BACKUP_READERS).max(1));
+            let readers: Vec<_> =
+                chunks.map(|ids| scope.spawn(|| ids.iter().map(|id| self.examine(id)).collect::<Vec<_>>())).collect();
+            readers.into_iter().flat_map(|reader| reader.join().expect("reading does not panic")).collect::<Vec<_>>()
+        });
+        for (id, listed) in ids.into_iter().zip(examined) {
+            match listed? {
+                Some(listed) => listing.backups.push(listed),
+                None => listing.partial.push(id),
             }
+        }
+        // A parent sorts before its increments, unless the node's clock was set back.
+        while let Some((index, problem)) = next_broken_link(&listing.backups) {
+            listing.backups[index].problem = Some(problem);
         }
         Ok(listing)
     }
 
-    /// The directory of a backup.
+    /// Reads the manifest of a backup, and looks for its own files. `None` if it is partial.
+    fn examine(&self, id: &str) -> Result<Option<Listed>, BackupError> {
+        let files = match self.medium.list(id) {
+            Err(error) if error.is_missing() => return Ok(None),
+            Err(error) if matches!(self.medium, Medium::Directory(_)) => {
+                return Ok(Some(Listed { id: id.to_owned(), manifest: Err(error), problem: None }));
+            }
+            files => files?,
+        };
+        if matches!(self.medium, Medium::Bucket(_)) && files.iter().all(|file| file.name != MANIFEST) {
+            return Ok(None);
+        }
+        let manifest = self.manifest(id).and_then(|manifest| {
+            let found = manifest.cluster_id().unwrap_or_default();
+            check_cluster(&self.backup_path(id), found, self.cluster_id.unwrap_or(found)).map(|()| manifest)
+        });
+        let problem = manifest.as_ref().ok().and_then(|manifest| manifest.missing_file(&files));
+        Ok(Some(Listed { id: id.to_owned(), manifest, problem }))
+    }
+
+    /// The directory of a backup, or its URL.
     pub fn backup_path(&self, id: &str) -> PathBuf {
-        self.path.join(id)
+        self.path().join(id)
+    }
+
+    /// True if the repository has a backup of this name, readable or not.
+    pub fn has(&self, id: &str) -> Result<bool, BackupError> {
+        match &self.medium {
+            _ if !is_id(id) => Ok(false),
+            Medium::Directory(path) => Ok(path.join(id).is_dir()),
+            Medium::Bucket(_) => Ok(self.medium.list(id)?.iter().any(|file| file.name == MANIFEST)),
+        }
     }
 
     /// The manifest of a backup.
     pub fn manifest(&self, id: &str) -> Result<BackupManifest, BackupError> {
-        let directory = self.path.join(id);
-        if !is_id(id) || !directory.is_dir() {
-            let path = self.path.display();
-            return Err(BackupError::unfit(format!(
-                "there is no backup {id:?} in {path}; `rondo backup list` names those that are there"
-            )));
-        }
-        let path = directory.join(MANIFEST);
-        let manifest = BackupManifest::read(&path, &self.keyring)?;
+        self.manifest_and_key(id).map(|(manifest, _)| manifest)
+    }
+
+    /// The same, and under which key the backup is encrypted.
+    pub(super) fn manifest_and_key(&self, id: &str) -> Result<(BackupManifest, Wrapped), BackupError> {
+        let (name, path) = (format!("{id}/{MANIFEST}"), self.backup_path(id).join(MANIFEST));
+        let read = is_id(id).then(|| self.medium.read(&name, &self.keyring, BACKUP_MANIFEST_BYTES_MAX));
+        let (bytes, wrapped) = match read.map(|read| read.map_err(BackupError::io("read", &path))) {
+            Some(Ok(read)) => read,
+            Some(Err(error)) if !error.is_missing() || self.has(id)? => return Err(error),
+            Some(Err(_)) | None => {
+                let what = format!("there is no backup {id:?} in {}", self.path().display());
+                return Err(BackupError::unfit(format!("{what}; `rondo backup list` names those that are there")));
+            }
+        };
+        let manifest = BackupManifest::decode(&bytes).map_err(|fault| match fault {
+            Fault::Bad(what) => BackupError::damaged(&path, what),
+            Fault::Version { .. } => BackupError::unfit(format!("{}: {fault}", path.display())),
+        })?;
         if manifest.id != id {
             return Err(BackupError::damaged(&path, format!("it is the manifest of {}", manifest.id)));
         }
-        check_cluster(&path, manifest.cluster_id().unwrap_or_default(), self.cluster_id)?;
-        Ok(manifest)
+        Ok((manifest, wrapped))
     }
 
-    /// The newest whole backup of a node with the same choice of keyspaces: what the next increment is of.
-    pub fn newest(&self, node: &str, keyspace: Option<&str>) -> Result<Option<BackupManifest>, BackupError> {
-        let manifests = self.list()?.backups.into_iter().filter_map(|listed| listed.manifest.ok());
-        Ok(manifests.filter(|found| found.node == node && found.keyspace.as_deref() == keyspace).last())
+    /// The newest backup of a node that has this choice of keyspaces, or that cannot be read and so may have it.
+    pub fn newest(&self, node: &str, keyspace: Option<&str>) -> Result<Option<Listed>, BackupError> {
+        for id in self.directories_of(node)?.iter().rev().filter(|name| !name.ends_with(PARTIAL)) {
+            let may_fit = |listed: &Listed| {
+                listed.manifest.as_ref().ok().is_none_or(|manifest| manifest.keyspace.as_deref() == keyspace)
+            };
+            if let Some(listed) = self.examine(id)?.filter(may_fit) {
+                return Ok(Some(listed));
+            }
+        }
+        Ok(None)
     }
 
-    /// Begins a backup, and removes what an earlier one of the same node left unfinished.
+    /// Begins a backup, and removes what the last one of the same node has left without a manifest.
     pub fn begin(&self, id: &str, node: &str) -> Result<Partial, BackupError> {
         assert!(is_id(id), "{id:?} is not the name of a backup");
-        let is_mine = |name: &String| {
-            name.strip_suffix(PARTIAL).filter(|id| is_id(id)).and_then(node_of).is_some_and(|of| of == node)
+        let directories = self.directories_of(node)?;
+        for (index, name) in directories.iter().enumerate() {
+            let is_last = index + 1 == directories.len();
+            if name.ends_with(PARTIAL) || is_last && !self.has(name)? {
+                self.medium.remove_all(name)?;
+            }
+        }
+        let partial = Partial::new(self, id);
+        if let Medium::Directory(_) = self.medium {
+            create_dir(&partial.path(), false)?;
+        }
+        Ok(partial)
+    }
+
+    /// Removes a backup, or a partial one. It first stops being a backup, in one step, so an interruption leaves no half of one.
+    pub fn remove(&self, name: &str) -> Result<(), BackupError> {
+        let id = name.strip_suffix(PARTIAL).unwrap_or(name);
+        assert!(is_id(id), "{name:?} is not the name of a backup");
+        let (withdrawn, left) = match &self.medium {
+            Medium::Directory(_) if id != name => (Ok(()), name.to_owned()),
+            Medium::Directory(path) => {
+                let left = format!("{id}{PARTIAL}");
+                (fs::rename(path.join(id), path.join(&left)), left)
+            }
+            Medium::Bucket(bucket) => (bucket.remove(&format!("{name}/{MANIFEST}")), name.to_owned()),
         };
-        for name in names_in(&self.path)?.into_iter().filter(is_mine) {
-            let left = self.path.join(name);
-            fs::remove_dir_all(&left).map_err(BackupError::io("remove", &left))?;
+        ignore_missing(withdrawn).map_err(BackupError::io("remove", &self.backup_path(name)))?;
+        self.medium.remove_all(&left)
+    }
+
+    /// The names of the backups of a node, whole and partial, oldest first.
+    fn directories_of(&self, node: &str) -> Result<Vec<String>, BackupError> {
+        let is_own = |name: &String| {
+            let id = name.strip_suffix(PARTIAL).unwrap_or(name);
+            is_id(id) && node_of(id) == Some(node)
+        };
+        let directories = self.medium.list("")?.into_iter().filter(|file| file.bytes.is_none());
+        Ok(directories.map(|file| file.name).filter(is_own).collect())
+    }
+}
+
+/// The first backup without a problem whose parent is missing or has one, and its own problem.
+fn next_broken_link(backups: &[Listed]) -> Option<(usize, String)> {
+    backups.iter().enumerate().find_map(|(index, listed)| {
+        let child = listed.manifest.as_ref().ok().filter(|_| listed.problem.is_none())?;
+        let name = child.parent.as_ref()?;
+        let Ok(parent) = backups.binary_search_by(|known| known.id.cmp(name)).map(|index| &backups[index]) else {
+            return Some((index, format!("its parent {name} is missing")));
+        };
+        match &parent.manifest {
+            Ok(manifest) if parent.problem.is_none() => Some((index, check_link(manifest, child).err()?.to_string())),
+            Ok(_) | Err(_) => Some((index, format!("its parent {name} cannot be restored"))),
         }
-        let path = self.path.join(format!("{id}{PARTIAL}"));
-        create_dir(&path, false)?;
-        Ok(Partial { repository: self.path.clone(), path, keyring: self.keyring.clone(), id: id.to_owned() })
-    }
+    })
 }
 
-impl Partial {
-    /// Where its files are written. Each is synced by whoever writes it.
-    pub fn path(&self) -> &Path {
-        &self.path
+/// The mark is plain: nodes with and without cluster keys may share a repository.
+fn read_mark(medium: &Medium, files: &[ListedFile]) -> Result<Option<u128>, BackupError> {
+    for file in files.iter().filter(|file| MARK.paths().contains(&file.name) && file.bytes != Some(0)) {
+        let bytes = match medium.read(&file.name, &Keyring::PLAIN, PAGE_BYTES as u64) {
+            Ok((bytes, _)) => bytes,
+            Err(error) => {
+                BackupError::io("read", &medium.path().join(&file.name))(error).damage().map(|_| Vec::new())?
+            }
+        };
+        if let Some(cluster_id) =
+            MARK.format.decode::<String>(&bytes).ok().and_then(|id| u128::from_str_radix(&id, 16).ok())
+        {
+            return Ok(Some(cluster_id));
+        }
     }
+    Ok(None)
+}
 
-    pub fn keyring(&self) -> &Keyring {
-        &self.keyring
-    }
-
-    /// Makes it a backup: manifest, directory, name.
-    pub fn finish(self, manifest: &BackupManifest) -> Result<PathBuf, BackupError> {
-        assert_eq!(manifest.id, self.id, "the manifest of another backup");
-        manifest.write(&self.path.join(MANIFEST), &self.keyring)?;
-        sync_directory(&self.path)?;
-        let whole = self.repository.join(&self.id);
-        fs::rename(&self.path, &whole).map_err(BackupError::io("rename", &self.path))?;
-        sync_directory(&self.repository)?;
-        Ok(whole)
-    }
-
-    /// Removes it. What cannot be removed stays under a name that nobody takes for a backup.
-    pub fn discard(self) {
-        if let Err(error) = fs::remove_dir_all(&self.path) {
-            tracing::warn!(path = %self.path.display(), %error, "an unfinished backup could not be removed; the next one tries again");
+fn write_mark(medium: &Medium, cluster_id: u128) -> Result<(), BackupError> {
+    let (mark, path) = (format!("{cluster_id:032x}"), medium.path());
+    match medium {
+        Medium::Directory(_) => {
+            let disk = StdDisk::open_plain(path).map_err(BackupError::io("open", path))?;
+            run_ready(MARK.write(&disk, &mark)).map_err(BackupError::within(path))
+        }
+        Medium::Bucket(bucket) => {
+            bucket.write(MARK.format.name, MARK.format.encode(&mark).into()).map_err(BackupError::io("write to", path))
         }
     }
 }
 
-/// The name of a backup that a node begins now. Names of one node sort by time.
-pub fn backup_id(unix_millis: u64, node: &str) -> String {
-    format!("{}-{node}", common_name(unix_millis))
-}
-
-/// The name of a backup of the whole cluster that is ordered now.
-pub fn common_name(unix_millis: u64) -> String {
-    let (seconds, millis) = (unix_millis / 1000, unix_millis % 1000);
-    let (days, of_day) = (seconds / 86_400, seconds % 86_400);
-    let (year, month, day) = civil(days);
-    let (hour, minute, second) = (of_day / 3600, of_day / 60 % 60, of_day % 60);
-    format!("{year:04}{month:02}{day:02}T{hour:02}{minute:02}{second:02}.{millis:03}Z")
-}
-
-/// The date of a day since 1970-01-01, in the Gregorian calendar. Years begin in March here, so that the odd day comes last.
-fn civil(days: u64) -> (u64, u64, u64) {
-    let days = days + 719_468;
-    let (era, of_era) = (days / 146_097, days % 146_097);
-    let year_of_era = (of_era - of_era / 1460 + of_era / 36_524 - of_era / 146_096) / 365;
-    let of_year = of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
-    let march_month = (5 * of_year + 2) / 153;
-    let day = of_year - (153 * march_month + 2) / 5 + 1;
-    let month = if march_month < 10 { march_month + 3 } else { march_month - 9 };
-    (era * 400 + year_of_era + u64::from(month <= 2), month, day)
-}
-
-/// `20261125T195117.123Z-NODE`: nothing that leads out of a directory.
-fn is_id(name: &str) -> bool {
-    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
-    let (Some(node), Some((time, _))) = (node_of(name), name.split_once("Z-")) else { return false };
-    time.len() == 19 && time.as_bytes()[8] == b'T' && !node.is_empty() && name.bytes().all(is_plain)
-}
-
-/// Whose backup it is, by its name.
-fn node_of(id: &str) -> Option<&str> {
-    id.split_once("Z-").map(|(_, node)| node)
-}
-
-/// For this user alone: what is in a backup is as secret as what is in the data directory.
+/// For this user alone: a backup is as secret as the data directory.
 fn create_dir(path: &Path, with_parents: bool) -> Result<(), BackupError> {
     let made = DirBuilder::new().mode(0o700).recursive(with_parents).create(path);
     made.map_err(BackupError::io("create", path))
 }
 
-/// A new file for this user alone.
-pub(super) fn create_file(path: &Path) -> Result<File, BackupError> {
-    let made = OpenOptions::new().read(true).write(true).create_new(true).mode(0o600).open(path);
-    made.map_err(BackupError::io("create", path))
-}
-
-/// The mark in all its files, and what every file system has at its root.
+/// True for the files of the mark, and for the directory that a file system has at its root.
 fn is_ours(name: &str) -> bool {
     name.split('.').next() == Some(MARK.format.name) || name == "lost+found"
 }
 
-/// For the mark, which is plain: nodes with and without cluster keys may share a repository.
-fn open_disk(path: &Path) -> Result<StdDisk, BackupError> {
-    StdDisk::open_plain(path).map_err(BackupError::io("open", path))
+fn has_backups(files: &[ListedFile]) -> bool {
+    files.iter().any(|file| file.bytes.is_none() && is_id(&file.name))
 }
 
 fn check_cluster(path: &Path, found: u128, expected: u128) -> Result<(), BackupError> {
@@ -269,27 +341,4 @@ fn not_ours(path: &Path, found: &str) -> BackupError {
         "{path} is no backup directory of rondo: it holds {found:?}; name an empty directory, or one made by `rondo backup create`",
         path = path.display()
     ))
-}
-
-/// The names in a directory, in any order.
-pub(super) fn names_in(path: &Path) -> Result<Vec<String>, BackupError> {
-    let entries = fs::read_dir(path).map_err(BackupError::io("list", path))?;
-    let name = |entry: io::Result<fs::DirEntry>| entry.map(|entry| entry.file_name().to_string_lossy().into_owned());
-    entries.map(name).collect::<io::Result<_>>().map_err(BackupError::io("list", path))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn names_are_dates_that_sort() {
-        assert_eq!(backup_id(0, "n1"), "19700101T000000.000Z-n1");
-        assert_eq!(backup_id(951_782_400_000, "n1"), "20000229T000000.000Z-n1");
-        assert_eq!(backup_id(1_795_636_277_123, "a-b.c"), "20261125T195117.123Z-a-b.c");
-        assert!(is_id(&backup_id(1_795_636_277_123, "a-b.c")));
-        for name in ["", "..", "20261125T195117.123Z-", "20261125T195117.123Z-../x", "manifest", "Z-n1"] {
-            assert!(!is_id(name), "{name:?}");
-        }
-    }
 }

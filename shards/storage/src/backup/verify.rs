@@ -1,21 +1,15 @@
 //! Looks at every byte of a backup: names, lengths, checksums.
 
 use super::chain::Chain;
+use super::disk::BackupDisk;
 use super::error::BackupError;
 use super::manifest::{BackupManifest, MANIFEST, RunFile};
-use super::repository::{Repository, names_in};
-use crate::cluster_keys::Keyring;
-use crate::disk::StdDisk;
+use super::repository::Repository;
 use crate::limits::BACKUP_LOSSES_MAX;
 use crate::runs::{Run, RunName, Tokens};
 use crate::scrub::{Scrubbed, StretchCheck};
 use serde::Serialize;
-use std::fs::File;
-use std::io::Read;
 use std::path::Path;
-
-/// Bytes that are read at once.
-const READ_BYTES: usize = 1 << 20;
 
 /// What was found out about one backup.
 #[derive(Serialize, Clone, PartialEq, Eq, Debug, Default)]
@@ -46,16 +40,23 @@ pub fn verify_backup(repository: &Repository, id: &str, progress: &mut dyn FnMut
         verified.problems.push(error.to_string());
     }
     let directory = repository.backup_path(id);
-    match names_in(&directory) {
-        Ok(names) => verified.foreign(&directory, &manifest, names),
+    let disk = BackupDisk::new(repository.medium(), id, repository.keyring());
+    match repository.medium().list(id) {
+        // Its last file may have been finished after its manifest.
+        Ok(_) if manifest.is_unfinished() => {}
+        Ok(files) => verified.foreign(&directory, &manifest, files.into_iter().map(|file| file.name).collect()),
         Err(error) => verified.problems.push(error.to_string()),
     }
     for file in manifest.runs() {
-        match checksum(&directory.join(&file.name), progress) {
+        let on_piece = &mut |piece: &[u8]| {
+            progress(piece.len() as u64);
+            Ok(())
+        };
+        match repository.medium().scan(&disk.name_of(&file.name), on_piece) {
             Ok(found) => {
                 verified.bytes += found.0;
                 if found != (file.bytes, file.crc32c) {
-                    verified.damage(&directory, repository.keyring(), file, found);
+                    verified.damage(&directory, &disk, file, found);
                 }
             }
             Err(error) => verified.problems.push(error.damage().unwrap_or_else(|error| error.to_string())),
@@ -63,20 +64,6 @@ pub fn verify_backup(repository: &Repository, id: &str, progress: &mut dyn FnMut
     }
     verified.problems.truncate(BACKUP_LOSSES_MAX);
     verified
-}
-
-/// Length and CRC-32C of a file. `progress` is told of each piece.
-pub(super) fn checksum(path: &Path, progress: &mut dyn FnMut(u64)) -> Result<(u64, u32), BackupError> {
-    let mut file = File::open(path).map_err(BackupError::io("read", path))?;
-    let (mut buffer, mut bytes, mut crc) = (vec![0; READ_BYTES], 0, 0);
-    loop {
-        let read = file.read(&mut buffer).map_err(BackupError::io("read", path))?;
-        if read == 0 {
-            return Ok((bytes, crc));
-        }
-        (bytes, crc) = (bytes + read as u64, rondo_checksum::crc32c_append(crc, &buffer[..read]));
-        progress(read as u64);
-    }
 }
 
 impl Verified {
@@ -93,12 +80,12 @@ impl Verified {
     }
 
     /// Says what of a file that has changed cannot be read any more.
-    fn damage(&mut self, directory: &Path, keyring: &Keyring, file: &RunFile, found: (u64, u32)) {
+    fn damage(&mut self, directory: &Path, disk: &BackupDisk, file: &RunFile, found: (u64, u32)) {
         let (path, RunFile { bytes, crc32c, .. }) = (directory.join(&file.name), file);
         let what = format!("{} bytes with checksum {:08x}, expected {bytes} with {crc32c:08x}", found.0, found.1);
         self.problems.push(BackupError::damaged(&path, what).to_string());
         let mut scrubbed = Scrubbed::default();
-        let run = StdDisk::open(directory, keyring).and_then(|disk| Run::open(&disk, &file.name, RunName::at(1)));
+        let run = Run::open(disk, &file.name, RunName::at(1));
         let looked = run.and_then(|run| {
             let mut check = StretchCheck::new(&run, path.clone());
             (0..run.stretches().len()).try_for_each(|at| check.check(at, Tokens::ALL, &mut scrubbed, &|_, _| false))

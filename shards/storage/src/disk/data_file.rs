@@ -95,6 +95,10 @@ impl<F: RawFile> DataFile<F> {
         &self.file
     }
 
+    pub(crate) fn into_file(self) -> F {
+        self.file
+    }
+
     pub fn is_encrypted(&self) -> bool {
         self.cipher.is_some()
     }
@@ -226,7 +230,12 @@ pub(crate) enum Wrapped {
 
 /// Returns under which key the file at `path` is encrypted.
 pub(crate) fn wrapped(path: &Path, keyring: &Keyring) -> io::Result<Wrapped> {
-    Ok(match read_head(&File::open(path)?, keyring.all())? {
+    wrapped_file(&File::open(path)?, keyring)
+}
+
+/// The same for an open file.
+pub(crate) fn wrapped_file(file: &impl RawFile, keyring: &Keyring) -> io::Result<Wrapped> {
+    Ok(match read_head(file, keyring.all())? {
         Head::Plain => Wrapped::Plain,
         Head::Foreign => Wrapped::Foreign,
         Head::Encrypted { is_outdated: false, .. } => Wrapped::Current,

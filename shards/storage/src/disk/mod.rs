@@ -14,8 +14,7 @@ mod raw_file;
 mod std_disk;
 
 pub use data_file::{DataFile, MissingKey};
-pub(crate) use data_file::{Wrapped, read_file, wrap_again, wrapped};
-#[cfg(any(test, feature = "testing"))]
+pub(crate) use data_file::{Wrapped, read_file, wrap_again, wrapped, wrapped_file};
 pub use raw_file::RawFile;
 pub(crate) use std_disk::StdFile;
 pub use std_disk::{StdDisk, run_ready};

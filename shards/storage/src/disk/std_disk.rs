@@ -54,7 +54,12 @@ impl StdDisk {
     pub fn open(root: impl Into<PathBuf>, keyring: &Keyring) -> io::Result<StdDisk> {
         let root = root.into();
         fs::create_dir_all(&root)?;
-        Ok(StdDisk { root: Arc::from(root), keyring: Some(keyring.clone()) })
+        Ok(StdDisk::of_existing(root, keyring))
+    }
+
+    /// Like `open`, but creates nothing.
+    pub(crate) fn of_existing(root: PathBuf, keyring: &Keyring) -> StdDisk {
+        StdDisk { root: Arc::from(root), keyring: Some(keyring.clone()) }
     }
 
     /// Like `open`, for files that are read before the cluster keys are needed. These are never encrypted.

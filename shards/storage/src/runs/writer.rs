@@ -31,6 +31,13 @@ pub(crate) struct WrittenRun<D: RunDisk> {
     pub(super) outline: Outline,
 }
 
+impl<D: RunDisk> WrittenRun<D> {
+    /// Closes its file. In object storage this completes the upload.
+    pub(crate) fn close(self) -> io::Result<()> {
+        run_ready(self.content.file.close())
+    }
+}
+
 /// A run that is being written.
 pub(crate) struct RunWriter<D: RunDisk> {
     disk: D,

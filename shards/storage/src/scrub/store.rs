@@ -6,7 +6,7 @@ use crate::disk::StdDisk;
 use crate::job_progress::JobProgress;
 use crate::limits::MERGE_AHEAD_BYTES;
 use crate::record::Lsn;
-use crate::runs::{Kind, ReadAhead, Run, Source, Tokens, entries, look, standing};
+use crate::runs::{Kind, ReadAhead, Run, RunDisk, Source, Tokens, entries, look, standing};
 use crate::set_aside::unix_seconds;
 use crate::sorted_store::{STORE_DIR, split_stored_key, token_at};
 use crate::wounds::{Wound, Wounds};
@@ -74,15 +74,15 @@ fn has_newer(disk: &StdDisk, key: &[u8], lsn: Lsn) -> bool {
 }
 
 /// Checks the stretches of one run, in ascending order.
-pub(crate) struct StretchCheck<'a> {
-    run: &'a Run<StdDisk>,
+pub(crate) struct StretchCheck<'a, D: RunDisk> {
+    run: &'a Run<D>,
     file: PathBuf,
     summaries: ReadAhead,
     records: ReadAhead,
 }
 
-impl<'a> StretchCheck<'a> {
-    pub(crate) fn new(run: &'a Run<StdDisk>, file: PathBuf) -> StretchCheck<'a> {
+impl<'a, D: RunDisk> StretchCheck<'a, D> {
+    pub(crate) fn new(run: &'a Run<D>, file: PathBuf) -> StretchCheck<'a, D> {
         let (summaries, records) = (ReadAhead::new(MERGE_AHEAD_BYTES), ReadAhead::new(MERGE_AHEAD_BYTES));
         StretchCheck { run, file, summaries, records }
     }

@@ -1,6 +1,6 @@
 //! Chains of backups on any disk, without manifests: for the simulator.
 
-use crate::backup::{ShardPart, copy_records};
+use crate::backup::{CopyTarget, ShardPart, copy_records};
 use crate::record::Lsn;
 use crate::runs::{Merged, Run, RunDisk, RunName, RunStore, Source};
 use crate::sorted_store::{SortedStore, Stored, split_stored_key};
@@ -27,7 +27,8 @@ impl<D: RunDisk> BackupChain<D> {
     pub fn back_up(&mut self, store: &RunStore<D>, to: &D) -> io::Result<Wounds> {
         let upto = store.durable_upto().map_err(io::Error::other)?;
         let part = ShardPart { upto: upto.0, after: self.upto.0, ..ShardPart::default() };
-        let copied = copy_records(store.sources(), self.runs.clone(), part, b"", (to, Path::new("")), &|_, _| Ok(()));
+        let target = CopyTarget { disk: to, path: Path::new(""), run_bytes_max: u64::MAX, on_file: &|_| Ok(()) };
+        let copied = copy_records(store.sources(), self.runs.clone(), part, b"", &target, &|_, _| Ok(()));
         let part = copied.map_err(io::Error::other)?;
         for file in &part.runs {
             let run = Run::open(to, &file.name, RunName::at(self.runs.len() as u32 + 1))?;

@@ -2,10 +2,12 @@
 //! not built into a node.
 
 mod backups;
+mod bucket;
 mod formats;
 mod memory_store;
 
 pub use backups::{BackupChain, locate};
+pub use bucket::MemoryBucket;
 pub use formats::{Format, segment_around};
 pub use memory_store::MemorySortedStore;
 

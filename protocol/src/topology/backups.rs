@@ -1,0 +1,109 @@
+//! The backup schedule that the members agree on, and the settings of a cluster as a backup stores them.
+
+use core::time::Duration;
+
+use bytes::Bytes;
+
+use crate::access::Access;
+use crate::encoding::{DecodeError, Field, Reader, fields, optional};
+use crate::view::Keyspace;
+
+/// When the cluster is backed up, where to, and how long backups are kept. Times are milliseconds since 1970.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct BackupSchedule {
+    /// A directory on each machine, or an `s3://` URL. It contains no secret.
+    pub to: String,
+    pub every_seconds: u64,
+    /// Backups begin this long after each multiple of the interval since 1970.
+    pub offset_seconds: u64,
+    pub full_every_seconds: u64,
+    pub keep_seconds: u64,
+    /// When the schedule was set. Its first backup is due at once.
+    pub since_millis: u64,
+}
+
+/// How old the last good backup of the cluster is. Times are seconds since 1970.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct BackupAge {
+    /// When the last backup that holds every key was begun; 0 if none is known.
+    pub good_at: u64,
+    /// From when on the schedule counts as overdue; 0 without a schedule.
+    pub overdue_at: u64,
+}
+
+/// Everything that programs need of a cluster beside its keys.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct ClusterSettings {
+    pub keyspaces: Vec<Keyspace>,
+    pub access: Access,
+    pub schedule: Option<BackupSchedule>,
+}
+
+fields!(BackupSchedule: to, every_seconds, offset_seconds, full_every_seconds, keep_seconds, since_millis);
+fields!(BackupAge: good_at, overdue_at);
+fields!(ClusterSettings: keyspaces, access, schedule);
+optional!(BackupSchedule);
+
+impl BackupSchedule {
+    /// The last time up to `now_millis` at which a backup became due.
+    pub fn due_since(&self, now_millis: u64) -> u64 {
+        let (every, offset) = (millis(self.every_seconds).max(1), millis(self.offset_seconds));
+        (now_millis - now_millis.saturating_sub(offset) % every).max(self.since_millis)
+    }
+
+    /// When the schedule is overdue if its last good backup was begun at `good_millis`: two are missing, and the second has had `grace`.
+    pub fn overdue_at(&self, good_millis: u64, grace: Duration) -> u64 {
+        let every = millis(self.every_seconds);
+        let grace = every.min(grace.as_millis() as u64);
+        good_millis.max(self.since_millis).saturating_add(every.saturating_mul(2)).saturating_add(grace)
+    }
+}
+
+impl ClusterSettings {
+    pub fn encode(&self) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        self.append(&mut bytes);
+        bytes
+    }
+
+    /// Bytes behind the known fields are skipped.
+    pub fn decode(bytes: Bytes) -> Result<ClusterSettings, DecodeError> {
+        Reader::new(bytes).read("settings")
+    }
+}
+
+fn millis(seconds: u64) -> u64 {
+    seconds.saturating_mul(1000)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const HOUR: u64 = 3_600_000;
+
+    fn nightly() -> BackupSchedule {
+        BackupSchedule {
+            to: "/backup".to_owned(),
+            every_seconds: 24 * 3600,
+            offset_seconds: 2 * 3600,
+            full_every_seconds: 7 * 24 * 3600,
+            keep_seconds: 14 * 24 * 3600,
+            since_millis: 36 * HOUR,
+        }
+    }
+
+    #[test]
+    fn the_first_backup_is_due_at_once_and_later_ones_at_their_time_of_day() {
+        let due = [36, 49, 50, 73, 74].map(|hour| nightly().due_since(hour * HOUR) / HOUR);
+        assert_eq!(due, [36, 36, 50, 50, 74]);
+        let overdue = |good| nightly().overdue_at(good * HOUR, Duration::from_secs(3600)) / HOUR;
+        assert_eq!((overdue(0), overdue(50)), (85, 99));
+    }
+
+    #[test]
+    fn settings_are_read_as_they_were_written() {
+        let settings = ClusterSettings { access: Access::closed(), schedule: Some(nightly()), keyspaces: Vec::new() };
+        assert_eq!(ClusterSettings::decode(settings.encode().into()), Ok(settings));
+    }
+}

@@ -1,0 +1,177 @@
+//! Object storage, and its objects as files that are read at any offset or written once.
+//!
+//! A run is written from its second page to its end, and then its first page. An upload therefore keeps its first part in memory until
+//! the end, beside the part that is being filled.
+
+use crate::disk::RawFile;
+use crate::limits::{BUCKET_PART_BYTES, BUCKET_RUN_BYTES_MAX, PAGE_BYTES};
+use bytes::Bytes;
+use core::fmt::Debug;
+use core::ops::Range;
+use std::io;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+/// Bytes that are fetched when an object is opened: the head of an encrypted file, a run's first page, or most manifests.
+const START_BYTES: u64 = 16 * PAGE_BYTES as u64;
+
+/// The objects below one prefix of a bucket. Names are relative to it, with `/` between their parts. All calls block, and repeat
+/// requests that fail for a short time. A missing object is `NotFound`.
+pub trait Bucket: Debug + Send + Sync {
+    /// The location for messages. It contains no secret.
+    fn url(&self) -> &str;
+    /// The objects and prefixes directly below `prefix`; `""` is the root.
+    fn list(&self, prefix: &str) -> io::Result<Vec<ListedFile>>;
+    /// Those of these bytes that the object has, and its length.
+    fn read(&self, name: &str, range: Range<u64>) -> io::Result<(Bytes, u64)>;
+    /// Creates or replaces an object atomically.
+    fn write(&self, name: &str, bytes: Bytes) -> io::Result<()>;
+    fn begin_upload(self: Arc<Self>, name: &str) -> io::Result<Box<dyn MultipartUpload>>;
+    fn remove(&self, name: &str) -> io::Result<()>;
+    /// The size of each part of an upload but the last, and that of the largest run.
+    fn part_and_run_bytes(&self) -> (usize, u64) {
+        (BUCKET_PART_BYTES, BUCKET_RUN_BYTES_MAX)
+    }
+}
+
+/// An object that is uploaded in parts, in any order. Dropping it before its completion aborts it.
+pub trait MultipartUpload: Send {
+    fn write_part(&mut self, index: usize, bytes: Bytes) -> io::Result<()>;
+    /// Makes the object visible and durable.
+    fn complete(&mut self) -> io::Result<()>;
+}
+
+/// An entry of a directory or of a prefix.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct ListedFile {
+    pub name: String,
+    /// `None` for a directory or prefix.
+    pub bytes: Option<u64>,
+}
+
+/// An open object.
+pub(super) struct ObjectFile {
+    bucket: Arc<dyn Bucket>,
+    name: String,
+    mode: Mode,
+}
+
+enum Mode {
+    Reading { start: Bytes, length: u64 },
+    Writing(Mutex<Parts>),
+}
+
+#[derive(Default)]
+struct Parts {
+    first: Vec<u8>,
+    /// The part with the index `last_index`, unless that is 0.
+    last: Vec<u8>,
+    last_index: usize,
+    upload: Option<Box<dyn MultipartUpload>>,
+    /// Length and CRC-32C of the parts that were sent.
+    sent: (usize, u32),
+}
+
+impl ObjectFile {
+    pub(super) fn open(bucket: &Arc<dyn Bucket>, name: &str) -> io::Result<ObjectFile> {
+        let (start, length) = bucket.read(name, 0..START_BYTES)?;
+        Ok(ObjectFile { bucket: bucket.clone(), name: name.to_owned(), mode: Mode::Reading { start, length } })
+    }
+
+    /// The object exists only after [`ObjectFile::finish`].
+    pub(super) fn create(bucket: &Arc<dyn Bucket>, name: &str) -> ObjectFile {
+        ObjectFile { bucket: bucket.clone(), name: name.to_owned(), mode: Mode::Writing(Mutex::default()) }
+    }
+
+    /// Completes a created object. Returns its length and CRC-32C.
+    pub(super) fn finish(self) -> io::Result<(u64, u32)> {
+        let mut parts = self.parts()?;
+        let first = Bytes::from(core::mem::take(&mut parts.first));
+        let (first_bytes, first_crc) = (first.len(), rondo_checksum::crc32c(&first));
+        if parts.last_index == 0 {
+            self.bucket.write(&self.name, first)?;
+        } else {
+            let upload = self.send_last(&mut parts)?;
+            upload.write_part(0, first)?;
+            upload.complete()?;
+        }
+        let (bytes, crc) = parts.sent;
+        Ok(((first_bytes + bytes) as u64, crc32c::crc32c_combine(first_crc, crc, bytes)))
+    }
+
+    fn send_last<'a>(&self, parts: &'a mut Parts) -> io::Result<&'a mut Box<dyn MultipartUpload>> {
+        let last = Bytes::from(core::mem::take(&mut parts.last));
+        parts.sent = (parts.sent.0 + last.len(), rondo_checksum::crc32c_append(parts.sent.1, &last));
+        let upload = match &mut parts.upload {
+            Some(upload) => upload,
+            none => none.insert(self.bucket.clone().begin_upload(&self.name)?),
+        };
+        upload.write_part(parts.last_index, last)?;
+        Ok(upload)
+    }
+
+    fn parts(&self) -> io::Result<MutexGuard<'_, Parts>> {
+        match &self.mode {
+            Mode::Writing(parts) => Ok(parts.lock().unwrap_or_else(PoisonError::into_inner)),
+            Mode::Reading { .. } => Err(io::ErrorKind::ReadOnlyFilesystem.into()),
+        }
+    }
+}
+
+impl RawFile for ObjectFile {
+    /// An object that is being written reads as empty.
+    fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
+        let Mode::Reading { start, length } = &self.mode else { return Ok(0) };
+        let end = offset.saturating_add(buffer.len() as u64).min(*length);
+        if end <= offset {
+            return Ok(0);
+        }
+        let bytes = match end <= start.len() as u64 {
+            true => start.slice(offset as usize..end as usize),
+            false => self.bucket.read(&self.name, offset..end)?.0,
+        };
+        let read = bytes.len().min(buffer.len());
+        buffer[..read].copy_from_slice(&bytes[..read]);
+        Ok(read)
+    }
+
+    fn write_all_at(&self, mut bytes: &[u8], mut offset: u64) -> io::Result<()> {
+        let (mut parts, (part_bytes, _)) = (self.parts()?, self.bucket.part_and_run_bytes());
+        while !bytes.is_empty() {
+            let (index, at) = ((offset / part_bytes as u64) as usize, (offset % part_bytes as u64) as usize);
+            if index == parts.last_index + 1 {
+                if 0 < parts.last_index {
+                    self.send_last(&mut parts)?;
+                }
+                parts.last_index = index;
+            }
+            assert!(index == 0 || index == parts.last_index, "only the first part of an object is written again");
+            let part = if index == 0 { &mut parts.first } else { &mut parts.last };
+            let (piece, rest) = bytes.split_at(bytes.len().min(part_bytes - at));
+            part.reserve_exact(part_bytes - part.len());
+            part.resize(part.len().max(at + piece.len()), 0);
+            part[at..at + piece.len()].copy_from_slice(piece);
+            (bytes, offset) = (rest, offset + piece.len() as u64);
+        }
+        Ok(())
+    }
+
+    fn length(&self) -> io::Result<u64> {
+        match &self.mode {
+            Mode::Reading { length, .. } => Ok(*length),
+            Mode::Writing(_) => Ok(0),
+        }
+    }
+
+    fn preallocate(&self, _bytes: u64) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
+    fn punch(&self, _offset: u64, _bytes: u64) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
+    /// Nothing is durable before [`ObjectFile::finish`].
+    fn sync_data(&self) -> io::Result<()> {
+        Ok(())
+    }
+}

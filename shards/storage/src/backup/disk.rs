@@ -1,0 +1,158 @@
+//! The directory of one backup as a [`Disk`], so that the readers and the writer of runs work on either medium.
+
+use super::bucket::ObjectFile;
+use super::medium::Medium;
+use crate::cluster_keys::Keyring;
+use crate::disk::{DataFile, Disk, DiskFile, StdDisk, StdFile};
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::{Arc, Mutex, PoisonError};
+
+/// Length and CRC-32C of uploaded files, by name.
+type Checksums = Arc<Mutex<BTreeMap<String, (u64, u32)>>>;
+
+#[derive(Clone, Debug)]
+pub(super) struct BackupDisk {
+    medium: Medium,
+    directory: String,
+    keyring: Keyring,
+    uploaded: Checksums,
+}
+
+pub(super) enum BackupFile {
+    Local(StdFile),
+    Remote { data: DataFile<ObjectFile>, name: String, uploaded: Checksums },
+}
+
+impl BackupDisk {
+    pub(super) fn new(medium: &Medium, directory: &str, keyring: &Keyring) -> BackupDisk {
+        let (medium, keyring) = (medium.clone(), keyring.clone());
+        BackupDisk { medium, directory: directory.to_owned(), keyring, uploaded: Arc::default() }
+    }
+
+    /// Length and CRC-32C of a closed file, if it was uploaded. They spare a download.
+    pub(super) fn take_checksum(&self, name: &str) -> Option<(u64, u32)> {
+        self.uploaded.lock().unwrap_or_else(PoisonError::into_inner).remove(name)
+    }
+
+    /// The name of a file on the medium.
+    pub(super) fn name_of(&self, file: &str) -> String {
+        format!("{}/{file}", self.directory)
+    }
+
+    fn local(&self) -> io::Result<StdDisk> {
+        match &self.medium {
+            Medium::Directory(path) => Ok(StdDisk::of_existing(path.join(&self.directory), &self.keyring)),
+            Medium::Bucket(_) => Err(io::ErrorKind::Unsupported.into()),
+        }
+    }
+
+    fn remote(&self, name: &str, data: DataFile<ObjectFile>) -> BackupFile {
+        BackupFile::Remote { data, name: name.to_owned(), uploaded: self.uploaded.clone() }
+    }
+}
+
+impl Disk for BackupDisk {
+    type File = BackupFile;
+    type Buffer = Vec<u8>;
+
+    fn buffer(&self, bytes: usize) -> Vec<u8> {
+        vec![0; bytes]
+    }
+
+    async fn create(&self, path: &str) -> io::Result<BackupFile> {
+        let Medium::Bucket(bucket) = &self.medium else {
+            return self.local()?.create(path).await.map(BackupFile::Local);
+        };
+        Ok(self.remote(path, DataFile::begin(ObjectFile::create(bucket, &self.name_of(path)), &self.keyring)?))
+    }
+
+    async fn open(&self, path: &str) -> io::Result<BackupFile> {
+        let Medium::Bucket(bucket) = &self.medium else { return self.local()?.open(path).await.map(BackupFile::Local) };
+        Ok(self.remote(path, DataFile::resume(ObjectFile::open(bucket, &self.name_of(path))?, &self.keyring)?))
+    }
+
+    async fn rename(&self, from: &str, to: &str) -> io::Result<()> {
+        self.local()?.rename(from, to).await
+    }
+
+    async fn remove(&self, path: &str) -> io::Result<()> {
+        match &self.medium {
+            Medium::Directory(_) => self.local()?.remove(path).await,
+            Medium::Bucket(bucket) => bucket.remove(&self.name_of(path)),
+        }
+    }
+
+    async fn list(&self, dir: &str) -> io::Result<Vec<String>> {
+        self.local()?.list(dir).await
+    }
+
+    async fn create_dir(&self, dir: &str) -> io::Result<()> {
+        self.local()?.create_dir(dir).await
+    }
+
+    async fn sync_dir(&self, dir: &str) -> io::Result<()> {
+        self.local()?.sync_dir(dir).await
+    }
+}
+
+impl DiskFile for BackupFile {
+    type Buffer = Vec<u8>;
+
+    async fn write_at(&self, mut buffer: Vec<u8>, offset: u64) -> io::Result<()> {
+        match self {
+            BackupFile::Local(file) => file.write_at(buffer, offset).await,
+            BackupFile::Remote { data, .. } => data.write(&mut buffer, offset),
+        }
+    }
+
+    async fn read_at(&self, offset: u64, bytes: usize) -> io::Result<Vec<u8>> {
+        match self {
+            BackupFile::Local(file) => file.read_at(offset, bytes).await,
+            BackupFile::Remote { data, .. } => {
+                // A damaged length may be arbitrarily large.
+                let left = data.content_bytes()?.saturating_sub(offset);
+                data.read(offset, left.min(bytes as u64) as usize)
+            }
+        }
+    }
+
+    async fn sync_data(&self) -> io::Result<()> {
+        match self {
+            BackupFile::Local(file) => file.sync_data().await,
+            BackupFile::Remote { .. } => Ok(()),
+        }
+    }
+
+    async fn preallocate(&self, bytes: u64) -> io::Result<()> {
+        match self {
+            BackupFile::Local(file) => file.preallocate(bytes).await,
+            BackupFile::Remote { data, .. } => data.preallocate(bytes),
+        }
+    }
+
+    async fn len(&self) -> io::Result<u64> {
+        match self {
+            BackupFile::Local(file) => file.len().await,
+            BackupFile::Remote { data, .. } => data.content_bytes(),
+        }
+    }
+
+    fn use_direct_io(&mut self) {
+        if let BackupFile::Local(file) = self {
+            file.use_direct_io();
+        }
+    }
+
+    /// Completes the upload of a created object.
+    async fn close(self) -> io::Result<()> {
+        match self {
+            BackupFile::Local(file) => file.close().await,
+            BackupFile::Remote { data, name, uploaded } => {
+                let checksum = data.into_file().finish()?;
+                uploaded.lock().unwrap_or_else(PoisonError::into_inner).insert(name, checksum);
+                Ok(())
+            }
+        }
+    }
+}

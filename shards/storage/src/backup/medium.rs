@@ -1,0 +1,108 @@
+//! Where backups are stored: in a directory, or in a bucket. Names are relative to that, with `/` between their parts.
+
+use super::bucket::{Bucket, ListedFile, ObjectFile};
+use super::error::BackupError;
+use crate::cluster_keys::Keyring;
+use crate::disk::{DataFile, RawFile, Wrapped, wrapped_file};
+use std::fs::{self, File};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+/// Bytes of one read of a whole file.
+const READ_BYTES: usize = 4 << 20;
+
+#[derive(Clone, Debug)]
+pub enum Medium {
+    Directory(PathBuf),
+    Bucket(Arc<dyn Bucket>),
+}
+
+impl Medium {
+    /// The path of the directory, or the URL of the bucket.
+    pub fn path(&self) -> &Path {
+        match self {
+            Medium::Directory(path) => path,
+            Medium::Bucket(bucket) => Path::new(bucket.url()),
+        }
+    }
+
+    /// The entries of `directory`, sorted by name; `""` is the root.
+    pub(super) fn list(&self, directory: &str) -> Result<Vec<ListedFile>, BackupError> {
+        let path = if directory.is_empty() { self.path().to_owned() } else { self.path().join(directory) };
+        let listed = match self {
+            Medium::Directory(_) => list_directory(&path),
+            Medium::Bucket(bucket) => bucket.list(directory),
+        };
+        let mut files = listed.map_err(BackupError::io("list", &path))?;
+        files.sort_unstable();
+        Ok(files)
+    }
+
+    /// Reads and decrypts a whole file, or its first `bytes_max` bytes. Also returns under which key it is encrypted.
+    pub(super) fn read(&self, name: &str, keyring: &Keyring, bytes_max: u64) -> io::Result<(Vec<u8>, Wrapped)> {
+        fn read(file: impl RawFile, keyring: &Keyring, bytes_max: u64) -> io::Result<(Vec<u8>, Wrapped)> {
+            let (wrapped, file) = (wrapped_file(&file, keyring)?, DataFile::resume(file, keyring)?);
+            let bytes = usize::try_from(file.content_bytes()?.min(bytes_max)).map_err(io::Error::other)?;
+            Ok((file.read(0, bytes)?, wrapped))
+        }
+        match self {
+            Medium::Directory(path) => read(File::open(path.join(name))?, keyring, bytes_max),
+            Medium::Bucket(bucket) => read(ObjectFile::open(bucket, name)?, keyring, bytes_max),
+        }
+    }
+
+    /// Passes the bytes of a file, as they are stored, to `on_piece`. Returns their length and CRC-32C.
+    pub(super) fn scan(
+        &self,
+        name: &str,
+        on_piece: &mut dyn FnMut(&[u8]) -> Result<(), BackupError>,
+    ) -> Result<(u64, u32), BackupError> {
+        let path = self.path().join(name);
+        let file: io::Result<Box<dyn RawFile>> = match self {
+            Medium::Directory(_) => File::open(&path).map(|file| Box::new(file) as _),
+            Medium::Bucket(bucket) => ObjectFile::open(bucket, name).map(|file| Box::new(file) as _),
+        };
+        let file = file.map_err(BackupError::io("read", &path))?;
+        let (mut buffer, mut bytes, mut crc) = (vec![0; READ_BYTES], 0, 0);
+        loop {
+            let read = file.read_at(&mut buffer, bytes).map_err(BackupError::io("read", &path))?;
+            if read == 0 {
+                return Ok((bytes, crc));
+            }
+            (bytes, crc) = (bytes + read as u64, rondo_checksum::crc32c_append(crc, &buffer[..read]));
+            on_piece(&buffer[..read])?;
+        }
+    }
+
+    /// Removes a directory or prefix with its files. One that is gone already is no error: several nodes may remove it.
+    pub(super) fn remove_all(&self, directory: &str) -> Result<(), BackupError> {
+        let path = self.path().join(directory);
+        let removed = match self {
+            Medium::Directory(_) => fs::remove_dir_all(&path),
+            Medium::Bucket(bucket) => bucket.list(directory).and_then(|files| {
+                let mut objects = files.iter().filter(|file| file.bytes.is_some());
+                objects.try_for_each(|file| bucket.remove(&format!("{directory}/{}", file.name)))
+            }),
+        };
+        ignore_missing(removed).map_err(BackupError::io("remove", &path))
+    }
+}
+
+pub(super) fn ignore_missing(outcome: io::Result<()>) -> io::Result<()> {
+    outcome.or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
+}
+
+fn list_directory(path: &Path) -> io::Result<Vec<ListedFile>> {
+    let mut files = Vec::new();
+    for entry in fs::read_dir(path)? {
+        let entry = entry?;
+        let name = entry.file_name().to_string_lossy().into_owned();
+        // Another node may have renamed or removed it since the listing.
+        match fs::metadata(entry.path()) {
+            Ok(found) => files.push(ListedFile { name, bytes: (!found.is_dir()).then_some(found.len()) }),
+            Err(error) => ignore_missing(Err(error))?,
+        }
+    }
+    Ok(files)
+}

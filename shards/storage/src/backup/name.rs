@@ -1,0 +1,55 @@
+//! The names of backups: a time in UTC, which sorts, and a node.
+
+/// The name of a backup that a node begins now. Names of one node sort by time.
+pub fn backup_id(unix_millis: u64, node: &str) -> String {
+    format!("{}-{node}", common_name(unix_millis))
+}
+
+/// The name of a backup of the whole cluster that is ordered now.
+pub fn common_name(unix_millis: u64) -> String {
+    let (seconds, millis) = (unix_millis / 1000, unix_millis % 1000);
+    let (days, of_day) = (seconds / 86_400, seconds % 86_400);
+    let (year, month, day) = civil(days);
+    let (hour, minute, second) = (of_day / 3600, of_day / 60 % 60, of_day % 60);
+    format!("{year:04}{month:02}{day:02}T{hour:02}{minute:02}{second:02}.{millis:03}Z")
+}
+
+/// The date of a day since 1970-01-01, in the Gregorian calendar. Years begin in March here, so that the odd day comes last.
+fn civil(days: u64) -> (u64, u64, u64) {
+    let days = days + 719_468;
+    let (era, of_era) = (days / 146_097, days % 146_097);
+    let year_of_era = (of_era - of_era / 1460 + of_era / 36_524 - of_era / 146_096) / 365;
+    let of_year = of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
+    let march_month = (5 * of_year + 2) / 153;
+    let day = of_year - (153 * march_month + 2) / 5 + 1;
+    let month = if march_month < 10 { march_month + 3 } else { march_month - 9 };
+    (era * 400 + year_of_era + u64::from(month <= 2), month, day)
+}
+
+/// `20261125T195117.123Z-NODE`: nothing that leads out of a directory.
+pub(super) fn is_id(name: &str) -> bool {
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
+    let (Some(node), Some((time, _))) = (node_of(name), name.split_once("Z-")) else { return false };
+    time.len() == 19 && time.as_bytes()[8] == b'T' && !node.is_empty() && name.bytes().all(is_plain)
+}
+
+/// The node that a backup is of, by its name.
+pub fn node_of(id: &str) -> Option<&str> {
+    id.split_once("Z-").map(|(_, node)| node)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_are_dates_that_sort() {
+        assert_eq!(backup_id(0, "n1"), "19700101T000000.000Z-n1");
+        assert_eq!(backup_id(951_782_400_000, "n1"), "20000229T000000.000Z-n1");
+        assert_eq!(backup_id(1_795_636_277_123, "a-b.c"), "20261125T195117.123Z-a-b.c");
+        assert!(is_id(&backup_id(1_795_636_277_123, "a-b.c")));
+        for name in ["", "..", "20261125T195117.123Z-", "20261125T195117.123Z-../x", "manifest", "Z-n1"] {
+            assert!(!is_id(name), "{name:?}");
+        }
+    }
+}

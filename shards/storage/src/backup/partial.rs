@@ -1,0 +1,118 @@
+//! A backup that is being written.
+//!
+//! In a directory it has the name `ID.partial` until it is whole. A bucket cannot rename, so there the manifest comes last. After each
+//! finished file, a manifest that is marked as unfinished lists the files so far: the next backup can use them as a parent, and copies
+//! only what they lack.
+
+use super::disk::BackupDisk;
+use super::error::BackupError;
+use super::manifest::{BackupManifest, MANIFEST, RunFile};
+use super::medium::Medium;
+use super::repository::{PARTIAL, Repository};
+use crate::disk::{Disk, DiskFile, run_ready};
+use crate::error::sync_directory;
+use crate::limits::BACKUP_RUN_BYTES_MAX;
+use std::fs;
+use std::io;
+use std::path::PathBuf;
+use std::sync::{Mutex, PoisonError};
+
+#[derive(Debug)]
+pub struct Partial {
+    repository: Repository,
+    id: String,
+    directory: String,
+    disk: BackupDisk,
+    /// The manifest of the files that are finished, if the backup can be resumed.
+    draft: Mutex<Option<BackupManifest>>,
+}
+
+impl Partial {
+    pub(super) fn new(repository: &Repository, id: &str) -> Partial {
+        let directory = match repository.medium() {
+            Medium::Directory(_) => format!("{id}{PARTIAL}"),
+            Medium::Bucket(_) => id.to_owned(),
+        };
+        let disk = BackupDisk::new(repository.medium(), &directory, repository.keyring());
+        Partial { repository: repository.clone(), id: id.to_owned(), directory, disk, draft: Mutex::default() }
+    }
+
+    /// Where its files are written.
+    pub fn path(&self) -> PathBuf {
+        self.repository.path().join(&self.directory)
+    }
+
+    pub(super) fn disk(&self) -> &BackupDisk {
+        &self.disk
+    }
+
+    pub(super) fn run_bytes_max(&self) -> u64 {
+        match self.repository.medium() {
+            Medium::Directory(_) => BACKUP_RUN_BYTES_MAX,
+            Medium::Bucket(bucket) => bucket.part_and_run_bytes().1,
+        }
+    }
+
+    /// Lets a later backup go on from this one if it is interrupted in a bucket. `manifest` has all shards, without files.
+    pub fn make_resumable(&self, manifest: &BackupManifest) {
+        let mut draft = manifest.clone();
+        if let (Medium::Bucket(_), Some(cover)) = (self.repository.medium(), &mut draft.cover) {
+            (cover.is_unfinished, cover.common, cover.settings) = (true, None, None);
+            *self.draft.lock().unwrap_or_else(PoisonError::into_inner) = Some(draft);
+        }
+    }
+
+    /// Sets the length and the checksum of a closed file of `shard`.
+    pub(super) fn add_file(&self, shard: u16, file: &mut RunFile) -> Result<(), BackupError> {
+        (file.bytes, file.crc32c) = match self.disk.take_checksum(&file.name) {
+            Some(checksum) => checksum,
+            None => self.repository.medium().scan(&self.disk.name_of(&file.name), &mut |_| Ok(()))?,
+        };
+        let mut draft = self.draft.lock().unwrap_or_else(PoisonError::into_inner);
+        let Some(draft) = draft.as_mut() else { return Ok(()) };
+        draft.shards[usize::from(shard)].runs.push(file.clone());
+        self.write_manifest(draft)
+    }
+
+    /// Makes it a backup. After an error it is discarded.
+    pub fn finish(self, manifest: &BackupManifest) -> Result<PathBuf, BackupError> {
+        assert_eq!(manifest.id, self.id, "the manifest of another backup");
+        let finished = self.publish(manifest);
+        if finished.is_err() {
+            self.discard();
+        }
+        finished
+    }
+
+    fn publish(&self, manifest: &BackupManifest) -> Result<PathBuf, BackupError> {
+        // The parent may have been removed while this backup was written.
+        manifest.parent.iter().try_for_each(|parent| self.repository.manifest(parent).map(drop))?;
+        self.write_manifest(manifest)?;
+        let whole = self.repository.backup_path(&self.id);
+        if let Medium::Directory(root) = self.repository.medium() {
+            sync_directory(&self.path())?;
+            fs::rename(self.path(), &whole).map_err(BackupError::io("rename", &self.path()))?;
+            sync_directory(root)?;
+        }
+        Ok(whole)
+    }
+
+    fn write_manifest(&self, manifest: &BackupManifest) -> Result<(), BackupError> {
+        let write = async {
+            let file = self.disk.create(MANIFEST).await?;
+            file.write_durable_at(manifest.encode(), 0).await?;
+            file.close().await
+        };
+        let written: io::Result<()> = run_ready(write);
+        written.map_err(BackupError::io("write", &self.path().join(MANIFEST)))
+    }
+
+    /// Gives it up. In a directory its files are removed, which may be what a full disk needs. In a bucket they stay for the next backup.
+    pub fn discard(self) {
+        if let Medium::Directory(_) = self.repository.medium()
+            && let Err(error) = self.repository.medium().remove_all(&self.directory)
+        {
+            tracing::warn!(%error, "an unfinished backup could not be removed; the next one tries again");
+        }
+    }
+}

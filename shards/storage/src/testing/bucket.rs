@@ -1,0 +1,99 @@
+//! A bucket in memory, with small parts and runs, whose writes can be made to fail.
+
+use crate::backup::{Bucket, ListedFile, MultipartUpload};
+use bytes::Bytes;
+use core::ops::Range;
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+const PART_BYTES: usize = 20_000;
+
+#[derive(Debug, Default)]
+pub struct MemoryBucket(Mutex<State>);
+
+#[derive(Debug, Default)]
+struct State {
+    objects: BTreeMap<String, Bytes>,
+    writes_left: Option<usize>,
+}
+
+struct Upload {
+    bucket: Arc<MemoryBucket>,
+    name: String,
+    parts: BTreeMap<usize, Bytes>,
+}
+
+impl MemoryBucket {
+    /// `Some`: all writes fail after so many further ones.
+    pub fn fail_after_writes(&self, writes: Option<usize>) {
+        self.state().writes_left = writes;
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn count_write(&self) -> io::Result<MutexGuard<'_, State>> {
+        let mut state = self.state();
+        if let Some(left) = &mut state.writes_left {
+            *left = left.checked_sub(1).ok_or_else(|| io::Error::other("the bucket is unreachable"))?;
+        }
+        Ok(state)
+    }
+}
+
+impl Bucket for MemoryBucket {
+    fn url(&self) -> &str {
+        "memory://"
+    }
+
+    fn list(&self, prefix: &str) -> io::Result<Vec<ListedFile>> {
+        let prefix = if prefix.is_empty() { String::new() } else { format!("{prefix}/") };
+        let entry = |(name, bytes): (&String, &Bytes)| {
+            let name = name.strip_prefix(&prefix)?;
+            Some(match name.split_once('/') {
+                Some((directory, _)) => ListedFile { name: directory.to_owned(), bytes: None },
+                None => ListedFile { name: name.to_owned(), bytes: Some(bytes.len() as u64) },
+            })
+        };
+        Ok(self.state().objects.iter().filter_map(entry).collect::<BTreeSet<_>>().into_iter().collect())
+    }
+
+    fn read(&self, name: &str, range: Range<u64>) -> io::Result<(Bytes, u64)> {
+        let object = self.state().objects.get(name).cloned().ok_or(io::ErrorKind::NotFound)?;
+        Ok((object.slice(range.start as usize..object.len().min(range.end as usize)), object.len() as u64))
+    }
+
+    fn write(&self, name: &str, bytes: Bytes) -> io::Result<()> {
+        self.count_write()?.objects.insert(name.to_owned(), bytes);
+        Ok(())
+    }
+
+    fn begin_upload(self: Arc<Self>, name: &str) -> io::Result<Box<dyn MultipartUpload>> {
+        Ok(Box::new(Upload { bucket: self, name: name.to_owned(), parts: BTreeMap::new() }))
+    }
+
+    fn remove(&self, name: &str) -> io::Result<()> {
+        self.count_write()?.objects.remove(name);
+        Ok(())
+    }
+
+    fn part_and_run_bytes(&self) -> (usize, u64) {
+        (PART_BYTES, 45_000)
+    }
+}
+
+impl MultipartUpload for Upload {
+    fn write_part(&mut self, index: usize, bytes: Bytes) -> io::Result<()> {
+        drop(self.bucket.count_write()?);
+        self.parts.insert(index, bytes);
+        Ok(())
+    }
+
+    fn complete(&mut self) -> io::Result<()> {
+        assert!(self.parts.keys().copied().eq(0..self.parts.len()), "a part is missing");
+        assert!(self.parts.values().rev().skip(1).all(|part| part.len() == PART_BYTES), "S3 refuses short parts");
+        self.bucket.write(&self.name, self.parts.values().flatten().copied().collect())
+    }
+}

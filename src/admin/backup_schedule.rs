@@ -1,0 +1,111 @@
+//! `/admin/backup/schedule`: shows the backup schedule of the cluster, sets it, and ends it.
+
+use axum::Json;
+use axum::extract::State;
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use rondo_protocol::topology::{BackupSchedule, Change};
+use rondo_shards::Node;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use super::cluster::decide;
+use super::{Admin, Order, Refusal, conflict, refusal, silent};
+use crate::backups::{BackupRecord, Location, age_json};
+use crate::jobs::calls::{CallError, CallKind, ask};
+use crate::jobs::{check_target, unix_millis};
+use crate::limits::{BACKUP_FULL_EVERY, BACKUP_SCHEDULE_TIME_MAX};
+use crate::supervisor::Lifecycle;
+
+pub(crate) const SCHEDULE_PATH: &str = "/admin/backup/schedule";
+
+#[derive(Serialize, Deserialize, Clone, Debug)]
+#[serde(tag = "do", rename_all = "kebab-case", deny_unknown_fields)]
+pub(crate) enum ScheduleOrder {
+    Set {
+        to: Location,
+        every_seconds: u64,
+        keep_seconds: u64,
+        /// The time of day of one backup, in seconds since midnight UTC.
+        #[serde(default)]
+        at_seconds: u64,
+        full_every_seconds: Option<u64>,
+    },
+    Off,
+}
+
+/// `GET /admin/backup/schedule`.
+pub(super) async fn show(State(admin): State<Admin>) -> Response {
+    let record = admin.jobs.backup_record().get();
+    admin.ask_shards(move |node| schedule_json(node, &record).map(Json)).await
+}
+
+/// `POST /admin/backup/schedule`.
+pub(super) async fn change(State(admin): State<Admin>, Order(order): Order<ScheduleOrder>) -> Response {
+    admin.lifecycle.recovered().await;
+    let (lifecycle, record) = (admin.lifecycle.clone(), admin.jobs.backup_record().get());
+    let schedule = match tokio::task::spawn_blocking(move || checked(&lifecycle, order)).await {
+        Ok(Ok(schedule)) => schedule,
+        Ok(Err(refused)) => return refused.into_response(),
+        Err(error) => return refusal(StatusCode::INTERNAL_SERVER_ERROR, error).into_response(),
+    };
+    let set = move |node: &Node| decide(node, Change::SetBackups(schedule)).and_then(|_| schedule_json(node, &record));
+    admin.ask_shards(move |node| set(node).map(Json)).await
+}
+
+/// The schedule of an order, if its times make sense and the members can write to its target.
+fn checked(lifecycle: &Lifecycle, order: ScheduleOrder) -> Result<Option<BackupSchedule>, Refusal> {
+    let ScheduleOrder::Set { to, every_seconds, keep_seconds, at_seconds, full_every_seconds } = order else {
+        return Ok(None);
+    };
+    let bad = |why: &str| Err(refusal(StatusCode::BAD_REQUEST, why));
+    let full_every_seconds = full_every_seconds.unwrap_or(BACKUP_FULL_EVERY.as_secs().min(keep_seconds.div_ceil(2)));
+    let is_time = |seconds: &u64| (1..=BACKUP_SCHEDULE_TIME_MAX.as_secs()).contains(seconds);
+    if ![every_seconds, keep_seconds, full_every_seconds].iter().all(is_time) {
+        return bad("the intervals and the retention are between 1 second and 100 years; nothing was changed");
+    }
+    if keep_seconds < every_seconds {
+        return bad("the retention is shorter than the interval; keep backups at least until the next one is made");
+    }
+    if usize::from(u8::MAX) < to.to_string().len() {
+        return bad("the target has more than 255 bytes; choose a shorter one");
+    }
+    check_members(lifecycle, &to)?;
+    let (to, offset_seconds, since_millis) = (to.to_string(), at_seconds % every_seconds, unix_millis());
+    Ok(Some(BackupSchedule { to, every_seconds, offset_seconds, full_every_seconds, keep_seconds, since_millis }))
+}
+
+/// Version 0.1.0 cannot read a topology with a schedule, so all members have to answer before the first one is set.
+fn check_members(lifecycle: &Lifecycle, to: &Location) -> Result<(), Refusal> {
+    // One member alone marks a new repository.
+    check_target(lifecycle, to.clone()).map_err(|why| refusal(why.status(), why))?;
+    let seen = lifecycle.with_node(|node| Some((node.topology()?, node.status())));
+    let (topology, status) = seen.flatten().ok_or_else(silent)?;
+    let mut peers: Vec<_> = status.peers.iter().filter(|peer| !status.view.written_off.contains(&peer.node)).collect();
+    peers.retain(|peer| peer.is_up || topology.backups.is_none());
+    let answers = ask(lifecycle, CallKind::CheckTarget, peers.iter().map(|peer| (peer.node, json!({ "to": to }))));
+    let problem = |(peer, answer): (&&rondo_shards::PeerStatus, Result<Value, CallError>)| {
+        answer.err().map(|error| format!("{}: {error}", peer.name))
+    };
+    let problems: Vec<String> = peers.iter().zip(answers).filter_map(problem).collect();
+    match problems.is_empty() {
+        true => Ok(()),
+        false => Err(conflict(format!(
+            "nothing was changed, because not all members can back up to {to}: {}",
+            problems.join("; ")
+        ))),
+    }
+}
+
+fn schedule_json(node: &Node, record: &BackupRecord) -> Result<Value, Refusal> {
+    let schedule = node.topology().ok_or_else(silent)?.backups;
+    let has_failed = |schedule: &BackupSchedule| record.scheduled_at.max(schedule.since_millis) < record.failed_at;
+    Ok(json!({
+        "failure": schedule.as_ref().is_some_and(has_failed).then_some(&record.failure),
+        "schedule": schedule.map(|schedule| json!({
+            "to": schedule.to, "every_seconds": schedule.every_seconds, "at_seconds": schedule.offset_seconds,
+            "full_every_seconds": schedule.full_every_seconds, "keep_seconds": schedule.keep_seconds,
+        })),
+        "backup": age_json(node.status().backup_age),
+    }))
+}

@@ -1,0 +1,97 @@
+//! `/admin/restore`: puts back the keyspaces, users and authorities of a backup.
+//!
+//! The settings of a cluster may be larger than an order, so `rondo backup restore` sends them in parts. Each order can be repeated.
+
+use axum::Json;
+use axum::extract::State;
+use axum::http::StatusCode;
+use axum::response::Response;
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use rondo_protocol::access::Access;
+use rondo_protocol::topology::{Change, ClusterSettings};
+use rondo_protocol::view::Keyspace;
+use rondo_shards::{Node, is_authority};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use super::cluster::decide;
+use super::{Admin, Order, Refusal, conflict, refusal, silent};
+use crate::config::keyspaces::is_keyspace_name;
+
+pub(crate) const RESTORE_PATH: &str = "/admin/restore";
+/// The user as which a restore puts keys into a closed cluster. The last order removes it.
+pub(crate) const RESTORE_USER: &str = "rondo-restore";
+
+#[derive(Serialize, Deserialize, Clone, Debug)]
+#[serde(deny_unknown_fields)]
+pub(super) struct RestoreOrder {
+    /// A part of the [`ClusterSettings`] in base64. It has secrets, so it stays out of the audit log.
+    #[serde(skip_serializing)]
+    settings: String,
+    /// Existing keyspaces and authorities are replaced. Existing users never are.
+    #[serde(default)]
+    replaces: bool,
+    /// The last part: it says whether clients need a login.
+    #[serde(default)]
+    is_last: bool,
+}
+
+/// `POST /admin/restore`.
+pub(super) async fn restore(State(admin): State<Admin>, Order(order): Order<RestoreOrder>) -> Response {
+    admin.ask_shards(move |node| obey(node, &order).map(Json)).await
+}
+
+fn obey(node: &Node, order: &RestoreOrder) -> Result<Value, Refusal> {
+    let settings = STANDARD.decode(&order.settings).ok().and_then(|bytes| ClusterSettings::decode(bytes.into()).ok());
+    let settings = settings.filter(|settings| settings.access.authorities.iter().all(is_authority));
+    let settings = settings.ok_or_else(|| refusal(StatusCode::BAD_REQUEST, "these are no settings of a backup"))?;
+    let mut keyspaces = Vec::new();
+    for keyspace in settings.keyspaces {
+        let name = keyspace.name.clone();
+        keyspaces.extend(restore_keyspace(node, keyspace, order.replaces)?.then_some(name));
+    }
+    let topology = node.topology().ok_or_else(silent)?;
+    let known = topology.access.clone();
+    let wanted = merged(&known, &settings.access, order);
+    let users: Vec<&String> =
+        wanted.users.iter().map(|user| &user.name).filter(|name| known.user(name).is_none()).collect();
+    let answer = json!({
+        "keyspaces": keyspaces, "users": users, "has_other_authorities": wanted.authorities != known.authorities,
+    });
+    if wanted != known {
+        let keys = node.member_keys(&topology).map_err(conflict)?;
+        decide(node, Change::SetAccess { known, wanted, keys })?;
+    }
+    Ok(answer)
+}
+
+/// Returns true if the keyspace was created or altered. One with another policy stays: the restore checks whether its keys fit.
+fn restore_keyspace(node: &Node, wanted: Keyspace, replaces: bool) -> Result<bool, Refusal> {
+    if !is_keyspace_name(&wanted.name) {
+        let why = format!("{:?} is no name for a keyspace; use the characters a-z 0-9 _ -", wanted.name);
+        return Err(refusal(StatusCode::BAD_REQUEST, why));
+    }
+    let change = match node.topology().ok_or_else(silent)?.keyspace(&wanted.name) {
+        None => Change::CreateKeyspace(wanted),
+        Some(known) if replaces && known != wanted && known.policy == wanted.policy => {
+            Change::AlterKeyspace { known, wanted }
+        }
+        Some(_) => return Ok(false),
+    };
+    decide(node, change).map(|_| true)
+}
+
+fn merged(known: &Access, restored: &Access, order: &RestoreOrder) -> Access {
+    let mut access = known.clone();
+    restored.users.iter().filter(|user| known.user(&user.name).is_none()).for_each(|user| access.set(user.clone()));
+    if !restored.authorities.is_empty() && (order.replaces || known.authorities.is_empty()) {
+        access.authorities.clone_from(&restored.authorities);
+    }
+    if order.is_last {
+        access.remove(RESTORE_USER);
+        // A restore never opens a closed cluster.
+        access.allows_anonymous &= restored.allows_anonymous;
+    }
+    access
+}

@@ -1,0 +1,15 @@
+//! Backups of the whole cluster: where they go, when they are made, and how long they are kept.
+//!
+//! `rondo_storage::backup` has the format, and [`crate::jobs`] makes the backups.
+
+mod common;
+mod directory;
+mod location;
+mod record;
+pub(crate) mod retention;
+mod s3;
+pub(crate) mod schedule;
+
+pub(crate) use common::CommonBackup;
+pub(crate) use location::Location;
+pub(crate) use record::{BackupRecord, RecordFile, age_json, age_line};

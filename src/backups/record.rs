@@ -1,0 +1,120 @@
+//! What the members know of the cluster's last backups. They exchange and merge their records, and each keeps its own in a file, so the
+//! age of the last good backup survives restarts and the loss of any node.
+
+use std::path::{Path, PathBuf};
+use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
+use std::time::Duration;
+
+use indicatif::HumanDuration;
+use rondo_protocol::topology::BackupAge;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use crate::jobs::unix_millis;
+use crate::limits::BACKUP_CLOCK_AHEAD_MAX;
+
+/// The file's name in the data directory.
+const FILE: &str = "last-backup";
+
+/// Times are milliseconds since 1970, and 0 for never.
+#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
+#[serde(default)]
+pub(crate) struct BackupRecord {
+    /// When the last backup that holds every key was begun.
+    pub(crate) good_at: u64,
+    /// The same for scheduled backups.
+    pub(crate) scheduled_at: u64,
+    /// When the last scheduled backup that was not good has ended.
+    pub(crate) failed_at: u64,
+    /// The member that had begun that one.
+    pub(crate) failed_on: String,
+    pub(crate) failure: String,
+}
+
+/// The record of this node.
+#[derive(Debug, Default)]
+pub(crate) struct RecordFile {
+    path: OnceLock<PathBuf>,
+    record: Mutex<BackupRecord>,
+}
+
+impl BackupRecord {
+    /// Takes the later of each time. One far in the future, from a wrong clock, is dropped: it would suspend the schedule.
+    fn merge(&mut self, other: &BackupRecord, now: u64) {
+        let valid = |time: u64| if time <= now + BACKUP_CLOCK_AHEAD_MAX.as_millis() as u64 { time } else { 0 };
+        self.good_at = valid(self.good_at).max(valid(other.good_at));
+        self.scheduled_at = valid(self.scheduled_at).max(valid(other.scheduled_at));
+        self.failed_at = valid(self.failed_at);
+        if self.failed_at < valid(other.failed_at) {
+            *self = BackupRecord { good_at: self.good_at, scheduled_at: self.scheduled_at, ..other.clone() };
+        }
+    }
+}
+
+impl RecordFile {
+    /// Reads the file in `data`. If it is missing or invalid, the other members have the record.
+    pub(crate) fn open(&self, data: &Path) {
+        let path = self.path.get_or_init(|| data.join(FILE));
+        let stored = std::fs::read(path).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok());
+        self.lock().merge(&stored.unwrap_or_default(), unix_millis());
+    }
+
+    pub(crate) fn get(&self) -> BackupRecord {
+        self.lock().clone()
+    }
+
+    /// Merges `news` into the record and its file.
+    pub(crate) fn merge(&self, news: &BackupRecord) {
+        let mut record = self.lock();
+        let before = record.clone();
+        record.merge(news, unix_millis());
+        let Some(path) = self.path.get().filter(|_| *record != before) else { return };
+        let new = path.with_extension("new");
+        if let Err(error) = std::fs::write(&new, json!(*record).to_string()).and_then(|()| std::fs::rename(&new, path))
+        {
+            tracing::warn!(%error, "the time of the last backup could not be stored");
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BackupRecord> {
+        self.record.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// The line of `rondo status` and of the page; `None` without any backup or schedule.
+pub(crate) fn age_line(age: BackupAge) -> Option<String> {
+    let ago = HumanDuration(Duration::from_secs((unix_millis() / 1000).saturating_sub(age.good_at)));
+    let last = match age.good_at {
+        0 if age.overdue_at == 0 => return None,
+        0 => "There is no good backup yet.".to_owned(),
+        _ => format!("The last good backup was begun {ago} ago."),
+    };
+    Some(if is_overdue(age) { format!("{last} Backups are OVERDUE: `rondo backup schedule` says why.") } else { last })
+}
+
+pub(crate) fn age_json(age: BackupAge) -> Value {
+    json!({ "good_unix": (0 < age.good_at).then_some(age.good_at), "is_overdue": is_overdue(age), "text": age_line(age) })
+}
+
+fn is_overdue(age: BackupAge) -> bool {
+    (1..=unix_millis() / 1000).contains(&age.overdue_at)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_record_survives_a_restart_but_a_time_in_the_future_does_not() {
+        let data = tempfile::tempdir().expect("a temporary directory");
+        let start = || {
+            let file = RecordFile::default();
+            file.open(data.path());
+            file
+        };
+        let failed = BackupRecord { good_at: 3, failed_at: 7, failure: "full".to_owned(), ..BackupRecord::default() };
+        start().merge(&BackupRecord { good_at: 5, scheduled_at: u64::MAX, ..BackupRecord::default() });
+        start().merge(&failed);
+        assert_eq!(start().get(), BackupRecord { good_at: 5, ..failed });
+    }
+}

@@ -1,0 +1,180 @@
+//! Decides which backups have expired, and removes them.
+//!
+//! Beside all backups since the cutoff, these stay however old they are: the newest backup of the cluster that holds every key, the newest
+//! ones of each member, and the parents of all that stay. Backups that this process cannot judge stay, too.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use rondo_storage::backup::{BackupError, BackupManifest, Listed, Listing, Repository, common_name, node_of};
+use serde::Serialize;
+
+use super::CommonBackup;
+
+/// The outcome of pruning.
+#[derive(Serialize, Debug, Default)]
+pub(crate) struct Pruned {
+    /// Increments come before their parents.
+    pub(crate) removed: Vec<String>,
+    pub(crate) bytes: u64,
+    pub(crate) kept: usize,
+    /// Backups that stay because they cannot be read, each with the reason.
+    pub(crate) unjudged: Vec<String>,
+}
+
+/// Removes the backups from before `cutoff_millis` that nothing needs. An interruption leaves all remaining chains whole.
+pub(crate) fn prune(repository: &Repository, cutoff_millis: u64, is_dry_run: bool) -> Result<Pruned, BackupError> {
+    let pruned = select(&repository.list()?, &common_name(cutoff_millis));
+    if !is_dry_run {
+        pruned.removed.iter().try_for_each(|name| repository.remove(name))?;
+    }
+    Ok(pruned)
+}
+
+fn select(listing: &Listing, cutoff: &str) -> Pruned {
+    let backups = &listing.backups;
+    let kept = with_parents(backups, needed(backups, cutoff));
+    let by_id: BTreeMap<&str, &BackupManifest> = readable(backups).map(|manifest| (&*manifest.id, manifest)).collect();
+    let mut expired: Vec<&str> = backups.iter().map(|listed| &*listed.id).filter(|id| !kept.contains(id)).collect();
+    // Names do not tell the order if a clock was set back.
+    let depth = |id: &&str| {
+        std::iter::successors(by_id.get(*id), |child| by_id.get(child.parent.as_deref()?)).take(backups.len()).count()
+    };
+    expired.sort_by_cached_key(|id| std::cmp::Reverse(depth(id)));
+    // A partial backup may be in progress, unless its node has made a later one.
+    let is_abandoned = |name: &&String| {
+        let node = node_of(name.trim_end_matches(".partial"));
+        name.as_str() < cutoff && backups.iter().any(|later| **name < later.id && node_of(&later.id) == node)
+    };
+    let abandoned = listing.partial.iter().filter(is_abandoned).cloned();
+    let unjudged = backups.iter().filter(|listed| is_unjudged(listed));
+    Pruned {
+        bytes: expired.iter().filter_map(|id| by_id.get(id)).map(|manifest| manifest.bytes()).sum(),
+        removed: expired.into_iter().map(str::to_owned).chain(abandoned).collect(),
+        kept: kept.len(),
+        unjudged: unjudged
+            .filter_map(|listed| Some(format!("{}: {}", listed.id, listed.manifest.as_ref().err()?)))
+            .collect(),
+    }
+}
+
+/// The backups that stay for their own sake.
+fn needed<'a>(backups: &'a [Listed], cutoff: &str) -> Vec<&'a str> {
+    let commons = CommonBackup::among(backups);
+    let is_recent = |name: &String| cutoff <= name.as_str();
+    let recent = commons.iter().filter(|common| is_recent(&common.name) || common.ids.iter().any(is_recent));
+    let newest_by_keyspace = |is_fit: fn(&CommonBackup) -> bool| {
+        let fit = commons.iter().filter(move |common| is_fit(common));
+        fit.map(|common| (&common.keyspace, common)).collect::<BTreeMap<_, _>>().into_values()
+    };
+    let newest = newest_by_keyspace(CommonBackup::is_whole).chain(newest_by_keyspace(CommonBackup::holds_all_keys));
+    let parts: BTreeSet<&String> = recent.chain(newest).flat_map(|common| &common.ids).collect();
+    let stays = |listed: &&Listed| is_recent(&listed.id) || parts.contains(&listed.id) || is_unjudged(listed);
+    backups.iter().filter(stays).map(|listed| &*listed.id).chain(newest_of_members(backups)).collect()
+}
+
+/// For each member and choice of keyspaces: its newest backup, its newest usable one, and its newest one without losses.
+fn newest_of_members(backups: &[Listed]) -> Vec<&str> {
+    let cover = readable(backups).last().and_then(|manifest| manifest.cover.as_ref());
+    let is_member = |node: &str| cover.is_none_or(|cover| cover.members.iter().any(|member| member.name == node));
+    let mut newest = BTreeMap::new();
+    for listed in backups {
+        let Some(manifest) = listed.manifest.as_ref().ok().filter(|manifest| is_member(&manifest.node)) else {
+            continue;
+        };
+        let grade = listed.usable().map(|manifest| manifest.losses().is_empty());
+        for grade in [None, Some(false), Some(true)].into_iter().filter(|lower| *lower <= grade) {
+            newest.insert((&manifest.node, &manifest.keyspace, grade), &*listed.id);
+        }
+    }
+    newest.into_values().collect()
+}
+
+fn with_parents<'a>(backups: &'a [Listed], mut open: Vec<&'a str>) -> BTreeSet<&'a str> {
+    let mut kept = BTreeSet::new();
+    while let Some(id) = open.pop() {
+        let Ok(index) = backups.binary_search_by(|listed| listed.id.as_str().cmp(id)) else { continue };
+        match &backups[index].manifest {
+            _ if !kept.insert(id) => {}
+            Ok(manifest) => open.extend(manifest.parent.as_deref()),
+            // Any earlier backup of the node may be its parent.
+            Err(_) => open.extend(
+                backups[..index].iter().map(|listed| &*listed.id).filter(|other| node_of(other) == node_of(id)),
+            ),
+        }
+    }
+    kept
+}
+
+fn readable(backups: &[Listed]) -> impl Iterator<Item = &BackupManifest> {
+    backups.iter().filter_map(|listed| listed.manifest.as_ref().ok())
+}
+
+/// True for a backup under another key, of another cluster or version, or that the medium does not give at present.
+fn is_unjudged(listed: &Listed) -> bool {
+    listed.manifest.as_ref().is_err_and(|error| !matches!(error, BackupError::Damaged { .. }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::jobs::cover::tests::backup;
+    use rondo_storage::backup::backup_id;
+
+    /// The part of `node` in the backup of the members a, b and c at `time`. Each key has one replica.
+    fn part(node: &str, time: u64, parent: Option<u64>) -> Listed {
+        let (id, parent) = (backup_id(time, node), parent.map(|time| backup_id(time, node)));
+        let mut manifest = BackupManifest { id: id.clone(), parent, ..backup(node, 1, "a b c", 1) };
+        manifest.cover.as_mut().expect("it has one").common = Some(common_name(time));
+        Listed { id, manifest: Ok(manifest), problem: None }
+    }
+
+    fn removed(mut backups: Vec<Listed>, cutoff: u64) -> Vec<String> {
+        backups.sort_by(|one, other| one.id.cmp(&other.id));
+        let removed = select(&Listing { backups, ..Listing::default() }, &common_name(cutoff)).removed;
+        removed.iter().map(|id| id["19700101T000000.00".len()..].replace("Z-", "")).collect()
+    }
+
+    #[test]
+    fn a_chain_stays_while_any_of_its_increments_does_and_goes_from_its_end() {
+        let chains = || {
+            [(1, None), (2, Some(1)), (3, None), (4, Some(3)), (5, Some(4))]
+                .map(|(time, parent)| part("a", time, parent))
+        };
+        assert_eq!(removed(chains().into(), 2), [""; 0]);
+        assert_eq!(removed(chains().into(), 3), ["2a", "1a"]);
+        assert_eq!(removed(chains().into(), 9), ["2a", "1a"], "the newest stays, however old");
+    }
+
+    #[test]
+    fn the_last_backup_that_holds_every_key_stays() {
+        let parts =
+            [("a", 1), ("b", 1), ("c", 1), ("a", 2), ("b", 2), ("c", 2), ("a", 3), ("a", 4), ("b", 4), ("c", 4)];
+        let mut backups: Vec<Listed> = parts.map(|(node, time)| part(node, time, None)).into();
+        backups[9].problem = Some("its file is missing".to_owned());
+        assert_eq!(removed(backups, 9), ["1a", "1b", "1c", "3a"]);
+    }
+
+    #[test]
+    fn what_cannot_be_read_stays_with_its_possible_parents_and_a_former_member_does_not() {
+        let foreign = Listed { manifest: Err(BackupError::unfit("of another key".to_owned())), ..part("a", 2, None) };
+        let backups = vec![part("a", 1, None), foreign, part("a", 3, None), part("d", 3, None), part("a", 4, None)];
+        assert_eq!(removed(backups, 9), ["3a", "3d"]);
+    }
+
+    #[test]
+    fn no_choice_of_parents_and_cutoff_breaks_a_chain_at_any_moment() {
+        // Each of five backups is full or has any other as its parent, as clocks that were set back allow.
+        for choice in 0..6_u64.pow(5) {
+            let parent_of = |time: u64| Some(choice / 6_u64.pow(time as u32 - 1) % 6).filter(|parent| 0 < *parent);
+            if (1..=5).any(|time| std::iter::successors(Some(time), |time| parent_of(*time)).nth(5).is_some()) {
+                continue;
+            }
+            let mut left: BTreeSet<u64> = (1..=5).collect();
+            for name in removed(left.iter().map(|time| part("a", *time, parent_of(*time))).collect(), 1 + choice % 7) {
+                let time = name[..1].parse().expect("a digit");
+                assert!(left.remove(&time) && time < (1 + choice % 7).min(5), "choice {choice}");
+                assert!(left.iter().all(|other| parent_of(*other) != Some(time)), "choice {choice}");
+            }
+        }
+    }
+}

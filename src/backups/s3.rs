@@ -1,0 +1,295 @@
+//! S3-compatible object storage as a [`Bucket`].
+//!
+//! Credentials come only from the environment of the process, so they are in no order, topology or log. Messages carry the server's error
+//! code, not its text, which may repeat the key.
+
+use std::error::Error;
+use std::fmt;
+use std::io;
+use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Instant;
+
+use bytes::Bytes;
+use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey as Key};
+use object_store::multipart::{MultipartStore, PartId};
+use object_store::path::Path as ObjectPath;
+use object_store::{ClientConfigKey, GetOptions, MultipartId, ObjectStore, ObjectStoreExt, RetryConfig};
+use rondo_storage::backup::{Bucket, ListedFile, MultipartUpload};
+use tokio::runtime::Runtime;
+
+use crate::limits::{S3_CONNECT_WITHIN, S3_OUTAGE_MAX, S3_REQUEST_WITHIN, S3_RETRY_PAUSE};
+
+/// Permits asking the machine's metadata service for credentials.
+const INSTANCE_ROLE: &str = "RONDO_S3_INSTANCE_ROLE";
+const KEYS: &str = "AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY";
+
+/// `s3://BUCKET/PREFIX?endpoint=URL&region=NAME`.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct S3Address {
+    bucket: String,
+    prefix: ObjectPath,
+    endpoint: Option<String>,
+    region: Option<String>,
+}
+
+pub(super) struct S3Bucket {
+    url: String,
+    prefix: ObjectPath,
+    store: AmazonS3,
+    runtime: Runtime,
+    /// Removed from all messages.
+    secrets: Vec<String>,
+    /// Only a server that has answered before is waited for: a wrong address fails at once.
+    has_answered: AtomicBool,
+    stop: Arc<AtomicBool>,
+}
+
+struct S3Upload {
+    bucket: Arc<S3Bucket>,
+    path: ObjectPath,
+    id: MultipartId,
+    parts: Vec<(usize, PartId)>,
+    is_complete: bool,
+}
+
+impl S3Address {
+    /// Parses what follows `s3://`.
+    pub(super) fn parse(text: &str) -> Result<S3Address, String> {
+        if text.contains('@') {
+            return Err(format!("an s3:// URL takes no credentials; set {KEYS} in the environment"));
+        }
+        let (path, query) = text.split_once('?').unwrap_or((text, ""));
+        let (bucket, prefix) = path.split_once('/').unwrap_or((path, ""));
+        let is_name = |name: &str| {
+            !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte))
+        };
+        let prefix = ObjectPath::parse(prefix).ok().filter(|_| is_name(bucket));
+        let prefix = prefix.ok_or("write s3://BUCKET/PREFIX, without an empty part, . or .. in the prefix")?;
+        let mut address = S3Address { bucket: bucket.to_owned(), prefix, endpoint: None, region: None };
+        for option in query.split('&').filter(|option| !option.is_empty()) {
+            match option.split_once('=') {
+                Some(("endpoint", url)) if is_endpoint(url) => address.endpoint = Some(url.to_owned()),
+                Some(("region", name)) if is_name(name) => address.region = Some(name.to_owned()),
+                _ => {
+                    return Err(format!(
+                        "an s3:// URL takes only endpoint=http(s)://HOST and region=NAME; keys go into {KEYS}"
+                    ));
+                }
+            }
+        }
+        Ok(address)
+    }
+
+    fn url(&self) -> String {
+        format!("s3://{}/{}", self.bucket, self.prefix).trim_end_matches('/').to_owned()
+    }
+}
+
+impl fmt::Display for S3Address {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let options = [("endpoint", &self.endpoint), ("region", &self.region)];
+        let options: Vec<_> =
+            options.iter().filter_map(|(name, value)| Some(format!("{name}={}", value.as_ref()?))).collect();
+        write!(f, "{}{}{}", self.url(), if options.is_empty() { "" } else { "?" }, options.join("&"))
+    }
+}
+
+impl S3Bucket {
+    /// Sends no request yet.
+    pub(super) fn connect(address: &S3Address, stop: Arc<AtomicBool>) -> Result<S3Bucket, String> {
+        let time = |time: std::time::Duration| format!("{}s", time.as_secs());
+        let mut builder = AmazonS3Builder::from_env()
+            .with_bucket_name(&address.bucket)
+            .with_retry(RetryConfig { max_retries: 0, ..RetryConfig::default() })
+            .with_config(Key::Client(ClientConfigKey::ConnectTimeout), time(S3_CONNECT_WITHIN))
+            .with_config(Key::Client(ClientConfigKey::Timeout), time(S3_REQUEST_WITHIN))
+            .with_disable_bulk_delete(true);
+        if let Some(region) = &address.region {
+            builder = builder.with_region(region);
+        }
+        if let Some(endpoint) = &address.endpoint {
+            builder = builder.with_config(Key::S3Endpoint, endpoint);
+        }
+        if let Some(endpoint) = [Key::S3Endpoint, Key::Endpoint].iter().find_map(|key| builder.get_config_value(key)) {
+            if !is_endpoint(&endpoint) {
+                return Err("the S3 endpoint of the environment is no URL; write http(s)://HOST:PORT".to_owned());
+            }
+            builder = builder.with_allow_http(endpoint.starts_with("http://"));
+        }
+        check_credentials(&builder)?;
+        let secrets = [Key::AccessKeyId, Key::SecretAccessKey, Key::Token];
+        let secrets =
+            secrets.iter().filter_map(|key| builder.get_config_value(key)).filter(|secret| !secret.is_empty());
+        let (url, secrets) = (address.url(), secrets.collect());
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+        let runtime = runtime.map_err(|error| format!("cannot connect to {url}: {error}"))?;
+        let store = builder.build().map_err(|error| format!("cannot connect to {url}: {error}"))?;
+        let (prefix, has_answered) = (address.prefix.clone(), AtomicBool::new(false));
+        Ok(S3Bucket { url, prefix, store, runtime, secrets, has_answered, stop })
+    }
+
+    fn path_of(&self, name: &str) -> ObjectPath {
+        self.prefix.parts().chain(name.split('/').filter(|part| !part.is_empty()).map(Into::into)).collect()
+    }
+
+    /// Sends a request, and repeats it during an outage of up to [`S3_OUTAGE_MAX`].
+    fn send<T>(&self, request: impl AsyncFn() -> object_store::Result<T>) -> io::Result<T> {
+        let (began, mut is_first) = (Instant::now(), true);
+        loop {
+            let error = match self.runtime.block_on(request()) {
+                Ok(answer) => {
+                    self.has_answered.store(true, Ordering::Relaxed);
+                    return Ok(answer);
+                }
+                Err(error) => error,
+            };
+            let (error, may_pass) = self.explain(&error);
+            let is_patient = self.has_answered.load(Ordering::Relaxed) && began.elapsed() < S3_OUTAGE_MAX;
+            if !may_pass || self.stop.load(Ordering::Acquire) || !(is_first || is_patient) {
+                return Err(error);
+            }
+            if std::mem::take(&mut is_first) {
+                tracing::warn!(url = self.url, %error, "a request to object storage has failed; it is repeated");
+            }
+            std::thread::sleep(S3_RETRY_PAUSE);
+        }
+    }
+
+    /// The error for users, and whether the same request may succeed later.
+    fn explain(&self, error: &object_store::Error) -> (io::Error, bool) {
+        let text = error.to_string();
+        let between = |start, end| Some(text.split_once(start)?.1.split_once(end)?.0);
+        let status = between("status code: ", " ").and_then(|status| status.parse::<u16>().ok());
+        let code = between("<Code>", "</Code>").unwrap_or_default();
+        let remedy = match (status, code) {
+            (_, "NoSuchBucket") => "create the bucket, or correct its name".to_owned(),
+            (Some(404), _) => return (io::ErrorKind::NotFound.into(), false),
+            (Some(416), _) => return (io::ErrorKind::UnexpectedEof.into(), false),
+            (_, "RequestTimeTooSkewed") => "set this machine's clock".to_owned(),
+            (Some(401 | 403), _) => format!("check {KEYS}, and the rights of that key"),
+            (Some(300..=400), _) => "check the endpoint and the region in the URL".to_owned(),
+            (Some(_), _) => "check the server's log and its free space".to_owned(),
+            (None, _) => "check the endpoint, and that the server runs".to_owned(),
+        };
+        let cause = status.map_or_else(
+            || {
+                std::iter::successors(Some(error as &dyn Error), |error| (*error).source())
+                    .last()
+                    .map(ToString::to_string)
+            },
+            |status| Some(format!("the server answers {status} {code}").trim_end().to_owned()),
+        );
+        let message = format!("{}; {remedy}", cause.unwrap_or_default());
+        let message = self.secrets.iter().fold(message, |message, secret| message.replace(secret, "…"));
+        let may_pass = code == "RequestTimeout" || status.is_none_or(|status| matches!(status, 408 | 429 | 500..));
+        (io::Error::other(message), may_pass)
+    }
+}
+
+impl Bucket for S3Bucket {
+    fn url(&self) -> &str {
+        &self.url
+    }
+
+    fn list(&self, prefix: &str) -> io::Result<Vec<ListedFile>> {
+        let path = self.path_of(prefix);
+        let listed = self.send(async || self.store.list_with_delimiter(Some(&path)).await)?;
+        let file = |path: &ObjectPath, bytes| Some(ListedFile { name: path.filename()?.to_owned(), bytes });
+        // Consoles create an empty object with the name of a "folder".
+        let objects = listed.objects.iter().filter(|object| object.location != path);
+        let objects = objects.filter_map(|object| file(&object.location, Some(object.size)));
+        Ok(listed.common_prefixes.iter().filter_map(|prefix| file(prefix, None)).chain(objects).collect())
+    }
+
+    fn read(&self, name: &str, range: Range<u64>) -> io::Result<(Bytes, u64)> {
+        let path = self.path_of(name);
+        let read = self.send(async || {
+            let object = self.store.get_opts(&path, GetOptions::default().with_range(Some(range.clone()))).await?;
+            let length = object.meta.size;
+            Ok((object.bytes().await?, length))
+        });
+        match read {
+            // No range fits an empty object.
+            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof && range.start == 0 => Ok((Bytes::new(), 0)),
+            read => read,
+        }
+    }
+
+    fn write(&self, name: &str, bytes: Bytes) -> io::Result<()> {
+        let path = self.path_of(name);
+        self.send(async || self.store.put(&path, bytes.clone().into()).await).map(drop)
+    }
+
+    fn begin_upload(self: Arc<Self>, name: &str) -> io::Result<Box<dyn MultipartUpload>> {
+        let path = self.path_of(name);
+        let id = self.send(async || self.store.create_multipart(&path).await)?;
+        Ok(Box::new(S3Upload { bucket: self, path, id, parts: Vec::new(), is_complete: false }))
+    }
+
+    fn remove(&self, name: &str) -> io::Result<()> {
+        let path = self.path_of(name);
+        self.send(async || self.store.delete(&path).await)
+    }
+}
+
+impl fmt::Debug for S3Bucket {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.url)
+    }
+}
+
+impl MultipartUpload for S3Upload {
+    fn write_part(&mut self, index: usize, bytes: Bytes) -> io::Result<()> {
+        let store = &self.bucket.store;
+        let part =
+            self.bucket.send(async || store.put_part(&self.path, &self.id, index, bytes.clone().into()).await)?;
+        self.parts.push((index, part));
+        Ok(())
+    }
+
+    fn complete(&mut self) -> io::Result<()> {
+        self.parts.sort_by_key(|(index, _)| *index);
+        let parts = || self.parts.iter().map(|(_, part)| part.clone()).collect();
+        self.bucket.send(async || self.bucket.store.complete_multipart(&self.path, &self.id, parts()).await)?;
+        self.is_complete = true;
+        Ok(())
+    }
+}
+
+impl Drop for S3Upload {
+    fn drop(&mut self) {
+        let S3Upload { bucket, path, id, is_complete, .. } = self;
+        if !*is_complete && let Err(error) = bucket.runtime.block_on(bucket.store.abort_multipart(path, id)) {
+            let (error, _) = bucket.explain(&error);
+            tracing::warn!(url = bucket.url, %error, "an upload was not aborted; a lifecycle rule of the bucket removes its parts");
+        }
+    }
+}
+
+fn is_endpoint(url: &str) -> bool {
+    let has_host = |uri: hyper::Uri| uri.host().is_some_and(|host| !host.is_empty());
+    (url.starts_with("http://") || url.starts_with("https://")) && url.parse().is_ok_and(has_host)
+}
+
+/// Without keys or a role in the environment, the library would ask the metadata service, which a user has to permit.
+fn check_credentials(builder: &AmazonS3Builder) -> Result<(), String> {
+    let has = |key| builder.get_config_value(&key).is_some_and(|value| !value.is_empty());
+    let has_keys = has(Key::AccessKeyId) && has(Key::SecretAccessKey);
+    let has_role = has(Key::WebIdentityTokenFile) && has(Key::RoleArn)
+        || has(Key::ContainerCredentialsRelativeUri)
+        || has(Key::ContainerCredentialsFullUri) && has(Key::ContainerAuthorizationTokenFile)
+        || std::env::var(INSTANCE_ROLE).is_ok_and(|value| value == "1");
+    if !has_keys && !has_role {
+        return Err(format!(
+            "there are no credentials for S3; set {KEYS} (for an installed node in /etc/rondo/s3.env), or {INSTANCE_ROLE}=1"
+        ));
+    }
+    // The library puts these into a header, and panics if it cannot.
+    let values = [Key::AccessKeyId, Key::Token, Key::Region].map(|key| builder.get_config_value(&key));
+    if values.iter().flatten().any(|value| !value.bytes().all(|byte| byte.is_ascii_graphic())) {
+        return Err("an AWS_ variable contains a space, a line break or another character that no key has".to_owned());
+    }
+    Ok(())
+}

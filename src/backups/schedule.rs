@@ -1,0 +1,219 @@
+//! Makes the scheduled backups of the cluster, and prunes after each good one.
+//!
+//! Every member watches the schedule. The reachable members take turns by name: the first begins a backup when it is due, and each later one
+//! waits [`BACKUP_TURN`] longer. Before a member begins, it merges the others' records, and waits if any of them is making a backup. Two
+//! members that cannot reach each other may both begin one, which does no harm.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Instant;
+
+use rondo_protocol::node::NodeId;
+use rondo_protocol::topology::{BackupAge, BackupSchedule};
+use rondo_shards::{Node, NodeStatus};
+use serde_json::json;
+
+use super::{BackupRecord, Location};
+use crate::jobs::calls::{CallKind, ask};
+use crate::jobs::{BackupOrder, Jobs, PruneOrder, unix_millis};
+use crate::limits::{BACKUP_GRACE, BACKUP_RETRY_AFTER, BACKUP_SCHEDULE_LOOK_INTERVAL, BACKUP_TURN};
+use crate::supervisor::Lifecycle;
+
+struct Scheduler {
+    lifecycle: Arc<Lifecycle>,
+    jobs: Arc<Jobs>,
+    /// The schedule, and the epoch in which it was read.
+    schedule: (Option<u64>, Option<BackupSchedule>),
+    /// The members that were reachable at the last exchange of records.
+    reachable: BTreeSet<NodeId>,
+    /// The job that this member has begun, and when.
+    running: Option<(u64, u64)>,
+    /// When another backup was last found in progress.
+    found_busy: Option<Instant>,
+}
+
+/// Watches the schedule on a thread of its own until the node has stopped.
+pub(crate) fn start(lifecycle: Arc<Lifecycle>, jobs: Arc<Jobs>) -> io::Result<()> {
+    lifecycle.with_node(|node| jobs.backup_record().open(node.data()));
+    let (schedule, reachable) = ((None, None), BTreeSet::new());
+    let mut scheduler = Scheduler { lifecycle, jobs, schedule, reachable, running: None, found_busy: None };
+    let watch = move || {
+        while let Some(status) = scheduler.lifecycle.with_node(Node::status) {
+            scheduler.look(&status);
+            std::thread::sleep(BACKUP_SCHEDULE_LOOK_INTERVAL);
+        }
+    };
+    std::thread::Builder::new().name("backup-schedule".to_owned()).spawn(watch).map(drop)
+}
+
+/// Merges the records of this member and of `peers`. Returns true if any of them is making a backup.
+pub(crate) fn exchange(lifecycle: &Lifecycle, record: &super::RecordFile, peers: &BTreeSet<NodeId>) -> bool {
+    let question = json!(record.get());
+    let answers = ask(lifecycle, CallKind::BackupRecord, peers.iter().map(|peer| (*peer, question.clone())));
+    let mut is_busy = false;
+    for answer in answers.into_iter().flatten() {
+        record.merge(&serde_json::from_value(answer["record"].clone()).unwrap_or_default());
+        is_busy |= answer["is_busy"] == true;
+    }
+    is_busy
+}
+
+pub(crate) fn reachable_peers(status: &NodeStatus) -> BTreeSet<NodeId> {
+    status.peers.iter().filter(|peer| peer.is_up).map(|peer| peer.node).collect()
+}
+
+impl Scheduler {
+    fn look(&mut self, status: &NodeStatus) {
+        if self.schedule.0 != Some(status.view.epoch)
+            && let Some(topology) = self.lifecycle.with_node(Node::topology).flatten()
+        {
+            self.schedule = (Some(topology.epoch), topology.backups);
+        }
+        self.publish_age();
+        let known = std::mem::replace(&mut self.reachable, reachable_peers(status));
+        exchange(&self.lifecycle, self.jobs.backup_record(), &self.reachable.difference(&known).copied().collect());
+        match (self.running, self.schedule.1.clone()) {
+            (Some((job, began_at)), _) => self.follow(job, began_at, status),
+            (None, Some(schedule)) if self.may_begin(&schedule, status) => self.begin(&schedule, status),
+            (None, _) => {}
+        }
+    }
+
+    fn publish_age(&self) {
+        let record = self.jobs.backup_record().get();
+        let overdue_at =
+            self.schedule.1.as_ref().map_or(0, |schedule| schedule.overdue_at(record.scheduled_at, BACKUP_GRACE));
+        let age = BackupAge { good_at: record.good_at / 1000, overdue_at: overdue_at / 1000 };
+        self.lifecycle.with_node(|node| node.set_backup_age(age));
+    }
+
+    fn may_begin(&mut self, schedule: &BackupSchedule, status: &NodeStatus) -> bool {
+        // A node that has just started does not know yet which members are there.
+        let knows_others = BACKUP_TURN <= status.uptime || status.peers.iter().all(|peer| peer.is_up);
+        let others: Vec<&str> = status.peers.iter().filter(|peer| peer.is_up).map(|peer| &*peer.name).collect();
+        let record = self.jobs.backup_record();
+        let is_due = || is_turn_of(&status.name, &others, schedule, &record.get(), unix_millis());
+        if !knows_others || self.found_busy.is_some_and(|at| at.elapsed() < BACKUP_TURN) || !is_due() {
+            return false;
+        }
+        let is_busy = exchange(&self.lifecycle, record, &self.reachable) || self.jobs.is_backing_up();
+        self.found_busy = is_busy.then(Instant::now);
+        !is_busy && is_due()
+    }
+
+    fn begin(&mut self, schedule: &BackupSchedule, status: &NodeStatus) {
+        let began_at = unix_millis();
+        let order = location_of(schedule).map(|to| BackupOrder::scheduled(to, schedule.full_every_seconds));
+        match order.and_then(|order| self.jobs.backup(order, None).map_err(|why| why.to_string())) {
+            Ok(job) => self.running = Some((job, began_at)),
+            Err(failure) => self.note_failure(failure, status),
+        }
+    }
+
+    fn follow(&mut self, job: u64, began_at: u64, status: &NodeStatus) {
+        let job = self.jobs.find(job).map(|job| job.to_json()).unwrap_or_default();
+        if job["state"] == "running" {
+            return;
+        }
+        self.running = None;
+        if job["result"]["good"] != true {
+            let missing = job["result"]["missing"].as_object().into_iter().flatten();
+            let missing = missing.map(|(member, why)| format!("{member}: {}", why.as_str().unwrap_or_default()));
+            let reasons: Vec<String> = missing.chain(job["message"].as_str().map(str::to_owned)).collect();
+            return self.note_failure(reasons.join("; "), status);
+        }
+        self.note(&BackupRecord { scheduled_at: began_at, ..BackupRecord::default() });
+        if let Some(schedule) = &self.schedule.1 {
+            self.prune(schedule, began_at, status);
+        }
+    }
+
+    fn note_failure(&self, failure: String, status: &NodeStatus) {
+        tracing::warn!(failure, "the scheduled backup has failed; it is tried again");
+        let failure = failure.chars().take(2000).collect();
+        self.note(&BackupRecord {
+            failed_at: unix_millis(),
+            failed_on: status.name.clone(),
+            failure,
+            ..BackupRecord::default()
+        });
+    }
+
+    fn note(&self, news: &BackupRecord) {
+        self.jobs.backup_record().merge(news);
+        exchange(&self.lifecycle, self.jobs.backup_record(), &self.reachable);
+    }
+
+    /// Each member prunes its own directory; one prunes a bucket. The backup of `began_at` is good, and stays with all that are later.
+    fn prune(&self, schedule: &BackupSchedule, began_at: u64, status: &NodeStatus) {
+        let Ok(to) = location_of(schedule) else { return };
+        let others = self.reachable.iter().copied().filter(|_| matches!(to, Location::Directory(_)));
+        let cutoff_millis = began_at.saturating_sub(schedule.keep_seconds.saturating_mul(1000));
+        let order = json!(PruneOrder { to: to.clone(), cutoff_millis });
+        let questions = others.chain([status.node]).map(|member| (member, order.clone()));
+        for error in ask(&self.lifecycle, CallKind::Prune, questions).into_iter().filter_map(Result::err) {
+            tracing::warn!(%error, "a member has not begun to prune its backups; it does after the next backup");
+        }
+    }
+}
+
+fn location_of(schedule: &BackupSchedule) -> Result<Location, String> {
+    Location::try_from(PathBuf::from(&schedule.to))
+}
+
+/// True if `member` should begin a backup at `now`. After a failure, the member that had tried comes last.
+fn is_turn_of(member: &str, others: &[&str], schedule: &BackupSchedule, record: &BackupRecord, now: u64) -> bool {
+    let has_failed = record.scheduled_at.max(schedule.since_millis) < record.failed_at;
+    let place = |name: &str| (has_failed && name <= record.failed_on.as_str(), name.to_owned());
+    let turns = others.iter().filter(|other| place(other) < place(member)).count() as u64;
+    let time = now.saturating_sub(turns * BACKUP_TURN.as_millis() as u64);
+    let retry_after = schedule.every_seconds.min(BACKUP_RETRY_AFTER.as_secs()) * 1000;
+    let due_since = schedule.due_since(time);
+    (record.scheduled_at + 1..=time).contains(&due_since) && !(has_failed && time < record.failed_at + retry_after)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MINUTE: u64 = 60_000;
+
+    /// Plays three hours of an hourly schedule. Returns the minute and the member of each attempt.
+    fn attempts(reachable: &[&'static str], acts: impl Fn(&str) -> Option<bool>) -> Vec<(u64, &'static str)> {
+        let (to, since_millis) = (String::new(), 30 * MINUTE);
+        let schedule = BackupSchedule {
+            to,
+            every_seconds: 3600,
+            offset_seconds: 0,
+            full_every_seconds: 0,
+            keep_seconds: 1,
+            since_millis,
+        };
+        let (mut record, mut attempts) = (BackupRecord::default(), Vec::new());
+        for now in (0..180 * MINUTE).step_by(1000) {
+            for member in reachable.iter().rev() {
+                let Some(succeeds) = acts(member).filter(|_| is_turn_of(member, reachable, &schedule, &record, now))
+                else {
+                    continue;
+                };
+                attempts.push((now / MINUTE, *member));
+                match succeeds {
+                    true => record.scheduled_at = now,
+                    false => (record.failed_at, record.failed_on) = (now + 1, (*member).to_owned()),
+                }
+            }
+        }
+        attempts
+    }
+
+    #[test]
+    fn one_member_makes_each_backup_and_the_next_takes_over() {
+        assert_eq!(attempts(&["a", "b", "c"], |_| Some(true)), [(30, "a"), (60, "a"), (120, "a")]);
+        let stalled = attempts(&["a", "b", "c"], |member| (member != "a").then_some(true));
+        assert_eq!(stalled, [(30, "b"), (60, "b"), (120, "b")]);
+        let failing = attempts(&["a", "b", "c"], |member| Some(member != "a"));
+        assert_eq!(failing, [(30, "a"), (35, "b"), (60, "a"), (65, "b"), (120, "a"), (125, "b")]);
+    }
+}

@@ -1,0 +1,138 @@
+//! `rondo backup schedule` and `rondo backup prune`.
+
+use std::io::{self, Write};
+use std::path::PathBuf;
+use std::time::Duration;
+
+use indicatif::HumanBytes;
+use serde_json::{Value, json};
+
+use crate::admin::backup_schedule::{SCHEDULE_PATH, ScheduleOrder};
+use crate::backups::retention;
+use crate::cli::cluster_key::{ClusterKeyFlag, location_of};
+use crate::cli::text::ttl_word;
+use crate::cli::{AdminTarget, Exit, Failure, Fields, Outcome, eprint_line, http_client, show};
+use crate::jobs::unix_millis;
+
+pub(super) const SCHEDULE_HELP: &str = "Examples:
+  rondo backup schedule --to s3://acme-backups/rondo --every 1h --keep 14d
+  rondo backup schedule --to /backup/rondo --every 1d --at 02:30 --keep 30d
+  rondo backup schedule
+  rondo backup schedule --off
+
+The members agree on the schedule, and any of them carries it out. The first backup begins at once. After each good one, the
+backups that have expired are removed as by rondo backup prune. Without flags the command shows the schedule and its last failure.";
+
+pub(super) const PRUNE_HELP: &str = "Example:
+  rondo backup prune /backup/rondo --keep 14d --dry-run
+
+These stay however old they are: the parents of all that stay, the newest backup of each member, the newest backup of the cluster
+that holds every key, and backups that cannot be read with the given key.";
+
+/// `rondo backup schedule`.
+#[derive(clap::Args, Debug)]
+pub(crate) struct ScheduleArguments {
+    /// A directory on each node's machine, or s3://BUCKET/PREFIX
+    #[arg(long, value_name = "PLACE", requires_all = ["every", "keep"])]
+    to: Option<PathBuf>,
+    /// The time between two backups: 15m, 1h, 1d
+    #[arg(long, value_name = "TIME", requires = "to", value_parser = parse_seconds)]
+    every: Option<u64>,
+    /// How long backups are kept: 14d
+    #[arg(long, value_name = "TIME", requires = "to", value_parser = parse_seconds)]
+    keep: Option<u64>,
+    /// The time of day of one backup, in UTC [default: 00:00]
+    #[arg(long, value_name = "HH:MM", requires = "to", value_parser = parse_time_of_day)]
+    at: Option<u64>,
+    /// The time between two full backups [default: half of --keep, at most 7d]
+    #[arg(long, value_name = "TIME", requires = "to", value_parser = parse_seconds)]
+    full_every: Option<u64>,
+    /// End the schedule; the backups stay
+    #[arg(long, conflicts_with = "to")]
+    off: bool,
+    #[command(flatten)]
+    target: AdminTarget,
+}
+
+/// `rondo backup prune`.
+#[derive(clap::Args, Debug)]
+pub(crate) struct PruneArguments {
+    /// The directory of backups, or s3://BUCKET/PREFIX
+    dir: PathBuf,
+    /// How long backups are kept: 14d
+    #[arg(long, value_name = "TIME", value_parser = parse_seconds)]
+    keep: u64,
+    /// Only say what would be removed
+    #[arg(long)]
+    dry_run: bool,
+    #[command(flatten)]
+    key: ClusterKeyFlag,
+    /// Print one JSON object instead of text
+    #[arg(long)]
+    json: bool,
+}
+
+pub(super) fn schedule(arguments: &ScheduleArguments) -> Outcome {
+    let order = match (&arguments.to, arguments.every.zip(arguments.keep)) {
+        (Some(to), Some((every_seconds, keep_seconds))) => Some(ScheduleOrder::Set {
+            to: location_of(to)?.absolute().map_err(|why| Failure::new(Exit::BadInput, why))?,
+            every_seconds,
+            keep_seconds,
+            at_seconds: arguments.at.unwrap_or_default(),
+            full_every_seconds: arguments.full_every,
+        }),
+        _ => arguments.off.then_some(ScheduleOrder::Off),
+    };
+    let admin = arguments.target.admin.find()?;
+    let answer = match &order {
+        Some(order) => http_client::order(&admin, SCHEDULE_PATH, &json!(order))?,
+        None => http_client::get_json(&admin, SCHEDULE_PATH)?,
+    };
+    show(arguments.target.json, &answer, |out| print_schedule(out, &answer))?;
+    let is_well = order.is_some() || answer["failure"].is_null() && answer["backup"]["is_overdue"] != true;
+    Ok(if is_well { Exit::Done } else { Exit::Unwell })
+}
+
+fn print_schedule(out: &mut dyn Write, answer: &Value) -> io::Result<()> {
+    let schedule = &answer["schedule"];
+    if schedule.is_null() {
+        writeln!(out, "No backups are scheduled.")?;
+    } else {
+        let time = |field| ttl_word(Some(Duration::from_secs(schedule.number(field))));
+        let (to, minutes) = (schedule.text("to"), schedule.number("at_seconds") / 60);
+        let (every, full, keep) = (time("every_seconds"), time("full_every_seconds"), time("keep_seconds"));
+        let at = format!("{:02}:{:02} UTC", minutes / 60, minutes % 60);
+        writeln!(out, "A backup every {every} from {at}, a full one every {full}, kept for {keep}, in {to}")?;
+    }
+    answer["backup"]["text"].as_str().map_or(Ok(()), |line| writeln!(out, "{line}"))?;
+    answer["failure"].as_str().map_or(Ok(()), |failure| writeln!(out, "The last attempt FAILED: {failure}"))
+}
+
+pub(super) fn prune(arguments: &PruneArguments) -> Outcome {
+    let cutoff = unix_millis().saturating_sub(arguments.keep.saturating_mul(1000));
+    let pruned = retention::prune(&arguments.key.open_backups(&arguments.dir)?, cutoff, arguments.dry_run)?;
+    pruned.unjudged.iter().for_each(|backup| eprint_line(format!("rondo: it cannot be read, and stays: {backup}")));
+    let verb = if arguments.dry_run { "would be removed" } else { "removed" };
+    show(arguments.json, &json!(pruned), |out| {
+        pruned.removed.iter().try_for_each(|name| writeln!(out, "{name}: {verb}"))?;
+        writeln!(out, "{} backups {verb}, {}; {} stay", pruned.removed.len(), HumanBytes(pruned.bytes), pruned.kept)
+    })
+}
+
+/// A unit is required: `--keep 14` may mean days or backups.
+fn parse_seconds(typed: &str) -> Result<u64, String> {
+    let seconds = rondo_command_line::parse_duration(typed).map(|time| time.as_secs());
+    seconds
+        .ok()
+        .filter(|seconds| 0 < *seconds)
+        .ok_or_else(|| "write a time of at least 1s with its unit: 15m, 6h, 14d".to_owned())
+}
+
+fn parse_time_of_day(typed: &str) -> Result<u64, String> {
+    let parts =
+        typed.split_once(':').and_then(|(hour, minute)| Some((hour.parse::<u64>().ok()?, minute.parse::<u64>().ok()?)));
+    let parts = parts.filter(|(hour, minute)| *hour < 24 && *minute < 60);
+    parts
+        .map(|(hour, minute)| (hour * 60 + minute) * 60)
+        .ok_or_else(|| "write a time of day from 00:00 to 23:59".to_owned())
+}

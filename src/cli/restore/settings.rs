@@ -1,0 +1,188 @@
+//! Restores what a cluster has beside its keys: keyspaces before the keys, and users and authorities after them, so that no program logs
+//! in to a cluster that is half restored.
+
+use std::time::Duration;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use rondo_client::Login;
+use rondo_client::blocking::Client;
+use rondo_protocol::access::{ALL_KEYSPACES, Access};
+use rondo_protocol::topology::ClusterSettings;
+use rondo_protocol::view::{ConflictPolicy, Keyspace};
+use rondo_storage::backup::{BackupManifest, Chain, KeyspaceRule};
+use serde_json::{Value, json};
+
+use crate::admin::cluster::CLUSTER_PATH;
+use crate::admin::restore::{RESTORE_PATH, RESTORE_USER};
+use crate::cli::http_client::{self, AdminAddress};
+use crate::cli::text::ttl_word;
+use crate::cli::{Exit, Failure, Fields, Target, eprint_line};
+use crate::config::keyspaces::{parse_policy, with_defaults};
+use crate::http_server::USERS_PATH;
+
+/// Users in one order. Each has at most 5 KiB, and an order 16 KiB in base64.
+const USERS_AT_ONCE: usize = 2;
+
+/// The settings of the newest of several backups.
+pub(super) struct Settings {
+    saved: ClusterSettings,
+    /// Version 0.1.0 saved only a part of each keyspace's settings, and no users.
+    is_complete: bool,
+    cluster_id: u128,
+}
+
+/// The cluster that is restored.
+pub(super) struct Destination {
+    admin: AdminAddress,
+    /// It is not the cluster of the backup, or has none of its users yet.
+    is_new: bool,
+}
+
+impl Settings {
+    pub(super) fn of(chains: &[Chain]) -> Settings {
+        let order = |manifest: &&BackupManifest| {
+            (manifest.keyspace.is_none(), manifest.cover.as_ref().map(|cover| cover.epoch), manifest.created_unix)
+        };
+        let manifest = chains.iter().map(Chain::newest).max_by_key(order).expect("a restore has a backup");
+        let encoded = manifest.cover.as_ref().and_then(|cover| STANDARD.decode(cover.settings.as_ref()?).ok());
+        let saved = encoded.and_then(|bytes| ClusterSettings::decode(bytes.into()).ok());
+        let (is_complete, cluster_id) = (saved.is_some(), manifest.cluster_id().unwrap_or_default());
+        let mut saved = saved.unwrap_or_else(|| ClusterSettings {
+            keyspaces: manifest.keyspaces.iter().map(|rule| keyspace_of(rule, manifest)).collect(),
+            ..ClusterSettings::default()
+        });
+        saved.keyspaces.retain(|keyspace| chains.iter().any(|chain| holds(chain.newest(), &keyspace.name)));
+        // A backup may have been made during a restore.
+        saved.access.remove(RESTORE_USER);
+        Settings { saved, is_complete, cluster_id }
+    }
+
+    pub(super) fn keyspace(&self, name: &str) -> Result<&Keyspace, Failure> {
+        let keyspaces = &self.saved.keyspaces;
+        keyspaces.iter().find(|keyspace| keyspace.name == name).ok_or_else(|| {
+            let names: Vec<&str> = keyspaces.iter().map(|keyspace| &*keyspace.name).collect();
+            Failure::new(Exit::BadInput, format!("the backup has no keyspace {name:?}; it has {}", names.join(", ")))
+        })
+    }
+
+    /// Says what a restore of keys alone leaves out.
+    pub(super) fn mention_users(&self) {
+        let users = self.saved.access.users.len();
+        if 0 < users {
+            eprint_line(format!(
+                "rondo: only keys are restored; --cluster adds the keyspaces, the {users} users and the CA"
+            ));
+        }
+    }
+}
+
+impl Destination {
+    pub(super) fn examine(admin: AdminAddress, settings: &Settings) -> Result<Destination, Failure> {
+        let cluster = http_client::get_json(&admin, CLUSTER_PATH)?;
+        let is_same = u128::from_str_radix(cluster.text("cluster_id"), 16) == Ok(settings.cluster_id);
+        let users = http_client::get_json(&admin, USERS_PATH)?;
+        let is_known = |user: &Value| settings.saved.access.user(user.text("name")).is_some();
+        let is_interrupted = users.list("users").iter().any(|user| user["name"] == RESTORE_USER);
+        Ok(Destination { admin, is_new: !is_same || is_interrupted || !users.list("users").iter().any(is_known) })
+    }
+
+    /// Creates the missing keyspaces. In a new cluster the existing ones get their former settings.
+    pub(super) fn restore_keyspaces(&self, settings: &Settings) -> Result<(), Failure> {
+        let replaces = self.is_new && settings.is_complete;
+        settings
+            .saved
+            .keyspaces
+            .iter()
+            .try_for_each(|keyspace| restore_keyspace(&self.admin, keyspace.clone(), replaces))
+    }
+
+    /// Connects with the login of the environment. If the cluster does not let that in, it gets a user for the restore.
+    pub(super) fn connect(&self, target: &Target) -> Result<Client, Failure> {
+        let is_closed =
+            || http_client::get_json(&self.admin, USERS_PATH).is_ok_and(|users| users["anonymous"] == false);
+        match target.connect() {
+            Err(_) if is_closed() => target.connect_as(self.temporary_login()?),
+            connected => connected,
+        }
+    }
+
+    fn temporary_login(&self) -> Result<Login, Failure> {
+        // An interrupted restore may have left it.
+        http_client::post(&self.admin, USERS_PATH, &json!({ "do": "remove", "name": RESTORE_USER }))?;
+        let order = json!({ "do": "create", "name": RESTORE_USER, "write": [ALL_KEYSPACES] });
+        let created = http_client::order(&self.admin, USERS_PATH, &order)?;
+        // Nodes with a certificate of their own are known by the file of the environment.
+        let own = std::env::var_os("RONDO_CACERT").and_then(|path| std::fs::read_to_string(path).ok());
+        let pem = http_client::get(&self.admin, "/admin/ca")?.body + &own.unwrap_or_default();
+        Login::new(RESTORE_USER, created.text("password"))
+            .trust_pem(pem)
+            .map_err(|error| Failure::new(Exit::Failed, error))
+    }
+
+    /// Adds the missing users. The authorities come last, because this command may know the nodes by the present ones.
+    pub(super) fn restore_access(&self, settings: &Settings) -> Result<(), Failure> {
+        let Access { allows_anonymous, users, authorities } = &settings.saved.access;
+        let send = |access, is_last| {
+            send(&self.admin, &ClusterSettings { access, ..ClusterSettings::default() }, self.is_new, is_last)
+        };
+        let mut added = 0;
+        for users in users.chunks(USERS_AT_ONCE) {
+            added += send(Access { users: users.to_vec(), ..Access::default() }, false)?.list("users").len();
+        }
+        let last = send(
+            Access { allows_anonymous: *allows_anonymous, users: Vec::new(), authorities: authorities.clone() },
+            true,
+        )?;
+        if !settings.is_complete {
+            eprint_line("rondo: version 0.1.0 made this backup, without users and CA; `rondo user create` makes them");
+        } else if !users.is_empty() {
+            let authority =
+                if last["has_other_authorities"] == true { ", and the former CA is valid again" } else { "" };
+            eprint_line(format!(
+                "rondo: {added} users restored, {} were there already{authority}",
+                users.len() - added
+            ));
+        }
+        if let Some(schedule) = settings.saved.schedule.as_ref().filter(|_| self.is_new) {
+            let [every, keep] =
+                [schedule.every_seconds, schedule.keep_seconds].map(|time| ttl_word(Some(Duration::from_secs(time))));
+            eprint_line(format!(
+                "rondo: the backup schedule is not restored; set it with another place than {}: \
+                 rondo backup schedule --to PLACE --every {every} --keep {keep}",
+                schedule.to
+            ));
+        }
+        Ok(())
+    }
+}
+
+/// Creates a keyspace that is missing. With `replaces`, an existing one gets these settings.
+pub(super) fn restore_keyspace(admin: &AdminAddress, keyspace: Keyspace, replaces: bool) -> Result<(), Failure> {
+    let answer =
+        send(admin, &ClusterSettings { keyspaces: vec![keyspace], ..ClusterSettings::default() }, replaces, false)?;
+    answer
+        .words("keyspaces")
+        .iter()
+        .for_each(|name| eprint_line(format!("rondo: keyspace {name} has its former settings")));
+    Ok(())
+}
+
+fn send(admin: &AdminAddress, part: &ClusterSettings, replaces: bool, is_last: bool) -> Result<Value, Failure> {
+    let order = json!({ "settings": STANDARD.encode(part.encode()), "replaces": replaces, "is_last": is_last });
+    http_client::order(admin, RESTORE_PATH, &order)
+}
+
+fn holds(manifest: &BackupManifest, keyspace: &str) -> bool {
+    manifest.keyspace.as_ref().is_none_or(|only| only == keyspace)
+}
+
+/// A keyspace as far as a backup of version 0.1.0 describes it.
+fn keyspace_of(rule: &KeyspaceRule, manifest: &BackupManifest) -> Keyspace {
+    let policy = parse_policy(&rule.policy).unwrap_or(ConflictPolicy::Siblings);
+    let keyspace = Keyspace { policy, ..with_defaults(&rule.name) };
+    let mut described = manifest.cover.iter().flat_map(|cover| &cover.keyspaces);
+    let Some(known) = described.find(|known| known.name == rule.name) else { return keyspace };
+    let [ttl, ttl_max] = [known.ttl_millis, known.ttl_max_millis].map(|millis| millis.map(Duration::from_millis));
+    Keyspace { replicas: known.replicas, ttl, ttl_max, ..keyspace }
+}

@@ -1,0 +1,86 @@
+//! Chooses the backup that the next one is an increment of.
+
+use rondo_storage::backup::{BackupError, BackupManifest, Chain, Repository};
+
+use super::BackupOrder;
+
+/// What the next backup rests on.
+pub(super) enum Base {
+    Increment(Box<Chain>),
+    /// With the reason, unless a full backup was asked for, is due, or is the first.
+    Full(Option<String>),
+}
+
+/// The next backup of a node, as far as the choice depends on it.
+pub(super) struct NextBackup<'a> {
+    pub(super) repository: &'a Repository,
+    pub(super) order: &'a BackupOrder,
+    pub(super) manifest: &'a BackupManifest,
+    pub(super) lineages: &'a [u64],
+}
+
+impl NextBackup<'_> {
+    /// Refuses a parent that the order names, if its manifest shows that it does not fit. Reads no other file.
+    pub(super) fn check_named_parent(&self) -> Result<(), BackupError> {
+        let Some(id) = &self.order.parent else { return Ok(()) };
+        self.why_unfit(&self.repository.manifest(id)?).map_or(Ok(()), |why| Err(refusal(id, &why)))
+    }
+
+    pub(super) fn choose(&self) -> Result<Base, BackupError> {
+        if let Some(id) = &self.order.parent {
+            return self.examine(id)?.map(|chain| Base::Increment(Box::new(chain))).map_err(|why| refusal(id, &why));
+        }
+        let BackupManifest { node, keyspace, .. } = self.manifest;
+        let Some(newest) = self.repository.newest(node, keyspace.as_deref())? else { return Ok(Base::Full(None)) };
+        let full = |why: &str| Ok(Base::Full((!self.order.full).then(|| format!("{}: {why}", newest.id))));
+        match &newest.manifest {
+            Err(error) => return full(&error.to_string()),
+            // An increment would add the omitted keys, too, so such a parent is accepted if the operator names it.
+            Ok(parent) if !parent.cover.as_ref().is_some_and(|cover| cover.has_filled_keys) => {
+                return full("version 0.1.0 made it, which omits the keys that a new disk or member received");
+            }
+            Ok(_) => {}
+        }
+        if Chain::resolve(self.repository, &newest.id).is_ok_and(|chain| self.wants_full_after(&chain)) {
+            return Ok(Base::Full(None));
+        }
+        self.examine(&newest.id)?.map_or_else(|why| full(&why), |chain| Ok(Base::Increment(Box::new(chain))))
+    }
+
+    /// A full backup that was interrupted is resumed, not begun again.
+    fn wants_full_after(&self, chain: &Chain) -> bool {
+        let age = self.manifest.created_unix.saturating_sub(chain.links()[0].created_unix);
+        let is_wanted = self.order.full || self.order.full_after_seconds.is_some_and(|most| most <= age);
+        is_wanted && !chain.links().iter().all(BackupManifest::is_unfinished)
+    }
+
+    /// The chain of `id`, or why no increment can rest on it.
+    fn examine(&self, id: &str) -> Result<Result<Chain, String>, BackupError> {
+        let chain = match Chain::resolve(self.repository, id) {
+            Ok(chain) => chain,
+            Err(error) => return Ok(Err(error.to_string())),
+        };
+        let why = match self.why_unfit(chain.newest()) {
+            None => chain.why_no_increment(self.manifest.created_unix.wrapping_mul(0x9e37_79b9) >> 16)?,
+            why => why,
+        };
+        Ok(why.map_or(Ok(chain), Err))
+    }
+
+    fn why_unfit(&self, parent: &BackupManifest) -> Option<String> {
+        let next = self.manifest;
+        if parent.cluster != next.cluster || parent.node != next.node || parent.keyspace != next.keyspace {
+            return Some("it is of another node or another choice of keyspaces".to_owned());
+        }
+        if !parent.losses().is_empty() {
+            return Some("it is incomplete: objects were unreadable when it was made".to_owned());
+        }
+        let is_renumbered = !parent.shards.iter().map(|part| part.lineage).eq(self.lineages.iter().copied());
+        (is_renumbered || parent.vnode_bits != next.vnode_bits)
+            .then(|| "the node's shards were built anew since, and their records are numbered anew".to_owned())
+    }
+}
+
+fn refusal(id: &str, why: &str) -> BackupError {
+    BackupError::unfit(format!("{id} cannot be the parent: {why}; leave --parent away for another"))
+}
