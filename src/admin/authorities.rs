@@ -1,4 +1,4 @@
-//! `/admin/ca`: the certificates by which clients know the nodes.
+//! `/admin/ca`: the CA certificates with which clients verify the nodes.
 
 use axum::extract::State;
 use axum::http::{StatusCode, header};
@@ -22,7 +22,7 @@ pub(super) async fn show(State(admin): State<Admin>) -> Response {
     ([(header::CONTENT_TYPE, "application/x-pem-file")], pem).into_response()
 }
 
-/// The certificate of an authority, without its private key.
+/// Encodes the certificate of an authority as PEM, without its private key.
 pub(crate) fn pem_of(authority: &Authority) -> String {
     let encoded = STANDARD.encode(&authority.certificate);
     let mut pem = "-----BEGIN CERTIFICATE-----\n".to_owned();

@@ -1,6 +1,7 @@
 //! `/admin/cluster`: shows the topology, and changes it.
 //!
-//! An order that moves keys returns its plan, and is carried out only with `commit`. Any member accepts orders for the whole cluster.
+//! A command that moves keys returns its plan, and is executed only with `commit`. Any member accepts commands for the
+//! whole cluster.
 
 mod advice;
 mod keyspaces;
@@ -30,73 +31,73 @@ use keyspaces::{keyspace_of, keyspaces_json};
 use moves::{balanced, can_lose_json, judge, moves_json};
 pub(crate) use recovery::RecoveryOrder;
 
-/// Where orders for the whole cluster go.
+/// The path for cluster-wide commands.
 pub(crate) const CLUSTER_PATH: &str = "/admin/cluster";
-/// How long an order waits for members that do not say that they know what was decided.
+/// How long a command waits for members to answer, or to report that they know the decided epoch.
 const KNOWN_WITHIN: Duration = Duration::from_secs(3);
 const KNOWN_LOOK_INTERVAL: Duration = Duration::from_millis(10);
-/// Time between two judgements of an order that is refused because nodes do not answer.
+/// Interval between two availability checks of a command while nodes are unreachable.
 const ANSWER_LOOK_INTERVAL: Duration = Duration::from_millis(200);
 
 #[derive(Serialize, Deserialize, Clone, Debug)]
 #[serde(tag = "do", rename_all = "kebab-case", deny_unknown_fields)]
 pub(crate) enum ClusterOrder {
-    /// The keys are dealt anew, by these weights where they differ from those in force.
+    /// Redistributes the keys. Members that `weights` omits keep their current weights.
     Rebalance {
         #[serde(default)]
         weights: BTreeMap<String, u16>,
-        /// Do it, and do not only say what it comes to.
+        /// Executes the plan instead of only returning it.
         #[serde(default)]
         commit: bool,
     },
     SetRack(RackOrder),
     Replace(ReplaceOrder),
-    /// Members are gone for good, and most keepers or most copies of some keys with them.
+    /// Continues without permanently lost members that included most keepers or most replicas of some keys.
     Recover(RecoveryOrder),
-    /// Is another node needed? Nothing is changed.
+    /// Reports whether the cluster needs another node. Changes nothing.
     Advise,
-    /// The ring stays as it is.
+    /// Aborts the ring change in progress.
     Abort,
-    /// A member that owns nothing and does not come back is none any more.
+    /// Removes a member that owns no virtual nodes and will not return.
     Remove {
         name: String,
     },
     CreateKeyspace(KeyspaceOrder),
-    /// A keyspace has other defaults; what is not said stays.
+    /// Changes the settings of a keyspace. Omitted fields keep their values.
     AlterKeyspace(KeyspaceOrder),
-    /// A keyspace goes, and all its keys.
+    /// Deletes a keyspace with all its keys.
     DropKeyspace {
         name: String,
     },
 }
 
-/// A member is in another rack than was thought.
+/// Moves a member to another rack.
 #[derive(Serialize, Deserialize, clap::Args, Clone, Debug)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct RackOrder {
-    /// Its name
+    /// The name of the member
     name: String,
-    /// Where it is: its availability zone
+    /// Its new rack (availability zone)
     rack: String,
-    /// Do it, and do not only say what it comes to
+    /// Apply the change instead of only showing the plan
     #[arg(long = "yes")]
     #[serde(default)]
     commit: bool,
 }
 
-/// A member that owns nothing yet takes over all that another one keeps.
+/// Transfers all data of one member to another member that owns nothing yet.
 #[derive(Serialize, Deserialize, clap::Args, Clone, Debug)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct ReplaceOrder {
-    /// Whose keys
+    /// The member to replace
     old: String,
     /// The node that has joined and stores no keys yet
     new: String,
-    /// Also if the old one answers
+    /// Replace the old member even if it is still running
     #[arg(long)]
     #[serde(default)]
     even_if_alive: bool,
-    /// Do it, and do not only say what it comes to
+    /// Apply the change instead of only showing the plan
     #[arg(long = "yes")]
     #[serde(default)]
     commit: bool,
@@ -164,7 +165,7 @@ fn obey(node: &Node, order: ClusterOrder) -> Result<Value, Refusal> {
             let known = topology.keyspace(&order.name);
             let wanted = keyspace_of(&order, known.as_ref())?;
             let change = Change::AlterKeyspace { known: known.unwrap_or_else(|| wanted.clone()), wanted };
-            // Another N is a change of the ring; the other settings of a keyspace are not.
+            // Changing N changes the ring; the other settings of a keyspace do not.
             let goal = topology.amended(&change).map_err(conflict)?.goal();
             return propose(node, &topology, change, moves_json(&topology, &goal, &node.status())?, true);
         }
@@ -172,7 +173,7 @@ fn obey(node: &Node, order: ClusterOrder) -> Result<Value, Refusal> {
     propose(node, &topology, change, json!({}), true)
 }
 
-/// Plans the moves to `goal`, and begins them if `commit` says so.
+/// Plans the moves to `goal`, and starts them if `commit` is set.
 fn move_keys(node: &Node, topology: &Topology, goal: Goal, commit: bool) -> Result<Value, Refusal> {
     let said = moves_json(topology, &goal, &node.status())?;
     if said["steps"] == 0 {
@@ -181,7 +182,8 @@ fn move_keys(node: &Node, topology: &Topology, goal: Goal, commit: bool) -> Resu
     propose(node, topology, Change::Begin { epoch: topology.epoch, goal }, said, commit)
 }
 
-/// Adds to `said` what the cluster can lose after `change`. With `commit` the members decide on the change.
+/// Adds the fault tolerance after `change` to the response `said`. With `commit`, also proposes the change to the
+/// members.
 fn propose(node: &Node, topology: &Topology, change: Change, mut said: Value, commit: bool) -> Result<Value, Refusal> {
     let then = topology.amended(&change).map_err(conflict)?;
     said["can_lose"] = can_lose_json(&judge_patiently(node, topology, &then)?);
@@ -191,8 +193,8 @@ fn propose(node: &Node, topology: &Topology, change: Change, mut said: Value, co
     Ok(said)
 }
 
-/// As [`judge`], but gives nodes some time to answer: this one or they may have started a moment ago. Until this one has reached the others, a
-/// change seems to make nothing worse.
+/// Like [`judge`], but gives recently started nodes some time to connect. Until this node has reached the others, any
+/// change would appear harmless.
 fn judge_patiently(node: &Node, topology: &Topology, then: &Topology) -> Result<Availability, Refusal> {
     let began = Instant::now();
     loop {
@@ -214,7 +216,7 @@ fn place_of(topology: &Topology, name: &str) -> Result<usize, Refusal> {
     })
 }
 
-/// Has it another data directory than the members have agreed on? Then it has no vote yet.
+/// True if the peer runs on a different data directory than the topology records. It cannot vote yet in that case.
 fn has_other_disk(topology: &Topology, peer: &PeerStatus) -> bool {
     let known = topology.member(peer.node).map_or(0, |member| member.disk);
     peer.is_up && peer.said.is_some_and(|said| said.disk != 0 && said.disk != known)
@@ -225,7 +227,8 @@ fn is_there(node: &Node, name: &str) -> bool {
     status.name == name || status.peers.iter().any(|peer| peer.name == name && peer.is_up)
 }
 
-/// Has the members agree on it, and waits until all who answer know that: a new keyspace can be used through any of them then.
+/// Gets the members to agree on `change`, and returns the new epoch. Waits, with a time limit, until all reachable
+/// members know that epoch, so that a new keyspace is usable through any of them.
 pub(super) fn decide(node: &Node, change: Change) -> Result<u64, Refusal> {
     let epoch = node.change(change).ok_or_else(silent)?.map_err(|why| match why {
         Undecided::Senseless(why) => conflict(why),
@@ -242,7 +245,7 @@ pub(super) fn decide(node: &Node, change: Change) -> Result<u64, Refusal> {
 
 fn cluster_json(topology: &Topology, status: &NodeStatus) -> Value {
     let copies = topology.keyspaces.iter().map(|keyspace| keyspace.replicas).max().unwrap_or(1);
-    // This shard may not work by it yet.
+    // The shard's own view may still be of an older epoch.
     let shares = topology.view(status.view.me).map_or_else(|_| Vec::new(), |view| view.ring.shares(copies.into()));
     let keepers = topology.keepers();
     let members = topology.members.iter().map(|member| {

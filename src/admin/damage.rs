@@ -1,4 +1,4 @@
-//! `/admin/damage`: the data that this node lacks, the replicas that it waits for, and the order to stop waiting.
+//! `/admin/damage`: the data that this node lacks, the replicas that it waits for, and the command to stop waiting.
 
 use std::collections::BTreeSet;
 
@@ -17,7 +17,7 @@ use super::{Admin, Order, Refusal, conflict, silent};
 #[derive(Serialize, Deserialize, Debug, Default)]
 #[serde(deny_unknown_fields)]
 pub(super) struct AcceptOrder {
-    /// Not said: all that wait for a node that is out of reach.
+    /// Defaults to all virtual nodes that wait for an unreachable node.
     vnodes: Option<Vec<u16>>,
 }
 
@@ -60,10 +60,10 @@ fn accept_at(node: &Node, order: AcceptOrder) -> Result<Json<Value>, Refusal> {
     Ok(Json(json!({ "accepted": accepted, "served": served, "still_filled": accepted.len() - served })))
 }
 
-/// Virtual nodes that lack something.
+/// The wounded virtual nodes, which wait for repair.
 struct Waiting {
     all: BTreeSet<VNode>,
-    /// Those that wait for a node that is out of reach.
+    /// The subset that waits for an unreachable node.
     for_absent: BTreeSet<VNode>,
 }
 

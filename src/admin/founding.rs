@@ -23,7 +23,7 @@ pub(super) async fn found(State(admin): State<Admin>) -> Result<Json<Value>, Ref
         LifecycleStage::Starting(_) | LifecycleStage::Stopped => Err(health::readiness(stage)),
     })?;
     let failed = |why: &str| refusal(StatusCode::SERVICE_UNAVAILABLE, why);
-    // The node asks the others, which takes some time.
+    // Founding blocks while the node contacts the others.
     let lifecycle = Arc::clone(&admin.lifecycle);
     let founded = tokio::task::spawn_blocking(move || lifecycle.found()).await.ok().flatten();
     let founded = founded.ok_or_else(|| failed("the node has not answered; look at rondo status"))?;

@@ -20,7 +20,7 @@ use crate::limits::{ADMIN_REQUEST_WITHIN, ADMIN_REQUESTS_MAX, ORDER_BYTES_MAX};
 #[derive(Clone)]
 pub(super) struct RouteGuard {
     pub(super) guard: Arc<Guard>,
-    /// The pattern of the paths. `None`: there is nothing at this path.
+    /// The path pattern. `None` if no route matches.
     pub(super) route: Option<&'static str>,
 }
 
@@ -29,7 +29,7 @@ pub(super) struct Guard {
     places: Semaphore,
 }
 
-/// The order of a request as its handler has understood it, for the audit log. It stands in the extensions of the request.
+/// The command of a request as its handler parsed it, for the audit log. Stored in the request's extensions.
 #[derive(Clone, Default, Debug)]
 pub(super) struct UnderstoodOrder(pub(super) Arc<OnceLock<String>>);
 
@@ -38,7 +38,7 @@ impl Guard {
         Guard { entrance, places: Semaphore::new(ADMIN_REQUESTS_MAX) }
     }
 
-    /// Refuses a caller without the right, and names it.
+    /// Fails if the caller lacks the right for `action`. The error names that right.
     fn check(&self, caller: &Caller, action: Action<'_>) -> Result<(), String> {
         if self.entrance.allows(caller, action) {
             return Ok(());
@@ -48,7 +48,7 @@ impl Guard {
     }
 }
 
-/// Lets a request through, or answers in its place.
+/// Middleware that passes a request to its handler, or refuses it.
 pub(super) async fn pass(State(at): State<RouteGuard>, request: Request, next: Next) -> Response {
     let RouteGuard { guard, route } = at;
     let (mut head, body) = request.into_parts();
@@ -60,7 +60,7 @@ pub(super) async fn pass(State(at): State<RouteGuard>, request: Request, next: N
         let may_see_reason = caller.is_some_and(|caller| guard.entrance.allows(&caller, Action::Monitor));
         return if may_see_reason { answer } else { in_one_word(route, answer.status()) };
     }
-    // No web page reaches the admin socket.
+    // Web pages cannot reach the admin socket, so it needs no check of host and origin.
     if !matches!(head.extensions.get(), Some(Arrival::Socket { .. }))
         && let Err((status, text)) = guard.entrance.names.admit(&head)
     {
@@ -104,7 +104,7 @@ fn not_let_in(error: LoginError) -> Response {
     answer
 }
 
-/// The health of a node for those who may not see how the cluster is: `ready` or `not-ready`, for example.
+/// A one-word health response, such as `ready` or `not-ready`, for callers without the right to monitor.
 fn in_one_word(route: Option<&str>, status: StatusCode) -> Response {
     let word = route.and_then(|route| route.rsplit('/').next()).unwrap_or_default();
     (status, format!("{}{word}\n", if status.is_success() { "" } else { "not-" })).into_response()

@@ -16,7 +16,7 @@ pub(super) async fn list(State(admin): State<Admin>) -> Response {
     admin.ask_shards(hot_keys_json).await
 }
 
-/// The keys of all shards, the hottest first; `share` is that of all requests of the node.
+/// The hot keys of all shards, hottest first. `share` is relative to all requests of the node.
 fn hot_keys_json(node: &Node) -> Result<Json<Value>, Refusal> {
     let shards = node.hottest_keys().ok_or_else(silent)?;
     let all: f64 = shards.iter().map(|hottest| hottest.requests_per_second).sum();
@@ -42,7 +42,7 @@ fn hot_keys_json(node: &Node) -> Result<Json<Value>, Refusal> {
     })))
 }
 
-/// More would say more than is known.
+/// Rounds to three decimals: the estimates are no more precise than that.
 fn rounded(number: f64) -> f64 {
     (number * 1000.0).round() / 1000.0
 }

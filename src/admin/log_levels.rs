@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::{Admin, Order, Refusal, refusal};
 use crate::logging;
 
-/// Levels as the configuration writes them.
+/// Log levels in the syntax of the configuration file.
 #[derive(Serialize, Deserialize, Debug)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Levels {

@@ -22,7 +22,7 @@ pub(super) async fn metrics(State(admin): State<Admin>, headers: HeaderMap) -> R
     })
 }
 
-/// The format that an `Accept` weighs most; the text that everybody reads, unless OpenMetrics is asked for by name.
+/// The format that an `Accept` header prefers: Prometheus text, unless OpenMetrics is named with a higher weight.
 fn wanted(accept: &str) -> Format {
     let weight_of = |name: &str| {
         let ranges = accept.split(',').map(|range| range.split(';').map(str::trim));

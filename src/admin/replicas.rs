@@ -1,7 +1,7 @@
 //! Finds the replicas that this node cannot reach, and the keys that lack a quorum for that reason.
 //!
-//! Unreachable replicas do not make a node unready. Otherwise a rolling start, in which each node waits for the previous one to be ready,
-//! would never get past the first node.
+//! Unreachable replicas do not make a node unready. Otherwise a rolling start, in which each node waits for the
+//! previous one to be ready, would never get past the first node.
 
 use std::collections::BTreeSet;
 
@@ -11,14 +11,14 @@ use rondo_shards::{NodeStatus, PeerStatus};
 
 use crate::quorums::emptied;
 
-/// What does not answer, as this node sees it.
+/// The replicas that are unavailable, as this node sees it.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct MissingReplicas<'a> {
-    /// The names of nodes that are out of reach.
+    /// The names of the unreachable nodes.
     pub(super) nodes: Vec<&'a str>,
-    /// Virtual nodes of which less than a majority of the replicas answers, in some keyspace.
+    /// The number of virtual nodes without an available majority of replicas in some keyspace.
     pub(crate) vnodes_below_quorum: usize,
-    /// Does this node lack something that a node out of reach may have?
+    /// True if this node lacks data that an unreachable node may have.
     pub(super) are_awaited: bool,
 }
 
@@ -26,11 +26,11 @@ pub(crate) struct MissingReplicas<'a> {
 #[derive(Debug)]
 pub(crate) struct Answering<'a> {
     own: NodeId,
-    /// Nodes that are out of reach.
+    /// The unreachable nodes.
     pub(crate) absent: Vec<&'a PeerStatus>,
-    /// Virtual nodes in which this node lacks something.
+    /// Virtual nodes in which this node lacks data.
     wounded: BTreeSet<VNode>,
-    /// Other nodes that lack most of what they keep.
+    /// Other nodes that have lost data in most of their virtual nodes.
     emptied: BTreeSet<NodeId>,
 }
 
@@ -73,7 +73,7 @@ impl<'a> MissingReplicas<'a> {
         }
     }
 
-    /// What to say of it; `None` if nothing is missing.
+    /// Describes the missing replicas in words; `None` if there are none.
     pub(super) fn said(&self) -> Option<String> {
         let nodes = (!self.nodes.is_empty()).then(|| format!("out of reach: {}", self.nodes.join(", ")));
         let vnodes = self.vnodes_below_quorum;

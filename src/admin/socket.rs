@@ -1,5 +1,5 @@
-//! The admin socket: `admin.sock` in the data directory. It serves the routes of the admin port to the node's own user and to root, who may
-//! do everything. So an operator gets into a cluster that has no users yet.
+//! The admin socket: `admin.sock` in the data directory. It serves the routes of the admin port, with all rights, to
+//! the node's own user and to root. This gives an operator access to a cluster that has no users yet.
 
 use std::fs;
 use std::io;
@@ -16,7 +16,7 @@ use crate::limits::HTTP_BACKLOG;
 
 const NAME: &str = "admin.sock";
 
-/// The file of the socket, which is removed with this value.
+/// The socket file, which is removed on drop.
 #[derive(Debug)]
 pub(crate) struct AdminSocket {
     path: PathBuf,
@@ -38,9 +38,10 @@ enum SocketError {
 }
 
 impl AdminSocket {
-    /// Listens in the data directory, which is created if it is absent. A node goes on without a socket, and the log has the reason.
+    /// Listens in the data directory, which is created if it is absent. On failure, logs the reason and returns `None`:
+    /// the node runs without the socket.
     pub(crate) fn open(data: &Path, keyring: &Keyring) -> Option<(UnixListener, AdminSocket)> {
-        // The start of the node says what is wrong with the directory.
+        // The node's startup reports why the directory is unusable.
         if !is_fit(data, keyring) {
             return None;
         }
@@ -60,13 +61,14 @@ impl Drop for AdminSocket {
     fn drop(&mut self) {
         let is_own = |metadata: fs::Metadata| (metadata.dev(), metadata.ino()) == self.file;
         if fs::symlink_metadata(&self.path).is_ok_and(is_own) {
-            // The next start replaces a file that is left.
+            // If the file remains, the next start replaces it.
             let _ = fs::remove_file(&self.path);
         }
     }
 }
 
-/// Can a node start in this directory? A new one gets its number, as the node gives it; other files than the node's make it unfit.
+/// True if a node can start in this directory. Assigns a new directory its disk number, as the node's startup would. A
+/// new directory that contains foreign files is unusable.
 fn is_fit(data: &Path, keyring: &Keyring) -> bool {
     match read_topology(data, keyring) {
         Ok(Some(_)) => true,
@@ -83,7 +85,7 @@ fn listen_at(path: &Path) -> Result<UnixListener, SocketError> {
     let new =
         || socket_with(AddressFamily::UNIX, SocketType::STREAM, SocketFlags::CLOEXEC | SocketFlags::NONBLOCK, None);
     let socket = new().map_err(io::Error::from)?;
-    // The file gets the mode of the unbound socket, so nobody else can connect at any moment.
+    // The file inherits the mode of the unbound socket, so other users can never connect.
     fchmod(&socket, Mode::RUSR | Mode::WUSR).map_err(io::Error::from)?;
     let bound = bind(&socket, &address).or_else(|error| {
         if error != Errno::ADDRINUSE {
@@ -94,7 +96,7 @@ fn listen_at(path: &Path) -> Result<UnixListener, SocketError> {
         }
         match connect(&new().map_err(io::Error::from)?, &address) {
             Err(Errno::CONNREFUSED) => {}
-            // With a full backlog it has to be tried again, which also means that somebody listens.
+            // `EAGAIN` means a full backlog, so a process is listening in that case too.
             Ok(()) | Err(Errno::AGAIN) => return Err(SocketError::InUse),
             Err(error) => return Err(SocketError::Io(error.into())),
         }
@@ -116,7 +118,7 @@ mod tests {
     fn only_the_owner_may_connect_and_a_file_of_a_dead_process_is_replaced() {
         let directory = tempfile::tempdir().expect("a directory");
         let path = directory.path().join(NAME);
-        // Dropped, it leaves its file as a killed process does.
+        // Dropping the listener leaves its file behind, as a killed process does.
         drop(UnixListener::bind(&path).expect("a socket"));
         let listener = listen_at(&path).expect("nobody answers");
         assert_eq!(fs::metadata(&path).expect("it is there").permissions().mode() & 0o7777, 0o600);

@@ -1,6 +1,7 @@
-//! The audit log: who was refused, and who has ordered what. Its lines have the target `audit`.
+//! The audit log: refused logins, and admin commands with their users. Its lines have the target `audit`.
 //!
-//! No line has a password, a key or a value. Names of users that do not exist are left out: people type passwords into the wrong field.
+//! No line contains a password, a key or a value. Unknown user names are omitted, because people type passwords into
+//! the wrong field.
 
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -11,21 +12,22 @@ use rondo_protocol::access::LoginError;
 use super::entrance::{Arrival, Caller};
 use crate::limits::{AUDIT_ORDER_CHARACTERS_MAX, AUDIT_REFUSALS_PER_SECOND};
 
-/// Refused logins. They get at most [`AUDIT_REFUSALS_PER_SECOND`] lines; the others are counted.
+/// The log of refused logins. It writes at most [`AUDIT_REFUSALS_PER_SECOND`] lines per second, and counts the other
+/// refusals.
 #[derive(Debug, Default)]
 pub(super) struct RefusedLogins(Mutex<RefusalCount>);
 
 #[derive(Debug, Default)]
 struct RefusalCount {
-    /// The beginning of the present second.
+    /// The start of the current one-second window.
     since: Option<Instant>,
     lines: u32,
-    /// Refusals without a line.
+    /// Refusals that were not logged.
     untold: u64,
 }
 
 impl RefusedLogins {
-    /// `user` exists; `None` if no user, or one that does not exist, was named.
+    /// Logs a refused login. `user` is `None` if the request named no existing user.
     pub(super) fn log(&self, user: Option<&str>, arrival: Arrival, why: LoginError) {
         let has_line = self.0.lock().unwrap_or_else(PoisonError::into_inner).count(Instant::now());
         if has_line {
@@ -34,7 +36,7 @@ impl RefusedLogins {
         }
     }
 
-    /// Logs how many refusals had no line since the last call.
+    /// Logs how many refusals were suppressed since the last call.
     pub(super) fn log_suppressed(&self) {
         let untold = std::mem::take(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner).untold);
         if 0 < untold {
@@ -44,7 +46,7 @@ impl RefusedLogins {
 }
 
 impl RefusalCount {
-    /// True if this refusal gets a line.
+    /// Counts a refusal, and returns true if it is to be logged.
     fn count(&mut self, now: Instant) -> bool {
         if self.since.is_none_or(|since| Duration::from_secs(1) <= now - since) {
             (self.since, self.lines) = (Some(now), 0);
@@ -59,14 +61,14 @@ impl RefusalCount {
     }
 }
 
-/// Logs an order and its outcome. `content` is the order as the node has understood it.
+/// Logs a command and its outcome. `content` is the command as the node parsed it.
 pub(crate) fn log_command(
     caller: &Caller,
     (method, route): (&Method, &str),
     content: Option<&str>,
     status: StatusCode,
 ) {
-    // A body that is no order may hold anything, passwords too.
+    // A body that is not a valid command may contain anything, including passwords.
     let content = content.filter(|_| status != StatusCode::BAD_REQUEST);
     let content: String = content.unwrap_or_default().chars().take(AUDIT_ORDER_CHARACTERS_MAX).collect();
     let result = if status.is_success() { "done" } else { "refused" };

@@ -1,11 +1,12 @@
 //! The connections of an HTTP port. Every new connection is accepted, so that a flood cannot lock out a probe.
 //!
 //! HTTP has no handshake that would identify a client. All connections, idle ones too, therefore count as pending, and
-//! [`PendingConnections`] selects the one to evict when the limit is reached. This module accepts, serves and closes the sockets. An
-//! evicted connection still gets the answer to its current request, unless too many evicted connections are waiting.
+//! [`PendingConnections`] selects the one to evict when the limit is reached. This module accepts, serves and closes
+//! the sockets. An evicted connection still gets the answer to its current request, unless too many evicted connections
+//! are waiting.
 //!
-//! The first byte of a connection tells whether it uses TLS. A connection that has not completed its handshake has the same limits as one
-//! that has not completed a request.
+//! The first byte of a connection tells whether it uses TLS. A connection that has not completed its handshake has the
+//! same limits as one that has not completed a request.
 
 use std::collections::HashMap;
 use std::future::{Future, poll_fn};
@@ -44,7 +45,7 @@ use crate::limits::{
 /// The first byte of a TLS connection: the record type `handshake`. No HTTP request begins with it.
 const TLS_HANDSHAKE: u8 = 0x16;
 
-/// The socket at which connections of clients arrive.
+/// A listening socket of an HTTP port.
 #[derive(Debug)]
 pub(crate) enum Listener {
     Tcp(TcpListener),
@@ -58,7 +59,7 @@ enum Accepted {
     Unix(UnixStream),
 }
 
-/// The bytes of HTTP, in both directions.
+/// A bidirectional byte stream that carries HTTP.
 trait HttpStream: AsyncRead + AsyncWrite + Unpin + Send {}
 
 impl<T: AsyncRead + AsyncWrite + Unpin + Send> HttpStream for T {}
@@ -70,7 +71,8 @@ struct OpenConnection {
     _eviction: oneshot::Sender<()>,
 }
 
-/// Closes the connection of a client at once, also in the middle of a transfer. Each request carries it in its extensions.
+/// A handle that closes a client's connection at once, even during a transfer. Each request carries it in its
+/// extensions.
 #[derive(Clone, Default, Debug)]
 pub(crate) struct HangUp(Arc<Notify>);
 
@@ -79,14 +81,14 @@ impl HangUp {
         self.0.notify_one();
     }
 
-    /// The same for all requests of a connection, and different for each other connection that is open.
+    /// An identifier of the connection, unique among the open connections.
     pub(crate) fn connection(&self) -> usize {
         Arc::as_ptr(&self.0).addr()
     }
 }
 
-/// Serves until `closing`, and returns when all requests are answered and their clients take no more. `evicted` counts the evicted
-/// connections.
+/// Serves until `closing` completes. Returns when all requests are answered, and their clients have read the answers or
+/// have stalled. `evicted` counts the evicted connections.
 pub(crate) async fn serve(
     listeners: Vec<Listener>,
     routes: Router,
@@ -162,8 +164,8 @@ async fn accept(listeners: &[Listener]) -> io::Result<Accepted> {
 }
 
 impl Accepted {
-    /// The address that its share of the connections is counted for. No TCP connection has that of the admin socket, so a flood from this
-    /// machine does not shut out the operator.
+    /// The address under which the connection counts towards the limits. The admin socket gets one that no TCP
+    /// connection has, so a local flood does not lock out the operator.
     fn address(&self) -> IpAddr {
         match self {
             Accepted::Tcp(_, from) => from.ip(),
@@ -180,9 +182,10 @@ impl Accepted {
                 return Ok((Box::new(stream), Arrival::Socket { uid }));
             }
         };
-        // The kernel closes the connection of a client that does not read its answer. If it cannot, only eviction does.
+        // Makes the kernel close the connection of a client that does not read its answer. If this fails, only eviction
+        // does.
         let _ = rustix::net::sockopt::set_tcp_user_timeout(&stream, HTTP_ANSWER_TAKEN_WITHIN.as_millis() as u32);
-        // Otherwise the end of a longer answer can wait for 40 ms until the client has confirmed its beginning.
+        // Otherwise the end of a long answer can wait 40 ms for the client's delayed ACK.
         let _ = stream.set_nodelay(true);
         let own = stream.local_addr()?.ip();
         let mut first = [0];
@@ -195,20 +198,20 @@ impl Accepted {
             return Ok((Box::new(stream), arrival));
         }
         let stream = TlsAcceptor::from(certificate.http_config_at(own)).accept(stream).await?;
-        // Clients that let the kernel gather small pieces send their request when the end of the handshake is confirmed.
+        // A client that uses Nagle's algorithm sends its request only after the end of the handshake is acknowledged.
         let _ = rustix::net::sockopt::set_tcp_quickack(stream.get_ref().0, true);
         Ok((Box::new(stream), arrival))
     }
 }
 
-/// The requests of one connection.
+/// The request counters of one connection.
 #[derive(Default)]
 struct Requests {
     begun: AtomicUsize,
     under_way: AtomicUsize,
 }
 
-/// A request that has no answer yet.
+/// A guard that counts a request as in progress.
 struct UnderWay(Arc<Requests>);
 
 impl Requests {
@@ -225,7 +228,7 @@ impl Drop for UnderWay {
     }
 }
 
-/// HTTP in the version that the client speaks.
+/// Builds a server for HTTP/1 and HTTP/2 that detects the client's version.
 fn http_of(limits: ListenerLimits) -> auto::Builder<TokioExecutor> {
     let mut http = auto::Builder::new(TokioExecutor::new());
     http.http1().timer(TokioTimer::new()).header_read_timeout(limits.head_within).max_buf_size(limits.head_bytes_max);
@@ -240,8 +243,8 @@ fn http_of(limits: ListenerLimits) -> auto::Builder<TokioExecutor> {
     http
 }
 
-/// Answers requests until the client closes the connection, the connection is evicted, or no request comes within the limit. The sender
-/// of `port` is dropped when the port closes.
+/// Answers requests until the client closes the connection, the connection is evicted, or no request comes within the
+/// limit. The sender of `port` is dropped when the port closes.
 async fn serve_one(
     stream: Accepted,
     routes: Router,
@@ -304,7 +307,7 @@ async fn serve_one(
     }
 }
 
-/// Returns when a connection only waits for its client: no request is being worked on, and the client takes next to nothing.
+/// Returns when a connection has stalled: no request is in progress, and the client reads almost nothing.
 async fn stalled(requests: &Requests, traffic: &Traffic) {
     let is_idle = || requests.under_way.load(Ordering::Relaxed) == 0;
     loop {

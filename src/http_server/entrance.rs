@@ -1,7 +1,7 @@
-//! Whom the HTTP ports let in: checks the login of each request against the users of the cluster.
+//! Authentication on the HTTP ports: checks the login of each request against the users of the cluster.
 //!
-//! Before the node serves, its data directory tells who the users are. A node that belongs to no cluster yet has none: it is open without a
-//! cluster key, and closed with one.
+//! Until the node serves, the users are read from its data directory. A node that belongs to no cluster yet has no
+//! users: it allows anonymous access only if it has no cluster key.
 
 use rondo_storage::Keyring;
 use std::fmt;
@@ -22,10 +22,10 @@ use super::audit::RefusedLogins;
 use crate::limits::STORED_ACCESS_AGE_MAX;
 use crate::supervisor::Lifecycle;
 
-/// The way by which a connection has reached the node. Each request carries it in its extensions.
+/// How a connection reached the node. Each request carries it in its extensions.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Arrival {
-    /// By the admin socket. Its permissions let only the node's own user and root in.
+    /// Through the admin socket, whose permissions admit only the node's own user and root.
     Socket {
         /// The caller's user on this machine.
         uid: Option<u32>,
@@ -38,10 +38,10 @@ pub(crate) enum Arrival {
     },
 }
 
-/// On whose behalf a request is made. Each admitted request carries it in its extensions.
+/// The authenticated sender of a request. Each admitted request carries it in its extensions.
 #[derive(Clone, Debug)]
 pub(crate) struct Caller {
-    /// `None`: it came by the admin socket, and may do everything.
+    /// `None` for the admin socket, which has all rights.
     pub(crate) principal: Option<Principal>,
     /// The name of the user.
     pub(crate) name: String,
@@ -55,7 +55,7 @@ pub(crate) struct HttpEntrance {
     anonymous_clients: Arc<AnonymousClients>,
     lifecycle: Arc<Lifecycle>,
     data: PathBuf,
-    /// Clients without a login are let in from other machines, too, if the cluster lets any in.
+    /// True if anonymous access, where the cluster allows it, extends to other machines.
     is_open: bool,
     keyring: Keyring,
     stored: Mutex<Option<(Instant, Arc<Access>)>>,
@@ -68,23 +68,23 @@ pub(crate) const USERS_PATH: &str = "/admin/users";
 /// The header `WWW-Authenticate` of answers with status 401. A browser asks for user and password then.
 pub(crate) const LOGIN_SCHEME: &str = "Basic realm=\"rondo\"";
 
-/// The headers by which a proxy says that it passes on the request of another client.
+/// The headers that mark a request as forwarded by a proxy.
 const FORWARDING_HEADERS: [&str; 4] = ["forwarded", "via", "x-forwarded-for", "x-real-ip"];
 
-/// The user and the password of a request.
+/// The user and the password from a request's Basic authentication.
 pub(crate) fn credentials(headers: &HeaderMap) -> Option<(String, String)> {
     let (scheme, encoded) = headers.get(header::AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
     if !scheme.eq_ignore_ascii_case("basic") {
         return None;
     }
-    // A header that cannot be read has no user's password.
+    // A malformed header yields empty credentials, which match no user.
     let decoded = STANDARD.decode(encoded.trim()).ok().and_then(|bytes| String::from_utf8(bytes).ok());
     let decoded = decoded.unwrap_or_default();
     let (user, password) = decoded.split_once(':').unwrap_or_default();
     Some((user.to_owned(), password.to_owned()))
 }
 
-/// The answer to a request that is not let in.
+/// The status and the message for a failed login.
 pub(crate) fn status_of(error: LoginError) -> (StatusCode, String) {
     match error {
         LoginError::Needed | LoginError::Wrong => (StatusCode::UNAUTHORIZED, error.to_string()),
@@ -111,7 +111,7 @@ impl HttpEntrance {
         }
     }
 
-    /// Finds out on whose behalf a request is made, logs a refusal, and notes clients without a login.
+    /// Authenticates a request. Logs a refusal, and records clients without a login.
     pub(crate) fn admit(&self, head: &Parts) -> Result<Caller, LoginError> {
         let caller = self.identify(head).inspect_err(|error| self.log_refusal(head, *error))?;
         if let (Some(Principal::Anonymous), Arrival::Network { from, .. }) = (caller.principal, caller.arrival)
@@ -123,7 +123,7 @@ impl HttpEntrance {
         Ok(caller)
     }
 
-    /// The same for a request that is answered in any case: it needs no login, so only a wrong one is logged.
+    /// Authenticates a probe, which is answered in any case. It needs no login, so only a wrong login is logged.
     pub(crate) fn admit_probe(&self, head: &Parts) -> Option<Caller> {
         let has_login = credentials(&head.headers).is_some();
         if has_login { self.admit(head).ok() } else { self.identify(head).ok() }
@@ -137,14 +137,14 @@ impl HttpEntrance {
         let login = credentials(&head.headers);
         let is_forwarded = FORWARDING_HEADERS.iter().any(|name| head.headers.contains_key(*name));
         self.with_access(|access| {
-            // A proxy in front of a cluster without users may pass on logins of its own.
+            // A cluster without users ignores logins: a proxy in front of it may forward its own.
             let has_users = !access.allows_anonymous || !access.users.is_empty();
             let login = login.as_ref().filter(|_| has_users).map(|(user, password)| (user.as_str(), password.as_str()));
-            // A proxy on this machine may send a password in plain. It does not make its anonymous callers local ones.
+            // A local proxy may forward a password unencrypted, but its anonymous callers do not count as local.
             let is_trusted = is_local && (login.is_some() || !is_forwarded);
             let entrance = Entrance { is_local: is_trusted, is_encrypted, is_open: self.is_open };
             let principal = access.admit(entrance, login).map_err(|error| match error {
-                // The client would be asked for a password, and send it in plain text.
+                // A 401 would prompt the client to send its password unencrypted.
                 LoginError::Needed if !is_local && !is_encrypted => LoginError::Exposed,
                 LoginError::Needed | LoginError::Wrong | LoginError::Exposed => error,
             })?;
@@ -164,7 +164,7 @@ impl HttpEntrance {
         caller.principal.is_none_or(|principal| self.with_access(|access| access.allows(principal, action)))
     }
 
-    /// Looks at the users in force.
+    /// Calls `look` with the current users and rights.
     pub(crate) fn with_access<T>(&self, look: impl FnOnce(&Access) -> T) -> T {
         match self.lifecycle.with_node(Node::view) {
             Some(view) => look(&view.access),
@@ -172,17 +172,17 @@ impl HttpEntrance {
         }
     }
 
-    /// Clients without a login are let in from other machines.
+    /// True if clients on other machines are accepted without a login.
     pub(crate) fn is_open_to_all(&self) -> bool {
         self.is_open && self.with_access(|access| access.allows_anonymous)
     }
 
-    /// Logs how many refused logins had no line of their own. To be called every few seconds.
+    /// Logs how many refused logins were suppressed. Call it every few seconds.
     pub(crate) fn log_suppressed_refusals(&self) {
         self.refused.log_suppressed();
     }
 
-    /// The users that the data directory names.
+    /// The users as stored in the data directory, cached for a short time.
     fn stored_access(&self) -> Arc<Access> {
         let mut stored = self.stored.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some((read_at, access)) = &*stored
@@ -197,7 +197,7 @@ impl HttpEntrance {
     }
 }
 
-/// A request that does not say how it came has no privileges.
+/// How a request arrived. Without that extension it counts as remote and unencrypted.
 fn arrival_of(head: &Parts) -> Arrival {
     let nowhere = SocketAddr::from(([0, 0, 0, 0], 0));
     let unknown = Arrival::Network { from: nowhere, is_local: false, is_encrypted: false };
@@ -232,7 +232,7 @@ pub(crate) mod tests {
         Arrival::Network { from, is_local, is_encrypted }
     }
 
-    /// Of a cluster whose only member is `n1`.
+    /// The topology of a cluster whose only member is `n1`.
     pub(crate) fn topology(keyspaces: Vec<Keyspace>, access: Access) -> Topology {
         let member = Member {
             name: "n1".to_owned(),
@@ -247,7 +247,8 @@ pub(crate) mod tests {
         Topology::found((7, "test"), bits, vec![member], keyspaces, access).expect("it fits")
     }
 
-    /// Of a node that has not started, and whose cluster has this access. Without one it belongs to none.
+    /// The entrance of a node that has not started, in a cluster with this access. With `None` the node belongs to no
+    /// cluster.
     pub(crate) fn entrance(access: Option<Access>) -> (Arc<HttpEntrance>, TempDir) {
         let data = tempfile::tempdir().expect("a directory");
         if let Some(access) = access {

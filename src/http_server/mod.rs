@@ -1,7 +1,8 @@
 //! The listeners of the HTTP ports: which requests they admit, how many connections, and for how long.
 //!
-//! A web page can point its own host name to this machine, and then send requests from the user's browser (DNS rebinding). The `Host`
-//! header reveals such a page. Requests across origins are recognised by `Origin` and `Sec-Fetch-Site`.
+//! A web page can point its own host name to this machine, and then send requests from the user's browser (DNS
+//! rebinding). The `Host` header reveals such a page. Requests across origins are recognised by `Origin` and
+//! `Sec-Fetch-Site`.
 //!
 //! Each port handles the admitted requests itself.
 
@@ -33,11 +34,11 @@ pub(crate) use entrance::{Arrival, Caller, HttpEntrance, LOGIN_SCHEME, USERS_PAT
 pub(crate) struct ListenerLimits {
     /// Limits the connections, idle ones included. As many evicted ones may still wait for their last answer.
     pub(crate) pending_connections: PendingLimits,
-    /// From the beginning of a connection, or its last answer, to the end of the next request's head.
+    /// Time from the start of a connection, or its last answer, to the end of the next request's head.
     pub(crate) head_within: Duration,
     /// Longest head of a request, in bytes.
     pub(crate) head_bytes_max: usize,
-    /// Bytes of bodies that a connection of HTTP/2 may send before they are read.
+    /// The HTTP/2 flow-control window: the body bytes that a client may send before they are read.
     pub(crate) window_bytes: u32,
 }
 
@@ -48,7 +49,7 @@ pub(crate) struct OwnNames(pub(crate) Vec<String>);
 impl OwnNames {
     /// Refuses requests of foreign web pages, with a status and a reason.
     pub(crate) fn admit(&self, request: &Parts) -> Result<(), (StatusCode, &'static str)> {
-        // Browsers always send `Host`, or what HTTP/2 has in its place.
+        // Browsers always send `Host`, or `:authority` in HTTP/2.
         let host = request.headers.get(header::HOST).map(HeaderValue::as_bytes);
         let host = host.or_else(|| request.uri.authority().map(|authority| authority.as_str().as_bytes()));
         if host.is_some_and(|host| !str::from_utf8(host).is_ok_and(|host| self.is_ours(host))) {
@@ -72,7 +73,7 @@ impl OwnNames {
     }
 }
 
-/// True if a page of another server sent the request by itself. Following a link is allowed.
+/// True if a page of another origin sent the request by itself. Following a link is allowed.
 fn is_of_another_page(headers: &HeaderMap) -> bool {
     let says = |name: &str, words: &[&str]| {
         headers.get(name).is_some_and(|value| words.iter().any(|word| value.as_bytes() == word.as_bytes()))
@@ -80,12 +81,13 @@ fn is_of_another_page(headers: &HeaderMap) -> bool {
     says("sec-fetch-site", &["cross-site", "same-site"]) && !says("sec-fetch-mode", &["navigate"])
 }
 
-/// Makes a runtime for one thread, and registers the listeners with it. Their backlog holds [`HTTP_BACKLOG`] connections.
+/// Creates a single-threaded runtime, and registers the listeners with it. Their backlog holds [`HTTP_BACKLOG`]
+/// connections.
 pub(crate) fn open(listeners: Vec<TcpListener>) -> io::Result<(Runtime, Vec<Listener>)> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let entered = runtime.enter();
     let open = |listener: TcpListener| {
-        // Longer than the standard library's, which a burst fills while the port's thread is busy.
+        // A burst would fill the standard library's default backlog while the port's thread is busy.
         rustix::net::listen(&listener, HTTP_BACKLOG)?;
         notice_vanished_peers(&listener)?;
         listener.set_nonblocking(true)?;

@@ -1,7 +1,8 @@
 //! Measures the bytes of one HTTP connection, and limits how many it reads in one turn.
 //!
-//! HTTP/2 moves all that has arrived into its own buffers, up to its window, before any request runs and can count it. So a connection
-//! yields after [`HTTP_TURN_BYTES`]. The rest stays in the kernel until its requests have taken or dropped these.
+//! HTTP/2 moves all received data into its own buffers, up to its window, before any request runs and can count it. So
+//! a connection yields after [`HTTP_TURN_BYTES`]. The rest stays in the kernel until the requests have consumed or
+//! dropped those bytes.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -26,7 +27,7 @@ pub(super) struct Metered<S> {
 }
 
 impl Traffic {
-    /// Gives a turn to the connection that owns the metered stream.
+    /// Resets the read allowance, and polls the connection that owns the metered stream.
     pub(super) fn poll_turn<F: Future>(&self, connection: Pin<&mut F>, cx: &mut Context<'_>) -> Poll<F::Output> {
         self.read_in_turn.store(0, Ordering::Relaxed);
         connection.poll(cx)

@@ -6,7 +6,7 @@ use rondo_shards::{Histogram, ShardStatus};
 
 use super::Scrape;
 
-/// One line of the [catalogue](super::catalogue).
+/// A metric family: one entry of the [catalogue](super::catalogue).
 pub(crate) struct Family {
     pub(super) name: &'static str,
     pub(super) kind: Kind,
@@ -14,14 +14,14 @@ pub(crate) struct Family {
     pub(super) read: Read,
 }
 
-/// What may be done with a number.
+/// The Prometheus metric type.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Kind {
-    /// It only grows: take its rate.
+    /// A value that only increases.
     Counter,
-    /// It goes up and down.
+    /// A value that can increase and decrease.
     Gauge,
-    /// Counts by how long something took.
+    /// A distribution of durations.
     Histogram,
 }
 
@@ -37,27 +37,27 @@ impl Kind {
 
 type ReadShard = fn(&ShardStatus) -> u64;
 
-/// Where the numbers of a family come from.
+/// The source of a family's samples.
 pub(super) enum Read {
     Shard(ReadShard),
-    /// One of each shard and word of a closed list, under a label of this name.
+    /// One sample for each shard and each value of a fixed list, under a label of this name.
     Words(&'static str, &'static [(&'static str, ReadShard)]),
-    /// One of the whole node.
+    /// One sample for the whole node.
     Node(fn(&Scrape<'_>) -> f64),
-    /// As many as there are, under labels of these names.
+    /// Any number of samples, under labels of these names.
     Each(&'static [&'static str], fn(&Scrape<'_>, &mut Samples<'_>)),
 }
 
-/// How a scrape is written down.
+/// The exposition format of a scrape.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Format {
-    /// Prometheus' own, version 0.0.4.
+    /// The Prometheus text format, version 0.0.4.
     Text,
-    /// OpenMetrics 1.0.0: the same lines, and an end that tells a whole answer from one that was cut off.
+    /// OpenMetrics 1.0.0: the same lines, with an end marker that reveals a truncated response.
     OpenMetrics,
 }
 
-/// Takes the samples of one family.
+/// Writes the samples of one family.
 pub(super) struct Samples<'a> {
     text: &'a mut String,
     name: &'static str,
@@ -65,7 +65,7 @@ pub(super) struct Samples<'a> {
 }
 
 impl Family {
-    /// What the labels are called, and their words, where the list is closed here.
+    /// The label names, each with its possible values if they are a fixed list.
     pub(super) fn labels(&self) -> Vec<(&'static str, Vec<&'static str>)> {
         match &self.read {
             Read::Shard(_) => vec![("shard", Vec::new())],
@@ -77,7 +77,7 @@ impl Family {
         }
     }
 
-    /// Writes the family: its head, and its samples.
+    /// Writes the family's `HELP` and `TYPE` lines, and its samples.
     pub(super) fn write(&self, scrape: &Scrape<'_>, format: Format, text: &mut String) {
         let Family { name, kind, help, read } = self;
         // In OpenMetrics a counter's family has the name without the suffix of its samples.
@@ -101,7 +101,7 @@ impl Family {
 }
 
 impl Samples<'_> {
-    /// One sample, with the values of the family's labels.
+    /// Writes one sample, with `values` for the family's labels.
     pub(super) fn add(&mut self, values: &[&dyn Display], value: impl Display) {
         self.text.push_str(self.name);
         if !values.is_empty() {
@@ -111,13 +111,13 @@ impl Samples<'_> {
         put(self.text, format_args!(" {value}\n"));
     }
 
-    /// The samples of one histogram.
+    /// Writes the samples of one histogram.
     pub(super) fn add_histogram(&mut self, values: &[&dyn Display], histogram: &Histogram) {
         let (name, labels) = (self.name, self.braced(values));
         for (end, count) in histogram.cumulative() {
             put(self.text, format_args!("{name}_bucket{{{labels},le=\""));
             match end {
-                // With a point, as OpenMetrics wants it: both formats must give the same series.
+                // Always with a decimal point, as OpenMetrics requires: both formats must yield the same series.
                 Some(end) => put(self.text, format_args!("{:?}", end.as_secs_f64())),
                 None => self.text.push_str("+Inf"),
             }
@@ -127,7 +127,7 @@ impl Samples<'_> {
         put(self.text, format_args!("{name}_count{{{labels}}} {}\n", histogram.count()));
     }
 
-    /// What stands between the braces.
+    /// Formats the labels as `name="value"` pairs, without the braces.
     fn braced(&self, values: &[&dyn Display]) -> String {
         assert_eq!(self.labels.len(), values.len(), "{}: a value for each label", self.name);
         let mut text = String::new();

@@ -21,20 +21,20 @@ use process::Process;
 pub(crate) use process::{ShardThread, shard_threads};
 pub(crate) use readings::refusal_word;
 
-/// All that a scrape looks at.
+/// The data from which one scrape is rendered.
 pub(crate) struct Scrape<'a> {
     status: NodeStatus,
     process: Process,
     jobs: &'a Totals,
     rest: &'a RestTotals,
-    /// Connections to the admin port that had to go for others.
+    /// The number of connections evicted from the admin port.
     evicted: u64,
     /// When the process started, in seconds since 1970.
     started_at: f64,
 }
 
 impl<'a> Scrape<'a> {
-    /// Looks at the process, and puts together what is known of the node.
+    /// Reads the process statistics, and combines them with the node's status.
     pub(crate) fn new(
         status: NodeStatus,
         jobs: &'a Totals,

@@ -27,7 +27,7 @@ fn row(family: &Family) -> String {
     format!("| `{name}` | {} | {} | {labels} | {help} |\n", kind.word(), unit(name))
 }
 
-/// The unit is in the name.
+/// Derives the unit from the suffix of the name.
 fn unit(name: &str) -> &'static str {
     let name = name.strip_suffix("_total").unwrap_or(name);
     ["seconds", "bytes"].into_iter().find(|unit| name.ends_with(unit)).unwrap_or("")
@@ -53,7 +53,7 @@ mod tests {
             AREAS.iter().flat_map(|(_, families)| families.iter().map(|family| family.name)).collect();
         let unknown = |text: &str| {
             let words = text.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_');
-            // What has one word behind `rondo_` may be a crate, as in the settings of the log.
+            // A name with a single word after `rondo_` may be a crate, as in the log settings.
             let is_series = |word: &&str| {
                 let is_ours = word.starts_with("rondo_") || word.starts_with("process_");
                 is_ours && 2 <= word.matches('_').count() && !word.contains(|letter: char| letter.is_ascii_uppercase())

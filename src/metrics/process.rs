@@ -1,4 +1,4 @@
-//! Figures of the operating system about this process. Scrapes read them; shards never do.
+//! The operating system's statistics of this process. Scrapes read them; shards never do.
 
 use std::fs;
 use std::path::Path;
@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use rustix::process::{Resource, getrlimit};
 
-/// As of now; what the system does not say is 0.
+/// A snapshot of the process statistics. Unavailable values are 0.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Process {
     pub(super) resident_bytes: u64,
@@ -36,7 +36,7 @@ impl Process {
             resident_bytes: number_of(&status, "VmRSS:") << 10,
             virtual_bytes: number_of(&status, "VmSize:") << 10,
             threads: number_of(&status, "Threads:"),
-            // One of them is the directory that is being read.
+            // Excludes the descriptor of the directory that is being read.
             open_files: fs::read_dir("/proc/self/fd").map_or(0, |files| files.count().saturating_sub(1) as u64),
             open_files_max: getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX),
             disk_written_bytes: number_of(&io, "write_bytes:"),
@@ -46,16 +46,16 @@ impl Process {
     }
 }
 
-/// The number behind `name` at the beginning of a line.
+/// Parses the number after `name` at the start of a line.
 fn number_of(text: &str, name: &str) -> u64 {
     let line = text.lines().find_map(|line| line.strip_prefix(name));
     line.and_then(|line| line.split_whitespace().next()?.parse().ok()).unwrap_or(0)
 }
 
-/// User and system time of the whole process, with threads that have ended. The kernel counts a hundred ticks a second for
-/// everybody who reads this file, whatever its own clock does.
+/// User and system time of the whole process, including threads that have ended. `/proc` always reports 100 ticks per
+/// second, whatever the kernel's own tick rate.
 fn ticks_of(stat: &str) -> Duration {
-    // The name stands in parentheses and may hold anything; `utime` and `stime` are the 12th and 13th field behind it.
+    // The name is in parentheses and may contain anything; `utime` and `stime` are the 12th and 13th fields after it.
     let fields = stat.rsplit_once(')').map_or("", |(_, fields)| fields);
     let ticks: u64 = fields.split_whitespace().skip(11).take(2).filter_map(|ticks| ticks.parse::<u64>().ok()).sum();
     Duration::from_millis(ticks * 10)
@@ -65,7 +65,7 @@ pub(crate) fn shard_threads() -> Vec<ShardThread> {
     let threads = fs::read_dir("/proc/self/task").into_iter().flatten().flatten();
     let mut found: Vec<ShardThread> = Vec::new();
     for thread in threads.filter_map(|thread| shard_thread(&thread.path())) {
-        // A thread that has just begun still has the name of the one that began it, which is listed before it.
+        // A new thread briefly has the name of its parent, which is listed before it.
         if !found.iter().any(|known| (known.shard, known.work) == (thread.shard, thread.work)) {
             found.push(thread);
         }
@@ -73,7 +73,7 @@ pub(crate) fn shard_threads() -> Vec<ShardThread> {
     found
 }
 
-/// A thread of `/proc/self/task`, if it works for a shard. It may have ended in between.
+/// Reads a thread in `/proc/self/task`. `None` if it does not work for a shard, or has ended meanwhile.
 fn shard_thread(thread: &Path) -> Option<ShardThread> {
     let name = fs::read_to_string(thread.join("comm")).ok()?;
     let (work, shard) = name.trim_end().split_once('-')?;
@@ -93,7 +93,7 @@ mod tests {
 
     #[test]
     fn a_process_sees_itself_and_the_threads_of_its_shards() {
-        // Met twice: a thread has its name once it runs, and is looked at before it ends.
+        // Two barrier waits: the thread has its name only once it runs, and must not end before it is inspected.
         let meeting = std::sync::Barrier::new(2);
         let process = std::thread::scope(|scope| {
             let thread = std::thread::Builder::new().name("disk-7".to_owned());

@@ -43,7 +43,7 @@ pub(super) fn latency_by_shard(scrape: &Scrape<'_>, samples: &mut Samples<'_>) {
 }
 
 pub(super) fn latency_by_keyspace(scrape: &Scrape<'_>, samples: &mut Samples<'_>) {
-    // Every shard has them in the same order, but one may have heard of a new keyspace before the others.
+    // All shards list the keyspaces in the same order, but one may learn of a new keyspace before the others.
     let of_shards = || scrape.status.shards.iter().map(|shard| shard.report.answers.keyspaces());
     for (place, KeyspaceAnswers { name, .. }) in
         of_shards().max_by_key(|known| known.len()).into_iter().flatten().enumerate()
@@ -107,7 +107,7 @@ fn outcome_word(outcome: Outcome) -> &'static str {
     }
 }
 
-/// The word of a refusal, the same that clients use.
+/// The label value of a refusal: the same as the client's error kind.
 pub(crate) fn refusal_word(refusal: Refusal) -> &'static str {
     Error::Refused { refusal, retry_after: None }.kind()
 }

@@ -13,7 +13,7 @@ use crate::limits::EVENTS_KEPT;
 
 #[derive(Debug, Default)]
 pub(super) struct Events {
-    /// By what they are about.
+    /// The last known state of each node and job, by name.
     facts: BTreeMap<String, String>,
     /// The newest first.
     pub(super) events: VecDeque<Event>,
@@ -26,11 +26,11 @@ pub(super) struct Event {
     is_trouble: bool,
 }
 
-/// What stands for a node that is as it should be.
+/// The state of a healthy node.
 pub(super) const ANSWERS: &str = "answers";
 
 impl Events {
-    /// Finds out what has changed since the last look.
+    /// Records an event for each state that has changed since the last call.
     pub(super) fn look(&mut self, status: &NodeStatus, jobs: &Value) {
         let members = status.peers.iter().map(|peer| (peer.name.clone(), state_of_peer(status, peer)));
         let members = members.chain([(status.name.clone(), own_state(status))]);
@@ -41,7 +41,7 @@ impl Events {
     }
 
     fn learn(&mut self, unix_ms: u64, facts: BTreeMap<String, String>) {
-        // What is so from the beginning has not happened.
+        // The initial states are not events.
         if !self.facts.is_empty() {
             for (about, state) in facts.iter().filter(|(about, state)| self.facts.get(*about) != Some(*state)) {
                 let is_trouble = !matches!(state.as_str(), ANSWERS | "catches up" | "running" | "done" | "cancelled");
@@ -53,7 +53,7 @@ impl Events {
     }
 }
 
-/// How another member is, in a word or two.
+/// The state of another member, in a few words.
 pub(super) fn state_of_peer(status: &NodeStatus, peer: &PeerStatus) -> String {
     let is_behind = peer.said.is_some_and(|said| 0 < said.wounded_vnodes);
     let state = match peer.standing {

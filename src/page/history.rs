@@ -1,6 +1,7 @@
 //! The recent history of a node: rates, latencies and the load of its cores.
 //!
-//! Shards only count. The difference between two samples gives rates and percentiles. At most [`HISTORY_SAMPLES_MAX`] samples are kept.
+//! Shards only count. The difference between two samples gives rates and percentiles. At most [`HISTORY_SAMPLES_MAX`]
+//! samples are kept.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
@@ -15,34 +16,34 @@ pub(super) struct History {
     before: Option<(Instant, Counted)>,
     /// The oldest first.
     pub(super) samples: VecDeque<Sample>,
-    /// As of the last two looks, in the order of the shards.
+    /// The load of each core during the last interval, in shard order.
     pub(super) cores: Vec<CoreLoad>,
 }
 
-/// What happened between two looks.
+/// The rates and latencies of one sampling interval.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Sample {
     pub(super) reads_per_second: f64,
     pub(super) writes_per_second: f64,
-    /// Those that came to nothing for a reason of the cluster's, or of which nobody knows.
+    /// Requests that the cluster refused, or whose outcome is unknown.
     pub(super) failed_per_second: f64,
     pub(super) read_latency: Percentiles,
     pub(super) write_latency: Percentiles,
 }
 
-/// Half, 99 of 100, and 999 of 1000 requests were answered within that time; `None` if there were none.
+/// The latencies p50, p99 and p99.9; `None` if there were no requests.
 pub(super) type Percentiles = Option<[Duration; 3]>;
 
-/// How busy a core was between two looks.
+/// The load of a core during one sampling interval.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub(super) struct CoreLoad {
-    /// The part of the time in which its executor was at work.
+    /// The fraction of the time in which its executor was busy.
     pub(super) load: f64,
-    /// Requests of clients that are connected there.
+    /// Requests of the clients that are connected to this shard.
     pub(super) requests_per_second: f64,
 }
 
-/// What a node has counted since its start.
+/// The counters of a node since its start.
 #[derive(Debug, Default)]
 struct Counted {
     reads: u64,
@@ -50,12 +51,12 @@ struct Counted {
     failed: u64,
     read_latency: Histogram,
     write_latency: Histogram,
-    /// Requests and time at work of each shard.
+    /// The requests and the CPU time of each shard.
     shards: Vec<(u64, Duration)>,
 }
 
 impl History {
-    /// Looks at the node, and at the threads of its process.
+    /// Takes a sample from the node's status and the CPU times of its threads.
     pub(super) fn look(&mut self, now: Instant, status: &NodeStatus, threads: &[ShardThread]) {
         let counted = Counted::of(status, threads);
         if let Some((at, before)) = &self.before {
@@ -81,7 +82,7 @@ impl Counted {
         all
     }
 
-    /// Adds what a shard has answered; how many requests that were.
+    /// Adds the counters of a shard, and returns its number of requests.
     fn add(&mut self, shard: &ShardStatus) -> u64 {
         let before = self.reads + self.writes;
         for keyspace in shard.report.answers.keyspaces() {
@@ -97,7 +98,7 @@ impl Counted {
                         self.writes += answered;
                         self.write_latency.add(latency);
                     }
-                    // Its requests are counted as what they are, and its time is that of them all.
+                    // The operations of a batch are counted individually, and its latency covers all of them.
                     RequestKind::Batch => {}
                 }
                 self.failed += requests[Outcome::Refused as usize] + requests[Outcome::Unknown as usize];
@@ -127,7 +128,7 @@ impl Counted {
     }
 }
 
-/// Of what `now` has counted and `before` had not.
+/// The percentiles of the requests recorded between `before` and `now`.
 fn percentiles(now: &Histogram, before: &Histogram) -> Percentiles {
     let new = now.cumulative().zip(before.cumulative()).map(|((end, now), (_, before))| (end, now - before));
     let new: Vec<(Option<Duration>, u64)> = new.collect();
@@ -135,11 +136,11 @@ fn percentiles(now: &Histogram, before: &Histogram) -> Percentiles {
     (0 < all).then(|| [0.5, 0.99, 0.999].map(|share| within(&new, share * all as f64)))
 }
 
-/// The time within which `wanted` of the counted times lie, as if those in a bucket were spread evenly.
+/// The latency at rank `wanted`, interpolated linearly within its bucket.
 fn within(cumulative: &[(Option<Duration>, u64)], wanted: f64) -> Duration {
     let (mut start, mut below) = (Duration::ZERO, 0);
     for &(end, count) in cumulative {
-        // The last bucket has no end: all that is known is where it starts.
+        // The last bucket has no upper bound, so its lower bound is returned.
         let Some(end) = end else { break };
         if wanted <= count as f64 {
             return start + (end - start).mul_f64((wanted - below as f64) / (count - below) as f64);

@@ -1,7 +1,8 @@
-//! `GET /key?keyspace=NAME&key=BYTES`: the place of a key on the ring, and the versions that its replicas hold at this moment.
+//! `GET /key?keyspace=NAME&key=BYTES`: the position of a key on the ring, and the versions that its replicas currently
+//! hold.
 //!
-//! Keys are bytes: in the query they are percent-encoded, and in the answer base64 if they are not UTF-8. The answer contains no values.
-//! Of replicas that agree, at most one sends the object to this node.
+//! Keys are bytes: in the query they are percent-encoded, and in the answer base64 if they are not UTF-8. The answer
+//! contains no values. Of replicas that agree, at most one sends the object to this node.
 
 use std::collections::BTreeSet;
 
@@ -21,7 +22,7 @@ use crate::api::percent_decode;
 use crate::cli::text::set_bytes;
 use crate::metrics::refusal_word;
 
-/// Keyspace and key of a query.
+/// Parses the keyspace and the key from the query.
 pub(crate) fn parse_query(uri: &Uri) -> Result<(Vec<u8>, Vec<u8>), Refusal> {
     let bad = |why| refusal(StatusCode::BAD_REQUEST, why);
     let (mut keyspace, mut key) = (b"default".to_vec(), Vec::new());
@@ -39,7 +40,7 @@ pub(crate) fn parse_query(uri: &Uri) -> Result<(Vec<u8>, Vec<u8>), Refusal> {
     Ok((keyspace, key))
 }
 
-/// Asks the replicas of a key.
+/// Queries the replicas of a key, and returns their versions as JSON.
 pub(crate) fn look_up(node: &Node, keyspace: &[u8], key: &[u8]) -> Result<Json<Value>, Refusal> {
     let view = node.view();
     if view.keyspace(keyspace).is_none() {
@@ -59,7 +60,7 @@ pub(crate) fn look_up(node: &Node, keyspace: &[u8], key: &[u8]) -> Result<Json<V
 fn answer_json(view: &ClusterView, shards: usize, key: &ObjectKey, holdings: &[Holding]) -> Value {
     let vnode = view.ring.vnode(key.token());
     let shard = u16::try_from(shards).ok().and_then(core::num::NonZeroU16::new).map(|shards| shard_of(vnode, shards).0);
-    // A replica that says that there is nothing says something, too.
+    // "No such key" also counts as an answer when the replicas are compared.
     let told = holdings.iter().filter_map(|holding| match holding.answer.as_ref()? {
         FetchAnswer::Nothing => Some(None),
         FetchAnswer::Object(object) => Some(Some(object.digest())),
@@ -86,7 +87,7 @@ fn holding_json(view: &ClusterView, holding: &Holding) -> Value {
         Some(FetchAnswer::Object(object)) => {
             (if object.is_deleted() { "deleted" } else { "holds" }, Some(object.digest()), Some(object))
         }
-        // Time was up before it said more.
+        // The deadline passed before the replica sent the object.
         Some(FetchAnswer::Digest(digest)) => ("holds", Some(*digest), None),
         Some(FetchAnswer::Refused(refusal)) => (refusal_word(*refusal), None, None),
     };
@@ -106,7 +107,7 @@ fn versions_json(view: &ClusterView, object: &EncodedObject) -> Vec<Value> {
             "written_unix_ms": dot.hlc.millis(),
             "written_by": writer.map_or_else(|| dot.actor.node.to_string(), |node| node.name.clone()),
             "incarnation": dot.actor.incarnation.0,
-            // The same number at two replicas is the same write.
+            // Equal dots at two replicas identify the same write.
             "dot": format!("{:016x}", dot.hlc.0),
             "value_bytes": kind.value().map(<[u8]>::len),
             "expires_unix_ms": kind.expires_at().map(Hlc::millis),

@@ -1,7 +1,8 @@
 //! The page at `/` of the admin port, and `/overview`, the data source of the page and of `rondo top`.
 //!
-//! The page is one self-contained document: `page.html` is its structure, `page.css` its style, and the scripts in [`SCRIPTS`] draw into
-//! it. The node stores the last minutes in its [`Memory`], so that a newly opened page shows them.
+//! The page is one self-contained document: `page.html` is its structure, `page.css` its style, and the scripts in
+//! [`SCRIPTS`] draw into it. The node stores the last minutes in its [`Memory`], so that a newly opened page shows
+//! them.
 
 mod events;
 mod history;
@@ -35,8 +36,8 @@ static PAGE: LazyLock<String> = LazyLock::new(|| {
     include_str!("page.html").replace("{css}", include_str!("page.css")).replace("{js}", &SCRIPTS.concat())
 });
 
-/// The document. Names and keys are shown as clients have made them up, so nothing but its own scripts may run in it: they have
-/// a word that is new each time.
+/// Returns the HTML page. It displays names and keys that clients have chosen, so its content security policy allows
+/// only its own scripts, by a nonce that is new for each response.
 pub(crate) fn page() -> impl IntoResponse {
     let word = || RandomState::new().build_hasher().finish();
     let nonce = format!("{:016x}{:016x}", word(), word());
@@ -52,7 +53,7 @@ pub(crate) fn page() -> impl IntoResponse {
     (headers, PAGE.replace("{nonce}", &nonce))
 }
 
-/// What a node remembers of its last minutes.
+/// The history and the events of the node's last few minutes.
 #[derive(Debug, Default)]
 pub(crate) struct Memory {
     history: History,
@@ -61,7 +62,7 @@ pub(crate) struct Memory {
 }
 
 impl Memory {
-    /// Looks at the node; to be called every [`crate::limits::HISTORY_INTERVAL`].
+    /// Takes a sample of the node. Call it every [`crate::limits::HISTORY_INTERVAL`].
     pub(crate) fn look(&mut self, status: &NodeStatus, jobs: &Jobs) {
         self.history.look(Instant::now(), status, &shard_threads());
         self.events.look(status, &jobs.to_json());

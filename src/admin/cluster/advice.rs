@@ -1,4 +1,5 @@
-//! Advises whether the cluster needs another node, from the load of the node that is asked, and estimates the effect of one.
+//! Advises whether the cluster needs another node, from the load of the node that is asked, and estimates the effect of
+//! one.
 
 use std::collections::BTreeSet;
 use std::thread;
@@ -15,13 +16,14 @@ use crate::admin::{Refusal, conflict};
 use crate::limits::ADVICE_LOOK_TIME;
 use crate::metrics::shard_threads;
 
-/// The node that is not there yet.
+/// Placeholder name of the hypothetical new node.
 const NEWCOMER: &str = "another-node";
-/// One that nobody is in.
+/// Placeholder name of a rack without members.
 const NEW_RACK: &str = "another-rack";
-/// From this part of a core or disk on there should be another node: the others take over when one is away.
+/// Utilisation of a core or disk from which another node is advised. The rest is headroom for the load of a failed
+/// node.
 const FULL: f64 = 0.7;
-/// Below this part one node fewer would do.
+/// Removing a node is advised if the utilisation stays below this afterwards.
 const IDLE: f64 = 0.2;
 
 #[derive(Serialize, Clone, Copy, PartialEq, Eq, Debug)]
@@ -32,7 +34,7 @@ enum Advice {
     Remove,
 }
 
-/// What is to be done where cores and disks are used so far, from 0 to 1, by so many nodes that keep each key so many times.
+/// Derives the advice from core and disk utilisation (0 to 1), the number of nodes and the number of replicas.
 fn judge(core: f64, disk: f64, nodes: usize, copies: usize) -> Advice {
     let fuller = core.max(disk);
     match () {
@@ -42,14 +44,14 @@ fn judge(core: f64, disk: f64, nodes: usize, copies: usize) -> Advice {
     }
 }
 
-/// Looks at the cores for a moment, at the disk, and at the ring with one node more.
+/// Samples CPU and disk utilisation, and plans the ring with one more node.
 pub(super) fn advise(topology: &Topology, status: &NodeStatus) -> Result<Value, Refusal> {
     let (core, disk) = (core_share(), disk_share(status));
     let copies = topology.keyspaces.iter().map(|keyspace| keyspace.replicas).max().unwrap_or(1);
     let owners = topology.owners.iter().collect::<BTreeSet<_>>().len();
     let advice = judge(core, disk, owners, copies.into());
     let mut racks: BTreeSet<&str> = topology.members.iter().map(|member| member.rack.as_str()).collect();
-    // Copies avoid sharing one; and where each node has its own, so has the next.
+    // Use a new rack if there are fewer racks than replicas, or if every node has its own rack.
     if racks.len() < copies.into() || racks.len() == topology.members.len() {
         racks = [NEW_RACK].into();
     }
@@ -61,7 +63,7 @@ pub(super) fn advise(topology: &Topology, status: &NodeStatus) -> Result<Value, 
         let goal = balanced(&joined, joined.goal());
         Ok((rack.to_owned(), joined, goal))
     };
-    // The best rack is the one where the fullest node keeps least.
+    // The best rack minimises the share of the most loaded node.
     let fullest = |(_, joined, goal): &(String, Topology, Goal)| {
         joined.plan(goal).shares.iter().map(|share| share.held_after).max()
     };
@@ -81,7 +83,7 @@ pub(super) fn advise(topology: &Topology, status: &NodeStatus) -> Result<Value, 
     }))
 }
 
-/// The part of its time that the busiest executor works.
+/// The CPU utilisation of the busiest executor, from 0 to 1.
 fn core_share() -> f64 {
     let look = || shard_threads().into_iter().filter(|thread| thread.work == "executor");
     let (before, started): (Vec<_>, Instant) = (look().collect(), Instant::now());
@@ -94,7 +96,7 @@ fn core_share() -> f64 {
     (worked.max().unwrap_or(Duration::ZERO).as_secs_f64() / elapsed).min(1.0)
 }
 
-/// What the node's files take of the room that they could have.
+/// The fraction of the usable disk space that the node's files occupy.
 fn disk_share(status: &NodeStatus) -> f64 {
     let used: u64 = status.shards.iter().map(|shard| shard.store.log_disk_bytes + shard.store.store_disk_bytes).sum();
     let free = status.shards.iter().map(|shard| shard.report.disk.free_bytes).min().unwrap_or(0);

@@ -15,36 +15,37 @@ use crate::config::keyspaces::{
     is_keyspace_name, level_word, parse_lifetime, parse_policy, parse_quorum, policy_word, quorum_word, with_defaults,
 };
 
-/// A keyspace in the words of the configuration.
+/// The settings of a keyspace, written as in the configuration file.
 #[derive(Serialize, Deserialize, clap::Args, Clone, Debug)]
 pub(crate) struct KeyspaceOrder {
-    /// Its name: 1 to 64 of a-z 0-9 _ -
+    /// The name of the keyspace: 1 to 64 of a-z 0-9 _ -
     pub(crate) name: String,
-    /// What happens to concurrent writes: lww (the last one stays), siblings (all stay until somebody merges them) or register (a
-    /// majority agrees on one after the other: for counters, locks and whatever is compared before it is written) [default: lww]
+    /// How concurrent writes are resolved: lww (the last write wins), siblings (all are kept until a client merges
+    /// them) or register (a majority agrees on their order: for counters, locks and compare-and-set) [default: lww]
     #[arg(long, value_name = "POLICY")]
     pub(crate) policy: Option<String>,
-    /// How many nodes keep each key, 1 to 16; fewer do while the cluster has fewer [default: 3]
+    /// Replicas of each key, 1 to 16; limited by the number of nodes [default: 3]
     #[arg(long, value_name = "N")]
     pub(crate) replicas: Option<u8>,
-    /// Replicas that a read waits for if it does not say: one, quorum, all or a number [default: quorum]
+    /// Replicas that a read waits for by default: one, quorum, all or a number [default: quorum]
     #[arg(long, value_name = "LEVEL")]
     pub(crate) read: Option<String>,
-    /// Durable copies that a write waits for if it does not say: one, quorum, all or a number [default: quorum]
+    /// Durable copies that a write waits for by default: one, quorum, all or a number [default: quorum]
     #[arg(long, value_name = "LEVEL")]
     pub(crate) write: Option<String>,
-    /// May other nodes stand in for replicas that do not answer, if a request does not say: sloppy or strict [default: sloppy]
+    /// Default kind of quorum: sloppy (other nodes may substitute for unreachable replicas) or strict [default: sloppy]
     #[arg(long, value_name = "KIND")]
     pub(crate) quorum: Option<String>,
-    /// How long a value stays if its writer does not say: 30s, 12h, 90d or never [default: as long as it may]
+    /// Time to live of values written without one: 30s, 12h, 90d or never [default: the maximum]
     #[arg(long, value_name = "TIME")]
     pub(crate) ttl: Option<String>,
-    /// The longest time that a value may stay, in the same words [default: never ends]
+    /// Maximum time to live, in the same format [default: never]
     #[arg(long, value_name = "TIME")]
     pub(crate) ttl_max: Option<String>,
 }
 
-/// All of them, as far as they are set. Requests to registers wait for majorities, whatever is said, but for reads of Redis clients.
+/// All keyspaces with their effective settings. Registers always use majorities, except for reads of Redis clients with
+/// `read = one`.
 pub(super) fn keyspaces_json(topology: &Topology) -> Vec<Value> {
     let goal = topology.goal();
     let keyspaces = topology.keyspaces.iter().zip(goal.replicas);
@@ -63,7 +64,7 @@ pub(super) fn keyspaces_json(topology: &Topology) -> Vec<Value> {
     keyspaces.map(keyspace_json).collect()
 }
 
-/// What is not said stays as it is `known`, or is the default.
+/// Builds the keyspace that `order` describes. Omitted settings come from `known`, or else from the defaults.
 pub(super) fn keyspace_of(order: &KeyspaceOrder, known: Option<&Keyspace>) -> Result<Keyspace, Refusal> {
     if !is_keyspace_name(&order.name) {
         let why = format!("the name is {:?}: use 1 to 64 of a-z 0-9 _ -", order.name);
@@ -92,7 +93,7 @@ pub(super) fn keyspace_of(order: &KeyspaceOrder, known: Option<&Keyspace>) -> Re
     Ok(keyspace)
 }
 
-/// Sets `value` to what is `said` of it, if anything is.
+/// Parses `said` into `value`, if it is present.
 fn set<T, E: Display>(
     value: &mut T,
     what: &str,

@@ -12,20 +12,20 @@ use crate::admin::replicas::Answering;
 use crate::admin::{Refusal, conflict};
 use crate::quorums::{can_lose, refused_default};
 
-/// The way to the weights, racks and Ns of `aim`, with as few copies moved as balance allows.
+/// Plans the steps to the weights, racks and Ns of `aim`, moving as few copies as balance allows.
 pub(super) fn balanced(topology: &Topology, aim: Goal) -> Goal {
     let steps = topology.plan(&aim).steps;
     if steps.is_empty() { Goal { steps: vec![topology.owners.clone()], ..aim } } else { Goal { steps, ..aim } }
 }
 
-/// What moves between whom, about how many bytes that are, and what each member keeps then.
+/// The plan as JSON: the moves between members, their estimated bytes, and each member's share afterwards.
 pub(super) fn moves_json(topology: &Topology, goal: &Goal, status: &NodeStatus) -> Result<Value, Refusal> {
     let moves = topology.moves(goal).map_err(conflict)?;
     let plan = topology.plan(goal);
     let name = |place: u16| topology.members[usize::from(place)].name.as_str();
     let (now, then) = (shares(topology, &topology.standing())?, shares(topology, goal)?);
 
-    // All copies are about as large as those of this node.
+    // Assumes that all copies are about as large as those on this node.
     let bytes: u64 = status.shards.iter().map(|shard| shard.store.live_bytes + shard.store.memtable_bytes).sum();
     let own = topology.members.iter().position(|member| member.name == status.name);
     let own_copies = own.map_or(1, |own| now[own].held.max(1)) as u64;
@@ -64,13 +64,14 @@ pub(super) fn moves_json(topology: &Topology, goal: &Goal, status: &NodeStatus) 
     }))
 }
 
-/// How the nodes that answer at this moment serve all keys when the cluster looks like `then`.
+/// Computes the availability of all keys under the topology `then`, with the nodes that are reachable now.
 ///
 /// # Errors
-/// On the way there keys would lose the quorum that they have, or requests that name no level would be refused that are answered now.
+/// Fails if, at some step, keys would lose their quorum, or requests at the default level that succeed now would be
+/// refused.
 pub(super) fn judge(topology: &Topology, then: &Topology, status: &NodeStatus) -> Result<Availability, Refusal> {
     let answering = Answering::of(status);
-    // While keys move, and after that, quorums are reached in the next ring too.
+    // During and after a move, quorums must also be reached in the next ring.
     let judge = |topology: &Topology, goal: &Goal| -> Result<Availability, Refusal> {
         let (ring, keyspaces) = last_ring(topology, goal)?;
         Ok(Availability::of(&ring, &keyspaces, |vnode, node| answering.has(vnode, node)))
@@ -97,7 +98,7 @@ pub(super) fn judge(topology: &Topology, then: &Topology, status: &NodeStatus) -
     Ok(found)
 }
 
-/// What an answer to an order tells of what the cluster can bear afterwards.
+/// The fault tolerance after a command, for its response.
 pub(super) fn can_lose_json(found: &Availability) -> Value {
     json!({
         "nodes": found.spare_nodes, "any_rack": found.has_spare_rack, "text": can_lose(found),

@@ -10,27 +10,27 @@ use serde_json::{Value, json};
 use super::{has_other_disk, place_of};
 use crate::admin::{Refusal, conflict};
 
-/// What an operator knows about members that are gone.
+/// The command to continue without permanently lost members.
 #[derive(Serialize, Deserialize, clap::Args, Clone, Debug)]
 pub(crate) struct RecoveryOrder {
     /// Members that will never come back
     #[arg(long, required = true, value_delimiter = ',', value_name = "NAME,…")]
     lost: Vec<String>,
-    /// Serve keys that have lost most of their copies with what is left of them
+    /// Serve keys that have lost most of their replicas from the remaining ones
     #[arg(long)]
     #[serde(default)]
     write_off: bool,
-    /// Though half of the members are left, or fewer: all others are named, switched off, and stay so
+    /// Proceed although at most half of the members are left; all others must be named, and must stay switched off
     #[arg(long)]
     #[serde(default)]
     force: bool,
-    /// Do it, and do not only say what it comes to
+    /// Apply the change instead of only showing the plan
     #[arg(long = "yes")]
     #[serde(default)]
     pub(super) commit: bool,
 }
 
-/// What is to be agreed on, and what it comes to.
+/// Returns the change to propose, and its consequences as JSON.
 pub(super) fn plan(
     topology: &Topology,
     order: &RecoveryOrder,
