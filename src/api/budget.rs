@@ -4,17 +4,18 @@
 //! |---|---|---|
 //! | requests | the head and the task of each request | the request is refused |
 //! | values | bodies as they arrive; operations, results and answers | a body is refused; the others wait |
-//! | reserve | what one waiting request lacks in the values | the next one waits |
+//! | reserve | the shortfall of one request that waits for the values pool | the next one waits |
 //!
 //! Invariants:
-//! 1. What a request keeps across an `await` is counted. The port has one thread, so temporary copies of a parser or an encoder exist once,
-//!    and are part of the process's fixed memory.
-//! 2. A body never waits. HTTP/2 would buffer it meanwhile, and its share of the connection's window would stall the bodies that have
-//!    memory already.
-//! 3. The holder of the reserve never waits for memory. Batches grow while they run, so without the reserve they could each hold a part of
-//!    the values and wait for each other.
+//! 1. Memory that a request holds across an `await` is counted. The port has one thread, so temporary copies of a
+//!    parser or an encoder exist once, and are part of the process's fixed memory.
+//! 2. A body never waits. HTTP/2 would buffer it meanwhile, and its share of the connection's window would stall the
+//!    bodies that have memory already.
+//! 3. The holder of the reserve never waits for memory. Batches grow while they run, so without the reserve they could
+//!    each hold a part of the values and wait for each other.
 //!
-//! Before a request is refused, and while it waits, slow clients that hold the memory are disconnected: see [`Transfers`].
+//! Before a request is refused, and while it waits, slow clients that hold the memory are disconnected: see
+//! [`Transfers`].
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -38,12 +39,12 @@ pub(super) struct Budget(Arc<Pools>);
 struct Pools {
     requests: Arc<Semaphore>,
     values: Arc<Semaphore>,
-    /// One permit for all of it.
+    /// A single permit for the whole reserve.
     reserve: Arc<Semaphore>,
-    /// The requests that wait for memory, in the order of their arrival.
+    /// Queues the requests that wait for memory, in order of arrival.
     queue: Mutex<()>,
     transfers: Transfers,
-    /// A transfer that has taken so long may be cancelled.
+    /// A transfer older than this may be cancelled.
     slow_after: Duration,
     totals: Arc<RestTotals>,
 }
@@ -56,7 +57,7 @@ pub(super) struct Reservation {
     reserve: Option<OwnedSemaphorePermit>,
 }
 
-/// Memory that only waits for a client. It counts until this is dropped.
+/// Memory that is held until a client has received an answer. It counts against the budget until this is dropped.
 pub(super) struct ClientHold {
     _permits: [Option<OwnedSemaphorePermit>; 2],
     _transfers: [Option<UnderWay>; 2],
@@ -70,7 +71,7 @@ impl Budget {
         Budget(Arc::new(Pools { requests, values, reserve, queue, transfers, slow_after, totals }))
     }
 
-    /// The memory for the head and the task of a request.
+    /// Reserves the memory for the head and the task of a request.
     pub(super) async fn admit(&self, head: &Parts) -> Result<OwnedSemaphorePermit, Problem> {
         let headers = head.headers.iter().map(|(name, value)| API_HEADER_BYTES + name.as_str().len() + value.len());
         // The path is decoded into a key, which the client copies.
@@ -90,7 +91,7 @@ impl Budget {
         timeout(API_EVICTED_WITHIN, freed).await.ok().and_then(Result::ok).ok_or_else(busy)
     }
 
-    /// An empty reservation.
+    /// Creates an empty reservation.
     pub(super) fn reservation(&self) -> Reservation {
         Reservation { budget: self.clone(), used: 0, values: self.no_values(), reserve: None }
     }
@@ -100,13 +101,13 @@ impl Budget {
         self.try_take(Pool::Values, 0).expect("the pools are never closed")
     }
 
-    /// Notes that `bytes` of a pool wait for the client of this request.
+    /// Registers a transfer in which `bytes` of a pool wait for the client of this request.
     pub(super) fn transfer(&self, head: &Parts, pool: Pool, bytes: usize) -> UnderWay {
-        // Requests of tests have no connection.
+        // Requests in tests have no connection.
         self.0.transfers.begin(head.extensions.get().cloned().unwrap_or_default(), pool, bytes)
     }
 
-    /// The share of an admitted request, from when its answer is ready.
+    /// Holds the share of an admitted request while its answer is sent.
     pub(super) fn hold_for_client(&self, head: &Parts, share: OwnedSemaphorePermit) -> ClientHold {
         let transfer = self.transfer(head, Pool::Requests, share.num_permits());
         ClientHold { _permits: [Some(share), None], _transfers: [Some(transfer), None] }
@@ -134,20 +135,20 @@ impl Budget {
 }
 
 impl Reservation {
-    /// Uses `bytes` more, and waits for them at most `until` then.
+    /// Reserves `bytes` more, waiting for them no later than `until`.
     pub(super) async fn add(&mut self, bytes: usize, until: Instant) -> Result<(), Problem> {
         self.wait_for(bytes, until).await;
         if self.try_add(bytes) { Ok(()) } else { Err(busy()) }
     }
 
-    /// Uses `bytes` more without the reserve, and without waiting for other requests.
+    /// Reserves `bytes` more without using the reserve, and without waiting for other requests.
     pub(super) async fn add_shared(&mut self, bytes: usize) -> Result<(), Problem> {
         self.values.merge(self.budget.take(Pool::Values, bytes).await?);
         self.used += bytes;
         Ok(())
     }
 
-    /// Uses `bytes` more if they are free.
+    /// Reserves `bytes` more if they are free.
     pub(super) fn try_add(&mut self, bytes: usize) -> bool {
         let fits = self.try_fit(self.used + bytes);
         if fits {
@@ -156,7 +157,7 @@ impl Reservation {
         fits
     }
 
-    /// Waits until it has space for `bytes` more, has the reserve, or the time is over.
+    /// Waits until `bytes` more fit, this request holds the reserve, or the deadline passes.
     pub(super) async fn wait_for(&mut self, bytes: usize, until: Instant) {
         let total = self.used + bytes;
         if self.reserve.is_some() || self.try_fit(total) {
@@ -173,11 +174,11 @@ impl Reservation {
                 }
             }
         };
-        // The caller finds out by `try_add`.
+        // The caller detects a timeout with `try_add`.
         let _ = timeout_at(until, wait).await;
     }
 
-    /// Uses `bytes` in all from now on, and returns the rest to the pools.
+    /// Sets the total use to `bytes`, and returns the excess to the pools.
     pub(super) fn settle(&mut self, bytes: usize) {
         self.used = bytes;
         self.try_fit(bytes);
@@ -186,7 +187,7 @@ impl Reservation {
         }
     }
 
-    /// Keeps `bytes` of it for an answer to this request.
+    /// Keeps `bytes` of the reservation while the answer to this request is sent.
     pub(super) fn hold_for_client(mut self, head: &Parts, bytes: usize) -> ClientHold {
         self.settle(bytes);
         let Reservation { budget, values, reserve, .. } = self;

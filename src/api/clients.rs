@@ -1,4 +1,5 @@
-//! The clients by which the port asks its own node: one for each user, so that the node checks the rights of each request.
+//! The clients through which the port calls its own node: one for each user, so that the node checks the rights of each
+//! request.
 
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -25,13 +26,13 @@ struct Kept {
 
 struct UserClient {
     principal: Principal,
-    /// Connected by the first request that needs it, while others wait for the same.
+    /// The first request that needs the client connects it; concurrent requests wait for that.
     client: Arc<OnceCell<Client>>,
 }
 
 impl Clients {
-    /// The client of a user. Those of users that `access` does not know are dropped, and with them their connections. All are dropped when
-    /// the authorities change: the node has another certificate then.
+    /// Returns the client of a user. Drops the clients, and so the connections, of users that `access` does not
+    /// contain. Drops all clients when the authorities change, because the node then has a new certificate.
     pub(super) fn of(&self, principal: Principal, access: &Access) -> Arc<OnceCell<Client>> {
         let mut kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let Kept { authorities, clients } = &mut *kept;
@@ -51,7 +52,7 @@ impl Clients {
         client
     }
 
-    /// The cluster as the client of a user knows it. `None` if the user has no client yet.
+    /// The routing table of a user's client. `None` if the user has no client yet.
     pub(super) fn routing(&self, principal: Principal) -> Option<Arc<Routing>> {
         let kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         kept.clients.iter().find(|known| known.principal == principal)?.client.get().map(Client::routing)
@@ -66,7 +67,7 @@ pub(super) async fn connect(
 ) -> Result<Client, Error> {
     let address = reachable(listen).to_string();
     let login = match login {
-        // Without authorities the password stays on this machine.
+        // Without authorities the connection is plain, but the password does not leave this machine.
         Some((user, password)) => {
             let login = Login::new(user, password);
             login.clone().trust_pem(authorities).unwrap_or(login)
@@ -81,7 +82,7 @@ pub(super) fn pem_of_all(access: &Access) -> String {
     access.authorities.iter().map(pem_of).collect()
 }
 
-/// An address that the certificate of the node can name.
+/// Replaces an unspecified address with loopback, which the node's certificate can name.
 fn reachable(listen: SocketAddr) -> SocketAddr {
     let ip = match listen.ip() {
         ip if !ip.is_unspecified() => ip,
@@ -110,7 +111,7 @@ mod tests {
         for user in &users[1..] {
             clients.of(*user, &access);
         }
-        // One more than there is room for: the one that was used first had to go.
+        // The limit is exceeded by one, so the least recently used client was evicted.
         assert!(Arc::ptr_eq(&first, &clients.of(users[0], &access)));
         assert!(!Arc::ptr_eq(&anonymous, &clients.of(Principal::Anonymous, &access)));
         let removed = access.users[0].name.clone();

@@ -1,7 +1,9 @@
-//! Runs the operations of one request at the node, within the memory budget. REST and gRPC differ only in how they encode results.
+//! Runs the operations of one request at the node, within the memory budget. REST and gRPC differ only in how they
+//! encode results.
 //!
-//! The size of a value is unknown until it arrives. So a read is optimistic: if its result does not fit, the result is dropped, the request
-//! waits for that much memory, and the read is repeated. A write reserves its result first, because it cannot be repeated.
+//! The size of a value is unknown until it arrives. So a read is optimistic: if its result does not fit, the result is
+//! dropped, the request waits for that much memory, and the read is repeated. A write reserves its result first,
+//! because it cannot be repeated.
 
 use std::time::Duration;
 
@@ -43,7 +45,7 @@ impl Execution {
         Execution { client, space: budget.reservation(), until: Instant::now() + timeout }
     }
 
-    /// Runs one operation. Its result counts in `space`.
+    /// Runs one operation. Its result counts against `space`.
     pub(super) async fn run_one(
         &mut self,
         operation: Operation,
@@ -53,7 +55,8 @@ impl Execution {
         self.run(&[operation], options, size_of).await.pop().expect("each operation has a result")
     }
 
-    /// Runs operations whose order does not matter, and that are all reads or all writes. `encode` gets the index and the result of each.
+    /// Runs operations whose order does not matter, and that are all reads or all writes. `encode` gets the index and
+    /// the result of each.
     pub(super) async fn run_group(
         &mut self,
         operations: &[Operation],
@@ -73,7 +76,8 @@ impl Execution {
         }
     }
 
-    /// Lists one page of keys, and returns what `encode` makes of it: bytes that count in `space`, and anything else.
+    /// Lists one page of keys and returns the output of `encode`: the bytes, which count against `space`, and an extra
+    /// value.
     pub(super) async fn list<T>(
         &mut self,
         wanted: &KeysWanted,
@@ -113,7 +117,7 @@ impl Execution {
         results
     }
 
-    /// Returns the results, and index and size of those that did not fit.
+    /// Runs the operations once. Returns the results, and the index and size of each result that did not fit.
     async fn attempt(
         &mut self,
         operations: Vec<Operation>,
@@ -141,7 +145,7 @@ impl Execution {
         (results, dropped)
     }
 
-    /// The same options with the time that is left. `None`: it is over.
+    /// Returns `options` with the remaining time as the timeout, or `None` if the deadline has passed.
     fn in_time(&self, options: &Options) -> Option<Options> {
         let left = self.until.saturating_duration_since(Instant::now());
         (!left.is_zero()).then(|| options.clone().timeout(left))
@@ -149,7 +153,7 @@ impl Execution {
 }
 
 impl BatchAnswer {
-    /// For this many operations. It starts with `beginning`.
+    /// Creates the answer for a batch of `operations` operations, starting with the bytes `beginning`.
     pub(super) fn new(operations: usize, beginning: &[u8], size_of: EncodedSize) -> BatchAnswer {
         BatchAnswer { pieces: vec![beginning.to_vec()], operations, size_of }
     }
@@ -173,7 +177,7 @@ impl BatchAnswer {
         self.operations * API_OPERATION_BYTES + self.pieces.iter().map(Vec::capacity).sum::<usize>()
     }
 
-    /// Overwrites the first bytes of the beginning.
+    /// Overwrites the first bytes of the answer.
     pub(super) fn set_beginning(&mut self, beginning: &[u8]) {
         self.pieces[0][..beginning.len()].copy_from_slice(beginning);
     }
@@ -183,7 +187,7 @@ impl BatchAnswer {
     }
 }
 
-/// The size of values that are sent as they are.
+/// The size of values that are sent without encoding.
 pub(super) fn raw_size(values: &[Bytes]) -> usize {
     values.iter().map(|value| size_of::<Bytes>() + value.len()).sum()
 }

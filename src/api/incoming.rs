@@ -1,6 +1,7 @@
 //! Receives the body of a request within the limits of memory and time.
 //!
-//! Memory counts when bytes arrive, not when they are announced, so a client that announces much and sends little takes little.
+//! Bytes count against the budget when they arrive, not when they are announced. So a client cannot tie up memory by
+//! announcing a large body.
 
 use std::future::poll_fn;
 use std::pin::Pin;
@@ -21,11 +22,11 @@ use crate::limits::{
 /// The body of a request, as it arrives.
 pub(super) struct Incoming {
     body: Body,
-    /// Reading has begun, which answers `Expect: 100-continue`.
+    /// True once reading has begun, which answers `Expect: 100-continue`.
     is_begun: bool,
 }
 
-/// A whole body, which counts until `counted` is dropped.
+/// A complete body. It counts against the budget until `counted` is dropped.
 pub(super) struct Received {
     pub(super) bytes: Vec<u8>,
     pub(super) counted: OwnedSemaphorePermit,
@@ -38,7 +39,7 @@ impl AsRef<[u8]> for Received {
 }
 
 impl Received {
-    /// Bytes that count until the last slice of them is dropped.
+    /// Converts the body into bytes that count against the budget until their last slice is dropped.
     pub(super) fn into_bytes(self) -> Bytes {
         Bytes::from_owner(self)
     }
@@ -49,13 +50,13 @@ impl Incoming {
         Incoming { body, is_begun: false }
     }
 
-    /// The whole body, if it has at most `bytes_max` and arrives in time.
+    /// Reads the whole body. Fails if it exceeds `bytes_max` or does not arrive in time.
     pub(super) async fn read(&mut self, rest: &Rest, head: &Parts, bytes_max: usize) -> Result<Received, Problem> {
         let length = head.headers.get(header::CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse().ok());
         self.read_announced(rest, head, bytes_max, |_| length).await
     }
 
-    /// The same for a body whose length `announced` finds in its beginning.
+    /// Like `read`, but `announced` derives the body's length from its first bytes.
     pub(super) async fn read_announced(
         &mut self,
         rest: &Rest,
@@ -68,7 +69,8 @@ impl Incoming {
         let read = async {
             let (mut bytes, mut counted) = (Vec::new(), rest.budget.no_values());
             loop {
-                // Also before the first read, so that a client that sent `Expect: 100-continue` need not send the body.
+                // Also checked before the first read, so that a client that sent `Expect: 100-continue` need not send
+                // the body.
                 let expected = announced(&bytes);
                 if expected.is_some_and(|expected| bytes_max < expected) {
                     return Err(too_large(bytes_max));
@@ -120,8 +122,8 @@ impl Incoming {
         }
     }
 
-    /// Drops the rest of the body. Up to a limit it is read first: many clients look for an answer only when they have sent everything, and
-    /// lose it if the connection ends before.
+    /// Discards the rest of the body. Reads it first, up to a limit: many clients read the answer only after sending
+    /// everything, and lose it if the connection closes earlier.
     pub(super) async fn discard(&mut self, headers: &HeaderMap) {
         // A client that sent `Expect` learns from the answer that it need not go on.
         let is_awaited = !self.body.is_end_stream() && (self.is_begun || !headers.contains_key(header::EXPECT));
@@ -134,7 +136,7 @@ impl Incoming {
                     bytes += data.len();
                 }
             };
-            // Either way the answer follows.
+            // The answer is sent even after a timeout.
             let _ = timeout(REST_LEFTOVER_WITHIN, leftover).await;
         }
         self.body = Body::empty();

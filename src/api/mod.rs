@@ -1,9 +1,10 @@
 //! The port for keys and values over HTTP: REST for `curl` and scripts, and gRPC.
 //!
-//! head ──admission──► path, query, headers ──► body, within the memory limit ──► the node, through the client ──► answer
+//! head ──admission──► path, query, headers ──► body, within the memory limit ──► node, via the client ──► answer
 //!
-//! The port uses the Rust client inside the node's process, as the user of the request, with the same connections, deadlines, rights and
-//! limits as any other client, so it adds no work to a shard. One thread serves it, apart from that of the admin port: a flood of requests delays no probe.
+//! The port uses the Rust client inside the node's process, as the user of the request, with the same connections,
+//! deadlines, rights and limits as any other client, so it adds no work to a shard. One thread serves it, apart from
+//! that of the admin port: a flood of requests delays no probe.
 
 mod budget;
 mod clients;
@@ -48,18 +49,18 @@ pub(crate) use totals::RestTotals;
 pub(crate) struct RestPort {
     /// Dropping it closes the port.
     is_open: watch::Sender<()>,
-    /// Says nothing; it is disconnected when all have their answers.
+    /// Carries no messages; disconnects when all requests are answered.
     ended: flume::Receiver<()>,
 }
 
-/// How long the port waits for its clients.
+/// The timeouts of the port for slow clients.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Patience {
-    /// From the beginning of a connection, or its last answer, to the end of the next request's head.
+    /// Time from the start of a connection, or its last answer, to the end of the next request's head.
     pub(crate) head: Duration,
-    /// From there to the end of the body.
+    /// Time from the end of the head to the end of the body.
     pub(crate) body: Duration,
-    /// For a body or an answer to be sent or taken, if others need the room that it takes.
+    /// Time to transfer a body or an answer, if other requests need its memory.
     pub(crate) in_need: Duration,
 }
 
@@ -90,7 +91,7 @@ struct Interfaces {
 
 const OPENAPI: &str = include_str!("../../docs/spec/openapi.json");
 
-/// Serves on `listeners` until it is closed, to those whom `entrance` lets in.
+/// Serves on `listeners` until the port is closed. `entrance` authenticates the requests.
 pub(crate) fn start(
     listeners: Vec<TcpListener>,
     entrance: Arc<HttpEntrance>,
@@ -119,8 +120,8 @@ pub(crate) fn start(
 }
 
 impl RestPort {
-    /// Takes no new connections and no further requests, and ends open streams. Requests in progress go on; the receiver is disconnected
-    /// when all of them are answered.
+    /// Stops accepting connections and requests, and ends open streams. Requests in progress continue; the returned
+    /// receiver disconnects when all of them are answered.
     pub(crate) fn close(self) -> flume::Receiver<()> {
         drop(self.is_open);
         self.ended
@@ -142,7 +143,8 @@ async fn answer(State(Interfaces { rest, grpc }): State<Interfaces>, request: Re
             rest.respond(answer)
         }
         Err(problem) => {
-            // Only with HTTP/1 is a request that waits without a share limited by its connection.
+            // This request holds no memory share. Only HTTP/1, with one request per connection, bounds how many such
+            // requests wait.
             if head.version < Version::HTTP_2 {
                 body.discard(&head.headers).await;
             }
@@ -177,7 +179,7 @@ impl Rest {
         self.port.has_changed().is_err()
     }
 
-    /// Notes in the extensions of the request on whose behalf it is made, or refuses it.
+    /// Authenticates the request and stores the caller in its extensions, or refuses it.
     fn admit(&self, head: &mut Parts) -> Result<(), Problem> {
         self.entrance.names.admit(head).map_err(|(status, detail)| Problem::bad(status, "turned_away", detail))?;
         let caller = self.entrance.admit(head).map_err(Problem::not_let_in)?;
@@ -215,7 +217,7 @@ impl Rest {
         }
     }
 
-    /// The connections to the node for the user of the request.
+    /// Returns the client for the user of the request, and connects it if needed.
     async fn client(&self, head: &Parts) -> Result<Client, Problem> {
         let principal = principal_of(head);
         let connect = async || {
@@ -224,8 +226,8 @@ impl Rest {
                 || Problem::bad(StatusCode::SERVICE_UNAVAILABLE, "not_serving", "the node is starting or stopping");
             let node = node.ok_or_else(starting)?;
             let login = credentials(&head.headers).filter(|_| principal != Principal::Anonymous);
-            // An operator's certificate need not name this address, and its authority is unknown here. A plain connection stays on this
-            // machine.
+            // An operator's certificate may not name this address, and its authority is unknown here. So the connection
+            // is plain in that case; it does not leave this machine.
             let is_issued = !self.entrance.certificate.is_from_files();
             let authorities = if is_issued { self.entrance.with_access(clients::pem_of_all) } else { String::new() };
             let client = clients::connect((node.node, node.listen), login, &authorities).await;
@@ -235,7 +237,8 @@ impl Rest {
         client.get_or_try_init(connect).await.cloned()
     }
 
-    /// Names the reason why the node knows no keyspace of this name. It says the same to those who may not use it.
+    /// Refines an "unknown keyspace" error, which the node also returns to users without the right. Reports the missing
+    /// right, or lists the keyspaces that the user may read.
     fn explain(&self, problem: Problem, head: &Parts, action: Action<'_>) -> Problem {
         let (Action::Read(keyspace) | Action::Write(keyspace)) = action else { return problem };
         let (true, Some(caller)) = (problem.is_unknown_keyspace(), head.extensions.get::<Caller>()) else {
@@ -251,12 +254,12 @@ impl Rest {
     }
 }
 
-/// On whose behalf a request is made.
+/// The principal of an admitted request.
 fn principal_of(head: &Parts) -> Principal {
     head.extensions.get::<Caller>().and_then(|caller| caller.principal).unwrap_or_default()
 }
 
-/// `OPTIONS`, or a method that is none of `allowed`.
+/// Answers `OPTIONS`, or refuses a method that is not in `allowed`.
 fn other_method(method: &Method, allowed: &'static str) -> Result<Response, Problem> {
     let allow = [(header::ALLOW, allowed)];
     if method == Method::OPTIONS {

@@ -28,13 +28,13 @@ struct Counted<T> {
     hold: Arc<ClientHold>,
 }
 
-/// A body of these pieces, for which `space` was reserved.
+/// Builds a body from `pieces`, for which `space` was reserved.
 pub(super) fn body_of(head: &Parts, space: Reservation, pieces: Vec<Bytes>, trailers: Option<HeaderMap>) -> Body {
     let hold = space.hold_for_client(head, pieces.iter().map(Bytes::len).sum());
     counted(Body::new(Pieces { pieces: pieces.into(), trailers }), hold)
 }
 
-/// One piece of a stream, for which `space` was reserved.
+/// Wraps one piece of a stream, for which `space` was reserved.
 pub(super) fn piece_of(head: &Parts, space: Reservation, content: Bytes) -> Bytes {
     let hold = Arc::new(space.hold_for_client(head, content.len()));
     Bytes::from_owner(Counted { content, hold })
@@ -45,7 +45,7 @@ pub(super) fn counted(content: Body, hold: ClientHold) -> Body {
     Body::new(Counted { content, hold: Arc::new(hold) })
 }
 
-/// The same bytes without spare capacity, which would not be counted.
+/// Removes spare capacity, which the budget would not count.
 pub(super) fn exact(bytes: impl Into<Vec<u8>>) -> Bytes {
     bytes.into().into_boxed_slice().into()
 }

@@ -1,5 +1,5 @@
-//! Error responses as `application/problem+json` (RFC 9457). The additional field `changed` says whether a write may have happened in
-//! spite of the error.
+//! Error responses as `application/problem+json` (RFC 9457). The additional field `changed` says whether a write may
+//! have happened in spite of the error.
 
 use std::time::Duration;
 
@@ -15,22 +15,22 @@ use crate::cli::text::context_text;
 use crate::http_server::{LOGIN_SCHEME, status_of as status_of_login};
 use crate::limits::API_DETAIL_BYTES_MAX;
 
-/// Why there is no result.
+/// An error response.
 #[derive(Debug)]
 pub(super) struct Problem {
     pub(super) status: StatusCode,
-    /// One word for it, the same for all of a kind; those of the cluster are the client's.
+    /// A one-word error kind. Errors from the cluster use the kinds of the Rust client.
     pub(super) kind: &'static str,
     pub(super) detail: String,
     pub(super) changed: Changed,
-    /// The time that the cluster asks for; without it, a problem that passes is to be tried again soon.
+    /// The retry delay that the cluster requests. Without it, a transient error gets the minimum delay.
     pub(super) retry_after: Option<Duration>,
-    /// What a read has seen that found nothing, or a change that was not made.
+    /// The context of a read that found nothing, or of a conditional write that was not applied.
     context: Option<String>,
 }
 
 impl Problem {
-    /// The request cannot be right, or not here. Nothing happened.
+    /// An error of a request that had no effect.
     pub(super) fn bad(status: StatusCode, kind: &'static str, detail: impl Into<String>) -> Problem {
         let detail = shortened(detail.into());
         Problem { status, kind, detail, changed: Changed::Nothing, retry_after: None, context: None }
@@ -40,13 +40,13 @@ impl Problem {
         Problem::bad(StatusCode::BAD_REQUEST, "bad_request", detail)
     }
 
-    /// The key holds nothing; whoever writes it next has seen `context`.
+    /// The key has no value. `context` is for the next write to it.
     pub(super) fn not_found(context: &Context) -> Problem {
         let problem = Problem::bad(StatusCode::NOT_FOUND, "not_found", "there is nothing under this key");
         Problem { context: Some(context_text(context)), ..problem }
     }
 
-    /// The register holds something else than the change was made for; `context` is that of what it holds.
+    /// The condition of a request is not met. `context` is that of the key's current state.
     pub(super) fn conflict(context: Context) -> Problem {
         let detail = "the key holds something else than this was asked for; get it, and ask again with its ETag";
         let problem = Problem::bad(StatusCode::PRECONDITION_FAILED, "conflict", detail);
@@ -65,7 +65,7 @@ impl Problem {
         Problem::bad(StatusCode::SERVICE_UNAVAILABLE, "stopping", "the node is stopping; ask another one")
     }
 
-    /// Why a read has no result: it changes nothing, however it ends.
+    /// The error response for a failed read, which never changes anything.
     pub(super) fn of_read(error: &Error) -> Problem {
         let retry_after = match error {
             Error::Refused { retry_after, .. } => *retry_after,
@@ -81,14 +81,14 @@ impl Problem {
         Problem { changed, status: if is_unknown { StatusCode::GATEWAY_TIMEOUT } else { problem.status }, ..problem }
     }
 
-    /// The port does not let the request in.
+    /// The error response for a failed login.
     pub(super) fn not_let_in(error: LoginError) -> Problem {
         let (status, detail) = status_of_login(error);
         let kind = if status == StatusCode::UNAUTHORIZED { "login_needed" } else { "https_needed" };
         Problem::bad(status, kind, detail)
     }
 
-    /// The user has no right for this.
+    /// The error response for a user who lacks the right for `action`.
     pub(super) fn not_allowed(user: &str, action: Action<'_>) -> Problem {
         let (verb, option, keyspace) = match action {
             Action::Read(keyspace) => ("read", "--read", keyspace),
@@ -106,7 +106,7 @@ impl Problem {
         self.kind == "unknown_keyspace"
     }
 
-    /// Names the keyspaces that there are.
+    /// Appends the names of the available keyspaces to the detail.
     pub(super) fn with_keyspaces(self, names: &[&str]) -> Problem {
         Problem { detail: shortened(format!("{}; there are: {}", self.detail, names.join(", "))), ..self }
     }

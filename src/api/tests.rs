@@ -1,4 +1,4 @@
-//! Tests with clients that make the port wait. They need no node behind it.
+//! Tests of the port with slow clients. They need no running node.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -18,7 +18,7 @@ use crate::http_server::entrance_tests::{basic, closed, entrance, network};
 use crate::limits::{API_REQUEST_BYTES, API_SMALL_BODY_BYTES};
 use crate::supervisor::Lifecycle;
 
-/// Longer than anything here takes, and shorter than the port's own patience with those who are idle.
+/// Longer than any step of these tests, and shorter than the port's default idle timeout.
 const SOON: Duration = Duration::from_secs(30);
 const NEVER: Duration = Duration::from_secs(3600);
 const PUT: &str = "PUT /v1/kv/default/k HTTP/1.1\r\nhost: localhost\r\ncontent-length: 1048576\r\n\r\n";
@@ -32,14 +32,14 @@ fn open(patience: Patience) -> (RestPort, SocketAddr, Arc<RestTotals>) {
     (port.expect("it starts"), address, totals)
 }
 
-/// Says `beginning`, then `more` again and again until the port hangs up; all that it has answered.
+/// Sends `beginning`, then repeats `more` until the port closes the connection. Returns all that the port sent.
 fn trickle(server: SocketAddr, beginning: &str, more: &[u8]) -> String {
     let mut stream = TcpStream::connect(server).expect("the port is open");
     stream.write_all(beginning.as_bytes()).expect("it listens");
     stream.set_read_timeout(Some(Duration::from_millis(5))).expect("a timeout can be set");
     let (began, mut answer, mut piece) = (Instant::now(), Vec::new(), [0; 4096]);
     while began.elapsed() < SOON {
-        // It may have hung up on us already; reading tells.
+        // The port may have closed the connection already; the read detects that.
         let _ = stream.write_all(more);
         match stream.read(&mut piece) {
             Ok(0) => return String::from_utf8(answer).expect("text"),
@@ -70,12 +70,12 @@ fn a_body_that_trickles_is_told_that_it_is_too_slow() {
 #[test]
 fn a_tls_handshake_that_is_never_completed_is_closed_like_an_idle_connection() {
     let (_port, server, _) = open(Patience { head: Duration::from_millis(50), ..Patience::default() });
-    // The header of a record of 512 bytes, of which none comes.
+    // The header of a 512-byte TLS record whose body never arrives.
     assert_eq!(trickle(server, "\x16\x03\x01\x02\0", b""), "");
     assert_eq!(trickle(server, "\x16", b""), "");
 }
 
-/// The status of a put of a megabyte.
+/// Puts a megabyte, and returns the status code.
 fn put(server: SocketAddr) -> String {
     let mut client = TcpStream::connect(server).expect("the port is open");
     client.set_read_timeout(Some(SOON)).expect("a timeout can be set");
@@ -93,21 +93,21 @@ fn whoever_holds_room_and_sends_no_more_makes_room_for_others() {
     for (in_need, are_all_served) in [(Duration::ZERO, true), (NEVER, false)] {
         let (_port, server, totals) = open(Patience { in_need, ..Patience::default() });
         let mut others = Vec::new();
-        // There is room for half of them.
+        // The budget holds half of these bodies.
         let statuses = (0..64).map(|_| {
             let mut other = TcpStream::connect(server).expect("the port is open");
-            // It may be refused before all of it is said.
+            // The port may refuse the request before all of it is sent.
             let _ = other.write_all(&unfinished);
             others.push(other);
             put(server)
         });
         let refused = statuses.filter(|status| status != "503").inspect(|status| assert_eq!(status, "429")).count();
-        // Those who had room are told that there is no node.
+        // Admitted requests get 503, because there is no node.
         assert_eq!((refused == 0, 0 < totals.evicted()), (are_all_served, are_all_served), "{refused} had no room");
     }
 }
 
-/// The port asks its own node from this machine, so that the node itself would let everybody in.
+/// The port connects to its node locally, so the node alone would treat every caller as a local one.
 #[test]
 async fn a_request_from_another_machine_needs_a_login_whatever_the_node_behind_the_port_would_say() {
     let (own, other) = ((network(true, false), None), network(false, true));
@@ -163,7 +163,7 @@ fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
     [&(payload.len() as u32).to_be_bytes()[1..], &[kind, flags], &stream.to_be_bytes(), payload].concat()
 }
 
-/// A whole health check. Its path is in the table of HPACK after the first one, as with real clients.
+/// The frames of one health check. After the first call its path is in the HPACK table, as with real clients.
 fn health_check(stream: u32) -> Vec<u8> {
     let indexed = |name: u8, value: &str| [&[0x40 | name, value.len() as u8], value.as_bytes()].concat();
     let (path, kind) = (indexed(4, "/grpc.health.v1.Health/Check"), indexed(31, "application/grpc"));

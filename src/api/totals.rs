@@ -4,11 +4,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use axum::http::StatusCode;
 
-/// Counts for as long as the process runs.
+/// Counters since the start of the process.
 #[derive(Debug, Default)]
 pub(crate) struct RestTotals {
     pub(super) evicted: AtomicU64,
-    /// By class of status, the successes first.
+    /// Indexed by status class, from 2xx to 5xx.
     answers: [AtomicU64; 4],
 }
 
@@ -18,7 +18,7 @@ impl RestTotals {
         self.answers[class.min(3)].fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Connections closed to make room for others.
+    /// The number of connections evicted in favour of others.
     pub(crate) fn evicted(&self) -> u64 {
         self.evicted.load(Ordering::Relaxed)
     }

@@ -1,7 +1,7 @@
 //! Transfers between the node and HTTP clients that hold memory.
 //!
-//! Slow transfers continue as long as there is memory. When another request needs some, the connections whose slow transfers hold most are
-//! closed first.
+//! Slow transfers continue as long as there is memory. When another request needs some, the connections whose slow
+//! transfers hold most are closed first.
 
 use std::cmp::Reverse;
 use std::collections::HashMap;
@@ -13,7 +13,7 @@ use rondo_protocol::ticket::Ticket;
 
 use crate::http_server::HangUp;
 
-/// A part of the port's memory: see [`budget`](super::budget).
+/// One of the port's memory pools: see [`budget`](super::budget).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Pool {
     Requests,
@@ -21,7 +21,7 @@ pub(super) enum Pool {
     Reserve,
 }
 
-/// All that are in progress.
+/// All transfers in progress.
 #[derive(Clone, Default, Debug)]
 pub(super) struct Transfers(Arc<Mutex<Slab<Transfer>>>);
 
@@ -33,7 +33,7 @@ struct Transfer {
     client: HangUp,
 }
 
-/// One of them, until this is dropped.
+/// A guard that keeps a transfer registered until it is dropped.
 #[derive(Debug)]
 pub(super) struct UnderWay {
     transfers: Transfers,
@@ -41,14 +41,14 @@ pub(super) struct UnderWay {
 }
 
 impl Transfers {
-    /// `client` begins to send or to receive, and holds `bytes` of `pool` meanwhile.
+    /// Registers a transfer to or from `client` that holds `bytes` of `pool`.
     pub(super) fn begin(&self, client: HangUp, pool: Pool, bytes: usize) -> UnderWay {
         let ticket = self.lock().insert(Transfer { began: Instant::now(), pool, bytes, client });
         UnderWay { transfers: self.clone(), ticket }
     }
 
-    /// Closes connections with transfers older than `slow_after` that hold `bytes` of `pool` together, and returns how many. If they hold
-    /// less, none is closed.
+    /// Frees `bytes` of `pool` by closing connections with transfers older than `slow_after`, and returns how many it
+    /// closed. If those transfers hold less in total, closes none and returns `None`.
     pub(super) fn evict(&self, pool: Pool, bytes: usize, slow_after: Duration) -> Option<u64> {
         let (mut transfers, now) = (self.lock(), Instant::now());
         let mut connections = HashMap::<usize, (usize, Vec<Ticket>)>::new();
@@ -77,7 +77,7 @@ impl Transfers {
 }
 
 impl UnderWay {
-    /// It holds so many bytes more.
+    /// Adds `bytes` to the memory that the transfer holds.
     pub(super) fn grow(&self, bytes: usize) {
         if let Some(transfer) = self.transfers.lock().get_mut(self.ticket) {
             transfer.bytes += bytes;

@@ -12,14 +12,15 @@ use crate::api::{Incoming, Problem, Rest};
 
 pub(super) const PREFIX_BYTES: usize = 5;
 
-/// The body of a call that has one message of at most `bytes_max`, with its prefix. It counts until its last slice is dropped.
+/// Receives the body of a call with one message of at most `bytes_max`, and returns it with its prefix. It counts
+/// against the budget until its last slice is dropped.
 pub(super) async fn receive(rest: &Rest, head: &Parts, mut body: Incoming, bytes_max: usize) -> Result<Bytes, Problem> {
     let framed = body.read_announced(rest, head, PREFIX_BYTES + bytes_max, announced).await?.into_bytes();
     check(&framed)?;
     Ok(framed)
 }
 
-/// Decodes what [`receive`] has returned. Fields of bytes are slices of it.
+/// Decodes the output of [`receive`]. Fields of type `bytes` are slices of it.
 pub(super) fn decode<M: Message + Default>(framed: &Bytes) -> Result<M, Problem> {
     M::decode(framed.slice(PREFIX_BYTES..)).map_err(|error| Problem::bad_request(error.to_string()))
 }
@@ -44,12 +45,12 @@ pub(super) fn trailers(status: &Status) -> HeaderMap {
     trailers
 }
 
-/// An answer whose body has messages and trailers.
+/// Wraps a body of messages and trailers in a gRPC response.
 pub(super) fn response(body: Body) -> Response {
     ([(header::CONTENT_TYPE, HeaderValue::from_static("application/grpc"))], body).into_response()
 }
 
-/// The length of the first message with its prefix, once that has arrived.
+/// The length of the first message including its prefix; `None` until the prefix has arrived.
 fn announced(beginning: &[u8]) -> Option<usize> {
     let [_, length @ ..] = *beginning.first_chunk::<PREFIX_BYTES>()?;
     Some(PREFIX_BYTES + u32::from_be_bytes(length) as usize)

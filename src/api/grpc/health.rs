@@ -13,7 +13,7 @@ use crate::admin::is_ready;
 use crate::api::{Problem, Rest};
 use crate::limits::GRPC_HEALTH_INTERVAL;
 
-/// The same as `/health/ready` of the admin port.
+/// The gRPC health service. It reports the same readiness as `/health/ready` of the admin port.
 pub(super) struct HealthOfNode(pub(super) Arc<Rest>);
 
 impl HealthOfNode {

@@ -1,4 +1,4 @@
-//! The service for keys and values.
+//! The gRPC service `rondo.v1.KV`.
 
 use std::sync::Arc;
 
@@ -77,7 +77,7 @@ async fn batch(rest: &Rest, head: &Parts, message: &Bytes) -> Result<Response, P
     let mut answer = BatchAnswer::new(count, &[0; PREFIX_BYTES], raw_size);
     for group in groups(&steps) {
         let operations: Vec<_> = group.iter().map(|step| step.operation.clone()).collect();
-        // Encoded messages that follow each other decode as one, with the elements of all their lists.
+        // Concatenated protobuf messages decode as one message, with their repeated fields appended.
         let encode = |index: usize, result| {
             let reply = reply_to(&group[index], result, &client, rest, head).unwrap_or_else(failure);
             BatchReply { answers: vec![Answer { answer: Some(reply) }] }.encode_to_vec()

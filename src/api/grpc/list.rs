@@ -1,4 +1,4 @@
-//! The keys of a keyspace, page by page.
+//! The streaming call that lists the keys of a keyspace, page by page.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -24,13 +24,13 @@ use crate::api::execution::Execution;
 use crate::api::outgoing::piece_of;
 use crate::api::{Problem, Rest};
 
-/// A list in progress.
+/// A listing in progress.
 struct Listing {
     rest: Arc<Rest>,
     head: Parts,
     client: Client,
     keyspace: String,
-    /// The end of the whole call, if its client has set one.
+    /// The deadline of the whole call, if the client has set one.
     until: Option<Instant>,
     /// The next page; `None` after the last one.
     wanted: Option<KeysWanted>,
@@ -43,7 +43,7 @@ pub(super) async fn list(rest: &Arc<Rest>, head: &Parts, message: Bytes) -> Resu
     let client = rest.client(head).await?;
     let mut listing =
         Box::new(Listing { rest: Arc::clone(rest), head: head.clone(), client, keyspace, until, wanted: None });
-    // Before the headers, because clients retry only calls that fail without them.
+    // Fetched before the headers are sent, because clients retry only calls that fail before the headers.
     let first = listing.page(wanted).await?;
     let others = stream::unfold(Some(listing), |listing| async move {
         let mut listing = listing?;
@@ -61,7 +61,7 @@ pub(super) async fn list(rest: &Arc<Rest>, head: &Parts, message: Bytes) -> Resu
     Ok(framing::response(Body::new(StreamBody::new(frames))))
 }
 
-/// The keyspace, and the first page. Nothing longer than a key is kept of the message.
+/// Decodes the keyspace and the request for the first page. Keeps no part of the message that is longer than a key.
 fn decode(message: Bytes) -> Result<(String, KeysWanted), Problem> {
     let KeysRequest { keyspace, prefix, cursor } = framing::decode(&message)?;
     if KEY_BYTES_MAX < prefix.len() {
@@ -75,7 +75,7 @@ fn decode(message: Bytes) -> Result<(String, KeysWanted), Problem> {
 }
 
 impl Listing {
-    /// One encoded page, which counts until it is sent.
+    /// Fetches and encodes one page. It counts against the budget until it is sent.
     async fn page(&mut self, wanted: KeysWanted) -> Result<Bytes, Problem> {
         let until = self.until.unwrap_or_else(|| Instant::now() + REQUEST_TIMEOUT_DEFAULT);
         let mut execution = Execution { client: self.client.clone(), space: self.rest.budget.reservation(), until };

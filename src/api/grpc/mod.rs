@@ -2,10 +2,11 @@
 //!
 //! head ──admission──► whole message, within the memory limit ──► service ──► answer, which counts until it is sent
 //!
-//! Health and reflection are services of `tonic`. The service for keys decodes and encodes its messages itself, with `prost`: a generated
-//! server would copy each message, and decode all operations of a batch before they can be counted.
+//! Health and reflection are services of `tonic`. The service for keys decodes and encodes its messages itself, with
+//! `prost`: a generated server would copy each message, and decode all operations of a batch before they can be
+//! counted.
 //!
-//! `docs/spec/rondo.proto` says what the messages mean. `cargo xtask grpc` makes their code.
+//! `docs/spec/rondo.proto` defines the messages. `cargo xtask grpc` generates their code.
 
 mod framing;
 mod health;
@@ -63,7 +64,7 @@ impl Services {
         Services(TowerToHyperService::new(router))
     }
 
-    /// Answers a call. `admitted` says whether there is memory for it.
+    /// Serves a call. `admitted` is an error if there is no memory for it.
     pub(super) async fn serve(
         &self,
         rest: &Arc<Rest>,
@@ -108,7 +109,7 @@ impl Services {
                 }
             }
             REFLECTION | REFLECTION_ALPHA => {
-                // Its questions wait in a queue, and its answers have up to the size of the descriptions.
+                // Reserves memory for the queued requests, and for responses as large as the descriptors.
                 let bytes = GRPC_REFLECTION_BYTES_MAX + 3 * (GRPC_STREAM_BYTES + DESCRIPTION.len());
                 self.open_stream(rest, head, reflection::questions(rest, body), bytes).await
             }
@@ -122,7 +123,7 @@ impl Services {
     /// Calls a method that stays open as long as its client wants, and holds `bytes` meanwhile.
     async fn open_stream(&self, rest: &Rest, head: &Parts, body: Body, bytes: usize) -> Result<Response, Problem> {
         let mut space = rest.budget.reservation();
-        // It must not take the reserve, which it would never return.
+        // A stream must not take the reserve, because it might never return it.
         space.add_shared(bytes).await?;
         let answer = self.call(head, body).await;
         Ok(answer.map(|body| counted(body, space.hold_for_client(head, bytes))))
@@ -142,7 +143,7 @@ pub(super) fn is_for_grpc(headers: &HeaderMap) -> bool {
     kind.is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"))
 }
 
-/// Why the client could not read the outcome of this call, which therefore must not begin.
+/// Returns a refusal if the client could not read the outcome of this call. Such a call must not start.
 fn refusal_of(head: &Parts) -> Option<(StatusCode, &'static str)> {
     let kind = head.headers.get(header::CONTENT_TYPE).and_then(|kind| kind.to_str().ok()?.split(';').next());
     if head.version < Version::HTTP_2 {

@@ -1,7 +1,7 @@
-//! The questions of a call of reflection.
+//! Reads the request stream of a reflection call.
 //!
-//! The service reads the next question only when its client has taken the last answer, and HTTP/2 would buffer the others up to its window.
-//! So a task reads them as they arrive, up to a limit for the whole call.
+//! The service reads the next request only after its client has taken the last response, and HTTP/2 would buffer the
+//! others up to its window. So a task reads them as they arrive, up to a limit for the whole call.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -14,7 +14,8 @@ use tokio::sync::mpsc;
 use crate::api::{Incoming, Rest};
 use crate::limits::GRPC_REFLECTION_BYTES_MAX;
 
-/// The same body, which ends at its limit or when the node stops. The service then ends the call, and tools begin another one.
+/// Wraps `body` so that it ends at the byte limit or when the node stops. The service then ends the call, and tools
+/// start a new one.
 pub(super) fn questions(rest: &Arc<Rest>, mut body: Incoming) -> Body {
     let ((sender, mut receiver), rest) = (mpsc::unbounded_channel(), Arc::clone(rest));
     tokio::spawn(async move {

@@ -1,4 +1,4 @@
-//! Errors as clients of gRPC expect them.
+//! Maps errors to gRPC status codes and metadata.
 
 use std::time::Duration;
 
@@ -12,15 +12,15 @@ use crate::api::Problem;
 
 /// Whether a write may have happened in spite of the error: `no` or `perhaps`.
 const CHANGED: &str = "rondo-changed";
-/// Replaces the backoff of a client's retry policy; a negative number forbids a retry. The node knows no better time than the client, so it
-/// sends only the latter.
+/// The header that overrides the backoff of a client's retry policy; a negative value forbids a retry. The node only
+/// sends negative values, because it knows no better backoff than the client.
 const PUSHBACK: &str = "grpc-retry-pushback-ms";
 
 impl Problem {
     pub(super) fn code(&self) -> Code {
         match self.status {
             _ if self.changed == Changed::Perhaps => Code::DeadlineExceeded,
-            // A read, whose time is not over.
+            // A read whose deadline has not passed.
             _ if self.kind == "connection_lost" => Code::Unavailable,
             StatusCode::BAD_REQUEST if self.kind == "other_policy" => Code::FailedPrecondition,
             StatusCode::BAD_REQUEST | StatusCode::PAYLOAD_TOO_LARGE => Code::InvalidArgument,
@@ -49,13 +49,13 @@ impl From<Problem> for Status {
     }
 }
 
-/// For a call that may have had an effect, and that would have it twice if a client's retry policy repeated it.
+/// Forbids automatic retries of a call that may have taken effect and is not idempotent.
 pub(super) fn forbid_retries(mut status: Status) -> Status {
     status.metadata_mut().insert(PUSHBACK, (-1).into());
     status
 }
 
-/// The status by which the port counts an answer.
+/// The HTTP status under which the metrics count a gRPC code.
 pub(super) fn as_http(code: Code) -> StatusCode {
     match code {
         Code::Ok => StatusCode::OK,
@@ -71,7 +71,7 @@ pub(super) fn as_http(code: Code) -> StatusCode {
     }
 }
 
-/// How long the client waits (`grpc-timeout`): at most eight digits and a unit.
+/// Parses the `grpc-timeout` header: at most eight digits and a unit.
 pub(super) fn timeout_of(headers: &HeaderMap) -> Result<Duration, Problem> {
     let Some(text) = headers.get("grpc-timeout") else { return Ok(REQUEST_TIMEOUT_DEFAULT) };
     let time = text.to_str().ok().and_then(|text| {

@@ -1,4 +1,4 @@
-//! Operations as the client takes them, and in which groups they may be sent.
+//! Converts gRPC operations into those of the Rust client, and groups the ones that may be sent together.
 
 use std::time::Duration;
 
@@ -22,7 +22,7 @@ pub(super) struct Step {
 }
 
 impl Step {
-    /// What an operation of a message means, or why it means nothing.
+    /// Validates and converts one operation of a message.
     pub(super) fn of(op: Op, client: &rondo_client::Client) -> Result<Step, Problem> {
         match op {
             Op::Get(GetRequest { keyspace, key, read }) => Step::new(keyspace, read, 0, Operation::get(key)),
@@ -71,7 +71,7 @@ impl Step {
         matches!(self.operation, Operation::Change { action: Action::Add(_), .. })
     }
 
-    /// The right that it needs.
+    /// The right that the operation requires.
     pub(super) fn right(&self) -> Right<'_> {
         let keyspace = self.keyspace.as_bytes();
         if self.is_read() { Right::Read(keyspace) } else { Right::Write(keyspace) }
@@ -82,8 +82,8 @@ impl Step {
     }
 }
 
-/// The keyspace that a message names. A name that is too long fails its own operation, but the whole call if the operation has no memory for
-/// it.
+/// The keyspace that a message names; `default` if the name is empty. A name that is too long normally fails only its
+/// own operation. It fails the whole call if it does not fit into the memory reserved for an operation.
 pub(super) fn keyspace_of(name: String) -> Result<String, Problem> {
     match name.len() {
         0 => Ok("default".to_owned()),
@@ -103,8 +103,8 @@ fn is_register(client: &rondo_client::Client, keyspace: &str) -> bool {
     policy_of(client, keyspace.as_bytes()) == Some(ConflictPolicy::Register)
 }
 
-/// What must be true for a write, and what its writer has seen. A context replaces exactly what it stands for, and registers can tell
-/// whether that is still there.
+/// Returns the condition and the context of a write. In a register, a context without `only_if` implies the condition
+/// that the key is unchanged.
 fn condition_of(
     only_if: Option<messages::Condition>,
     seen: Bytes,
@@ -125,7 +125,8 @@ fn condition_of(
     })
 }
 
-/// Parts of `steps` that may be sent at once: of the same options and kind, and none of them after a write of its key.
+/// Splits `steps` into groups that may be sent at once: equal options, only reads or only writes, and no key written
+/// twice.
 pub(super) fn groups(steps: &[Step]) -> impl Iterator<Item = &[Step]> {
     let mut rest = steps;
     std::iter::from_fn(move || {

@@ -20,7 +20,7 @@ pub(super) fn prefers_json(headers: &HeaderMap) -> bool {
     quality("application/octet-stream") < quality("application/json")
 }
 
-/// A part of `Accept`.
+/// One media range of an `Accept` header.
 struct Range<'a> {
     kind: &'a str,
     quality: u16,
@@ -31,7 +31,7 @@ impl Range<'_> {
         let mut parts = text.split(';').map(str::trim);
         let kind = parts.next().unwrap_or_default();
         let weight = parts.find_map(|part| part.strip_prefix("q=").or_else(|| part.strip_prefix("Q=")));
-        // What is no number is taken for no preference.
+        // An invalid weight counts as the default, 1.
         let quality = weight.and_then(|weight| weight.trim().parse::<f32>().ok()).unwrap_or(1.0);
         Range { kind, quality: (quality.clamp(0.0, 1.0) * 1000.0).round() as u16 }
     }
@@ -51,7 +51,7 @@ mod tests {
             ("Application/JSON; charset=utf-8", true),
             ("application/json, */*;q=0.5", true),
             ("text/html, application/json;q=0.9", true),
-            // What axios sends.
+            // The default header of axios.
             ("application/json, text/plain, */*", false),
             ("application/json;q=0, */*", false),
             ("application/json;q=0.2, application/octet-stream;q=0.1", true),

@@ -9,7 +9,7 @@ use rondo_protocol::limits::{REQUEST_TIMEOUT_DEFAULT, REQUEST_TIMEOUT_MAX};
 
 use crate::api::problem::Problem;
 
-/// What the query says; the rest is as the keyspace says.
+/// The query parameters. Omitted ones take the defaults of the keyspace.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Parameters {
     /// `r`, for reads.
@@ -17,20 +17,20 @@ pub(super) struct Parameters {
     /// `w`, for writes.
     pub(super) write: Option<Level>,
     quorum: QuorumKind,
-    /// How long a value stays.
+    /// The time to live of a written value.
     pub(super) ttl: Option<Duration>,
-    /// How long the client waits.
+    /// The timeout of the request.
     pub(super) timeout: Duration,
 }
 
-/// Keyspace and key of the path behind `/v1/kv/`; no key if there is no slash behind the keyspace.
+/// Parses keyspace and key from the path after `/v1/kv/`. There is no key if no slash follows the keyspace.
 pub(super) fn parse_path(path: &str) -> Result<(Vec<u8>, Option<Vec<u8>>), Problem> {
     let decode = |text: &str| {
         percent_decode(text)
             .ok_or_else(|| Problem::bad_request("a % in the path needs two hexadecimal digits behind it"))
     };
     let Some((keyspace, key)) = path.split_once('/') else { return Ok((decode(path)?, None)) };
-    // However they are written, most clients and proxies take these for steps, and ask for another key.
+    // Most clients and proxies resolve dot segments, even percent-encoded ones, and so request a different key.
     let is_step = |part: &str| matches!(&*part.to_ascii_lowercase().replace("%2e", "."), "." | "..");
     if key.split('/').any(is_step) {
         return Err(Problem::bad_request("a key with a part . or .. is not safe in a path"));
@@ -68,18 +68,18 @@ impl Parameters {
                 }
                 _ => return Err(wrong("there is none of that name")),
             }
-            // Only known names, each once: so it stays short.
+            // Holds only known names, each once, so the list stays short.
             seen.push(name);
         }
         Ok(parameters)
     }
 
-    /// For a read of `keyspace`.
+    /// The options for a read of `keyspace`.
     pub(super) fn of_read(&self, keyspace: impl AsRef<[u8]>) -> Options {
         self.options(keyspace, self.read)
     }
 
-    /// For a write to `keyspace`.
+    /// The options for a write to `keyspace`.
     pub(super) fn of_write(&self, keyspace: impl AsRef<[u8]>) -> Options {
         self.options(keyspace, self.write).ttl(self.ttl)
     }
@@ -90,7 +90,7 @@ impl Parameters {
     }
 }
 
-/// The bytes that `text` stands for; `None` if a percent sign has no two hexadecimal digits behind it.
+/// Decodes percent-encoding. `None` if a percent sign is not followed by two hexadecimal digits.
 pub(crate) fn percent_decode(text: &str) -> Option<Vec<u8>> {
     let mut bytes = Vec::with_capacity(text.len());
     let mut rest = text.bytes();

@@ -1,6 +1,7 @@
 //! `POST /v1/batch`: many operations in one request.
 //!
-//! All operations are parsed before the first one runs. Each has its own result, in the same order, as if it were a request of its own.
+//! All operations are parsed before the first one runs. Each has its own result, in the same order, as if it were a
+//! request of its own.
 
 use std::fmt;
 
@@ -34,7 +35,7 @@ struct Batch {
     operations: Operations,
 }
 
-/// A list of which only as many operations are decoded as a batch may have.
+/// The operations of a batch. Those beyond the limit are counted, but not decoded.
 #[derive(Default, Debug)]
 struct Operations {
     decoded: Vec<WrittenOperation>,
@@ -47,7 +48,7 @@ pub(in crate::api) async fn serve(rest: &Rest, head: &Parts, body: &mut Incoming
     }
     let parameters = Parameters::parse(head.uri.query())?;
     check_content(&head.headers)?;
-    // The keys and values of the operations take the place of the body.
+    // The body's permit is kept: it covers the keys and values of the operations.
     let Received { bytes, counted: _counted } = body.read(rest, head, REST_BATCH_BYTES_MAX).await?;
     let (mut space, until) = (rest.budget.reservation(), Instant::now() + parameters.timeout);
     let most = REST_BATCH_OPERATIONS_MAX.min(bytes.len() / SHORTEST_OPERATION.len());
@@ -103,7 +104,7 @@ impl<'de> Visitor<'de> for Operations {
     }
 }
 
-/// A web page may send some kinds of content without asking, but not this one.
+/// Requires `application/json`, which a web page cannot send across origins without a CORS preflight.
 fn check_content(headers: &HeaderMap) -> Result<(), Problem> {
     let kind = headers.get(header::CONTENT_TYPE).and_then(|kind| kind.to_str().ok()?.split(';').next());
     if kind.is_some_and(|kind| kind.trim().eq_ignore_ascii_case("application/json")) {
@@ -113,7 +114,7 @@ fn check_content(headers: &HeaderMap) -> Result<(), Problem> {
     Err(Problem::bad(StatusCode::UNSUPPORTED_MEDIA_TYPE, "unsupported_content", detail))
 }
 
-/// Reads the JSON, also in UTF-16 or behind a byte-order mark, as PowerShell saves it.
+/// Parses the JSON. Also accepts UTF-16 and a byte-order mark, which PowerShell writes.
 fn parse(body: &[u8]) -> Result<Batch, String> {
     let is_plain = !matches!(body, [0xef | 0xfe | 0xff | 0, ..] | [_, 0, ..]);
     if is_plain {

@@ -10,19 +10,19 @@ use crate::api::problem::Problem;
 use crate::cli::text::parse_context;
 use crate::limits::REST_CONDITION_ATTEMPTS_MAX;
 
-/// What a writer has seen, there and back.
+/// The header that carries the context, in requests and responses.
 pub(super) const CONTEXT: HeaderName = HeaderName::from_static("rondo-context");
 
-/// When a write is to be made.
+/// The precondition of a write.
 pub(super) enum When {
-    /// The replicas judge it with the write.
+    /// A condition that the replicas check atomically with the write.
     Is(Condition),
-    /// What the key holds is read and judged, and the write is made if the key holds the same still.
+    /// Conditions that the port checks against a read. The write then applies only if the key is unchanged.
     Judged(Conditions),
 }
 
 impl When {
-    /// What the headers ask for, and what their client has seen.
+    /// Parses the precondition and the client's context from the headers.
     pub(super) fn read(headers: &HeaderMap) -> Result<(When, Context), Problem> {
         let conditions = Conditions::read(headers)?;
         if let (Some(tags), None) = (&conditions.matches, &conditions.matches_none)
@@ -42,8 +42,8 @@ impl When {
         })
     }
 
-    /// The same for `action` on a key of `keyspace`. A context replaces exactly what its client has seen, and registers can tell whether that
-    /// is still there.
+    /// Adjusts the precondition for `action` in `keyspace`. In a register, a put or delete with a context applies only
+    /// if the key is unchanged.
     pub(super) fn of_action(self, action: &Action, client: &Client, keyspace: &[u8], headers: &HeaderMap) -> When {
         let is_replacement = !matches!(action, Action::Add(_)) && headers.contains_key(CONTEXT);
         match self {
@@ -86,7 +86,7 @@ pub(super) async fn change(
         }
         let still = if found.is_found() { Condition::Unchanged } else { Condition::Absent };
         let options = of_write.clone().context(Context::from_bytes(found.context.as_bytes().to_vec()));
-        // Its values are not counted, and would stay in memory during the change.
+        // The values are not counted in the budget, and would stay in memory during the change.
         drop(found);
         if let Ok(changed) = change_if(client, key, still, action.clone(), &options).await? {
             return Ok(changed);
@@ -95,7 +95,7 @@ pub(super) async fn change(
     Err(Problem::busy("others change this key again and again; try later"))
 }
 
-/// Makes the change, or gives the context of what the register holds instead.
+/// Applies the change if `condition` holds. Otherwise the inner error is the register's current context.
 async fn change_if(
     client: &Client,
     key: &[u8],
@@ -107,7 +107,7 @@ async fn change_if(
     match client.change(key, condition, action, options).await {
         Ok(changed) if changed.is_made => Ok(Ok(changed)),
         Ok(changed) => Ok(Err(changed.context)),
-        // A tag of another key, or of nobody: the register does not hold that.
+        // The tag is invalid or belongs to another key, so it cannot match.
         Err(Error::Refused { refusal: Refusal::BadContext, .. }) if is_tagged => {
             let detail = "If-Match names no state that this key has had; get it, and ask again with its ETag";
             Err(Problem::bad(StatusCode::PRECONDITION_FAILED, "conflict", detail))

@@ -1,7 +1,7 @@
 //! One key: `PUT`, `GET`, `HEAD`, `DELETE` and `POST` on `/v1/kv/{keyspace}/{key}`.
 //!
-//! The body is the value exactly as stored. Headers carry the context for the next write, and the receipt. Several values, and answers to
-//! clients that prefer JSON, are JSON.
+//! The body is the value exactly as stored. Headers carry the context for the next write, and the receipt. Several
+//! values, and answers to clients that prefer JSON, are JSON.
 
 use axum::http::header::{self, HeaderName};
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, request::Parts};
@@ -26,11 +26,11 @@ use crate::cli::data::receipt_json;
 use crate::cli::text::{context_text, unix_millis_of};
 use crate::limits::REST_CONTEXT_HEADER_BYTES_MAX;
 
-/// How the answer came about.
+/// The header with the receipt: replicas that answered, quorum and coordinator.
 const RECEIPT: HeaderName = HeaderName::from_static("rondo-receipt");
-/// Bytes of a number to be added, with some blanks around it.
+/// Maximum body size of an addition: a number with some surrounding whitespace.
 const NUMBER_BYTES_MAX: usize = 32;
-/// How many values a key has after a write.
+/// The header with the number of values that a key has after a write.
 const VERSIONS: HeaderName = HeaderName::from_static("rondo-versions");
 
 pub(in crate::api) async fn serve(
@@ -126,7 +126,7 @@ async fn get(
     };
     let Execution { client, space, .. } = execution;
     let mut about = headers_of(&client, &found.context, &found.receipt);
-    // A cache has to ask whether it is still right.
+    // Caches must revalidate.
     about.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-cache"));
     about.insert(header::VARY, HeaderValue::from_static("accept"));
     if !found.is_found() {
@@ -150,12 +150,12 @@ async fn get(
         return Ok((status, about, body_of(head, space, vec![exact(json)], None)).into_response());
     }
     about.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/octet-stream"));
-    // Nobody's browser is to run what somebody else has stored.
+    // A browser must not execute content that another client has stored.
     about.insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
     Ok((about, body_of(head, space, found.values, None)).into_response())
 }
 
-/// All that a get found.
+/// The result of a get as JSON.
 pub(super) fn found_json(found: &Get) -> Value {
     let values: Vec<Value> = found.values.iter().map(text_or_base64).collect();
     let expires_at = found.expires_at.map(unix_millis_of);
@@ -163,7 +163,7 @@ pub(super) fn found_json(found: &Get) -> Value {
     json!({ "values": values, "context": context, "expires_at": expires_at, "receipt": receipt })
 }
 
-/// Bytes as JSON has them.
+/// Encodes bytes for JSON: as text if they are UTF-8, otherwise as base64.
 pub(super) fn text_or_base64(bytes: &Bytes) -> Value {
     match std::str::from_utf8(bytes) {
         Ok(text) => json!({ "text": text }),
@@ -182,7 +182,7 @@ pub(super) fn json_size(values: &[Bytes]) -> usize {
     values.iter().map(|value| WRAPPING + size(value)).sum()
 }
 
-/// One value is sent as it is, several as JSON.
+/// The encoded size of the values: a single value is sent raw, siblings as JSON.
 fn size_unless_siblings(values: &[Bytes]) -> usize {
     if values.len() == 1 { raw_size(values) } else { json_size(values) }
 }
@@ -194,7 +194,7 @@ fn text_header(text: &str) -> HeaderValue {
 fn headers_of(client: &Client, context: &Context, receipt: &Receipt) -> HeaderMap {
     let mut headers = HeaderMap::new();
     if !context.is_empty() {
-        // Two states of a key have different contexts, and one state has one.
+        // A context identifies a state of the key uniquely, so it can serve as the ETag.
         headers.insert(header::ETAG, text_header(&format!("\"{}\"", state_of(context))));
         let text = context_text(context);
         if text.len() <= REST_CONTEXT_HEADER_BYTES_MAX {
@@ -210,7 +210,8 @@ fn headers_of(client: &Client, context: &Context, receipt: &Receipt) -> HeaderMa
     headers
 }
 
-/// The body is stored as it is, and given back without a word on what it was. So it must be the value itself.
+/// Refuses ranges, forms and encoded bodies. The body is stored verbatim and without its headers, so it must be the
+/// value itself.
 fn check_content(headers: &HeaderMap) -> Result<(), Problem> {
     if headers.contains_key(header::CONTENT_RANGE) {
         return Err(Problem::bad_request("a value is put as a whole, without Content-Range"));

@@ -23,7 +23,7 @@ pub(super) async fn list(rest: &Rest, head: &Parts, keyspace: &[u8]) -> Result<R
     let mut execution = Execution::new(rest.client(head).await?, &rest.budget, parameters.timeout);
     let encode = |page: Keys| {
         let keys: Vec<Value> = page.keys.iter().map(text_or_base64).collect();
-        // A number of 63 bits is more than JavaScript can read.
+        // The cursor is a string, because JavaScript cannot represent a 63-bit number.
         let cursor = page.next.unwrap_or_default().to_string();
         (exact(json!({ "keys": keys, "cursor": cursor }).to_string()), ())
     };
@@ -33,7 +33,7 @@ pub(super) async fn list(rest: &Rest, head: &Parts, keyspace: &[u8]) -> Result<R
     Ok((kind, body_of(head, execution.space, vec![json], None)).into_response())
 }
 
-/// Takes the parameters of a list from the query. The others are returned as they are.
+/// Extracts the listing parameters from the query, and returns the remaining query unchanged.
 fn parse(query: &str) -> Result<(KeysWanted, String), Problem> {
     let (mut wanted, mut seen, mut others) = (KeysWanted::new(), Vec::new(), Vec::new());
     for pair in query.split('&') {

@@ -1,7 +1,8 @@
 //! Entity tags (RFC 9110, section 8.8.3) and conditional requests.
 //!
-//! The tag of a key's bytes is the context of its object. The JSON form also contains the receipt, so its tag is the same context followed
-//! by a dot and the hash of the JSON. In a conditional write both tags stand for the same state of the key.
+//! The tag of a key's bytes is the context of its object. The JSON form also contains the receipt, so its tag is the
+//! same context followed by a dot and the hash of the JSON. In a conditional write both tags stand for the same state
+//! of the key.
 
 use axum::http::header::HeaderName;
 use axum::http::{HeaderMap, header};
@@ -12,21 +13,21 @@ use crate::api::problem::Problem;
 use crate::cli::text::{context_text, parse_context};
 use crate::limits::REST_CONTEXT_HEADER_BYTES_MAX;
 
-/// What stands in the tag for `context`, without quotes.
+/// The entity tag for `context`, without quotes. A long context is replaced by its hash.
 pub(super) fn state_of(context: &Context) -> String {
     let text = context_text(context);
     if text.len() <= REST_CONTEXT_HEADER_BYTES_MAX { text } else { format!("{:016x}", xxh3_64(context.as_bytes())) }
 }
 
-/// The tag of `json`, which tells of the state `state`.
+/// The entity tag of `json`, the JSON representation of `state`.
 pub(super) fn tag_of_json(state: &str, json: &str) -> String {
     format!("\"{state}.{:016x}\"", xxh3_64(json.as_bytes()))
 }
 
-/// What `If-Match` or `If-None-Match` lists.
+/// The value of an `If-Match` or `If-None-Match` header.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Tags {
-    /// `*`: whatever is there.
+    /// `*`: matches any existing value.
     Any,
     These(Vec<Tag>),
 }
@@ -34,19 +35,19 @@ pub(super) enum Tags {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Tag {
     is_weak: bool,
-    /// What stands between the quotes.
+    /// The text between the quotes.
     text: String,
 }
 
 impl Tag {
-    /// The state of the key that it stands for.
+    /// The part of the tag that identifies the key's state.
     fn state(&self) -> &str {
         self.text.split_once('.').map_or(&self.text, |(state, _)| state)
     }
 }
 
 impl Tags {
-    /// Those of a header; `None` without it.
+    /// Parses the header `name`; `None` if it is absent.
     pub(super) fn read(headers: &HeaderMap, name: &HeaderName) -> Result<Option<Tags>, Problem> {
         let mut tags = Vec::new();
         for line in headers.get_all(name) {
@@ -59,7 +60,7 @@ impl Tags {
         Ok(if headers.contains_key(name) { Some(Tags::These(tags)) } else { None })
     }
 
-    /// The context of the only tag, if it is a strong one that stands for a context.
+    /// The context in the tag, if there is exactly one tag, and it is strong and holds a context.
     pub(super) fn only_context(&self) -> Option<Context> {
         match self {
             Tags::These(tags) if tags.len() == 1 && !tags[0].is_weak => parse_context(tags[0].state()).ok(),
@@ -67,7 +68,7 @@ impl Tags {
         }
     }
 
-    /// Is the state of `found` among them? A weak tag never matches where the comparison is strong.
+    /// True if a tag matches the state of `found`. A weak tag never matches in a strong comparison.
     fn name_state(&self, found: &Get, is_strong: bool) -> bool {
         match self {
             _ if !found.is_found() => false,
@@ -79,8 +80,8 @@ impl Tags {
         }
     }
 
-    /// The listed tag with which the client has what it would be sent, which has the tag `own`: the state `state`, as JSON or as
-    /// bytes. JSON that told the same state with another receipt is as good.
+    /// Finds a listed tag that shows that the client already has the response: the same `state` in the same
+    /// representation, JSON or bytes. The receipt in the JSON may differ. `*` yields `own`, the tag of the response.
     pub(super) fn find(&self, state: &str, is_json: bool, own: &str) -> Option<String> {
         match self {
             Tags::Any => Some(own.to_owned()),
@@ -92,7 +93,7 @@ impl Tags {
     }
 }
 
-/// What must be true of a key for a request to be done.
+/// The preconditions of a request: `If-Match` and `If-None-Match`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Conditions {
     pub(super) matches: Option<Tags>,
@@ -105,18 +106,18 @@ impl Conditions {
         Ok(Conditions { matches: Tags::read(headers, matches)?, matches_none: Tags::read(headers, matches_none)? })
     }
 
-    /// May a write be done while the key holds what was found?
+    /// True if both preconditions allow a write to a key in the state `found`.
     pub(super) fn allow_write(&self, found: &Get) -> bool {
         self.allow_read(found) && !self.matches_none.as_ref().is_some_and(|tags| tags.name_state(found, false))
     }
 
-    /// `If-Match` alone: for a read `If-None-Match` says what need not be sent.
+    /// True if `If-Match` allows a read. For a read, `If-None-Match` only decides whether the body is sent.
     pub(super) fn allow_read(&self, found: &Get) -> bool {
         self.matches.as_ref().is_none_or(|tags| tags.name_state(found, true))
     }
 }
 
-/// A comma-separated list of tags. Quotes may be left out, as programs do that give back what they have stripped.
+/// Parses a comma-separated list of tags. Quotes are optional, because some programs strip them.
 fn parse(mut rest: &str) -> Option<Vec<Tag>> {
     let mut tags = Vec::new();
     loop {
@@ -162,7 +163,7 @@ mod tests {
             (state.clone(), true, false),
             (json.clone(), true, false),
             (format!("\"else\", {json}"), true, false),
-            // Weak tags are never the same in the strong sense that If-Match asks for.
+            // Weak tags never match in the strong comparison that If-Match requires.
             (format!("W/\"{state}\""), false, false),
             ("\"else\",\"a,b\"".to_owned(), false, true),
         ] {
