@@ -1,10 +1,11 @@
 //! Finds the admin port that a command uses: the given one, or that of the node at `--addr`.
 //!
-//! A node reports its admin port in the answer to `HELLO` (protocol version 2). If it reports none, because it is older, does not serve
-//! clients yet, or lets nobody in without a login, the command tries the port at the usual distance from the client port.
+//! A node reports its admin port in the answer to `HELLO` (protocol version 2). If it reports none, because it is
+//! older, does not serve clients yet, or requires a login, the command tries the port at the default offset from the
+//! client port.
 //!
-//! If no node is named, the command asks the node on this machine. If that has no admin port for commands without a login, the command
-//! uses the socket of the installed node.
+//! If no node is named, the command uses the node on this machine. If that node has no admin port that is usable
+//! without a login, the command uses the socket of the installed node.
 
 use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -28,14 +29,15 @@ use crate::limits::{ADMIN_PORT, CLIENT_PORT, GREETING_WITHIN};
 /// The socket of the node that the packages install.
 const INSTALLED_SOCKET: &str = "/var/lib/rondo/admin.sock";
 
-/// The flags of every command that operators give to a node.
+/// The flags that select the admin port of a node.
 #[derive(clap::Args, Debug)]
 pub(crate) struct AdminArguments {
-    /// The admin port of the node, HOST:PORT, a URL or the path of its socket [env: RONDO_ADMIN] [default: the one that the node at
-    /// --addr tells]
+    /// The admin port of the node: HOST:PORT, a URL or the path of its socket [env: RONDO_ADMIN] [default: as reported
+    /// by the node at --addr]
     #[arg(long, visible_alias = "admin-port", value_name = "ADDR", value_parser = parse_address)]
     admin: Option<AdminAddress>,
-    /// The node as clients reach it, HOST:PORT; of several the first that answers [env: RONDO_ADDR] [default: 127.0.0.1:7600]
+    /// The client address of the node, HOST:PORT; of several, the first that answers is used [env: RONDO_ADDR]
+    /// [default: 127.0.0.1:7600]
     #[arg(long, value_name = "ADDR,…", value_delimiter = ',')]
     addr: Vec<String>,
 }
@@ -50,7 +52,7 @@ pub(crate) struct AdminTarget {
     pub(super) json: bool,
 }
 
-/// An order, and the node that takes it.
+/// A command, and the node to send it to.
 #[derive(clap::Args, Debug)]
 pub(crate) struct NodeOrder<T: clap::Args> {
     #[command(flatten)]
@@ -60,7 +62,7 @@ pub(crate) struct NodeOrder<T: clap::Args> {
 }
 
 impl AdminTarget {
-    /// Gives an order for the whole cluster, and prints the answer: as JSON, or as `text` tells it.
+    /// Sends a cluster-wide command, and prints the answer as JSON or formatted by `text`.
     pub(super) fn order(
         &self,
         order: &ClusterOrder,
@@ -105,12 +107,12 @@ fn find_here() -> Result<AdminAddress, Failure> {
     prefer_socket(port, http_client::needs_login, Path::new(INSTALLED_SOCKET))
 }
 
-/// The socket of the installed node, for a command that failed at the usual port for clients.
+/// Falls back to the socket of the installed node, after a command failed at the default client port.
 pub(super) fn socket_instead(failure: Failure) -> Result<AdminAddress, Failure> {
     prefer_socket(Err(failure), |_| true, Path::new(INSTALLED_SOCKET))
 }
 
-/// Where clients reach the installed node, if this user may ask its socket.
+/// The client address of the installed node, if this user may open its socket.
 pub(super) fn installed_client_address() -> Option<String> {
     client_address_at(Path::new(INSTALLED_SOCKET))
 }
@@ -120,8 +122,8 @@ fn client_address_at(socket: &Path) -> Option<String> {
     status["advertised"].as_str().map(str::to_owned)
 }
 
-/// `port`, or `socket` if there is no port or it `needs_login`. A node that was named is never replaced so: the socket may be that of
-/// another one.
+/// Returns `port`, or `socket` if there is no port or it `needs_login`. Never used for a node that the user named: the
+/// socket may belong to a different node.
 fn prefer_socket(
     port: Result<AdminAddress, Failure>,
     needs_login: impl FnOnce(&AdminAddress) -> bool,
@@ -153,7 +155,7 @@ enum Given {
 }
 
 impl Given {
-    /// The command line wins over the environment, and an admin port over an address for clients.
+    /// Flags take precedence over the environment, and an admin port over a client address.
     fn of(admin: &[AdminAddress], addr: &[String]) -> Result<Given, Failure> {
         if !admin.is_empty() {
             return Ok(Given::Admin(admin.to_vec()));
@@ -170,12 +172,12 @@ impl Given {
     }
 }
 
-/// A variable that is set to something.
+/// The value of an environment variable, unless it is unset or blank.
 fn variable(name: &str) -> Option<String> {
     std::env::var(name).ok().filter(|value| !value.trim().is_empty())
 }
 
-/// The admin port of the first of these nodes that tells one, or at which one answers next to the port for clients.
+/// Finds the admin port of the first node that reports one. Otherwise tries the default offset from each client port.
 fn follow(nodes: &[String]) -> Result<AdminAddress, Failure> {
     let (login, mut silent, mut reasons) = (http_client::login()?, Vec::new(), Vec::new());
     for node in nodes {
@@ -203,8 +205,8 @@ fn parts_of(node: &str) -> (&str, &str) {
     node.rsplit_once(':').unwrap_or((node, ""))
 }
 
-/// The admin port that a node has told, as it is reached from `own`, or why it is not. `peer` is where the node was reached. `None` if the
-/// node has told none that leads to it.
+/// Translates the admin port that a node reported into an address reachable from `own`, or explains why there is none.
+/// `peer` is the address at which the node was reached. `None` if the reported port may not lead to that node.
 fn reachable(
     AdminPort { address, client_port }: &AdminPort,
     own: SocketAddr,
@@ -226,7 +228,7 @@ fn reachable(
     })
 }
 
-/// Says hello to a node as a client does, and gives its admin port as [`reachable`] does.
+/// Performs the client handshake with a node, and returns its admin port as [`reachable`] does.
 fn greet(node: &str, login: &Login) -> io::Result<Option<Result<SocketAddr, String>>> {
     let stream = connect(node)?;
     stream.set_read_timeout(Some(GREETING_WITHIN))?;
@@ -258,7 +260,7 @@ pub(super) fn needs_login(node: &str) -> bool {
     greet(node, &Login::anonymous()).is_err_and(|error| is_login(&error))
 }
 
-/// Connects to the first address of a name that takes us.
+/// Connects to the first resolved address that accepts the connection.
 fn connect(address: &str) -> io::Result<TcpStream> {
     let mut last = io::ErrorKind::AddrNotAvailable.into();
     for address in look_up(address)? {
@@ -279,7 +281,7 @@ mod tests {
 
     use super::*;
 
-    /// The answer to a client at `own` that has reached a node at `peer`, whose admin port is `admin`.
+    /// The result for a client at `own` that has reached a node at `peer`, whose admin port is `admin`.
     fn reach(own: &str, peer: &str, admin: &str) -> Option<Result<SocketAddr, String>> {
         let address = |text: &str| text.parse().expect("an address");
         reachable(&AdminPort { address: admin.into(), client_port: 7600 }, address(own), address(peer))
@@ -292,7 +294,7 @@ mod tests {
         assert_eq!(found(here, "127.0.0.1:7600", "127.0.0.1:9999").as_deref(), Some("127.0.0.1:9999"));
         assert_eq!(found(here, "127.0.0.1:7600", "0.0.0.0:7602").as_deref(), Some("127.0.0.1:7602"));
         assert_eq!(found("10.0.0.9:50000", "10.0.0.1:7600", "0.0.0.0:7602").as_deref(), Some("10.0.0.1:7602"));
-        // The node's own machine, by its address in the network.
+        // The client is on the node's machine, and uses its network address.
         assert_eq!(found("10.0.0.1:50000", "10.0.0.1:7600", "127.0.0.1:7602").as_deref(), Some("127.0.0.1:7602"));
     }
 
@@ -303,7 +305,8 @@ mod tests {
         assert_eq!(reach("127.0.0.1:50000", "127.0.0.1:7610", "0.0.0.0:7602"), None, "behind a port mapping");
     }
 
-    /// A node that answers each client so: a listener for clients, and one at the usual admin port beside it.
+    /// Starts a fake node that replies with `answer`. It has a client listener, and an admin listener at the default
+    /// offset.
     fn start_node(answer: impl Fn() -> Vec<u8> + Send + 'static) -> (String, SocketAddr, TcpListener) {
         let (clients, admin) = (0..100)
             .find_map(|_| {

@@ -1,4 +1,4 @@
-//! `rondo cluster ca`: the certificates by which clients know the nodes, and their renewal.
+//! `rondo cluster ca`: prints and renews the CA certificates with which clients verify the nodes.
 
 use std::fs::File;
 use std::io::{self, Write};
@@ -14,7 +14,7 @@ use crate::http_server::USERS_PATH;
 use crate::limits::HTTP_WITHIN;
 
 const CA_PATH: &str = "/admin/ca";
-/// Pause between two looks at the authorities that a node knows. A node learns of new ones within some milliseconds.
+/// Interval between two polls of a node's authorities. A node learns of new ones within a few milliseconds.
 const CA_LOOK_INTERVAL: Duration = Duration::from_millis(20);
 
 pub(super) const HELP: &str = "Examples:
@@ -30,7 +30,7 @@ Each step can be repeated without harm. Do not redirect the output into the file
 /// `rondo cluster ca`.
 #[derive(clap::Args, Debug)]
 pub(crate) struct CaArguments {
-    /// Add a second authority, unless there is one; the old one goes on signing
+    /// Add a second authority, unless there is one; the old one continues to sign
     #[arg(long, group = "change")]
     add: bool,
     /// Remove the old authority; clients whose file lacks the new one are locked out
@@ -39,7 +39,7 @@ pub(crate) struct CaArguments {
     /// The same as --add if there is one authority, and as --retire if there are two
     #[arg(long, group = "change")]
     renew: bool,
-    /// Replace this file in one step, instead of printing
+    /// Replace this file atomically instead of printing
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
     #[command(flatten)]
@@ -62,7 +62,7 @@ pub(super) fn ca(CaArguments { add, retire, renew, out, target }: &CaArguments) 
     )
 }
 
-/// Programs that read the file meanwhile get the old content or the new one.
+/// Replaces a file atomically: concurrent readers see either the old or the new content.
 fn replace(path: &Path, content: &str) -> io::Result<()> {
     let path = path.canonicalize().unwrap_or_else(|_| path.to_owned());
     if path.exists() && !path.is_file() {
@@ -80,14 +80,15 @@ fn read_ca(admin: &AdminAddress) -> Result<String, Failure> {
     if answer.status == 200 { Ok(answer.body) } else { Err(Failure::new(Exit::Refused, answer.body.trim())) }
 }
 
-/// Changes the authorities, and waits until the node tells the new ones: a file with the old ones would lock its users out later.
+/// Changes the authorities, and waits until the node returns the new ones. A file with the old ones would later lock
+/// its clients out.
 fn change_ca(admin: &AdminAddress, order: &str) -> Result<String, Failure> {
     let answer = known(admin, http_client::post(admin, USERS_PATH, &json!({ "do": order }))?)?;
     let wanted = http_client::outcome_of(admin, &answer)?.number("authorities");
     let renewed_at = Instant::now();
     while renewed_at.elapsed() < HTTP_WITHIN {
         let pem = read_ca(admin)?;
-        // Their number tells the states of a renewal apart.
+        // The number of certificates identifies the stage of a renewal.
         if pem.matches("-----BEGIN CERTIFICATE-----").count() as u64 == wanted {
             return Ok(pem);
         }

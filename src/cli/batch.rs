@@ -1,5 +1,5 @@
-//! `rondo batch`: reads one operation per line, and prints one result per line in the same order. The effect is the same as that of the
-//! lines executed one by one.
+//! `rondo batch`: reads one operation per line, and prints one result per line in the same order. The effect is the
+//! same as that of the lines executed one by one.
 
 use std::fs::File;
 use std::io::{BufWriter, Write};
@@ -40,13 +40,14 @@ struct Sender<W> {
     client: Client,
     arguments: BatchArguments,
     group: Group,
-    /// When the group is sent, however small it is.
+    /// The deadline for sending the group, even if it is not full.
     send_at: Option<Instant>,
     worst: Exit,
     out: W,
 }
 
-/// Performs the operations of a file or pipe: as many at once as have come, none later than [`BATCH_WAITS_FOR_MORE`].
+/// Runs the operations of a file or pipe in groups. No operation waits longer than [`BATCH_WAITS_FOR_MORE`] for its
+/// group to fill.
 pub(crate) fn batch(arguments: BatchArguments) -> Outcome {
     let source = open(&arguments.file)?;
     let bytes = source.metadata().ok().filter(std::fs::Metadata::is_file).map(|metadata| metadata.len());
@@ -78,7 +79,7 @@ pub(crate) fn batch(arguments: BatchArguments) -> Outcome {
                 Err(reason) => sender.refuse(number, &reason)?,
             },
             Some(Err(error)) => {
-                // The lines before it count.
+                // The lines before the error are still executed.
                 sender.send()?;
                 return Err(Failure::new(Exit::BadInput, format!("cannot read the input: {error}")));
             }
@@ -89,7 +90,7 @@ pub(crate) fn batch(arguments: BatchArguments) -> Outcome {
     Ok(sender.worst)
 }
 
-/// What a line asks for, or why it asks for nothing.
+/// Parses one line into an operation.
 fn parse(line: &[u8]) -> Result<Step, String> {
     let text = str::from_utf8(line).map_err(|error| {
         let place = error.valid_up_to();
@@ -112,7 +113,7 @@ impl<W: Write> Sender<W> {
         Ok(())
     }
 
-    /// Sends the group, prints an answer for each of its lines, and leaves it empty.
+    /// Sends and clears the group, and prints a result for each of its lines.
     fn send(&mut self) -> Result<(), Failure> {
         self.send_at = None;
         let group = std::mem::take(&mut self.group);
@@ -138,7 +139,7 @@ impl<W: Write> Sender<W> {
         Ok(self.out.flush()?)
     }
 
-    /// The answer to a line that asks for nothing.
+    /// Prints the error for an invalid line, after the results of all earlier lines.
     fn refuse(&mut self, line: u64, reason: &str) -> Result<(), Failure> {
         self.send()?;
         self.worst = self.worst.max(Exit::BadInput);
@@ -170,7 +171,7 @@ fn describe(operation: &Operation, answer: Result<Answer, rondo_client::Error>) 
     }
 }
 
-/// The file, or standard input.
+/// Opens the file, or standard input for `-`.
 fn open(name: &str) -> Result<File, Failure> {
     let file = match name {
         "-" => std::io::stdin().as_fd().try_clone_to_owned().map(File::from),

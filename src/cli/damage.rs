@@ -1,10 +1,10 @@
 //! `rondo damage`: lists the data that a node has lost and not recovered, and accepts the loss.
 //!
-//! Reads of a key in a wound fail as unreadable, never as absent, because the key may have existed. After the loss is accepted, they are
-//! answered from the data that is left.
+//! Reads of a key in a wound fail as unreadable, never as absent, because the key may have existed. After the loss is
+//! accepted, they are answered from the data that is left.
 //!
-//! The admin port of a running node reports which replicas it waits for (`live.rs`). The data directory records what was lost and why, and
-//! can be changed while the node is stopped.
+//! The admin port of a running node reports which replicas it waits for (`live.rs`). The data directory records what
+//! was lost and why, and can be changed while the node is stopped.
 
 mod live;
 
@@ -27,7 +27,7 @@ use crate::jobs::unix_millis;
 /// `rondo damage`.
 #[derive(clap::Subcommand, Debug)]
 pub(crate) enum DamageCommand {
-    /// List what is missing, from whom it is awaited, and what was set aside
+    /// List missing data, the replicas that it is awaited from, and damaged files that were set aside
     #[command(after_help = LIST_HELP)]
     List {
         #[command(flatten)]
@@ -38,17 +38,17 @@ pub(crate) enum DamageCommand {
         #[arg(long)]
         json: bool,
     },
-    /// Accept what a node has lost: its keys are answered again, with what is left
+    /// Accept a node's data loss, so that it serves the affected keys again from the remaining data
     #[command(after_help = ACCEPT_HELP)]
     Accept {
         #[command(flatten)]
         place: Place,
-        /// Only these virtual nodes of a running node [default: all that wait for a node out of reach]
+        /// Only these virtual nodes of a running node [default: all that wait for an unreachable node]
         #[arg(long, value_name = "N,…", value_delimiter = ',', conflicts_with = "data")]
         vnode: Option<Vec<u16>>,
         #[command(flatten)]
         key: ClusterKeyFlag,
-        /// Do not ask
+        /// Do not ask for confirmation
         #[arg(long)]
         yes: bool,
         /// Print one JSON object
@@ -79,7 +79,7 @@ it had are gone. Until all is healed, a restart forgets that.
 --data: the node must be stopped. With other replicas of the keys, start it instead: it heals itself. What is accepted so is
 answered as absent, or as it was before, and a read at R = 1 cannot tell.";
 
-/// Where the node is met.
+/// Selects the node: by its data directory, or by an address if it is running.
 #[derive(clap::Args, Debug)]
 #[group(required = true, multiple = false)]
 pub(crate) struct Place {
@@ -89,7 +89,7 @@ pub(crate) struct Place {
     /// The admin port of the running node, or the path of its socket
     #[arg(long, visible_alias = "admin-port", value_name = "ADDR", value_parser = parse_address)]
     admin: Option<AdminAddress>,
-    /// The running node as clients reach it, HOST:PORT: it tells its admin port
+    /// The client address of the running node, HOST:PORT; the node reports its admin port
     #[arg(long, value_name = "ADDR")]
     addr: Option<String>,
 }
@@ -101,7 +101,7 @@ impl Place {
     }
 }
 
-/// Does what `command` says.
+/// Runs `rondo damage`.
 pub(crate) fn run(command: DamageCommand) -> Outcome {
     match command {
         DamageCommand::List { place, key, json } => match &place.data {
@@ -155,7 +155,7 @@ fn accept_in(data: &Path, keyring: &Keyring, identity: &Identity, shard: u16) ->
     run_ready(Wounds::accept(&disk)).map(drop).map_err(|error| failed(&error))
 }
 
-/// Asks whoever sits at the terminal.
+/// Asks for confirmation on the terminal.
 fn confirm(told: impl FnOnce(&mut dyn Write) -> std::io::Result<()>) -> Result<(), Failure> {
     if !std::io::stdin().is_terminal() {
         let what = "say --yes to accept these losses; rondo damage list shows them";
@@ -170,11 +170,11 @@ fn confirm(told: impl FnOnce(&mut dyn Write) -> std::io::Result<()>) -> Result<(
     if answer.trim() == "yes" { Ok(()) } else { Err(Failure::new(Exit::Refused, "nothing was accepted")) }
 }
 
-/// What each shard misses, or why that cannot be said. Changes nothing.
+/// The wounds of each shard, or the error that prevents reading them. Changes nothing.
 fn damage_of(data: &Path, keyring: &Keyring, identity: &Identity) -> Vec<Value> {
     let read = |shard| {
         let path = shard_path(data, identity, shard);
-        // Opening a disk makes its directory.
+        // Opening the disk would create its directory.
         if !path.is_dir() {
             return Err(format!("{} is not there", path.display()));
         }

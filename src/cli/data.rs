@@ -1,7 +1,7 @@
 //! `rondo put`, `get`, `add` and `delete`.
 //!
-//! The value goes to standard output exactly as stored, so that it can be piped. All other information goes to standard error. With
-//! `--json` everything goes to standard output as one object.
+//! The value goes to standard output exactly as stored, so that it can be piped. All other information goes to standard
+//! error. With `--json` everything goes to standard output as one object.
 
 use std::io::{self, IsTerminal};
 use std::time::{Duration, SystemTime};
@@ -30,19 +30,19 @@ struct KeyArguments {
 pub(crate) struct DeleteArguments {
     #[command(flatten)]
     write: WriteArguments,
-    /// Registers only: if the key still has this version, which an earlier command printed
+    /// Registers only: delete only if the key still has this version, as printed by an earlier command
     #[arg(long, value_name = "TEXT", value_parser = parse_context, conflicts_with = "context")]
     if_version: Option<Context>,
 }
 
-/// What every write says.
+/// The arguments that all writes share.
 #[derive(clap::Args, Debug)]
 pub(crate) struct WriteArguments {
     #[command(flatten)]
     key: KeyArguments,
     #[command(flatten)]
     level: WriteLevel,
-    /// The context that an earlier get or put of this key printed: exactly what it saw is replaced
+    /// The context printed by an earlier get or put of this key; the write replaces exactly the values that it covers
     #[arg(long, value_name = "TEXT", value_parser = parse_context)]
     context: Option<Context>,
     #[command(flatten)]
@@ -57,13 +57,13 @@ pub(crate) struct PutArguments {
     /// The value, at most 1 MiB; `-` reads standard input, `@FILE` reads a file
     #[arg(allow_negative_numbers = true)]
     value: String,
-    /// How long the value stays: 30s, 12h, 90d or never [default: as the keyspace says]
+    /// Time to live: 30s, 12h, 90d or never [default: the keyspace's]
     #[arg(long, value_name = "TIME", value_parser = parse_ttl)]
     ttl: Option<Duration>,
-    /// Registers only: if the key still has this version, which an earlier command printed
+    /// Registers only: write only if the key still has this version, as printed by an earlier command
     #[arg(long, value_name = "TEXT", value_parser = parse_context, conflicts_with = "context")]
     if_version: Option<Context>,
-    /// Registers only: if the key holds nothing
+    /// Registers only: write only if the key has no value
     #[arg(long, conflicts_with = "if_version")]
     if_absent: bool,
 }
@@ -73,10 +73,10 @@ pub(crate) struct PutArguments {
 pub(crate) struct AddArguments {
     #[command(flatten)]
     key: KeyArguments,
-    /// How much is to be added
+    /// The number to add
     #[arg(allow_negative_numbers = true)]
     number: i64,
-    /// How long the sum stays, if the key held nothing; else that does not change [default: as the keyspace says]
+    /// Time to live if the key is new; an existing key keeps its expiry [default: the keyspace's]
     #[arg(long, value_name = "TIME", value_parser = parse_ttl)]
     ttl: Option<Duration>,
     #[command(flatten)]
@@ -90,7 +90,8 @@ pub(crate) struct GetArguments {
     key: KeyArguments,
     #[command(flatten)]
     level: ReadLevel,
-    /// Also print the context, to standard error (with several siblings it is always printed). Of a register it is the version
+    /// Also print the context (for a register, the version) to standard error; with several siblings it is always
+    /// printed
     #[arg(long)]
     print_context: bool,
     #[command(flatten)]
@@ -147,7 +148,7 @@ fn write(
     };
     let written = written.map_err(failed)?;
     show(request.target.json, &written_json(result, &key, &written), |_| {
-        // A pipeline wants silence; a person wants to see that something happened, and what to go on with.
+        // Silent in a pipeline. On a terminal, print a confirmation and the context for the next write.
         if io::stderr().is_terminal() {
             let receipt = &written.receipt;
             eprint_line(format!("{result} on {} of {} replicas", receipt.answered, receipt.replicas));
@@ -160,7 +161,7 @@ fn write(
     })
 }
 
-/// What became of the change of a register. The sum of an addition goes to standard output.
+/// Prints the outcome of a register change. The sum of an addition goes to standard output.
 fn print_change(
     key: &[u8],
     Change { is_made, value, context, receipt }: Change,
@@ -194,7 +195,7 @@ pub(crate) fn get(arguments: GetArguments) -> Outcome {
             [] => eprint_line("not found"),
             [value] => {
                 out.write_all(value)?;
-                // The prompt of a terminal should not stand behind the value; a pipe gets the value and nothing else.
+                // On a terminal, keep the prompt off the value's line. A pipe gets the exact bytes.
                 if io::stdout().is_terminal() && !value.ends_with(b"\n") {
                     out.write_all(b"\n")?;
                 }
@@ -218,12 +219,12 @@ pub(crate) fn get(arguments: GetArguments) -> Outcome {
     Ok(exit_of(&found))
 }
 
-/// The ending of a get that went well.
+/// The exit code of a get that did not fail.
 pub(crate) fn exit_of(found: &Get) -> Exit {
     if found.is_found() { Exit::Done } else { Exit::NotFound }
 }
 
-/// What a get found, for JSON output.
+/// The result of a get as JSON.
 pub(crate) fn get_json(key: &[u8], found: &Get) -> Value {
     let mut object =
         answer_json(if found.is_found() { "found" } else { "not_found" }, key, &found.context, &found.receipt);
@@ -236,20 +237,20 @@ pub(crate) fn get_json(key: &[u8], found: &Get) -> Value {
     object
 }
 
-/// What a write did, for JSON output.
+/// The result of a write as JSON.
 pub(crate) fn written_json(result: &str, key: &[u8], written: &Written) -> Value {
     let mut object = answer_json(result, key, &written.context, &written.receipt);
     object["versions"] = written.versions.into();
     object
 }
 
-/// What every answer says, for JSON output.
+/// The JSON fields that all results share.
 pub(crate) fn answer_json(result: &str, key: &[u8], context: &Context, receipt: &Receipt) -> Value {
     let (context, receipt) = (context_text(context), receipt_json(receipt));
     set_bytes(json!({ "result": result, "context": context, "receipt": receipt }), "key", key)
 }
 
-/// How an answer came about, for JSON output.
+/// A receipt as JSON.
 pub(crate) fn receipt_json(receipt: &Receipt) -> Value {
     json!({
         "epoch": receipt.epoch,

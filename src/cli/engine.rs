@@ -27,7 +27,7 @@ const SHOW_HELP: &str = "Examples:
   rondo engine show --data /var/lib/rondo
   rondo engine show --data ./data --json";
 
-/// Shows what `data` is and has.
+/// Prints the identity, the engine and the shard sizes of the data directory `data`.
 pub(super) fn show(data: &Path, is_json: bool) -> Outcome {
     let identity = Identity::read(data)?;
     let Identity { node_name, incarnation, engine, layout, .. } = &identity;
@@ -50,7 +50,7 @@ pub(super) fn show(data: &Path, is_json: bool) -> Outcome {
     })
 }
 
-/// What a shard takes on disk.
+/// The disk usage of a shard.
 fn sizes_of(path: &Path, shard: u16) -> Value {
     let [store_bytes, log_bytes] = [STORE_DIR, "wal"].map(|name| disk_bytes(&path.join(name)));
     json!({ "shard": shard, "store_bytes": store_bytes, "log_bytes": log_bytes, "disk_bytes": disk_bytes(path) })

@@ -10,29 +10,29 @@ use rondo_storage::backup::BackupError;
 
 use crate::config::Problems;
 
-/// The endings. The numbers are a promise (docs/reference.md).
+/// The exit codes. Their numbers are a stable interface (docs/reference.md).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 #[repr(u8)]
 pub(crate) enum Exit {
     Done = 0,
     NotFound = 1,
-    /// The command line or its input cannot be right; nothing was sent.
+    /// The command line or the input is invalid; nothing was sent.
     BadInput = 2,
     /// Nothing happened, and the message says why.
     Refused = 3,
     /// A write may or may not have happened.
     Unknown = 4,
-    /// It is done, and damage was found.
+    /// The command completed, and found damage.
     Damaged = 5,
-    /// It was asked, and not all is well.
+    /// The node or cluster answered, but is not fully healthy.
     Unwell = 6,
-    /// What a node needs for its start is not there, or in use: the same start may succeed later.
+    /// A resource that the node needs to start is missing or in use; the same start may succeed later.
     Unavailable = 69,
     /// A part of rondo failed.
     Failed = 70,
     /// The node stopped, but not all requests were answered within the drain limit.
     CutShort = 75,
-    /// The configuration or the machine is not fit to run, and no restart changes that.
+    /// The configuration or the machine is unsuitable; a restart does not help.
     Config = 78,
     /// A second signal ended the node at once.
     Interrupted = 130,
@@ -40,24 +40,23 @@ pub(crate) enum Exit {
     BrokenPipe = 141,
 }
 
-/// A command that did not get its result, and what to say about it.
+/// The exit code and the error message of a failed command.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Failure {
     pub(crate) exit: Exit,
-    /// For standard error; empty to say nothing.
+    /// Printed to standard error, unless it is empty.
     pub(crate) message: String,
 }
 
-/// What every command gives back.
+/// The result of every command.
 pub(crate) type Outcome = Result<Exit, Failure>;
 
 impl Failure {
-    /// An ending with its message.
     pub(crate) fn new(exit: Exit, message: impl Display) -> Failure {
         Failure { exit, message: message.to_string() }
     }
 
-    /// A read that failed: it changed nothing, whatever happened on the way.
+    /// The failure of a read, which never changes anything.
     pub(crate) fn of_read(error: &Error) -> Failure {
         let exit = if matches!(error, Error::BadInput(_)) { Exit::BadInput } else { Exit::Refused };
         Failure::new(exit, error)
@@ -98,7 +97,7 @@ impl From<StartError> for Failure {
 }
 
 impl From<DirectoryError> for Failure {
-    /// The data directory cannot be used so; nothing happened.
+    /// The data directory is unusable; nothing was changed.
     fn from(error: DirectoryError) -> Failure {
         let exit = if matches!(error, DirectoryError::Encrypted { .. }) { Exit::Config } else { Exit::Refused };
         Failure::new(exit, error)

@@ -10,10 +10,10 @@ pub(crate) fn shard_path(data: &Path, identity: &Identity, shard: u16) -> PathBu
     data.join(format!("layout-{:04}", identity.layout)).join(format!("shard-{shard:03}"))
 }
 
-/// Files and directories that were set aside below `path`, with what they take on disk, by path.
+/// The files and directories that were set aside below `path`, with their disk usage, sorted by path.
 pub(crate) fn set_aside_in(path: &Path) -> Vec<(PathBuf, u64)> {
     let mut found = Vec::new();
-    // What cannot be read counts as nothing: a running node makes and removes files.
+    // Unreadable entries are skipped: a running node creates and removes files.
     for file in fs::read_dir(path).into_iter().flatten().flatten() {
         let path = file.path();
         if file.file_name().to_str().is_some_and(is_set_aside) {

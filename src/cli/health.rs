@@ -1,6 +1,7 @@
 //! `rondo health`: the health check of a container, which does not know on which address the node listens.
 //!
-//! The command reads the address from the command line of the node's process, and from the configuration file that it names.
+//! The command reads the address from the command line of the node's process, and from the configuration file that it
+//! names.
 
 use std::ffi::OsString;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -22,12 +23,12 @@ Ends with 0 if every node that runs here answers clients, wherever it listens, a
 /// `rondo health`.
 #[derive(clap::Args, Debug)]
 pub(crate) struct HealthArguments {
-    /// Ask the node with this process id [default: all nodes that run here]
+    /// Check the node with this process id [default: all nodes that run here]
     #[arg(long, value_name = "PID")]
     pid: Option<u32>,
 }
 
-/// Asks the nodes that run here.
+/// Checks that the nodes on this machine answer clients.
 pub(crate) fn health(arguments: &HealthArguments) -> Outcome {
     let pids = arguments.pid.map_or_else(all_processes, |pid| vec![pid]);
     let nodes: Vec<ServeFlags> = pids.into_iter().filter_map(flags_of_node).collect();
@@ -36,7 +37,7 @@ pub(crate) fn health(arguments: &HealthArguments) -> Outcome {
     }
     for flags in nodes {
         let address = reachable(Settings::load(&flags)?.node.listen).to_string();
-        // A node that asks for a login answers clients.
+        // A node that demands a login is serving clients.
         if needs_login(&address) {
             continue;
         }
@@ -51,7 +52,7 @@ fn all_processes() -> Vec<u32> {
     entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok()).collect()
 }
 
-/// What a process was told that is a node; `None` if it is none.
+/// The flags of the process `pid`; `None` unless it is `rondo serve`.
 fn flags_of_node(pid: u32) -> Option<ServeFlags> {
     let words = std::fs::read(format!("/proc/{pid}/cmdline")).ok()?;
     let words = words.strip_suffix(&[0])?.split(|byte| *byte == 0).map(|word| OsString::from_vec(word.to_vec()));
@@ -60,12 +61,12 @@ fn flags_of_node(pid: u32) -> Option<ServeFlags> {
     let Command::Serve(mut flags) = CommandLine::try_parse_from(words).ok().filter(|_| is_ours)?.command else {
         return None;
     };
-    // A relative path counts from where the node was started.
+    // A relative path is relative to the node's working directory.
     flags.config = flags.config.map(|file| Path::new(&format!("/proc/{pid}/cwd")).join(file));
     Some(*flags)
 }
 
-/// Where a listener is reached from this machine.
+/// The address at which this machine reaches a listener.
 fn reachable(mut listener: SocketAddr) -> SocketAddr {
     if listener.ip().is_unspecified() {
         let is_v4 = listener.is_ipv4();

@@ -22,10 +22,10 @@ A hot key is relieved if clients keep its value for a moment (`max_staleness` of
 /// `rondo hotkeys`.
 #[derive(clap::Args, Debug)]
 pub(crate) struct HotKeysArguments {
-    /// The admin ports of the nodes [env: RONDO_ADMIN] [default: those that the nodes at --addr tell]
+    /// The admin ports of the nodes [env: RONDO_ADMIN] [default: as reported by the nodes at --addr]
     #[arg(long, visible_alias = "admin-port", value_name = "ADDR,…", value_delimiter = ',', value_parser = parse_address)]
     admin: Vec<AdminAddress>,
-    /// The nodes as clients reach them, HOST:PORT [env: RONDO_ADDR] [default: 127.0.0.1:7600]
+    /// The client addresses of the nodes, HOST:PORT [env: RONDO_ADDR] [default: 127.0.0.1:7600]
     #[arg(long, value_name = "ADDR,…", value_delimiter = ',')]
     addr: Vec<String>,
     /// How many keys to show
@@ -36,16 +36,16 @@ pub(crate) struct HotKeysArguments {
     json: bool,
 }
 
-/// What all nodes together say of a key.
+/// The figures of one key, summed over all nodes.
 #[derive(Debug, Default)]
 struct Told {
     requests_per_second: f64,
-    /// `NODE/SHARD`, who was asked most first.
+    /// The request rate and `NODE/SHARD` of each shard that reported the key, busiest first.
     owners: Vec<(f64, String)>,
     key: Value,
 }
 
-/// Asks every node, and adds up what they say. Ends with "refused" if one does not answer.
+/// Queries every node, and sums their figures. Exits with "refused" if a node does not answer.
 pub(crate) fn hot_keys(arguments: &HotKeysArguments) -> Outcome {
     let nodes = find_all(&arguments.admin, &arguments.addr)?;
     let asked = nodes.into_iter().map(|admin| http_client::get_json(&admin?, "/hotkeys"));
@@ -91,7 +91,7 @@ pub(crate) fn hot_keys(arguments: &HotKeysArguments) -> Outcome {
     Ok(exit)
 }
 
-/// All requests a second, and the keys with theirs, the hottest first.
+/// Returns the total request rate, and the keys with their rates, hottest first.
 fn merge(answers: &[Value]) -> (f64, Vec<Told>) {
     let rate_of = |value: &Value| value["requests_per_second"].as_f64().unwrap_or_default();
     let mut all: BTreeMap<(String, String), Told> = BTreeMap::new();

@@ -1,7 +1,7 @@
 //! The HTTP client for admin ports: over TCP, TLS or a Unix socket. Each request uses its own connection.
 //!
-//! The login comes from the environment (`RONDO_USER`, `RONDO_PASSWORD`, `RONDO_CACERT`). A Unix socket needs none: its file permissions
-//! say who may use it.
+//! The login comes from the environment (`RONDO_USER`, `RONDO_PASSWORD`, `RONDO_CACERT`). A Unix socket needs none: its
+//! file permissions control access.
 
 use std::fmt::{self, Display};
 use std::io::{self, Read, Write};
@@ -34,9 +34,9 @@ use crate::limits::{HTTP_ANSWER_BYTES_MAX, HTTP_WITHIN, ORDER_WITHIN};
 pub(crate) enum AdminAddress {
     Tcp {
         address: SocketAddr,
-        /// The name or the IP address that a certificate has to be for.
+        /// The name or IP address that the server's certificate must match.
         host: String,
-        /// Plain HTTP is not used.
+        /// True if plain HTTP is not allowed.
         needs_tls: bool,
     },
     /// The socket in the data directory of a node. A user who can open it has all rights.
@@ -56,16 +56,16 @@ pub(crate) const SOCKET_REMEDY: &str = "run it as the node's user, or set RONDO_
 const LOGIN_REMEDY: &str =
     "set RONDO_USER and RONDO_PASSWORD, or on the node's machine: --admin-port DIR/admin.sock, with its data directory";
 
-/// The file without which the command cannot use TLS.
+/// Advice for users who lack the CA file that TLS needs.
 const CA_FILE: &str = "the file that `rondo cluster ca` prints: set RONDO_CACERT to its path";
 
-/// The name by which nodes list this program.
+/// The client name under which nodes list this program.
 const NAME: &str = concat!("rondo/", env!("CARGO_PKG_VERSION"));
 
 const UNAUTHORIZED: u16 = 401;
 
 impl AdminAddress {
-    /// A port of the machine `host`, a name or an IP address of it.
+    /// A TCP address on `host`, which is a name or an IP address.
     pub(crate) fn on(host: &str, address: SocketAddr, needs_tls: bool) -> AdminAddress {
         let is_name = host.trim_matches(['[', ']']).parse::<IpAddr>().is_err();
         let host = if is_name { host.to_owned() } else { address.ip().to_string() };
@@ -95,19 +95,19 @@ pub(crate) fn login() -> Result<Login, Failure> {
     LOGIN.get_or_init(read).clone().map_err(|why| Failure::new(Exit::BadInput, why))
 }
 
-/// Asks `server` for `path`; waits at most [`HTTP_WITHIN`] for each step.
+/// Sends a GET for `path` to `server`. Waits at most [`HTTP_WITHIN`] for each step.
 pub(crate) fn get(server: &AdminAddress, path: &str) -> Result<HttpAnswer, Failure> {
     let login = login()?;
     let request = request(Method::GET, path, server, &login, None)?;
     exchange(server, &login, request, HTTP_WITHIN)?.map_err(|error| unreachable(server, &error))
 }
 
-/// The JSON that `server` has at `path`.
+/// Gets `path` from `server`, and parses it as JSON.
 pub(crate) fn get_json(server: &AdminAddress, path: &str) -> Result<Value, Failure> {
     json_of(server, get(server, path)?)
 }
 
-/// The JSON of an answer, or why it has none.
+/// Parses a successful answer as JSON, and turns any other answer into a failure.
 pub(crate) fn json_of(server: &AdminAddress, answer: HttpAnswer) -> Result<Value, Failure> {
     let json = if answer.status == 200 { serde_json::from_str(&answer.body).ok() } else { None };
     json.ok_or_else(|| match answer {
@@ -118,7 +118,7 @@ pub(crate) fn json_of(server: &AdminAddress, answer: HttpAnswer) -> Result<Value
     })
 }
 
-/// Gives `server` an order at `path`. Without an answer within [`ORDER_WITHIN`] nobody knows whether it is carried out.
+/// Posts a command to `path`. Without an answer within [`ORDER_WITHIN`], the outcome is unknown.
 pub(crate) fn post(server: &AdminAddress, path: &str, order: &Value) -> Result<HttpAnswer, Failure> {
     let login = login()?;
     let request = request(Method::POST, path, server, &login, Some(order))?;
@@ -127,13 +127,13 @@ pub(crate) fn post(server: &AdminAddress, path: &str, order: &Value) -> Result<H
     answer.map_err(|error| Failure::new(Exit::Unknown, unknown(error)))
 }
 
-/// The same: what `server` says of it, or why it has not done that.
+/// Posts a command, and returns its JSON result or the failure.
 pub(crate) fn order(server: &AdminAddress, path: &str, order: &Value) -> Result<Value, Failure> {
     let answer = post(server, path, order)?;
     outcome_of(server, &answer)
 }
 
-/// The answer of `server` to an order, or the reason why it has not carried it out.
+/// Converts the answer to a command into its JSON result, or into a failure with the matching exit code.
 pub(crate) fn outcome_of(server: &AdminAddress, answer: &HttpAnswer) -> Result<Value, Failure> {
     let said = answer.body.trim();
     match answer.status {
@@ -145,13 +145,13 @@ pub(crate) fn outcome_of(server: &AdminAddress, answer: &HttpAnswer) -> Result<V
     }
 }
 
-/// True if `server` lets nobody in without a login.
+/// True if `server` requires a login.
 pub(crate) fn needs_login(server: &AdminAddress) -> bool {
-    // There is nothing at this path. A login is checked before that.
+    // This path has no route, but the login is checked before that matters.
     get(server, "/admin").is_ok_and(|answer| answer.status == UNAUTHORIZED)
 }
 
-/// The refusal of a login, or of a request without one.
+/// The failure for a wrong or missing login.
 fn refused(server: &AdminAddress, HttpAnswer { body, .. }: &HttpAnswer) -> Failure {
     let said = format!("{server}: {}", body.trim());
     let has_user = login().is_ok_and(|login| login.user().is_some());
@@ -189,8 +189,8 @@ fn request(
     request.body(body).map_err(|error| Failure::new(Exit::BadInput, format!("cannot request {path:?}: {error}")))
 }
 
-/// Connects and sends one request, whose answer may take `within`. After the outer error nothing was sent; after the inner one the server
-/// may have received the request.
+/// Connects and sends one request, and waits at most `within` for the answer. The outer error means that nothing was
+/// sent; after the inner one the server may have received the request.
 fn exchange(
     server: &AdminAddress,
     login: &Login,
@@ -248,8 +248,8 @@ pub(crate) trait Stream: Read + Write {}
 
 impl<T: Read + Write> Stream for T {}
 
-/// Makes a blocking connection to `host` fit for `login`: with TLS if it has authorities. Nothing is sent before the server has shown its
-/// certificate.
+/// Prepares a blocking connection to `host` for `login`, with TLS if the login has authorities. No data is sent before
+/// the server's certificate is verified.
 pub(crate) fn secure(mut stream: TcpStream, host: &str, login: &Login) -> io::Result<Box<dyn Stream>> {
     let Some(config) = login.tls() else {
         check_plain(login, stream.local_addr()?, stream.peer_addr()?)?;

@@ -1,5 +1,5 @@
-//! `rondo scrub` and `rondo repair`, and what all commands share that start a job on a running node: they show its progress, cancel it on
-//! Ctrl-C, and report its result.
+//! `rondo scrub` and `rondo repair`, and the code shared by all commands that start a job on a running node: it shows
+//! the job's progress, cancels it on Ctrl-C, and reports its result.
 
 use std::io::{self, Write};
 use std::time::Instant;
@@ -27,13 +27,13 @@ equally many replicas are compared together.
 
 Ctrl-C ends it; what was taken over by then stays.";
 
-/// Steps of the bar.
+/// Resolution of the progress bar.
 const BAR_STEPS: u64 = 1000;
 
 /// `rondo scrub`.
 #[derive(clap::Args, Debug)]
 pub(crate) struct ScrubArguments {
-    /// How much of the stores' time it may take, in percent
+    /// Maximum share of the stores' time that the scrub may use, in percent
     #[arg(long, value_name = "PERCENT", value_parser = clap::value_parser!(u8).range(1..=100), default_value_t = 50)]
     share: u8,
     #[command(flatten)]
@@ -43,7 +43,7 @@ pub(crate) struct ScrubArguments {
 /// `rondo repair`.
 #[derive(clap::Args, Debug)]
 pub(crate) struct RepairArguments {
-    /// Only this keyspace, and those that have as many replicas
+    /// Only this keyspace, and others with the same number of replicas
     #[arg(long, value_name = "NAME")]
     keyspace: Option<String>,
     /// Compare with this node only
@@ -53,7 +53,7 @@ pub(crate) struct RepairArguments {
     job: AdminTarget,
 }
 
-/// Has a node check everything that it stores.
+/// Runs a scrub, in which a node verifies all its stored data.
 pub(crate) fn scrub(arguments: &ScrubArguments) -> Outcome {
     let order = json!({ "share_percent": arguments.share });
     arguments.job.perform("/admin/scrub", &order, "state", |out, result| {
@@ -65,7 +65,7 @@ pub(crate) fn scrub(arguments: &ScrubArguments) -> Outcome {
     })
 }
 
-/// Has a node compare all its keys with the other replicas.
+/// Runs a repair, in which a node compares its keys with the other replicas.
 pub(crate) fn repair(arguments: &RepairArguments) -> Outcome {
     let order = json!({ "keyspace": arguments.keyspace, "node": arguments.node });
     arguments.job.perform("/admin/repair", &order, "compared", |out, result| {
@@ -78,8 +78,8 @@ pub(crate) fn repair(arguments: &RepairArguments) -> Outcome {
 }
 
 impl AdminTarget {
-    /// Runs the job that `order` starts at `path`, and prints its outcome: the JSON field `word` is true if all went well, and `text`
-    /// formats the result for people.
+    /// Runs the job that `order` starts at `path`, and prints its outcome: the JSON field `word` is true if all went
+    /// well, and `text` formats the result for people.
     pub(super) fn perform(
         &self,
         path: &str,
@@ -104,7 +104,7 @@ impl AdminTarget {
     }
 }
 
-/// Begins a job with a POST to `path`, and follows it to its end: the job as the node tells it.
+/// Starts a job with a POST to `path`, and polls until it ends. Returns the node's final report of the job.
 fn follow(admin: &AdminAddress, path: &str, order: &Value) -> Result<Value, Failure> {
     let stop = signals::listen(Hangup::Ends)?;
     let begun = http_client::order(admin, path, order)?;

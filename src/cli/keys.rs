@@ -35,7 +35,7 @@ pub(crate) struct KeysArguments {
     /// How many keys to print
     #[arg(long, value_name = "COUNT", default_value_t = 100, value_parser = clap::value_parser!(u64).range(1..))]
     count: u64,
-    /// Go on where an earlier call has stopped
+    /// Continue from the cursor that an earlier call printed
     #[arg(long, value_name = "NUMBER", default_value_t = KeyCursor::START)]
     cursor: KeyCursor,
     /// Print all keys
@@ -79,7 +79,7 @@ pub(crate) fn keys(arguments: &KeysArguments) -> Outcome {
     }
 }
 
-/// One key a line, or one object for each page that has keys or ends the list.
+/// Prints one key per line or, as JSON, one object for each page that has keys or is the last.
 fn print(is_json: bool, keys: &[bytes::Bytes], next: Option<KeyCursor>) -> io::Result<()> {
     let mut out = io::stdout().lock();
     if is_json {

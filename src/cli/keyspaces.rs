@@ -21,13 +21,13 @@ pub(crate) enum KeyspaceCommand {
         after_help = "Examples:\n  rondo keyspace create carts --policy siblings\n  rondo keyspace create counters --policy register\n  rondo keyspace create sessions --ttl 30m --ttl-max 7d"
     )]
     Create(NodeOrder<KeyspaceOrder>),
-    /// Change what requests to a keyspace mean that do not say, or how many nodes keep its keys; its policy stays
+    /// Change the default settings or the number of replicas of a keyspace; the policy cannot change
     #[command(after_help = ALTER_HELP)]
     Alter(NodeOrder<KeyspaceOrder>),
     /// Delete a keyspace with all its keys
     #[command(after_help = DROP_HELP)]
     Drop {
-        /// Its name
+        /// The name of the keyspace
         name: String,
         #[command(flatten)]
         arguments: MoveArguments,
@@ -47,7 +47,7 @@ const ALTER_HELP: &str = "Examples:
 What is not said stays as it is; the defaults above are those of `create`. With another number of replicas keys are copied, or copies
 removed, while requests go on.";
 
-/// Does what `rondo keyspace` was told.
+/// Runs `rondo keyspace`.
 pub(crate) fn keyspace(command: KeyspaceCommand) -> Outcome {
     match command {
         KeyspaceCommand::List(target) => list(&target),
@@ -92,7 +92,7 @@ pub(crate) fn keyspace(command: KeyspaceCommand) -> Outcome {
     }
 }
 
-/// What Redis clients cannot do in a new keyspace that is one of their databases.
+/// A warning about the commands that a new keyspace will refuse, if it is a Redis database.
 fn refused_to_redis_clients(order: &KeyspaceOrder) -> Option<String> {
     let (database, policy) = (rondo_shards::database_of(&order.name)?, order.policy.as_deref().unwrap_or("lww"));
     let refused = match policy {
@@ -132,7 +132,8 @@ fn list(target: &AdminTarget) -> Outcome {
     })
 }
 
-/// A keyspace with its keys and bytes. They are null while the node counts, and if it has an older version.
+/// Adds the key and byte counts to a keyspace. They are null while the node is still counting, or if it runs an older
+/// version.
 fn with_size(keyspace: &Value, cluster: &Value) -> Value {
     let size = cluster.list("keyspace_sizes").iter().find(|size| size["name"] == keyspace["name"]);
     let mut keyspace = keyspace.clone();
@@ -150,7 +151,7 @@ fn size_in_words(keyspace: &Value) -> Value {
     row
 }
 
-/// The policy cannot be changed later. An older node does not report it.
+/// Explains the policy, because it cannot be changed later. An older node does not report it.
 fn print_policy(out: &mut dyn Write, policy: &str) -> io::Result<()> {
     let meaning = match policy {
         "lww" => "of concurrent writes to a key the last one stays, and the others are dropped",
@@ -168,7 +169,7 @@ fn print_users(out: &mut dyn Write, sentence: &str, answer: &Value) -> io::Resul
     }
 }
 
-/// What another N comes to.
+/// Prints the consequences of a change of N.
 fn print_replicas(out: &mut dyn Write, answer: &Value, replicas: u8) -> io::Result<()> {
     let owners = answer.list("members").iter().filter(|member| member["owned_vnodes_then"] != 0).count();
     if owners < replicas.into() {

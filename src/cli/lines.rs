@@ -6,10 +6,11 @@ use std::thread;
 use flume::Receiver;
 use rondo_command_line::TextReader;
 
-/// Lines that are read ahead.
+/// Maximum number of lines that are read ahead.
 const LINES_AHEAD: usize = 16;
 
-/// The lines of `source`, text in any Unicode encoding, without their ends. Each has at most `bytes_max` bytes. An error is the last item.
+/// Returns the lines of `source`, which is text in any Unicode encoding, without their line ends. Each has at most
+/// `bytes_max` bytes. An error is the last item.
 pub(super) fn read_lines(
     source: impl Read + Send + 'static,
     bytes_max: usize,

@@ -15,13 +15,13 @@ Each line names the area that wrote it. Counts until the next start, which takes
 /// `rondo log-level`.
 #[derive(clap::Args, Debug)]
 pub(crate) struct LogLevelArguments {
-    /// error, warn, info, debug, trace or off, or several by area [default: only show what is in force]
+    /// error, warn, info, debug, trace or off, or several by area [default: only show the current levels]
     levels: Option<String>,
     #[command(flatten)]
     node: AdminTarget,
 }
 
-/// Changes the levels if some are given, and shows those in force.
+/// Changes the levels if any are given, and prints the current ones.
 pub(crate) fn log_level(arguments: &LogLevelArguments) -> Outcome {
     let (admin, path) = (arguments.node.admin.find()?, "/admin/log-levels");
     let in_force = match &arguments.levels {

@@ -14,62 +14,62 @@ use crate::cli::http_client;
 /// `rondo cluster`.
 #[derive(clap::Subcommand, Debug)]
 pub(crate) enum ClusterCommand {
-    /// Make the nodes that wait for each other (`join` in their settings) a cluster; once, at one of them
+    /// Form a cluster from the nodes that wait for each other (`join` in their settings); run it once, on one of them
     #[command(after_help = INIT_HELP)]
     Init(AdminTarget),
-    /// Show the members, what each of them keeps, and whether keys are moving
+    /// Show the members, their shares of the keys, and whether keys are moving
     #[command(after_help = "Example:\n  rondo cluster status\n\nEnds with 6 while keys are moving.")]
     Status(AdminTarget),
-    /// Deal the keys to all members by their weights: gives members that have just joined their part
+    /// Redistribute the keys by the members' weights; gives newly joined members their share
     #[command(visible_alias = "add", after_help = REBALANCE_HELP)]
     Rebalance(MoveArguments),
-    /// Have members give their keys to the others, and go
+    /// Move the keys of members to the others, so that these members leave the cluster
     #[command(after_help = LEAVE_HELP)]
     Leave {
-        /// Their names
+        /// The names of the members
         #[arg(required = true, value_name = "NAME")]
         names: Vec<String>,
         #[command(flatten)]
         arguments: MoveArguments,
     },
-    /// Give a member a larger or smaller part of the keys
+    /// Give a member a larger or smaller share of the keys
     #[command(
         after_help = "Example:\n  rondo cluster set-weight n4 2 --yes\n\nA new member has weight 1. With 2 it keeps twice as much as one with 1; with 0 it leaves."
     )]
     SetWeight {
-        /// Its name
+        /// The name of the member
         name: String,
-        /// Its part against those of the others
+        /// Its weight, relative to those of the other members
         weight: u16,
         #[command(flatten)]
         arguments: MoveArguments,
     },
-    /// Have a new node take over all that another one kept, with its weight
+    /// Transfer the keys and the weight of a member to a new node
     #[command(after_help = REPLACE_HELP)]
     Replace(NodeOrder<ReplaceOrder>),
-    /// Say that a member is in another rack
+    /// Change the rack of a member
     #[command(
         after_help = "Example:\n  rondo cluster set-rack n4 zone-b\n\nKeys move so that their copies lie in different racks again."
     )]
     SetRack(NodeOrder<RackOrder>),
-    /// Go on without members that are gone for good, when too few are left to agree on anything
+    /// Continue without permanently lost members, when too few are left to agree on changes
     #[command(after_help = recovery::HELP)]
     Recover(NodeOrder<RecoveryOrder>),
-    /// Say whether another node is needed, and what it would change
+    /// Advise whether another node is needed, and what it would change
     #[command(after_help = advice::HELP)]
     Advise(AdminTarget),
-    /// Print the certificates by which clients recognise the nodes, as a PEM file
+    /// Print the CA certificates with which clients verify the nodes, as a PEM file
     #[command(after_help = authorities::HELP)]
     Ca(authorities::CaArguments),
-    /// Leave the ring as it is, though keys are moving
+    /// Stop moving keys, and keep the current ring
     #[command(
         after_help = "Example:\n  rondo cluster abort\n\nWhat the step under way has moved is handed back by itself; steps that were over stay. `rondo cluster add` deals the keys\nevenly again."
     )]
     Abort(AdminTarget),
-    /// Forget a member that keeps nothing any more and will not come back
+    /// Remove a member that stores no keys and will not return
     #[command(after_help = REMOVE_HELP)]
     Remove {
-        /// Its name
+        /// The name of the member
         name: String,
         #[command(flatten)]
         target: AdminTarget,
@@ -117,17 +117,17 @@ const REMOVE_HELP: &str = "Example:
 For nodes that are dead for good. One that answers goes by itself when it has handed on what it had. What only the dead one had is
 gone; started again it is refused, and joins with an empty directory.";
 
-/// An order that moves keys.
+/// The flags of a command that moves keys.
 #[derive(clap::Args, Debug)]
 pub(crate) struct MoveArguments {
-    /// Do it, and do not only say what it comes to
+    /// Apply the change instead of only showing the plan
     #[arg(long)]
     pub(super) yes: bool,
     #[command(flatten)]
     pub(super) target: AdminTarget,
 }
 
-/// Does what `rondo cluster` was told.
+/// Runs `rondo cluster`.
 pub(crate) fn cluster(command: ClusterCommand) -> Outcome {
     match command {
         ClusterCommand::Init(target) => init(&target),
@@ -157,7 +157,7 @@ fn rebalance(
     target.order(&ClusterOrder::Rebalance { weights: weights.into_iter().collect(), commit: *yes }, print)
 }
 
-/// Gives an order that needs no plan, and says that it is `done`.
+/// Sends a command that needs no plan, and prints `done` on success.
 pub(super) fn simple(target: &AdminTarget, wanted: &ClusterOrder, done: &str) -> Outcome {
     target.order(wanted, |out, answer| {
         writeln!(out, "{done} (epoch {})", answer["epoch"])?;
@@ -165,12 +165,12 @@ pub(super) fn simple(target: &AdminTarget, wanted: &ClusterOrder, done: &str) ->
     })
 }
 
-/// What the cluster can lose after an order.
+/// Prints the cluster's fault tolerance after a command.
 pub(super) fn print_can_lose(out: &mut dyn Write, answer: &Value) -> io::Result<()> {
     let can_lose = &answer["can_lose"];
     can_lose.words("refused").iter().try_for_each(|refused| writeln!(out, "{refused}"))?;
     match can_lose.text("text") {
-        "" => Ok(()), // An older node does not say it.
+        "" => Ok(()), // An older node does not report it.
         text => writeln!(out, "Afterwards: {text}"),
     }
 }
@@ -211,7 +211,7 @@ fn status(target: &AdminTarget) -> Outcome {
     Ok(if steps == 0 { Exit::Done } else { Exit::Unwell })
 }
 
-/// What an order moves. With an epoch the order is carried out, without one it is a plan.
+/// Prints the moves of a command. If `plan` has an epoch, the moves have begun; otherwise they are only planned.
 fn print(out: &mut dyn Write, plan: &Value) -> io::Result<()> {
     if plan["steps"] == 0 {
         return writeln!(out, "Nothing to do: the keys are dealt as the weights ask.");

@@ -9,7 +9,8 @@ use serde_json::Value;
 use super::{Exit, Outcome};
 use crate::logging;
 
-/// Prints `object` if JSON is wanted, else what `text` writes. With that a command is done, if it has nothing to add.
+/// Prints `object` if `is_json` is set, and otherwise the output of `text`. Returns success, so that a command can end
+/// with this call.
 pub(crate) fn show(is_json: bool, object: &Value, text: impl FnOnce(&mut dyn Write) -> io::Result<()>) -> Outcome {
     let mut out = io::stdout().lock();
     if is_json {
@@ -21,17 +22,17 @@ pub(crate) fn show(is_json: bool, object: &Value, text: impl FnOnce(&mut dyn Wri
     Ok(Exit::Done)
 }
 
-/// A line to standard error; that nobody reads it is no reason to fail.
+/// Prints a line to standard error, and ignores write errors.
 pub(crate) fn eprint_line(line: impl Display) {
     logging::say(line);
 }
 
-/// Fields of an answer in JSON. What a node does not say, perhaps because it is older, is empty.
+/// Accessors for the fields of a JSON answer. A missing field, as from an older node, reads as empty or zero.
 pub(crate) trait Fields {
     fn text(&self, field: &str) -> &str;
     fn number(&self, field: &str) -> u64;
     fn list(&self, field: &str) -> &[Value];
-    /// The texts of a list.
+    /// The strings in a list field.
     fn words(&self, field: &str) -> Vec<&str>;
 }
 
@@ -53,7 +54,7 @@ impl Fields for Value {
     }
 }
 
-/// A bar over bytes or records; nothing where nobody looks.
+/// Creates a progress bar over bytes or records. It is hidden unless standard error is a terminal.
 pub(super) fn bar_of(total: u64, template: &str) -> ProgressBar {
     if !io::stderr().is_terminal() {
         return ProgressBar::hidden();

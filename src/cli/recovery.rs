@@ -21,7 +21,7 @@ on those alone. With it the copies that are left count as all there is, and such
 Without --yes it only says what would happen. Afterwards let the lost nodes leave (`rondo cluster leave n1 n2 --yes`), so that all keys
 have all their copies again, and then remove them.";
 
-/// What the loss comes to. With an epoch the order is carried out, without one it is a plan.
+/// Prints the consequences of the loss. If `said` has an epoch, the command was executed; otherwise it is only a plan.
 pub(super) fn print(out: &mut dyn Write, said: &Value) -> io::Result<()> {
     let (names, voters, epoch) = (said.words("lost").join(", "), said.text("decided_by"), &said["epoch"]);
     let (is_done, is_written_off) = (!epoch.is_null(), said["is_written_off"] == true);

@@ -3,7 +3,8 @@
 use rondo_client::{Error, Level, Refusal, Routing};
 use rondo_protocol::view::{ConflictPolicy, Keyspace};
 
-/// More words for `error`, the answer to a request to `keyspace` that waited for `level`; `None` if it says all.
+/// A more detailed message for `error`, which a request to `keyspace` at `level` returned. `None` if there is nothing
+/// to add.
 pub(crate) fn explain(error: &Error, routing: &Routing, keyspace: &[u8], level: Option<Level>) -> Option<String> {
     let Error::Refused { refusal, .. } = error else { return None };
     describe(*refusal, routing.keyspaces(), routing.nodes().len(), keyspace, level)
@@ -23,7 +24,7 @@ fn describe(
             let names: Vec<&str> = keyspaces.iter().map(|known| known.name.as_str()).collect();
             Some(format!("there is no keyspace {asked:?}; there are: {}", names.join(", ")))
         }
-        // Nodes say so to users without the right, too.
+        // Nodes also return this refusal to users who lack the right.
         (Refusal::UnknownKeyspace, Some(_)) => Some(format!(
             "this user has no right for that in keyspace {asked:?}: an admin gives it with `rondo user set`"
         )),

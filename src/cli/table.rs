@@ -1,4 +1,4 @@
-//! Tables for people, as narrow as their contents allow.
+//! Text tables, as narrow as their contents allow.
 
 use std::fmt::{self, Display};
 use std::io;
@@ -7,14 +7,14 @@ use comfy_table::presets::NOTHING;
 use comfy_table::{ColumnConstraint, ContentArrangement};
 use rustix::termios::tcgetwinsize;
 
-/// Columns of an output that is no terminal.
+/// Width in columns if the output is not a terminal.
 const WIDTH_DEFAULT: u16 = 80;
-/// Cells up to this width are never broken: names, addresses and numbers.
+/// Cells up to this width, such as names, addresses and numbers, are never wrapped.
 const WHOLE_CELL_WIDTH_MAX: usize = 24;
 
 const SPACE: usize = 2;
 
-/// Rows under a heading. What does not fit beside the other columns goes on in the next line.
+/// A table with a heading. Cells that do not fit are wrapped.
 pub(crate) struct Table {
     heading: Vec<String>,
     rows: Vec<Vec<String>>,
@@ -59,7 +59,7 @@ impl Display for Table {
     }
 }
 
-/// A heading in capitals (but for units such as MiB), in as many lines as make it no wider than `width` or its longest word.
+/// Converts a heading to capitals, except for units such as MiB, and wraps it to `width` or to its longest word.
 fn stack(heading: &str, width: usize) -> String {
     let has_capitals = |word: &str| word.chars().any(char::is_uppercase);
     let capitals = |word: &str| if has_capitals(word) { word.to_owned() } else { word.to_uppercase() };

@@ -16,10 +16,10 @@ use crate::limits::CLIENT_PORT;
 /// The flags of every command that talks to a cluster.
 #[derive(clap::Args, Debug, Clone)]
 pub(crate) struct Target {
-    /// Nodes to begin with, HOST or HOST:PORT; the first that answers tells of the others
+    /// Seed nodes, HOST or HOST:PORT; the first that answers reports the others
     #[arg(long, value_name = "ADDR,…", env = "RONDO_ADDR", value_delimiter = ',', default_value = "127.0.0.1:7600")]
     pub(crate) addr: Vec<String>,
-    /// How long to wait, all retries counted: 500ms, 2s, 1m (at most 60 s)
+    /// Timeout, including all retries: 500ms, 2s, 1m (at most 60 s)
     #[arg(long, value_name = "TIME", value_parser = parse_duration, default_value = "5s")]
     pub(crate) timeout: Duration,
     /// Print one JSON object instead of text
@@ -33,17 +33,17 @@ pub(crate) struct Request {
     /// The keyspace
     #[arg(long, value_name = "NAME", default_value = "default")]
     pub(crate) keyspace: String,
-    /// Let only the key's replicas count [default: as the keyspace says]
+    /// Strict quorum: only the key's replicas count [default: the keyspace's]
     #[arg(long, conflicts_with = "sloppy")]
     strict: bool,
-    /// Let other nodes count in place of replicas that cannot be reached [default: as the keyspace says]
+    /// Sloppy quorum: other nodes count in place of unreachable replicas [default: the keyspace's]
     #[arg(long)]
     sloppy: bool,
     #[command(flatten)]
     pub(crate) target: Target,
 }
 
-/// W.
+/// The write level, W.
 #[derive(clap::Args, Debug)]
 pub(crate) struct WriteLevel {
     /// Durable copies to wait for: one, quorum, all or a number [default: the keyspace's]
@@ -51,7 +51,7 @@ pub(crate) struct WriteLevel {
     pub(crate) w: Option<Level>,
 }
 
-/// R.
+/// The read level, R.
 #[derive(clap::Args, Debug)]
 pub(crate) struct ReadLevel {
     /// Answers to wait for: one, quorum, all or a number [default: the keyspace's]
@@ -60,7 +60,8 @@ pub(crate) struct ReadLevel {
 }
 
 impl Target {
-    /// Connects to the first address that answers. If none was named and the usual one is silent, it connects to the installed node.
+    /// Connects to the first address that answers. If none was given and the default is unreachable, connects to the
+    /// installed node.
     pub(crate) fn connect(&self) -> Result<Client, Failure> {
         let login = login_of_environment().map_err(|reason| Failure::new(Exit::BadInput, reason))?;
         self.connect_as(login.unwrap_or_else(Login::anonymous))
@@ -79,9 +80,9 @@ impl Target {
             let Failure { exit, message } = Failure::of_read(&error);
             let remedy = match &error {
                 Error::Rejected { .. } if is_anonymous => LOGIN_REMEDY,
-                // The message says what to do.
+                // The message already contains the remedy.
                 Error::Rejected { .. } => return Failure { exit, message },
-                // The first bytes of an answer of HTTP are no frame.
+                // An HTTP port's response does not parse as a welcome frame.
                 Error::Unreachable { reason, .. } if reason.contains("welcome") => {
                     "is it the port for clients (7600 by default), and not that for HTTP?"
                 }
@@ -107,7 +108,7 @@ impl Request {
             .timeout(self.target.timeout)
     }
 
-    /// `failure` with what the cluster has instead, if `error` is the refusal of something that it does not have.
+    /// Adds the valid alternatives to `failure`, if `error` refuses a keyspace or a level.
     pub(crate) fn explain(&self, client: &Client, level: Option<Level>, error: &Error, failure: Failure) -> Failure {
         match explain(error, &client.routing(), self.keyspace.as_bytes(), level) {
             Some(words) => Failure { message: format!("refused: {words}"), ..failure },
@@ -115,12 +116,12 @@ impl Request {
         }
     }
 
-    /// Do all replicas agree on each change in its keyspace?
+    /// True if the keyspace of the request has the policy `register`.
     pub(crate) fn has_registers(&self, client: &Client) -> bool {
         client.routing().keyspaces().iter().any(|known| known.name == self.keyspace && is_of_registers(known))
     }
 
-    /// Refuses a keyspace in which nothing can be compared or counted, and says which to take.
+    /// Fails if the keyspace does not have the policy `register`, and suggests keyspaces that do.
     pub(crate) fn want_registers(&self, client: &Client) -> Result<(), Failure> {
         let routing = client.routing();
         if !routing.keyspaces().iter().any(|known| known.name == self.keyspace && !is_of_registers(known)) {
@@ -136,7 +137,7 @@ impl Request {
     }
 }
 
-/// Nodes as they were typed, each as HOST:PORT; this machine's first one if none was.
+/// Completes the given addresses to HOST:PORT. Defaults to the standard client port on this machine.
 pub(super) fn node_addresses(typed: &[String]) -> Result<Vec<String>, Failure> {
     let named = typed.iter().filter(|typed| !typed.trim().is_empty());
     let complete = |typed: &String| {

@@ -1,4 +1,4 @@
-//! `rondo top`: what the page shows, in a terminal.
+//! `rondo top`: the overview of the admin page, in a terminal.
 
 use std::io::{self, IsTerminal, Write};
 use std::time::Duration;
@@ -21,15 +21,15 @@ pub(crate) const HELP: &str = "Examples:
 
 Ends with q or Ctrl-C. Where nobody looks, as in a pipe, it looks once.";
 
-/// Keys that end it: q, and Ctrl-C and Ctrl-D, which are characters like others meanwhile.
+/// The keys that quit: q, Ctrl-C and Ctrl-D. The terminal mode delivers the last two as ordinary characters.
 const ENDS: [u8; 3] = [b'q', 3, 4];
-/// How soon a key is noticed.
+/// Timeout of one poll for a key press.
 const KEY_WITHIN: Timespec = Timespec { tv_sec: 0, tv_nsec: 50_000_000 };
-/// Heights of the little chart's columns.
+/// The bars of the sparkline, by height.
 const COLUMNS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
-/// Columns of the little chart: the last minute and a third.
+/// Width of the sparkline: the last 80 seconds.
 const COLUMNS_SHOWN: usize = 40;
-/// Columns of sentences.
+/// Width at which text is wrapped.
 const TEXT_COLUMNS: usize = 80;
 
 /// `rondo top`.
@@ -37,12 +37,12 @@ const TEXT_COLUMNS: usize = 80;
 pub(crate) struct TopArguments {
     #[command(flatten)]
     admin: AdminArguments,
-    /// Look once, and print plain text
+    /// Print one snapshot as plain text
     #[arg(long)]
     once: bool,
 }
 
-/// Shows the node until a key or a signal ends that.
+/// Displays the node's overview until a key press or a signal ends it.
 pub(crate) fn top(arguments: &TopArguments) -> Outcome {
     let admin = arguments.admin.find()?;
     let look = move || http_client::get_json(&admin, "/overview");
@@ -50,10 +50,10 @@ pub(crate) fn top(arguments: &TopArguments) -> Outcome {
         io::stdout().write_all(text_of(&look()?, usize::MAX).as_bytes())?;
         return Ok(Exit::Done);
     }
-    // A node that is not there at all is told without a screen.
+    // Report an unreachable node before switching screens.
     let first = look()?;
     let stop = signals::listen(Hangup::Ends)?;
-    // On a thread of its own, so that a node that does not answer holds up no key.
+    // Poll on a separate thread, so that an unresponsive node does not delay key presses.
     let (sender, looks) = flume::bounded(0);
     let look_again = move || {
         while sender.send(look()).is_ok() {
@@ -71,7 +71,7 @@ pub(crate) fn top(arguments: &TopArguments) -> Outcome {
     Ok(Exit::Done)
 }
 
-/// The terminal while it is ours; it becomes again what it was, however this ends.
+/// The terminal in full-screen mode. Dropping it restores the previous state.
 struct Screen {
     before: Termios,
 }
@@ -83,15 +83,15 @@ impl Screen {
         ours.local_modes -= LocalModes::ICANON | LocalModes::ECHO | LocalModes::ISIG;
         tcsetattr(io::stdin(), OptionalActions::Now, &ours)?;
         let screen = Screen { before };
-        // A screen beside the usual one, without a cursor.
+        // Switch to the alternate screen, and hide the cursor.
         io::stdout().write_all(b"\x1b[?1049h\x1b[?25l")?;
         Ok(screen)
     }
 
-    /// Writes over what is there, so that nothing flickers.
+    /// Redraws by overwriting the screen, which avoids flicker.
     fn show(&self, overview: &Result<Value, Failure>) -> io::Result<()> {
         let size = tcgetwinsize(io::stdout())?;
-        // Some terminals do not know how large they are.
+        // Some terminals report a size of 0.
         let room = |cells: u16| if cells == 0 { usize::MAX } else { cells.into() };
         let rows = room(size.ws_row) - 1;
         let text = match overview {
@@ -109,7 +109,7 @@ impl Screen {
         out.flush()
     }
 
-    /// Waits a moment for a key that ends it.
+    /// Waits briefly for a key press, and returns true if the user quits.
     fn is_left(&self) -> io::Result<bool> {
         let stdin = io::stdin();
         let mut keys = [PollFd::new(&stdin, PollFlags::IN)];
@@ -119,7 +119,7 @@ impl Screen {
             Err(error) => return Err(error.into()),
         }
         let mut key = [0];
-        // Nothing to read means that the terminal is gone.
+        // End of input means that the terminal was closed.
         Ok(rustix::io::read(&stdin, &mut key)? == 0 || ENDS.contains(&key[0]))
     }
 }
@@ -132,7 +132,7 @@ impl Drop for Screen {
     }
 }
 
-/// The whole screen, in at most `rows` lines: what is well is left out first.
+/// Renders the screen in at most `rows` lines. Reachable members and idle cores are omitted first.
 fn text_of(overview: &Value, rows: usize) -> String {
     let word = |place: &str| overview.pointer(place).and_then(Value::as_str).unwrap_or_default();
     let list = |name: &str| overview[name].as_array().cloned().unwrap_or_default();
@@ -170,7 +170,7 @@ fn text_of(overview: &Value, rows: usize) -> String {
         .fold(String::new(), |text, line| text + line + "\n")
 }
 
-/// A heading and at most `room` lines: if there are more `rows`, the last line says how many.
+/// Renders a heading and at most `room` lines. If `rows` do not fit, the last line counts the omitted ones.
 fn some_lines_of(fields: &str, rows: &[Value], room: usize) -> Vec<String> {
     let shown = if rows.len() <= room { rows.len() } else { room.saturating_sub(1) };
     let mut lines = lines_of(&table_of(fields, &rows[..shown]));
@@ -184,12 +184,12 @@ fn lines_of(table: &Table) -> Vec<String> {
     table.to_string().lines().map(str::to_owned).collect()
 }
 
-/// Text in lines of at most [`TEXT_COLUMNS`], broken between words.
+/// Wraps text between words, to lines of at most [`TEXT_COLUMNS`].
 fn wrap(text: &str) -> Vec<String> {
     table::wrap_words(text.split_whitespace(), TEXT_COLUMNS)
 }
 
-/// The last figures of reads or writes.
+/// The latest rate and latencies of reads or writes.
 fn requests_json(history: &Value, kind: &str) -> Value {
     let last = |figures: &Value| figures.as_array().and_then(|figures| figures.last()?.as_u64());
     let times = &history[format!("{kind}_micros")];
@@ -200,7 +200,7 @@ fn requests_json(history: &Value, kind: &str) -> Value {
     })
 }
 
-/// The last minutes' requests as a little chart.
+/// The recent request rates as a sparkline.
 fn columns_of(history: &Value) -> String {
     let figures = |name: &str| history[name].as_array().into_iter().flatten().filter_map(Value::as_u64);
     let all: Vec<u64> = figures("reads").zip(figures("writes")).map(|(reads, writes)| reads + writes).collect();

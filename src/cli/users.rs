@@ -1,4 +1,4 @@
-//! `rondo user`: who may use the cluster.
+//! `rondo user`: manages the users of the cluster and their rights.
 
 use std::io::{self, Write};
 
@@ -15,22 +15,22 @@ use crate::http_server::USERS_PATH;
 /// `rondo user`.
 #[derive(clap::Subcommand, Debug)]
 pub(crate) enum UserCommand {
-    /// Create a user, and print the password, once
+    /// Create a user and print the password, which is shown only once
     #[command(after_help = CREATE_HELP)]
     Create(UserArguments),
     /// List the users and what they may do
     #[command(after_help = "Example:\n  rondo user list")]
     List(AdminTarget),
-    /// Give a user other rights, in place of all that the user has; the password stays
+    /// Replace all rights of a user; the password is unchanged
     #[command(after_help = SET_HELP)]
     Set(UserArguments),
     /// Remove a user; `anonymous` stands for all clients without a login
     #[command(after_help = REMOVE_HELP)]
     Remove {
-        /// The name
+        /// The name of the user
         #[arg(value_parser = parse_user)]
         name: String,
-        /// Do it, though clients without a login may depend on it
+        /// Confirm the removal, although clients without a login may depend on it
         #[arg(long)]
         yes: bool,
         #[command(flatten)]
@@ -62,7 +62,8 @@ const REMOVE_HELP: &str = "Examples:
 The connections of the user end. Without `anonymous` the cluster is closed: each client needs a user and a password. Because that
 stops all programs without one, the command shows the users first, changes nothing, and ends with 3, until you say --yes.";
 
-/// `rondo user create` and `rondo user set`. Here `--admin` is short for the right `--all-rights`, elsewhere for `--admin-port`.
+/// `rondo user create` and `rondo user set`. Here `--admin` is short for the right `--all-rights`, elsewhere for
+/// `--admin-port`.
 #[derive(clap::Args, Debug)]
 pub(crate) struct UserArguments {
     /// The name: 1 to 64 of the characters A-Z a-z 0-9 . _ @ -
@@ -74,17 +75,18 @@ pub(crate) struct UserArguments {
     /// May read and change the keys of these keyspaces; * stands for all
     #[arg(long, value_name = "KEYSPACE,…", value_delimiter = ',')]
     write: Vec<String>,
-    /// May see how the cluster is: metrics, status, members
+    /// May monitor the cluster: metrics, status, members
     #[arg(long)]
     monitor: bool,
     /// May do everything
     #[arg(long = "all-rights", visible_alias = "admin")]
     admin: bool,
-    /// The admin port of the node, HOST:PORT, a URL or the path of its socket [env: RONDO_ADMIN] [default: the one that the node at
-    /// --addr tells]
+    /// The admin port of the node: HOST:PORT, a URL or the path of its socket [env: RONDO_ADMIN] [default: as reported
+    /// by the node at --addr]
     #[arg(long, value_name = "ADDR", value_parser = parse_address)]
     admin_port: Option<AdminAddress>,
-    /// The node as clients reach it, HOST:PORT; of several the first that answers [env: RONDO_ADDR] [default: 127.0.0.1:7600]
+    /// The client address of the node, HOST:PORT; of several, the first that answers is used [env: RONDO_ADDR]
+    /// [default: 127.0.0.1:7600]
     #[arg(long, value_name = "ADDR,…", value_delimiter = ',')]
     addr: Vec<String>,
     /// Print one JSON object instead of text
@@ -97,7 +99,7 @@ impl UserArguments {
         self.admin || self.monitor || !self.read.is_empty() || !self.write.is_empty()
     }
 
-    /// Has the cluster create or change the user.
+    /// Sends the command that creates or changes the user.
     fn order(&self, what: &str) -> Result<Value, Failure> {
         let order = json!({
             "do": what, "name": self.name, "admin": self.admin, "monitor": self.monitor, "read": self.read, "write": self.write,
@@ -108,7 +110,7 @@ impl UserArguments {
     }
 }
 
-/// Carries out `rondo user`.
+/// Runs `rondo user`.
 pub(crate) fn user(command: UserCommand) -> Outcome {
     match command {
         UserCommand::Create(arguments) => create(&arguments),
@@ -127,7 +129,7 @@ pub(crate) fn user(command: UserCommand) -> Outcome {
 fn create(arguments: &UserArguments) -> Outcome {
     let name = &arguments.name;
     let created = arguments.order("create").map_err(|Failure { exit, message }| match exit {
-        // Nobody has seen the password.
+        // The user may exist, but its password was never received.
         Exit::Unknown => {
             Failure::new(exit, format!("{message}\n  if `rondo user list` shows {name}, remove it and create it again"))
         }
@@ -179,14 +181,14 @@ fn remove(name: &str, yes: bool, target: &AdminTarget) -> Outcome {
     })
 }
 
-/// True if clients without a login may do everything; `None` if the node does not tell.
+/// True if clients without a login may do everything; `None` if the node does not report it.
 pub(super) fn lets_anonymous_in(admin: &AdminAddress) -> Option<bool> {
     http_client::get_json(admin, USERS_PATH).ok()?["anonymous"].as_bool()
 }
 
-/// Refuses the answer of a node that has no users yet.
+/// Fails if the answer comes from a version of rondo that does not support users.
 pub(super) fn known(admin: &AdminAddress, answer: HttpAnswer) -> Result<HttpAnswer, Failure> {
-    // A node that knows the path answers in JSON, or says what it does not find.
+    // A node that knows the path answers in JSON, or names what it did not find.
     if answer.status == 404 && answer.body.starts_with("rondo\n") {
         let what = format!("{admin} runs a version that has no users: upgrade all nodes first");
         return Err(Failure::new(Exit::Refused, what));
@@ -205,7 +207,7 @@ fn print_users(out: &mut dyn Write, users: &[Value]) -> io::Result<()> {
     writeln!(out, "{table}")
 }
 
-/// The clients that will be refused when the cluster is closed.
+/// Prints how many clients will be refused once the cluster requires a login.
 fn print_anonymous(out: &mut dyn Write, nodes: &[Value]) -> io::Result<()> {
     if nodes.iter().all(|node| node["clients"] == 0) {
         return writeln!(out, "No client has come without a login in the last hour.");
@@ -213,7 +215,7 @@ fn print_anonymous(out: &mut dyn Write, nodes: &[Value]) -> io::Result<()> {
     writeln!(out, "Clients without a login in the last hour (`rondo status --admin ADDR` lists those of one node):")?;
     let mut table = Table::new(["node", "clients"]);
     for node in nodes {
-        // Earlier versions do not tell.
+        // Older versions do not report this.
         let clients = node["clients"].as_u64().map_or_else(|| "not known".to_owned(), |clients| clients.to_string());
         table.add_row([node.text("node").to_owned(), clients]);
     }
@@ -238,7 +240,7 @@ fn rights_of(user: &Value) -> String {
     }
 }
 
-/// The name of a user, as the members take it.
+/// Validates a user name by the same rules as the nodes.
 fn parse_user(typed: &str) -> Result<String, String> {
     let allowed = format!("a name has 1 to {USER_NAME_BYTES_MAX} of the characters A-Z a-z 0-9 . _ @ -");
     match typed.chars().find(|c| !c.is_ascii_alphanumeric() && !"._@-".contains(*c)) {

@@ -12,7 +12,7 @@ use crate::cli::{Exit, Failure, Fields, Outcome, eprint_line};
 use crate::limits::DEV_READY_WITHIN;
 use crate::signals::{self, Hangup};
 
-/// Starts it, has the members give it its part of the keys, and stays until a signal ends it or it has left.
+/// Starts the node, rebalances the cluster, and runs until a signal arrives or the node has left.
 pub(super) fn add(plan: &Plan) -> Outcome {
     let Some((node, running)) = plan.nodes.split_last() else {
         return Err(Failure::new(Exit::BadInput, "there is no cluster here; start one with `rondo dev`"));

@@ -10,7 +10,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use super::plan::PlannedNode;
 use crate::cli::{Exit, Failure};
 
-/// The process of a node. It ends with its parent, however that ends.
+/// The process of a node. It stops when its parent exits, for whatever reason.
 #[derive(Debug)]
 pub(super) struct Child {
     pub(super) node: PlannedNode,
@@ -18,7 +18,7 @@ pub(super) struct Child {
 }
 
 impl Child {
-    /// Starts it; what it says goes to its log.
+    /// Starts the node, with its output redirected to its log.
     pub(super) fn start(node: &PlannedNode) -> Result<Child, Failure> {
         let failed = |what: &'static str| {
             move |error: io::Error| Failure::new(Exit::Failed, format!("cannot {what} {}: {error}", node.name))
@@ -33,7 +33,8 @@ impl Child {
             .stdin(Stdio::null())
             .stdout(also)
             .stderr(log)
-            // Ctrl-C goes to a whole group; we pass it on ourselves, once, so that it does not count as a second signal.
+            // Ctrl-C signals the whole process group. In its own group, the child gets only the signal that the parent
+            // forwards, and not a second one.
             .process_group(0)
             .spawn()
             .map_err(failed("start"))?;
@@ -44,7 +45,7 @@ impl Child {
         self.process.id()
     }
 
-    /// How it ended, if it has.
+    /// The exit status as text, if the process has exited.
     pub(super) fn end(&mut self) -> Option<String> {
         match self.process.try_wait() {
             Ok(status) => status.map(|status| status.to_string()),
@@ -56,7 +57,7 @@ impl Child {
         if self.end().is_none()
             && let Some(pid) = Pid::from_raw(self.process.id().cast_signed())
         {
-            // It may end in between, which is what we want.
+            // This fails if the process has just exited, which is fine.
             let _ = kill_process(pid, Signal::TERM);
         }
     }

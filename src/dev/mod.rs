@@ -1,8 +1,8 @@
 //! `rondo dev`: a cluster on this machine, to try things out.
 //!
-//! Each node is an ordinary process with its own configuration file. The command creates the files, waits until the nodes are ready,
-//! prints example commands, and stops the nodes at the end. It does not restart a node that dies, so that the user can watch the others
-//! continue.
+//! Each node is an ordinary process with its own configuration file. The command creates the files, waits until the
+//! nodes are ready, prints example commands, and stops the nodes at the end. It does not restart a node that dies, so
+//! that the user can watch the others continue.
 
 mod add;
 mod child;
@@ -43,10 +43,10 @@ Examples:
 pub(crate) struct DevArguments {
     #[command(subcommand)]
     command: Option<DevCommand>,
-    /// How many nodes, 1 to 16 [default: those that --data holds, or 3]
+    /// Number of nodes, 1 to 16 [default: as many as --data holds, or 3]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=i64::from(DEV_NODES_MAX)))]
     nodes: Option<u16>,
-    /// Shards of each node; beyond one, nodes share the cores
+    /// Shards per node; with more than one, nodes share the cores
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..))]
     shards: u16,
     /// Where to keep the data of all nodes
@@ -60,8 +60,8 @@ pub(crate) struct DevArguments {
 /// `rondo dev add`.
 #[derive(clap::Subcommand, Debug)]
 enum DevCommand {
-    /// Add one more node to the cluster that runs in --data, and give it its part of the keys; or start the one again that this has
-    /// added and that was stopped
+    /// Add a node to the cluster that runs in --data and give it its share of the keys, or restart a stopped node that
+    /// was added this way
     Add,
 }
 
@@ -100,14 +100,15 @@ pub(crate) fn run(arguments: &DevArguments) -> Outcome {
     Ok(stop_all(&mut children))
 }
 
-/// Has new nodes become a cluster; returns when they are one, or when somebody else has to see why not.
+/// Forms a cluster from the new nodes. Also returns on a timeout, a signal or a node's exit, which the caller then
+/// handles.
 fn found(children: &mut [Child], stop: &flume::Receiver<&'static str>) {
     let started = Instant::now();
     while started.elapsed() < DEV_READY_WITHIN
         && stop.is_empty()
         && children.iter_mut().all(|child| child.end().is_none())
     {
-        // Until all of them wait for each other, the first one refuses. Of those that have been a cluster before it is a member.
+        // The first node refuses until all nodes wait for each other. It answers 409 if the cluster already exists.
         let answer = http_client::post(&children[0].node.admin_address(), "/admin/cluster/init", &Value::Null);
         if answer.is_ok_and(|answer| matches!(answer.status, 200 | 409)) {
             break;
@@ -116,7 +117,7 @@ fn found(children: &mut [Child], stop: &flume::Receiver<&'static str>) {
     }
 }
 
-/// True once no node gives a reason in these places of its status why it is not, false if a signal came first.
+/// Waits until no node's status has a reason at the JSON pointers `reasons`. Returns false if a signal arrives first.
 fn wait_until_well(
     children: &mut [Child],
     stop: &flume::Receiver<&'static str>,
@@ -144,7 +145,7 @@ fn wait_until_well(
     }
 }
 
-/// Why there is something to wait for yet; an error if another process answers in the child's place.
+/// The reason why the child is not ready yet, if any. Fails if another process answers at its address.
 fn unready_reason(child: &Child, reasons: &[&str]) -> Result<Option<String>, Failure> {
     let status = match http_client::get(&child.node.admin_address(), "/status") {
         Ok(answer) if answer.status == 200 => serde_json::from_str(&answer.body).unwrap_or(Value::Null),
@@ -157,7 +158,7 @@ fn unready_reason(child: &Child, reasons: &[&str]) -> Result<Option<String>, Fai
     Ok(reasons.iter().find_map(|place| status.pointer(place)?.as_str()).map(str::to_owned))
 }
 
-/// Waits for the signal, and tells of nodes that die. Where the only one has left the cluster there is nothing to wait for.
+/// Waits for a signal, and reports nodes that exit. Also returns when the last node has left the cluster.
 fn stay(children: &mut Vec<Child>, stop: &flume::Receiver<&'static str>) {
     let mut has_left = false;
     while !(has_left && children.is_empty()) && stop.recv_timeout(SUPERVISOR_INTERVAL).is_err() {
@@ -178,7 +179,7 @@ fn stay(children: &mut Vec<Child>, stop: &flume::Receiver<&'static str>) {
     }
 }
 
-/// Asks all to stop, waits, and kills whoever does not.
+/// Asks all nodes to stop, and kills those that do not stop in time.
 fn stop_all(children: &mut [Child]) -> Exit {
     eprint_line("\nstopping");
     for child in children.iter_mut() {
@@ -200,7 +201,7 @@ fn stop_all(children: &mut [Child]) -> Exit {
     exit
 }
 
-/// What there is, and what to type next.
+/// The startup message: a table of the nodes, and example commands.
 fn welcome(plan: &Plan, children: &[Child]) -> String {
     let mut table = Table::new(["node", "pid", "clients", "admin, page", "REST", "Redis"]);
     for child in children {

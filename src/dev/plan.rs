@@ -30,7 +30,7 @@ pub(super) struct PlannedNode {
     pub(super) peer: SocketAddr,
     pub(super) admin: SocketAddr,
     pub(super) http: SocketAddr,
-    /// Where Redis clients connect; `None` if another process is there.
+    /// The address for Redis clients; `None` if another process uses the port.
     pub(super) redis: Option<SocketAddr>,
     pub(super) data: PathBuf,
     pub(super) config: PathBuf,
@@ -39,17 +39,17 @@ pub(super) struct PlannedNode {
     cores: Vec<usize>,
 }
 
-/// Nodes of a new cluster for which nobody has said how many.
+/// The default number of nodes in a new cluster.
 const NODES_DEFAULT: u16 = 3;
-/// In the data directory of a node.
+/// The name of the admin socket in a node's data directory.
 const ADMIN_SOCKET: &str = "admin.sock";
-/// Between the first ports of two nodes.
+/// The distance between the first ports of two consecutive nodes.
 const PORTS_APART: u16 = 10;
-/// Bytes of a log that are shown when its node did not come up.
+/// How many bytes of its log are shown when a node fails to start.
 const LOG_TAIL_BYTES: usize = 2000;
 
 impl Plan {
-    /// The nodes whose data lies in the directory and that have not left their cluster, or new ones.
+    /// Plans the nodes that have data in the directory and have not left their cluster, or new nodes if it has no data.
     pub(super) fn new(arguments: &DevArguments, usable: &[usize]) -> Result<Plan, Failure> {
         let kept = numbers_in(&arguments.data);
         if kept.is_empty() {
@@ -71,7 +71,7 @@ impl Plan {
         }
     }
 
-    /// Nodes of these numbers, dealt over the `usable` cores.
+    /// Plans the nodes with these numbers, and spreads them over the `usable` cores.
     fn lay_out(arguments: &DevArguments, numbers: &[u16], usable: &[usize]) -> Result<Plan, Failure> {
         let shards = arguments.shards;
         if usize::from(shards) > usable.len() {
@@ -116,8 +116,8 @@ impl Plan {
         Ok(Plan { directory, nodes })
     }
 
-    /// The cluster that runs in `directory`, and as the last one the node that `rondo dev add` starts: one that it has started
-    /// before and that does not run, or a new one.
+    /// Plans the nodes that run in `directory`, followed by the node that `rondo dev add` starts: a stopped node that
+    /// it added earlier, or a new one.
     pub(super) fn of_running(directory: &Path, usable: &[usize]) -> Result<Plan, Failure> {
         let kept = numbers_in(directory);
         let settings_of = |number: &u16| {
@@ -132,7 +132,7 @@ impl Plan {
         };
         let port_of = |address: &String| address.parse().ok().map(|address: SocketAddr| address.port());
         let port = port_of(&settings.listen).unwrap_or(CLIENT_PORT);
-        // `rondo dev` starts those that its nodes know from their settings; they are restarted by hand.
+        // The nodes in `join` were started by `rondo dev` itself, and are restarted by hand.
         let founders: Vec<u16> = settings.join.iter().filter_map(port_of).collect();
         let arguments = DevArguments {
             command: None,
@@ -166,12 +166,12 @@ impl Plan {
         )))
     }
 
-    /// Some of the nodes as clients reach them, for `--addr`: commands go on when one of them is away.
+    /// The client addresses of up to three nodes, for `--addr`, so that commands still work when one is down.
     pub(super) fn addresses(&self) -> String {
         self.nodes.iter().take(3).map(|node| node.client.to_string()).collect::<Vec<_>>().join(",")
     }
 
-    /// Refuses ports that are taken: somebody else would answer in place of our nodes.
+    /// Refuses ports that are in use: another process would answer in place of the nodes.
     pub(super) fn check_ports(&self) -> Result<(), Failure> {
         let is_taken = |address: &SocketAddr| {
             TcpListener::bind(address).is_err_and(|error| error.kind() == io::ErrorKind::AddrInUse)
@@ -180,7 +180,7 @@ impl Plan {
         addresses.find(is_taken).map_or(Ok(()), |address| Err(taken(address)))
     }
 
-    /// Goes on without the ports for Redis clients that are taken, perhaps by a Redis. Returns these.
+    /// Disables the Redis ports that are in use, perhaps by a Redis server, and returns their addresses.
     pub(super) fn give_up_redis_ports(&mut self) -> Vec<SocketAddr> {
         let is_taken = |address: &mut SocketAddr| {
             TcpListener::bind(*address).is_err_and(|error| error.kind() == io::ErrorKind::AddrInUse)
@@ -200,7 +200,8 @@ impl Plan {
         Ok(())
     }
 
-    /// For this user alone. One that was there and open is closed, unless somebody else's files lie in it too.
+    /// Creates the directories with mode 0700. An existing top directory gets that mode too, unless it contains
+    /// unrelated files.
     fn make_directories(&self) -> io::Result<()> {
         let mut private = DirBuilder::new();
         private.recursive(true).mode(0o700);
@@ -228,18 +229,18 @@ impl Plan {
 }
 
 impl PlannedNode {
-    /// It has given its keys to the others and is no member any more.
+    /// True if the node has handed over its keys and left the cluster.
     pub(super) fn has_left(&self) -> bool {
         rondo_shards::has_left(&self.data, &Keyring::PLAIN, &self.name)
     }
 
-    /// Where it takes orders. Its socket, if there is one: that asks for no login when the cluster has users.
+    /// The node's admin address. Prefers the socket, which needs no login even if the cluster has users.
     pub(super) fn admin_address(&self) -> AdminAddress {
         let socket = self.data.join(ADMIN_SOCKET);
         if socket.exists() { AdminAddress::Socket(socket) } else { self.admin.into() }
     }
 
-    /// What to type to start it by hand.
+    /// The shell command that starts the node by hand.
     pub(super) fn restart_command(&self) -> String {
         let word = |path: &Path| shell_word(&path.display().to_string());
         format!("{} serve --config {}", word(&self.program), word(&self.config))
@@ -253,7 +254,8 @@ impl PlannedNode {
     }
 }
 
-/// Redis clients look for the first node at the port of a Redis. Other clusters have theirs behind those for REST, unless that is the last.
+/// The Redis port of a node. With the default base port, nodes count up from the standard Redis port. Otherwise it is
+/// the port after REST, or `None` if that overflows.
 fn redis_port(base_port: u16, index: u16) -> Option<u16> {
     if base_port == CLIENT_PORT {
         Some(REDIS_PORT + index)
@@ -266,25 +268,25 @@ fn bad(message: String) -> Failure {
     Failure::new(Exit::BadInput, message)
 }
 
-/// The numbers of the nodes whose data lies in `directory`.
+/// The numbers of the nodes that have data in `directory`.
 fn numbers_in(directory: &Path) -> Vec<u16> {
     (1..=DEV_NODES_MAX).filter(|number| directory.join(format!("n{number}")).is_dir()).collect()
 }
 
-/// Does a node run on this data?
+/// True if a running node holds the lock of this data directory.
 fn is_locked(data: &Path) -> bool {
     let lock = fs::File::open(data.join("LOCK"));
     lock.is_ok_and(|lock| matches!(lock.try_lock(), Err(TryLockError::WouldBlock)))
 }
 
-/// Another process answers where a node should.
+/// The failure for an address that another process uses.
 pub(super) fn taken(address: SocketAddr) -> Failure {
     let remedy = "stop it, or choose another --base-port and --data";
     let message = format!("{address} is taken by another process, perhaps another `rondo dev`: {remedy}");
     Failure::new(Exit::BadInput, message)
 }
 
-/// `text` as one word of a shell command.
+/// Quotes `text` as one word of a shell command.
 pub(super) fn shell_word(text: &str) -> String {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"/._-+=:@%".contains(&byte);
     if !text.is_empty() && text.bytes().all(is_plain) {

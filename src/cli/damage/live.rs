@@ -1,4 +1,4 @@
-//! The damage of a running node: the replicas that it waits for, and the order to stop waiting.
+//! The damage of a running node: the replicas that it waits for, and the command to stop waiting.
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
@@ -9,7 +9,7 @@ use super::confirm;
 use crate::cli::http_client::{self, AdminAddress};
 use crate::cli::{Fields, Outcome, show};
 
-/// Virtual nodes that are named in a line; the rest is counted.
+/// Maximum number of virtual nodes listed by number; the rest are only counted.
 const VNODES_NAMED: usize = 16;
 
 /// `rondo damage list --admin`.
