@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use rondo_protocol::wire::SyncState;
 
-/// `None` if it is not.
+/// Describes the repair work that is left; `None` if the node is in sync.
 pub(crate) fn behind(sync: SyncState) -> Option<String> {
     let SyncState { wounded_vnodes, comparisons_left, comparisons, time_left } = sync;
     let lacks = (0 < wounded_vnodes).then(|| format!("{wounded_vnodes} virtual nodes lack something"));

@@ -3,10 +3,10 @@
 use rondo_storage::Keyring;
 use rustix::process::{Resource, Rlimit, setrlimit};
 
-/// Forbids core dumps of this process if it has cluster keys.
+/// Disables core dumps of this process if it has cluster keys.
 ///
-/// A program to which the kernel pipes dumps may ignore the limit, so the filter leaves out all memory as well. `PR_SET_DUMPABLE` would do
-/// both, but also hide `/proc/self/io` from the metrics.
+/// A program to which the kernel pipes dumps may ignore the limit, so `coredump_filter` also excludes all memory.
+/// `PR_SET_DUMPABLE` would do both, but also hide `/proc/self/io` from the metrics.
 pub(crate) fn forbid_with(keyring: &Keyring) {
     if !keyring.encrypts() {
         return;

@@ -1,8 +1,8 @@
-//! Compares the cluster keys of the members, and finds data that are still plain.
+//! Compares the cluster keys of the members, and finds data that is still unencrypted.
 //!
-//! The members exchange fingerprints by a call. Keys change only with a restart, so a member is asked again when its links were reopened,
-//! or while it has plain data. A change of the key passes through states in which the files differ; these are warnings. Only members that
-//! share no key at all are a trouble.
+//! The members exchange key fingerprints. Keys change only with a restart, so a member is asked again only after its
+//! links have reconnected, or while it has unencrypted data. During a key rotation the key files differ, which causes
+//! warnings. Only members that share no key at all are a trouble.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -23,19 +23,19 @@ use crate::supervisor::Lifecycle;
 #[derive(Debug, Default)]
 pub(crate) struct KeyWatch(Mutex<Vec<String>>);
 
-/// What a member reports of its encryption.
+/// A member's report on its encryption.
 #[derive(Serialize, Deserialize, Clone, Debug)]
 pub(crate) struct KeyReport {
-    /// One for each cluster key, in the order of the file. They reveal nothing of the keys.
+    /// One for each cluster key, in the order of the key file. They reveal nothing about the keys.
     fingerprints: Vec<String>,
     plain_bytes: u64,
 }
 
 /// The last answer of a member.
 struct MemberAnswer {
-    /// How often its links had been reopened.
+    /// The reconnect count of its links at the time of the answer.
     reconnects: u64,
-    /// `None`: its version does not know the call.
+    /// `None` if the member's version does not support the call.
     report: Option<KeyReport>,
 }
 
@@ -43,7 +43,7 @@ struct MemberAnswer {
 type Named<'a> = (&'a str, &'a KeyReport);
 
 impl KeyWatch {
-    /// Compares on a thread of its own until the node has stopped.
+    /// Starts a thread that compares the keys periodically until the node has stopped.
     pub(crate) fn start(self: Arc<KeyWatch>, lifecycle: Arc<Lifecycle>) -> io::Result<()> {
         let watch = move || {
             let mut answers = BTreeMap::new();
@@ -87,7 +87,7 @@ impl KeyReport {
     }
 }
 
-/// Asks the members whose answers may be out of date. One that is away keeps its last answer.
+/// Queries the members whose answers may be stale. An unreachable member keeps its last answer.
 fn refresh(answers: &mut BTreeMap<NodeId, MemberAnswer>, status: &NodeStatus, lifecycle: &Lifecycle) {
     answers.retain(|node, _| status.peers.iter().any(|peer| peer.node == *node));
     let links = || status.shards.iter().flat_map(|shard| &shard.links);
@@ -110,7 +110,8 @@ fn refresh(answers: &mut BTreeMap<NodeId, MemberAnswer>, status: &NodeStatus, li
     }
 }
 
-/// True if `own` shares no key with a member that at least as many others share one with.
+/// True if `own` shares no key with some member whose group is at least as large as its own. A member's group is all
+/// members that share a key with it.
 fn is_apart(own: &KeyReport, members: &[Named<'_>]) -> bool {
     let group_of = |report: &KeyReport| members.iter().filter(|(_, other)| report.shares_key_with(other)).count();
     let is_larger_stranger = |(_, other): &Named<'_>| !own.shares_key_with(other) && group_of(own) <= group_of(other);

@@ -1,6 +1,7 @@
 //! The keys and bytes of each keyspace, for `rondo keyspace list`, the page and the metrics.
 //!
-//! A node counts what it stores. Keys are spread evenly over the ring, so its share of the virtual nodes gives the size in the cluster.
+//! A node counts what it stores. Keys are spread evenly over the ring, so its share of the virtual nodes gives the size
+//! in the cluster.
 
 use rondo_protocol::view::Keyspace;
 use rondo_shards::NodeStatus;
@@ -18,7 +19,7 @@ pub(crate) fn stored_here(status: &NodeStatus, keyspace: &Keyspace) -> KeyspaceC
 pub(crate) fn keyspace_sizes_json(status: &NodeStatus) -> Vec<Value> {
     let view = &status.view;
     let is_counted = status.shards.iter().all(|shard| shard.report.catalogue.is_complete);
-    // Keyspaces have few different numbers of copies.
+    // Cached by the number of copies, of which there are few distinct values.
     let mut kept_vnodes = std::collections::BTreeMap::new();
     let size_json = |keyspace: &Keyspace| {
         let kept = *kept_vnodes.entry(view.copies_of(keyspace)).or_insert_with_key(|copies| {

@@ -1,7 +1,8 @@
 //! Operations as JSON: the lines of `rondo batch` and the batches of REST.
 //!
-//! Consecutive operations form groups that can be sent at once. A group ends where the order matters: between reads and writes, and before
-//! a second write of the same key. The effect of a batch is therefore that of its operations one by one.
+//! Consecutive operations form groups that can be sent at once. A group ends where the order matters: between reads and
+//! writes, and before a second write of the same key. The effect of a batch is therefore that of its operations one by
+//! one.
 
 use std::collections::HashSet;
 use std::time::Duration;
@@ -14,7 +15,7 @@ use serde_json::Number;
 use crate::cli::text::{parse_base64, parse_context};
 use crate::limits::BATCH_OPERATIONS_AT_ONCE;
 
-/// An operation as it is written.
+/// An operation in its JSON form, not yet validated.
 #[derive(Deserialize, Debug)]
 #[serde(deny_unknown_fields, rename_all = "snake_case")]
 pub(crate) struct WrittenOperation {
@@ -43,7 +44,7 @@ pub(crate) struct Step {
     pub(crate) operation: Operation,
 }
 
-/// Steps that may be sent at once: of one keyspace and one kind, and none of them after a write of its key.
+/// Steps that may be sent at once: one keyspace, only reads or only writes, and no key written twice.
 #[derive(Default)]
 pub(crate) struct Group {
     pub(crate) keyspace: Option<String>,
@@ -52,7 +53,7 @@ pub(crate) struct Group {
 }
 
 impl WrittenOperation {
-    /// What it means, or why it means nothing.
+    /// Validates the operation, and converts it into a step.
     pub(crate) fn step(self) -> Result<Step, String> {
         let key = one_of("key", self.key, self.key_base64)?.ok_or("there is no key")?;
         let value = one_of("value", self.value, self.value_base64)?;
@@ -71,7 +72,7 @@ impl WrittenOperation {
     }
 }
 
-/// In JSON 5.0 is a whole number, too.
+/// Parses `ttl_ms`. In JSON, 5.0 is an integer too.
 fn parse_ttl(number: &Number) -> Result<Duration, String> {
     let is_whole = |number: &f64| number.fract() == 0.0 && 0.0 <= *number;
     let millis = number.as_u64().or_else(|| number.as_f64().filter(is_whole).map(|number| number as u64));

@@ -23,7 +23,7 @@ pub(crate) fn can_lose(availability: &Availability) -> String {
     format!("{nodes}{rack} can be lost, and all keys keep their quorum.")
 }
 
-/// What is wrong with the default level of a keyspace, and what to do about it.
+/// The message, with a remedy, for a default level that needs more replicas than would be available.
 pub(crate) fn refused_default(RefusedDefault { keyspace, is_write }: &RefusedDefault) -> String {
     let (requests, flag) = if *is_write { ("writes", "--write") } else { ("reads", "--read") };
     format!(
@@ -32,8 +32,8 @@ pub(crate) fn refused_default(RefusedDefault { keyspace, is_write }: &RefusedDef
     )
 }
 
-/// Nodes that have lost most of what they keep, of those that say in how many virtual nodes they lack something. Which these are only they
-/// know, so they answer for none.
+/// The nodes that have lost data in most of their virtual nodes. `lost` gives the number of wounded virtual nodes of
+/// each node. Only a node itself knows which ones these are, so such a node counts as unavailable for all.
 pub(crate) fn emptied(
     ring: &Ring,
     keyspaces: &[Keyspace],
@@ -41,7 +41,7 @@ pub(crate) fn emptied(
 ) -> BTreeSet<NodeId> {
     let lost: BTreeMap<NodeId, u32> = lost.filter(|(_, vnodes)| 0 < *vnodes).collect();
     if lost.is_empty() {
-        return BTreeSet::new(); // As nearly always: else all virtual nodes are looked at.
+        return BTreeSet::new(); // The usual case, which avoids a pass over all virtual nodes.
     }
     let copies = keyspaces.iter().map(|keyspace| keyspace.replicas).max().unwrap_or(1);
     let shares = ring.shares(copies.into()).into_iter();
@@ -50,7 +50,7 @@ pub(crate) fn emptied(
     shares.filter(|share| is_emptied(share.node, share.held)).map(|share| share.node).collect()
 }
 
-/// The names of those who keep no keys.
+/// The names of the nodes that own no virtual nodes.
 pub(crate) fn keyless(ring: &Ring) -> Vec<&str> {
     let shares = ring.nodes().iter().zip(ring.shares(1));
     shares.filter(|(_, share)| share.owned == 0).map(|(node, _)| node.name.as_str()).collect()
@@ -76,7 +76,7 @@ mod tests {
         assert_eq!((without(&view, &[]), without(&view, &["d"])), (0, 0));
         let before = without(&view, &["d", "e"]);
         assert!((1..64).contains(&before), "{before}");
-        // Only these three keep keys in the end, so two that are away are a majority everywhere.
+        // In the next ring only three nodes store keys, so the two absent ones are a majority everywhere.
         let next = Ring::from_owners(
             bits,
             view.ring.nodes().to_vec(),
@@ -100,7 +100,7 @@ mod tests {
         let lost = [("a", 9), ("b", 40), ("c", 0)].map(|(name, vnodes)| (NodeId::of_name(name), vnodes));
         let emptied = emptied(&ring, &[keyspace(3)], lost.into_iter());
         assert_eq!(emptied, [NodeId::of_name("b")].into());
-        // Of one copy each node has a third, of two copies two thirds.
+        // Each node stores a third of the keys with N = 1, and two thirds with N = 2.
         assert!((15..30).contains(&below(&[1, 3], &["a"])), "{}", below(&[1, 3], &["a"]));
         assert!((35..50).contains(&below(&[2], &["a"])), "{}", below(&[2], &["a"]));
     }

@@ -7,9 +7,9 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// Tells the service manager how the node is: `READY=1` when it serves, or can only wait for other nodes, which may be started after it;
-/// `STOPPING=1` when it ends in good order. It can only be warned of when that fails: the node does its work without.
-/// False if it may be told later.
+/// Sends `state` to the service manager: `READY=1` when the node serves, or only waits for other nodes, which may be
+/// started after it; `STOPPING=1` on a graceful shutdown. A failure only causes a warning, because the node works
+/// regardless. Returns false if sending failed and may be retried.
 pub(crate) fn notify(state: &str) -> bool {
     static HAS_FAILED: AtomicBool = AtomicBool::new(false);
     let Some(place) = std::env::var_os("NOTIFY_SOCKET").filter(|place| !place.is_empty()) else { return true };

@@ -6,22 +6,22 @@ use signal_hook::iterator::Signals;
 use crate::cli::{Exit, Failure};
 use crate::logging;
 
-/// What SIGHUP means to a process.
+/// How the process reacts to SIGHUP.
 pub(crate) enum Hangup {
-    /// The terminal is gone, and what was begun in it ends.
+    /// The terminal was closed, so the process stops.
     Ends,
-    /// Files are read again, as service managers ask for it; nothing ends.
+    /// The process reloads its files and keeps running, as service managers expect.
     Reloads(Box<dyn Fn() + Send>),
 }
 
-/// Listens from now on: the first signal arrives at the receiver, a second one ends the process at once.
+/// Installs the signal handlers. The first signal is sent to the receiver; a second one ends the process at once.
 pub(crate) fn listen(hangup: Hangup) -> Result<flume::Receiver<&'static str>, Failure> {
     let failed = |error| Failure::new(Exit::Failed, format!("cannot listen for signals: {error}"));
-    // A process that was started so that SIGHUP does nothing to it, as by `nohup`, leaves it so.
+    // If SIGHUP was ignored at startup, as under `nohup`, it stays ignored.
     let is_ignored = std::fs::read_to_string("/proc/self/status").is_ok_and(|status| ignores(&status, SIGHUP));
     let wanted: &[i32] = if is_ignored { &[SIGTERM, SIGINT] } else { &[SIGTERM, SIGINT, SIGHUP] };
     let mut signals = Signals::new(wanted).map_err(failed)?;
-    // One signal is sent, and one place is enough for it.
+    // Only one signal is ever sent, so one slot is enough.
     let (sender, receiver) = flume::bounded(1);
     let pass_on = move || {
         let mut ends = signals.forever().filter(|&signal| match &hangup {
@@ -45,7 +45,7 @@ pub(crate) fn listen(hangup: Hangup) -> Result<flume::Receiver<&'static str>, Fa
     Ok(receiver)
 }
 
-/// Is `signal` among the ignored ones of such a file?
+/// True if `status`, the text of `/proc/self/status`, lists `signal` as ignored.
 fn ignores(status: &str, signal: i32) -> bool {
     let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
     let mask = mask.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok());

@@ -1,7 +1,7 @@
 //! Watches the shards: a silent shard first makes the node unready, and later ends the process.
 //!
-//! Each executor ticks many times per second. A second of silence means that its requests wait. After ten seconds only a restart helps, and
-//! the replicas take over. The failure of a shard ends the process without that wait.
+//! Each executor ticks many times per second. A second of silence means that its requests wait. After ten seconds only
+//! a restart helps, and the replicas take over. The failure of a shard ends the process without that wait.
 //!
 //! [`Watchdog`] decides and is pure; the thread at the end of the file acts.
 
@@ -19,23 +19,23 @@ use crate::limits::{
 };
 use crate::logging;
 
-/// Where the node of this process is in its life; everybody who looks at the node looks through here.
+/// The lifecycle stage of this process's node. Other threads access the node through it.
 #[derive(Debug)]
 pub(crate) struct Lifecycle {
     stage: RwLock<LifecycleStage>,
-    /// Tells that a stage has begun.
+    /// Notifies waiters when a new stage begins.
     begun: Notify,
-    /// For a node that waits to be let into a cluster.
+    /// The channel for the command to found a cluster, used while the node waits to join one.
     orders: (Sender<FoundingOrder>, Receiver<FoundingOrder>),
 }
 
-/// What can be looked at.
+/// The stages of a node. The node is accessible only while it serves.
 #[derive(Debug)]
 pub(crate) enum LifecycleStage {
-    /// Not yet.
+    /// The node does not serve yet.
     Starting(StartStep),
     Serving(Box<Node>),
-    /// No longer.
+    /// The node has stopped serving.
     Stopped,
 }
 
@@ -45,19 +45,20 @@ impl Lifecycle {
         Lifecycle { stage, begun: Notify::new(), orders: flume::bounded(1) }
     }
 
-    /// Where the starting node is told to found a cluster.
+    /// The receiver on which the starting node gets the command to found a cluster.
     pub(crate) fn orders(&self) -> &Receiver<FoundingOrder> {
         &self.orders.1
     }
 
-    /// Has the node, which waits to be let into a cluster, found one; gives it, or why not. `None` if it does not answer.
+    /// Tells a node that waits to join a cluster to found one. Returns the topology or the error, or `None` if the node
+    /// does not answer.
     pub(crate) fn found(&self) -> Option<Result<Topology, String>> {
         let (order, outcome) = flume::bounded(1);
         self.orders.0.try_send(order).ok()?;
         outcome.recv_timeout(FOUND_WITHIN).ok()
     }
 
-    /// Begins the next stage, and gives the one before.
+    /// Enters the next stage, and returns the previous one.
     pub(crate) fn enter(&self, next: LifecycleStage) -> LifecycleStage {
         let before = std::mem::replace(&mut *self.stage.write().unwrap_or_else(PoisonError::into_inner), next);
         self.begun.notify_waiters();
@@ -69,7 +70,7 @@ impl Lifecycle {
         self.wait_while(|stage| matches!(stage, LifecycleStage::Starting(StartStep::Recovering))).await;
     }
 
-    /// Does the same for a node that has just found its cluster.
+    /// Waits, with the same time limit, until a node that has just founded its cluster has started.
     pub(crate) async fn entered(&self) {
         self.wait_while(|stage| matches!(stage, LifecycleStage::Starting(_))).await;
     }
@@ -92,7 +93,7 @@ impl Lifecycle {
         look(&self.stage.read().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// Looks at the node, if there is one.
+    /// Calls `look` with the node, if it is serving.
     pub(crate) fn with_node<T>(&self, look: impl FnOnce(&Node) -> T) -> Option<T> {
         self.look(|stage| match stage {
             LifecycleStage::Serving(node) => Some(look(node)),
@@ -101,10 +102,10 @@ impl Lifecycle {
     }
 }
 
-/// Measures silence, but never longer than it has itself been awake to listen.
+/// Measures how long the shards have been silent. Time in which the watchdog itself was suspended does not count.
 #[derive(Debug)]
 struct Watchdog {
-    /// Listening without a gap since then.
+    /// The watchdog has run without interruption since this time.
     awake_since: Instant,
     looked_at: Instant,
 }
@@ -114,7 +115,8 @@ impl Watchdog {
         Watchdog { awake_since: now, looked_at: now }
     }
 
-    /// Looks at the ages of the shards' last ticks: the shard that has been silent longest, and for how long, if that makes the node unready.
+    /// Checks the ages of the shards' last ticks. Returns the shard that has been silent longest, and for how long, if
+    /// that makes the node unready.
     fn check(&mut self, now: Instant, ages: &[Duration]) -> Option<(usize, Duration)> {
         // After this process was stopped or suspended, the missing ticks are not the fault of the shards.
         if now.duration_since(self.looked_at) >= TICK_AGE_UNREADY {
@@ -127,7 +129,7 @@ impl Watchdog {
     }
 }
 
-/// Watches on a thread of its own until the node is taken out.
+/// Starts the supervisor thread, which runs until the node stops serving.
 pub(crate) fn watch(lifecycle: Arc<Lifecycle>) -> io::Result<()> {
     let mut watchdog = Watchdog::new(Instant::now());
     let (mut was_silent, mut has_left) = (false, false);
@@ -138,7 +140,7 @@ pub(crate) fn watch(lifecycle: Arc<Lifecycle>) -> io::Result<()> {
             if lifecycle.with_node(Node::has_left) == Some(true) && !has_left {
                 has_left = true;
                 tracing::info!("this node has no place in the cluster any more, and stops");
-                // As anybody else who wants it to stop: everything is answered and made durable.
+                // Use the normal graceful shutdown, which answers all requests and makes all writes durable.
                 drop(signal_hook::low_level::raise(signal_hook::consts::SIGTERM));
             }
             if let Some(failure) = failure {
@@ -161,7 +163,7 @@ pub(crate) fn watch(lifecycle: Arc<Lifecycle>) -> io::Result<()> {
     std::thread::Builder::new().name("supervisor".to_owned()).spawn(look).map(drop)
 }
 
-/// Says why and aborts: a node with a hole in it is worse than none.
+/// Logs the reason and aborts the process: a node with a dead shard is worse than a dead node.
 fn end(reason: &str) -> ! {
     tracing::error!(reason, "aborting");
     // Time for the probes to see the node fail, and for the line above to be collected.
@@ -176,7 +178,7 @@ mod tests {
 
     const TICKING: Duration = Duration::from_millis(10);
 
-    /// Looks every tenth of a second for ten seconds, with shard 1 silent since the start, and gives the findings.
+    /// Checks every 100 ms for ten seconds, with shard 1 silent from the start, and returns the results.
     fn watch_silence(start: Instant) -> Vec<Option<(usize, Duration)>> {
         let mut watchdog = Watchdog::new(start);
         let silences = (1..=100).map(|tenth| Duration::from_millis(tenth * 100));

@@ -7,24 +7,24 @@ use serde::Serialize;
 
 use crate::logging::LogFormat;
 
-/// What the command line may say. Everything left out comes from the file, and then from the defaults.
+/// The command-line settings. Omitted ones come from the file, and then from the defaults.
 #[derive(clap::Args, Serialize, Debug, Default, Clone)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) struct ServeFlags {
-    /// Read settings from this TOML file (--print-config shows the keys); flags win over it
+    /// Read settings from this TOML file (--print-config shows the keys); flags take precedence
     #[arg(long, value_name = "FILE")]
     #[serde(skip)]
     pub(crate) config: Option<PathBuf>,
     /// Keep data in this directory; it is created if absent
     #[arg(long, value_name = "DIR")]
     pub(crate) data: Option<String>,
-    /// Take clients here [default: 127.0.0.1:7600]
+    /// Listen for clients here [default: 127.0.0.1:7600]
     #[arg(long, value_name = "ADDR")]
     pub(crate) listen: Option<String>,
-    /// Take other nodes here [default: 127.0.0.1:7601]
+    /// Listen for other nodes here [default: 127.0.0.1:7601]
     #[arg(long, value_name = "ADDR")]
     pub(crate) peer_listen: Option<String>,
-    /// Tell other nodes to come here, if --peer-listen is not what they can reach
+    /// The address to advertise to other nodes, if they cannot reach --peer-listen
     #[arg(long, value_name = "ADDR")]
     pub(crate) peer_advertise: Option<String>,
     /// Serve /metrics, /health, /status and /ring here [default: 127.0.0.1:7602]
@@ -33,20 +33,20 @@ pub(crate) struct ServeFlags {
     /// Serve keys and values over HTTP (REST) here [default: 127.0.0.1:7603, if that is free]
     #[arg(long, value_name = "ADDR")]
     pub(crate) http_listen: Option<String>,
-    /// Answer HTTP requests for these host names too, beside IP addresses and localhost
+    /// Host names to accept in HTTP requests, besides IP addresses and localhost
     #[arg(long, value_name = "NAME,…", value_delimiter = ',')]
     pub(crate) http_hosts: Option<Vec<String>>,
-    /// Take Redis clients here; an empty word switches it off [default: 127.0.0.1:6379, if that is free]
+    /// Listen for Redis clients here; an empty string disables it [default: 127.0.0.1:6379, if that is free]
     #[arg(long, value_name = "ADDR")]
     pub(crate) redis_listen: Option<String>,
-    /// Tell clients to come here, if --listen is not what they can reach
+    /// The address to advertise to clients, if they cannot reach --listen
     #[arg(long, value_name = "ADDR")]
     pub(crate) advertise: Option<String>,
-    /// Become a member of the cluster of these nodes, given by their addresses for peers, if the data directory is new; this node may be one
-    /// of them [default: be a cluster of its own]
+    /// If the data directory is new, join the cluster of the nodes at these peer addresses; the list may include this
+    /// node [default: form a single-node cluster]
     #[arg(long, value_name = "ADDR,…", value_delimiter = ',')]
     pub(crate) join: Option<Vec<String>>,
-    /// This node's name, unlike all others' in the cluster [default: n1]
+    /// This node's name, unique in the cluster [default: n1]
     #[arg(long, value_name = "NAME")]
     pub(crate) name: Option<String>,
     /// This node's availability zone [default: default]
@@ -55,13 +55,14 @@ pub(crate) struct ServeFlags {
     /// The cluster's name; nodes of another one are refused [default: rondo]
     #[arg(long, value_name = "NAME")]
     pub(crate) cluster: Option<String>,
-    /// Executors, one a core [default: as many as the cores this process may use]
+    /// Number of shards, one per core [default: the number of cores this process may use]
     #[arg(long, value_name = "N", allow_negative_numbers = true)]
     pub(crate) shards: Option<i64>,
     /// The cores to pin the shards to [default: the first ones this process may use]
     #[arg(long, value_name = "CORE,…", value_delimiter = ',', allow_negative_numbers = true)]
     pub(crate) cores: Option<Vec<i64>>,
-    /// The engine of each shard's catalogue: sled, lsm, or rocksdb if this was built with the feature of that name [default: sled]
+    /// The engine of each shard's catalogue: sled, lsm, or rocksdb if this was built with the feature of that name
+    /// [default: sled]
     #[arg(long, value_name = "ENGINE")]
     pub(crate) engine: Option<String>,
     /// How long a stopping node waits for requests in flight, in seconds [default: 20]
@@ -70,21 +71,22 @@ pub(crate) struct ServeFlags {
     /// Log levels: error, warn, info, debug, trace or off, or by area such as info,rondo_shards=debug [default: info]
     #[arg(long, value_name = "LEVELS", env = "RONDO_LOG")]
     pub(crate) log: Option<String>,
-    /// What log lines look like [default: text]
+    /// The format of log lines [default: text]
     #[arg(long, value_name = "FORMAT")]
     pub(crate) log_format: Option<LogFormat>,
-    /// Let clients without a login in from other machines, as long as the cluster has such clients
+    /// Accept clients without a login from other machines too, as long as the cluster allows anonymous access
     #[arg(long)]
     #[serde(skip_serializing_if = "Not::not")]
     pub(crate) insecure_no_auth: bool,
-    /// Encrypt all files under the cluster key in this file, the same on each node; to make one: openssl rand -hex 32 > FILE
+    /// Encrypt all files under the cluster key in this file, the same on each node; to make one: openssl rand -hex 32 >
+    /// FILE
     #[arg(long, value_name = "FILE", env = "RONDO_CLUSTER_KEY_FILE")]
     pub(crate) cluster_key_file: Option<String>,
-    /// Print the settings that would be in force, as TOML, and end
+    /// Print the effective settings as TOML, and exit
     #[arg(long)]
     #[serde(skip)]
     pub(crate) print_config: bool,
-    /// Stop when the process of this id ends, which must be the parent
+    /// Stop when the parent process, which must have this id, exits
     #[arg(long, value_name = "PID", hide = true)]
     #[serde(skip)]
     pub(crate) stop_with_parent: Option<u32>,

@@ -1,6 +1,7 @@
 //! All settings with their names, defaults and bounds.
 //!
-//! The configuration file, the flags of `rondo serve` and `--print-config` use the same names. Flags take precedence over the file.
+//! The configuration file, the flags of `rondo serve` and `--print-config` use the same names. Flags take precedence
+//! over the file.
 
 use std::ops::RangeInclusive;
 
@@ -12,7 +13,7 @@ use super::problem::Problems;
 use crate::limits::{ADMIN_PORT, CLIENT_PORT, PEER_PORT, REDIS_PORT, REST_PORT, SCRUB_SHARE_PERCENT};
 use crate::logging::LogFormat;
 
-/// The settings; docs/rondo.toml tells what each one means, its unit, and what `None` stands for.
+/// The settings. docs/rondo.toml documents each one, with its unit and the meaning of `None`.
 #[derive(Deserialize, Serialize, Clone, Debug)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case", default)]
 pub(crate) struct Keys {
@@ -106,7 +107,7 @@ impl Default for Keys {
             cache_mib: None,
             store_cache_mib: 64,
             filter_mib: None,
-            // Sled takes twice what it holds as a rule, and more after deletes.
+            // Sled usually takes twice the size of its data, and more after deletes.
             engine: "sled".to_owned(),
             disk_free_min_mib: 256,
             repair_mib_per_second: (REPAIR_BYTES_A_SECOND.get() >> 20) as i64,
@@ -114,9 +115,9 @@ impl Default for Keys {
             hint_mib: (HINT_BYTES_SHARD_MAX >> 20) as i64,
             sweep_interval_seconds: SWEEP_INTERVAL.as_secs() as i64,
             connections_max: 10_000,
-            // Shorter than the 30 s after which container runtimes kill.
+            // Shorter than the 30 s after which container runtimes kill the process.
             drain_seconds: 20,
-            // Damage is to be found while the replicas are still whole.
+            // Weekly, so that damage is found while the other replicas are still intact.
             scrub_interval_hours: 24 * 7,
             scrub_share_percent: SCRUB_SHARE_PERCENT.into(),
             slow_request_millis: 500,
@@ -129,7 +130,7 @@ impl Default for Keys {
 }
 
 impl Keys {
-    /// Complains of whole numbers that are out of bounds, and goes on with the nearest that is not.
+    /// Reports integers that are out of bounds, and clamps them so that checking can continue.
     pub(super) fn check_numbers(&mut self, problems: &mut Problems) {
         let numbers: [(&str, &mut i64, RangeInclusive<i64>); _] = [
             ("memtable-mib", &mut self.memtable_mib, 1..=4096),

@@ -13,7 +13,7 @@ use crate::cli::text::{parse_ttl, ttl_word};
 
 /// The keyspace that exists without being declared.
 pub(crate) const DEFAULT_KEYSPACE: &str = "default";
-/// N of a keyspace that does not say. While the cluster has fewer nodes, each has a copy.
+/// The default N of a keyspace. While the cluster has fewer nodes, each node has a copy.
 const REPLICAS_DEFAULT: u8 = 3;
 
 /// All keyspaces, sorted by name.
@@ -36,7 +36,7 @@ pub(super) fn resolve_keyspaces(said: &[KeyspaceKeys], problems: &mut Problems) 
     keyspaces
 }
 
-/// A keyspace of which nothing is said but its name.
+/// A keyspace with the default settings.
 pub(crate) fn with_defaults(name: &str) -> Keyspace {
     Keyspace {
         name: name.to_owned(),
@@ -135,12 +135,12 @@ impl From<&Keyspace> for KeyspaceKeys {
     }
 }
 
-/// How long the values of a keyspace stay; `None`: for ever.
+/// Parses a time to live of a keyspace. `None` means that values never expire.
 pub(crate) fn parse_lifetime(said: &str) -> Result<Option<Duration>, String> {
     parse_ttl(said).map(|ttl| Some(ttl).filter(|ttl| *ttl != Duration::MAX))
 }
 
-/// The word of a level, as [`Level::from_str`](core::str::FromStr) reads it.
+/// The name of a level, as [`Level::from_str`](core::str::FromStr) parses it.
 pub(crate) fn level_word(level: Level) -> String {
     match level {
         Level::Default => "default".to_owned(),
@@ -151,7 +151,7 @@ pub(crate) fn level_word(level: Level) -> String {
     }
 }
 
-/// The word of a kind of quorum. A keyspace that says nothing is sloppy.
+/// The name of a kind of quorum. The default is sloppy.
 pub(crate) fn quorum_word(quorum: QuorumKind) -> &'static str {
     match quorum {
         QuorumKind::Strict => "strict",
@@ -159,7 +159,7 @@ pub(crate) fn quorum_word(quorum: QuorumKind) -> &'static str {
     }
 }
 
-/// The word of a policy.
+/// The name of a conflict policy.
 pub(crate) fn policy_word(policy: ConflictPolicy) -> &'static str {
     match policy {
         ConflictPolicy::Lww => "lww",
@@ -168,17 +168,17 @@ pub(crate) fn policy_word(policy: ConflictPolicy) -> &'static str {
     }
 }
 
-/// The policy of that word.
+/// Parses the name of a conflict policy.
 pub(crate) fn parse_policy(word: &str) -> Option<ConflictPolicy> {
     ConflictPolicy::ALL.into_iter().find(|policy| policy_word(*policy) == word)
 }
 
-/// The kind of quorum of that word.
+/// Parses the name of a kind of quorum.
 pub(crate) fn parse_quorum(word: &str) -> Option<QuorumKind> {
     [QuorumKind::Strict, QuorumKind::Sloppy].into_iter().find(|kind| quorum_word(*kind) == word)
 }
 
-/// Can a keyspace be called so?
+/// True if `name` is a valid keyspace name.
 pub(crate) fn is_keyspace_name(name: &str) -> bool {
     let allowed = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || b"_-".contains(&byte);
     !name.is_empty() && name.len() <= KEYSPACE_NAME_BYTES_MAX && name.bytes().all(allowed)

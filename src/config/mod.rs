@@ -1,7 +1,7 @@
 //! The settings of a node: file and flags, merged and checked, with defaults.
 //!
-//! [`flags`] and the file provide values under the names in [`keys`], [`resolve`] checks them against each other, and [`Settings`] holds
-//! the result. Whether the machine allows them (ports, descriptors) is checked at the start.
+//! [`flags`] and the file provide values under the names in [`keys`], [`resolve`] checks them against each other, and
+//! [`Settings`] holds the result. Whether the machine allows them (ports, descriptors) is checked at the start.
 
 pub(crate) mod flags;
 pub(crate) mod keys;
@@ -24,25 +24,25 @@ pub(crate) use flags::ServeFlags;
 pub(crate) use names::ListenAt;
 pub(crate) use problem::Problems;
 
-/// All that `rondo serve` runs by.
+/// The complete, checked configuration of `rondo serve`.
 #[derive(Clone, Debug)]
 pub(crate) struct Settings {
-    /// What the shards are told.
+    /// The configuration of the shards.
     pub(crate) node: NodeConfig,
-    /// Where HTTP is served to operators and probes.
+    /// The addresses of the admin port.
     pub(crate) admin: ListenAt,
-    /// Where keys and values are served over HTTP.
+    /// The addresses of the REST and gRPC port.
     pub(crate) http: ListenAt,
     /// How long a stopping node waits for requests in flight.
     pub(crate) drain_limit: Duration,
-    /// The scrubs that nobody asks for.
+    /// The schedule of automatic scrubs.
     pub(crate) scrub: ScrubSchedule,
-    /// All of it by name, defaults too.
+    /// All effective settings by name, including defaults.
     pub(crate) keys: keys::Keys,
 }
 
 impl Settings {
-    /// Reads the file that `flags` name, if any, and puts `flags` on top.
+    /// Reads the file that `flags` name, if any, and applies `flags` over it.
     pub(crate) fn load(flags: &ServeFlags) -> Result<Settings, Failure> {
         let file = flags.config.clone().unwrap_or_default();
         let text = if flags.config.is_some() { read_text_file(&file, SETTINGS_BYTES_MAX) } else { Ok(String::new()) };
@@ -67,7 +67,7 @@ impl Settings {
     }
 }
 
-/// The numbers of the cores in the process' affinity mask, ascending; core 0 if the system does not say.
+/// The cores in the process's affinity mask, ascending; only core 0 if the mask is unavailable.
 pub(crate) fn usable_cores() -> Vec<usize> {
     sched_getaffinity(None)
         .map_or_else(|_| vec![0], |mask| (0..CpuSet::MAX_CPU).filter(|&core| mask.is_set(core)).collect())

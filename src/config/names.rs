@@ -25,7 +25,7 @@ fn is_of_name(byte: u8) -> bool {
 
 pub(super) const ADDRESS_FORM: &str = "write ADDRESS:PORT, for example 127.0.0.1:7600 or [::1]:7600";
 
-/// `IP:PORT`, `[IPv6]:PORT` or `NAME:PORT`, short enough to be told; whether there is such a name is not asked.
+/// Checks for `IP:PORT`, `[IPv6]:PORT` or `NAME:PORT`, short enough for the wire protocol. Does not resolve the name.
 pub(super) fn check_address(address: &str) -> Result<(), Complaint> {
     let has_form = |(host, port): (&str, &str)| is_host_name(host) && port.parse::<u16>().is_ok();
     let is_name = address.len() <= TEXT_BYTES_MAX && address.rsplit_once(':').is_some_and(has_form);
@@ -35,27 +35,27 @@ pub(super) fn check_address(address: &str) -> Result<(), Complaint> {
     Err((format!("{address:?} is not an address with a port"), ADDRESS_FORM.to_owned()))
 }
 
-/// Could a machine be called so? Without a letter it is an IP address, or a wrong one.
+/// True if `name` can be a host name. It needs a letter: otherwise it is an IP address, or a malformed one.
 pub(super) fn is_host_name(name: &str) -> bool {
     name.bytes().all(is_of_name) && name.bytes().any(|byte| byte.is_ascii_alphabetic())
 }
 
-/// Where a listener of the node is to be.
+/// The addresses on which a listener binds.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct ListenAt {
     pub(crate) first: SocketAddr,
-    /// Further addresses of the same name, as far as this machine has them.
+    /// Further addresses of the same name, used if this machine has them.
     pub(crate) beside: Vec<SocketAddr>,
 }
 
-/// Where to listen, for an address that has the right form; `None` for a name that has no address now.
+/// Resolves a well-formed listen address. `None` if the name does not currently resolve.
 ///
-/// If a name resolves to more than loopback, only its first address is used, so that the node is not exposed on addresses that the operator
-/// did not expect.
+/// If a name resolves to more than loopback, only its first address is used, so that the node is not exposed on
+/// addresses that the operator did not expect.
 pub(super) fn look_up_listener(address: &str) -> Option<ListenAt> {
     let mut found = look_up(address).ok()?.into_iter();
     let first = found.next()?;
-    // Any free port would be another one for each.
+    // With port 0, each address would get a different port.
     let beside = found.filter(|address| address.ip().is_loopback() && first.ip().is_loopback() && first.port() != 0);
     Some(ListenAt { first, beside: beside.collect() })
 }

@@ -1,5 +1,5 @@
-//! Problems of a configuration. Each names its place (the flag, or the file and line), the value that was found, and a remedy. All
-//! problems are reported at once.
+//! Problems of a configuration. Each names its location (the flag, or the file and line), the value that was found, and
+//! a remedy. All problems are reported at once.
 
 use std::fmt::{self, Display};
 use std::path::PathBuf;
@@ -11,33 +11,33 @@ use toml::{Spanned, Table};
 use super::flags::ServeFlags;
 use super::keys::Keys;
 
-/// What was found, and what to do about it.
+/// A problem and its remedy.
 pub(super) type Complaint = (String, String);
 
-/// Everything that is wrong with a configuration, and what was said, to find the places; never empty when it is returned as
-/// an error.
+/// All problems of a configuration, with the flags and the file text that locate them. Never empty when returned as an
+/// error.
 #[derive(Debug)]
 pub(crate) struct Problems {
     flags: Table,
     file: PathBuf,
     text: String,
     told: Vec<String>,
-    /// The command line alone is at fault, so that the caller mistyped rather than misconfigured.
+    /// True if no problem is in the file, so that this is a usage error.
     pub(crate) is_usage: bool,
-    /// How many of them may be gone at the next start, though nobody changes anything.
+    /// The number of transient problems, which may be gone at the next start without any change.
     passing: usize,
 }
 
 impl Problems {
-    /// None yet with `flags` and the `text` of `file`.
+    /// Creates an empty list for `flags` and the `text` of `file`.
     pub(super) fn none_in(flags: &ServeFlags, file: PathBuf, text: String) -> Problems {
         let flags = Table::try_from(flags).expect("flags are plain values");
         Problems { flags, file, text, told: Vec::new(), is_usage: true, passing: 0 }
     }
 
-    /// Flags over file over defaults; `None` if the file makes no sense.
+    /// Merges the flags over the file over the defaults. `None` if the file cannot be parsed.
     pub(super) fn merge(&mut self) -> Option<Keys> {
-        // Only what is read from the text itself knows its line, so the file is tried without the flags first.
+        // Only errors from parsing the text have a line number, so the file is first parsed without the flags.
         if let Err(error) = toml::from_str::<Keys>(&self.text) {
             let offset = error.span().map_or(0, |span| span.start);
             match self.odd_character_near(offset) {
@@ -51,7 +51,7 @@ impl Problems {
         Some(said.try_into().expect("a flag has the type of its key"))
     }
 
-    /// Notes what is wrong with a setting, such as `nodes`, or with a part of it, such as `nodes.0`.
+    /// Records a problem with a setting, such as `nodes`, or with a part of it, such as `nodes.0`.
     pub(super) fn add(&mut self, key: &str, what: impl Display, remedy: impl Display) {
         let name = key.split('.').next().unwrap_or(key);
         if self.flags.contains_key(name) {
@@ -63,28 +63,29 @@ impl Problems {
         }
     }
 
-    /// As [`Problems::add`], of what may be gone at the next start: a name that has no address yet.
+    /// Like [`Problems::add`], for a problem that may be gone at the next start, such as a name that does not resolve
+    /// yet.
     pub(super) fn add_transient(&mut self, key: &str, what: impl Display, remedy: impl Display) {
         self.add(key, what, remedy);
         self.passing += 1;
     }
 
-    /// May the same start succeed later, though nobody changes anything?
+    /// True if all problems are transient, so that the same start may succeed later.
     pub(crate) fn may_pass(&self) -> bool {
         self.passing == self.told.len()
     }
 
-    /// What was found, if nothing is wrong with it.
+    /// Returns the value of `found`, or records its problem under `key`.
     pub(super) fn take<T>(&mut self, key: &str, found: Result<T, Complaint>) -> Option<T> {
         found.map_err(|(what, remedy)| self.add(key, what, remedy)).ok()
     }
 
-    /// `value` if nothing is wrong.
+    /// Returns `value` if there are no problems.
     pub(super) fn none_or<T>(self, value: T) -> Result<T, Problems> {
         if self.told.is_empty() { Ok(value) } else { Err(self) }
     }
 
-    /// Names a character that looks like another one, in the line at `offset` of a file that is no TOML.
+    /// If the file is not valid TOML, names a look-alike character in the line at `offset`.
     fn odd_character_near(&self, offset: usize) -> Option<String> {
         DeTable::parse(&self.text).err()?;
         let (before, after) = self.text.split_at_checked(offset)?;
@@ -99,7 +100,7 @@ impl Problems {
         self.is_usage = false;
     }
 
-    /// Where the value of `key` begins in the text.
+    /// The byte offset of the value of `key` in the text.
     fn offset_of(&self, key: &str) -> Option<usize> {
         let root = DeTable::parse(&self.text).ok()?.into_inner();
         let mut value = &Spanned::new(0..0, DeValue::Table(root));

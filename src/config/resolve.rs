@@ -1,4 +1,5 @@
-//! Turns settings into the configuration of a node. Checks each setting by itself, against the others, and against the machine.
+//! Turns settings into the configuration of a node. Checks each setting by itself, against the others, and against the
+//! machine.
 //!
 //! After a problem it continues with a harmless value, so that all problems are reported at once.
 
@@ -29,17 +30,17 @@ use crate::jobs::ScrubSchedule;
 use crate::limits::{JOIN_MAX, REDIS_PORT};
 use crate::logging;
 
-/// What the process may use of the machine.
+/// The resources of the machine that the process may use.
 #[derive(Clone, Debug)]
 pub(crate) struct Machine {
     pub(crate) cores: Vec<usize>,
-    /// How many of them its CPU quota lets it keep busy, if it has one.
+    /// The number of cores that the CPU quota allows, if there is a quota.
     pub(crate) quota: Option<usize>,
-    /// Bytes of memory, as far as the system says.
+    /// Bytes of memory, if the system reports them.
     pub(crate) memory: Option<u64>,
 }
 
-/// Merges `flags` and the `text` of `file`, and checks.
+/// Merges `flags` with the `text` of `file`, and validates the result.
 pub(crate) fn resolve(
     flags: &ServeFlags,
     file: PathBuf,
@@ -137,7 +138,8 @@ pub(crate) fn resolve(
     })
 }
 
-/// The rate of bulk fills for each shard, in bytes a second. Without a setting of its own, it follows a changed rate of repair.
+/// The rate of bulk fills for each shard, in bytes per second. If it is not set, a non-default repair rate applies to
+/// fills too.
 fn fill_rate(keys: &Keys, shards: NonZeroU16) -> NonZeroU64 {
     let (repair, shards) = (keys.repair_mib_per_second.unsigned_abs() << 20, u64::from(shards.get()));
     let rate = match keys.fill_mib_per_second.unsigned_abs() << 20 {
@@ -148,7 +150,7 @@ fn fill_rate(keys: &Keys, shards: NonZeroU16) -> NonZeroU64 {
     NonZeroU64::new(rate).unwrap_or(NonZeroU64::MIN)
 }
 
-/// The settings as they were said, with what was decided for those that were not.
+/// The effective settings: the given ones, completed with the values chosen for the others.
 fn in_force(keys: Keys, node: &NodeConfig) -> Keys {
     Keys {
         data: Some(node.data.display().to_string()),
@@ -168,7 +170,7 @@ fn resolve_redis_rules(keys: &Keys, problems: &mut Problems) -> RedisRules {
     RedisRules { may_flush: keys.redis_flush, has_atomic_multi: said == "one-key", is_cluster: keys.redis_cluster }
 }
 
-/// Where to listen, for a setting that says so.
+/// Checks and resolves the listen address of the setting `key`.
 fn resolve_listener(key: &str, said: &str, problems: &mut Problems) -> ListenAt {
     let nowhere = ListenAt { first: SocketAddr::from((Ipv4Addr::LOCALHOST, 0)), beside: Vec::new() };
     if problems.take(key, check_address(said)).is_none() {
@@ -203,7 +205,7 @@ fn resolve_certificate(keys: &Keys, problems: &mut Problems) -> Arc<ServerCertif
     Arc::new(certificate)
 }
 
-/// The names and addresses by which clients reach this node, as far as they are known before they come.
+/// The names and addresses by which clients reach this node, as far as they are known at startup.
 fn own_hosts(keys: &Keys) -> BTreeSet<String> {
     let said = keys.advertise.iter().chain([&keys.listen]);
     let said = said.filter_map(|address| Some(address.rsplit_once(':')?.0.trim_matches(['[', ']']).to_owned()));
@@ -240,7 +242,7 @@ fn resolve_cluster_keys(keys: &Keys, problems: &mut Problems) -> Option<ClusterK
     .ok()
 }
 
-/// How many shards, and the cores they are pinned to.
+/// Determines the number of shards, and the cores that they are pinned to.
 fn resolve_shards(keys: &Keys, machine: &Machine, problems: &mut Problems) -> (NonZeroU16, Vec<usize>) {
     let usable = &machine.cores;
     let mut cores = Vec::new();
@@ -257,7 +259,7 @@ fn resolve_shards(keys: &Keys, machine: &Machine, problems: &mut Problems) -> (N
     let mut default = cores.len();
     if cores.is_empty() {
         cores = usable.clone();
-        // More would be stopped again and again, with all requests that wait for them.
+        // More shards than the quota allows would be throttled repeatedly, which stalls their requests.
         default = machine.quota.unwrap_or(usize::MAX).min(cores.len());
     }
     let most = cores.len();
@@ -271,11 +273,11 @@ fn resolve_shards(keys: &Keys, machine: &Machine, problems: &mut Problems) -> (N
     (NonZeroU16::new(count).expect("clamped to at least 1"), cores)
 }
 
-/// Each listener needs an address of its own, and those beyond loopback have to be allowed.
+/// Checks that each listener has its own address, and that non-loopback addresses are allowed.
 fn check_listeners(keys: &Keys, places: &[(&str, &ListenAt)], problems: &mut Problems) {
     let has_cluster_key = keys.cluster_key_file.as_ref().is_some_and(|file| !file.is_empty());
     for (index, (key, ListenAt { first: address, .. })) in places.iter().enumerate() {
-        // The others are loopback.
+        // The addresses after the first are always loopback.
         if !address.ip().is_loopback() && !keys.insecure_no_auth && !has_cluster_key {
             let what =
                 format!("{address} can be reached from beyond this machine, and no cluster-key-file keeps others out");
@@ -288,7 +290,7 @@ fn check_listeners(keys: &Keys, places: &[(&str, &ListenAt)], problems: &mut Pro
     }
 }
 
-/// Whom to ask for entry. This node itself may be among them: then all nodes can have the same list.
+/// Checks the addresses in `join`. They may include this node, so that all nodes can share one list.
 fn check_join(keys: &Keys, problems: &mut Problems) {
     for (index, address) in keys.join.iter().enumerate() {
         problems.take(&format!("join.{index}"), check_address(address));
@@ -299,7 +301,7 @@ fn check_join(keys: &Keys, problems: &mut Problems) {
     }
 }
 
-/// Clients and peers must be told an address that they can connect to.
+/// Checks that the advertised addresses are ones that clients and peers can connect to.
 fn check_advertised(keys: &Keys, listen: SocketAddr, peer_listen: SocketAddr, problems: &mut Problems) {
     for (who, key, said, listen_key, listen) in [
         ("clients", "advertise", &keys.advertise, "listen", listen),
@@ -323,7 +325,8 @@ fn check_http_hosts(keys: &Keys, problems: &mut Problems) {
     }
 }
 
-/// Sets the memory of caches and filters. Without settings for shards and memory, a small machine gets fewer shards than it has cores.
+/// Sets the memory of caches and filters. Without settings for shards and memory, a small machine gets fewer shards
+/// than it has cores.
 fn resolve_memory(node: &mut NodeConfig, keys: &Keys, machine: &Machine) {
     let settings = [keys.memory_mib, keys.cache_mib, keys.filter_mib].map(|mib| Some((mib? as usize) << 20));
     if let (Some(memory), [None, None, None], None, None) = (machine.memory, settings, keys.shards, &keys.cores) {
@@ -333,7 +336,7 @@ fn resolve_memory(node: &mut NodeConfig, keys: &Keys, machine: &Machine) {
     node.divide_memory(MemorySettings { total, cache, filter }, machine.memory);
 }
 
-/// All that the node may hold at once has to fit into the machine.
+/// Checks that the node's memory bound fits into `memory-mib` and into the machine.
 fn check_memory(node: &NodeConfig, memory: Option<u64>, keys: &Keys, problems: &mut Problems) {
     let bound = MemoryBound::of(node);
     if let Some(allowed) = keys.memory_mib.filter(|mib| (*mib as u64) << 20 < bound.total()) {
@@ -344,7 +347,7 @@ fn check_memory(node: &NodeConfig, memory: Option<u64>, keys: &Keys, problems: &
     let (has, shards) = (memory >> 20, node.shards);
     let what =
         format!("the node may take {bound} (for {shards} shards), and this machine or control group has {has} MiB");
-    // The largest is the first to look at.
+    // Attribute the problem to the largest setting.
     let shares = [
         (keys.memtable_mib, "memtable-mib"),
         (keys.store_cache_mib, "store-cache-mib"),

@@ -1,4 +1,4 @@
-//! A log line as a JSON object: its time, level, area and message, and the values that it names.
+//! Formats a log line as a JSON object: time, level, area, message and the event's fields.
 
 use std::fmt::{self, Debug};
 
@@ -23,7 +23,7 @@ where
         SystemTime.format_time(&mut Writer::new(&mut time))?;
         let mut line = Line(Map::new());
         event.record(&mut line);
-        // After the values, none of which can take their place.
+        // Inserted last, so that fields of the same name cannot overwrite them.
         line.0.insert("time".to_owned(), time.into());
         line.0.insert("level".to_owned(), event.metadata().level().as_str().into());
         line.0.insert("area".to_owned(), event.metadata().target().into());

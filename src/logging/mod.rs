@@ -1,7 +1,7 @@
 //! The log on standard error: its format and its levels, which can change while the node runs.
 //!
-//! Each line names its *area*, the module that wrote it, such as `rondo_storage::checkpoint`. The level of an area includes all areas
-//! below it.
+//! Each line names its *area*, the module that wrote it, such as `rondo_storage::checkpoint`. The level of an area
+//! includes all areas below it.
 //!
 //! A long-running process, a node or `rondo dev`, writes its lines through a thread ([`writer`]): see [`begin`].
 
@@ -23,21 +23,21 @@ use tracing_subscriber::{Layer, Registry, fmt, reload};
 /// The areas that can have a log level of their own.
 const AREAS: [&str; 5] = ["rondo", "audit", "rondo_driver", "rondo_shards", "rondo_storage"];
 
-/// What a line looks like.
+/// The format of log lines.
 #[derive(ValueEnum, Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum LogFormat {
-    /// For people
+    /// Plain text, for people
     Text,
-    /// A JSON object each, for programs
+    /// One JSON object per line, for programs
     Json,
 }
 
-/// The levels in force.
+/// A handle to read and change the current log levels.
 #[derive(Clone, Debug)]
 pub(crate) struct LogLevels(reload::Handle<Targets, Registry>);
 
-/// Starts logging, with `levels` that [`parse`] has seen. To be called once, after [`begin`].
+/// Starts logging with `levels`, which [`parse`] has accepted. Call it once, after [`begin`].
 pub(crate) fn start(levels: &str, format: LogFormat) -> LogLevels {
     let (filter, handle) = reload::Layer::new(parse(levels).unwrap_or_default());
     let lines = fmt::layer().with_writer(|| process::Lines);
@@ -45,18 +45,18 @@ pub(crate) fn start(levels: &str, format: LogFormat) -> LogLevels {
         LogFormat::Text => lines.with_ansi(std::io::stderr().is_terminal()).boxed(),
         LogFormat::Json => lines.event_format(JsonLines).boxed(),
     };
-    // An error means that a subscriber is there already, which serves as well.
+    // An error means that a subscriber is already installed, which is fine.
     let _ = tracing_subscriber::registry().with(filter).with(lines).try_init();
     LogLevels(handle)
 }
 
 impl LogLevels {
-    /// As they would be written in the configuration.
+    /// The current levels, in the syntax of the configuration file.
     pub(crate) fn in_force(&self) -> String {
         self.0.with_current(Targets::to_string).unwrap_or_default()
     }
 
-    /// Puts other levels in force, until the next change or start; or says why they cannot be.
+    /// Replaces the levels until the next change or restart. Fails if `levels` is invalid.
     pub(crate) fn change(&self, levels: &str) -> Result<(), String> {
         let (new, before) = (parse(levels)?, self.in_force());
         self.0.reload(new).map_err(|error| error.to_string())?;
@@ -65,10 +65,10 @@ impl LogLevels {
     }
 }
 
-/// Reads a level, or several by area: `info,rondo_storage=debug`.
+/// Parses a level, or several by area: `info,rondo_storage=debug`.
 pub(crate) fn parse(levels: &str) -> Result<Targets, String> {
     let targets: Targets = levels.parse().map_err(|_| format!("{levels:?} is no list of log levels"))?;
-    // A level that is misspelt is taken for an area, too.
+    // A misspelt level parses as an area, so this check catches it too.
     let is_area = |name: &str| name.split("::").next().is_some_and(|first| AREAS.contains(&first));
     match targets.iter().find(|(area, _)| !is_area(area)) {
         Some((name, _)) => Err(format!("{name:?} is neither a log level nor an area")),
@@ -76,7 +76,7 @@ pub(crate) fn parse(levels: &str) -> Result<Targets, String> {
     }
 }
 
-/// What to do when [`parse`] refuses something.
+/// The advice to show when [`parse`] fails.
 pub(crate) fn remedy() -> String {
     format!(
         "write error, warn, info, debug, trace or off, or several by area as in info,rondo_storage=debug; areas are {}",

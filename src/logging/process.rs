@@ -1,4 +1,5 @@
-//! Standard error and output of a long-running process: log lines, messages and panics, each stream through one writer thread.
+//! Standard error and output of a long-running process: log lines, messages and panics, each stream through one writer
+//! thread.
 
 use std::backtrace::{Backtrace, BacktraceStatus};
 use std::fmt::Display;
@@ -19,13 +20,13 @@ use crate::limits::LOG_TAKEN_WITHIN;
 static STDERR: OnceLock<LineWriter> = OnceLock::new();
 static STDOUT: OnceLock<LineWriter> = OnceLock::new();
 
-/// From now on nothing that this process says makes it wait for a reader. What it says in place of dropped lines, and when a thread panics,
-/// has the form of `format`.
+/// Starts the writer threads, so that output never blocks on a slow reader. Notices of dropped lines and panic messages
+/// use `format`.
 pub(crate) fn begin(format: LogFormat) -> io::Result<()> {
     let missing = move |lines| {
         line(format, "WARN", &format!("{lines} lines of the log are missing here: nobody took them in time"))
     };
-    // Descriptors of their own: whoever holds the standard library's lock on one of these may be waiting.
+    // Duplicate the descriptors: a thread that holds the standard library's lock on a stream may be blocked.
     let open = |output: BorrowedFd<'_>| output.try_clone_to_owned().map(File::from);
     let _ = STDERR.set(LineWriter::start(open(io::stderr().as_fd())?, missing)?);
     let _ = STDOUT.set(LineWriter::start(open(io::stdout().as_fd())?, |_| String::new())?);
@@ -33,7 +34,7 @@ pub(crate) fn begin(format: LogFormat) -> io::Result<()> {
     Ok(())
 }
 
-/// Puts a line on standard error. A process that has not [begun](begin) writes it itself; that nobody reads it is no reason to fail.
+/// Writes a line to standard error, and ignores errors. A process that has not [begun](begin) writes it directly.
 pub(crate) fn say(line: impl Display) {
     match STDERR.get() {
         Some(writer) => writer.push(format!("{line}\n").into_bytes()),
@@ -41,7 +42,7 @@ pub(crate) fn say(line: impl Display) {
     }
 }
 
-/// The same on standard output.
+/// Writes text to standard output, in the same way as `say`.
 pub(crate) fn say_on_stdout(text: String) {
     match STDOUT.get() {
         Some(writer) => writer.push(text.into_bytes()),
@@ -49,12 +50,12 @@ pub(crate) fn say_on_stdout(text: String) {
     }
 }
 
-/// Waits until everything that was said is written, but not for long: to be called before the process ends.
+/// Waits, with a time limit, until all queued output is written. Call it before the process exits.
 pub(crate) fn flush() {
     [&STDOUT, &STDERR].into_iter().filter_map(OnceLock::get).for_each(|writer| writer.flush(LOG_TAKEN_WITHIN));
 }
 
-/// Log lines that nobody has taken in time, since the start.
+/// The number of log lines dropped since the start, because they were not read in time.
 pub(crate) fn dropped_lines() -> u64 {
     STDERR.get().map_or(0, LineWriter::dropped_lines)
 }
@@ -75,7 +76,7 @@ impl Write for Lines {
     }
 }
 
-/// In place of the standard library's hook, which waits for a reader. It is told whatever levels are in force.
+/// The panic hook. Unlike the standard library's, it does not block on a slow reader. It ignores the log levels.
 fn log_panic(format: LogFormat, panic: &PanicHookInfo<'_>) {
     let thread = std::thread::current();
     let name = thread.name().unwrap_or("without a name");
@@ -95,10 +96,10 @@ fn log_panic(format: LogFormat, panic: &PanicHookInfo<'_>) {
     }
 }
 
-/// A line that looks like those of the log, for what cannot go through it.
+/// Formats a message like a log line, for output that cannot go through `tracing`.
 fn line(format: LogFormat, level: &str, message: &str) -> String {
     let (mut time, area) = (String::new(), module_path!());
-    // Without a time it is still told.
+    // If this fails, the line is written without a time.
     let _ = SystemTime.format_time(&mut Writer::new(&mut time));
     match format {
         LogFormat::Text => format!("{time} {level:>5} {area}: {message}\n"),

@@ -1,7 +1,7 @@
 //! A thread that writes lines, so that no other thread waits for a slow reader.
 //!
-//! A reader may block for any time: a hanging log driver, a paused pipe, a terminal after Ctrl-S. The queue then fills, further lines are
-//! dropped and counted, and a notice marks the gap as soon as lines are read again.
+//! A reader may block for any time: a hanging log driver, a paused pipe, a terminal after Ctrl-S. The queue then fills,
+//! further lines are dropped and counted, and a notice marks the gap as soon as lines are read again.
 
 use std::fs::File;
 use std::io::{self, Write};
@@ -16,7 +16,7 @@ use rustix::io::Errno;
 
 use crate::limits::{LOG_BYTES_WAITING_MAX, LOG_LINES_AT_ONCE, LOG_LINES_WAITING_MAX};
 
-/// The front of the thread.
+/// The handle through which lines are queued for the writer thread.
 #[derive(Debug)]
 pub(super) struct LineWriter {
     entries: Sender<Entry>,
@@ -33,12 +33,13 @@ struct Counts {
 enum Entry {
     /// One or more whole lines, and how many had been dropped before them.
     Line { text: Vec<u8>, dropped_before: u64 },
-    /// Dropped when everything before it is written.
+    /// A marker that is dropped when everything before it is written.
     Flush(Sender<()>),
 }
 
 impl LineWriter {
-    /// Starts the thread, which writes to `output`. `notice` gives the line that stands in the place of so many dropped ones.
+    /// Starts the thread, which writes to `output`. `notice` builds the line that replaces a given number of dropped
+    /// lines.
     pub(super) fn start(output: File, notice: impl Fn(u64) -> String + Send + 'static) -> io::Result<LineWriter> {
         let (entries, queue) = flume::bounded(LOG_LINES_WAITING_MAX);
         let counts = Arc::<Counts>::default();
@@ -47,7 +48,7 @@ impl LineWriter {
         Ok(LineWriter { entries, counts })
     }
 
-    /// Puts a line into the queue, or drops it if there is no room. Never waits.
+    /// Queues a line, or drops it if the queue is full. Never blocks.
     pub(super) fn push(&self, text: Vec<u8>) {
         let bytes = text.len();
         let waiting = self.counts.waiting_bytes.fetch_add(bytes, Ordering::Relaxed);
@@ -60,12 +61,12 @@ impl LineWriter {
         }
     }
 
-    /// Returns when everything that was pushed before is written, or after `limit` if nobody takes it.
+    /// Waits until all lines pushed so far are written, but at most for `limit`.
     pub(super) fn flush(&self, limit: Duration) {
         let until = Instant::now() + limit;
         let (done, written) = flume::bounded::<()>(0);
         if self.entries.send_deadline(Entry::Flush(done), until).is_ok() {
-            // Nothing is sent: it is disconnected when that point is reached.
+            // Nothing is sent: the channel disconnects when the writer drops the marker.
             let _ = written.recv_deadline(until);
         }
     }
@@ -80,7 +81,7 @@ struct WriterThread<N> {
     output: File,
     notice: N,
     counts: Arc<Counts>,
-    /// Dropped lines that a notice has told of.
+    /// The number of dropped lines that notices have already reported.
     told: u64,
 }
 
@@ -109,7 +110,7 @@ impl<N: Fn(u64) -> String> WriterThread<N> {
         }
     }
 
-    /// Says here that lines are missing, if some were dropped that nobody was told of.
+    /// Appends a notice to `text` if there are dropped lines that were not reported yet.
     fn mark_gap(&mut self, dropped: u64, text: &mut Vec<u8>) {
         if self.told < dropped {
             text.extend_from_slice((self.notice)(dropped - self.told).as_bytes());
