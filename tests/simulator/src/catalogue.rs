@@ -10,7 +10,7 @@ use rondo_storage::{Keyring, PageLimits, ScanEntry, SortedStore};
 
 use crate::random::Random;
 
-/// With some dozen keys, some keyspaces are sampled, and a scan takes several steps.
+/// Small limits, so that with a few dozen keys some keyspaces are sampled and a scan takes several steps.
 const LIMITS: CatalogueLimits =
     CatalogueLimits { space_bytes: 32 << 10, tiny_keys_max: 24, sample_max: 16, step_keys: 32, step_names: 16 };
 const ALL: PageLimits = PageLimits { entries_max: usize::MAX, bytes_max: usize::MAX };
@@ -30,8 +30,8 @@ pub fn crash(home: &MemoryHome, random: &mut Random) {
     }
 }
 
-/// Finds a key of the store that the catalogue omits from a listing, or lists with another expiry. Keys that the log still has are listed
-/// from the memtable, and those that `horizon` purges are not listed.
+/// Finds a key of the store that the catalogue omits or lists with a different expiry. Skips keys that are still in the
+/// log (they are listed from the memtable) and keys that `horizon` purges.
 pub fn find_unlisted(store: &dyn SortedStore, horizon: u64) -> Option<String> {
     let (catalogue, upto) = (store.catalogue()?, store.durable_upto().ok()?);
     let stored = store.scan(0, u128::MAX, ALL, false).ok()?.entries;

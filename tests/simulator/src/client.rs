@@ -1,7 +1,7 @@
-//! One simulated client: the real session over simulated connections, one request at a time.
+//! A simulated client: the real client session over simulated connections, one request at a time.
 //!
-//! It remembers the context of the last answer about each key, and carries it with its next write when the workload says
-//! that the writer is to be an informed one.
+//! It remembers the context of the last reply for each key, and sends it with the next write if the workload marks that
+//! write as informed.
 
 use bytes::Bytes;
 use core::time::Duration;
@@ -15,67 +15,67 @@ use rondo_protocol::wire::request::Level;
 use crate::fault::Seat;
 use crate::history::{Key, Kind, OpId};
 
-/// A shard of a node, as a client names it.
+/// The node and shard that a client connects to.
 pub type Target = (Seat, u16);
 
-/// What a client is to ask next.
+/// A request that a client is going to send.
 #[derive(Clone, Debug)]
 pub struct Wish {
-    /// What, of which keys: one, or several of one kind as a batch.
+    /// The keys and their operations: one, or a batch of the same kind.
     pub items: Vec<(Key, Kind)>,
-    /// R or W as it is asked for.
+    /// The requested R or W.
     pub level: Level,
     pub is_sloppy: bool,
     pub timeout: Duration,
-    /// How long what is put stays.
+    /// The TTL of the values written.
     pub ttl: Option<Duration>,
-    /// Does it carry the context of the last answer about its key?
+    /// Whether the request carries the context of the last reply for its key.
     pub informed: bool,
     pub target: Target,
 }
 
-/// One client: it begins without connections.
+/// A simulated client. It starts without connections.
 #[derive(Default)]
 pub struct SimClient {
-    /// Connections, by whom they lead to.
+    /// The open connections, by target.
     pub links: BTreeMap<Target, ClientLink>,
-    /// What it will ask, in order.
+    /// The queue of requests to send.
     pub wishes: VecDeque<Wish>,
     pub waiting: Option<Waiting>,
-    /// Wakings that were planned before this number are void.
+    /// The number of the latest scheduled wake-up. Earlier ones are ignored.
     pub wakings: u64,
     contexts: BTreeMap<Key, (Bytes, VersionVector)>,
 }
 
 pub struct ClientLink {
     pub connection: u64,
-    /// The node's life that it leads to.
+    /// The life (process start) of the node that the connection belongs to.
     pub life: u64,
     pub session: Session<Vec<OpId>>,
-    /// When the last byte on its way to the node arrives there.
+    /// The arrival time of the last byte sent to the node.
     pub last_to_server: Instant,
 }
 
-/// A request under way.
+/// A request in progress.
 pub struct Waiting {
     pub target: Target,
-    /// Its number there; `None` while the connection is being made.
+    /// The request's id on the connection; `None` while the connection is being established.
     pub request: Option<RequestId>,
     pub operations: Vec<OpId>,
 }
 
 impl SimClient {
-    /// Has it nothing to do?
+    /// Whether no request is in progress or queued.
     pub fn is_idle(&self) -> bool {
         self.waiting.is_none() && self.wishes.is_empty()
     }
 
-    /// The context of the last answer about `key`, as bytes and as what it covers; empty if there was none.
+    /// The context of the last reply for `key`, encoded and as a version vector; empty if there was no reply.
     pub fn context(&self, key: Key) -> (Bytes, VersionVector) {
         self.contexts.get(&key).cloned().unwrap_or_default()
     }
 
-    /// Remembers the context of an answer about `key`, and says what it covers. `None`: it is no context of this key.
+    /// Stores the context of a reply for `key` and returns its version vector. `None` if it is not valid for this key.
     pub fn remember(&mut self, key: Key, context: &[u8]) -> Option<VersionVector> {
         let seen = decode(key, context)?;
         self.contexts.insert(key, (Bytes::copy_from_slice(context), seen.clone()));
@@ -83,7 +83,7 @@ impl SimClient {
     }
 }
 
-/// What a context of `key` covers; the empty one covers nothing. `None`: it is no context of this key.
+/// Decodes a context of `key`; an empty context gives an empty vector. `None` if it is not valid for this key.
 pub fn decode(key: Key, context: &[u8]) -> Option<VersionVector> {
     decode_context(&Bytes::copy_from_slice(context), key.object_key().token()).ok()
 }

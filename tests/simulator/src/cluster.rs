@@ -1,4 +1,4 @@
-//! The members and the placement of keys that the nodes have agreed on, as an observer of all nodes sees them.
+//! A global view of the cluster: the members and the key placement that the nodes have agreed on.
 
 use core::num::NonZeroU16;
 use std::collections::BTreeMap;
@@ -16,22 +16,23 @@ use crate::history::Key;
 use crate::profile::Profile;
 use crate::registers;
 
-/// N of all keyspaces, in the beginning.
+/// The initial N of all keyspaces.
 pub const REPLICAS: u8 = 3;
 
-/// All machines, and each epoch that some of them have worked by.
+/// All machines, and the topology of each epoch that any of them has adopted.
 #[derive(Clone, Debug)]
 pub struct Cluster {
     shards: Vec<NonZeroU16>,
     ids: Vec<NodeId>,
     epochs: BTreeMap<u64, Topology>,
     has_new_copies: bool,
-    /// The latest of them, as its first member sees it.
+    /// The view of the latest epoch, as its first member sees it.
     view: Arc<ClusterView>,
 }
 
 impl Cluster {
-    /// The cluster of a profile: nodes `n1`, `n2`, …, dealt to the racks in turn. The last ones may join later.
+    /// Creates the cluster of a profile: nodes `n1`, `n2`, …, assigned to racks round-robin. The last ones may join
+    /// later.
     pub fn new(profile: &Profile) -> Cluster {
         let founders = profile.shards.len() - profile.joining;
         let members = (0..founders).map(|seat| member(Seat(seat), first_disk(Seat(seat)), profile.racks)).collect();
@@ -57,12 +58,13 @@ impl Cluster {
         &self.epochs[&1]
     }
 
-    /// The latest epoch that a node has worked by.
+    /// The topology of the latest epoch that any node has adopted.
     pub fn latest(&self) -> &Topology {
         self.epochs.last_key_value().expect("there is the first one").1
     }
 
-    /// A node is going to work by this. True if it is the first one; an error if others have worked by something else.
+    /// Records that a node adopts this topology. Returns true if the epoch is new, and an error if another node adopted
+    /// a different topology for the same epoch.
     pub fn note(&mut self, topology: &Topology) -> Result<bool, String> {
         if let Some(known) = self.epochs.get(&topology.epoch) {
             let epoch = topology.epoch;
@@ -75,12 +77,12 @@ impl Cluster {
         Ok(true)
     }
 
-    /// Did a keyspace ever have another N, or was to get one?
+    /// Whether any keyspace ever had a different N, or a change of N was started.
     pub fn has_new_copies(&self) -> bool {
         self.has_new_copies
     }
 
-    /// The cluster of an epoch, as a node sees it.
+    /// A node's view of the cluster in this epoch.
     pub fn view(&self, seat: Seat, epoch: u64) -> Arc<ClusterView> {
         Arc::new(self.epochs[&epoch].view(self.id(seat)).expect("a ring"))
     }
@@ -103,27 +105,26 @@ impl Cluster {
         self.shards[seat.0]
     }
 
-    /// A node's number.
     pub fn id(&self, seat: Seat) -> NodeId {
         self.ids[seat.0]
     }
 
-    /// The place of the node with that number.
+    /// The seat of the node with this id.
     pub fn seat(&self, id: NodeId) -> Seat {
         Seat(self.ids.iter().position(|known| *known == id).expect("cores only name members"))
     }
 
-    /// How many replicas a key has at first: [`REPLICAS`], unless a scenario has fewer nodes.
+    /// The initial number of replicas per key: [`REPLICAS`], unless a scenario has fewer nodes.
     pub fn copies(&self) -> u8 {
         self.ids.len().min(REPLICAS.into()) as u8
     }
 
-    /// The primaries of a key.
+    /// The primary replicas of a workload key.
     pub fn replicas(&self, key: Key) -> Vec<Seat> {
         self.replicas_of(&key.object_key())
     }
 
-    /// The same of a key of any keyspace.
+    /// The primary replicas of a key in any keyspace.
     pub fn replicas_of(&self, key: &ObjectKey) -> Vec<Seat> {
         let (ring, keyspace) = (&self.view.ring, self.view.keyspace(key.keyspace()).expect("none is dropped"));
         let list = ring.preference_list(ring.vnode(key.token()));
@@ -135,7 +136,7 @@ impl Cluster {
         shard_of(self.view.ring.vnode(key.token()), self.shards(seat))
     }
 
-    /// A level as a number.
+    /// The number of replicas that a consistency level requires.
     pub fn required(&self, level: Level) -> u8 {
         match level {
             Level::One => 1,
@@ -146,30 +147,30 @@ impl Cluster {
     }
 }
 
-/// The number of the directory that a machine begins with. Those of copies differ in the lower half only.
+/// The id of a machine's first data directory. Ids of its copies differ only in the lower 32 bits.
 pub fn first_disk(seat: Seat) -> u64 {
     (seat.0 as u64 + 1) << 32
 }
 
-/// Where the peers of a machine reach it at first.
+/// A machine's initial peer address.
 pub fn first_address(seat: Seat) -> String {
     format!("{seat}:7601")
 }
 
-/// The key of a directory.
+/// The node key that belongs to a data directory.
 pub fn node_key(disk: u64) -> NodeKey {
     let mut key = [0; 32];
     key[..8].copy_from_slice(&disk.to_le_bytes());
     NodeKey(key)
 }
 
-/// The proofs of a node that has this key.
+/// The credentials that a node with this key presents to its peers.
 pub fn credentials(key: Option<NodeKey>, knows_cluster_key: bool) -> PeerCredentials {
     let entrance = Entrance { is_local: true, is_encrypted: key.is_some(), is_open: false };
     PeerCredentials { key, knows_cluster_key, entrance }
 }
 
-/// A machine, as it becomes a member.
+/// The member record with which a machine joins.
 pub fn member(seat: Seat, disk: u64, racks: usize) -> Member {
     let (name, rack) = (seat.to_string(), format!("r{}", seat.0 % racks));
     Member { peer_addr: first_address(seat), name, disk, rack, weight: 1, since: 0, key: None }

@@ -1,7 +1,7 @@
-//! What a run went through: a run in which nothing happened proves nothing.
+//! Coverage counters, which guard against runs that pass because nothing happened.
 //!
-//! Counts what was asked and answered, and how often each kind of fault had an *effect* (a partition that no message met
-//! is no test of partitions). Many runs are added up before they are judged.
+//! Counts requests and outcomes, and how often each kind of fault had an *effect* (a partition that blocks no message
+//! tests nothing). The counters of many runs are summed before they are checked.
 
 use core::fmt;
 use std::collections::BTreeMap;
@@ -10,12 +10,12 @@ use crate::checkers::Violation;
 use crate::fault::FaultKind;
 use crate::history::{History, Outcome};
 
-/// Fewest acknowledged writes, and fewest answered reads, of an average run.
+/// The minimum average number of acknowledged writes, and of answered reads, per run.
 const ANSWERS_MIN: u64 = 20;
-/// In so many runs a fault must have been switched on before it is held against a sum that it had no effect.
+/// The number of runs in which a fault must be enabled before its lack of effect counts as a failure.
 const ENABLED_RUNS_MIN: u64 = 10;
 
-/// The sums of one run or of many.
+/// The counters of one run, or their sums over many.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Coverage {
     pub runs: u64,
@@ -28,56 +28,56 @@ pub struct Coverage {
     pub dots: u64,
     pub messages: u64,
     pub checkpoints: u64,
-    /// Reads of runs for gets, and pieces that compaction has written.
+    /// Reads of sorted runs on behalf of gets. `pieces_merged` counts the pieces written by compaction.
     pub device_reads: u64,
     pub pieces_merged: u64,
     /// Recoveries that replayed at least one record.
     pub recoveries: u64,
-    /// Requests that some core passed on to a replica.
+    /// Requests that a core forwarded to a replica.
     pub forwards: u64,
-    /// Reads that met replicas of different minds.
+    /// Reads whose replicas returned different versions.
     pub mismatches: u64,
-    /// Reads that went with another one.
+    /// Reads that were coalesced with another read.
     pub reads_shared: u64,
-    /// Turns that ended with copies for peers held back.
+    /// Turns that ended with replication messages held back.
     pub sends_delayed: u64,
-    /// Values that a read would have shown, had it not come after their time.
+    /// Values that a read would have returned if they had not expired.
     pub expired: u64,
     /// Tombstones that shards took while their disks were full.
     pub deletes_on_full: u64,
     pub register_operations: u64,
-    /// Of these, those whose client was told under faults what came of them.
+    /// Register operations that got a definite outcome while faults were active.
     pub registers_told: u64,
-    /// Lists of keys that came to their end.
+    /// Key listings that completed.
     pub lists: u64,
     /// Operations of Redis clients that were acknowledged, and whose order was checked.
     pub redis_operations: u64,
-    /// Runs whose registers were held against one order of all operations.
+    /// Runs whose registers were checked for linearizability.
     pub registers_checked: u64,
-    /// Registers with a history that is too long for that.
+    /// Register histories that were too long for that check.
     pub registers_undecided: u64,
-    /// Sweeps: with the third a delete is gone.
+    /// Sweeps. It takes three to purge a tombstone.
     pub sweeps: u64,
     /// Effects of faults, by kind.
     pub effects: BTreeMap<FaultKind, u64>,
-    /// Runs in which a kind was switched on.
+    /// The number of runs in which each kind of fault was enabled.
     pub enabled: BTreeMap<FaultKind, u64>,
 }
 
 impl Coverage {
-    /// A fault of this kind had an effect.
+    /// Counts one effect of a fault of this kind.
     pub fn met(&mut self, kind: FaultKind) {
         self.met_times(kind, 1);
     }
 
-    /// A fault of this kind had an effect so many times.
+    /// Counts `times` effects of a fault of this kind.
     pub fn met_times(&mut self, kind: FaultKind, times: u64) {
         if times > 0 {
             *self.effects.entry(kind).or_default() += times;
         }
     }
 
-    /// Takes the outcomes of a history into account.
+    /// Counts the outcomes of a history.
     pub fn count_history(&mut self, history: &History) {
         for (_, operation) in history.iter() {
             match operation.outcome {
@@ -123,7 +123,7 @@ impl Coverage {
         }
     }
 
-    /// Refuses an empty success.
+    /// Fails if the runs exercised too little for their success to mean anything.
     pub fn check(&self) -> Result<(), Violation> {
         let empty = |what: String| Err(Violation::new("coverage", what));
         if self.runs < ENABLED_RUNS_MIN {

@@ -1,4 +1,4 @@
-//! Edits of registers that do what a change does, so that the same checker judges them.
+//! Register changes expressed as edits, so that the same checker covers both.
 
 use core::time::Duration;
 
@@ -17,7 +17,7 @@ pub struct ChangeEdit {
     pub action: Action,
     /// The version of the register that its client knows.
     pub known: Ballot,
-    /// How long a new value is to stay.
+    /// The TTL of a new value.
     pub ttl: Option<Duration>,
 }
 
@@ -61,7 +61,7 @@ fn text(number: Option<i64>) -> String {
     number.map_or_else(|| "nothing".to_owned(), |number| number.to_string())
 }
 
-/// What a client was told by the answer of such an edit; `None`: it makes no sense.
+/// Parses the reply to such an edit. `None` if it is malformed.
 pub fn outcome(answer: &[u8]) -> Option<Outcome> {
     let words: Vec<&str> = core::str::from_utf8(answer).ok()?.split(' ').collect();
     match words.as_slice() {

@@ -1,47 +1,48 @@
-//! What can go wrong, one step at a time, in words.
+//! The fault steps and their text form.
 //!
-//! The same words are drawn from a seed ([`crate::nemesis`]) and written in scenario files, so the faults of a failing
-//! seed can be read, and a story can be made of them.
+//! Seeds ([`crate::nemesis`]) and scenario files use the same steps, so the faults of a failing seed can be printed and
+//! turned into a scenario.
 
 use core::fmt;
 use core::time::Duration;
 
-/// A node's place in the cluster, counted from 0. Written `n1`, `n2`, ….
+/// A node's index in the cluster, counted from 0. Written `n1`, `n2`, ….
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Seat(pub usize);
 
-/// One step of misfortune, or of recovery from it.
+/// One step of a fault script: a fault, a recovery or an operator command.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Fault {
-    /// Nothing passes between the two groups.
+    /// Blocks all messages between the two groups.
     Partition { left: Vec<Seat>, right: Vec<Seat> },
-    /// Nothing passes from `from` to `to`; the other way is open.
+    /// Blocks messages from `from` to `to`, but not in the other direction.
     OneWay {
         /// The node whose messages are lost.
         from: Seat,
         to: Seat,
     },
-    /// The network is whole again.
+    /// Removes all partitions.
     Mend,
-    /// The power of these nodes fails: what was not synced is lost, kept or garbled, piece by piece.
+    /// Cuts the power of these nodes. Each unsynced piece is lost, kept or garbled.
     Crash { nodes: Vec<Seat> },
-    /// The power of a node fails, and its directory is gone: what comes back is a new one.
+    /// Cuts the power of a node and replaces its data directory with an empty one.
     LoseDisk { node: Seat },
-    /// The same befalls most keepers at once. An operator says that they are gone for good, and the members decide in their place.
+    /// A majority of the keepers lose their directories at once. An operator declares them lost, and the members vote
+    /// in their place.
     LoseKeepers,
-    /// Somebody copies the directory of a node that is down.
+    /// Copies the data directory of a node that is down.
     Copy { node: Seat },
-    /// The operator replaces the directory with that copy.
+    /// Replaces the node's data directory with the copy made earlier.
     PutBack { node: Seat },
     /// These nodes write their memtables to the sorted stores, as before a backup.
     Checkpoint { nodes: Vec<Seat> },
-    /// Everything in the sorted stores of a node rots. It finds out when it reads it.
+    /// Corrupts all objects in a node's sorted stores. The node notices only when it reads them.
     Rot { node: Seat },
-    /// These nodes stop in good order.
+    /// Stops these nodes cleanly.
     Stop { nodes: Vec<Seat> },
-    /// These nodes start again, unless they are up.
+    /// Starts these nodes, unless they are running.
     Start { nodes: Vec<Seat> },
-    /// The power of these nodes fails, and they get other addresses: new ones, or those that others of them had.
+    /// Cuts the power of these nodes and changes their addresses: they get new ones or swap theirs.
     Move { nodes: Vec<Seat> },
     /// Each disk operation of the node takes this many times as long; 1 is its usual speed.
     SlowDisk {
@@ -49,31 +50,31 @@ pub enum Fault {
         /// How many times as long.
         times: u32,
     },
-    /// The node's disks behave like this from now on, if it serves.
+    /// Sets the fault mode of the node's disks, if the node is serving.
     Disk { node: Seat, mood: Mood },
     /// The node's wall clock jumps by this many milliseconds, either way.
     ClockJump { node: Seat, millis: i64 },
-    /// One core of the node does nothing for a while.
+    /// Pauses one core of the node for a while.
     Stall { node: Seat, shard: u16, time: Duration },
-    /// The cluster has a new epoch, which reaches its shards one after the other.
+    /// Starts a new epoch, which reaches the shards one after the other.
     NewView,
-    /// A machine is to become a member of the cluster.
+    /// A machine asks to join the cluster.
     Join { node: Seat },
-    /// The keys are to be dealt anew to all members.
+    /// Redistributes the keys over all members.
     Rebalance,
-    /// A member is to give all its keys to the others, and to go.
+    /// A member hands its keys to the others and leaves.
     Leave { node: Seat },
-    /// A member is in another rack than was thought.
+    /// Changes the rack of a member.
     SetRack { node: Seat, rack: String },
-    /// A member that keeps nothing is to take the place of one that is down.
+    /// Replaces a member that is down with one that holds no keys.
     Replace { old: Seat, new: Seat },
-    /// A keyspace is to have another N.
+    /// Changes the N of a keyspace.
     Replicas { keyspace: String, copies: u8 },
-    /// A keyspace is to go with all its keys, or to be there anew.
+    /// Drops a test keyspace with all its keys, or creates it again.
     RenewKeyspace,
-    /// There is to be one more user, or one fewer, and a stranger asks to be let in.
+    /// Adds or removes a user, while an unauthorized node tries to join.
     ChangeUsers,
-    /// The ring is to stay as it is.
+    /// Aborts the ring change in progress.
     Abort,
     /// All client connections of the node break.
     Disconnect { node: Seat },
@@ -83,11 +84,11 @@ pub enum Fault {
 pub enum Mood {
     #[default]
     Well,
-    /// Every other write, sync or change of names fails; what a failed sync was to make durable never surely is.
+    /// Half of all writes, syncs and directory changes fail. Later syncs do not make the data of a failed sync durable.
     Failing,
-    /// It has no room, and whoever looks sees that.
+    /// The disk is full and reports no free space.
     Full,
-    /// It has no room, and nobody is told before they ask for some.
+    /// The disk is full but reports free space; only allocations fail.
     FullUnseen,
     Hung,
 }
@@ -106,71 +107,71 @@ impl Mood {
     }
 }
 
-/// The kinds of misfortune that a run must show to have met.
+/// The kinds of fault whose effects the coverage check counts.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum FaultKind {
     /// A peer message was lost on an open link.
     Drop,
-    /// A peer message came twice.
+    /// A peer message was delivered twice.
     Duplicate,
-    /// A peer message overtook another of its link.
+    /// A peer message overtook another on its link.
     Reorder,
-    /// A peer message took at least ten times as long as the quickest.
+    /// A peer message took at least ten times the minimum latency.
     Delay,
-    /// A peer message met a partition, lay in the network and came later.
+    /// A peer message was held during a partition and delivered later.
     HeldBack,
-    /// A client's request lay in the network and came later.
+    /// A client's request was held in the network and delivered later.
     LateRequest,
-    /// A peer message met a partition.
+    /// A partition blocked a peer message.
     Partition,
-    /// A peer message met a partition that was open the other way.
+    /// A one-way partition blocked a peer message.
     OneWay,
-    /// A node lost its power while it served.
+    /// A serving node lost power.
     Crash,
     /// All nodes lost their power at once.
     CrashAll,
     /// A node lost its directory.
     LostDisk,
-    /// A stored object rotted.
+    /// A stored object was corrupted.
     Rot,
-    /// A crash took bytes that were written and not yet synced.
+    /// A crash lost unsynced bytes.
     LostBytes,
-    /// A crash garbled or kept only some pieces of what was not yet synced.
+    /// A crash garbled unsynced pieces, or kept only some of them.
     TornWrite,
-    /// A node stopped in good order and came back.
+    /// A node stopped cleanly and restarted.
     CleanRestart,
-    /// Members have agreed on another address of one of them.
+    /// The members agreed on a new address for one of them.
     Moved,
     /// A disk operation took many times as long as usual.
     SlowDisk,
-    /// A write failed on a disk that fails.
+    /// A write failed on a failing disk.
     FailedWrite,
-    /// A sync failed on a disk that fails.
+    /// A sync failed on a failing disk.
     FailedSync,
-    /// A disk had no room for what was asked.
+    /// An operation failed for lack of disk space.
     FullDisk,
     HungDisk,
-    /// A wall clock jumped under a serving node.
+    /// The wall clock of a serving node jumped.
     ClockJump,
     /// An event had to wait for a stalled core.
     Stall,
-    /// A client connection broke under a serving node.
+    /// A client connection to a serving node broke.
     Disconnect,
     /// A serving shard learned of a new view.
     NewView,
     /// The ring was replaced by another one.
     NewRing,
-    /// A member got another rack.
+    /// A member's rack changed.
     NewRack,
-    /// A new member took the place of one that was down.
+    /// A new member replaced one that was down.
     Replaced,
-    /// Members have decided in the place of lost keepers.
+    /// The members voted in place of lost keepers.
     Recovered,
-    /// A keyspace got another N.
+    /// The N of a keyspace changed.
     NewCopies,
-    /// A keyspace got the name of a former one that had keys.
+    /// A keyspace was created with the name of a dropped one that had keys.
     NewKeyspace,
-    /// The members have agreed on other users, and the first time on their keys.
+    /// The members agreed on a change of users. The first such change also records their node keys.
     NewUsers,
 }
 

@@ -1,8 +1,9 @@
-//! How fast news comes round, and what it costs: the real gossip of up to a thousand members, with time, delay and loss.
+//! Measures the propagation time and bandwidth of gossip. Runs the real gossip code for up to a thousand members, with
+//! simulated time, delay and loss.
 //!
-//! Nothing else of a node is here, so that a thousand of them fit into one thread. Each looks ten times a second, as a shard
-//! does; each message has the bytes that it would have on the wire, takes up to two milliseconds, and is lost now and then.
-//! What is measured begins when all know all.
+//! No other part of a node runs, so a thousand members fit into one thread. Each member ticks ten times a second, as a
+//! shard does. Each message has its wire size, takes up to two milliseconds and is sometimes lost. Measurement starts
+//! once all members know each other's state.
 
 use core::num::NonZeroU16;
 use core::time::Duration;
@@ -25,31 +26,31 @@ use crate::schedule::Schedule;
 
 const LOOK_INTERVAL: Duration = Duration::from_millis(100);
 const LOSS: Permille = Permille(10);
-/// Rounds after which all know all, and those in which is measured.
+/// The number of warm-up rounds, after which all members know each other's state.
 const ROUNDS_BEFORE: u32 = 30;
 const ROUNDS_MEASURED: u32 = 60;
-/// Ordinary news that is followed.
+/// The maximum number of state updates tracked at a time.
 const NEWS: usize = 300;
-/// Members that fall silent, one after the other.
+/// The number of member failures simulated, one after the other.
 const ACCIDENTS: usize = 20;
 
-/// Rounds that ordinary news may take to everybody, at P99.
+/// The limit on the rounds that an ordinary update needs to reach all members, at P99.
 const ROUNDS_MAX: f64 = 10.0;
-/// What a member may send, in bytes a second.
+/// The limit on the traffic that a member sends, in bytes per second.
 const BYTES_MAX: f64 = 6000.0;
 
 #[derive(Clone, Debug)]
 pub struct GossipReport {
     pub members: usize,
     pub round: Duration,
-    /// Rounds until all knew what one had said, from the shortest to the longest.
+    /// For each tracked update, the rounds until all members had it, in ascending order.
     pub rounds: Vec<f64>,
-    /// What each member sent a second, signs of life on links that only gossip needs left out.
+    /// Gossip bytes sent per member and second. Excludes `alive_bytes`, the heartbeats on links that only gossip needs.
     pub bytes: f64,
     pub alive_bytes: f64,
-    /// The time until half the members knew of a suspicion, and until all did; each the median of the accidents.
+    /// The time until half of the members, and until all, knew of a suspicion. Each is the median over the failures.
     pub suspected_after: [Duration; 2],
-    /// Which part of the members knew of it after half a second, on average.
+    /// The average fraction of the members that knew of a suspicion after half a second.
     pub known_at_once: f64,
 }
 
@@ -61,7 +62,8 @@ struct World {
     places: BTreeMap<NodeId, usize>,
     schedule: Schedule<Happening>,
     bytes: u64,
-    /// When each pair last spoke, and how long all links together have been open: as long as somebody may still use them.
+    /// The time of each pair's last message. `linked` sums the time for which links were open, until their idle
+    /// timeout.
     spoke: BTreeMap<(usize, usize), Instant>,
     linked: Duration,
 }
@@ -113,7 +115,7 @@ impl World {
         let (now, mut letters) = (self.schedule.now(), Letters::new());
         let writer = match happening {
             Happening::Look(member) => {
-                // What each says is another thing each time, so that it can be followed.
+                // Change the state on each tick, so that the update can be tracked.
                 self.states[member].hint_bytes += 1;
                 self.gossips[member].look(self.states[member].clone(), now, &mut letters);
                 self.schedule.after(LOOK_INTERVAL, Happening::Look(member));
@@ -143,13 +145,13 @@ impl World {
         }
     }
 
-    /// What one member knows that another one has said last.
+    /// The latest state value of member `of` that `member` has received.
     fn knows(&self, member: usize, of: usize) -> u64 {
         let said = self.gossips[member].said_by(self.view.ring.nodes()[of].id);
         said.map_or(0, |state| state.hint_bytes)
     }
 
-    /// Follows what members say for a while; gives how long each piece of news took to everybody.
+    /// Tracks state updates for `time`. Returns how long each took to reach all members, sorted.
     fn follow_news(&mut self, time: Duration) -> Vec<Duration> {
         let (members, until) = (self.gossips.len(), self.schedule.now() + time);
         let (mut followed, mut took) = (Vec::new(), Vec::new());
@@ -173,8 +175,8 @@ impl World {
         took
     }
 
-    /// Four members hear nothing of another one any more. Gives when half of all suspected it, when all did, and which part did
-    /// after half a second.
+    /// Makes four members report another one as silent. Returns the times until half of the members and until all
+    /// suspected it, and the fraction that did after half a second.
     fn suffer_accident(&mut self) -> ([Duration; 2], f64) {
         let (members, begun) = (self.gossips.len(), self.schedule.now());
         let victim = self.random.index(members);
@@ -204,7 +206,7 @@ impl World {
 }
 
 impl GossipReport {
-    /// Lets so many members talk.
+    /// Runs the simulation with this many members.
     pub fn measure(members: usize, seed: u64) -> GossipReport {
         let mut world = World::new(members, seed);
         let round = world.gossips[0].round();
@@ -226,20 +228,20 @@ impl GossipReport {
             round,
             rounds: took.iter().map(|time| time.as_secs_f64() / round.as_secs_f64()).collect(),
             bytes,
-            // Both ends of a link say so.
+            // Both ends of a link send heartbeats.
             alive_bytes: linked * 2.0 * bytes_of(&PeerMessage::Alive) as f64 / LINK_ALIVE_INTERVAL.as_secs_f64(),
             suspected_after: [median(0), median(1)],
             known_at_once: accidents.iter().map(|(_, part)| part).sum::<f64>() / accidents.len() as f64,
         }
     }
 
-    /// The rounds that so many percent of the news needed at most.
+    /// This percentile of the rounds that updates needed.
     pub fn percentile(&self, percent: usize) -> f64 {
         let place = (self.rounds.len() * percent).div_ceil(100).saturating_sub(1);
         self.rounds.get(place).copied().unwrap_or(f64::INFINITY)
     }
 
-    /// Why this is not good enough.
+    /// Returns an error message if the result exceeds the limits.
     pub fn objection(&self) -> Option<String> {
         let (rounds, bytes) = (self.percentile(99), self.bytes + self.alive_bytes);
         let is_good = rounds <= ROUNDS_MAX && bytes <= BYTES_MAX;
@@ -253,7 +255,7 @@ impl GossipReport {
     }
 }
 
-/// What a message takes on the wire.
+/// The size of a message on the wire, in bytes.
 fn bytes_of(message: &PeerMessage) -> u64 {
     let mut frame = Vec::new();
     encode_envelope(PeerVersion::HIGHEST, Stamp::default(), &RemoteClock::default(), message, &mut frame);

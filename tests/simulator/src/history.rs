@@ -1,7 +1,7 @@
-//! What the clients asked and what they were told: the only thing that a promise can be held against.
+//! The history of client requests and their outcomes, against which the guarantees are checked.
 //!
-//! Every value names the operation that wrote it, so a value read back tells whose it is without trusting anything that
-//! the cluster says about versions.
+//! Every value encodes the operation that wrote it, so a read identifies the write without relying on the cluster's
+//! version metadata.
 
 use bytes::Bytes;
 use core::fmt;
@@ -13,16 +13,16 @@ use rondo_protocol::ring::ObjectKey;
 use rondo_protocol::view::ConflictPolicy;
 use rondo_protocol::wire::reply::{Receipt, Refusal};
 
-/// An operation's place in the history.
+/// An operation's index in the history.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct OpId(pub usize);
 
-/// A key of the workload: which keyspace, and which of its few keys.
+/// A key of the workload: its keyspace and its number.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Key {
     /// True for the last-write-wins keyspace.
     pub lww: bool,
-    /// Counted from 0.
+    /// The key's number in its keyspace, counted from 0.
     pub number: usize,
 }
 
@@ -31,7 +31,7 @@ pub enum Kind {
     Get,
     /// Write a value of this many bytes.
     Put {
-        /// How many, at least 8: the value names its writer.
+        /// The size of the value. At least 8, because the value starts with the id of its operation.
         value_bytes: usize,
     },
     Delete,
@@ -43,45 +43,45 @@ pub struct Operation {
     pub client: usize,
     pub key: Key,
     pub kind: Kind,
-    /// Until when its client waits: nothing may be begun for it afterwards.
+    /// The client's deadline. The operation must not start to take effect after it.
     pub until: Instant,
     /// R or W as a number.
     pub required: u8,
     pub replicas: u8,
     pub is_sloppy: bool,
-    /// How long the value is to stay.
+    /// The TTL of the value.
     pub ttl: Option<Duration>,
-    /// What the context it carried covers; empty if it carried none.
+    /// The version vector of the request's context; empty if it had none.
     pub context: VersionVector,
     pub started: Instant,
-    /// When its outcome was known to the client.
+    /// The time at which the client learned the outcome.
     pub ended: Option<Instant>,
     pub outcome: Outcome,
 }
 
-/// What a client was told.
+/// The outcome of an operation, as its client saw it.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Outcome {
     Pending,
-    /// A get was answered: who wrote the values, and what its context covers.
+    /// A get succeeded. Holds the writes of the returned values and the version vector of the returned context.
     Read {
         writers: Vec<OpId>,
         seen: VersionVector,
-        /// How the answer came about.
+        /// The quorum that answered.
         receipt: Receipt,
     },
-    /// A put or delete is durable.
+    /// A put or delete was acknowledged as durable.
     Written {
         seen: VersionVector,
-        /// How the answer came about.
+        /// The quorum that answered.
         receipt: Receipt,
     },
     Refused(Option<Refusal>),
-    /// It may or may not have happened.
+    /// The operation may or may not have taken effect.
     Unknown,
 }
 
-/// All operations, in the order in which they were asked.
+/// All operations, in the order in which they started.
 #[derive(Debug, Default)]
 pub struct History {
     operations: Vec<Operation>,
@@ -96,13 +96,13 @@ impl Key {
         if self.lww { ConflictPolicy::Lww } else { ConflictPolicy::Siblings }
     }
 
-    /// The key as the cluster knows it.
+    /// The corresponding key in the cluster.
     pub fn object_key(self) -> ObjectKey {
         ObjectKey::new(self.keyspace().as_bytes(), format!("k{}", self.number).as_bytes())
             .expect("the names of the workload are short")
     }
 
-    /// The key behind one of the cluster's, if it is of the workload.
+    /// The workload key for a cluster key, if it belongs to the workload.
     pub fn of(key: &ObjectKey) -> Option<Key> {
         let lww = match key.keyspace() {
             b"lww" => true,
@@ -127,39 +127,39 @@ impl fmt::Display for OpId {
 }
 
 impl Operation {
-    /// Is it a put or delete?
+    /// Whether this is a put or a delete.
     pub fn is_write(&self) -> bool {
         self.kind != Kind::Get
     }
 
-    /// Was it answered as done (for a get: found or not)?
+    /// Whether the operation succeeded. A get that found nothing counts as a success.
     pub fn is_done(&self) -> bool {
         matches!(self.outcome, Outcome::Read { .. } | Outcome::Written { .. })
     }
 
-    /// Could it take effect yet, or have taken effect without anybody knowing?
+    /// Whether the operation is pending or its outcome is unknown.
     pub fn is_unsettled(&self) -> bool {
         matches!(self.outcome, Outcome::Pending | Outcome::Unknown)
     }
 
-    /// Had it ended before `other` was asked?
+    /// Whether this operation ended before `other` started.
     pub fn is_before(&self, other: &Operation) -> bool {
         self.ended.is_some_and(|ended| ended < other.started)
     }
 
-    /// Must a read like `read` (or this write, seen by it) meet at least one replica in common?
+    /// Whether the quorums of this write and of `read` must share a replica.
     pub fn meets(&self, read: &Operation) -> bool {
         let are_of_most = self.is_of_most() && read.is_of_most();
         let is_enough = self.replicas == read.replicas && self.required + read.required > self.replicas;
         self.is_strict() && read.is_strict() && (are_of_most || is_enough)
     }
 
-    /// Did it wait for most of the replicas?
+    /// Whether the operation required a majority of the replicas.
     pub fn is_of_most(&self) -> bool {
         self.replicas / 2 < self.required
     }
 
-    /// Have only replicas answered it?
+    /// Whether the operation succeeded with a strict quorum, that is, without fallback nodes.
     pub fn is_strict(&self) -> bool {
         match &self.outcome {
             Outcome::Read { receipt, .. } | Outcome::Written { receipt, .. } => receipt.strict,
@@ -167,26 +167,26 @@ impl Operation {
         }
     }
 
-    /// Was it acknowledged by all replicas?
+    /// Whether all replicas acknowledged this write.
     pub fn is_on_all(&self) -> bool {
         matches!(self.outcome, Outcome::Written { .. }) && self.required == self.replicas && self.is_strict()
     }
 }
 
 impl History {
-    /// Takes in a new operation.
+    /// Adds an operation and returns its id.
     pub fn begin(&mut self, operation: Operation) -> OpId {
         self.operations.push(operation);
         OpId(self.operations.len() - 1)
     }
 
-    /// The keyspace had another N than was thought when `id` was asked.
+    /// Updates the quorum and N of `id` from its receipt, because the keyspace's N may have changed.
     pub fn measure(&mut self, id: OpId, receipt: &Receipt) {
         let operation = &mut self.operations[id.0];
         (operation.required, operation.replicas) = (receipt.required, receipt.replicas);
     }
 
-    /// The outcome of `id` is known.
+    /// Records the outcome of `id`.
     pub fn end(&mut self, id: OpId, now: Instant, outcome: Outcome) {
         let operation = &mut self.operations[id.0];
         assert!(operation.outcome == Outcome::Pending, "{id} ended twice");
@@ -194,27 +194,26 @@ impl History {
         operation.outcome = outcome;
     }
 
-    /// The operation of that place.
     pub fn operation(&self, id: OpId) -> &Operation {
         &self.operations[id.0]
     }
 
-    /// All of them with their places.
+    /// All operations with their ids.
     pub fn iter(&self) -> impl DoubleEndedIterator<Item = (OpId, &Operation)> {
         self.operations.iter().enumerate().map(|(place, operation)| (OpId(place), operation))
     }
 
-    /// The operations on `key` with their places.
+    /// The operations on `key` with their ids.
     pub fn of_key(&self, key: Key) -> impl Iterator<Item = (OpId, &Operation)> {
         self.iter().filter(move |(_, operation)| operation.key == key)
     }
 
-    /// Is there a delete of `key` that may yet take effect?
+    /// Whether a delete of `key` may still take effect.
     pub fn has_open_delete(&self, key: Key) -> bool {
         self.of_key(key).any(|(_, operation)| operation.kind == Kind::Delete && operation.is_unsettled())
     }
 
-    /// The keys of which anything was asked, in order.
+    /// All keys that occur in the history, sorted.
     pub fn keys(&self) -> Vec<Key> {
         let mut keys: Vec<Key> = self.operations.iter().map(|operation| operation.key).collect();
         keys.sort_unstable();
@@ -222,7 +221,8 @@ impl History {
         keys
     }
 
-    /// The bytes that the put `id` writes: its own number, then bytes made from it, so that a garbled value is nobody's.
+    /// The value that the put `id` writes: its id, then bytes derived from it, so that a corrupted value matches no
+    /// write.
     pub fn value_of(id: OpId, value_bytes: usize) -> Bytes {
         let number = (id.0 as u64).to_le_bytes();
         let filler = (8..value_bytes.max(8)).map(|place| (id.0.wrapping_mul(31) + place * 7) as u8);

@@ -1,17 +1,18 @@
-//! A whole cluster in one thread, in simulated time, with everything that can go wrong.
+//! A deterministic simulator: a whole cluster in one thread, in simulated time, with fault injection.
 //!
-//! Real are the cores, the stores with their log and recovery, the wire codecs and the client's session. Simulated are
-//! time, the network, the disks and the clocks, all drawn from one seed, so that what happened once happens again.
+//! The cores, the stores with their log and recovery, the wire codecs and the client session are production code. Time,
+//! the network, the disks and the clocks are simulated. All randomness comes from one seed, so every run is
+//! reproducible.
 //!
-//! - [`profile`] and [`nemesis`] draw from the seed what a run is like and what goes wrong when.
-//! - [`world`] lets it happen; [`simulation`] leads through faults, healing and verdict.
-//! - [`registers`] are clients that want one order of all that happens.
+//! - [`profile`] and [`nemesis`] derive a run's configuration and fault script from the seed.
+//! - [`world`] is the event loop; [`simulation`] runs the phases: faults, healing and checks.
+//! - [`registers`] has clients of linearizable registers.
 //! - [`redis`] has clients that send pipelines, transactions and scripts.
-//! - [`checkers`] hold what clients were told against the promises.
-//! - [`gossip`] lets a thousand members talk, and nothing else of them.
-//! - [`scenario`] plays stories from text files; [`planted`] proves that the checkers bite.
+//! - [`checkers`] verify the clients' history against the guarantees.
+//! - [`gossip`] simulates only the gossip of up to a thousand members.
+//! - [`scenario`] runs scenarios from text files; [`planted`] proves that the checkers detect bugs.
 //!
-//! Nothing here knows the glue: what the real one does with sockets and rings is done here with a heap of times.
+//! The node's I/O layer is not simulated: an event queue replaces its sockets and I/O rings.
 
 #![forbid(unsafe_code)]
 

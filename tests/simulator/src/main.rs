@@ -1,6 +1,6 @@
-//! The simulator's command line: run seeds, hunt planted bugs, play stories.
+//! The simulator's command line: runs seeds, planted bugs and scenarios.
 //!
-//! Whatever fails is printed with the one command that repeats it.
+//! Each failure is printed with the command that reproduces it.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -16,16 +16,16 @@ use rondo_simulator::planted::{Bug, Hunt, SEEDS_MAX};
 use rondo_simulator::scenario::Scenario;
 use rondo_simulator::simulation::{self, Report};
 
-/// A tenth of a run is allocation.
+/// A faster allocator, because allocation takes a tenth of the run time.
 #[global_allocator]
 static ALLOCATOR: MiMalloc = MiMalloc;
 
 /// Time between two lines of progress.
 const PROGRESS_GAP: Duration = Duration::from_secs(5);
-/// Lines of the diary that are shown unless all are asked for.
+/// The number of trace lines shown by default.
 const TAIL_LINES: usize = 120;
 
-/// A whole cluster in one thread, with everything that can go wrong.
+/// Simulates a whole cluster in one thread, with fault injection.
 #[derive(Parser)]
 #[command(name = "rondo-simulator", version)]
 struct Arguments {
@@ -35,24 +35,24 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Run seeds until one breaks a promise.
+    /// Run seeds until one violates a guarantee.
     Run {
-        /// How many seeds.
+        /// The number of seeds.
         #[arg(long, default_value_t = 100)]
         seeds: u64,
-        /// The first one.
+        /// The first seed.
         #[arg(long, default_value_t = 0)]
         from: u64,
-        /// Threads, each with runs of its own.
+        /// The number of threads that run seeds in parallel.
         #[arg(long, default_value_t = 2)]
         jobs: usize,
-        /// A line for each seed.
+        /// Print a line for each seed.
         #[arg(long)]
         verbose: bool,
-        /// Show what led to a violation: the faults and the end of the diary.
+        /// On a violation, show the faults and the end of the trace.
         #[arg(long)]
         trace: bool,
-        /// Lines of the diary to show.
+        /// The number of trace lines to show.
         #[arg(long, default_value_t = TAIL_LINES)]
         tail: usize,
     },
@@ -65,21 +65,21 @@ enum Command {
         #[arg(long, default_value_t = SEEDS_MAX)]
         seeds: u64,
     },
-    /// Let members gossip, and measure how fast news comes round and what it costs.
+    /// Measure the propagation time and bandwidth of gossip.
     Gossip {
-        /// How many members; several numbers are measured one after the other.
+        /// The cluster sizes to measure, one after the other.
         #[arg(default_values_t = [3, 100, 1000])]
         members: Vec<usize>,
-        /// What chance begins with.
+        /// The random seed.
         #[arg(long, default_value_t = 0)]
         seed: u64,
     },
-    /// Play stories from text files.
+    /// Run scenarios from text files.
     Scenario {
-        /// The files.
+        /// The scenario files.
         #[arg(required = true)]
         files: Vec<PathBuf>,
-        /// Show the end of the diary of a story that fails.
+        /// Show the end of the trace if a scenario fails.
         #[arg(long)]
         trace: bool,
     },
@@ -210,7 +210,7 @@ fn planted(only: Option<&str>, seeds: u64) -> ExitCode {
     if all_caught { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-/// The table of `docs/benchmarks.md`; fails if one line of it is not good enough.
+/// Prints the gossip table of `docs/benchmarks.md`. Fails if a row exceeds the limits.
 fn gossip(members: &[usize], seed: u64) -> ExitCode {
     println!(
         "| members | round | until all know, P50 / P99 | gossip | signs of life | suspicion: half / all know after | know \

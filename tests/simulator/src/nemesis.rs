@@ -1,7 +1,7 @@
-//! Draws a script of misfortune: which fault steps come when, and what mends them.
+//! Generates a random fault script: the faults, their times and their recoveries.
 //!
-//! The whole script is drawn before the run begins, in the words of [`Fault`], so that a reader can print it and a
-//! story can be made of it. Each misfortune is followed by its recovery after a while; the run heals the rest at its end.
+//! The whole script is generated before the run, as [`Fault`] steps, so it can be printed and turned into a scenario.
+//! Each fault is followed by its recovery after a while; the run heals the remaining ones at its end.
 
 use core::time::Duration;
 
@@ -20,7 +20,7 @@ pub struct Step {
 
 const MILLI: Duration = Duration::from_millis(1);
 
-/// The script of a profile for the time until `end`, in the order of its steps.
+/// Generates the script of a profile up to the time `end`, sorted by time.
 pub fn draw(profile: &Profile, random: &mut Random, end: Instant) -> Vec<Step> {
     let mut script = Vec::new();
     let mut at = Instant(0) + random.time(MILLI * 20, profile.step_gap);
@@ -42,7 +42,7 @@ fn draw_step(profile: &Profile, random: &mut Random, at: Instant, script: &mut V
         Some(FaultKind::Partition) => {
             let (left, right) = split(random, nodes);
             add(at, Fault::Partition { left, right });
-            // Some last for so long that links are given up.
+            // Some partitions last long enough for links to time out.
             let long = at + random.time(MILLI * 1000, MILLI * 6000);
             add(if random.happens(Permille(250)) { long } else { recovery }, Fault::Mend);
         }
@@ -117,7 +117,7 @@ fn draw_step(profile: &Profile, random: &mut Random, at: Instant, script: &mut V
             add(at, Fault::Crash { nodes: vec![old] });
             add(at, Fault::Join { node: new });
             add(at + random.time(MILLI * 400, MILLI * 1500), Fault::Replace { old, new });
-            // Some come back while their place is being taken, and some when it is.
+            // The old node restarts sometimes during its replacement and sometimes after it.
             add(at + random.time(MILLI * 1500, MILLI * 9000), Fault::Start { nodes: vec![old] });
         }
         Some(FaultKind::NewCopies) => {
@@ -128,12 +128,12 @@ fn draw_step(profile: &Profile, random: &mut Random, at: Instant, script: &mut V
         Some(FaultKind::NewUsers) => add(at, Fault::ChangeUsers),
         Some(FaultKind::LostDisk) => {
             add(at, Fault::LoseDisk { node });
-            // A new directory is not there within the same second.
+            // Replacing a directory takes more than a second.
             add(at + random.time(MILLI * 1100, MILLI * 2000), Fault::Start { nodes: vec![node] });
         }
         Some(FaultKind::Recovered) => add(at, Fault::LoseKeepers),
         Some(FaultKind::Rot) => add(at, Fault::Rot { node }),
-        // The rest comes of other faults, and of a network that needs no script.
+        // The other kinds are side effects of these faults, or are injected by the network without a script.
         Some(_) | None => {}
     }
 }
@@ -149,7 +149,7 @@ fn draw_kind(weights: &StepWeights, random: &mut Random) -> Option<FaultKind> {
     })
 }
 
-/// Two groups, neither of them empty; some nodes may be in neither, so that a partition can be partial.
+/// Picks two non-empty groups of nodes. Some nodes may be in neither, which makes the partition partial.
 fn split(random: &mut Random, nodes: usize) -> (Vec<Seat>, Vec<Seat>) {
     let first = random.index(nodes);
     let second = (first + 1 + random.index(nodes - 1)) % nodes;
@@ -164,7 +164,7 @@ fn split(random: &mut Random, nodes: usize) -> (Vec<Seat>, Vec<Seat>) {
     (left, right)
 }
 
-/// Half of all restarts come at once: that is when late answers for the life before still travel.
+/// Picks a restart time. Half of all restarts are immediate, while replies to the previous process are still in flight.
 fn soon_or_later(random: &mut Random, at: Instant, later: Instant) -> Instant {
     if random.happens(Permille(500)) { at + random.time(MILLI, MILLI * 4) } else { later }
 }

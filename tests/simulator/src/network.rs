@@ -1,7 +1,8 @@
-//! Connections between shards of different nodes, and what happens to what is said on them.
+//! The simulated network: connections ("lines") between shards of different nodes.
 //!
-//! A connection opens when one side dials. Its messages may be delayed, lost or, if the profile allows it, reordered. In a partition
-//! connections fall silent, and each side detects that by itself: the production code of the links decides when a peer is given up.
+//! A connection opens when one side dials. Its messages may be delayed, lost or, if the profile allows it, reordered.
+//! In a partition connections go silent, and each side must detect that: the production link code decides when a peer
+//! has failed.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -16,27 +17,27 @@ use crate::profile::NetworkMix;
 use crate::random::Random;
 use crate::world::ShardLife;
 
-/// Every line, and what the network does to it.
+/// All connections, and the network faults that affect them.
 #[derive(Debug)]
 pub struct Network {
     nodes: usize,
     mix: NetworkMix,
     random: Random,
     lines: Slab<Line>,
-    /// Which end of which line a shard's link is.
+    /// Maps a shard and its link ticket to a connection end.
     ends: BTreeMap<(ShardLife, u64), End>,
-    /// Closed ways, from first to second.
+    /// The blocked directions: a matrix indexed by sender and receiver.
     closed: Vec<bool>,
 }
 
-/// Which life of which node, if it is up.
+/// The number of a node's current life (process start), or `None` if it is not serving.
 pub type Life = Option<u64>;
 
-/// One end of a line: that of whoever dialled it, or the other one.
+/// One end of a connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct End {
     pub line: Ticket,
-    /// Is it the end of whoever dialled?
+    /// Whether this is the end that dialled.
     pub is_caller: bool,
 }
 
@@ -49,14 +50,14 @@ struct Line {
 #[derive(Clone, Copy, Debug)]
 struct Side {
     of: ShardLife,
-    /// The shard's own name for it, while it has one.
+    /// The shard's ticket for the connection, while it holds one.
     link: Option<Ticket>,
-    /// When the last thing on its way to this side arrives.
+    /// The arrival time of the last message in flight to this side.
     last: Instant,
 }
 
 impl End {
-    /// The other end of the same line.
+    /// The other end of the same connection.
     #[must_use]
     pub fn other(self) -> End {
         End { is_caller: !self.is_caller, ..self }
@@ -70,13 +71,13 @@ impl Line {
 }
 
 impl Network {
-    /// No lines, no way closed.
+    /// Creates a network without connections or partitions.
     pub fn new(nodes: usize, mix: NetworkMix, random: Random) -> Network {
         let (lines, ends, closed) = (Slab::default(), BTreeMap::new(), vec![false; nodes * nodes]);
         Network { nodes, mix, random, lines, ends, closed }
     }
 
-    /// Closes or opens the way from `from` to `to`.
+    /// Blocks or unblocks the direction from `from` to `to`.
     pub fn set_closed(&mut self, from: Seat, to: Seat, closed: bool) {
         let place = self.place(from, to);
         self.closed[place] = closed;
@@ -86,30 +87,30 @@ impl Network {
         self.closed[self.place(from, to)]
     }
 
-    /// All ways are open, and messages are not lost any more.
+    /// Removes all partitions.
     pub fn mend(&mut self) {
         self.closed.fill(false);
     }
 
-    /// From now on messages only take their time.
+    /// Ends all network faults. Only the base latency remains.
     pub fn calm_down(&mut self) {
         self.mend();
         self.stop_random_faults();
     }
 
-    /// Messages are no longer dropped, repeated or delayed at random. Partitions stay.
+    /// Stops the random loss, duplication and delay of messages. Partitions remain.
     pub fn stop_random_faults(&mut self) {
         self.mix = NetworkMix { latency: self.mix.latency, ..NetworkMix::default() };
     }
 
-    /// Lays a line from `caller` to `called`.
+    /// Creates a connection from `caller` to `called` and returns the caller's end.
     pub fn dial(&mut self, caller: ShardLife, called: ShardLife) -> End {
         let side = |of| Side { of, link: None, last: Instant(0) };
         let line = self.lines.insert(Line { caller: side(caller), called: side(called) });
         End { line, is_caller: true }
     }
 
-    /// The shard at an end has a name for the line from now on. False if the line is gone.
+    /// Binds a shard's link ticket to this end. Returns false if the connection has been removed.
     pub fn name(&mut self, end: End, link: Ticket) -> bool {
         let Some(line) = self.lines.get_mut(end.line) else { return false };
         let side = line.side(end);
@@ -118,18 +119,18 @@ impl Network {
         true
     }
 
-    /// The end that a shard knows by this name.
+    /// The end that is bound to this link ticket of a shard.
     pub fn end_of(&self, of: ShardLife, link: Ticket) -> Option<End> {
         self.ends.get(&(of, link.to_u64())).copied()
     }
 
-    /// Whose end it is, and its name there.
+    /// The shard at this end, and its link ticket.
     pub fn holder(&mut self, end: End) -> Option<(ShardLife, Option<Ticket>)> {
         let side = self.lines.get_mut(end.line)?.side(end);
         Some((side.of, side.link))
     }
 
-    /// The shard at this end hangs up. The line goes with the second one who does.
+    /// Closes this end. The connection is removed once both ends are closed.
     pub fn hang_up(&mut self, end: End) {
         let Some(line) = self.lines.get_mut(end.line) else { return };
         let side = line.side(end);
@@ -141,14 +142,15 @@ impl Network {
         }
     }
 
-    /// Every line that ends at a node: its power fails. Gives the other ends.
+    /// Closes all of a node's ends after a power cut. Returns the remote ends that are still open.
     pub fn cut_off(&mut self, seat: Seat) -> Vec<End> {
         let ends: Vec<End> = self.ends.iter().filter(|((of, _), _)| of.seat == seat).map(|(_, end)| *end).collect();
         ends.iter().for_each(|end| self.hang_up(*end));
         ends.into_iter().map(End::other).filter(|end| self.lines.get(end.line).is_some()).collect()
     }
 
-    /// When something without which there is no line arrives: in order, and always, unless the way is closed.
+    /// The arrival time of a control message (handshake or close). These arrive in order and are lost only in a
+    /// partition.
     pub fn signal(&mut self, now: Instant, to: End) -> Option<Instant> {
         let (from, seat) = self.way(to)?;
         let time = self.random.time(self.mix.latency.0, self.mix.latency.1);
@@ -158,7 +160,7 @@ impl Network {
         (!self.closed[self.place(from, seat)]).then_some(arrival)
     }
 
-    /// Decides when a message to this end arrives: never, once or twice.
+    /// Returns the arrival times of a message to this end: none, one or two.
     pub fn send(&mut self, now: Instant, to: End, may_come_twice: bool, coverage: &mut Coverage) -> Vec<Instant> {
         let Some((from, seat)) = self.way(to) else { return Vec::new() };
         if self.closed[self.place(from, seat)] {
@@ -182,7 +184,7 @@ impl Network {
         arrivals
     }
 
-    /// How much longer than usual a client's request takes.
+    /// A random extra delay for a client's request; usually zero.
     pub fn request_delay(&mut self, coverage: &mut Coverage) -> Duration {
         if !self.random.happens(self.mix.late_requests) {
             return Duration::ZERO;
@@ -214,7 +216,7 @@ impl Network {
         side.last
     }
 
-    /// From which node to which a message to this end goes.
+    /// The sending and the receiving node of a message to this end.
     fn way(&mut self, to: End) -> Option<(Seat, Seat)> {
         let line = self.lines.get_mut(to.line)?;
         Some((line.side(to.other()).of.seat, line.side(to).of.seat))

@@ -1,7 +1,7 @@
-//! A machine and the lives of the process on it.
+//! A simulated machine. Each start of the process on it begins a new "life".
 //!
-//! What outlives a power cut is here in plain sight: the disks, the sorted stores, and the identity with its incarnation
-//! and clean mark. Everything else is [`NodeState`] and gone when the power is.
+//! The disks, the sorted stores and the identity (incarnation and clean-shutdown mark) survive a power cut. The
+//! volatile state is in [`NodeState`].
 
 use core::num::NonZeroU16;
 use core::time::Duration;
@@ -29,7 +29,7 @@ const EPOCH_MILLIS: u64 = 1_790_000_000_000;
 pub struct Node {
     pub seat: Seat,
     pub id: NodeId,
-    /// How many shards it has.
+    /// The number of shards.
     pub shards: NonZeroU16,
     pub life: u64,
     pub state: NodeState,
@@ -37,59 +37,59 @@ pub struct Node {
     /// Each shard's sorted store.
     pub sorted: Vec<SharedStore>,
     pub catalogues: Vec<MemoryHome>,
-    /// When its present life began: what the process shows is counted from there, so no two nodes show the same.
+    /// The start of the current life. The process's monotonic clock counts from here, so it differs between nodes.
     began: Instant,
-    /// How far its wall clock is off, in milliseconds.
+    /// The offset of the wall clock, in milliseconds.
     pub clock_off_millis: i64,
-    /// Until when each core stands still.
+    /// The time until which each core is stalled.
     pub stalled: Vec<Instant>,
-    /// What each core that stands still has to do then, in order.
+    /// The events queued for each stalled core.
     pub(crate) waiting: Vec<VecDeque<ShardEvent>>,
-    /// When each core's next tick is planned.
+    /// The time of each core's next scheduled tick.
     pub ticks: Vec<Option<Instant>>,
-    /// When each core last told the first one how it is.
+    /// The time at which each shard last sent its state to the first shard.
     pub parts_told: Vec<Instant>,
-    /// When each store worker's next step is planned.
+    /// The time of each store worker's next scheduled step.
     pub store_steps: Vec<Option<Instant>>,
     /// Connections of clients, by number.
     pub connections: BTreeMap<u64, Connection>,
-    /// Where its peers reach it.
+    /// The peer address.
     pub address: String,
     pub disk: u64,
-    /// What it keeps of what the cluster has agreed on.
+    /// The durable topology state.
     pub durable_state: Option<DurableState>,
-    /// The same, as it is being written.
+    /// The topology state that is being written and is not yet durable.
     pub keeping: Option<DurableState>,
-    /// When it next asks to become a member.
+    /// The time of the next attempt to join the cluster.
     pub knocks_at: Instant,
-    /// It was a member, and is none any more.
+    /// Whether the node has left the cluster.
     pub has_left: bool,
-    /// Of its directory, as somebody has made it.
+    /// A saved copy of the data directory.
     copy: Option<Copy>,
     identity: Identity,
     dealt: u16,
 }
 
-/// A shard that finds out what it holds.
+/// The recovery of one shard, in progress.
 pub type Recovery = Work<Result<Recovered, StorageError>>;
 
-/// What runs on a machine.
+/// The state of the process on a machine.
 pub enum NodeState {
     Down,
-    /// The shards are finding out what they hold.
+    /// The shards are recovering from their disks.
     Recovering {
         recoveries: Vec<Recovery>,
-        /// The shards that know already.
+        /// The shards that have finished recovery.
         ready: Vec<Option<SimShard>>,
     },
     Serving {
         shards: Vec<SimShard>,
-        /// Is it on its way down, in good order?
+        /// Whether a clean shutdown is in progress.
         stopping: bool,
     },
 }
 
-/// What a directory held once.
+/// A copy of a data directory.
 #[derive(Clone)]
 struct Copy {
     disks: Vec<SimDisk>,
@@ -138,13 +138,13 @@ impl Node {
         }
     }
 
-    /// What time it is here, when it is `world` in the simulation.
+    /// The node's clocks at the simulation time `world`.
     pub fn now(&self, world: Instant) -> Now {
         let epoch = Duration::from_millis(EPOCH_MILLIS.saturating_add_signed(self.clock_off_millis));
         Now { instant: Instant(world.0 - self.began.0), wall: Hlc::from_unix(epoch + Duration::from_nanos(world.0)) }
     }
 
-    /// Its life, if it serves.
+    /// The number of the current life, if the node is serving.
     pub fn serving(&self) -> Life {
         match &self.state {
             NodeState::Serving { .. } => Some(self.life),
@@ -156,7 +156,7 @@ impl Node {
         matches!(self.state, NodeState::Down)
     }
 
-    /// Its shards, if it serves.
+    /// The shards; empty unless the node is serving.
     pub fn shards_mut(&mut self) -> &mut [SimShard] {
         match &mut self.state {
             NodeState::Serving { shards, .. } => shards,
@@ -164,7 +164,7 @@ impl Node {
         }
     }
 
-    /// Its shards, if it serves.
+    /// The shards; empty unless the node is serving.
     pub fn shards(&self) -> &[SimShard] {
         match &self.state {
             NodeState::Serving { shards, .. } => shards,
@@ -172,8 +172,8 @@ impl Node {
         }
     }
 
-    /// A new life begins: who gives its dots? The incarnation is renewed unless the last life ended in good order, and
-    /// the clean mark is gone, before anything else happens.
+    /// Starts a new life and returns the actor for its dots. Renews the incarnation unless the last shutdown was clean,
+    /// and clears the clean mark.
     pub fn begin_life(&mut self, instant: Instant) -> ActorId {
         self.life += 1;
         self.began = instant;
@@ -190,18 +190,19 @@ impl Node {
         self.actor()
     }
 
-    /// Its directory is gone. Nothing runs on it.
+    /// Replaces the data directory with an empty one. The node must be down.
     pub fn lose_disk(&mut self, disks: Vec<SimDisk>) {
         self.sorted = self.sorted.iter().map(|_| SharedStore::default()).collect();
         self.catalogues.fill_with(MemoryHome::default);
-        // A new one is not there within a second, and the clock that names its life is right by then.
+        // Keep the incarnation: a replacement takes over a second, so the one derived from the clock would be newer
+        // anyway.
         let incarnation = self.identity.incarnation;
         (self.durable_state, self.keeping) = (None, None);
         self.disk += 1000 << 32;
         (self.disks, self.identity) = (disks, Identity { incarnation, is_clean: false });
     }
 
-    /// Somebody copies its directory, on which nothing runs.
+    /// Saves a copy of the data directory. The node must be down.
     pub fn copy_directory(&mut self) {
         let disks = self.disks.iter().map(SimDisk::copy).collect();
         let sorted = self.sorted.iter().map(SharedStore::copy).collect();
@@ -217,7 +218,7 @@ impl Node {
         self.identity.is_clean = false;
     }
 
-    /// The last life ended in good order.
+    /// Records a clean shutdown.
     pub fn mark_clean(&mut self) {
         self.identity.is_clean = true;
     }
@@ -227,7 +228,7 @@ impl Node {
         ActorId { node: self.id, incarnation: Incarnation(self.identity.incarnation) }
     }
 
-    /// The next shard in turn, for a connection that wants any.
+    /// Picks a shard round-robin, for a connection that asks for no particular one.
     pub fn deal(&mut self) -> ShardIndex {
         self.dealt = self.dealt.wrapping_add(1);
         ShardIndex(self.dealt % self.shards.get())

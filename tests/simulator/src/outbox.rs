@@ -1,6 +1,6 @@
-//! Holds what a shard sends to its peers until [`SendDelay`] lets it leave, as the buffers of a node's sockets do.
+//! Buffers a shard's messages to its peers until [`SendDelay`] releases them, like the send buffers of a real node.
 //!
-//! A power cut loses what is held here, although the core counts it as sent.
+//! A power cut loses the buffered messages, although the core counts them as sent.
 
 use rondo_driver::SendDelay;
 
@@ -11,7 +11,7 @@ use crate::shard::{LinkCommand, Output};
 pub struct PeerOutbox {
     pub delay: SendDelay,
     unsent: Vec<LinkCommand>,
-    /// Of all links together, so the limit for one link is reached with fewer messages than in a node.
+    /// The total over all links, so the per-link limit is reached with fewer messages than in a real node.
     unsent_bytes: usize,
 }
 

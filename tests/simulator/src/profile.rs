@@ -1,7 +1,7 @@
-//! The mix of one run, drawn from its seed.
+//! The configuration of one run, derived from its seed.
 //!
-//! Swarm testing: each run turns off about half of the kinds of faults. The remaining ones then meet in combinations that a run with all
-//! faults would rarely reach.
+//! Swarm testing: each run disables about half of the kinds of fault. The remaining ones then occur in combinations
+//! that a run with all faults would rarely reach.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -11,130 +11,130 @@ use rondo_protocol::limits::SWEEP_INTERVAL;
 use crate::fault::FaultKind;
 use crate::random::{Permille, Random};
 
-/// All that a seed decides before the run begins.
+/// The parameters that a seed determines before the run begins.
 #[derive(Clone, Debug)]
 pub struct Profile {
     /// Shards of each node; its length is the number of nodes.
     pub shards: Vec<u16>,
-    /// Of these, the last ones become members only when somebody wants it.
+    /// The number of nodes, counted from the last, that are not founders and join only on a fault step.
     pub joining: usize,
-    /// Racks; nodes are dealt to them in turn.
+    /// The number of racks. Nodes are assigned to them round-robin.
     pub racks: usize,
-    /// b of the ring: small, so that keys share vnodes and shards.
+    /// The ring has 2^`vnode_bits` virtual nodes: few, so that keys share virtual nodes and shards.
     pub vnode_bits: u8,
-    /// Do the nodes begin with directories in which nothing is missing? Then nothing is lost later either: whoever lacks something takes
-    /// no part in what is agreed on registers, and in half of all runs they shall be busy.
+    /// Whether the nodes start with complete directories and never lose data. Set in half of all runs to keep registers
+    /// busy, because a replica that lacks data does not take part in their consensus.
     pub loses_nothing: bool,
     pub network: NetworkMix,
     pub disk: DiskMix,
     /// Each node's wall clock is off by up to this much from the start.
     pub clock_skew: Duration,
-    /// A wall clock jumps by up to this much.
+    /// The maximum size of a wall clock jump.
     pub clock_jump: Duration,
     pub steps: StepWeights,
-    /// Time between two fault steps, at most.
+    /// The maximum time between two fault steps.
     pub step_gap: Duration,
     pub workload: WorkloadMix,
-    /// What the clients of registers do.
     pub registers: RegisterMix,
-    /// Clients that speak the Redis protocol.
+    /// The number of Redis clients.
     pub redis_clients: usize,
     pub sweep_interval: Duration,
-    /// Checkpoints are frequent, so that runs are merged all the time and many gets read from them, some of them late.
+    /// Whether checkpoints are frequent, so that compaction runs constantly and many gets read sorted runs, some
+    /// slowly.
     pub is_cold: bool,
-    /// The verdict of `rondo status` is checked before the faults are healed.
+    /// Whether to check the verdict of `rondo status` before the faults are healed.
     pub checks_status: bool,
 }
 
-/// What may happen to a message on its way.
+/// The latency and the fault rates of the network.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct NetworkMix {
-    /// Quickest and usual slowest way.
+    /// The minimum and maximum latency without faults.
     pub latency: (Duration, Duration),
     pub drop: Permille,
     pub duplicate: Permille,
-    /// Messages that may be overtaken.
+    /// The share of messages that may be reordered.
     pub reorder: Permille,
-    /// Messages that take up to `delay_max` longer.
+    /// The share of messages that are delayed by up to `delay_max`.
     pub delay: Permille,
-    /// See `delay`.
+    /// The maximum extra delay of a delayed message.
     pub delay_max: Duration,
-    /// Messages that meet a partition and come up to `held_max` later.
+    /// The share of messages blocked by a partition that are delivered up to `held_max` later.
     pub held: Permille,
-    /// Requests of clients that come up to `held_max` later.
+    /// The share of client requests that are delayed by up to `held_max`.
     pub late_requests: Permille,
-    /// See `held` and `late_requests`.
+    /// The maximum delay for `held` and `late_requests`.
     pub held_max: Duration,
 }
 
-/// How fast disks are and what they do in a crash.
+/// The latency of disks and their behaviour in a crash.
 #[derive(Clone, Copy, Debug)]
 pub struct DiskMix {
     pub latency: (Duration, Duration),
-    /// Unsynced pieces that a crash keeps; the others are lost or garbled.
+    /// The share of unsynced pieces that survive a crash; the others are lost or garbled.
     pub kept: Permille,
     /// Of the pieces not kept, those that are garbled rather than lost.
     pub garbled: Permille,
-    /// The largest piece that is kept or lost as one: 512 or 4,096 bytes.
+    /// The size of the pieces that a crash keeps or loses as a whole: 512 or 4,096 bytes.
     pub piece_bytes: usize,
 }
 
-/// How often each kind of step is drawn, against the others.
+/// The relative frequency of each kind of fault step.
 #[derive(Clone, Debug, Default)]
 pub struct StepWeights(BTreeMap<FaultKind, u16>);
 
-/// What the clients of registers do.
+/// The workload of the register clients.
 #[derive(Clone, Copy, Debug)]
 pub struct RegisterMix {
-    /// How many clients, each with one operation at a time.
+    /// The number of clients, each with one operation at a time.
     pub clients: usize,
-    /// Operations of all of them together, before the faults end.
+    /// The total number of operations before the faults end.
     pub operations: usize,
-    /// Registers: few, so that they meet.
+    /// The number of registers: few, so that clients contend.
     pub keys: usize,
-    /// Of the changes, those whose value expires, within half a second.
+    /// The share of changes with a TTL, which is at most half a second.
     pub brief: Permille,
-    /// Of the changes, those that are edits. Their clients ask only once.
+    /// The share of changes sent as edits. An edit with an unknown outcome is not retried.
     pub edits: Permille,
     /// The share of operations before which a client begins a new session.
     pub new_sessions: Permille,
-    /// Requests, and answers, that come up to a second late.
+    /// The share of requests and replies that are delayed by up to a second.
     pub late: Permille,
-    /// Requests, and answers, that are lost.
+    /// The share of requests and replies that are lost.
     pub lost: Permille,
-    /// Tries of one operation; after them its client gives it up.
+    /// The maximum number of attempts per operation.
     pub tries_max: u32,
-    /// Some reads ask for any one copy.
+    /// Whether some reads ask for any single copy.
     pub looks: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
 pub struct WorkloadMix {
-    /// How many clients, each with one request (or batch) at a time.
+    /// The number of clients, each with one request (or batch) at a time.
     pub clients: usize,
-    /// Operations of all clients together, before the faults end.
+    /// The total number of operations before the faults end.
     pub operations: usize,
-    /// Keys of each keyspace: few, so that writers meet.
+    /// The number of keys per keyspace: few, so that writers conflict.
     pub keys: usize,
-    /// Of all operations, the writes.
+    /// The share of operations that are writes.
     pub writes: Permille,
-    /// Of the writes, the deletes.
+    /// The share of writes that are deletes.
     pub deletes: Permille,
-    /// Of the puts, those whose value expires.
+    /// The share of puts with a TTL.
     pub brief: Permille,
-    /// The longest time that it is to stay.
+    /// The maximum TTL.
     pub ttl_max: Duration,
-    /// Of the writes, those that carry the context of a get before them.
+    /// The share of writes that carry the context of a preceding get.
     pub informed: Permille,
-    /// Of all requests, the batches.
+    /// The share of requests that are batches.
     pub batches: Permille,
-    /// Of all requests, those sent to a node that need not own the key.
+    /// The share of requests sent to a random node, which need not own the key.
     pub stray: Permille,
-    /// Of the levels, those that are the keyspace's default (quorum); the others are any.
+    /// The share of requests that use the keyspace's default level (quorum). The others use a random level.
     pub default_level: Permille,
-    /// Of all requests, those whose quorum may be sloppy.
+    /// The share of requests that allow a sloppy quorum.
     pub sloppy: Permille,
-    /// Keyspaces: of all keys, those of the last-write-wins one.
+    /// The share of keys drawn from the last-write-wins keyspace.
     pub lww: Permille,
     pub value_bytes_max: usize,
     /// A client pauses up to this long between two operations.
@@ -146,7 +146,7 @@ pub struct WorkloadMix {
 const MILLI: Duration = Duration::from_millis(1);
 
 impl Profile {
-    /// The mix of a seed.
+    /// Generates a random profile.
     pub fn draw(random: &mut Random) -> Profile {
         let (founders, joining) = (random.between(3, 5) as usize, random.below(3) as usize);
         let mut profile = Profile {
@@ -186,15 +186,15 @@ impl Profile {
         profile
     }
 
-    /// A keyspace is altered again and again, which moves no keys, while many registers are changed.
+    /// Makes epoch changes frequent, by altering a keyspace without moving keys, while many registers are changed.
     pub fn change_epochs(&mut self) {
         self.steps.set(FaultKind::NewView, 30);
         self.step_gap = MILLI * 60;
         (self.registers.operations, self.registers.keys) = (250, 12);
     }
 
-    /// Keyspaces get another N now and then. What a number of replicas is worth changes with it, so everybody asks for majorities; and
-    /// where N may be 1, nothing is lost.
+    /// Enables changes of N. All clients then use majority quorums, because the meaning of a fixed count changes with
+    /// N. Data loss is disabled, because N may be 1.
     pub fn change_copies(&mut self) {
         self.steps.set(FaultKind::NewCopies, 3);
         self.workload.default_level = Permille(1000);
@@ -202,7 +202,7 @@ impl Profile {
         self.steps.lose_nothing();
     }
 
-    /// A mix in which nothing goes wrong unless somebody says so: what scenarios start from.
+    /// A profile without random faults, which scenarios start from.
     pub fn calm(nodes: usize, shards: u16) -> Profile {
         Profile {
             redis_clients: 0,
@@ -233,13 +233,13 @@ impl Profile {
         }
     }
 
-    /// How far two wall clocks are apart at most.
+    /// The maximum difference between two wall clocks.
     pub fn clock_difference(&self) -> Duration {
         let jump = if self.steps.has(&[FaultKind::ClockJump]) { self.clock_jump } else { Duration::ZERO };
         jump.max(self.clock_skew) * 2 + MILLI
     }
 
-    /// Most of what is asked concerns one register, and messages take their time.
+    /// Concentrates the workload on one register and adds message delays.
     pub fn ask_registers(&mut self) {
         self.workload.operations = 10;
         let (new_sessions, late) = (Permille(0), Permille(100));
@@ -249,12 +249,12 @@ impl Profile {
         (self.network.delay, self.network.delay_max) = (Permille(150), MILLI * 200);
     }
 
-    /// The kinds of fault that this mix switches on.
+    /// The kinds of fault that this profile enables.
     pub fn enabled(&self) -> impl Iterator<Item = FaultKind> {
         self.switches().filter(|(_, is_on)| *is_on).map(|(kind, _)| kind)
     }
 
-    /// All kinds of fault, and whether they are switched on.
+    /// All kinds of fault, and whether each is enabled.
     fn switches(&self) -> impl Iterator<Item = (FaultKind, bool)> {
         let Profile { network, disk, steps, .. } = self;
         let crashes = steps.has(&[FaultKind::Crash, FaultKind::CrashAll]);
@@ -300,7 +300,7 @@ impl DiskMix {
     }
 }
 
-/// What a run may meet by steps, in the order in which [`StepWeights::by_kind`] has them; and the weights that each has, where it is on.
+/// The kinds of fault step, in the order of [`StepWeights::by_kind`], each with its possible weights when enabled.
 const STEPS: [(FaultKind, &[u16]); 23] = [
     (FaultKind::Partition, &[1, 3]),
     (FaultKind::OneWay, &[1, 3]),
@@ -328,22 +328,22 @@ const STEPS: [(FaultKind, &[u16]); 23] = [
 ];
 
 impl StepWeights {
-    /// These, and nothing else.
+    /// Enables only these kinds, with these weights.
     pub fn of<const N: usize>(weights: [(FaultKind, u16); N]) -> StepWeights {
         StepWeights(weights.into())
     }
 
-    /// Zero switches a kind off.
+    /// Sets the weight of a kind. Zero disables it.
     pub fn set(&mut self, kind: FaultKind, weight: u16) {
         self.0.insert(kind, weight);
     }
 
-    /// Is any of these switched on?
+    /// Whether any of these kinds is enabled.
     pub fn has(&self, kinds: &[FaultKind]) -> bool {
         kinds.iter().any(|kind| self.0.get(kind).is_some_and(|weight| 0 < *weight))
     }
 
-    /// Each weight with what a run meets of such steps.
+    /// Each kind of fault step with its weight.
     pub fn by_kind(&self) -> [(FaultKind, u16); STEPS.len()] {
         STEPS.map(|(kind, _)| (kind, self.0.get(&kind).copied().unwrap_or_default()))
     }
@@ -354,14 +354,14 @@ impl StepWeights {
 
     fn draw(random: &mut Random) -> StepWeights {
         let mut weights = StepWeights::default();
-        // Moves draw last: the order of the draws is what a seed means.
+        // `Moved` is drawn last: changing the order of the draws would change the run of every seed.
         let (last, first): (Vec<_>, Vec<_>) = STEPS.into_iter().partition(|(kind, _)| *kind == FaultKind::Moved);
         for (kind, choices) in first.into_iter().chain(last) {
             weights.set(
                 kind,
                 match kind {
                     FaultKind::NewCopies => 0,
-                    // Seldom: what most replicas have lost excuses much.
+                    // Rare, because data loss on a majority of replicas disables many checks.
                     FaultKind::Recovered => u16::from(random.happens(Permille(100))),
                     _ => perhaps(random, choices).0,
                 },
@@ -411,7 +411,7 @@ impl RegisterMix {
     }
 }
 
-/// Nothing in half of all runs, one of `choices` in the others.
+/// Zero in half of all runs, otherwise one of `choices`.
 fn perhaps(random: &mut Random, choices: &[u16]) -> Permille {
     match random.happens(Permille(500)) {
         true => Permille(*random.pick(choices)),

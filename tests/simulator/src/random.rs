@@ -1,10 +1,10 @@
-//! The one source of chance in a simulation.
+//! The deterministic random number generator, the only source of randomness in a simulation.
 //!
-//! The same seed and the same order of draws give the same numbers. Parts that must not disturb each other, such as network and workload,
-//! each get their own generator from [`Random::fork`].
+//! The same seed and the same order of draws give the same numbers. Parts that must be independent, such as the network
+//! and the workload, each get their own generator from [`Random::fork`].
 //!
-//! The generator is xoshiro256** seeded by splitmix64, written out here so that no library's next version can change
-//! what a seed means.
+//! The algorithm is xoshiro256** seeded by splitmix64. It is implemented here so that a library upgrade cannot change
+//! the run of a seed.
 
 use core::time::Duration;
 
@@ -13,12 +13,11 @@ pub struct Random {
     state: [u64; 4],
 }
 
-/// How often something happens, in thousandths.
+/// A probability in thousandths.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub struct Permille(pub u16);
 
 impl Random {
-    /// The deck of `seed`.
     pub fn from_seed(seed: u64) -> Random {
         let mut source = seed;
         Random { state: core::array::from_fn(|_| splitmix(&mut source)) }
@@ -43,7 +42,7 @@ impl Random {
         ((u128::from(self.draw()) * u128::from(bound)) >> 64) as u64
     }
 
-    /// A place in something of `count` places, of which there must be at least one.
+    /// A random index below `count`, which must not be 0.
     pub fn index(&mut self, count: usize) -> usize {
         self.below(count as u64) as usize
     }
@@ -53,23 +52,23 @@ impl Random {
         low + self.below(high - low + 1)
     }
 
-    /// A time from `low` to `high`, both included.
+    /// A duration from `low` to `high`, both included.
     pub fn time(&mut self, low: Duration, high: Duration) -> Duration {
         Duration::from_nanos(self.between(low.as_nanos() as u64, high.as_nanos() as u64))
     }
 
-    /// Does it happen this time?
+    /// Returns true with the given probability.
     pub fn happens(&mut self, how_often: Permille) -> bool {
-        // A chance of nothing draws no card, so that switching one fault off leaves the others' cards alone.
+        // A probability of zero consumes no random number, so a disabled fault does not shift the other draws.
         how_often.0 > 0 && self.below(1000) < u64::from(how_often.0)
     }
 
-    /// One of several, of which there must be at least one.
+    /// Picks a random element of `choices`, which must not be empty.
     pub fn pick<'a, T>(&mut self, choices: &'a [T]) -> &'a T {
         &choices[self.index(choices.len())]
     }
 
-    /// A deck of its own for one part of the simulation.
+    /// Derives an independent generator for one part of the simulation.
     pub fn fork(&mut self) -> Random {
         Random::from_seed(self.draw())
     }

@@ -1,7 +1,7 @@
-//! Clients of registers: each asks one thing at a time, and asks the same again until it is told what came of it.
+//! Simulated register clients. Each runs one operation at a time and retries it until it learns the outcome.
 //!
-//! They talk to the cores without a connection in between, so that any request and any answer can be lost, come late, or come when
-//! somebody else has the same request in hand. What they were told is [`Told`], one key after the other.
+//! They call the cores directly, without a connection, so any request or reply can be lost, delayed, or arrive while
+//! another node is handling the same request. Each operation is recorded as a [`Told`].
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -22,55 +22,55 @@ use crate::random::{Permille, Random};
 
 /// The keyspace of the registers.
 pub const KEYSPACE: &str = "registers";
-/// Values that expire do so within this time.
+/// The maximum TTL of a value.
 const TTL_MAX: Duration = Duration::from_millis(500);
-/// A client waits so long at most, and less as a rule, before it asks again.
+/// The upper bound of the random timeout after which a client retries.
 const PATIENCE_MAX: Duration = Duration::from_millis(500);
 
-/// What is asked of a register.
+/// An operation on a register.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Wish {
     Get,
-    /// To read it from any one copy.
+    /// A read of any single copy.
     Look,
-    /// To change it, by a client that knew this version of it.
+    /// A change, with the last version of the register that the client has seen.
     Change(Condition, Action, Ballot),
 }
 
-/// What a client was told in the end.
+/// The final outcome of an operation, as its client saw it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Outcome {
-    /// It holds this, in this version.
+    /// A read returned this value and version.
     Holds(Option<i64>, Ballot),
-    /// It was changed, into this version, and to this sum if something was added.
+    /// The change created this version. An addition also returns the sum.
     Changed(Ballot, Option<i64>),
-    /// An edit has changed it, to this sum if something was added. The version is not told.
+    /// The edit was applied. An addition returns the sum. Edits return no version.
     Edited(Option<i64>),
-    /// It was not what it should be, and holds this.
+    /// The condition failed. The register has this value and version.
     Conflict(Option<i64>, Ballot),
-    /// An edit has found this, which was not what it should be. The version is not told.
+    /// The condition of an edit failed. The register has this value. Edits return no version.
     Found(Option<i64>),
     Unknown,
-    /// It did not happen, and will not.
+    /// The operation did not and will not take effect.
     Nothing,
 }
 
-/// One operation, however often it was asked for.
+/// One operation in the history, including all its attempts.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Told {
     /// The key, counted from 0.
     pub key: usize,
     pub wish: Wish,
-    /// How long a value that it writes is to stay.
+    /// The TTL of the value that it writes.
     pub ttl: Option<Duration>,
-    /// When it was asked first.
+    /// The time of the first attempt.
     pub started: Instant,
-    /// When its client knew more.
+    /// The time at which the client learned the outcome or gave up.
     pub ended: Option<Instant>,
     pub outcome: Outcome,
 }
 
-/// All clients, and what they were told.
+/// All register clients and their history.
 #[derive(Debug)]
 pub struct Registers {
     mix: RegisterMix,
@@ -79,7 +79,7 @@ pub struct Registers {
     left: usize,
     tries: u64,
     pub epoch: u64,
-    /// In the order in which it was asked.
+    /// The operations, in the order in which they started.
     pub history: Vec<Told>,
 }
 
@@ -87,44 +87,44 @@ pub struct Registers {
 struct Client {
     id: u64,
     number: u64,
-    /// Of each key the last context, and the version that it names.
+    /// The last context received for each key, and its version.
     seen: BTreeMap<usize, (Bytes, Ballot)>,
     asked: Option<Asked>,
 }
 
-/// What a client waits for.
+/// A client's operation in progress.
 #[derive(Clone, Debug)]
 struct Asked {
-    /// Its place in the history.
+    /// The operation's index in the history.
     place: usize,
     request: DataRequest,
-    /// The present try. Answers to those before it come too late.
+    /// The number of the current attempt. Replies to earlier attempts are ignored.
     latest: u64,
     tries: u32,
-    /// One of them may have done it, or may yet; and was that so before the latest?
+    /// Whether an attempt may have taken effect or still may. `was_doubtful` is the value before the latest attempt.
     is_doubtful: bool,
     was_doubtful: bool,
-    /// Nobody knows an edit that is asked for again, so it would be made twice.
+    /// Edits are not deduplicated, so a retry could apply one twice.
     is_edit: bool,
 }
 
-/// What a client does when it has its turn.
+/// One attempt of an operation.
 #[derive(Clone, Debug)]
 pub struct Try {
-    /// Names the answer to it.
+    /// Identifies the reply to this attempt.
     pub number: u64,
     pub request: DataRequest,
-    /// When the client has its next turn if no answer comes.
+    /// The time until the client's next turn if no reply arrives.
     pub patience: Duration,
 }
 
-/// The key of that number.
+/// The key of the register with this number.
 pub fn object_key(key: usize) -> ObjectKey {
     ObjectKey::new(KEYSPACE.as_bytes(), format!("r{key}").as_bytes()).expect("a short name")
 }
 
 impl Registers {
-    /// Clients that have asked nothing yet.
+    /// Creates the clients, with an empty history.
     pub fn new(mix: RegisterMix, mut random: Random) -> Registers {
         let client = |_| Client { id: random.draw(), ..Client::default() };
         let clients = (0..mix.clients).map(client).collect();
@@ -136,17 +136,17 @@ impl Registers {
         self.clients.len()
     }
 
-    /// Was everything asked, and answered or given up?
+    /// Whether all operations have been answered or given up.
     pub fn are_done(&self) -> bool {
         self.left == 0 && self.clients.iter().all(|client| client.asked.is_none())
     }
 
-    /// So many operations more are to be asked, and no others.
+    /// Sets the number of operations that remain to be started.
     pub fn end_with(&mut self, operations: usize) {
         self.left = operations;
     }
 
-    /// A client has a turn: it asks again, or the next thing, if there is any.
+    /// Returns a client's next attempt: a retry or a new operation. `None` if no operations remain.
     pub fn take_turn(&mut self, client: usize, now: Instant) -> Option<Try> {
         let has_given_up = self.clients[client]
             .asked
@@ -193,7 +193,7 @@ impl Registers {
             };
             Some((condition, action))
         };
-        // Not drawn, so that all else stays as it is without them.
+        // Uses no random number, so that enabling these reads leaves the rest of the run unchanged.
         let is_look = change.is_none() && self.mix.looks && place.is_multiple_of(3);
         let is_brief = change.is_some() && random.happens(self.mix.brief);
         let ttl = is_brief.then(|| random.time(Duration::from_millis(1), TTL_MAX));
@@ -208,7 +208,7 @@ impl Registers {
         }
     }
 
-    /// What the client asks for from its next turn on is an edit that does the same as its change.
+    /// Replaces the client's pending change with an equivalent edit.
     fn edit_instead(&mut self, client: usize, key: usize) {
         let Some(asked) = &mut self.clients[client].asked else { return };
         let Told { wish: Wish::Change(condition, action, known), ttl, .. } = self.history[asked.place].clone() else {
@@ -219,7 +219,7 @@ impl Registers {
         asked.is_edit = true;
     }
 
-    /// What a client asks for from its next turn on: `None` is a get.
+    /// Sets the operation that a client sends from its next turn on. A `change` of `None` means a get.
     pub fn request(
         &mut self,
         client: usize,
@@ -259,7 +259,7 @@ impl Registers {
         });
     }
 
-    /// An answer has come. Says which client has its next turn sooner for it, or what is wrong with the answer.
+    /// Handles a reply. Returns the client whose next turn should be moved up, or an error if the reply is invalid.
     pub fn on_reply(&mut self, number: u64, now: Instant, reply: &DataReply) -> Result<Option<usize>, String> {
         let is_his = |client: &Client| client.asked.as_ref().is_some_and(|asked| asked.latest == number);
         let Some(client) = self.clients.iter().position(is_his) else { return Ok(None) };
@@ -267,7 +267,7 @@ impl Registers {
         let record = |object| RegisterRecord::of(object).ok_or_else(|| format!("{reply:?} tells of no register"));
         let is_look = self.history[asked.place].wish == Wish::Look;
         let outcome = match reply {
-            // Nobody agrees on what one copy holds, so it can be refused for a clock that is off.
+            // A single-copy read bypasses consensus, so it can be refused because of clock skew.
             DataReply::Refused { refusal: Refusal::ClockSkew, .. } if is_look => Outcome::Nothing,
             DataReply::Found { object, .. } => {
                 record(object).map(|record| Outcome::Holds(value(&record), record.written))?
@@ -302,7 +302,7 @@ impl Registers {
             self.clients[client].seen.remove(&key);
         }
         if is_look {
-            // Its context must not be sent with a change.
+            // The context of a single-copy read must not be sent with a change.
         } else if let DataReply::Found { object, .. }
         | DataReply::NotFound { object: Some(object), .. }
         | DataReply::Changed { object, .. }
@@ -317,7 +317,7 @@ impl Registers {
         Ok(Some(client))
     }
 
-    /// `None`: it was given up.
+    /// Ends the client's operation. An `outcome` of `None` means that the client gave up.
     fn end(&mut self, client: usize, now: Instant, outcome: Option<Outcome>) {
         let Some(asked) = self.clients[client].asked.take() else { return };
         let told = &mut self.history[asked.place];
@@ -327,7 +327,7 @@ impl Registers {
 }
 
 impl Told {
-    /// The version of the key that its client was told of.
+    /// The register version that the client received, if any.
     pub fn version(&self) -> Option<Ballot> {
         match self.outcome {
             Outcome::Holds(_, version) | Outcome::Changed(version, _) | Outcome::Conflict(_, version) => Some(version),
@@ -335,7 +335,7 @@ impl Told {
         }
     }
 
-    /// What the key held, if this tells it.
+    /// The value of `key` that this operation observed, if it observed one.
     fn shown(&self, key: usize) -> Option<Option<i64>> {
         match self.outcome {
             Outcome::Holds(value, _) | Outcome::Conflict(value, _) | Outcome::Found(value) if self.key == key => {

@@ -1,4 +1,4 @@
-//! Stories in text files: what goes wrong when, what clients ask, and what they must be told.
+//! Scenarios in text files: timed faults, client requests and the expected replies.
 //!
 //! ```text
 //! # Lines that begin with # say what the story teaches.
@@ -10,11 +10,12 @@
 //! at 2500ms c1 get siblings/k0 via n3 r=all -> apple
 //! ```
 //!
-//! Steps are the faults of [`crate::fault`] or requests of named clients. A write that ends in `seen` carries the context
-//! of its client's last answer about the key; `sloppy` lets fallbacks count. Registers are asked by `c1 add registers/r0 5 via n1 -> 5`
-//! and `c1 get registers/r0 via n1 -> 5`. What stands behind the arrow is checked at the
-//! end: `done`, `refused`, `unknown`, `nothing` (found nothing), or the names of the values found. Then the whole world is
-//! healed and held against every promise, as after any run.
+//! A step is a fault from [`crate::fault`] or a request of a named client. A write that ends in `seen` carries the
+//! context of its client's last reply for the key; `sloppy` allows fallback nodes. Register requests look like
+//! `c1 add registers/r0 5 via n1 -> 5` and `c1 get registers/r0 via n1 -> 5`.
+//!
+//! The expectation after the arrow is checked at the end: `done`, `refused`, `unknown`, `nothing` (not found), or the
+//! names of the values found. Then all faults are healed and all checkers run, as after any run.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -33,7 +34,7 @@ use crate::simulation::{self, Report};
 use crate::world::World;
 
 const CLIENTS_MAX: usize = 9;
-/// After the last step, before answers are looked at.
+/// The time to run after the last step before the replies are checked.
 const PATIENCE: Duration = Duration::from_secs(25);
 
 #[derive(Clone, Debug)]
@@ -49,7 +50,7 @@ enum Step {
     Register(RegisterAsk),
 }
 
-/// Something is added to a register, or it is read.
+/// A scenario step that reads a register or adds to it.
 #[derive(Clone, Debug)]
 struct RegisterAsk {
     line: usize,
@@ -76,7 +77,7 @@ struct Ask {
 }
 
 impl Scenario {
-    /// Reads a story. The error names the line.
+    /// Parses a scenario. The error names the line.
     pub fn parse(text: &str) -> Result<Scenario, String> {
         let mut scenario = Scenario { profile: Profile::calm(3, 1), steps: Vec::new() };
         for (place, line) in text.lines().enumerate() {
@@ -123,7 +124,7 @@ impl Scenario {
     }
 
     fn check_answers(&self, world: &World) -> Result<(), Violation> {
-        // Each client asks one thing after the other, so its n-th operation is the n-th line in which it asks.
+        // Each client sends its requests sequentially, so its n-th operation belongs to its n-th request line.
         let mut answered: BTreeMap<usize, Vec<OpId>> = BTreeMap::new();
         for (id, operation) in world.history.iter() {
             answered.entry(operation.client).or_default().push(id);
@@ -266,7 +267,7 @@ impl Ask {
     }
 }
 
-/// A request, and what is to be told in answer; nothing if that does not matter.
+/// Splits a line into the request and the expected reply, which is empty if any reply is acceptable.
 fn split_at_arrow<'a>(words: &'a [&'a str]) -> (&'a [&'a str], Vec<String>) {
     let arrow = words.iter().position(|word| *word == "->").unwrap_or(words.len());
     (&words[..arrow], words[arrow..].iter().skip(1).map(|word| (*word).to_owned()).collect())

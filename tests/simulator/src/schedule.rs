@@ -1,24 +1,24 @@
-//! What happens next: one list by (time, sequence) for the whole world.
+//! The event queue of the simulation, ordered by time and sequence number.
 //!
-//! Time stands still while something is done and jumps to the next thing when it is done. Two things planned for the
-//! same moment happen in the order in which they were planned, so nothing is ever left to luck.
+//! Time stands still while an event is handled and then jumps to the next event. Events with the same time run in the
+//! order in which they were scheduled, so the order is deterministic.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
 
 use rondo_protocol::now::Instant;
 
-/// The simulated time and all that is planned.
+/// The simulated time and the pending events.
 #[derive(Debug)]
 pub struct Schedule<T> {
     now: Instant,
     sequence: u64,
-    /// Each in a place of its own: the map moves its entries about.
+    /// The events are boxed because the map moves its entries.
     planned: BTreeMap<(Instant, u64), Box<T>>,
 }
 
 impl<T> Default for Schedule<T> {
-    /// Nothing planned, at time zero.
+    /// An empty schedule at time zero.
     fn default() -> Schedule<T> {
         Schedule { now: Instant(0), sequence: 0, planned: BTreeMap::new() }
     }
@@ -29,18 +29,18 @@ impl<T> Schedule<T> {
         self.now
     }
 
-    /// Plans `what` for `at`, or for this moment if that is past.
+    /// Schedules `what` at the time `at`, or now if that is in the past.
     pub fn at(&mut self, at: Instant, what: T) {
         self.sequence += 1;
         self.planned.insert((at.max(self.now), self.sequence), Box::new(what));
     }
 
-    /// Plans `what` for `later` from now.
+    /// Schedules `what` after the delay `later`.
     pub fn after(&mut self, later: Duration, what: T) {
         self.at(self.now + later, what);
     }
 
-    /// Moves on to the next thing, unless it is later than `limit`; then time moves to `limit` and there is none.
+    /// Advances to the next event and returns it. If none is due by `limit`, advances to `limit` and returns `None`.
     pub fn next_until(&mut self, limit: Instant) -> Option<T> {
         let Some(due) = self.planned.first_entry().filter(|planned| planned.key().0 <= limit) else {
             self.now = self.now.max(limit);

@@ -1,8 +1,8 @@
-//! One core at work: the shard that ships, with a simulated disk, store and network around it.
+//! The production shard, wrapped in a simulated disk, store and network.
 //!
-//! What the node's executors do with sockets and threads is done here by hand: the driver's outputs are performed, its log is
-//! polled whenever a disk operation has ended, its store worker steps when the world says so. What leaves the shard is
-//! collected in an [`Output`] for the world to carry out, so nothing here knows where it goes or how long it takes.
+//! This module replaces the node's executors: it performs the driver's outputs, polls the log when a disk operation
+//! ends, and steps the store worker when the world schedules it. The shard's external effects are collected in an
+//! [`Output`]; the world decides their routing and latency.
 
 use core::time::Duration;
 use std::sync::Arc;
@@ -36,20 +36,20 @@ use crate::history::Key;
 use crate::outbox::PeerOutbox;
 use crate::store::SharedStore;
 
-/// Client connections of one shard: more than there are clients.
+/// The connection limit of a shard. It exceeds the number of clients.
 const CONNECTIONS_MAX: usize = 100;
 
 pub struct SimShard {
-    /// Its place in the cluster.
+    /// The shard's node and index.
     pub place: PeerShard,
     pub driver: rondo_driver::Shard,
     pub clients: Clients,
     pub outbox: PeerOutbox,
-    /// The log's writer, which travels with its work.
+    /// The log writer. It is moved into `log_work` while a task runs.
     log: Option<Box<ShardLog<SimDisk>>>,
     log_work: Option<Work<(Box<ShardLog<SimDisk>>, LogDone)>>,
     pub worker: StoreWorker,
-    /// What is done beside the worker.
+    /// The pending flush task, which a real node runs on another thread.
     task: Option<FlushTask>,
     pub is_compaction_planned: bool,
     sorted: SharedStore,
@@ -57,56 +57,56 @@ pub struct SimShard {
     outputs: Outputs,
 }
 
-/// What a shard says to its peers.
+/// A shard's command to a peer connection.
 #[derive(Debug)]
 pub enum LinkCommand {
-    /// The first words, to a shard that is to be dialled at this address and has to prove this key.
+    /// Dials this address and sends the hello. The peer must prove the expected key.
     Dial(Arc<str>, Box<PeerHello>, ExpectedKey),
     Message {
         link: Ticket,
-        /// Its bytes.
+        /// The encoded message.
         bytes: Bytes,
-        /// The same, for the diary.
+        /// The decoded message, for the trace.
         message: PeerMessage,
-        /// A connection never delivers twice; what comes twice is an answer or a request that somebody said again. No core says
-        /// a forward again, because doing a write twice is not the same as doing it once.
+        /// Whether the network may duplicate the message, to model a resend. Cores never resend a forwarded request,
+        /// because writes are not idempotent.
         may_come_twice: bool,
     },
-    /// No more comes on this link.
+    /// Closes the sending side of this link gracefully.
     Drain(Ticket),
     Break(Ticket),
 }
 
-/// What leaves a shard in one turn.
+/// The external effects of one turn of a shard.
 #[derive(Debug, Default)]
 pub struct Output {
-    /// For shards of other nodes, in order.
+    /// Commands for the links to other nodes, in order.
     pub words: Vec<LinkCommand>,
-    /// Answers, for whichever shard of the node has the connection.
+    /// Replies, to be routed to the shard of this node that has the connection.
     pub replies: Vec<(Origin, DataReply)>,
-    /// Requests of own clients, for whichever shard of the node owns the key.
+    /// Requests from this shard's clients, to be routed to the shard of this node that owns the key.
     pub requests: Vec<ClientRequest>,
     /// Tasks for the interpreter of the node.
     pub scripts: Vec<ScriptCall>,
-    /// Bytes for own clients.
+    /// Bytes to send to this shard's clients.
     pub told: Vec<(Ticket, Bytes)>,
     pub reads: Vec<(rondo_driver::ReadId, rondo_storage::PageRead)>,
-    /// What the node is to keep of what it knows and has promised of the topology.
+    /// Topology state, including promises, that the node must make durable.
     pub keep: Option<Box<DurableState>>,
-    /// What it is to work by from now on.
+    /// Topologies that the node must adopt.
     pub adopted: Vec<Topology>,
-    /// What was put into the log and the memtable.
+    /// Objects appended to the log and the memtable.
     pub appended: Vec<(ObjectKey, EncodedObject)>,
     /// Deletes that were taken though the disk was full.
     pub deletes_on_full: u64,
-    /// Turns that ended with copies for peers held back.
+    /// Turns that ended with replication messages held back.
     pub sends_delayed: u64,
-    /// What must never happen in a simulation, because no fault explains it.
+    /// An error that no injected fault can explain.
     pub broken: Option<String>,
 }
 
 impl SimShard {
-    /// A shard that goes on with what recovery found.
+    /// Creates a shard from its recovered state.
     pub fn new(
         parts: ShardParts,
         disk: SimDisk,
@@ -142,24 +142,24 @@ impl SimShard {
         self.driver.core()
     }
 
-    /// Does it say that it lacks nothing? As its node tells operators and clients.
+    /// Whether the shard is in sync, as its node reports to operators and clients.
     pub fn is_in_sync(&self) -> bool {
         let stats = self.core().stats();
         stats.vnodes_wounded == 0 && stats.pairs_behind == stats.pairs_put_off
     }
 
-    /// Is everything said and done, and on disk?
+    /// Whether no request is in flight and the log is idle.
     pub fn is_drained(&self) -> bool {
         self.core().in_flight() == 0 && self.driver.is_log_idle()
     }
 
-    /// What the shard holds of a key, wherever it is: for the end of a run, when nothing is under way.
+    /// The shard's copy of a key, from memory or the store. For the end of a run, when nothing is in progress.
     pub fn copy_of(&mut self, key: &ObjectKey) -> Option<EncodedObject> {
         let sorted = &self.sorted;
         self.driver.look_up(key, |token, routed| sorted.find(token, routed))
     }
 
-    /// Looks whether these keys can be read, as a scrub does, and says which cannot.
+    /// Reads these keys as a scrub does, and reports the unreadable ones to the driver as wounds.
     pub fn scrub(&mut self, now: Now, keys: &[ObjectKey], output: &mut Output) {
         let sorted = self.sorted.clone();
         self.turn(now, output, |driver, now, out| {
@@ -180,7 +180,7 @@ impl SimShard {
         });
     }
 
-    /// Time has passed, or the room on the disk has changed.
+    /// Runs a timer tick, which also reports the free disk space to the driver.
     pub fn tick(&mut self, now: Now, output: &mut Output) {
         let look = DiskLook { room: self.disk.room(), looking_for: None };
         self.clients.release_replies();
@@ -188,8 +188,8 @@ impl SimShard {
         self.turn(now, output, |driver, now, out| driver.tick(now, look, out));
     }
 
-    /// Accepts a link from a peer, if the peer is admitted. Returns the ticket of the link and the answer. [`SimShard::go_on`] performs the
-    /// consequences.
+    /// Accepts a link from a peer, if the peer is admitted. Returns the link's ticket and the handshake reply.
+    /// [`SimShard::go_on`] performs the resulting outputs.
     pub fn accept(
         &mut self,
         now: Now,
@@ -200,7 +200,7 @@ impl SimShard {
         Ok((self.driver.accept_link(now, (hello.greeting, version)), (self.driver.greeting(now), version)))
     }
 
-    /// A peer's message has come on a link.
+    /// Handles a message from a peer.
     pub fn on_message(&mut self, now: Now, link: Ticket, from: PeerShard, bytes: &Bytes, output: &mut Output) {
         let mut said = BytesMut::from(&bytes[..]);
         let heard = self.turn(now, output, |driver, now, out| driver.on_message(now, (link, from), &mut said, out));
@@ -209,7 +209,7 @@ impl SimShard {
         }
     }
 
-    /// The peer says no more on a link; what there was for it has been sent.
+    /// Handles the peer's graceful close of a link. All pending messages for the peer have been sent.
     pub fn on_farewell(&mut self, now: Now, link: Ticket, output: &mut Output) {
         self.turn(now, output, |driver, now, _| driver.link_ended(now, link));
         self.turn(now, output, |driver, now, _| driver.link_closed(now, link));
@@ -251,7 +251,7 @@ impl SimShard {
         }
     }
 
-    /// Repeats the refused requests of Redis clients, and goes on with the commands of those that have gone.
+    /// Retries the refused requests of Redis clients, and continues the commands of clients that have disconnected.
     pub fn tick_clients(&mut self, now: Now, output: &mut Output) {
         output.requests.extend(self.clients.take_repeated(now.instant));
         while let Some(client) = self.clients.next_postponed(now.instant, &self.driver) {
@@ -260,29 +260,29 @@ impl SimShard {
         self.go_on(now, output);
     }
 
-    /// The answer to a request of an own client.
+    /// Delivers a reply to a client of this shard.
     pub fn answer_client(&mut self, now: Now, origin: Origin, reply: DataReply, output: &mut Output) {
         self.clients.answer(origin, reply, RequestTimings::at_once(now.instant), now.instant);
         self.go_on(now, output);
     }
 
-    /// Connections that were ended because a client made no sense or was too slow.
+    /// The number of connections closed because a client sent malformed data or was too slow.
     pub fn clients_ended(&self) -> u64 {
         self.clients.counters().malformed + self.clients.counters().slow
     }
 
-    /// How long until the store worker has something to do; `None`: only a request or the end of its task brings that.
+    /// The time until the store worker's next step. `None` if it waits for a request or for the end of its task.
     pub fn next_store_step(&mut self, now: Now) -> Option<Duration> {
         self.worker.next_step(since_start(now))
     }
 
-    /// The store worker does a piece of its work.
+    /// Runs one step of the store worker.
     pub fn store_step(&mut self, now: Now, output: &mut Output) {
         self.worker.step(since_start(now));
         self.on_worker_answers(now, output);
     }
 
-    /// Has the worker given a task to somebody else, who has not begun?
+    /// Takes the worker's next flush task, if any. Returns true if there was a new one.
     pub fn take_store_task(&mut self) -> bool {
         let task = self.worker.take_task();
         let is_new = task.is_some();
@@ -290,12 +290,12 @@ impl SimShard {
         is_new
     }
 
-    /// Performs the task beside the worker as far as the power lasts. Nobody learns its outcome.
+    /// Runs the flush task until the power cut stops it, and discards its result.
     pub fn interrupt_store_task(&mut self) {
         drop(self.task.take().map(|task| task()));
     }
 
-    /// The task beside the worker is done.
+    /// Runs the flush task and passes its result to the worker.
     pub fn end_store_task(&mut self, now: Now, output: &mut Output) {
         let Some(task) = self.task.take() else { return };
         self.worker.task_done(task(), since_start(now));
@@ -314,7 +314,7 @@ impl SimShard {
         }
     }
 
-    /// Has the driver do something, and does what follows from it.
+    /// Calls the driver and performs the resulting outputs.
     pub fn turn<T>(
         &mut self,
         now: Now,
@@ -326,14 +326,14 @@ impl SimShard {
         outcome
     }
 
-    /// Ends the turn: does what was decided, until all is quiet.
+    /// Ends the turn: performs the driver's outputs until no more work can be done immediately.
     pub fn go_on(&mut self, now: Now, output: &mut Output) {
         loop {
             self.driver.end_turn(now, &mut self.outputs);
             for effect in core::mem::take(&mut self.outputs) {
                 self.perform(now, effect, output);
             }
-            // The first poll begins the first disk operation; only what asks nothing of the disk is done at once.
+            // The first poll starts the first disk operation. Only a task without disk I/O completes at once.
             let Some(done) = self.poll_log() else { break };
             self.outbox.delay.expire();
             self.driver.log_done(now, done, &mut self.outputs);
@@ -363,7 +363,7 @@ impl SimShard {
             }
             LinkAction::Drain { link } => LinkCommand::Drain(link),
             LinkAction::Break { link } => LinkCommand::Break(link),
-            LinkAction::Changed { .. } => return, // The driver has told the core.
+            LinkAction::Changed { .. } => return, // The driver has notified the core.
         };
         self.outbox.push(command);
     }
@@ -385,7 +385,7 @@ impl SimShard {
             }
             Driver::Keep(durable_state) => output.keep = Some(durable_state),
             Driver::Adopt(topology) => output.adopted.push(*topology),
-            Driver::Decided { .. } => {} // Nobody waits for it here.
+            Driver::Decided { .. } => {} // Nothing in the simulation waits for this.
             Driver::Call { .. } | Driver::CallEnded { .. } => {
                 output.broken = Some("a call that nobody made".to_owned());
             }
@@ -406,12 +406,12 @@ impl SimShard {
         Some(done)
     }
 
-    /// Tells what was appended; on a full disk that must be tombstones.
+    /// Adds the appended objects to `output`, and checks that a full disk accepts only tombstones.
     fn note_appends(&mut self, output: &mut Output) {
         let is_full = self.driver.disk_report().condition == DiskCondition::Full;
         for (key, object) in self.driver.take_appends() {
             output.deletes_on_full += u64::from(is_full && object.is_deleted());
-            // Siblings may stay beside a tombstone; where the last write wins there is nothing but it.
+            // Siblings may remain next to a tombstone, so only last-write-wins keys can be checked.
             let is_lww = Key::of(&key).is_some_and(|key| key.lww);
             if is_full && is_lww && !object.is_deleted() {
                 output.broken = Some(format!("{:?} took a value though its disk was full", self.place));

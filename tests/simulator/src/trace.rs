@@ -1,13 +1,12 @@
-//! The diary of a run: a running hash of everything that happened, and its last lines for a reader.
+//! The trace of a run: a running hash of all events, and the last events as text.
 //!
-//! The hash is what proves that a seed means the same run every time; the lines are only kept when somebody asked for
-//! them, because most runs have nothing to tell.
+//! The hash proves that a seed always gives the same run. The text is kept only on request, because most runs pass.
 
 use std::collections::VecDeque;
 
 use rondo_protocol::now::Instant;
 
-/// Lines kept for the reader: enough to see what led to a violation, few enough to read.
+/// The number of lines kept: enough to see what led to a violation.
 const TAIL_LINES_MAX: usize = 40_000;
 
 #[derive(Debug)]
@@ -17,13 +16,12 @@ pub struct Trace {
 }
 
 impl Trace {
-    /// An empty diary; `readable` keeps the last lines too.
+    /// Creates an empty trace. With `readable` it also keeps the last lines.
     pub fn new(readable: bool) -> Trace {
         Trace { hash: 0xcbf2_9ce4_8422_2325, tail: readable.then(VecDeque::new) }
     }
 
-    /// Writes that `what` happened, with the `numbers` that tell it from others of its kind. `line` is only asked for
-    /// if somebody will read it.
+    /// Records an event of the kind `what`, identified by `numbers`. Calls `line` only if the trace is readable.
     pub fn note(&mut self, now: Instant, what: &str, numbers: &[u64], line: impl FnOnce() -> String) {
         self.mix(now.0);
         self.mix(what.bytes().fold(0, |sum: u64, byte| sum.wrapping_mul(31).wrapping_add(u64::from(byte))));
@@ -38,12 +36,12 @@ impl Trace {
         }
     }
 
-    /// A number for all that happened so far and its order.
+    /// The hash of all events so far, in order.
     pub fn hash(&self) -> u64 {
         self.hash
     }
 
-    /// The last lines, oldest first; none unless the diary is readable.
+    /// The last lines, oldest first; none unless the trace is readable.
     pub fn tail(&self) -> impl Iterator<Item = &str> {
         self.tail.iter().flatten().map(String::as_str)
     }

@@ -1,4 +1,4 @@
-//! What the clients do, drawn from the seed: few keys, so that they meet.
+//! Generates the clients' requests from the seed. There are few keys, so that requests conflict.
 
 use core::time::Duration;
 
@@ -12,7 +12,7 @@ use crate::profile::WorkloadMix;
 use crate::random::Random;
 
 const MILLI: Duration = Duration::from_millis(1);
-/// Items of a batch, at most: enough to be split between shards.
+/// The maximum number of items in a batch: enough to be split between shards.
 const BATCH_ITEMS_MAX: usize = 5;
 
 #[derive(Debug)]
@@ -23,17 +23,16 @@ pub struct Workload {
 }
 
 impl Workload {
-    /// A workload that has all its operations before it.
     pub fn new(mix: WorkloadMix, random: Random) -> Workload {
         Workload { mix, random, operations_left: mix.operations }
     }
 
-    /// Operations still to be asked.
+    /// The number of operations still to be generated.
     pub fn operations_left(&self) -> usize {
         self.operations_left
     }
 
-    /// What a client asks next: one request, or a get and the write that follows from it; nothing at the end.
+    /// Generates a client's next requests: a single one, or a get and a write with its context. Empty at the end.
     pub fn draw(&mut self, cluster: &Cluster) -> Vec<Wish> {
         if self.operations_left == 0 {
             return Vec::new();
@@ -65,8 +64,8 @@ impl Workload {
         Kind::Put { value_bytes: self.random.between(8, self.mix.value_bytes_max as u64) as usize }
     }
 
-    // A batch never deletes, because at most one delete of a key may be unsettled; and it writes no key twice, so that its items have no
-    // order. It may read one twice: such reads go together.
+    // A batch never deletes, because at most one delete per key may be unsettled. It writes no key twice, so the order
+    // of its items does not matter. It may read a key twice; such reads are coalesced.
     fn draw_batch(&mut self, cluster: &Cluster, first: Key, writes: bool) -> Wish {
         let mut keys = vec![first];
         for _ in 1..BATCH_ITEMS_MAX {

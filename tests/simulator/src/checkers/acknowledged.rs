@@ -1,21 +1,21 @@
-//! No acknowledged write is lost.
+//! Checks that no acknowledged write is lost.
 //!
-//! A read that was asked after a write was acknowledged, and that waits for so many replicas that it must meet one of
-//! those which acknowledged (R + W > N), has seen the write. "Has seen" means, in the siblings keyspace, that its context
-//! covers the write's dot (whether the value should still be there is the `siblings` checker's question), and in the
-//! last-write-wins keyspace, that the version it shows has the same dot or a greater one.
+//! A read must have seen every write that was acknowledged before it started, if their quorums overlap (R + W > N). In
+//! the siblings keyspace, "has seen" means that the read's context covers the write's dot; the `siblings` checker
+//! decides whether the value must still be present. In the last-write-wins keyspace, it means that the returned version
+//! has the same dot or a greater one.
 //!
-//! A write that was refused, on the other hand, never happened: no replica ever logs it.
+//! A refused write must have no effect: no replica ever logs it.
 //!
-//! After healing every read meets every acknowledged write, also the sloppy ones. A write may be gone only if as many replicas
-//! lost what they had as had acknowledged it.
+//! After the faults are healed, every read must see every acknowledged write, including sloppy ones. A write may be
+//! lost only if at least as many replicas lost data as acknowledged it.
 
 use rondo_protocol::causality::{Dot, VersionVector};
 
 use super::{Evidence, Violation};
 use crate::history::{Key, OpId, Operation, Outcome};
 
-/// Holds every read against every write that it must have seen.
+/// Checks every read against every write that it must have seen.
 pub fn check(evidence: &Evidence<'_>) -> Result<(), Violation> {
     for key in evidence.history.keys() {
         let writes = acknowledged_writes(evidence, key)?;
@@ -29,9 +29,9 @@ pub fn check(evidence: &Evidence<'_>) -> Result<(), Violation> {
     Ok(())
 }
 
-/// The dot of a write that took effect, as its client could name it.
+/// The dot of a write, if the write took effect.
 pub fn dot_of(evidence: &Evidence<'_>, key: Key, id: OpId) -> Option<Dot> {
-    // A write forwarded to two coordinators has two; the first one is in the past of whatever was acknowledged.
+    // A write that was forwarded to two coordinators has two dots. The first causally precedes the acknowledged one.
     evidence.dots.of_write(key, id).map(|(dot, _)| dot).next()
 }
 
@@ -59,7 +59,7 @@ fn check_read(
             && evidence.must_meet(write, read)
             && !has_seen(read.key, seen, *dot)
             && !evidence.is_excused(write)
-            // Nobody knows of it any more, nor has to.
+            // A purged version need not be seen.
             && evidence.buried_by(read.key, *dot, read.ended.unwrap_or(read.started)).is_none()
     });
     let Some((writer, dot)) = missed else { return Ok(()) };
@@ -70,7 +70,7 @@ fn check_read(
     )))
 }
 
-/// Does whoever has `seen` this know of the write of that dot?
+/// Whether the version vector `seen` includes the write with this dot.
 pub fn has_seen(key: Key, seen: &VersionVector, dot: Dot) -> bool {
     match key.lww {
         true => seen.entries().any(|(actor, hlc)| Dot { hlc, actor } >= dot),
@@ -78,7 +78,7 @@ pub fn has_seen(key: Key, seen: &VersionVector, dot: Dot) -> bool {
     }
 }
 
-// A receipt that claims fewer answers than were required contradicts the reply that it comes with.
+// A receipt must match the requested quorum and must count at least the required number of answers.
 fn check_receipts(evidence: &Evidence<'_>, key: Key) -> Result<(), Violation> {
     for (id, operation) in evidence.history.of_key(key) {
         let (Outcome::Read { receipt, .. } | Outcome::Written { receipt, .. }) = &operation.outcome else { continue };
@@ -93,7 +93,7 @@ fn check_receipts(evidence: &Evidence<'_>, key: Key) -> Result<(), Violation> {
     Ok(())
 }
 
-// "Refused" says that nothing happened and nothing will: no replica ever logs such a write.
+// A refusal promises that the write has no effect, now or later: no replica ever logs it.
 fn check_refused(evidence: &Evidence<'_>, key: Key) -> Result<(), Violation> {
     let refused =
         evidence.history.of_key(key).filter(|(_, operation)| matches!(operation.outcome, Outcome::Refused(_)));

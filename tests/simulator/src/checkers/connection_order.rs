@@ -1,12 +1,12 @@
-//! The commands of a Redis connection take effect in the order in which they were sent: on each key, and across keys inside `MULTI` and
-//! `MSET`. `EXEC` does nothing if the watched key was written.
+//! Checks that the commands of a Redis connection take effect in the order sent: per key, and across keys inside
+//! `MULTI` and `MSET`. Also checks that `EXEC` does nothing if the watched key was written.
 
 use super::Violation;
 use crate::redis::{RedisAction, RedisOperation, RedisOutcome};
 
 type Found = Result<(), String>;
 
-/// `logs` has the writes that each key holds in the end, in their order.
+/// Checks all operations. `logs` lists, for each key, the writes that it finally holds, in order.
 pub fn check(operations: &[RedisOperation], logs: &[Vec<usize>]) -> Result<(), Violation> {
     let checked = Checked { operations, logs };
     let found = (0..logs.len()).try_for_each(|key| checked.log(key)).and_then(|()| {
@@ -21,7 +21,7 @@ struct Checked<'a> {
 }
 
 impl Checked<'_> {
-    /// A key holds only writes that may have been made, once each, and those of a connection in their order.
+    /// Checks that a key holds no refused write and no write twice, and that each connection's writes are in order.
     fn log(&self, key: usize) -> Found {
         let log = &self.logs[key];
         for (position, write) in log.iter().enumerate() {
@@ -79,7 +79,8 @@ impl Checked<'_> {
         }
     }
 
-    /// A read has seen a beginning of the log: all that came before it, and nothing that its connection has sent later.
+    /// Checks that a read returned a prefix of the log, with all earlier writes and none that its connection sent
+    /// later.
     fn read(&self, index: usize, seen: &[usize]) -> Found {
         let read = &self.operations[index];
         if !self.logs[read.key].starts_with(seen) {
@@ -105,7 +106,7 @@ impl Checked<'_> {
         Ok(())
     }
 
-    /// A client that has seen a write of a transaction or `MSET` sees the earlier ones, too.
+    /// Checks that a client that has seen a write of a transaction or `MSET` also sees its earlier writes.
     fn sequence(&self, write: usize) -> Found {
         let (Some(first), Some(_)) = (self.operations[write].sequence, self.position(write)) else { return Ok(()) };
         for earlier in (first..write).filter(|earlier| self.operations[*earlier].appends()) {
@@ -130,7 +131,7 @@ impl Checked<'_> {
         Ok(())
     }
 
-    /// The reads of the key of `write` that have seen it, or have not, with the times of their replies.
+    /// The reads of the key of `write` that saw it (or missed it, if `has_seen` is false), with their reply times.
     fn reads(&self, write: usize, has_seen: bool) -> impl Iterator<Item = (usize, rondo_protocol::now::Instant)> {
         let (key, position) = (self.operations[write].key, self.position(write).unwrap_or(usize::MAX));
         self.operations.iter().enumerate().filter_map(move |(index, read)| {
@@ -139,7 +140,7 @@ impl Checked<'_> {
         })
     }
 
-    /// Where the key of a write holds it.
+    /// The position of a write in its key's log.
     fn position(&self, write: usize) -> Option<usize> {
         self.logs.get(self.operations[write].key)?.iter().position(|held| *held == write)
     }

@@ -1,13 +1,13 @@
-//! In the end all replicas are equal, and nobody else keeps anything.
+//! Checks that all replicas converge and that no hints remain.
 //!
-//! When faults are over and the replicas have compared what they hold, each key's copies are the same bytes on all of them.
-//! What others had kept for a replica that was away is handed over, and gone.
+//! After the faults have ended and anti-entropy has run, all replicas of a key hold identical bytes. All hints have
+//! been handed off and deleted.
 
 use super::{Copy, Evidence, Violation};
 use crate::history::Key;
 use rondo_protocol::object::EncodedObject;
 
-/// Compares the copies that all nodes hold in the end.
+/// Compares the final copies of all nodes.
 pub fn check(evidence: &Evidence<'_>) -> Result<(), Violation> {
     for key in evidence.history.keys() {
         let copies: Vec<&Copy> = evidence.copies.iter().filter(|copy| copy.key == key).collect();

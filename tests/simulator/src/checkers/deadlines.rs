@@ -1,14 +1,15 @@
-//! Nothing is begun for somebody who has given up.
+//! Checks that no write takes effect after its client's deadline.
 //!
-//! A version is made before its client's deadline, as the client counts it, or never, whatever the network did with the request
-//! meanwhile. Else a write could undo what its own client wrote after it. Once made, a version may spread for as long as it likes.
+//! A version is created before the deadline, by the client's clock, or never, however long the network delayed the
+//! request. Otherwise a write could undo a later write of the same client. Once created, a version may be replicated at
+//! any time.
 
 use rondo_protocol::now::Instant;
 
 use super::Violation;
 use crate::history::{OpId, Operation};
 
-/// Looks at a version of the write `id` that was made at `made`.
+/// Checks a version of the write `id` that was created at `made`.
 pub fn check(id: OpId, write: &Operation, made: Instant) -> Result<(), Violation> {
     if made <= write.until {
         return Ok(());

@@ -1,7 +1,8 @@
-//! What is deleted stays deleted, also when nobody knows any more that it was.
+//! Checks that deleted values do not reappear, even after their tombstones are purged.
 //!
-//! Sweeps tell when a delete is gone (`rondo_protocol::topology::sweeps`). From then on no read shows anything that it had deleted, however
-//! few replicas it asks. And in the end, when all replicas were compared and swept, none of them holds anything of a deleted key.
+//! Sweeps determine when a tombstone is purged (`rondo_protocol::topology::sweeps`). From then on no read returns a
+//! version that it deleted, whatever the read's quorum. After the final anti-entropy and sweeps, no replica stores
+//! anything for a deleted key.
 
 use rondo_protocol::causality::Dot;
 use rondo_protocol::now::Instant;
@@ -11,7 +12,7 @@ use super::{Evidence, Violation};
 use crate::history::{Key, OpId, Outcome};
 
 impl Evidence<'_> {
-    /// Whose delete of this version (or of itself), or whose value that has expired, is gone at that moment?
+    /// Finds a delete or expired write that is this version or replaces it, and that is purged by the time `at`.
     pub fn buried_by(&self, key: Key, version: Dot, at: Instant) -> Option<OpId> {
         self.burials(key, version, at).next()
     }
@@ -27,14 +28,14 @@ impl Evidence<'_> {
         covering.map(|(_, birth)| birth.writer)
     }
 
-    /// Must everybody know of it? What was not acknowledged, or only by replicas that have lost it, may never have happened.
+    /// Whether the write certainly took effect: it was acknowledged, and data loss does not excuse its absence.
     fn is_certain(&self, id: OpId) -> bool {
         let write = self.history.operation(id);
         matches!(write.outcome, Outcome::Written { .. }) && !self.is_excused(write)
     }
 }
 
-/// Looks for the dead among what was read, and in the end among what is held.
+/// Looks for deleted values in the results of reads and in the final copies.
 pub fn check(evidence: &Evidence<'_>) -> Result<(), Violation> {
     for key in evidence.history.keys() {
         for (id, read) in evidence.history.of_key(key) {

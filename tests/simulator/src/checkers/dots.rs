@@ -1,8 +1,8 @@
-//! No dot is given twice, and an actor's clock never runs backwards.
+//! Checks that no dot is assigned twice and that an actor's clock never runs backwards.
 //!
-//! Watches every object that a core appends to its log. The first time a dot is seen is its birth: it must come from the
-//! life of the node that gives it, be later than every dot that shard ever gave (in whatever life), and from then on it
-//! names that one write for ever.
+//! Observes every object that a core appends to its log. The first appearance of a dot is its "birth". The dot must
+//! carry the current actor of the shard that assigns it, and must be later than all earlier dots of that shard, across
+//! restarts. From then on it always identifies the same write.
 
 use std::collections::BTreeMap;
 
@@ -15,16 +15,16 @@ use rondo_protocol::object::EncodedObject;
 use super::{Violation, deadlines};
 use crate::history::{History, Key, Kind, OpId};
 
-/// The first time that a dot was seen.
+/// The record of a dot's first appearance.
 #[derive(Clone, Debug)]
 pub struct Birth {
-    /// The write that got it.
+    /// The write that the dot was assigned to.
     pub writer: OpId,
     pub made: Instant,
     pub tombstone: bool,
-    /// From when on nobody needs to know it any more: it is a tombstone, or expires.
+    /// The time from which the version may be purged, if it is a tombstone or has a TTL.
     pub gone: Option<Hlc>,
-    /// What the object had seen, the new dot counted.
+    /// The object's version vector, including the new dot.
     pub seen: VersionVector,
 }
 
@@ -35,7 +35,7 @@ pub struct Dots {
 }
 
 impl Dots {
-    /// `shard`, which has just given dots as one of `actors`, appended `object` at `now`.
+    /// Checks an `object` that `shard` appended at `now`. New dots must belong to one of `actors`.
     pub fn observe(
         &mut self,
         history: &History,
@@ -67,28 +67,28 @@ impl Dots {
         self.check_vector(key, &object.seen())
     }
 
-    /// A node lost its directory, and with it what its clocks had shown. From now on it has another name.
+    /// Forgets the clocks of a node that lost its data directory. The node continues as a different actor.
     pub fn forget_clocks(&mut self, node: NodeId) {
         self.latest.retain(|(known, _), _| *known != node.0);
     }
 
-    /// The dots that the write `id` got: none if it never took effect, one as a rule.
+    /// The dots assigned to the write `id`: usually one, or none if it never took effect.
     pub fn of_write(&self, key: Key, id: OpId) -> impl Iterator<Item = (Dot, &Birth)> {
         self.of_key(key).filter(move |(_, birth)| birth.writer == id)
     }
 
-    /// All dots of a key, in their order.
+    /// All dots of a key, in ascending order.
     pub fn of_key(&self, key: Key) -> impl Iterator<Item = (Dot, &Birth)> {
         let all = (key, Dot::default())..=(key, latest_dot());
         self.births.range(all).map(|((_, dot), birth)| (*dot, birth))
     }
 
-    /// The birth of a dot.
+    /// The record of the dot's first appearance.
     pub fn birth(&self, key: Key, dot: Dot) -> Option<&Birth> {
         self.births.get(&(key, dot))
     }
 
-    /// How many dots were given.
+    /// The number of dots assigned.
     pub fn count(&self) -> usize {
         self.births.len()
     }
@@ -127,7 +127,7 @@ impl Dots {
         Ok(())
     }
 
-    // The workload has at most one delete of a key under way, so a new tombstone is that one's.
+    // The workload has at most one unsettled delete per key, so a new tombstone belongs to that delete.
     fn open_delete(&self, history: &History, key: Key) -> Option<OpId> {
         history
             .of_key(key)

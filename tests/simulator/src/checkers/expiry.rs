@@ -1,7 +1,7 @@
-//! A value is there until its time is over, and no longer.
+//! Checks that a value is not returned after its TTL has passed.
 //!
-//! The writer's coordinator and the one that answers a read go by clocks of their own, so both may be wrong by as much as these
-//! differ. That a value may be gone already is looked at where one is missed: by [`super::lww`] and [`super::siblings`].
+//! The coordinators of the write and of the read use different clocks, so the check allows for their skew.
+//! [`super::lww`] and [`super::siblings`] check that a value does not expire early.
 
 use core::time::Duration;
 
@@ -11,10 +11,10 @@ use super::dots::Birth;
 use super::{Evidence, Violation};
 use crate::history::{Operation, Outcome};
 
-/// Moment and time to live are rounded up to whole milliseconds.
+/// Tolerance for rounding: the write time and the TTL are each rounded up to whole milliseconds.
 const ROUNDING: Duration = Duration::from_millis(2);
 
-/// Holds each read against the time of what it shows. Says how many came after the time of something that they would have shown.
+/// Checks that no read returns an expired value. Returns how often a read had seen a version that had expired.
 pub fn check(evidence: &Evidence<'_>) -> Result<u64, Violation> {
     let mut missed = 0;
     for (id, read) in evidence.history.iter() {
@@ -34,13 +34,13 @@ pub fn check(evidence: &Evidence<'_>) -> Result<u64, Violation> {
     Ok(missed)
 }
 
-/// May the read have come too late for what was written there?
+/// Whether this version may have expired before the read ended.
 pub fn may_be_over(evidence: &Evidence<'_>, birth: &Birth, read: &Operation) -> bool {
     let ended = read.ended.unwrap_or(read.until) + evidence.clock_difference;
     expiry(evidence, birth).is_some_and(|expiry| expiry <= ended)
 }
 
-/// If all clocks were right.
+/// The expiry time of a version, assuming exact clocks.
 fn expiry(evidence: &Evidence<'_>, birth: &Birth) -> Option<Instant> {
     evidence.history.operation(birth.writer).ttl.map(|ttl| birth.made + ttl)
 }

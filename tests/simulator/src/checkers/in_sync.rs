@@ -1,7 +1,8 @@
-//! A replica that says it is in sync lacks nothing that was acknowledged.
+//! Checks that a replica that reports being in sync has every acknowledged write.
 //!
-//! Checked after all faults, when no request is under way and before anybody orders a comparison: an order would repair what the replicas
-//! have forgotten. A write counts only if another replica still knows it, so lost disks need no excuse here.
+//! Runs after all faults, with no request in progress and before any manual comparison, which would repair differences
+//! that the replicas have lost track of. A write counts only if another replica still has it, so lost disks need no
+//! special case.
 
 use rondo_protocol::causality::Ballot;
 
@@ -10,21 +11,21 @@ use crate::fault::Seat;
 use crate::history::{Key, Outcome};
 use crate::registers::Told;
 
-/// What one replica holds of a register.
+/// One replica's copy of a register.
 #[derive(Clone, Copy, Debug)]
 pub struct RegisterCopy {
     pub node: Seat,
-    /// Does it say that it is in sync?
+    /// Whether the replica reports being in sync.
     pub is_in_sync: bool,
-    /// Under which ballot it accepted what it holds.
+    /// The ballot under which the replica accepted its value.
     pub accepted: Ballot,
     /// The version of its value.
     pub written: Ballot,
-    /// A sweep may remove it, here sooner than there.
+    /// Whether a sweep may remove the copy. Replicas remove theirs at different times.
     pub may_be_removed: bool,
 }
 
-/// Holds the copies of all keys against the writes that were acknowledged.
+/// Checks the copies of all keys against the acknowledged writes.
 pub fn check(evidence: &Evidence<'_>) -> Result<(), Violation> {
     evidence.history.keys().into_iter().try_for_each(|key| check_key(evidence, key))
 }
@@ -50,10 +51,12 @@ fn check_key(evidence: &Evidence<'_>, key: Key) -> Result<(), Violation> {
     Ok(())
 }
 
-/// Holds the copies of one register against what clients were told of it, and against what a majority has accepted.
+/// Checks the copies of one register against the replies to clients and against the ballot that a majority has
+/// accepted.
 ///
-/// A late try of a change that was made before is accepted under a new ballot and changes nothing. If it reaches one replica only, repair
-/// may carry it to a majority although it was never acknowledged. So a copy with the version of the majority lacks nothing.
+/// A late retry of an applied change is accepted under a new ballot and changes nothing. If it reaches only one
+/// replica, repair may spread it to a majority although it was never acknowledged. A copy with the same version as the
+/// majority is therefore up to date.
 pub fn check_register(key: usize, history: &[Told], copies: &[RegisterCopy]) -> Result<(), Violation> {
     let Some(latest) = copies.iter().max_by_key(|copy| copy.accepted).filter(|copy| !copy.may_be_removed) else {
         return Ok(());

@@ -1,11 +1,11 @@
-//! Every queue stays within its bound, and everything that is begun is ended.
+//! Checks that every queue stays within its bound and that every request completes.
 
 use rondo_protocol::limits::{REQUESTS_IN_FLIGHT_MAX, SIBLINGS_MAX};
 
 use super::{Copy, Violation};
 use crate::shard::SimShard;
 
-/// After each turn of a shard.
+/// Checks a shard after each of its turns.
 pub fn check(shard: &SimShard) -> Result<(), Violation> {
     let (core, place) = (shard.core(), shard.place);
     within("requests in flight", core.in_flight(), REQUESTS_IN_FLIGHT_MAX, place)?;
@@ -23,7 +23,7 @@ pub fn check(shard: &SimShard) -> Result<(), Violation> {
     Ok(())
 }
 
-/// When nothing has been asked for a while.
+/// Checks that a shard has no work left after an idle period.
 pub fn check_quiet(shard: &SimShard) -> Result<(), Violation> {
     within("requests in flight when all is quiet", shard.core().in_flight(), 0, shard.place)?;
     within("requests of peers when all is quiet", shard.core().under_way(), 0, shard.place)?;
@@ -35,11 +35,11 @@ pub fn check_quiet(shard: &SimShard) -> Result<(), Violation> {
     Ok(())
 }
 
-/// What replicas hold in the end.
+/// Checks the number of siblings in the final copies.
 pub fn check_copies(copies: &[Copy]) -> Result<(), Violation> {
     for copy in copies {
         let siblings = copy.object.as_ref().map_or(0, |object| object.siblings().count());
-        // Merging what two replicas hold may pass the bound of one: it is a bound on what writers may add.
+        // The limit applies to writers. Merging the copies of two replicas may exceed it.
         within("siblings", siblings, 2 * SIBLINGS_MAX, copy.key)?;
     }
     Ok(())

@@ -1,8 +1,9 @@
-//! Each operation on a register takes effect at one moment between its first question and its answer, and none takes effect twice.
+//! Checks that registers are linearizable: each operation takes effect at most once, between its first attempt and its
+//! reply.
 //!
-//! Searches for one order of the operations that respects real time and in which each sees the state that the previous ones left. The
-//! search tries each operation that may come next, and remembers the states that it has visited. An operation of unknown outcome may take
-//! effect at any time after its start, or never.
+//! Searches for an order of the operations that respects real time and in which each sees the state left by the
+//! previous ones. The search tries each operation that may come next and remembers the visited states. An operation
+//! with an unknown outcome may take effect at any time after its start, or never.
 
 use core::time::Duration;
 use std::collections::HashSet;
@@ -14,32 +15,32 @@ use rondo_protocol::wire::request::{Action, Condition};
 use super::Violation;
 use crate::registers::{Outcome, Told, Wish};
 
-/// Operations of one key that can be looked at.
+/// The maximum number of operations per key that the search can handle.
 const OPERATIONS_MAX: usize = 512;
-/// Steps of one search; a history that takes more proves nothing.
+/// The maximum number of steps per search. A history that needs more is undecided.
 const STEPS_MAX: usize = 400_000;
 
-/// What a register holds at some moment.
+/// The state of a register at one point of the order.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 struct State {
     value: Option<i64>,
     version: Version,
-    /// The operation that has set when the value expires.
+    /// The operation whose TTL determines when the value expires.
     expires_by: Option<usize>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 enum Version {
-    /// As somebody was told who made it.
+    /// A version that was returned to the client that wrote it.
     Told(Ballot),
-    /// Of this operation, whose client was not told.
+    /// The unknown version written by the operation at this index; its client did not receive it.
     Of(usize),
 }
 
-/// Holds the operations on each register against one order. Says how many histories were too long to be judged.
+/// Checks each register's history for linearizability. Returns the number of histories too long to decide.
 ///
-/// A value may go by itself when its time is over, and must have gone soon, by clocks that differ by `clock_difference` at most. Once gone it
-/// stays gone.
+/// A value must expire when its TTL has passed, within a tolerance of `clock_difference`. An expired value never
+/// reappears.
 pub fn check(history: &[Told], clock_difference: Duration) -> Result<usize, Violation> {
     let mut undecided = 0;
     for key in 0..=history.iter().map(|told| told.key).max().unwrap_or_default() {
@@ -57,7 +58,8 @@ pub fn check(history: &[Told], clock_difference: Duration) -> Result<usize, Viol
     Ok(undecided)
 }
 
-/// What a conflict shows may be later than the comparison, so it is a read of its own.
+/// Converts an operation into the steps to linearize. A conflict may return a state later than the one it compared
+/// with, so it also counts as a separate read.
 fn parts(told: &Told) -> Vec<Told> {
     match told.outcome {
         _ if told.wish == Wish::Look => Vec::new(),
@@ -80,7 +82,7 @@ fn line(told: &Told) -> String {
     format!("{:9.2} to {ended:9.2} ms: {:?}{ttl} -> {:?}", millis(told.started), told.wish, told.outcome)
 }
 
-/// Some of the operations, a bit for each.
+/// A bit set of operation indexes.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Default)]
 struct Places([u128; OPERATIONS_MAX / 128]);
 
@@ -97,7 +99,7 @@ impl Places {
 
 struct Search<'a> {
     operations: &'a [Told],
-    /// Versions that those were told who made them.
+    /// The versions that were returned to their writers.
     told: HashSet<Ballot>,
     clock_difference: Duration,
     been: HashSet<(Places, State)>,
@@ -113,7 +115,7 @@ impl Search<'_> {
         Search { operations, told, clock_difference, been: HashSet::new() }
     }
 
-    /// Is there an order? `None`: that would take too long to say.
+    /// Whether a valid order exists. `None` if the search exceeds its limits.
     fn run(mut self) -> Option<bool> {
         if OPERATIONS_MAX < self.operations.len() {
             return None;
@@ -132,7 +134,7 @@ impl Search<'_> {
                 return Some(true);
             };
             let may_be_next = left.filter(|place| self.operations[*place].started <= first_end);
-            // The last one is tried first: those that must have happened.
+            // `open` is a stack, so operations with a known outcome, pushed last, are tried first.
             let (sure, unsure): (Vec<usize>, Vec<usize>) = may_be_next.partition(must);
             for place in unsure.into_iter().chain(sure.into_iter().rev()) {
                 for state in self.met_by(place, state).into_iter().flatten() {
@@ -147,12 +149,13 @@ impl Search<'_> {
         Some(false)
     }
 
-    /// What the operation may find where `state` was left: the same, if it came before a value's time was over; nothing, if it came later.
+    /// The states that the operation may observe after `state`: the same state if the value may not have expired yet,
+    /// and an empty register if it may have.
     fn met_by(&self, place: usize, state: State) -> [Option<State>; 2] {
         let Some(writer) = state.expires_by else { return [Some(state), None] };
         let (met, written) = (&self.operations[place], &self.operations[writer]);
         let ttl = written.ttl.unwrap_or_default();
-        // What nobody was told of may happen at any time.
+        // An operation with an unknown outcome may take effect at any later time.
         let ended = |told: &Told| told.ended.filter(|_| told.outcome != Outcome::Unknown);
         let may_be_there = ended(written).is_none_or(|end| met.started <= end + ttl + self.clock_difference);
         let may_be_gone = ended(met).is_none_or(|end| written.started + ttl <= end + self.clock_difference);
@@ -160,7 +163,7 @@ impl Search<'_> {
         [Some(state).filter(|_| may_be_there), Some(gone).filter(|_| may_be_gone)]
     }
 
-    /// What follows if the operation takes effect now; `None` if its client was told something else.
+    /// The state after applying the operation. `None` if that contradicts the reply that its client received.
     fn apply(&self, place: usize, state: State) -> Option<State> {
         let Told { wish, outcome, ttl, .. } = &self.operations[place];
         let (condition, action, known) = match (wish, outcome) {
@@ -182,7 +185,7 @@ impl Search<'_> {
             Action::Delete => None,
             Action::Add(more) => Some(state.value.unwrap_or(0) + more),
         };
-        // Nothing has no version.
+        // An empty register has the default version.
         let of = |version| if value.is_some() { version } else { Version::Told(Ballot::default()) };
         let expires_by = match action {
             Action::Add(_) if state.value.is_some() => state.expires_by,
@@ -207,7 +210,7 @@ impl Search<'_> {
         }
     }
 
-    /// Does the register have that version? `None`: it may be.
+    /// Whether the register has this version. `None` if that is unknown.
     fn is_version(&self, state: State, version: Ballot) -> Option<bool> {
         match state.version {
             Version::Told(told) => Some(told == version),

@@ -1,4 +1,4 @@
-//! Once everything is whole again, every node answers quorum operations within a bound of simulated time.
+//! Checks that, after all faults are healed, every node answers quorum operations within a bounded simulated time.
 
 use core::time::Duration;
 
@@ -10,7 +10,7 @@ use crate::fault::Seat;
 use crate::history::{Key, Kind, OpId};
 use crate::world::World;
 
-/// Links come up, clocks meet, logs catch up, and questions that were lost are asked again within this time.
+/// The time allowed for links to reconnect, clocks to converge, logs to catch up and lost messages to be resent.
 const RECOVERY_TIME_MAX: Duration = Duration::from_secs(12);
 const TRY_GAP: Duration = Duration::from_millis(100);
 
@@ -21,12 +21,12 @@ pub fn check(world: &mut World) -> Result<(), Violation> {
         for lww in [true, false] {
             let key = Key { lww, number: 0 };
             for kind in [Kind::Get, Kind::Put { value_bytes: 16 }] {
-                // Each write has the read before it in view, so that no siblings pile up.
+                // Each write carries the context of the preceding read, so that siblings do not accumulate.
                 while !ask(world, seat, key, kind, Level::Quorum)?
                     .is_some_and(|id| world.history.operation(id).is_done())
                 {
                     if !world.cluster.members().contains(&seat) {
-                        break; // It was leaving, and has left.
+                        break; // The node has left the cluster.
                     }
                     if world.now() > until {
                         let last = world.history.iter().last().map(|(_, operation)| operation.outcome.clone());
@@ -42,7 +42,7 @@ pub fn check(world: &mut World) -> Result<(), Violation> {
     Ok(())
 }
 
-/// Asks one thing, with the last read in view, and waits for the answer. `None`: nobody was there to be asked.
+/// Sends one request with the context of the last read and waits for the reply. `None` if the node was unreachable.
 pub fn ask(world: &mut World, seat: Seat, key: Key, kind: Kind, level: Level) -> Result<Option<OpId>, Violation> {
     let before = world.history.iter().count();
     let shard = world.cluster.owning_shard(seat, &key.object_key()).0;

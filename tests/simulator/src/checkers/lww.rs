@@ -1,11 +1,11 @@
-//! The last write wins, and "last" means what the claims page says.
+//! Checks that the last write wins, with "last" as the claims page defines it.
 //!
-//! - A read shows exactly the write whose dot its context names, unless that may have expired.
-//! - Of two acknowledged writes of one key the later one has the greater dot if it was made with the earlier in view, or
-//!   if the earlier was acknowledged by all replicas, and the later by replicas alone. (Clocks play no part in either.) Where all clocks agree, it has it whenever
-//!   it was asked after the earlier one was acknowledged.
-//! - In the end every read of all replicas shows the greatest dot that any replica holds, which no acknowledged write
-//!   exceeds.
+//! - A read returns exactly the write whose dot its context names, unless that write may have expired.
+//! - Of two acknowledged writes to a key, the later has the greater dot if its context covered the earlier, or if all
+//!   replicas acknowledged the earlier and only replicas acknowledged the later. Neither case depends on clocks. If all
+//!   clocks agree, it suffices that the later write started after the earlier was acknowledged.
+//! - In the end, every read of all replicas returns the greatest dot that any replica holds, and no acknowledged write
+//!   has a greater one.
 
 use rondo_protocol::causality::{Dot, VersionVector};
 use rondo_protocol::now::Instant;
@@ -14,7 +14,7 @@ use super::acknowledged::dot_of;
 use super::{Evidence, Violation, expiry};
 use crate::history::{Key, OpId, Operation, Outcome};
 
-/// Holds the last-write-wins keyspace against its claims.
+/// Checks all keys of the last-write-wins keyspace.
 pub fn check(evidence: &Evidence<'_>) -> Result<(), Violation> {
     for key in evidence.history.keys().into_iter().filter(|key| key.lww) {
         check_reads(evidence, key)?;
@@ -52,7 +52,7 @@ fn check_order(evidence: &Evidence<'_>, key: Key) -> Result<(), Violation> {
         .collect();
     for (earlier_id, earlier, earlier_dot) in &written {
         for (later_id, later, later_dot) in &written {
-            // A node that stands in for a replica does not know what the replicas have.
+            // A fallback node does not know the versions that the replicas hold.
             let is_known = later.is_strict() && earlier.is_on_all() && !evidence.is_excused(earlier);
             let on_all = is_known && earlier.is_before(later);
             let in_view = later.context.covers(*earlier_dot) && earlier_id != later_id;

@@ -1,7 +1,7 @@
-//! The promises, one file each, held against what clients were told.
+//! The checkers: one file for each guarantee that rondo gives its clients.
 //!
-//! A checker knows nothing of how the cluster works. It reads the history, the births of dots and the copies that the
-//! replicas hold in the end, and says in one sentence what was broken.
+//! A checker does not depend on how the cluster works. It reads the history, the assigned dots and the replicas' final
+//! copies, and describes a violation in one sentence.
 
 pub mod acknowledged;
 pub mod connection_order;
@@ -38,56 +38,56 @@ use dots::Dots;
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Violation {
     pub checker: &'static str,
-    /// What is wrong, in one sentence.
+    /// A one-sentence description of the violation.
     pub what: String,
 }
 
-/// What one node holds of one key when all is over.
+/// One node's copy of one key at the end of a run.
 #[derive(Clone, Debug)]
 pub struct Copy {
     pub node: Seat,
-    /// Is it a replica of the key?
+    /// Whether the node is a replica of the key.
     pub is_replica: bool,
-    /// Does its shard say that it is in sync?
+    /// Whether the owning shard reports being in sync.
     pub is_in_sync: bool,
     pub key: Key,
     pub object: Option<EncodedObject>,
 }
 
-/// What the checkers of a finished run read.
+/// The data of a finished run that the checkers examine.
 #[derive(Debug)]
 pub struct Evidence<'a> {
-    /// What clients asked and were told.
+    /// The clients' requests and their outcomes.
     pub history: &'a History,
-    /// Which write got which dot.
+    /// The dots assigned to the writes.
     pub dots: &'a Dots,
-    /// What every node holds of each key when all are healed.
+    /// Every node's copy of each key after the faults are healed.
     pub copies: &'a [Copy],
-    /// When nodes lost what they had stored, or some of it.
+    /// The times at which a node lost some or all of its stored data.
     pub losses: &'a [Instant],
-    /// When the ring was replaced by another one.
+    /// The times at which the ring was replaced.
     pub ring_changes: &'a [Instant],
-    /// Since when what was deleted by then is gone.
+    /// Each sweep horizon and the time at which it took effect. Tombstones up to the horizon may be purged.
     pub horizons: &'a [(Instant, Hlc)],
-    /// Has there been time in the end for all that is deleted to go?
+    /// Whether the end of the run left enough time to purge all tombstones.
     pub is_swept: bool,
-    /// All were healed, and whoever reads later must be shown everything.
+    /// The time at which all faults were healed. Later reads must see every write.
     pub healed_at: Instant,
-    /// Did all wall clocks show the same all the time, and no shard start again (which puts its clock ahead for a while)?
+    /// Whether all wall clocks always agreed and no shard restarted (a restart puts its clock ahead for a while).
     pub clocks_agree: bool,
-    /// How far two wall clocks were apart at most.
+    /// The maximum difference between two wall clocks.
     pub clock_difference: Duration,
 }
 
 impl Evidence<'_> {
-    /// May this write be gone? Only if as many replicas have lost something since as had acknowledged it.
+    /// Whether this write may be lost: since it started, at least as many replicas lost data as had to acknowledge it.
     pub fn is_excused(&self, write: &Operation) -> bool {
         let lost = self.losses.iter().filter(|at| write.started <= **at).count();
         usize::from(write.required) <= lost
     }
 
-    /// Must a read have seen this write? When the ring is replaced, the new replicas have what most of the old ones had: what fewer had
-    /// acknowledged comes to them later.
+    /// Whether the read must have seen this write. After a ring change, the new replicas have only the writes that a
+    /// majority of the old ones had; other writes reach them later.
     pub fn must_meet(&self, write: &Operation, read: &Operation) -> bool {
         let is_left_behind =
             self.ring_changes.iter().any(|at| write.started <= *at && *at <= read.ended.unwrap_or(*at));
@@ -96,7 +96,7 @@ impl Evidence<'_> {
 }
 
 impl Violation {
-    /// `checker` found that `what`.
+    /// Creates a violation found by `checker`.
     pub fn new(checker: &'static str, what: impl Into<String>) -> Violation {
         Violation { checker, what: what.into() }
     }
@@ -108,7 +108,7 @@ impl fmt::Display for Violation {
     }
 }
 
-/// Every checker of a finished run, in the order in which their findings explain most. Says how many values reads came too late for.
+/// Runs all checkers on a finished run, the most informative first. Returns how often reads encountered expired values.
 pub fn check(evidence: &Evidence<'_>) -> Result<u64, Violation> {
     acknowledged::check(evidence)?;
     shown::check(evidence)?;

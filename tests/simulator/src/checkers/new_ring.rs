@@ -1,6 +1,7 @@
-//! When the ring is replaced, every write that was acknowledged at a quorum is on a majority of the new replicas.
+//! Checks that, when the ring is replaced, every write acknowledged by a quorum is on a majority of the new replicas.
 //!
-//! Reads in the new ring ask no former replica. A write whose delete or expiry was swept may be on no replica.
+//! Reads in the new ring do not ask former replicas. A write that was deleted or has expired, and was then swept, may
+//! be on no replica.
 
 use super::{Violation, acknowledged};
 use crate::fault::Seat;
@@ -9,7 +10,7 @@ use crate::simulation::evidence;
 use crate::world::World;
 use rondo_protocol::causality::VersionVector;
 
-/// To be called when a node is the first to work by the new ring.
+/// Runs the check. Call it when the first node adopts the new ring.
 pub fn check(world: &mut World) -> Result<(), Violation> {
     for key in world.history.keys() {
         let replicas = world.cluster.replicas(key);
@@ -34,7 +35,7 @@ pub fn check(world: &mut World) -> Result<(), Violation> {
     Ok(())
 }
 
-/// What a replica knows of a key. `None` if it is down, or knows that it lacks something: then it is silent.
+/// A replica's version vector for a key. `None` if the replica is down or has a wound there, and so does not answer.
 fn held(world: &mut World, seat: Seat, key: Key) -> Option<VersionVector> {
     let object_key = key.object_key();
     let place = usize::from(world.cluster.owning_shard(seat, &object_key).0);

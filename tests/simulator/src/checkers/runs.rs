@@ -1,4 +1,5 @@
-//! The runs of one shard: compaction changes no object, a backup holds every live key, and the cache agrees with the runs.
+//! Checks the sorted runs of a shard: compaction changes no object, a backup holds every live key, and the cache agrees
+//! with the runs.
 
 use std::collections::BTreeMap;
 
@@ -22,7 +23,7 @@ fn name((_, routed): &(u128, Bytes)) -> String {
     routed.escape_ascii().to_string()
 }
 
-/// `losses`: those that the store reports afterwards.
+/// Checks that compaction changed no object and lost none. `losses` are the wounds that the store reports afterwards.
 pub fn check_compaction(before: &Content, after: &Content, losses: &[Wound]) -> Result<(), String> {
     if let Some(key) = before.keys().chain(after.keys()).find(|key| before.get(key) != after.get(key)) {
         return Err(format!("compaction has changed the object of {}", name(key)));
@@ -30,14 +31,14 @@ pub fn check_compaction(before: &Content, after: &Content, losses: &[Wound]) -> 
     losses.first().map_or(Ok(()), |loss| Err(format!("compaction has left a gap: {loss:?}")))
 }
 
-/// A restore of the backups yields each object that the store can read, and none of a key that it lacks.
+/// Checks that restoring the backups yields every readable object of the store, and no key that the store lacks.
 pub fn check_backup<D: RunDisk>(store: &dyn SortedStore, backups: &BackupChain<D>) -> Result<(), String> {
     let restored = backups.objects().map_err(|error| format!("a backup cannot be read: {error}"))?;
     let has = |(token, routed): &(u128, Bytes)| restored.get(&(*token, routed.to_vec())).map(|stored| &stored.object);
     if let Some((key, _)) = content(store, 0).iter().find(|(key, object)| has(key) != Some(object)) {
         return Err(format!("a backup lacks the object of {}", name(key)));
     }
-    // A merge turns an object that may be purged into a removal with the same number, which no increment repeats.
+    // A merge turns a purgeable object into a removal with the same sequence number, which incremental backups skip.
     let is_surplus = |(token, routed): &(u128, Vec<u8>), object: &Bytes| {
         store.get(*token, routed) == Ok(None) && rondo_protocol::object::gone(object).is_none()
     };
@@ -47,7 +48,7 @@ pub fn check_backup<D: RunDisk>(store: &dyn SortedStore, backups: &BackupChain<D
     }
 }
 
-/// No cache entry hides another object of the runs.
+/// Checks that no cache entry differs from the object stored in the runs.
 pub fn check_cache(memory: &ShardStore, stored: &Content) -> Result<(), String> {
     let is_hidden = |(token, routed): &(u128, Bytes), object| {
         memory.cached(*token, routed).is_some_and(|cached| cached.as_ref() != Some(object))

@@ -1,7 +1,8 @@
-//! No crash takes back a value that a read has shown.
+//! Checks that no crash loses a value that a read has returned.
 //!
-//! A read shows only what is durable on at least one node, whether its writer was told so or not. After healing every read has seen that
-//! value, as [`super::acknowledged`] means it, unless a node has lost what it had stored.
+//! A read returns only values that are durable on at least one node, whether or not their writes were acknowledged.
+//! After the faults are healed, every read must have seen such a value, in the sense of [`super::acknowledged`], unless
+//! a node has lost stored data.
 
 use rondo_protocol::causality::{Dot, VersionVector};
 
@@ -9,7 +10,7 @@ use super::acknowledged::has_seen;
 use super::{Evidence, Violation};
 use crate::history::{Key, OpId, Operation, Outcome};
 
-/// Holds every read after healing against the values that earlier reads have shown.
+/// Checks every read after the faults are healed against the values that earlier reads returned.
 pub fn check(evidence: &Evidence<'_>) -> Result<(), Violation> {
     for key in evidence.history.keys() {
         let last_reads = || reads_of(evidence, key).filter(|(_, read, ..)| evidence.healed_at <= read.started);
@@ -32,7 +33,7 @@ pub fn check(evidence: &Evidence<'_>) -> Result<(), Violation> {
     Ok(())
 }
 
-/// An answered read, with the writers of its values and what it has seen.
+/// A completed read, with the writes of its values and its version vector.
 type Read<'a> = (OpId, &'a Operation, &'a [OpId], &'a VersionVector);
 
 fn reads_of<'a>(evidence: &Evidence<'a>, key: Key) -> impl Iterator<Item = Read<'a>> {
@@ -42,7 +43,7 @@ fn reads_of<'a>(evidence: &Evidence<'a>, key: Key) -> impl Iterator<Item = Read<
     })
 }
 
-/// One loss is enough: the value may have had a single copy.
+/// Whether data loss may explain a missing write. One loss is enough, because the value may have had a single copy.
 fn may_be_lost(evidence: &Evidence<'_>, writer: OpId) -> bool {
     let began = evidence.history.operation(writer).started;
     evidence.losses.iter().any(|at| began <= *at)

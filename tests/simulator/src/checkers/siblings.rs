@@ -1,8 +1,8 @@
-//! Siblings are exact: a put replaces what its context covers and nothing else.
+//! Checks that siblings are exact: a put replaces the versions that its context covers and no others.
 //!
-//! The model is the causal history that clients really held. Given what a read has seen, the values it must show are
-//! those seen and not replaced; a write is replaced once a write that was made with it in view has been seen too. One
-//! value too few is a lost update, one too many is a version that somebody merged already.
+//! The model is the causal history of the clients. A read must return exactly the writes that it has seen and that are
+//! not replaced. A write is replaced once the read has also seen a write whose context covered it. A missing value is a
+//! lost update; an extra value is a version that a client has already merged.
 
 use rondo_protocol::causality::{Dot, VersionVector};
 
@@ -10,7 +10,7 @@ use super::dots::Birth;
 use super::{Evidence, Violation, expiry};
 use crate::history::{Kind, OpId, Operation, Outcome};
 
-/// Holds every read of the siblings keyspace against the model.
+/// Checks every read of the siblings keyspace against the model.
 pub fn check(evidence: &Evidence<'_>) -> Result<(), Violation> {
     for key in evidence.history.keys().into_iter().filter(|key| !key.lww) {
         let births: Vec<(Dot, &Birth, VersionVector)> =
@@ -57,7 +57,7 @@ fn check_read(
     }
 }
 
-/// What the client of a write had in view. A delete without a context takes the view of the replica that coordinates it.
+/// The versions that a write replaces: its context or, for a delete without one, all that its coordinator had seen.
 pub(super) fn in_view(evidence: &Evidence<'_>, dot: Dot, birth: &Birth) -> VersionVector {
     let write = evidence.history.operation(birth.writer);
     if write.kind != Kind::Delete || !write.context.is_empty() {

@@ -1,4 +1,4 @@
-//! Each checker barks at the smallest history that breaks its promise, and is quiet at the same one that keeps it.
+//! Tests of the checkers: each must reject a minimal history that violates its guarantee, and accept the corrected one.
 
 use core::time::Duration;
 
@@ -22,21 +22,21 @@ const ACTOR: ActorId = ActorId { node: NodeId(1), incarnation: Incarnation(1) };
 const ALL: u8 = 3;
 const QUORUM: u8 = 2;
 
-/// Until when all clients wait.
+/// The deadline of all operations.
 const PATIENCE: Instant = Instant(1000);
-/// What is asked from now on is asked of healed replicas.
+/// The time at which all faults count as healed.
 const HEALED: Instant = Instant(100);
 
-/// A history in the making: one replica's object for each key, and what clients were told of it.
+/// Builds a history: the operations and their outcomes, the dots and the final copies.
 #[derive(Default)]
 struct Told {
     history: History,
     dots: Dots,
     copies: Vec<Copy>,
     losses: Vec<Instant>,
-    /// Of what is asked from now on.
+    /// The TTL of subsequent operations.
     ttl: Option<Duration>,
-    /// The same.
+    /// Whether subsequent operations use a sloppy quorum.
     is_sloppy: bool,
     time: u64,
 }
@@ -65,7 +65,7 @@ impl Told {
         self.history.end(id, Instant(self.time), outcome);
     }
 
-    /// A put that its coordinator logs at `millis` over `before`, acknowledged by `required`.
+    /// Records a put that its coordinator logs at `millis` on top of `before`, acknowledged by `required` replicas.
     fn put(
         &mut self,
         key: Key,
@@ -87,7 +87,7 @@ impl Told {
         self.end(id, Outcome::Read { writers, seen, receipt: receipt(required) });
     }
 
-    /// What three replicas hold in the end.
+    /// Records the final copies of three replicas.
     fn copies(&mut self, key: Key, objects: [Option<&EncodedObject>; 3]) {
         let copies = objects.into_iter().enumerate();
         let copy = |(seat, object): (usize, Option<&EncodedObject>)| Copy {
@@ -100,7 +100,7 @@ impl Told {
         self.copies.extend(copies.map(copy));
     }
 
-    /// A replica loses all it has.
+    /// Records that a replica loses all its data.
     fn lose(&mut self) {
         self.time += 1;
         self.losses.push(Instant(self.time));
@@ -128,7 +128,7 @@ impl Told {
     }
 }
 
-/// What a key holds once `value` was put over `before` at `millis`.
+/// The object that results from putting `value` on top of `before` at `millis`.
 fn object(key: Key, millis: u64, before: Option<&EncodedObject>, seen: &VersionVector, value: &[u8]) -> EncodedObject {
     let (dot, kind) = (Dot { hlc: Hlc::from_millis(millis), actor: ACTOR }, SiblingKind::Value(value));
     let outcome = EncodedObject::put(before, key.policy(), dot, seen, kind, &mut BytesMut::new());
@@ -243,7 +243,7 @@ fn only_a_write_that_replicas_alone_have_taken_must_win_over_what_all_of_them_ha
             told.dots.observe(&told.history, Instant(9), PLACE, &[ACTOR], LWW, object).expect("an honest dot");
         }
         told.copies(LWW, [Some(&first), Some(&first), Some(&first)]);
-        // The clocks of this history agree, which is another reason.
+        // Both cases are violations, because the clocks of this history agree. Only the reported reason differs.
         let Violation { what, .. } = told.verdict().expect_err("the later write has to win");
         assert_eq!(what.contains("all replicas had before"), is_strict, "{what}");
     }
@@ -293,7 +293,8 @@ fn copies_that_differ_after_healing_are_caught() {
 #[test]
 fn a_value_that_goes_early_or_stays_too_long_is_caught() {
     for (key, early) in [(LWW, "lww"), (SIBLINGS, "siblings")] {
-        // In nanoseconds: made at 1, it expires at 31; clocks differ by 2, and both moments are rounded up to milliseconds.
+        // In nanoseconds: made at 1, it expires at 31; clocks differ by 2, and both moments are rounded up to
+        // milliseconds.
         for (asked_at, is_shown, found_by) in [
             (20, true, None),
             (20, false, Some(early)),

@@ -1,4 +1,4 @@
-//! Each version of a register has one value, whichever copy is asked.
+//! Checks that each version of a register has one value, whichever copy is read.
 
 use std::collections::HashMap;
 
@@ -7,10 +7,10 @@ use rondo_protocol::causality::Ballot;
 use super::Violation;
 use crate::registers::{Outcome, Told};
 
-/// Holds what clients were told of registers against each other, reads of any one copy among it.
+/// Checks that the replies about each register version agree, including reads of a single copy.
 ///
-/// Sums that were replaced in the same attempt share a version that no register ever has. So the sums are held against
-/// what was read, and not against each other.
+/// Sums that were replaced within the same attempt share a version that no register ever holds. Sums are therefore
+/// compared with reads, but not with each other.
 pub fn check(history: &[Told]) -> Result<(), Violation> {
     let mut read: HashMap<(usize, Ballot), Option<i64>> = HashMap::new();
     for told in history {

@@ -1,8 +1,8 @@
-//! What a disk holds, in two states at once: as its user sees it, and as a power cut would leave it.
+//! The contents of a simulated disk in two states: the visible one and the durable one.
 //!
-//! A write is visible at once, and durable after a sync. A power cut keeps, loses or garbles each unsynced piece independently. After a
-//! failed sync, later syncs report success without making those pieces durable. Changes of a directory are a journal: a power cut keeps a
-//! prefix of it, at least the synced part.
+//! A write is visible at once and durable after a sync. A power cut keeps, loses or garbles each unsynced ("wet") piece
+//! independently. After a failed sync, later syncs report success without making those pieces durable. Directory
+//! changes form a journal: a power cut keeps a prefix of it that includes the synced part.
 
 #[cfg(test)]
 mod tests;
@@ -13,19 +13,19 @@ use std::io;
 use crate::profile::DiskMix;
 use crate::random::Random;
 
-/// A file, whatever it is called at the moment.
+/// Identifies a file independently of its name, like an inode number.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct FileId(usize);
 
-/// What a power cut did.
+/// Counts the effects of a power cut.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct CrashDamage {
     pub kept: u64,
-    /// Wet pieces that are gone.
+    /// Unsynced pieces that were lost.
     pub lost: u64,
-    /// Wet pieces that hold something else now.
+    /// Unsynced pieces that were corrupted.
     pub garbled: u64,
-    /// Changes of names that are gone.
+    /// Directory changes that were lost.
     pub names_lost: u64,
 }
 
@@ -51,9 +51,9 @@ struct FileBytes {
 struct Wet {
     number: u64,
     offset: usize,
-    /// A sync of it failed: no later one makes it durable.
+    /// A sync of this write failed, so no later sync makes it durable.
     is_forgotten: bool,
-    /// `None`: the file was made this long (`offset`), no bytes were written.
+    /// `None` if the file was only extended to the length `offset`, without writing bytes.
     bytes: Option<Vec<u8>>,
 }
 
@@ -75,12 +75,12 @@ impl Contents {
         Ok(file)
     }
 
-    /// The file of that name.
+    /// Looks up a file by its path.
     pub fn open(&self, path: &str) -> io::Result<FileId> {
         self.names.get(path).copied().ok_or_else(|| io::ErrorKind::NotFound.into())
     }
 
-    /// Gives a file another name, in the same directory.
+    /// Renames a file within its directory.
     pub fn rename(&mut self, from: &str, to: &str) -> io::Result<()> {
         assert_eq!(parent(from), parent(to), "the simulated disk renames inside a directory only");
         self.open(from)?;
@@ -104,7 +104,7 @@ impl Contents {
         Ok(files.chain(dirs).map(|path| path.rsplit('/').next().unwrap_or(path).to_owned()).collect())
     }
 
-    /// Makes a directory, durably: the checks of a missing one belong to the real disk's tests.
+    /// Creates a directory that is durable at once. The tests of the real disk cover missing directories.
     pub fn create_dir(&mut self, dir: &str) {
         if !dir.is_empty() && !self.dirs.iter().any(|known| known == dir) {
             self.dirs.push(dir.to_owned());
@@ -112,12 +112,12 @@ impl Contents {
         }
     }
 
-    /// Changes of names in `dir` that are not durable yet.
+    /// The number of unsynced changes in the directory `dir`.
     pub fn journal_end(&self, dir: &str) -> usize {
         self.journals.get(dir).map_or(0, Vec::len)
     }
 
-    /// The first `changes` changes of names in `dir` are durable.
+    /// Makes the first `changes` unsynced changes of `dir` durable.
     pub fn sync_dir(&mut self, dir: &str, changes: usize) {
         let Some(journal) = self.journals.get_mut(dir) else { return };
         for change in journal.drain(..changes.min(journal.len())) {
@@ -138,12 +138,12 @@ impl Contents {
         seen[from..seen.len().min(from.saturating_add(bytes))].to_vec()
     }
 
-    /// A number for everything written to the file so far, for [`Contents::sync`].
+    /// A mark that covers all writes to the file so far, to pass to [`Contents::sync`].
     pub fn written(&self, file: FileId) -> u64 {
         self.files[file.0].writes
     }
 
-    /// What had been written when `written` was asked for is dry.
+    /// Makes the writes up to the mark `written` durable.
     pub fn sync(&mut self, file: FileId, written: u64) {
         let file = &mut self.files[file.0];
         for wet in file.wet.extract_if(.., |wet| wet.number < written && !wet.is_forgotten) {
@@ -151,7 +151,7 @@ impl Contents {
         }
     }
 
-    /// The sync of what had been written when `written` was asked for failed.
+    /// Records that the sync of the writes up to the mark `written` failed.
     pub fn fail_sync(&mut self, file: FileId, written: u64) {
         let wet = self.files[file.0].wet.iter_mut().filter(|wet| wet.number < written);
         wet.for_each(|wet| wet.is_forgotten = true);
@@ -250,8 +250,7 @@ impl NameChange {
     }
 }
 
-// A garbled piece keeps its beginning as often as not: a head that reads well before a body that does not is the
-// nastiest thing to recover from.
+// Corrupts a piece from a random offset on. An intact header before a corrupt body is the hardest case for recovery.
 fn garble(piece: &[u8], random: &mut Random) -> Vec<u8> {
     let from = random.index(piece.len().max(1));
     let mut garbled = piece.to_vec();

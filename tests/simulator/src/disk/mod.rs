@@ -1,9 +1,9 @@
-//! A disk that takes its time and forgets, in a power cut, what was not synced.
+//! A simulated disk with latency, which loses unsynced data in a power cut.
 //!
-//! It can also be in a bad mood: fail, have no room, or keep what it was asked to itself ([`SimDisk::set_mood`]).
+//! It can also fail, be full or hang ([`SimDisk::set_mood`]).
 //!
-//! Each shard has one. An operation is begun by the first poll of its future and ends when the world says that its time
-//! has come ([`SimDisk::complete`]); what a crash leaves behind is [`contents`]' business.
+//! Each shard has one. An operation starts at the first poll of its future and ends when the world completes it
+//! ([`SimDisk::complete`]). [`contents`] models the effects of a crash.
 
 pub mod contents;
 mod runs;
@@ -46,30 +46,30 @@ struct State {
     random: Random,
     times: u32,
     mood: Mood,
-    /// Operations whose time came while the disk hung.
+    /// Operations that became due while the disk was hung.
     held: Vec<u64>,
     trouble: Trouble,
     next_operation: u64,
-    /// Operations under way: `true` once their time has come.
+    /// Operations in progress: `true` once they are complete.
     under_way: BTreeMap<u64, bool>,
-    /// Operations begun since the world last asked, and how long each will take.
+    /// Operations started since the last `take_begun`, with their durations.
     begun: Vec<(u64, Duration)>,
 }
 
-/// What a disk's moods and its slowness have done, in operations.
+/// Counts the operations affected by disk faults.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Trouble {
-    /// Writes and changes of names that failed.
+    /// Writes and directory changes that failed.
     pub writes_failed: u64,
     pub syncs_failed: u64,
-    /// What there was no room for.
+    /// Operations refused for lack of space.
     pub refused: u64,
     pub hung: u64,
-    /// What took many times as long as usual.
+    /// Operations that took many times as long as usual.
     pub slow: u64,
 }
 
-/// What an operation wants of the disk, as far as its mood is concerned.
+/// The kind of an operation, which determines the faults that apply to it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Want {
     Read,
@@ -78,7 +78,7 @@ enum Want {
     Room,
 }
 
-/// Of all operations on a disk that fails, those that do fail.
+/// The share of writes and syncs that fail on a failing disk.
 const FAILING: Permille = Permille(500);
 
 impl SimDisk {
@@ -99,7 +99,7 @@ impl SimDisk {
         SimDisk { state: Rc::new(RefCell::new(state)) }
     }
 
-    /// A disk with the same on it, as whoever reads the files sees it.
+    /// Creates a disk with the same contents.
     pub fn copy(&self) -> SimDisk {
         let state = &mut *self.state.borrow_mut();
         let copy = SimDisk::new(state.mix, state.random.fork());
@@ -107,13 +107,14 @@ impl SimDisk {
         copy
     }
 
-    /// Operations begun since the last call, and how long each takes: to be given to [`SimDisk::complete`] then.
+    /// Returns the operations started since the last call, with their durations. Pass each to [`SimDisk::complete`]
+    /// after its duration.
     pub fn take_begun(&self) -> Vec<(u64, Duration)> {
         core::mem::take(&mut self.state.borrow_mut().begun)
     }
 
-    /// The time of `operation` has come: its future is ready at the next poll. False if a crash was quicker, or the disk
-    /// hangs.
+    /// Completes `operation`, so that its future is ready at the next poll. Returns false if a crash cancelled it or
+    /// the disk is hung.
     pub fn complete(&self, operation: u64) -> bool {
         let state = &mut *self.state.borrow_mut();
         let Some(done) = state.under_way.get_mut(&operation) else { return false };
@@ -126,7 +127,8 @@ impl SimDisk {
         true
     }
 
-    /// From now on the disk behaves like this. What hung before ends now, as [`SimDisk::take_begun`] says.
+    /// Sets the fault mode. When a hang ends, [`SimDisk::take_begun`] returns the held operations with a duration of
+    /// zero.
     pub fn set_mood(&self, mood: Mood) {
         let state = &mut *self.state.borrow_mut();
         state.mood = mood;
@@ -135,7 +137,7 @@ impl SimDisk {
         }
     }
 
-    /// What whoever looks at the free room sees.
+    /// The free space that the disk reports.
     pub fn room(&self) -> Room {
         match self.state.borrow().mood {
             Mood::Full => Room::Little { free_bytes: 0 },
@@ -156,7 +158,7 @@ impl SimDisk {
         self.state.borrow_mut().times = times.max(1);
     }
 
-    /// The power fails. All futures over this disk must have been dropped.
+    /// Simulates a power cut. All futures that use this disk must have been dropped.
     pub fn crash(&self) -> CrashDamage {
         let state = &mut *self.state.borrow_mut();
         state.under_way.clear();
@@ -166,10 +168,10 @@ impl SimDisk {
     }
 }
 
-/// Something that is under way on a disk.
+/// A boxed future that performs disk operations.
 pub type Work<T> = Pin<Box<dyn Future<Output = T>>>;
 
-/// Has it go on as far as the disk allows. `None`: it is not done.
+/// Polls the future once. `None` if it is still pending.
 pub fn poll<T>(work: &mut Work<T>) -> Option<T> {
     match work.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
         Poll::Ready(outcome) => Some(outcome),
@@ -177,7 +179,7 @@ pub fn poll<T>(work: &mut Work<T>) -> Option<T> {
     }
 }
 
-/// One operation: begins at the first poll, ends when its time has come.
+/// The future of one operation. It starts at the first poll and is ready when the world completes it.
 struct Wait<'a> {
     state: &'a RefCell<State>,
     operation: Option<u64>,
@@ -214,7 +216,7 @@ impl State {
         operation
     }
 
-    /// Whether the disk does what it was asked.
+    /// Decides whether an operation succeeds under the current fault mode.
     fn judge(&mut self, want: Want) -> io::Result<()> {
         match (self.mood, want) {
             (Mood::Failing, Want::Write | Want::Room) if self.random.happens(FAILING) => {
@@ -251,7 +253,7 @@ impl Disk for SimDisk {
 
     fn buffer(&self, bytes: usize) -> Vec<u8> {
         assert!(bytes.is_multiple_of(PAGE_BYTES), "a buffer of {bytes} bytes is no whole number of pages");
-        // "Undefined content", so that whoever forgets to fill a buffer is found out.
+        // Non-zero filler stands for undefined content, to expose code that does not fill its buffer.
         vec![0xA5; bytes]
     }
 
@@ -307,7 +309,7 @@ impl DiskFile for SimFile {
         if grows && is_full {
             return wait(&self.state, Want::Room).await;
         }
-        // On its way from the first moment: a crash during the write may find any part of it on the disk.
+        // Record the write before waiting: a crash during the write may leave any part of it on the disk.
         self.state.borrow_mut().contents.write(self.file, offset, buffer);
         wait(&self.state, Want::Write).await
     }

@@ -1,4 +1,5 @@
-//! The directory of a shard's runs: blocking, as the threads of a store see their disk. A power cut treats it like the log's.
+//! The simulated directory of a shard's sorted runs. Its operations are blocking, as on the store threads. A power cut
+//! affects it like the log's disk.
 
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -9,7 +10,7 @@ use super::contents::{Contents, CrashDamage, FileId};
 use crate::profile::DiskMix;
 use crate::random::{Permille, Random};
 
-/// Of the changes on a failing disk, those that fail. A run takes a dozen.
+/// The share of changes that fail on a failing disk. It is low because writing a run takes about a dozen changes.
 const FAILING: Permille = Permille(60);
 
 #[derive(Clone, Debug, Default)]
@@ -26,9 +27,9 @@ struct State {
     contents: Contents,
     /// The power fails after so many further changes.
     changes_left: Option<usize>,
-    /// Set while the disk fails now and then.
+    /// Set while the disk fails intermittently.
     failing: Option<Random>,
-    /// Counts the attempts to change something.
+    /// The number of attempted changes.
     version: u64,
 }
 
@@ -50,7 +51,7 @@ impl RunDirectory {
         change(&mut state.contents)
     }
 
-    /// A number that grows with each change of the files, but for a power cut.
+    /// A counter that grows with each change of the files, except for changes by a power cut.
     pub fn version(&self) -> u64 {
         self.state().version
     }
@@ -60,7 +61,7 @@ impl RunDirectory {
         RunDirectory(Arc::new(Mutex::new(State { contents: self.state().contents.clone(), ..State::default() })))
     }
 
-    /// `Some`: from now on some changes fail.
+    /// Turns intermittent failures on (`Some`) or off.
     pub fn set_failing(&self, failing: Option<Random>) {
         self.state().failing = failing;
     }
@@ -76,7 +77,7 @@ impl RunDirectory {
         state.contents.crash(mix, random)
     }
 
-    /// Changes a byte of a file for good.
+    /// Durably corrupts one byte of a file.
     pub fn rot(&self, path: &str, offset: u64) {
         self.state().version += 1;
         let contents = &mut self.state().contents;

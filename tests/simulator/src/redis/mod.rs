@@ -1,7 +1,7 @@
-//! Clients that speak the Redis protocol: what they send, and the history of what they were told.
+//! Simulated Redis clients: their commands and the history of their outcomes.
 //!
-//! Each key is a log. A write appends its own number, so the last value of a key tells in which order all writes have taken effect, and
-//! each read tells which of them it has seen. One further key is only set and deleted, for `WATCH`.
+//! Each key is a log. A write appends its own number, so a key's final value gives the order of all writes, and each
+//! read shows which of them it has seen. One more key, the flag, is only set and deleted, to test `WATCH`.
 
 mod pipeline;
 mod reply;
@@ -11,7 +11,7 @@ use rondo_protocol::now::Instant;
 pub use pipeline::{Expectation, Pipeline};
 pub use reply::Reply;
 
-/// Keys that all clients use. `MSET` adds new ones.
+/// The number of keys that all clients use. `MSET` adds new ones.
 pub const SHARED_KEYS: usize = 3;
 /// The key that is set and deleted.
 pub const FLAG: usize = usize::MAX;
@@ -20,11 +20,11 @@ pub const FLAG: usize = usize::MAX;
 #[derive(Clone, Debug, Default)]
 pub struct RedisHistory {
     pub operations: Vec<RedisOperation>,
-    /// Keys beyond the shared ones.
+    /// The number of keys created in addition to the shared ones.
     pub fresh_keys: usize,
 }
 
-/// What one command does to one key.
+/// One command's operation on one key.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RedisOperation {
     pub connection: u64,
@@ -39,12 +39,12 @@ pub struct RedisOperation {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RedisAction {
     Append,
-    /// Appends in a transaction that watches the key since before this read.
+    /// Appends in a transaction that began to watch the key before the operation `read`.
     AppendIfUnchanged {
         read: usize,
     },
     Read,
-    /// Sets the flag, which is deleted again.
+    /// Sets the flag, which the next command deletes.
     Touch,
     Watch,
     /// A transaction that depends on this `WATCH` of the flag.
@@ -55,11 +55,11 @@ pub enum RedisAction {
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum RedisOutcome {
-    /// No reply has come, or it says so.
+    /// No reply has arrived, or the reply says that the outcome is unknown.
     Unknown,
-    /// The reply says that nothing has happened.
+    /// The reply says that the command had no effect.
     Refused,
-    /// `log` is what a read has found.
+    /// The command succeeded. For a read, `log` is the result.
     Done { at: Instant, log: Vec<usize> },
 }
 
@@ -68,7 +68,7 @@ impl RedisOperation {
         matches!(self.action, RedisAction::Append | RedisAction::AppendIfUnchanged { .. })
     }
 
-    /// When it was acknowledged, and what it has read.
+    /// The time of the reply and the log that was read, if the operation succeeded.
     pub fn done(&self) -> Option<(Instant, &[usize])> {
         if let RedisOutcome::Done { at, log } = &self.outcome { Some((*at, log)) } else { None }
     }
@@ -79,10 +79,10 @@ impl RedisHistory {
         SHARED_KEYS + self.fresh_keys
     }
 
-    /// Writes down what a reply says of the operations of its command.
+    /// Records the outcomes that a reply gives for the operations of its command.
     ///
     /// # Errors
-    /// No Redis would give this reply.
+    /// The reply is not valid for this command.
     pub fn note(&mut self, expectation: &Expectation, reply: &Reply, at: Instant) -> Result<(), String> {
         let done = |log| RedisOutcome::Done { at, log };
         match (expectation, reply) {
@@ -95,7 +95,7 @@ impl RedisHistory {
             (Expectation::Exec(operations), Reply::Null) => self.set(operations.clone(), &RedisOutcome::Refused),
             (Expectation::Exec(operations), Reply::Error(error)) => self.set(operations.clone(), &failure(error)?),
             (Expectation::All(operations), Reply::Status(_)) => self.set(operations.clone(), &done(Vec::new())),
-            // Some of its keys may be written.
+            // A failed `MSET` may have written some of its keys, so the outcomes stay unknown.
             (Expectation::All(_), Reply::Error(error)) => drop(failure(error)?),
             (Expectation::One(index), reply) => {
                 let operation = &mut self.operations[*index];
@@ -124,7 +124,7 @@ impl RedisHistory {
     }
 }
 
-/// What an error says by its first word.
+/// Maps an error reply to an outcome by its first word.
 fn failure(error: &str) -> Result<RedisOutcome, String> {
     match error.split(' ').next() {
         Some("UNKNOWN") => Ok(RedisOutcome::Unknown),

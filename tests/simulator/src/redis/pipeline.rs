@@ -1,4 +1,4 @@
-//! The commands that a Redis client sends at once.
+//! Generates the command pipelines of Redis clients.
 
 use core::ops::Range;
 
@@ -10,19 +10,19 @@ use crate::registers::KEYSPACE;
 
 const APPEND_SCRIPT: &str = "return redis.call('APPEND', KEYS[1], ARGV[1])";
 
-/// What the reply to a command is about. Numbers are indexes in the history.
+/// The expected reply to a command. Numbers are indexes of operations in the history.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Expectation {
     Any,
     Status(&'static str),
     One(usize),
-    /// One reply for all of them.
+    /// One reply for all these operations.
     All(Range<usize>),
-    /// An array with a reply for each.
+    /// An array with a reply for each operation.
     Exec(Range<usize>),
 }
 
-/// A pipeline that is being written. Its operations enter the history at once.
+/// A pipeline under construction. Its operations are added to the history immediately.
 #[derive(Debug)]
 pub struct Pipeline<'a> {
     history: &'a mut RedisHistory,
@@ -41,7 +41,7 @@ impl<'a> Pipeline<'a> {
         self.push(&["SELECT", keyspace], Expectation::Status("OK"));
     }
 
-    /// Adds one command or a few that belong together.
+    /// Adds a random command, or a group of related commands.
     pub fn draw(&mut self, random: &mut Random) {
         let key = random.index(SHARED_KEYS);
         match random.below(16) {
@@ -58,7 +58,7 @@ impl<'a> Pipeline<'a> {
             }),
             11 => self.append_if_unchanged(key),
             12 => self.mset(),
-            // The keys of the last `MSET`, the later one first.
+            // Reads the keys of the last `MSET` in reverse order.
             13 => self.transaction(|pipeline, sequence| {
                 let keys = pipeline.history.keys();
                 [keys - 1, keys - 2].into_iter().for_each(|key| _ = pipeline.read(key, sequence));
@@ -68,7 +68,7 @@ impl<'a> Pipeline<'a> {
                 self.push(&["SET", &name(FLAG), "1"], Expectation::One(touch));
                 self.push(&["DEL", &name(FLAG)], Expectation::Any);
             }
-            // The same name in another database.
+            // Uses the same key name in another database.
             _ => {
                 self.select("lww");
                 if random.happens(Permille(500)) {
@@ -93,7 +93,7 @@ impl<'a> Pipeline<'a> {
         index
     }
 
-    /// `add` gets the sequence of the commands that it adds.
+    /// Wraps the commands that `add` adds in `MULTI` and `EXEC`. `add` receives the `sequence` for its operations.
     pub fn transaction(&mut self, add: impl FnOnce(&mut Pipeline<'a>, Option<usize>)) {
         let first = self.history.operations.len();
         self.push(&["MULTI"], Expectation::Status("OK"));

@@ -1,4 +1,4 @@
-//! Replies in version 2 of the Redis protocol, as a client reads them.
+//! Parses RESP2 replies.
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Reply {
@@ -11,7 +11,8 @@ pub enum Reply {
 }
 
 impl Reply {
-    /// The first reply in `input`, and what follows it. `None` if it is incomplete, or no reply; its client then waits in vain.
+    /// Parses the first reply in `input` and returns it with the remaining input. `None` if it is incomplete or
+    /// invalid; an invalid reply leaves its client waiting forever.
     pub fn read(input: &str) -> Option<(Reply, &str)> {
         let (line, mut rest) = input.split_once("\r\n")?;
         let reply = match line.split_at_checked(1)? {

@@ -1,4 +1,4 @@
-//! Clients are told, and write it down.
+//! Clients receive replies and record them in the history.
 
 use bytes::Bytes;
 
@@ -10,7 +10,7 @@ use crate::client::{Target, Waiting};
 use crate::history::{OpId, Outcome};
 
 impl World {
-    /// A node's bytes reach a client, or its connection broke.
+    /// Delivers a node's bytes to a client. `None` means that the connection broke.
     pub(super) fn arrive_at_client(&mut self, client: usize, target: Target, connection: u64, bytes: Option<Bytes>) {
         let link = self.clients[client].links.get_mut(&target);
         let Some(link) = link.filter(|link| link.connection == connection) else { return };
@@ -73,8 +73,8 @@ impl World {
             }
             Ok(Told::Written(written)) if is_write => {
                 let context = written.context.as_bytes();
-                // What a put saw at its replica is more than its client has seen: in the siblings keyspace only a get's
-                // context says what may be replaced.
+                // A put's context can cover siblings that the client has not read. In the siblings keyspace, keep only
+                // the contexts of gets.
                 let seen = match key.lww {
                     true => self.clients[client].remember(key, context),
                     false => crate::client::decode(key, context),

@@ -1,4 +1,4 @@
-//! Nodes call each other: lines are laid, spoken on, and hung up.
+//! Connections between nodes: dialling, message delivery and closing.
 
 use core::time::Duration;
 
@@ -16,31 +16,31 @@ use crate::fault::Seat;
 use crate::network::End;
 use crate::shard::{LinkCommand, SimShard};
 
-/// A call that is not answered by then was in vain.
+/// The timeout of a dial.
 const CONNECT_TIME_MAX: Duration = Duration::from_secs(2);
 
-/// Characters of a message in the diary.
+/// The maximum number of characters of a message in the trace.
 const BRIEF_CHARS: usize = 300;
 
-/// What comes out of a line.
+/// An event that arrives at one end of a peer connection.
 #[derive(Clone, Debug)]
 pub(crate) enum Heard {
     /// The first message, and the key that the called node has to prove.
     Hello(Box<PeerHello>, ExpectedKey),
     Welcome(Box<Caller>),
-    /// The call was in vain, if nobody has answered it.
+    /// The dial failed. Ignored if it has already succeeded.
     Nothing {
         to: PeerShard,
         failure: DialFailure,
     },
     Message(Bytes),
-    /// The other side says no more.
+    /// The other side has closed the connection gracefully.
     Farewell,
     Gone,
 }
 
 impl World {
-    /// A shard says something to another node.
+    /// Executes a shard's link command.
     pub(super) fn call(&mut self, of: ShardLife, word: LinkCommand) {
         match word {
             LinkCommand::Dial(address, hello, expected) => self.dial(of, &address, hello, expected),
@@ -78,17 +78,17 @@ impl World {
             format!("{}/{} dials {} of {to:?} at {address}", of.seat, of.shard.0, self.cluster.seat(to.node))
         });
         let found = self.nodes.iter().position(|node| node.address == address);
-        // What is sent to an address that nobody has is lost on its way.
+        // A dial to an unused address gets no response.
         let seat = found.map_or_else(|| self.cluster.seat(to.node), Seat);
         let node = &self.nodes[seat.0];
-        // Where there are fewer shards than was thought, another one answers.
+        // If the node has fewer shards than the caller assumes, another shard answers.
         let shard = ShardIndex(to.shard.0 % node.shards);
         let called = ShardLife { seat, life: node.life, shard };
         let serves = found.is_some() && node.serving().is_some();
         let caller = self.network.dial(of, called);
         self.dials.insert(caller.line.to_u64());
         let arrival = self.network.signal(now, caller.other());
-        // A machine on which nobody listens says so at once.
+        // A reachable machine without a listener refuses the connection at once.
         let vain_after =
             if serves || found.is_none() || arrival.is_none() { CONNECT_TIME_MAX } else { Duration::from_millis(1) };
         self.deliver_at(now + vain_after, caller, Heard::Nothing { to, failure: DialFailure::Unanswered });
@@ -97,7 +97,7 @@ impl World {
         }
     }
 
-    /// Says something without which there is no line.
+    /// Sends a control message to the other end of a shard's link.
     fn signal(&mut self, of: ShardLife, link: Ticket, heard: Heard) {
         let end = self.network.end_of(of, link).map(End::other);
         if let Some(end) = end {
@@ -105,7 +105,7 @@ impl World {
         }
     }
 
-    /// The same, to whoever is at that end.
+    /// Sends a control message to this end of a connection.
     fn signal_at(&mut self, end: End, heard: Heard) {
         let now = self.now();
         if let Some(arrival) = self.network.signal(now, end) {
@@ -119,7 +119,7 @@ impl World {
         }
     }
 
-    /// Something comes out of a line at one of its ends.
+    /// Handles an event that arrives at one end of a connection.
     pub(super) fn on_message(&mut self, of: ShardLife, end: End, heard: Heard) {
         let link = self.network.holder(end).and_then(|(_, link)| link);
         match (heard, link) {
@@ -145,7 +145,7 @@ impl World {
                 self.network.hang_up(end);
                 self.drive(of, "gone", |driver, now, _| driver.link_closed(now, link));
             }
-            // It comes after the line was given up here, or before it was taken.
+            // This end is already closed or was not yet accepted.
             (Heard::Message(_) | Heard::Farewell | Heard::Gone, None) => {}
             (Heard::Hello(..), Some(_)) | (Heard::Welcome(_) | Heard::Nothing { .. }, _) => {}
         }
@@ -183,13 +183,13 @@ impl World {
         if let Some(link) = link
             && !self.network.name(end, link)
         {
-            // The other side has hung up meanwhile.
+            // The other side has closed the connection in the meantime.
             self.drive(of, "gone", |driver, now, _| driver.link_closed(now, link));
         }
         self.act(of, "link", SimShard::go_on);
     }
 
-    /// The power of a node has failed. Its machine may still say so to whoever was on the line, or nobody does.
+    /// Drops a node's connections after a power cut. Each peer has a 50 % chance of being notified.
     pub(super) fn drop_lines(&mut self, seat: Seat) {
         for end in self.network.cut_off(seat) {
             if self.random.happens(crate::random::Permille(500)) {
@@ -199,7 +199,7 @@ impl World {
     }
 }
 
-/// A message, as far as it fits a line.
+/// Formats a message, truncated to fit a trace line.
 fn brief(message: &PeerMessage) -> String {
     format!("{message:?}").chars().take(BRIEF_CHARS).collect()
 }

@@ -1,4 +1,4 @@
-//! Clients ask.
+//! Clients connect to nodes and send requests.
 
 use bytes::Bytes;
 use core::time::Duration;
@@ -14,23 +14,23 @@ use crate::client::{ClientLink, Target, Waiting, Wish};
 use crate::fault::Seat;
 use crate::history::{History, Key, Kind, OpId, Operation, Outcome};
 
-/// Requests of one connection under way: given up ones may still be there.
+/// The limit on requests in flight per connection. Abandoned requests may still count.
 const IN_FLIGHT_MAX: usize = 64;
-/// A client waits so much longer than the timeout it gave before it gives up. The node answers by itself at the timeout:
-/// one that does not, though it serves and its cores run, hangs.
+/// How long a client waits beyond its request's timeout. A running node always replies at the timeout, so a longer
+/// silence is a hang.
 const GRACE: Duration = Duration::from_secs(4);
-/// A connection that is not made by then is given up.
+/// The timeout for establishing a connection.
 const CONNECT_TIME_MAX: Duration = Duration::from_secs(2);
 
 impl World {
-    /// All clients of the workload begin.
+    /// Starts all clients of the workload.
     pub fn begin_clients(&mut self) {
         for client in 0..self.profile.workload.clients {
             self.wake_later(client, Duration::from_millis(1), Duration::from_millis(50));
         }
     }
 
-    /// The client beside the workload's: it asks what the run itself wants to know.
+    /// The index of the extra client, which sends the simulator's own requests.
     pub fn operator(&self) -> usize {
         self.clients.len() - 1
     }
@@ -42,7 +42,7 @@ impl World {
         }
     }
 
-    /// A client wakes up: it gives up what it waited for too long, or asks the next thing.
+    /// Wakes a client, which abandons its overdue request or sends the next one.
     pub(super) fn wake(&mut self, client: usize, waking: u64) {
         if self.clients[client].wakings != waking {
             return;
@@ -61,7 +61,7 @@ impl World {
         let Some(wish) = self.clients[client].wishes.front() else { return };
         let target = wish.target;
         if !self.clients[client].links.contains_key(&target) && !self.open_link(client, target) {
-            // Nobody is there. The wish is dropped: a client that insists would ask nothing else while the node is down.
+            // The node is down. Drop the request: retrying it would block the client until the node is back.
             self.clients[client].wishes.pop_front();
             return self.pause(client);
         }
@@ -85,7 +85,7 @@ impl World {
 
     pub(super) fn send_next(&mut self, client: usize, target: Target) {
         let Some(mut wish) = self.clients[client].wishes.pop_front() else { return };
-        // At most one delete of a key may be unsettled, so that a tombstone can be told whose it is.
+        // At most one delete per key may be unsettled, so that each tombstone can be attributed to its delete.
         for (key, kind) in &mut wish.items {
             if *kind == Kind::Delete && self.history.has_open_delete(*key) {
                 *kind = Kind::Put { value_bytes: 16 };
@@ -136,7 +136,7 @@ impl World {
         id
     }
 
-    /// The time is up. A node that served all the while and did not answer hangs.
+    /// Handles a client's timeout. An unanswered request to a serving node is a liveness violation.
     fn give_up(&mut self, client: usize) {
         let Some(waiting) = self.clients[client].waiting.take() else { return };
         if let Some(id) = waiting.operations.first() {

@@ -1,5 +1,5 @@
-//! A client lists keys page by page, at any node, while machines fail and the ring changes. Some keys are written before and never
-//! again: each list must have each of them exactly once.
+//! A client that lists keys page by page, through any node, during faults and ring changes. It first writes some
+//! "lasting" keys, which never change. Each listing must contain each of them exactly once.
 
 use core::time::Duration;
 
@@ -20,9 +20,9 @@ use crate::random::Random;
 
 const KEYSPACE: &[u8] = b"lww";
 const LASTING_KEYS: usize = 24;
-/// Where answers go that belong to no connection, and to no other client of this simulation.
+/// A fake shard index that marks replies to this client, which has no connection.
 const HOME: ShardIndex = ShardIndex(u16::MAX - 2);
-/// After this time the client asks again.
+/// The timeout after which the client retries.
 const PATIENCE: Duration = Duration::from_millis(400);
 
 #[derive(Debug)]
@@ -30,15 +30,15 @@ pub(super) struct Lists {
     random: Random,
     /// How many of the lasting keys are stored.
     stored: usize,
-    /// Names the answers to the present question.
+    /// The number of the current request, which identifies its replies.
     question: u64,
     started: Instant,
     query: KeyQuery,
-    /// How often the list had each lasting key.
+    /// How often each lasting key has appeared in the current listing.
     met: [u32; LASTING_KEYS],
     answers: Vec<DataReply>,
     awaited: usize,
-    /// A list that began after all faults has ended.
+    /// Whether a listing has completed after the faults ended.
     has_ended: bool,
 }
 
@@ -107,7 +107,7 @@ impl World {
         self.list_turn_in(PATIENCE);
     }
 
-    /// An answer leaves its node. False if it is none of this client's.
+    /// Takes a reply that leaves a node. Returns false if it is not for this client.
     pub(super) fn answer_list(&mut self, origin: Origin, reply: &DataReply) -> bool {
         let is_ours = origin.1 == u64::from(HOME.0);
         if is_ours && self.lists.question == origin.0 {
@@ -126,12 +126,12 @@ impl World {
             [DataReply::Stored { .. }] => lists.stored += 1,
             [DataReply::Keys { .. }, ..] => match lists.query.merge(&answers) {
                 Ok(page) => self.take_page(&page),
-                // It asks again for the same page.
+                // The client retries the same page after its timeout.
                 Err(_) => return,
             },
             _ => return,
         }
-        // The present question is answered, so its turn would come too late.
+        // The request is answered: cancel its timeout and schedule an earlier turn.
         self.lists.question += 1;
         self.list_turn_in(Duration::from_micros(200));
     }
@@ -144,7 +144,7 @@ impl World {
         }
         lists.query.cursor = page.next;
         let (met, started) = (lists.met, lists.started);
-        // What was lost with several disks may be gone.
+        // Keys may be missing after data loss or a change of N.
         let may_lack = !self.losses.is_empty() || self.cluster.has_new_copies();
         let is_wrong = |met: &u32| 1 < *met || page.next.is_end() && *met == 0 && !may_lack;
         if met.iter().any(is_wrong) {

@@ -1,4 +1,4 @@
-//! The cluster agrees on how it looks: what nodes keep of that, and what operators want.
+//! Membership and topology changes: the state that nodes persist, and the commands of operators.
 
 use core::time::Duration;
 use std::collections::BTreeSet;
@@ -14,16 +14,16 @@ use crate::cluster::{self, REPLICAS};
 use crate::fault::{FaultKind, Seat};
 use crate::random::Permille;
 
-/// What a node takes at most to tell all its shards how the cluster looks.
+/// The maximum time that a node takes to pass a new view to all its shards.
 const VIEW_TIME_MAX: Duration = Duration::from_millis(20);
-/// Time between two tries of a machine to become a member.
+/// The interval between a machine's attempts to join.
 const KNOCK_INTERVAL: Duration = Duration::from_millis(300);
-/// How soon a machine has another directory in the place of a lost one.
+/// The minimum and maximum time until a machine has a new directory in place of a lost one.
 const NEW_DISK_TIME: (Duration, Duration) = (Duration::from_millis(1100), Duration::from_secs(2));
 
 impl World {
-    /// What a node begins with, if it is a member: what it has kept, the first epoch if it has founded the cluster, or what it is told when
-    /// it is let in.
+    /// The topology state that a member starts with: its persisted state, the first epoch for a founder, or the state
+    /// that it receives on joining. `None` if the node is not a member.
     pub(super) fn minutes_of(&self, seat: Seat) -> Option<DurableState> {
         let node = &self.nodes[seat.0];
         let told = |topology: &Topology| DurableState::new(node.disk, &seat.to_string(), topology.clone());
@@ -32,14 +32,14 @@ impl World {
         node.durable_state.clone().or(known).filter(|_| !node.has_left)
     }
 
-    /// Is this the first start of a founder? What it has never had it does not lack.
+    /// Whether this is the first start of a founder. Its empty directory then lacks no data.
     pub(super) fn is_founding(&self, seat: Seat) -> bool {
         let node = &self.nodes[seat.0];
         let own = self.cluster.founded().member(node.id);
         node.durable_state.is_none() && own.is_some_and(|own| own.disk == node.disk)
     }
 
-    /// A machine whose directory the cluster does not know asks to be let in, again and again.
+    /// A machine whose directory the cluster does not know asks to join, and retries until it is admitted.
     pub(super) fn knock(&mut self, seat: Seat) {
         let node = &self.nodes[seat.0];
         if !node.is_down() || node.has_left || self.now() < node.knocks_at {
@@ -60,14 +60,14 @@ impl World {
         self.schedule.after(KNOCK_INTERVAL, Occurrence::Knock(seat));
     }
 
-    /// Has a machine written down the latest epoch?
+    /// Whether a machine has persisted the latest epoch.
     fn knows_latest(&self, seat: Seat) -> bool {
         let known = self.nodes[seat.0].durable_state.as_ref().map(|durable_state| durable_state.topology.epoch);
         known == Some(self.cluster.latest().epoch)
     }
 
-    /// True if a majority of the keepers still have their directories, even if `seat` loses its own. These must know that they are the
-    /// keepers.
+    /// Whether a majority of the keepers still have their directories. If `seat` is given, assumes that it loses its
+    /// own and counts only keepers that have persisted the latest epoch.
     pub(super) fn has_keepers_without(&self, seat: Option<Seat>) -> bool {
         let latest = self.cluster.latest();
         let is_whole = |keeper: &&NodeId| {
@@ -79,7 +79,7 @@ impl World {
         keepers.len() / 2 < keepers.iter().filter(is_whole).count()
     }
 
-    /// The directories of most keepers are gone. New ones are not there within the same second.
+    /// Destroys the directories of a majority of the keepers. Replacing them takes more than a second.
     pub(super) fn lose_keepers(&mut self) {
         let latest = self.cluster.latest();
         let has_disk = |member: &Member| {
@@ -87,7 +87,7 @@ impl World {
             self.nodes[seat.0].disk == member.disk && self.knows_latest(seat)
         };
         if !latest.members.iter().all(has_disk) {
-            return; // Else all that the cluster knows would soon be gone.
+            return; // Otherwise the cluster could lose its topology state entirely.
         }
         let keepers = latest.keepers();
         for keeper in &keepers[..=keepers.len() / 2] {
@@ -98,7 +98,8 @@ impl World {
         }
     }
 
-    /// An operator says to some node whose directories are gone for good, so that those who are left decide in the place of the keepers.
+    /// An operator declares the lost directories to some node, so that the remaining members vote in place of the
+    /// keepers.
     fn give_up_lost(&mut self) {
         let Some(asked) = self.somebody() else { return };
         let Some(known) = self.nodes[asked.0].durable_state.as_ref() else { return };
@@ -110,7 +111,7 @@ impl World {
         self.wish_at(asked, Change::GiveUp { disks, writes_off: false, by });
     }
 
-    /// A node writes down what it knows and has promised.
+    /// Starts to persist a node's topology state, including its promises.
     pub(super) fn keep(&mut self, of: ShardLife, durable_state: DurableState) {
         let (quickest, slowest) = self.profile.disk.latency;
         let time = self.random.time(quickest, slowest);
@@ -126,7 +127,7 @@ impl World {
         }
     }
 
-    /// The power has failed while a node was writing that.
+    /// Handles a power cut while the topology state is being written: the write survives half of the time.
     pub(super) fn forget_what_is_being_kept(&mut self, seat: Seat) {
         let is_written = self.random.happens(Permille(500));
         let node = &mut self.nodes[seat.0];
@@ -135,7 +136,7 @@ impl World {
         }
     }
 
-    /// A node works by this from now on. False if others have worked by something else under that number.
+    /// Records that a node adopts this topology. Returns false on a violation, such as two topologies for one epoch.
     pub(super) fn note_epoch(&mut self, seat: Seat, topology: &Topology) -> bool {
         let before = self.cluster.latest().clone();
         match self.cluster.note(topology) {
@@ -187,7 +188,7 @@ impl World {
         true
     }
 
-    /// A serving node has adopted this.
+    /// Applies a topology that a serving node has adopted.
     pub(super) fn adopt(&mut self, of: ShardLife, topology: &Topology) {
         if topology.member(self.cluster.id(of.seat)).is_none() {
             if !topology.access.users.is_empty() || !topology.access.authorities.is_empty() {
@@ -209,7 +210,7 @@ impl World {
         }
     }
 
-    /// A user comes or goes. Meanwhile a stranger without the cluster key asks a member to be let in.
+    /// Adds or removes a user. At the same time, checks that a node without the cluster key cannot join.
     pub(super) fn change_users(&mut self) {
         let latest = self.cluster.latest();
         let (known, mut wanted) = (latest.access.clone(), latest.access.clone());
@@ -231,7 +232,7 @@ impl World {
         }
     }
 
-    /// An operator asks some node for a change.
+    /// An operator sends a topology change to a random serving member.
     pub(super) fn request(&mut self, change: Change) {
         if let Some(seat) = self.somebody() {
             self.wish_at(seat, change);
@@ -249,7 +250,7 @@ impl World {
         self.drive(of, "wish", |driver, now, out| driver.request(now, 1, change, out));
     }
 
-    /// The keys are to be dealt anew to all members, but for one that is to leave.
+    /// Redistributes the keys over all members except `leaving`.
     pub(super) fn rebalance(&mut self, leaving: Option<Seat>) {
         let leaving = leaving.map(|seat| self.cluster.id(seat));
         let latest = self.cluster.latest();
@@ -263,7 +264,7 @@ impl World {
         self.deal(goal);
     }
 
-    /// A member is in another rack than was thought.
+    /// Changes the rack of a member.
     pub(super) fn set_rack(&mut self, seat: Seat, rack: &str) {
         let (latest, id) = (self.cluster.latest(), self.cluster.id(seat));
         let mut goal = latest.goal();
@@ -273,7 +274,7 @@ impl World {
         }
     }
 
-    /// A new member is to take the place of one that is down.
+    /// Replaces the member `old`, if it is down, with `new`.
     pub(super) fn replace(&mut self, old: Seat, new: Seat) {
         let latest = self.cluster.latest();
         if let Ok(goal) = latest.replaced(&old.to_string(), &new.to_string())
@@ -283,7 +284,7 @@ impl World {
         }
     }
 
-    /// Keys are to move to where the weights, racks and Ns of `aim` want them.
+    /// Starts to move keys according to the weights, racks and Ns of `aim`.
     fn deal(&mut self, aim: Goal) {
         let latest = self.cluster.latest();
         let (epoch, mut steps) = (latest.epoch, latest.plan(&aim).steps);

@@ -1,8 +1,8 @@
-//! The world: everything that exists in a run, and the one loop that lets things happen to it.
+//! The world: the whole state of a run, and its event loop.
 //!
-//! A discrete-event simulation: the loop takes the next event from the schedule, handles it, and schedules its consequences. `nodes`
-//! starts, stops and breaks machines, `shards` runs cores, `traffic` carries client bytes, `clients` sends requests, and `answers` records
-//! their outcomes.
+//! A discrete-event simulation: the loop takes the next event from the schedule, handles it, and schedules its
+//! consequences. `nodes` starts, stops and breaks machines, `shards` runs cores, `traffic` carries client bytes,
+//! `clients` sends requests, and `answers` records their outcomes.
 
 mod answers;
 mod calls;
@@ -54,7 +54,7 @@ use passing::Passing;
 use redis::{RedisEvent, RedisOccurrence, RedisWorld};
 pub use traffic::Connection;
 
-/// Things that may happen in one run: a run that needs more goes in circles.
+/// The maximum number of events in a run. A run that exceeds it is in a livelock.
 const OCCURRENCES_MAX: u64 = 3_000_000;
 
 pub struct World {
@@ -70,15 +70,15 @@ pub struct World {
     pub(crate) dots: Dots,
     pub(crate) coverage: Coverage,
     pub(crate) violation: Option<Violation>,
-    /// When nodes lost what they had stored.
+    /// The times at which a node lost stored data.
     pub(crate) losses: Vec<Instant>,
-    /// The nodes that have lost state of registers, perhaps unnoticed, and may still lack some.
+    /// The nodes that have lost register state and may still lack some. The value is true if the node may not know it.
     lost_registers: BTreeMap<Seat, bool>,
-    /// A majority may have lost what it had agreed on.
+    /// Whether a majority of the replicas may have lost agreed register state.
     pub(crate) has_lost_majority: bool,
-    /// When the ring was replaced by another one.
+    /// The times at which the ring was replaced.
     pub(crate) ring_changes: Vec<Instant>,
-    /// Since when what was deleted by then is gone.
+    /// Each sweep horizon and the time at which it took effect. Tombstones up to the horizon may be purged.
     pub(crate) horizons: Vec<(Instant, Hlc)>,
     pub(crate) random: Random,
     pub(crate) faults_on: bool,
@@ -86,17 +86,17 @@ pub struct World {
     passing: Passing,
     lists: Lists,
     redis: RedisWorld,
-    /// Clients of registers draw their own cards.
+    /// A separate random number generator for the register clients.
     register_random: Random,
-    /// Turns of each of them that were planned before this number are void.
+    /// The number of each register client's latest scheduled turn. Earlier turns are ignored.
     register_turns: Vec<u64>,
-    /// Calls that were neither answered nor given up.
+    /// The dials in progress.
     dials: BTreeSet<u64>,
     connections: u64,
     occurrences: u64,
 }
 
-/// A shard in one life of its node.
+/// Identifies a shard in one life (process start) of its node.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct ShardLife {
     pub seat: Seat,
@@ -106,17 +106,17 @@ pub struct ShardLife {
 
 #[derive(Clone, Debug)]
 pub(crate) enum Occurrence {
-    /// A step of the script.
+    /// A step of the fault script.
     Fault(Fault),
-    /// Something reaches a shard.
+    /// An event for a shard.
     Shard(ShardLife, ShardEvent),
-    /// A core goes on after it stood still.
+    /// A stalled core resumes.
     Resume(ShardLife),
-    /// A machine wants to become a member.
+    /// A machine tries to join the cluster.
     Knock(Seat),
-    /// A node is no member any more, and ends.
+    /// A node has left the cluster and exits.
     Left(Seat),
-    /// Is a stopping node, in this life, drained?
+    /// Checks whether a stopping node, in this life, has drained.
     Drained(Seat, u64),
     /// A client's bytes arrive at a node in this life.
     ToServer {
@@ -125,61 +125,61 @@ pub(crate) enum Occurrence {
         life: u64,
         bytes: Bytes,
     },
-    /// A node's bytes arrive; `None`: the connection broke.
+    /// A node's bytes arrive at a client. `None` means that the connection broke.
     ToClient {
         client: usize,
         target: Target,
         connection: u64,
         bytes: Option<Bytes>,
     },
-    /// Somebody writes or reads a key of the keyspace that comes and goes.
+    /// A read or write in the keyspace that is repeatedly dropped and created.
     Visit,
     Wake {
         client: usize,
         waking: u64,
     },
     Redis(RedisOccurrence),
-    /// A client of registers has a turn.
+    /// The turn of a register client.
     RegisterTurn {
         client: usize,
         turn: u64,
     },
-    /// The client that lists keys has a turn, unless its question has been answered.
+    /// The turn of the client that lists keys. Ignored if this request has been answered.
     ListTurn {
         question: u64,
     },
-    /// One of them is answered.
+    /// A reply arrives at a register client.
     RegisterAnswer {
         number: u64,
         reply: Box<DataReply>,
     },
 }
 
-/// What reaches a shard. It waits while the core stands still.
+/// An event for a shard. It is queued while the core is stalled.
 #[derive(Clone, Debug)]
 pub(crate) enum ShardEvent {
-    /// Something comes out of a line between two nodes.
+    /// An event on a peer connection.
     Call(End, Heard),
-    /// The connection of this number has a turn.
+    /// A turn for the client connection with this number.
     Client(u64),
-    /// The cluster is in this epoch.
+    /// The shard receives the view of this epoch.
     View(u64),
-    /// What the node was to keep of the topology is durable.
+    /// The node's topology state has become durable.
     Kept,
-    /// How another shard of the node is.
+    /// The state of another shard of the node.
     Part(ShardIndex, Box<NodeState>),
     /// The dialled node answers that the caller is not a member any more.
     Told(NodeId, Box<PeerAdmitted>),
     /// A disk operation has ended.
     Disk(u64),
     Redis(RedisEvent),
-    /// Time has passed.
+    /// A timer tick.
     Tick,
-    /// The store worker does a piece of its work.
+    /// One step of the store worker.
     StoreStep,
-    /// What is done beside the store worker is done.
+    /// The store worker's flush task completes.
     StoreTask,
-    /// A read of a run has ended.
+    /// A read of a sorted run has ended.
     Read(rondo_driver::ReadId, rondo_storage::PageRead),
     /// Compaction does one step.
     Compact,
@@ -239,12 +239,12 @@ impl World {
         self.schedule.now()
     }
 
-    /// The shards of all nodes that serve.
+    /// The shards of all serving nodes.
     pub fn shards(&self) -> impl Iterator<Item = &SimShard> {
         self.nodes.iter().flat_map(Node::shards)
     }
 
-    /// Lets things happen for `time`, or until `done`, or until a promise is broken.
+    /// Runs the simulation for `time`, until `done` returns true, or until a violation occurs.
     pub fn run(&mut self, time: Duration, done: impl Fn(&World) -> bool) -> Result<(), Violation> {
         let limit = self.now() + time;
         while self.violation.is_none() && !done(self) {
@@ -259,7 +259,7 @@ impl World {
         self.violation.clone().map_or(Ok(()), Err)
     }
 
-    /// A promise was broken. The first one counts.
+    /// Records a violation. Only the first one is kept.
     pub(crate) fn broken(&mut self, checker: &'static str, what: String) {
         if self.violation.is_none() {
             let now = self.now();

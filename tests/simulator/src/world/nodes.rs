@@ -1,4 +1,4 @@
-//! Machines start, stop, break and recover, and links between them come and go.
+//! Starts, stops, crashes and recovers machines, and applies the fault steps.
 
 use core::time::Duration;
 use std::path::PathBuf;
@@ -32,7 +32,7 @@ const STORE_LIMITS: StoreLimits = StoreLimits {
 /// A checkpoint after every few writes, and a cache for a few small objects.
 const COLD_STORE_LIMITS: StoreLimits = StoreLimits { cache_bytes_max: 4 * 1024, log_bytes_max: 1500, ..STORE_LIMITS };
 const WAL_LIMITS: WalLimits = WalLimits { segment_bytes: 128 * 1024, reserve_bytes: 64 * 1024 };
-/// How often a stopping node is looked at.
+/// The interval at which a stopping node is checked for having drained.
 const DRAIN_LOOK: Duration = Duration::from_millis(5);
 
 impl World {
@@ -43,12 +43,12 @@ impl World {
         self.expect_visit();
     }
 
-    /// Plans a step of misfortune.
+    /// Schedules a fault step.
     pub fn plan_fault(&mut self, at: rondo_protocol::now::Instant, fault: Fault) {
         self.schedule.at(at, Occurrence::Fault(fault));
     }
 
-    /// Everything that is broken is made whole, and nothing more goes wrong.
+    /// Heals all faults and disables further ones.
     pub fn heal(&mut self) {
         self.faults_on = false;
         self.network.calm_down();
@@ -67,7 +67,7 @@ impl World {
         self.trace.note(now, "heal", &[], || "everything is whole again".into());
     }
 
-    /// One step of misfortune happens.
+    /// Applies one fault step.
     pub(super) fn suffer(&mut self, fault: &Fault) {
         if !self.faults_on {
             return;
@@ -84,7 +84,7 @@ impl World {
             Fault::OneWay { from, to } => self.network.set_closed(*from, *to, true),
             Fault::Mend => self.network.mend(),
             Fault::Crash { nodes } => self.crash(nodes),
-            // As long as the others can still agree on anything.
+            // Skip the fault if the remaining keepers would not be a majority.
             Fault::LoseDisk { node } if !self.has_keepers_without(Some(*node)) => {}
             Fault::LoseDisk { node } => self.lose_disk(*node),
             Fault::LoseKeepers => self.lose_keepers(),
@@ -141,7 +141,7 @@ impl World {
         }
     }
 
-    /// Changes the behaviour of a machine's disks. A start heals them first, so they fail only while the node serves.
+    /// Sets the fault mode of a machine's disks. A start resets it, so disks fail only while the node is serving.
     fn set_mood(&mut self, seat: Seat, mood: Mood) {
         let node = &self.nodes[seat.0];
         if mood != Mood::Well && node.serving().is_none() {
@@ -154,24 +154,24 @@ impl World {
         let now = self.now();
         for of in self.lives(seat) {
             self.plan_disk(of);
-            // The room is looked at once a second.
+            // A real node checks its free space once a second.
             let time = self.random.time(Duration::ZERO, Duration::from_secs(1));
             self.tick_at(of, now + time);
         }
     }
 
-    /// Starts a machine, unless it runs.
+    /// Starts a machine, unless it is running.
     pub(super) fn start(&mut self, seat: Seat) {
         let instant = self.now();
         let salt = self.random.draw();
         let Some(durable_state) = self.minutes_of(seat).filter(|_| self.nodes[seat.0].is_down()) else {
-            // One that was a member comes with a new directory. Others come when they are wanted.
+            // A former member rejoins with its new directory. Other machines join only on a `Join` step.
             if 0 < self.nodes[seat.0].life {
                 self.knock(seat);
             }
             return;
         };
-        // It may have written down what it had no time to work by.
+        // The node may have persisted a topology that it did not get to adopt.
         if !self.note_epoch(seat, &durable_state.topology) {
             return;
         }
@@ -201,7 +201,7 @@ impl World {
         }
     }
 
-    /// A recovering shard goes on as far as its disk allows.
+    /// Advances a shard's recovery as far as its disk allows.
     pub(super) fn recovery_goes_on(&mut self, of: ShardLife) {
         let (now, index) = (self.now(), usize::from(of.shard.0));
         let node = &mut self.nodes[of.seat.0];
@@ -244,7 +244,7 @@ impl World {
         };
         let (disk, sorted) = (node.disks[index].clone(), node.sorted[index].clone());
         let mut shard = SimShard::new(parts, disk, sorted, &node.catalogues[index], WAL_LIMITS);
-        // Half of the shards count as busy and delay their copies. A restart swaps the halves.
+        // Half of the shards count as busy and delay their replication messages. A restart swaps the halves.
         let is_busy = (node.life + (of.seat.0 + index) as u64).is_multiple_of(2);
         shard.outbox.delay.note_load(if is_busy { 100 } else { 0 });
         if let NodeState::Recovering { ready, .. } = &mut node.state {
@@ -266,7 +266,7 @@ impl World {
         self.lives(seat).into_iter().for_each(|of| self.tick_at(of, now));
     }
 
-    /// The power of these machines fails.
+    /// Cuts the power of these machines.
     fn crash(&mut self, seats: &[Seat]) {
         let serving = seats.iter().filter(|seat| self.nodes[seat.0].serving().is_some()).count() as u64;
         self.coverage.met_times(FaultKind::Crash, serving);
@@ -282,10 +282,10 @@ impl World {
         self.count_before_the_end(seat);
         self.forget_what_is_being_kept(seat);
         let node = &mut self.nodes[seat.0];
-        // Checkpoints and merges get as far as a random change of their files.
+        // Checkpoints and merges stop after a random number of further file changes.
         node.sorted.iter().for_each(|sorted| sorted.directory().cut_power_after(self.random.index(30)));
         node.shards_mut().iter_mut().for_each(SimShard::interrupt_store_task);
-        // Futures go before the disks do.
+        // Drop the futures before crashing the disks.
         node.state = NodeState::Down;
         let random = &mut self.random;
         for (disk, sorted) in node.disks.iter().zip(&node.sorted) {
@@ -301,7 +301,7 @@ impl World {
         self.drop_lines(seat);
     }
 
-    /// The power of these machines fails, and they get other addresses.
+    /// Cuts the power of these machines and changes their addresses.
     fn move_away(&mut self, seats: &[Seat]) {
         self.crash(seats);
         let trades = self.random.happens(Permille(500));
@@ -314,7 +314,7 @@ impl World {
         }
     }
 
-    /// A machine loses its power and its directory.
+    /// Cuts the power of a machine and destroys its data directory.
     pub(super) fn lose_disk(&mut self, seat: Seat) {
         if self.nodes[seat.0].serving().is_some() {
             self.crash(&[seat]);
@@ -322,7 +322,7 @@ impl World {
         }
         let node = &mut self.nodes[seat.0];
         if !node.is_down() {
-            return; // It is starting; that is no time at which anybody takes its disk out.
+            return; // A recovering node keeps its disk.
         }
         let mix = self.profile.disk;
         let disks = (0..node.shards.get()).map(|_| SimDisk::new(mix, self.random.fork())).collect();
@@ -332,7 +332,7 @@ impl World {
         self.lose_registers(seat, false);
     }
 
-    /// Whatever a machine has in its sorted stores is no longer what was written.
+    /// Corrupts the workload's keys and registers in a machine's sorted stores.
     fn rot(&mut self, seat: Seat) {
         let rots = |key: &ObjectKey| {
             let store = &self.nodes[seat.0].sorted[usize::from(self.cluster.owning_shard(seat, key).0)];
@@ -349,8 +349,8 @@ impl World {
         }
     }
 
-    /// What a machine knew of registers is gone, perhaps without its knowing. While another one still lacks something, that may have
-    /// been a majority.
+    /// Records that a machine lost register state; with `is_hidden`, without knowing it. If another machine has not yet
+    /// recovered from such a loss, a majority may have lost the state.
     fn lose_registers(&mut self, seat: Seat, is_hidden: bool) {
         let nodes = &self.nodes;
         let is_whole = |seat: Seat| {
@@ -362,7 +362,7 @@ impl World {
         self.lost_registers.insert(seat, is_hidden);
     }
 
-    /// A machine begins to stop in good order.
+    /// Begins the clean shutdown of a machine.
     fn stop(&mut self, seat: Seat) {
         let node = &mut self.nodes[seat.0];
         let NodeState::Serving { stopping, .. } = &mut node.state else { return };
@@ -373,14 +373,14 @@ impl World {
         }
     }
 
-    /// All shards of a machine are told to drain or to stop.
+    /// Applies a command to the drivers of all shards of a machine.
     fn order(&mut self, seat: Seat, order: fn(&mut Driver)) {
         for of in self.lives(seat) {
             self.drive(of, "order", |driver, _, _| order(driver));
         }
     }
 
-    /// A stopping machine goes down, in good order, once nothing is under way there.
+    /// Completes the clean shutdown of a machine once it has no work in progress.
     pub(super) fn stop_if_drained(&mut self, seat: Seat, life: u64) {
         let node = &mut self.nodes[seat.0];
         if node.life != life || node.serving().is_none() {
@@ -410,7 +410,7 @@ impl World {
         }
     }
 
-    /// Takes what the cores and stores of a life counted into account, before they are gone.
+    /// Adds the counters of a node's cores and stores to the coverage, before its life ends.
     pub(crate) fn count_before_the_end(&mut self, seat: Seat) {
         let node = &self.nodes[seat.0];
         for shard in node.shards() {

@@ -1,6 +1,7 @@
-//! A keyspace comes and goes, and what one of its name has held is never found in the next one.
+//! Checks that a keyspace that is dropped and created again does not return the data of its predecessor.
 //!
-//! Visitors write their numbers there and look for those of others, through any node, and nobody waits for them.
+//! A "visit" is a request through a random node that writes the visit's number to a key, or reads the key. The
+//! simulation does not wait for its reply.
 
 use core::time::Duration;
 
@@ -20,28 +21,28 @@ use crate::fault::{FaultKind, Seat};
 use crate::random::Permille;
 
 const KEYSPACE: &str = "passing";
-/// Few, so that visitors meet.
+/// The number of keys: few, so that reads hit written keys.
 const KEYS: usize = 4;
-/// Where answers go that belong to no connection, nor to clients of registers.
+/// A fake shard index that marks replies to visits, which have no connection.
 const HOME: u64 = u16::MAX as u64 - 1;
 const VISIT_GAP_MAX: Duration = Duration::from_millis(50);
 
 /// The visits to the keyspace, and when it was dropped and created again.
 #[derive(Debug, Default)]
 pub(crate) struct Passing {
-    /// When each began, and when its number was stored.
+    /// The start time of each visit and, for a write, the time of its acknowledgement.
     visits: Vec<(Instant, Option<Instant>)>,
     dropped: Instant,
     created: Instant,
 }
 
 impl World {
-    /// Is there such a keyspace?
+    /// Whether the keyspace currently exists.
     pub(crate) fn has_passing(&self) -> bool {
         has_passing(self.cluster.latest())
     }
 
-    /// It is to go, or to come.
+    /// Drops the keyspace if it exists, and creates it otherwise.
     pub(crate) fn renew_keyspace(&mut self) {
         self.request(match self.has_passing() {
             true => Change::DropKeyspace { name: KEYSPACE.to_owned() },
@@ -49,7 +50,7 @@ impl World {
         });
     }
 
-    /// The cluster looks different than `before`.
+    /// Records whether the change from the topology `before` dropped or created the keyspace.
     pub(super) fn note_passing(&mut self, before: &Topology) {
         let (now, passing) = (self.schedule.now(), &mut self.passing);
         match (has_passing(before), has_passing(self.cluster.latest())) {
@@ -64,7 +65,7 @@ impl World {
         }
     }
 
-    /// Visitors come as long as things go wrong.
+    /// Schedules the next visit, as long as faults are active.
     pub(super) fn expect_visit(&mut self) {
         if self.faults_on && self.profile.steps.has(&[FaultKind::NewKeyspace]) {
             let gap = self.random.time(Duration::from_millis(1), VISIT_GAP_MAX);
@@ -72,7 +73,7 @@ impl World {
         }
     }
 
-    /// One writes or reads a key somewhere.
+    /// Writes or reads a random key through a random node.
     pub(super) fn take_visit(&mut self) {
         let seat = Seat(self.random.index(self.cluster.nodes()));
         let (key, writes) = (self.random.index(KEYS), self.random.happens(Permille(500)));
@@ -80,7 +81,7 @@ impl World {
         self.expect_visit();
     }
 
-    /// Every key is written, or read, through every node.
+    /// Writes or reads every key through every node.
     pub(crate) fn visit_all(&mut self, writes: bool) {
         for seat in self.cluster.seats() {
             (0..KEYS).for_each(|key| self.visit(seat, key, writes));
@@ -97,7 +98,7 @@ impl World {
                 let (context, value) = (Default::default(), number.to_string().into());
                 DataRequest::Put { key, options: RequestOptions::default(), context, value }
             }
-            // Nodes that still have a version report it.
+            // With R = 1, any node that still has an old version returns it.
             false => {
                 DataRequest::Get { key, options: RequestOptions { level: Level::One, ..RequestOptions::default() } }
             }
@@ -108,7 +109,7 @@ impl World {
         self.schedule.after(Duration::ZERO, Occurrence::Shard(to, ShardEvent::Request(request)));
     }
 
-    /// An answer leaves its node. False if it is for none of them.
+    /// Takes a reply that leaves a node. Returns false if it does not belong to a visit.
     pub(super) fn answer_visit(&mut self, origin: Origin, reply: &DataReply) -> bool {
         if origin.1 != HOME {
             return false;
@@ -117,7 +118,7 @@ impl World {
         let visit = &mut visits[origin.0 as usize];
         match reply {
             DataReply::Stored { .. } => visit.1 = Some(now),
-            // Before it is created anew, some do not know yet that it has gone.
+            // Check only reads that began after the re-creation. Before it, some nodes may not yet know of the drop.
             DataReply::Found { object, .. } if *dropped < *created && *created < visit.0 => {
                 let numbers = object
                     .siblings()

@@ -1,4 +1,5 @@
-//! The connections of Redis clients: their bytes in both directions, their turns on a shard, and the interpreter of their scripts.
+//! The connections of Redis clients: their bytes in both directions, their turns on a shard, and the interpreter of
+//! their scripts.
 
 use core::net::SocketAddr;
 use core::time::Duration;
@@ -18,15 +19,15 @@ use crate::redis::{Expectation, Pipeline, RedisHistory, Reply, SHARED_KEYS};
 use crate::registers::KEYSPACE;
 use crate::shard::SimShard;
 
-/// Pipelines of each client.
+/// The number of pipelines that each client sends.
 const PIPELINES: u32 = 14;
-/// How often a client looks whether its node is still there.
+/// The interval at which a client checks whether its node is still up.
 const LOOK_INTERVAL: Duration = Duration::from_millis(250);
-/// Time between two ticks of a shard that has something to repeat, as on a node.
+/// The tick interval of a shard that has requests to retry, as on a real node.
 const TICK_INTERVAL: Duration = Duration::from_millis(5);
-/// Within which a whole cluster answers a pipeline.
+/// The time within which a healthy cluster must answer a pipeline.
 const ANSWERED_WITHIN: Duration = Duration::from_secs(30);
-/// Attempts in a whole cluster, where a request may still meet a new epoch or a damaged copy.
+/// The maximum number of attempts in a healthy cluster, where a request may still hit a new epoch or a damaged copy.
 const ATTEMPTS_MAX: usize = 8;
 
 pub(super) struct RedisWorld {
@@ -35,12 +36,12 @@ pub(super) struct RedisWorld {
     clients: Vec<Client>,
     connections: BTreeMap<u64, Connection>,
     opened: u64,
-    /// One for all nodes: clients send the texts of their scripts.
+    /// One interpreter serves all nodes, which works because clients always send the full script text.
     interpreter: Interpreter,
     /// The scripts that have run, with their replies, until their shards take them.
     scripts: BTreeMap<u64, (ScriptCall, Vec<u8>)>,
     scripts_run: u64,
-    /// The shards for which a tick is planned.
+    /// The shards that have a tick scheduled.
     ticks: BTreeSet<ShardLife>,
 }
 
@@ -48,7 +49,7 @@ pub(super) struct RedisWorld {
 struct Client {
     connection: Option<u64>,
     pipelines_left: u32,
-    /// The `WATCH` with which its last pipeline has ended.
+    /// The `WATCH` that ended the client's last pipeline.
     watch: Option<usize>,
 }
 
@@ -58,30 +59,30 @@ struct Connection {
     ticket: Ticket,
     /// Bytes that have reached the node, and that its shard has not read.
     unread: Vec<u8>,
-    /// Bytes that have reached the client, and are no whole reply.
+    /// Bytes that have reached the client but do not yet form a complete reply.
     received: String,
     expected: VecDeque<Expectation>,
-    /// When the last bytes on their way arrive at the node, and at the client.
+    /// The arrival time of the last bytes sent to the node. `last_to_client` is the same for the other direction.
     last_to_node: Instant,
     last_to_client: Instant,
 }
 
-/// What happens outside a shard.
+/// An event for a Redis client.
 #[derive(Clone, Debug)]
 pub(crate) enum RedisOccurrence {
     Turn { client: usize },
     Replies { connection: u64, bytes: Bytes },
 }
 
-/// What reaches a shard.
+/// A Redis event for a shard.
 #[derive(Clone, Debug)]
 pub(crate) enum RedisEvent {
-    /// The connection has a turn, with these bytes or none.
+    /// A turn for the connection, with newly arrived bytes, if any.
     Commands {
         connection: u64,
         bytes: Bytes,
     },
-    /// The client has gone.
+    /// The client has disconnected.
     Closed {
         connection: u64,
     },
@@ -107,7 +108,7 @@ impl RedisWorld {
     }
 }
 
-/// The clients.
+/// The client side.
 impl World {
     pub fn begin_redis_clients(&mut self) {
         for client in 0..self.profile.redis_clients {
@@ -128,7 +129,7 @@ impl World {
         self.schedule.after(time, Occurrence::Redis(RedisOccurrence::Turn { client }));
     }
 
-    /// The client sends its next pipeline: mostly when the last one is answered, now and then behind it.
+    /// Sends the client's next pipeline: usually after the previous one is answered, sometimes before.
     fn take_redis_turn(&mut self, client: usize) {
         let Client { connection, pipelines_left, watch } = self.redis.clients[client];
         if pipelines_left == 0 {
@@ -164,7 +165,7 @@ impl World {
             .is_some_and(|Connection { of, .. }| self.nodes[of.seat.0].serving() == Some(of.life))
     }
 
-    /// Connects to any shard of any member. `None` if that one is down.
+    /// Connects to a random shard of a random member. `None` if that member is down.
     fn open_redis(&mut self) -> Option<u64> {
         let seat = *self.redis.random.pick(&self.cluster.members());
         let life = self.nodes[seat.0].serving()?;
@@ -199,7 +200,7 @@ impl World {
         }
     }
 
-    /// The node notices `after` the last bytes that the client has gone.
+    /// Closes a connection. The node notices it with the delay `after`, counted from the arrival of the last bytes.
     fn close_redis(&mut self, connection: u64, after: Duration) {
         let Connection { of, last_to_node, .. } = self.redis.connections[&connection];
         self.schedule
@@ -221,7 +222,7 @@ impl World {
     }
 }
 
-/// The nodes.
+/// The server side.
 impl World {
     pub(super) fn serve_redis(&mut self, of: ShardLife, event: RedisEvent) {
         match event {
@@ -263,7 +264,7 @@ impl World {
         Some(self.nodes[of.seat.0].shards().get(usize::from(of.shard.0))?.clients.next(*ticket))
     }
 
-    /// Plans the next turn of a connection that has something to do.
+    /// Schedules the next turn of a connection that has work to do.
     fn plan_redis_connection(&mut self, number: u64) {
         let (Some(next), Some(connection)) = (self.next_of_redis(number), self.redis.connections.get(&number)) else {
             return;
@@ -274,7 +275,7 @@ impl World {
         }
     }
 
-    /// Puts what a shard sends on its way. False if it is for no Redis client.
+    /// Sends a shard's bytes to a Redis client. Returns false if the ticket is not that of a Redis connection.
     pub(super) fn reply_to_redis_client(&mut self, of: ShardLife, ticket: Ticket, bytes: &Bytes) -> bool {
         let (now, mut all) = (self.now(), self.redis.connections.iter_mut());
         let Some((&number, connection)) = all.find(|(_, known)| (known.of, known.ticket) == (of, ticket)) else {
@@ -290,7 +291,7 @@ impl World {
         true
     }
 
-    /// Runs the scripts that a shard has asked for, and plans its next tick if it needs one.
+    /// Runs the scripts that a shard has requested, and schedules its next tick if it needs one.
     pub(super) fn plan_redis_work(&mut self, of: ShardLife, scripts: Vec<ScriptCall>) {
         for mut call in scripts {
             let reply = self.redis.interpreter.perform(&call.task, &mut call.key, call.protocol);
@@ -306,9 +307,10 @@ impl World {
     }
 }
 
-/// The verdict, in a whole cluster.
+/// The final checks, after the faults are healed.
 impl World {
-    /// All commands are answered, a transaction is finished without its client, and all has happened in order.
+    /// Checks that all commands are answered, that a transaction completes after its client disconnects, and that all
+    /// commands took effect in order.
     pub fn check_redis_clients(&mut self) -> Result<(), Violation> {
         if self.redis.clients.is_empty() {
             return Ok(());
@@ -317,7 +319,7 @@ impl World {
         self.await_redis_replies()?;
         self.abandon_transaction()?;
         let logs = self.read_redis_logs()?;
-        // With a majority of replicas goes what they had agreed on.
+        // If a majority of the replicas lost data, agreed writes may be lost.
         if self.has_lost_majority {
             return Ok(());
         }
@@ -338,7 +340,7 @@ impl World {
         if is_answered(self) { Ok(()) } else { Err(Violation::new("liveness", what())) }
     }
 
-    /// A client sends a transaction on several keys and goes at once.
+    /// Checks that a transaction on several keys completes although its client disconnects right after sending it.
     fn abandon_transaction(&mut self) -> Result<(), Violation> {
         for _ in 0..ATTEMPTS_MAX {
             let Some(connection) = self.open_redis() else { continue };
@@ -357,7 +359,7 @@ impl World {
         Err(Violation::new("connection_order", "transactions whose clients go behind EXEC are never finished"))
     }
 
-    /// What each key holds.
+    /// Reads the log of each key.
     fn read_redis_logs(&mut self) -> Result<Vec<Vec<usize>>, Violation> {
         for _ in 0..ATTEMPTS_MAX {
             let (first, keys) = (self.redis.history.operations.len(), self.redis.history.keys());

@@ -1,4 +1,4 @@
-//! Clients of registers have turns. What they ask and are told may be lost, or come late.
+//! Schedules the register clients and carries their requests and replies, which may be lost or delayed.
 
 use core::time::Duration;
 
@@ -14,13 +14,13 @@ use crate::fault::Seat;
 use crate::random::Permille;
 use crate::registers::Try;
 
-/// Where answers go that belong to no connection.
+/// A fake shard index that marks replies to register clients, which have no connection.
 const HOME: ShardIndex = ShardIndex(u16::MAX);
 /// The timeout of a request in a scripted scenario.
 const STORY_PATIENCE: Duration = Duration::from_secs(2);
 
 impl World {
-    /// All clients of registers have a turn soon.
+    /// Schedules the first turn of each register client.
     pub fn begin_registers(&mut self) {
         for client in 0..self.registers.clients() {
             self.register_turn_in(client, Duration::from_millis(1), Duration::from_millis(50));
@@ -42,15 +42,15 @@ impl World {
         let Some(Try { number, request, patience }) = self.registers.take_turn(client, now) else { return };
         self.trace.note(now, "register", &[number], || format!("try {number}: client {client} asks {request:?}"));
         self.register_turn_in(client, patience, patience);
-        // In the end nobody asks machines that have left.
+        // After the faults end, clients ask only current members.
         let asked = if self.faults_on { self.cluster.seats().collect() } else { self.cluster.members() };
-        // Half of them ask the same node, which then knows what it has written last.
+        // Half of the requests go to the same node, which then knows its own last write.
         let is_stray = self.register_random.happens(Permille(500));
         let seat = if is_stray { *self.register_random.pick(&asked) } else { asked[0] };
         self.send_register(number, request, seat);
     }
 
-    /// A client asks this once, as a story says. Gives the operation's place in the history.
+    /// Sends one request of a scenario. Returns the operation's index in the history.
     pub fn ask_register(&mut self, client: usize, key: usize, change: Option<(Condition, Action)>, via: Seat) -> usize {
         let (now, place) = (self.now(), self.registers.history.len());
         self.registers.request(client, key, change, None, now);
@@ -71,7 +71,7 @@ impl World {
         self.schedule.after(time, Occurrence::Shard(to, ShardEvent::Request(request)));
     }
 
-    /// How long a request or an answer takes; `None`: it is lost.
+    /// The latency of a request or reply. `None` if the message is lost.
     fn register_way(&mut self) -> Option<Duration> {
         let random = &mut self.register_random;
         if self.faults_on && random.happens(self.profile.registers.lost) {
@@ -82,7 +82,7 @@ impl World {
         Some(random.time(Duration::from_micros(50), Duration::from_millis(longest)))
     }
 
-    /// An answer leaves its node. False if it is none of these clients'.
+    /// Takes a reply that leaves a node. Returns false if it is not for a register client.
     pub(super) fn answer_register(&mut self, origin: Origin, reply: &DataReply) -> bool {
         let is_ours = origin.1 == u64::from(HOME.0);
         if is_ours && let Some(time) = self.register_way() {

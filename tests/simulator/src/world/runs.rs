@@ -1,4 +1,5 @@
-//! The runs of each shard at work: reads that end late, out of order or damaged, and steps of compaction between all other events.
+//! I/O on the sorted runs of each shard: reads that complete late, out of order or damaged, and compaction steps
+//! interleaved with all other events.
 
 use core::time::Duration;
 use std::io;
@@ -10,16 +11,16 @@ use super::{Occurrence, ShardEvent, ShardLife, World};
 use crate::checkers::runs::check_cache;
 use crate::random::Permille;
 
-/// Reads that take up to [`LATE_MAX`]: long enough for some checkpoints.
+/// The share of reads that take up to [`LATE_MAX`], which is long enough for several checkpoints.
 const LATE: Permille = Permille(50);
 const LATE_MAX: Duration = Duration::from_millis(400);
-/// Reads that fail, are short or have a wrong bit, though the file is intact.
+/// The share of reads that fail, are short or have a flipped bit, although the file is intact.
 const DAMAGED: Permille = Permille(60);
-/// How often a hung disk is asked again, and the longest time until the next step of compaction.
+/// The retry interval for a hung disk, and the maximum time until the next compaction step.
 const AGAIN_AFTER: Duration = Duration::from_millis(50);
 
 impl World {
-    /// Plans the end of a read.
+    /// Schedules the completion of a read.
     pub(super) fn plan_read(&mut self, of: ShardLife, id: ReadId, pages: PageRead) {
         let (quickest, slowest) = self.profile.disk.latency;
         let is_late = self.profile.is_cold && self.faults_on && self.random.happens(LATE);
@@ -61,7 +62,7 @@ impl World {
         Ok(bytes)
     }
 
-    /// Plans a step of compaction, if the store has changed and none is planned.
+    /// Schedules a compaction step, if the store has changed and none is scheduled.
     pub(super) fn plan_compaction(&mut self, of: ShardLife) {
         let (node, place) = (&mut self.nodes[of.seat.0], usize::from(of.shard.0));
         let is_due = node.sorted[place].is_compaction_due();

@@ -1,4 +1,4 @@
-//! Cores act: whatever reaches a shard goes in as one event, and what comes out is planned.
+//! Delivers events to shards and schedules the effects of their outputs.
 
 use core::time::Duration;
 
@@ -15,13 +15,13 @@ use crate::history::Key;
 use crate::node::NodeState;
 use crate::shard::{Output, SimShard};
 
-/// A shard whose deadline does not move is called again after a while, not for ever at the same moment.
+/// The minimum time between ticks, so that a shard with an unchanged deadline does not loop at the same instant.
 const TICK_GAP: Duration = Duration::from_millis(1);
-/// Time between two words of a shard to the first one of its node, at least.
+/// The minimum interval at which a shard sends its state to the first shard of its node.
 const PART_INTERVAL: Duration = Duration::from_millis(200);
 
 impl World {
-    /// Something reaches a shard, unless its life is over or its core stands still.
+    /// Delivers an event to a shard. Drops it if that life has ended, and queues it while the core is stalled.
     pub(super) fn at_shard(&mut self, of: ShardLife, event: ShardEvent) {
         let node = &self.nodes[of.seat.0];
         if node.life != of.life || node.is_down() {
@@ -41,7 +41,7 @@ impl World {
         self.do_at_shard(of, event);
     }
 
-    /// A core stood still: what came meanwhile is done in the order in which it came.
+    /// Resumes a stalled core and handles its queued events in order.
     pub(super) fn resume(&mut self, of: ShardLife) {
         let node = &mut self.nodes[of.seat.0];
         let place = usize::from(of.shard.0);
@@ -95,12 +95,12 @@ impl World {
         }
     }
 
-    /// A shard's driver does one thing; what follows is planned.
+    /// Calls `action` on a shard's driver and schedules the effects.
     pub(crate) fn drive(&mut self, of: ShardLife, what: &str, action: impl FnOnce(&mut Driver, Now, &mut Outputs)) {
         self.act(of, what, |shard, now, output| shard.turn(now, output, action));
     }
 
-    /// One shard does one thing; what follows is planned.
+    /// Calls `action` on a shard and schedules the effects.
     pub(crate) fn act(&mut self, of: ShardLife, what: &str, action: impl FnOnce(&mut SimShard, Now, &mut Output)) {
         let node = &mut self.nodes[of.seat.0];
         let now = node.now(self.schedule.now());
@@ -129,7 +129,7 @@ impl World {
         }
     }
 
-    /// The shard was `before` when it began, and may have taken another name since.
+    /// Performs a shard's outputs. `before` is its actor at the start of the turn, which may have changed since.
     fn carry_out(&mut self, of: ShardLife, before: ActorId, output: Output) {
         if let Some(what) = output.broken {
             self.broken("storage", what);
@@ -196,7 +196,7 @@ impl World {
     fn tick(&mut self, of: ShardLife) {
         let now = self.now();
         let planned = &mut self.nodes[of.seat.0].ticks[usize::from(of.shard.0)];
-        // One that was planned earlier and then brought forward comes again, for nothing.
+        // Ignore a stale tick event that an earlier tick has superseded.
         if planned.is_some_and(|planned| planned <= now) {
             *planned = None;
             self.act(of, "tick", SimShard::tick);
@@ -204,7 +204,7 @@ impl World {
         }
     }
 
-    /// The first shard of a node hears now and then how the others are.
+    /// Periodically sends a shard's state to the first shard of its node.
     fn send_shard_state(&mut self, of: ShardLife) {
         let now = self.now();
         let node = &mut self.nodes[of.seat.0];
@@ -220,7 +220,7 @@ impl World {
         }
     }
 
-    /// Plans the ends of the disk operations that a shard began.
+    /// Schedules the completion of the disk operations that a shard has started.
     pub(super) fn plan_disk(&mut self, of: ShardLife) {
         let disk = &self.nodes[of.seat.0].disks[usize::from(of.shard.0)];
         for (operation, time) in disk.take_begun() {
@@ -236,7 +236,7 @@ impl World {
         next.into_iter().for_each(|next| self.tick_at(of, now + (next - clock.instant).max(TICK_GAP)));
     }
 
-    /// A shard has a tick then, unless it has one before.
+    /// Schedules a tick at `next`, unless an earlier one is scheduled.
     pub(super) fn tick_at(&mut self, of: ShardLife, next: Instant) {
         let planned = &mut self.nodes[of.seat.0].ticks[usize::from(of.shard.0)];
         if planned.is_none_or(|planned: Instant| next < planned) {
@@ -245,7 +245,7 @@ impl World {
         }
     }
 
-    /// Plans the next step of the store worker, and the end of what is done beside it.
+    /// Schedules the store worker's next step and the completion of its flush task.
     fn plan_store(&mut self, of: ShardLife) {
         let now = self.now();
         let (quickest, slowest) = self.profile.disk.latency;
@@ -266,17 +266,17 @@ impl World {
         }
     }
 
-    /// What a message takes between two cores of a node.
+    /// A random latency for a message between two cores of a node.
     pub(super) fn mesh_time(&mut self) -> Duration {
         self.random.time(Duration::from_micros(1), Duration::from_micros(300))
     }
 
-    /// A shard's place in the cluster.
+    /// The node id and shard index by which peers know a shard.
     pub(super) fn place(&self, of: ShardLife) -> PeerShard {
         PeerShard { node: self.cluster.id(of.seat), shard: of.shard }
     }
 
-    /// Every shard of a node in its present life.
+    /// All shards of a node in its current life.
     pub(crate) fn lives(&self, seat: Seat) -> Vec<ShardLife> {
         let node = &self.nodes[seat.0];
         let shards = 0..node.shards.get();

@@ -1,4 +1,4 @@
-//! Client bytes on their way, in random pieces, and how they get to the shard at the end.
+//! Carries bytes between clients and shards, split into random pieces.
 
 use core::time::Duration;
 
@@ -16,27 +16,28 @@ use crate::client::Target;
 use crate::fault::Seat;
 use crate::shard::SimShard;
 
-/// Pieces that the network may cut one write into.
+/// The maximum number of pieces into which the network splits one write.
 const PIECES_MAX: u64 = 3;
 
-/// A client's connection, as its node's machine has it.
+/// The server side of a client connection.
 #[derive(Debug)]
 pub struct Connection {
     client: usize,
-    /// Under which name the client has it.
+    /// The target under which the client stores the connection.
     target: Target,
-    /// The shard that works for it.
+    /// The shard that serves the connection.
     shard: ShardIndex,
     /// The shard's ticket for the connection, once the client has sent its greeting.
     place: Option<Ticket>,
-    /// Bytes that nobody has read yet.
+    /// Bytes that have arrived and that the shard has not read yet.
     unread: BytesMut,
-    /// When the last byte on its way to the client arrives there.
+    /// The arrival time of the last byte sent to the client.
     last_to_client: Instant,
 }
 
 impl World {
-    /// Makes a connection between a client and a node that serves; `None` if nobody is there.
+    /// Connects a client to a node. Returns the connection's number and the node's life; `None` if the node is not
+    /// serving.
     pub(super) fn connect(&mut self, client: usize, target: Target) -> Option<(u64, u64)> {
         let life = self.nodes[target.0.0].serving()?;
         self.connections += 1;
@@ -64,7 +65,7 @@ impl World {
         self.at_shard(to, ShardEvent::Client(number));
     }
 
-    /// A shard has a turn for a client: reads what there is, if it wants to, or goes on.
+    /// Runs a shard's turn for a connection: reads new bytes if the shard accepts input, or continues pending work.
     pub(super) fn serve(&mut self, of: ShardLife, number: u64) {
         let Some(connection) = self.nodes[of.seat.0].connections.get_mut(&number) else { return };
         let Some(client) = connection.place else { return self.greet(of, number) };
@@ -75,7 +76,7 @@ impl World {
             Some(Next::Read) if unread.is_empty() => return,
             Some(Next::Read) => unread,
             Some(Next::Turn | Next::Room) => {
-                // What has come stays where it is.
+                // The shard does not accept input now, so put the bytes back.
                 if let Some(connection) = self.nodes[of.seat.0].connections.get_mut(&number) {
                     connection.unread = unread;
                 }
@@ -90,7 +91,7 @@ impl World {
         self.go_on(of, number);
     }
 
-    /// Plans the next turn of a client who has something to do.
+    /// Schedules the next turn of a connection that has work to do.
     fn go_on(&mut self, of: ShardLife, number: u64) {
         let Some(connection) = self.nodes[of.seat.0].connections.get(&number) else { return };
         let (client, has_unread) = (connection.place, !connection.unread.is_empty());
@@ -126,7 +127,7 @@ impl World {
         self.go_on(to, number);
     }
 
-    /// Puts what a shard tells a client on its way.
+    /// Sends a shard's bytes to a client.
     pub(super) fn send_to_client(&mut self, of: ShardLife, client: Ticket, bytes: Bytes) {
         let is_his = |connection: &Connection| connection.shard == of.shard && connection.place == Some(client);
         let found = self.nodes[of.seat.0].connections.iter().find(|(_, connection)| is_his(connection));
@@ -143,7 +144,7 @@ impl World {
         self.go_on(of, number);
     }
 
-    /// Puts a client's bytes on their way to the node; says when the last of them arrives.
+    /// Sends a client's bytes to the node. Returns the arrival time of the last piece.
     pub(super) fn send_to_server(
         &mut self,
         (number, seat, life): (u64, Seat, u64),
@@ -158,7 +159,7 @@ impl World {
         last
     }
 
-    /// All connections of a node break; says how many there were.
+    /// Breaks all client connections of a node and returns their number.
     pub(super) fn break_connections(&mut self, seat: Seat) -> u64 {
         let broken = core::mem::take(&mut self.nodes[seat.0].connections);
         let now = self.nodes[seat.0].now(self.now()).instant;

@@ -1,4 +1,4 @@
-//! What a power cut leaves behind.
+//! Tests of the disk contents after a power cut.
 
 use super::*;
 use crate::random::Permille;
