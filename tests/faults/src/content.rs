@@ -1,10 +1,10 @@
-//! What is stored, and what may therefore be found.
+//! Generates test values and checks reads against the acknowledged writes.
 //!
-//! A version's value is a function of its key and number, so a reader can tell which version some bytes are, or that they were never
-//! written.
+//! A version's value is a function of its key and number, so a reader can tell which version it has read, or that the
+//! bytes were never written.
 //!
 //! ```text
-//! next(key) = v ──► acknowledged(v) ──► the power goes, or a file rots ──► found: v, or one that was sent after it
+//! next(key) = v ──► acknowledged(v) ──► power cut or file damage ──► a read returns v or a version sent after it
 //! ```
 
 use bytes::Bytes;
@@ -13,17 +13,17 @@ use rand::{Rng, RngExt, SeedableRng};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// Keys below this one have small values: directories that are copied for each fault have no others.
+/// Keys below this number have small values. Directories that are copied for each fault contain only such keys.
 pub const SMALL_KEYS: u32 = 120;
-/// Bytes before the filling: key and version.
+/// Size of a value's header (key and version number), which precedes the random filling.
 const HEAD_BYTES: usize = 12;
 
-/// Dice that fall the same way for the same numbers.
+/// A deterministic random number generator for this seed and number.
 pub fn dice(seed: u64, number: u64) -> SmallRng {
     SmallRng::seed_from_u64(seed ^ number.wrapping_mul(0x9E6D_62D0_6F6A_9A9B))
 }
 
-/// A version of a key. Of one key, later ones have higher numbers.
+/// A version of a key. Later versions of a key have higher numbers.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Version {
     pub key: u32,
@@ -37,7 +37,7 @@ impl Version {
         self.number > 0 && dice(self.number, self.key.into()).random_ratio(1, 9)
     }
 
-    /// What is stored, if it is no deletion.
+    /// The value of this version, unless it is a deletion.
     pub fn value(self) -> Bytes {
         let mut dice = dice(!self.number, self.key.into());
         let filling = match dice.random_range(0..50) {
@@ -56,17 +56,17 @@ impl Version {
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Found {
-    /// The version of this number.
+    /// The version with this number.
     Version(u64),
-    /// So many bytes that nobody ever wrote under this key.
+    /// A value of this length that was never written under this key.
     Wrong(usize),
     Absent,
-    /// The node says that it cannot tell.
+    /// The node reports that it cannot read the key.
     Unreadable,
 }
 
 impl Found {
-    /// What `value` is under this key.
+    /// Classifies a value that was read under this key.
     pub fn of(key: u32, value: Option<&[u8]>) -> Found {
         let Some(value) = value else { return Found::Absent };
         let number = value.get(4..HEAD_BYTES).map(|number| u64::from_le_bytes(number.try_into().expect("eight bytes")));
@@ -81,21 +81,21 @@ impl Found {
 struct Known {
     /// The last version that is known to be durable; 0 if none is.
     durable: u64,
-    /// Those that were sent later, ascending.
+    /// The versions sent after it, in ascending order.
     later: Vec<u64>,
 }
 
-/// What was sent, and what was acknowledged.
+/// Tracks the sent and the acknowledged versions of each key.
 #[derive(Clone, Debug, Default)]
 pub struct Record {
     keys: BTreeMap<u32, Known>,
-    /// The last number that was given.
+    /// The last version number assigned.
     pub last: u64,
     pub acknowledgements: u64,
 }
 
 impl Record {
-    /// A newer version of `key`, which is on its way from now on.
+    /// Allocates a new version of `key` and records it as sent.
     pub fn next(&mut self, key: u32) -> Version {
         self.last += 1;
         self.keys.entry(key).or_default().later.push(self.last);
@@ -111,11 +111,13 @@ impl Record {
         }
     }
 
-    /// May this be found? Where `is_settled`, it stays so: a single node gives nothing else later. In a cluster a write without an
-    /// answer may show in one read and not in the next.
+    /// Checks that `found` is a legal result of reading `key`.
+    ///
+    /// With `is_settled` the result is final: a single node must return the same on later reads. In a cluster, an
+    /// unacknowledged write may be visible to one read and not to the next.
     ///
     /// # Errors
-    /// The violation, in words.
+    /// A description of the violation.
     pub fn check(&mut self, key: u32, found: &Found, is_settled: bool) -> Result<(), String> {
         let Known { durable, later } = self.keys.get(&key).cloned().unwrap_or_default();
         let is_it = |&number: &u64| match found {

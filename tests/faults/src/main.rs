@@ -1,8 +1,8 @@
-//! Faults made for real: power cuts under ext4, and damage to the files of a shard.
+//! Fault injection on real systems: power cuts under ext4, and damage to the files of a shard.
 //!
-//! The simulator makes faults in a world of its own; here the file system, the files and the processes are the real ones. Each
-//! experiment knows what it has written (`content`), so it can tell a right answer from an old, a wrong or a lost one. `damage` and
-//! `power` make the faults, each under a `process` of its own, and count in a `report` what became of them.
+//! Unlike in the simulator, the file system, the files and the processes are real. Each experiment tracks its writes
+//! (`content`), so it can tell a correct answer from a stale, wrong or lost one. `damage` and `power` inject the faults
+//! into child processes (`process`) and count the outcomes (`report`).
 
 #![forbid(unsafe_code)]
 
@@ -27,10 +27,10 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use tempfile::TempDir;
 
-/// Violations of an engine that are printed; the counts have all.
+/// The maximum number of violations printed per engine. The counts include all of them.
 const VIOLATIONS_SHOWN: usize = 20;
 
-/// Makes real faults, and shows what becomes of the data.
+/// Injects real faults and reports their effect on the data.
 #[derive(Parser)]
 #[command(name = "rondo-faults")]
 struct Cli {
@@ -44,27 +44,27 @@ enum Command {
     Damage {
         #[command(flatten)]
         lab: Lab,
-        /// Faults, shared among the engines.
+        /// The number of faults, divided among the engines.
         #[arg(long, default_value_t = 500)]
         faults: u64,
-        /// Do the fault of this number only, and leave its directory.
+        /// Inject only the fault with this number, and keep its directory.
         #[arg(long)]
         only: Option<u64>,
     },
-    /// Cut the power under nodes and shards that are at work, and look for every acknowledged write.
+    /// Cut the power to running nodes and shards, and check that every acknowledged write survives.
     ///
     /// Needs root: an ext4 image is mounted through a loop device and shut down without flushing its journal.
     PowerCuts {
         #[command(flatten)]
         lab: Lab,
-        /// Cuts for each engine.
+        /// The number of cuts per engine.
         #[arg(long, default_value_t = 20)]
         cuts: u64,
-        /// What loses its power [default: a third of the cuts each].
+        /// The target of the cuts [default: a third of the cuts each].
         #[arg(long)]
         level: Option<Victim>,
     },
-    /// Make every fault there is, and print what each costs: the matrix that `docs/faults.md` keeps.
+    /// Inject every kind of fault and print the effect of each: the matrix in `docs/faults.md`.
     Matrix {
         #[command(flatten)]
         lab: Lab,
@@ -72,37 +72,37 @@ enum Command {
         faults: u64,
         #[arg(long, default_value_t = 20)]
         cuts: u64,
-        /// Put the matrix into this document, in place of the one that it has.
+        /// Replace the matrix in this document.
         #[arg(long)]
         write: Option<PathBuf>,
     },
-    /// Plant bugs in the storage, one after the other: each must be noticed.
+    /// Plant bugs in the storage, one after the other, and check that each is detected.
     #[command(mut_arg("engine", |engine| engine.default_value("sled")))]
     Planted {
         #[command(flatten)]
         lab: Lab,
     },
-    /// The process whose power is cut, or whose files are damaged.
+    /// The child process whose power is cut or whose files are damaged.
     #[command(hide = true)]
     Shard(process::ShardOptions),
 }
 
-/// What all experiments share.
+/// Options shared by all experiments.
 #[derive(clap::Args, Clone, Debug)]
 struct Lab {
     /// The engine, or `both`.
     #[arg(long, default_value = "both")]
     engine: String,
-    /// Draws everything but the moment at which a process is when its power goes.
+    /// The random seed. It determines everything except how far a process has run when its power is cut.
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// Where directories and disks are made: in memory, because what is lost in a cut is the page cache above them.
+    /// Where to create directories and disk images. Memory will do: a cut loses the page cache above the image.
     #[arg(long, default_value = "/dev/shm")]
     directory: PathBuf,
     /// The binary of the node [default: `rondo` beside this program].
     #[arg(long)]
     rondo: Option<PathBuf>,
-    /// Plant this bug in the shards: then violations are what is expected.
+    /// Plant this bug in the shards. Violations are then expected.
     #[arg(long)]
     plant: Option<Bug>,
 }
@@ -123,7 +123,7 @@ impl Lab {
         self.rondo.clone().unwrap_or_else(beside)
     }
 
-    /// An empty directory, which goes when the value does.
+    /// Creates an empty directory, which is deleted on drop.
     fn new_directory(&self) -> Result<TempDir, String> {
         let made = tempfile::Builder::new().prefix("rondo-faults-").tempdir_in(&self.directory);
         made.map_err(|error| format!("no directory in {}: {error}", self.directory.display()))
@@ -136,7 +136,7 @@ impl Lab {
         engines.into_iter().map(|engine| damage::campaign(self, engine, numbers.clone())).collect()
     }
 
-    /// No reports where power cannot be cut.
+    /// Runs the power cuts. Returns no reports if this machine does not support them.
     fn power_cuts(&self, cuts: u64, level: Option<Victim>) -> Result<Vec<Report>, String> {
         if cuts > 0
             && let Some(why) = disk::why_not(self)
@@ -153,7 +153,7 @@ impl Lab {
     }
 }
 
-/// True if nothing was violated.
+/// Prints the reports. Returns true if there is no violation.
 fn print(reports: &[Report]) -> bool {
     for report in reports {
         println!("{}", report.summary());
@@ -170,7 +170,7 @@ fn matrix(lab: &Lab, faults: u64, cuts: u64, document: Option<&Path>) -> Result<
     Ok(print(&damage) & print(&power))
 }
 
-/// True if every bug is noticed.
+/// Plants each bug in turn. Returns true if all are detected.
 fn planted(lab: &Lab) -> Result<bool, String> {
     let mut is_all_noticed = true;
     for bug in Bug::value_variants() {

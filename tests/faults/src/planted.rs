@@ -1,10 +1,10 @@
-//! Bugs planted in the storage, which the experiments must notice. A torn manifest is not among them: real disks write its page at
-//! once, so that is for the enumerated power cuts and the simulator.
+//! Bugs planted in the storage, which the experiments must detect. A torn manifest is not among them, because real
+//! disks write its page atomically. The enumerated power cuts and the simulator cover it.
 
 use clap::ValueEnum;
 use rondo_storage::planted::{Planted, plant_everywhere};
 
-/// A bug, by its name on the command line.
+/// A planted bug, as named on the command line.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
 pub enum Bug {
     SkipStoreSync,
@@ -15,7 +15,7 @@ pub enum Bug {
 }
 
 impl Bug {
-    /// Plants it in all threads of this process.
+    /// Enables the bug in all threads of this process.
     pub fn plant(self) {
         plant_everywhere(Some(match self {
             Bug::SkipStoreSync => Planted::SkipStoreSync,
@@ -26,7 +26,7 @@ impl Bug {
         }));
     }
 
-    /// Do power cuts show it? Otherwise damage does.
+    /// Whether power cuts expose this bug. File damage exposes the others.
     pub fn shows_in_power_cuts(self) -> bool {
         matches!(self, Bug::SkipStoreSync | Bug::SkipLogSync | Bug::DropLogEarly)
     }

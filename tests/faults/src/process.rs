@@ -1,7 +1,7 @@
-//! Processes whose power is cut or whose files rot: real nodes, and this program again with a single shard.
+//! The processes under test: real nodes, and this program running a single shard.
 //!
-//! The shard's process is asked on its input and answers on its output, a line of JSON each way. It ends cleanly when its input
-//! does, or at a SIGTERM, like a node.
+//! The shard process reads requests from stdin and writes replies to stdout, one line of JSON each. It stops cleanly
+//! when stdin closes or, like a node, on SIGTERM.
 
 use crate::content::{Found, Version};
 use crate::planted::Bug;
@@ -21,21 +21,21 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
-/// Longest wait for anything that a healthy process does within a second.
+/// Timeout for operations that a healthy process completes within a second.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Makes every read of the file behind `-P` fail, and lets everything else pass.
+/// `strace` arguments that make every read of the file named after `-P` fail. Other calls are unaffected.
 const FAILING_READS: &str = "--seccomp-bpf -f -qq -o /dev/null -e trace=read,pread64,readv,preadv \
      -e inject=read,pread64,readv,preadv:error=EIO -P";
 
-/// Can reads be made to fail here? Then the list of users is empty.
+/// Whether `strace` can inject read errors on this machine. Tries it on `head /etc/passwd`.
 pub fn can_fail_reads() -> bool {
     let mut strace = Command::new("strace");
     let tried = strace.args(FAILING_READS.split_whitespace()).args(["/etc/passwd", "head", "/etc/passwd"]).output();
     tried.is_ok_and(|output| !output.status.success() && output.stdout.is_empty())
 }
 
-/// Tries until it succeeds; the last error after [`PATIENCE`].
+/// Retries until the attempt succeeds. Returns the last error after [`PATIENCE`].
 pub fn patiently<T>(mut attempt: impl FnMut() -> Result<T, String>) -> Result<T, String> {
     let until = Instant::now() + PATIENCE;
     loop {
@@ -46,12 +46,12 @@ pub fn patiently<T>(mut attempt: impl FnMut() -> Result<T, String>) -> Result<T,
     }
 }
 
-/// Runs a program to its end.
+/// Runs a program to completion.
 pub fn run<A: AsRef<OsStr>>(program: &str, arguments: impl IntoIterator<Item = A>) -> Result<(), String> {
     output_of(program, arguments).map(drop)
 }
 
-/// The same; what the program prints.
+/// Runs a program to completion and returns its stdout.
 pub fn output_of<A: AsRef<OsStr>>(program: &str, arguments: impl IntoIterator<Item = A>) -> Result<String, String> {
     let output = Command::new(program).args(arguments).stdin(Stdio::null()).output();
     let output = output.map_err(|error| format!("cannot run {program}: {error}"))?;
@@ -66,11 +66,11 @@ pub fn last_words(log: &Path) -> String {
     lines[lines.len().saturating_sub(6)..].join("\n")
 }
 
-/// A process that is killed with this value.
+/// A child process that is killed on drop.
 pub struct Process(Child);
 
 impl Process {
-    /// Starts it; what it says beside its answers goes to the end of `log`.
+    /// Starts the process and appends its stderr to `log`.
     pub fn start(command: &mut Command, log: &Path) -> Result<Process, String> {
         let file = OpenOptions::new().create(true).append(true).open(log);
         let file = file.map_err(|error| format!("cannot open {}: {error}", log.display()))?;
@@ -78,12 +78,12 @@ impl Process {
         child.map(Process).map_err(|error| format!("cannot run {command:?}: {error}"))
     }
 
-    /// Has it ended with an error?
+    /// Whether the process has exited with an error.
     pub fn has_failed(&mut self) -> bool {
         self.0.try_wait().is_ok_and(|status| status.is_some_and(|status| !status.success()))
     }
 
-    /// Asks it to stop, as a service manager does.
+    /// Sends SIGTERM, as a service manager does.
     pub fn ask_to_stop(&self) {
         // It may have ended by itself already.
         let _ = kill_process(Pid::from_child(&self.0), Signal::TERM);
@@ -98,7 +98,7 @@ impl Drop for Process {
     }
 }
 
-/// A directory with one shard, and how it is to be opened.
+/// The data directory of one shard, and the options to open it with.
 #[derive(clap::Args, Clone, Debug)]
 pub struct ShardOptions {
     #[arg(long)]
@@ -107,15 +107,15 @@ pub struct ShardOptions {
     pub engine: Engine,
     #[arg(long)]
     pub segment_bytes: u64,
-    /// Encrypts the files.
+    /// Encrypt the files with the keys in this file.
     #[arg(long)]
     pub cluster_key_file: Option<PathBuf>,
     #[arg(long)]
     pub plant: Option<Bug>,
-    /// Where its process says what it has to say beside its answers.
+    /// The file that receives the stderr of the process.
     #[arg(skip)]
     pub log: PathBuf,
-    /// The disk gives errors in place of this file.
+    /// Reads of this file fail with an I/O error.
     #[arg(skip)]
     pub unreadable: Option<PathBuf>,
 }
@@ -127,14 +127,14 @@ enum Question {
     Checkpoint,
 }
 
-/// What it says when it is open, and when something is done.
+/// The reply that the shard process prints after it opens and after each request.
 #[derive(Serialize, Deserialize)]
 struct Answer {
     last_record: u64,
     found: Vec<Found>,
 }
 
-/// What the process does.
+/// The main loop of the shard process.
 pub fn serve_shard(options: &ShardOptions) -> Result<(), String> {
     options.plant.into_iter().for_each(Bug::plant);
     let keys = options.cluster_key_file.as_deref().map(ClusterKeys::read).transpose();
@@ -162,24 +162,24 @@ pub fn serve_shard(options: &ShardOptions) -> Result<(), String> {
     shard.close()
 }
 
-/// Somebody who writes and reads.
+/// A client of a shard process or of a cluster.
 pub trait Client: Send {
     /// Writes versions and waits until they are acknowledged.
     fn write(&mut self, versions: &[Version]) -> Result<(), String>;
-    /// What these keys hold.
+    /// Reads these keys.
     fn read(&mut self, keys: Range<u32>) -> Result<Vec<Found>, String>;
 }
 
-/// The other end of such a process.
+/// A client of a shard process, connected to its stdin and stdout.
 pub struct ShardClient {
     input: ChildStdin,
     output: BufReader<ChildStdout>,
-    /// The last record of its log.
+    /// The number of the last record in the shard's log.
     pub last_record: u64,
 }
 
 impl ShardOptions {
-    /// Starts this program again, with the shard.
+    /// Starts this program as a child process that runs the shard.
     pub fn launch(&self) -> Result<Process, String> {
         let program = std::env::current_exe().map_err(|error| format!("cannot find this program: {error}"))?;
         let mut command = Command::new(&program);
@@ -195,7 +195,7 @@ impl ShardOptions {
         Process::start(&mut command, &self.log)
     }
 
-    /// Starts it and waits until the shard is open.
+    /// Starts the process and waits until the shard is open.
     pub fn open(&self) -> Result<(Process, ShardClient), String> {
         let mut process = self.launch()?;
         let client = ShardClient::connect(&mut process)?;
@@ -226,12 +226,12 @@ impl ShardClient {
         self.receive()
     }
 
-    /// Brings everything into the sorted store.
+    /// Runs a checkpoint, which moves all data into the sorted store.
     pub fn checkpoint(&mut self) -> Result<(), String> {
         self.ask(&Question::Checkpoint).map(drop)
     }
 
-    /// Has it stop cleanly.
+    /// Stops the process cleanly.
     pub fn close(mut self, mut process: Process) -> Result<(), String> {
         drop(self.input);
         next_line(&mut self.output)?;
@@ -252,7 +252,8 @@ impl Client for ShardClient {
     }
 }
 
-/// The next line; an empty one at the end. One line answers one question, so none is in the buffer before.
+/// Reads the next line; an empty string at EOF. Polling the pipe suffices: each request gets one line, so the buffer is
+/// empty on entry.
 fn next_line(output: &mut BufReader<ChildStdout>) -> Result<String, String> {
     let patience = Timespec { tv_sec: PATIENCE.as_secs() as i64, tv_nsec: 0 };
     if poll(&mut [PollFd::new(output.get_ref(), PollFlags::IN)], Some(&patience)) == Ok(0) {

@@ -1,4 +1,4 @@
-//! What came of an experiment: one table for damage and power cuts, and its place in `docs/faults.md`.
+//! Counts the outcomes of damage and power cuts, and formats them as the tables in `docs/faults.md`.
 
 use clap::ValueEnum;
 use rondo_storage::Engine;
@@ -8,22 +8,22 @@ use std::path::Path;
 const BEGIN: &str = "<!-- matrix: printed by `rondo-faults matrix`, not written by hand -->\n";
 const END: &str = "<!-- end of the matrix -->\n";
 
-/// How it ended, the better one first.
+/// The outcome of a fault, ordered from best to worst.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, ValueEnum)]
 pub enum Outcome {
-    /// All values right, nothing to say.
+    /// All values are correct and nothing is reported.
     NoEffect,
-    /// All values right; something was set aside and made anew.
+    /// All values are correct; a damaged file was set aside and rebuilt.
     Healed,
-    /// After a crash: what was written last looks like what was being written, and is cut.
+    /// After a crash, the damaged last write is indistinguishable from an unfinished one and is truncated.
     TornTail,
     /// Some keys are reported as lost, and nothing else is wrong.
     ReportedLoss,
-    /// A wrong or old value, a key that is absent without a report, a process that dies, hangs or does not open.
+    /// A wrong or stale value, a silently missing key, or a process that dies, hangs or fails to open.
     Violation,
 }
 
-/// The name of one of several things, on the command line and in tables.
+/// The name of an enum variant on the command line and in tables.
 pub fn name<T: ValueEnum>(thing: &T) -> String {
     thing.to_possible_value().expect("none is hidden").get_name().to_owned()
 }
@@ -43,7 +43,7 @@ impl Cell {
         self.outcomes.values().sum()
     }
 
-    /// The worst that happened; of losses the mean over all faults.
+    /// The worst outcome. For reported losses, the mean number of keys lost per fault.
     fn cost(&self) -> String {
         match self.outcomes.last_key_value() {
             Some((Outcome::NoEffect, _)) => "–".to_owned(),
@@ -54,18 +54,18 @@ impl Cell {
     }
 }
 
-/// What came of an experiment with one engine.
+/// The results of an experiment with one engine.
 #[derive(Clone, Debug)]
 pub struct Report {
     title: &'static str,
     engine: Engine,
-    /// What is hit, and what happens to it.
+    /// The targets of the faults. The columns are the kinds of fault.
     rows: Vec<String>,
     columns: Vec<String>,
     cells: BTreeMap<(String, String), Cell>,
-    /// Writes that were acknowledged.
+    /// The number of acknowledged writes.
     pub writes: u64,
-    /// What must not be, each with the command that repeats it.
+    /// Descriptions of the violations. Those from damage include the command that reproduces them.
     pub violations: Vec<String>,
 }
 
@@ -82,7 +82,7 @@ impl Report {
         cell.keys_lost += lost as u64;
     }
 
-    /// All counts in a line.
+    /// All counts in one line.
     pub fn summary(&self) -> String {
         let (title, engine, writes) = (self.title, self.engine, self.writes);
         let faults: u64 = self.cells.values().map(Cell::faults).sum();
@@ -91,7 +91,7 @@ impl Report {
         format!("{title}, {engine}: {faults} faults, {writes} writes{}", counts.collect::<String>())
     }
 
-    /// What each fault costs: a row for whatever is hit and each engine, a column for whatever happens to it.
+    /// A Markdown table of the outcomes: a row per target and engine, a column per kind of fault.
     pub fn table(reports: &[Report]) -> String {
         let Some(Report { rows, columns, .. }) = reports.first() else { return String::new() };
         let mut text: String = reports.iter().map(|report| format!("- {}\n", report.summary())).collect();
@@ -106,7 +106,7 @@ impl Report {
     }
 }
 
-/// Puts `matrix` where the document at `path` has its own.
+/// Replaces the matrix in the document at `path`.
 pub fn write_document(path: &Path, matrix: &str) -> Result<(), String> {
     let failed = |error: std::io::Error| format!("{}: {error}", path.display());
     let text = std::fs::read_to_string(path).map_err(failed)?;

@@ -1,6 +1,6 @@
-//! A node's directory with one shard, driven by hand: no network, no executor, one step after the other.
+//! Drives a single-shard node directory step by step, without a network or an executor.
 //!
-//! What runs is what the node runs, from its directory over the log to the core that decides; only sockets are missing.
+//! The directory, the log and the protocol core are the production code; only the sockets are missing.
 
 use crate::content::{Found, Version};
 use bytes::Bytes;
@@ -34,7 +34,7 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(20);
 const NAME: &str = "faults";
 /// The ring has 2^8 virtual nodes.
 const VNODE_BITS: u8 = 8;
-/// Memory for all fences and most filters.
+/// The filter memory budget: enough for all fences and most filters.
 const FILTER_BYTES: usize = 2048;
 
 pub struct DrivenShard {
@@ -44,7 +44,7 @@ pub struct DrivenShard {
     store_thread: StoreThread,
     began: std::time::Instant,
     outputs: Outputs,
-    /// Requests so far, and the answers that nobody has taken yet.
+    /// The number of requests so far. `replies` holds the uncollected replies by request number.
     requests: u64,
     replies: BTreeMap<u64, DataReply>,
 }
@@ -57,7 +57,7 @@ fn unix_time() -> Duration {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
 }
 
-/// A cluster of this node alone, where the last write wins.
+/// The view of a single-node cluster with one last-write-wins keyspace.
 fn view() -> Result<ClusterView, String> {
     let bits = VNodeBits::new(VNODE_BITS).ok_or("a ring of no size")?;
     let ring = Ring::lay_out(bits, vec![RingNode::new(NAME, "rack")]).map_err(text)?;
@@ -86,7 +86,7 @@ impl DrivenShard {
             lacks_nothing: true,
             store: StoreLimits {
                 memtable_bytes_max: 1 << 20,
-                // What a read finds must come from the disk, so almost nothing is cached.
+                // Reads must hit the disk, so the cache is tiny.
                 cache_bytes_max: 16 << 10,
                 ..StoreLimits::default()
             },
@@ -119,7 +119,7 @@ impl DrivenShard {
         Ok(DrivenShard { directory, shard, log, store_thread, began, outputs, requests, replies })
     }
 
-    /// The last record of the log.
+    /// The number of the last log record.
     pub fn last_record(&self) -> u64 {
         self.shard.store().last_lsn().0
     }
@@ -157,9 +157,9 @@ impl DrivenShard {
         }
     }
 
-    /// A whole checkpoint of all that was written.
+    /// Runs a full checkpoint of all writes.
     pub fn checkpoint(&mut self) -> Result<(), String> {
-        // A job that needs everything in the sorted store begins after the checkpoint.
+        // This job starts only after the checkpoint, so its start signals completion.
         let begun = Arc::new(AtomicBool::new(false));
         let begins = Arc::clone(&begun);
         let job = ShardJob::new(Arc::default(), move |_| begins.store(true, Ordering::Relaxed));
@@ -167,11 +167,11 @@ impl DrivenShard {
         self.run_until(|_| begun.load(Ordering::Relaxed))
     }
 
-    /// Ends as a stopping node does: everything durable, store thread ended, directory marked as cleanly left.
+    /// Shuts down like a node: makes all data durable, ends the store thread and marks the directory as clean.
     pub fn close(mut self) -> Result<(), String> {
         self.shard.stop();
         self.run_until(|this| this.shard.ended().is_some())?;
-        // The store is closed when its thread has gone, and has nobody left who could answer.
+        // The store is closed once its thread has exited, which disconnects this channel.
         while self.store_thread.answers().recv_timeout(ANSWER_WITHIN).is_ok() {}
         self.directory.close_clean().map_err(text)
     }
@@ -191,7 +191,7 @@ impl DrivenShard {
         Ok(())
     }
 
-    /// Lets go of what was asked, does all that follows from it, and takes in what the store thread says, until `is_done`.
+    /// Runs turns, performs their outputs and handles the replies of the store thread, until `is_done`.
     fn run_until(&mut self, is_done: impl Fn(&DrivenShard) -> bool) -> Result<(), String> {
         loop {
             self.shard.end_turn(self.now(), &mut self.outputs);
@@ -229,7 +229,7 @@ impl DrivenShard {
             Output::Store(request) => {
                 self.store_thread.ask(request).map_err(|_| "the store thread does not listen".to_owned())?;
             }
-            // Asked for at ticks, of which there are none, or by members who agree on something.
+            // These arise only from ticks and topology agreement, and there is neither here.
             Output::Measure | Output::Keep(_) | Output::Adopt(_) | Output::Decided { .. } => {}
         }
         Ok(())

@@ -1,4 +1,4 @@
-//! The document of all faults has all of them. The experiments themselves are steps of `cargo xtask ci`.
+//! Checks that `docs/faults.md` lists every fault. The experiments themselves are steps of `cargo xtask ci`.
 
 #[macro_use]
 extern crate rondo_time_limit;
@@ -10,7 +10,7 @@ use std::process::Command;
 fn the_document_has_every_fault_that_is_made_and_every_test_of_a_disk_in_trouble() {
     let read = |path| std::fs::read_to_string(Path::new("../..").join(path)).expect("the file is there");
     let document = read("docs/faults.md");
-    // Heads, and what is hit with which engine: the rest are counts.
+    // Compare only the table headers and the target and engine of each row; the other cells are measurements.
     let rows = |text: &str| -> Vec<String> {
         let tables = text.lines().filter(|line| line.starts_with("| "));
         tables

@@ -1,4 +1,4 @@
-//! What can happen to a file on a disk that lies.
+//! The kinds of damage that a faulty disk can do to a file.
 
 use clap::ValueEnum;
 use core::ops::Range;
@@ -19,24 +19,25 @@ pub enum Fault {
     ZeroedSector,
     ZeroedPage,
     SwappedPages,
-    /// A page holds one of another file: a write went astray.
+    /// A page is overwritten with a page of another file (a misdirected write).
     ForeignPage,
-    /// A page holds noise.
+    /// A page is overwritten with random bytes.
     GarbagePage,
     TruncatedTail,
     Deleted,
-    /// The disk gives an error instead of the file. Made by `strace` around the process that reads it.
+    /// Reads of the file fail with an I/O error, injected by running the process under `strace`.
     FailingReads,
 }
 
 impl Fault {
-    /// Damages the file at `path`; `donor` is another file of the directory. Says where.
+    /// Damages the file at `path` and returns a description of the location. `donor` is another file of the directory,
+    /// the source of foreign pages.
     pub fn inject(self, path: &Path, donor: &Path, dice: &mut SmallRng) -> io::Result<String> {
         let before = fs::read(path)?;
         let end = match self {
             Fault::FailingReads => return Ok("all of it".to_owned()),
             Fault::Deleted => return fs::remove_file(path).map(|()| format!("{} bytes", before.len())),
-            // As a rule it takes what was written, too, not only the zeros behind it.
+            // Only sometimes cut anywhere in the file. Usually the cut removes data, not just trailing zeros.
             Fault::TruncatedTail if dice.random_ratio(1, 3) => before.len(),
             _ => written(&before).end,
         };
@@ -47,7 +48,7 @@ impl Fault {
         }
         let donor = fs::read(donor)?;
         let mut after = before.clone();
-        // Some places would not be changed. Where it cannot be otherwise, this fault has none.
+        // At some locations the fault changes nothing, so retry. If no attempt changes the file, leave it intact.
         for _ in 0..100 {
             let page = some_page(&before, dice);
             self.change(&mut after, page.clone(), &donor, dice);
@@ -88,14 +89,14 @@ impl Fault {
     }
 }
 
-/// From the first byte that is not zero to the last one; all if there is none.
+/// The range from the first to the last non-zero byte, or the whole slice if all bytes are zero.
 fn written(bytes: &[u8]) -> Range<usize> {
     let is_written = |byte: &u8| *byte != 0;
     let first = bytes.iter().position(is_written).unwrap_or(0);
     first..bytes.iter().rposition(is_written).map_or(bytes.len(), |last| last + 1)
 }
 
-/// A page, as a rule one that holds something: much of a preallocated file is zero.
+/// Picks a random page, usually one with data, because much of a preallocated file is zero.
 fn some_page(bytes: &[u8], dice: &mut SmallRng) -> Range<usize> {
     let mut pages: Vec<Range<usize>> =
         (0..bytes.len()).step_by(PAGE_BYTES).map(|at| at..bytes.len().min(at + PAGE_BYTES)).collect();

@@ -1,13 +1,13 @@
-//! The files of a node's directory, by what they are for.
+//! Classifies the files of a node's data directory.
 //!
-//! A file that is not in this list stops the campaign: whoever gives the node a new file says here what it is, and in
-//! `docs/faults.md` what becomes of its damage.
+//! An unknown file stops the campaign. When you add a file to the node, classify it here and describe the effect of its
+//! damage in `docs/faults.md`.
 
 use clap::ValueEnum;
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// What a file is for. What is kept twice is one thing: either of its files is hit.
+/// The role of a file. A file and its redundant copy are one kind; a fault hits either of them.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Debug, ValueEnum)]
 pub enum FileKind {
     Identity,
@@ -16,7 +16,7 @@ pub enum FileKind {
     Replaced,
     Filter,
     Outline,
-    // From here on they are longer than a page.
+    // The kinds from here on are longer than a page.
     LogSegment,
     LogReserve,
     Run,
@@ -24,7 +24,7 @@ pub enum FileKind {
 }
 
 impl FileKind {
-    /// What the file at `path` (relative to the node's directory) is for.
+    /// Classifies the file at `path`, which is relative to the node's directory.
     fn of(path: &Path) -> Option<FileKind> {
         if path.iter().any(|part| part == rondo_storage::catalogue::CATALOGUE_DIR) {
             return Some(FileKind::Catalogue);
@@ -49,9 +49,9 @@ impl FileKind {
 /// The files of a directory.
 #[derive(Debug, Default)]
 pub struct Listing {
-    /// Those whose content is read, relative to the directory, by name.
+    /// The files that the node reads, relative to the directory and sorted by path.
     pub files: Vec<(FileKind, PathBuf)>,
-    /// How many were set aside as damaged.
+    /// The number of files that were set aside as damaged.
     pub set_aside: usize,
 }
 
@@ -75,7 +75,7 @@ impl Listing {
     }
 }
 
-/// All files below `directory` that are not empty.
+/// Collects all non-empty files below `directory`.
 fn walk(directory: &Path, paths: &mut Vec<PathBuf>) -> io::Result<()> {
     for entry in std::fs::read_dir(directory)? {
         let (path, metadata) = entry.and_then(|entry| Ok((entry.path(), entry.metadata()?)))?;

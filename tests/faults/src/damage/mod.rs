@@ -1,10 +1,10 @@
-//! Damage to the files of a shard: one fault at a time, then everything is read back.
+//! Damages the files of a shard, one fault at a time, and reads everything back.
 //!
 //! ```text
-//! template ──copy──► a directory ──one fault──► open ──► read all ──► write more ──► open again ──► read all ──► outcome
+//! template ──copy──► a directory ──one fault──► open ──► read all ──► write more ──► reopen ──► read all ──► outcome
 //! ```
-//! The shard is a process of its own, so that a fault that kills or hangs it is an outcome too. What a number means (which file,
-//! which fault, which place) is drawn from the seed and the number alone.
+//! The shard runs in its own process, so that a crash or hang is an outcome too. The seed and the fault's number alone
+//! determine the file, the kind of fault and its location.
 
 mod fault;
 mod files;
@@ -27,11 +27,11 @@ use std::ffi::OsStr;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use template::{Past, Template};
 
-/// Shards that are examined at a time.
+/// The number of shards examined in parallel.
 const WORKERS: usize = 2;
-/// Versions that are written after the damage.
+/// The number of versions written after the damage.
 const WRITES_AFTER: u64 = 30;
-/// Makes the faults of these numbers. A single one is told in words, and leaves its directory.
+/// Injects the faults with these numbers. If there is only one, prints its description and keeps its directory.
 pub fn campaign(lab: &Lab, engine: Engine, faults: Range<u64>) -> Result<Report, String> {
     let directory = lab.new_directory()?;
     let pasts = Past::value_variants().iter().filter(|_| !faults.is_empty());
@@ -48,7 +48,7 @@ pub fn campaign(lab: &Lab, engine: Engine, faults: Range<u64>) -> Result<Report,
     }
     let (faults, bench) = (&faults, &bench);
     let work = |worker| {
-        // A planted bug that was noticed need not be noticed again.
+        // Stop as soon as a planted bug is detected.
         let goes_on = |_: &u64| lab.plant.is_none() || bench.report().violations.is_empty();
         let mut mine = faults.clone().skip(worker).step_by(WORKERS).take_while(goes_on);
         mine.try_for_each(|number| bench.fault(number))
@@ -60,19 +60,19 @@ pub fn campaign(lab: &Lab, engine: Engine, faults: Range<u64>) -> Result<Report,
     Ok(bench.report().clone())
 }
 
-/// Every fault with every file, where it can happen.
+/// All applicable combinations of file kind and fault.
 fn cells() -> Vec<(FileKind, Fault)> {
     let of = |file: &FileKind| Fault::value_variants().iter().map(|fault| (*file, *fault)).collect::<Vec<_>>();
     let can_happen = |(file, fault): &(FileKind, Fault)| match fault {
         Fault::SwappedPages => *file >= FileKind::LogSegment,
-        // A store that cannot be read is not given up for damaged: the disk may give it back at the next start.
+        // An unreadable store is not treated as damaged: the disk may be readable again at the next start.
         Fault::FailingReads => *file != FileKind::Run,
         _ => true,
     };
     FileKind::value_variants().iter().flat_map(of).filter(can_happen).collect()
 }
 
-/// What all faults of a campaign share.
+/// State shared by all faults of a campaign.
 struct Bench<'a> {
     lab: &'a Lab,
     templates: Vec<Template>,
@@ -110,7 +110,7 @@ impl Bench<'_> {
         let shard = ShardOptions { data, log, plant, unreadable, ..template.shard.clone() };
         let records = template.records(file, fault);
         let examined = examine(&shard, records, &mut dice).and_then(|(is_torn, lost)| {
-            // A wound that was there before is no loss.
+            // The wound that the template already had does not count as a loss.
             let lost = lost.len() - usize::from(template.past == Past::Wounded).min(lost.len());
             let is_healed = template.listing.set_aside < Listing::of(&shard.data)?.set_aside;
             Ok(match (lost, is_torn, is_healed) {
@@ -139,8 +139,8 @@ impl Bench<'_> {
     }
 }
 
-/// Opens the shard, reads everything, writes more, opens it again, reads everything again. Says whether the end of the log was cut
-/// (whatever may be found but for the first record), and which keys are lost.
+/// Opens the shard, reads all keys, writes more, reopens it and reads all keys again. Returns whether the tail of the
+/// log was cut off (a record other than the first matched) and the lost keys.
 fn examine(
     shard: &ShardOptions,
     mut records: Vec<Record>,
@@ -167,7 +167,7 @@ fn examine(
     Ok((which > 0, lost))
 }
 
-/// Reads all keys. Says which record agrees with those that can be read, and which cannot.
+/// Reads all keys. Returns the index of the first record that matches the readable keys, and the unreadable keys.
 fn look(client: &mut ShardClient, records: &mut [Record]) -> Result<(usize, BTreeSet<u32>), String> {
     let (mut readable, mut lost, mut wrong) = (Vec::new(), BTreeSet::new(), None);
     for (key, found) in (0..).zip(client.read(0..SMALL_KEYS)?) {

@@ -13,29 +13,29 @@ use std::path::{Path, PathBuf};
 /// Small, because each fault copies the directory.
 const SEGMENT_BYTES: u64 = 128 << 10;
 
-/// How a directory came to be.
+/// The history of a template directory.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
 pub enum Past {
     /// Everything is in the sorted store, and the stop was clean.
     Checkpointed,
-    /// Some is in the sorted store, some in the log; the stop was clean.
+    /// Data is in both the sorted store and the log; the stop was clean.
     Stopped,
-    /// Some is in the sorted store, some in several segments of the log; the process was killed.
+    /// Data is in the sorted store and in several log segments; the process was killed.
     Killed,
     /// Everything is in the log; the process was killed.
     LogOnly,
-    /// One key has been lost before, and the shard knows it; the stop was clean.
+    /// One key was lost earlier, and the shard has recorded the wound; the stop was clean.
     Wounded,
 }
 
-/// A directory, and what it holds.
+/// A data directory and its expected content.
 pub struct Template {
     pub past: Past,
     pub shard: ShardOptions,
     pub listing: Listing,
-    /// All that was ever written, the first one first.
+    /// All versions written, oldest first.
     versions: Vec<Version>,
-    /// After each batch: how many versions there were, and the last record of the log.
+    /// After each batch: the number of versions so far, and the number of the last log record.
     batches: Vec<(usize, u64)>,
 }
 
@@ -60,7 +60,7 @@ impl Template {
             if past != Past::LogOnly {
                 client.checkpoint()?;
             }
-            // A second life in between: what it leaves belongs to what a directory has.
+            // Restart once, so that the template also contains the files that a restart leaves.
             if round == 1 {
                 client.close(process)?;
                 (process, client) = template.shard.open()?;
@@ -81,7 +81,7 @@ impl Template {
         Ok(template)
     }
 
-    /// Its files of one kind.
+    /// The template's files of one kind.
     pub fn files(&self, kind: FileKind) -> Vec<&PathBuf> {
         self.listing.files.iter().filter(|(other, _)| *other == kind).map(|(_, path)| path).collect()
     }
@@ -99,7 +99,7 @@ impl Template {
         Ok(())
     }
 
-    /// Lets the log rot where the last value stands that nobody has replaced.
+    /// Flips a bit in the log, in the most recent value that was not overwritten or deleted.
     fn lose_last_value(&self) -> Result<(), String> {
         let is_last = |one: &&Version| self.versions.iter().rfind(|other| other.key == one.key) == Some(one);
         let last = self.versions.iter().rev().filter(is_last).find(|version| !version.is_deletion());
@@ -115,7 +115,7 @@ impl Template {
         Err("the log does not have the last value".to_owned())
     }
 
-    /// What it would hold if the first `count` versions were all.
+    /// The expected content if only the first `count` versions had been written.
     fn record(&self, count: usize) -> Record {
         let mut record = Record::default();
         record.acknowledged(&self.versions[..count]);
@@ -123,8 +123,8 @@ impl Template {
         record
     }
 
-    /// What may be found after a fault in this file: all of it. Where the process was killed, what it wrote last looks like what it was
-    /// about to write: a damaged last batch, or a last segment that is gone.
+    /// The legal contents after a fault in this file; the first is the complete one. After a kill, a damaged last batch
+    /// or a missing last segment is indistinguishable from an unfinished write, so those writes may be absent.
     pub fn records(&self, file: &Path, fault: Fault) -> Vec<Record> {
         let mut counts = vec![self.versions.len()];
         let name = file.file_name().unwrap_or_default().to_string_lossy();

@@ -1,10 +1,10 @@
 //! A disk whose power can be cut: ext4 on a sparse file, mounted through a loop device.
 //!
 //! ```text
-//! create ──► mounted ──cut──► dead: every call fails, nothing more reaches the image ──restore──► mounted again, journal replayed
+//! create ──► mounted ──cut──► dead: all calls fail, image unchanged ──restore──► mounted again, journal replayed
 //! ```
-//! The cut is ext4's own shutdown call with the flag "no log flush": what the page cache holds and the journal has not committed
-//! is gone, as after a pulled plug. The image lies in a directory of its own, and both go when the value is dropped.
+//! The cut is ext4's shutdown ioctl with the flag "no log flush". As in a real power failure, dirty pages and
+//! uncommitted journal entries are lost. The image has its own directory; both are deleted on drop.
 
 use crate::Lab;
 use crate::process::{patiently, run};
@@ -16,7 +16,8 @@ use tempfile::TempDir;
 
 /// Size of a disk, in bytes.
 const DISK_BYTES: u64 = 1 << 30;
-/// Opens each directory, says so, and shuts their file systems down within the same millisecond when its input ends.
+/// Python script that opens each directory, prints a line when ready, and shuts down all their file systems within the
+/// same millisecond when its stdin closes.
 const CUT: &str = "import fcntl,os,struct,sys
 fds=[os.open(path,os.O_RDONLY) for path in sys.argv[1:]]
 print(flush=True)
@@ -25,7 +26,7 @@ for fd in fds: fcntl.ioctl(fd,0x8004587d,struct.pack('I',2))";
 
 pub struct Disk(TempDir);
 
-/// Why power cannot be cut on this machine, or `None` if it can: tried, not guessed.
+/// Tries a power cut. Returns the reason why it fails on this machine, or `None` if it works.
 pub fn why_not(lab: &Lab) -> Option<String> {
     if !rustix::process::geteuid().is_root() {
         return Some("not root".to_owned());
@@ -34,7 +35,7 @@ pub fn why_not(lab: &Lab) -> Option<String> {
     tried.and_then(|disk| Plug::grasp(&disk).and_then(Plug::pull).and_then(|()| disk[0].restore())).err()
 }
 
-/// A hand at the plug of some disks, so that the moment is not missed.
+/// A child process that is ready to cut the power of some disks, so that its start-up does not delay the cut.
 pub struct Plug(Child);
 
 impl Plug {
@@ -46,9 +47,9 @@ impl Plug {
         ready.and_then(Result::ok).map(|()| Plug(hand)).ok_or_else(|| "python3 cannot open the disks".to_owned())
     }
 
-    /// Cuts the power of all of them.
+    /// Cuts the power of all the disks.
     pub fn pull(mut self) -> Result<(), String> {
-        // Its input ends when somebody waits for it.
+        // `wait` closes the child's stdin, which triggers the cut.
         match self.0.wait() {
             Ok(status) if status.success() => Ok(()),
             other => Err(format!("the file system cannot be shut down: {other:?}")),
@@ -57,7 +58,7 @@ impl Plug {
 }
 
 impl Disk {
-    /// Makes a file system and mounts it.
+    /// Creates a file system and mounts it.
     pub fn create(lab: &Lab) -> Result<Disk, String> {
         let failed = |error: std::io::Error| format!("no disk: {error}");
         let disk = Disk(lab.new_directory()?);
@@ -67,7 +68,7 @@ impl Disk {
         disk.mount().map(|()| disk)
     }
 
-    /// A file beside the disk, which no cut touches.
+    /// The path of a file outside the mounted disk, unaffected by cuts.
     pub fn beside(&self, name: &str) -> PathBuf {
         self.0.path().join(name)
     }
@@ -80,7 +81,7 @@ impl Disk {
         run("mount", [OsStr::new("-oloop"), self.beside("disk.img").as_os_str(), self.path().as_os_str()])
     }
 
-    /// After a cut: the power comes back. A process that was just killed may still hold the disk for a moment.
+    /// Remounts the disk after a cut. Retries the unmount, because a killed process may hold the disk for a moment.
     pub fn restore(&self) -> Result<(), String> {
         patiently(|| run("umount", [self.path()]))?;
         self.mount()
@@ -89,7 +90,7 @@ impl Disk {
 
 impl Drop for Disk {
     fn drop(&mut self) {
-        // Lazily: the loop device goes with its last user.
+        // Lazy unmount: the loop device is released when its last user exits.
         let _ = run("umount", [OsStr::new("-l"), self.path().as_os_str()]);
     }
 }

@@ -1,9 +1,10 @@
-//! Power cuts on a real file system: under a single shard, a node, or three nodes that lose power in the same millisecond.
+//! Power cuts on a real file system, for a single shard, a node, or three nodes in the same millisecond.
 //!
 //! ```text
-//! start, write ──► random moment ──cut all──► kill -9 ──► power back ──► start ──► read every key ──► the next round on the same disks
+//! start, write ──► random moment ──cut all──► kill -9 ──► power back ──► start ──► read every key ──► next round
 //! ```
-//! Every other disk is encrypted. There each round begins with a new cluster key, so that a start wraps the keys of all files again.
+//! Several rounds use the same disks. Every other set of disks is encrypted. There each round begins with a new cluster
+//! key, so that the start re-wraps the keys of all files.
 
 pub mod disk;
 mod node;
@@ -28,52 +29,52 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::PathBuf;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-/// Rounds on the same disks, before fresh ones.
+/// The number of rounds after which the disks are replaced.
 const ROUNDS_PER_DISK: u64 = 6;
-/// Keys of an experiment.
+/// The number of keys in an experiment.
 const KEYS: u32 = 320;
-/// Clients of a node that write at a time, each to keys of its own.
+/// The number of concurrent writers to a node. Each has its own keys.
 const WRITERS: u32 = 8;
 
-/// What loses its power.
+/// The target of a power cut.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
 pub enum Victim {
     /// A process with a single shard: quick.
     Shard,
-    /// A real node, alone.
+    /// A single real node.
     Node,
     /// Three real nodes at once.
     Cluster,
 }
 
-/// When the power goes.
+/// The phase in which the power is cut.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
 enum Moment {
     Load,
     Starting,
     Stopping,
-    /// While it starts with the other engine, which makes an index of its own.
+    /// During a start with the other engine, which builds its own index.
     OtherEngine,
-    /// While it starts with another number of shards.
+    /// During a start with a different number of shards.
     OtherShards,
 }
 
 impl Victim {
-    /// A moment, as a rule a busy one. A shard alone has no number of shards.
+    /// Picks a random phase, `Load` more than half of the time. `OtherShards` does not apply to a single shard.
     fn moment(self, dice: &mut SmallRng) -> Moment {
         let moments = &Moment::value_variants()[..if self == Victim::Shard { 4 } else { 5 }];
         if dice.random() { Moment::Load } else { *moments.choose(dice).expect("there are some") }
     }
 }
 
-/// Cuts the power of each so often; stops at a violation.
+/// Runs the given number of cuts for each victim. Stops at the first violation.
 pub fn campaign(lab: &Lab, engine: Engine, victims: &[(Victim, u64)]) -> Result<Report, String> {
     let mut report = Report::new::<Victim, Moment>("power cuts", engine);
     for &(victim, cuts) in victims {
         let (mut dice, mut site) = (content::dice(lab.seed, victim as u64), None);
         for round in 0..cuts {
             if round % ROUNDS_PER_DISK == 0 {
-                // Also of the few disks of a short campaign some are encrypted.
+                // Offset by victim and engine, so that a short campaign has encrypted disks too.
                 let number = round / ROUNDS_PER_DISK + victim as u64 + engine as u64;
                 site = Some(Site::build(lab, engine, victim, number % 2 == 1)?);
             }
@@ -95,7 +96,7 @@ pub fn campaign(lab: &Lab, engine: Engine, victims: &[(Victim, u64)]) -> Result<
     Ok(report)
 }
 
-/// Some disks, and what runs on them.
+/// A set of disks and the configuration of the processes that run on them.
 struct Site<'a> {
     lab: &'a Lab,
     victim: Victim,
@@ -103,9 +104,9 @@ struct Site<'a> {
     shards: u16,
     disks: Vec<Disk>,
     record: Mutex<Record>,
-    /// The cluster keys, the newest one first; none where the disks are plain.
+    /// The cluster keys, newest first. Empty if the disks are not encrypted.
     keys: Vec<String>,
-    /// The user of an encrypted cluster, which lets nobody else in.
+    /// The login for an encrypted cluster, which rejects anonymous clients.
     login: Option<Login>,
 }
 
@@ -117,12 +118,13 @@ impl Site<'_> {
         Ok(Site { lab, victim, engine, shards: 1, disks, record: Mutex::default(), keys, login })
     }
 
-    /// Where the cluster keys are, beside the first disk.
+    /// The path of the cluster key file, next to the first disk.
     fn key_file(&self) -> Option<PathBuf> {
         (!self.keys.is_empty()).then(|| self.disks[0].beside("cluster.key"))
     }
 
-    /// Puts a new cluster key before the last one. The ones before that are of no use: the last start has replaced them in all files.
+    /// Adds a new cluster key and keeps the previous one. Older keys are dropped: the last start has replaced them in
+    /// all files.
     fn renew_key(&mut self, dice: &mut SmallRng) -> Result<(), String> {
         let Some(file) = self.key_file() else { return Ok(()) };
         self.keys.insert(0, format!("{:032x}{:032x}", dice.random::<u128>(), dice.random::<u128>()));
@@ -136,7 +138,7 @@ impl Site<'_> {
         self.record.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// One cut, and a look at every key. Gives what must not be.
+    /// Cuts the power once, restarts and checks every key. Returns the violations.
     fn round(&mut self, moment: Moment, dice: &mut SmallRng) -> Result<Vec<String>, String> {
         match moment {
             Moment::OtherEngine => {
@@ -169,7 +171,7 @@ impl Site<'_> {
             is_cut.store(true, Ordering::SeqCst);
             let has_failed = processes.iter_mut().any(Process::has_failed);
             let cut = plug.pull();
-            // Their clients hear no more, and end.
+            // Killing the processes makes their clients fail and exit.
             drop(processes);
             cut.map(|()| has_failed)
         })?;
@@ -189,8 +191,8 @@ impl Site<'_> {
         })
     }
 
-    /// Writes until the power goes. What is acknowledged from then on does not count: a sync that overlaps ext4's shutdown may report
-    /// a success that never reached the disk; after a real cut nobody could have heard of it.
+    /// Writes until the power is cut. Later acknowledgements are ignored: a sync that overlaps ext4's shutdown may
+    /// report success without reaching the disk, and after a real cut no client would receive that reply.
     fn load(&self, client: &mut dyn Client, mut keys: Vec<u32>, is_cut: &AtomicBool, mut dice: SmallRng) {
         while !is_cut.load(Ordering::SeqCst) && !keys.is_empty() {
             // A shard takes several versions at once.
@@ -200,7 +202,7 @@ impl Site<'_> {
             match client.write(&batch) {
                 Ok(()) if is_cut.load(Ordering::SeqCst) => {}
                 Ok(()) => self.record().acknowledged(&batch),
-                // Nobody knows whether these were stored: they are left alone until somebody has looked.
+                // The outcome of these writes is unknown, so their keys are not written again in this round.
                 Err(_) => keys.retain(|key| batch.iter().all(|version| version.key != *key)),
             }
         }

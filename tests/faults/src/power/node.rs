@@ -1,4 +1,4 @@
-//! Real `rondo serve` processes, and a client who writes and reads as a careful one does.
+//! Real `rondo serve` processes, and a client that uses quorums and contexts.
 
 use super::disk::Disk;
 use crate::content::{Found, Version};
@@ -12,7 +12,8 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::process::Command;
 
-/// The addresses of node `index`: client, peers, admin, REST. The host is one that no other process uses.
+/// The addresses of node `index`: client, peer, admin, REST. The loopback host is derived from the process id, to avoid
+/// conflicts with other processes.
 fn addresses(index: usize) -> [SocketAddr; 4] {
     let pid = std::process::id();
     let host = Ipv4Addr::new(127, 2 + (pid % 240) as u8, 1 + (pid / 240 % 240) as u8, 7);
@@ -30,10 +31,10 @@ pub fn launch(
 ) -> Result<Process, String> {
     let [client, peer, admin, http] = addresses(index);
     let (data, config) = (disk.path().join("data"), disk.beside("rondo.toml"));
-    // One that is alone is a cluster of its own.
+    // A single node has an empty join list and forms its own cluster.
     let join: Vec<String> =
         (0..count).filter(|_| 1 < count).map(|node| format!("{:?}", addresses(node)[1].to_string())).collect();
-    // The smallest memtable there is, so that checkpoints, new segments and merges are always near.
+    // The smallest possible memtable, so that checkpoints, new segments and merges are frequent.
     let settings = format!(
         "cluster = \"faults\"\nname = \"n{index}\"\nrack = \"r{index}\"\ndata = {data:?}\njoin = [{}]\n\
          listen = \"{client}\"\npeer-listen = \"{peer}\"\nadmin-listen = \"{admin}\"\nhttp-listen = \"{http}\"\nredis-listen = \"\"\n\
@@ -53,7 +54,7 @@ fn socket(disk: &Disk) -> String {
     disk.path().join("data/admin.sock").display().to_string()
 }
 
-/// Has the nodes become a cluster, unless they are one; `program` is theirs, and the first one runs on `disk`.
+/// Runs `cluster init` on the node on `disk`, unless the cluster already exists. `program` is the rondo binary.
 pub fn found(program: &Path, disk: &Disk) -> Result<(), String> {
     patiently(|| match run(&program.to_string_lossy(), ["cluster", "init", "--admin", &socket(disk)]) {
         Err(said) if said.contains("a cluster already") => Ok(()),
@@ -65,7 +66,7 @@ pub fn found(program: &Path, disk: &Disk) -> Result<(), String> {
 pub fn create_user(program: &Path, disk: &Disk) -> Result<Login, String> {
     let mut attempts = 0;
     patiently(|| {
-        // An order without an answer may have created one of the same name.
+        // An attempt that got no reply may have created the user, so each attempt uses a new name.
         attempts += 1;
         let name = format!("writer-{attempts}");
         let order = ["user", "create", &name, "--write", "*", "--admin-port", &socket(disk)];
@@ -102,7 +103,7 @@ impl NodeClient {
 }
 
 impl Client for NodeClient {
-    /// Each replaces what was there before, whatever the clocks of the nodes say.
+    /// Writes with the context of a preceding read, so each version replaces the last regardless of clock skew.
     fn write(&mut self, versions: &[Version]) -> Result<(), String> {
         for version in versions {
             let (_, context) = self.get(version.key)?;
@@ -116,7 +117,7 @@ impl Client for NodeClient {
         Ok(())
     }
 
-    /// Each is asked for as often as it takes.
+    /// Retries each key until the read succeeds or the time limit expires.
     fn read(&mut self, keys: Range<u32>) -> Result<Vec<Found>, String> {
         keys.map(|key| patiently(|| self.get(key)).map(|(found, _)| found)).collect()
     }
