@@ -1,7 +1,7 @@
-//! What a client was promised, in its own books, and held against whatever it reads later.
+//! Tracks acknowledged writes and checks later reads against them.
 //!
-//! Each key holds the number of its last write. A reader knows the last number that was acknowledged before its read. A lower number is
-//! stale, no value is a loss, and a number that was never written is invented.
+//! Each key holds the number of its last write. A reader knows the last number that was acknowledged before its read. A
+//! lower number is stale, a missing value is lost, and a number that was never written is made up.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -17,36 +17,36 @@ use rondo_protocol::wire::{ClientReply, DataAnswer};
 use super::TestNode;
 use super::raw::{RawClient, frame, key_of};
 
-/// Operations that are on their way at once, and bytes of their values.
+/// The maximum number of operations in flight. `BYTES_AT_ONCE` limits the total size of their values.
 const AT_ONCE: usize = 500;
 const BYTES_AT_ONCE: usize = 4 * 1024 * 1024;
 
-/// The books of some numbered keys.
+/// The record of the attempted and acknowledged writes to a set of numbered keys.
 pub struct Account {
     name: &'static str,
     value_bytes: usize,
     lines: Vec<Line>,
 }
 
-/// One key. Only one thread writes it at a time.
+/// The write counters of one key. Only one thread writes the key at a time.
 #[derive(Default)]
 struct Line {
     acknowledged: AtomicU64,
     tried: AtomicU64,
 }
 
-/// What is wrong with an answer.
+/// The ways in which the result of a read can be wrong.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Wrong {
-    /// It is older than what was acknowledged.
+    /// The value is older than the last acknowledged write.
     Old,
-    /// There is nothing where something was acknowledged.
+    /// The key is missing although a write was acknowledged.
     Absent,
     MadeUp,
 }
 
 impl Account {
-    /// Of `keys` keys, none of them written.
+    /// Creates an account of `keys` unwritten keys.
     pub fn open(name: &'static str, keys: usize, value_bytes: usize) -> Arc<Account> {
         let lines = std::iter::repeat_with(Line::default).take(keys).collect();
         Arc::new(Account { name, value_bytes, lines })
@@ -61,7 +61,7 @@ impl Account {
         format!("{}-{index}", self.name)
     }
 
-    /// Writes each of these keys once, and gives what went wrong.
+    /// Writes each of these keys once and returns the errors.
     pub fn write(&self, client: &Client, keys: Range<usize>, options: &Options) -> Vec<Error> {
         let number = |index: usize| self.lines[index].tried.fetch_add(1, Ordering::Relaxed) + 1;
         let numbers: Vec<u64> = keys.clone().map(number).collect();
@@ -78,7 +78,7 @@ impl Account {
         errors
     }
 
-    /// Writes all keys, and all must be acknowledged.
+    /// Writes all keys and asserts that all writes are acknowledged.
     pub fn write_all(&self, client: &Client, options: &Options) {
         for keys in self.portions() {
             let errors = self.write(client, keys, options);
@@ -86,7 +86,7 @@ impl Account {
         }
     }
 
-    /// Reads these keys, and gives what is wrong with the answers, and which there were none of.
+    /// Reads these keys. Returns the wrong results and the errors of the failed reads.
     pub fn read(&self, client: &Client, keys: Range<usize>, options: &Options) -> (Vec<(String, Wrong)>, Vec<Error>) {
         let floors: Vec<u64> = keys.clone().map(|index| self.floor(index)).collect();
         let outcomes = client.batch(keys.clone().map(|index| Operation::get(self.key(index))).collect(), options);
@@ -104,7 +104,7 @@ impl Account {
         (wrongs, errors)
     }
 
-    /// Reads all keys: all must be there, and none of them old.
+    /// Reads all keys and asserts that none is missing or stale.
     pub fn check_all(&self, client: &Client, options: &Options) {
         for keys in self.portions() {
             let (wrongs, errors) = self.read(client, keys, options);
@@ -113,7 +113,7 @@ impl Account {
         }
     }
 
-    /// Reads all keys again and again until no read is refused any more. No answer may be wrong meanwhile.
+    /// Reads all keys repeatedly until no read fails. Asserts that no result is wrong in the meantime.
     pub fn check_until_answered(&self, client: &Client, options: &Options) {
         let is_answered = super::eventually(|| {
             let (wrongs, errors) = self.read(client, 0..self.len(), options);
@@ -123,7 +123,8 @@ impl Account {
         assert!(is_answered, "some reads are refused for ever");
     }
 
-    /// Asks this node, with R = 1, so that it answers from its own copy if it may: what is wrong, and how often it refused.
+    /// Reads all keys through this node with R = 1, so that it answers from its own copy if it can. Returns the wrong
+    /// results and the number of refusals.
     pub fn ask_one(&self, node: &TestNode) -> (Vec<(String, Wrong)>, usize) {
         let mut client = RawClient::greeted(node.client);
         let options = RequestOptions { level: Level::One, ..RequestOptions::default() };
@@ -177,7 +178,7 @@ impl Account {
     }
 }
 
-/// Threads that write and read the keys of an account at a quorum until they are told to stop.
+/// A background load: threads that write and read the keys of an account at a quorum until stopped.
 pub struct Load {
     written: Arc<AtomicU64>,
     stop: Arc<AtomicBool>,
@@ -185,7 +186,7 @@ pub struct Load {
 }
 
 impl Load {
-    /// One thread writes, another one reads, each key after the other. No answer may contradict the books.
+    /// Starts a writer and a reader thread, which cycle through the keys. The reader panics on a wrong result.
     pub fn start(account: &Arc<Account>, connect: impl Fn() -> Client, options: &Options) -> Load {
         let (written, stop) = (Arc::new(AtomicU64::new(0)), Arc::new(AtomicBool::new(false)));
         let threads = [true, false].map(|writes| {
@@ -210,14 +211,14 @@ impl Load {
         Load { written, stop, threads: threads.into() }
     }
 
-    /// Waits until so many more writes were acknowledged.
+    /// Waits until `more` further writes are acknowledged.
     pub fn wait_for_more(&self, more: u64) {
         let target = self.written.load(Ordering::Relaxed) + more;
         let is_reached = super::eventually(|| target <= self.written.load(Ordering::Relaxed));
         assert!(is_reached, "writes are not acknowledged any more");
     }
 
-    /// Ends it, and gives the errors of operations that have failed after all retries.
+    /// Stops the load and returns the errors of the operations that failed after all retries.
     pub fn finish(mut self) -> Vec<Error> {
         self.stop.store(true, Ordering::Relaxed);
         std::mem::take(&mut self.threads)
@@ -226,7 +227,7 @@ impl Load {
             .collect()
     }
 
-    /// Ends it: no operation may have failed.
+    /// Stops the load and asserts that no operation failed.
     pub fn finish_well(self) {
         let errors = self.finish();
         assert!(errors.is_empty(), "{} requests failed: {}", errors.len(), errors[0]);
@@ -239,7 +240,7 @@ impl Drop for Load {
     }
 }
 
-/// Options that let a write be sent again: each key has one writer, so it does no harm.
+/// Options that allow retrying writes. This is safe because each key has one writer.
 pub fn patient() -> Options {
     Options::new().repeatable(true).timeout(Duration::from_secs(10))
 }

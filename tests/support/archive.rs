@@ -1,12 +1,12 @@
-//! A directory as one small file: names, lengths, and bytes with their repetitions taken out.
+//! Packs a directory into one small file, with run-length encoding.
 //!
-//! Logs are preallocated and stores pad their pages, so runs of one byte are most of a data directory.
+//! Logs are preallocated and stores pad their pages, so most of a data directory is runs of one byte.
 //!
 //! ```text
 //! archive = "RONDODIR" entry*        entry = u16 path length, path, u64 file length, run*
 //! run = u32 count, 0, bytes          count literal bytes        run = u32 count, 1, byte        one byte count times
 //! ```
-//! The runs of a file add up to its length. A directory without files is not kept. All numbers are little-endian.
+//! The runs of a file add up to its length. Empty directories are omitted. All numbers are little-endian.
 
 use std::fs::{self, File};
 use std::io::Write;
@@ -14,7 +14,7 @@ use std::os::unix::fs::{FileExt, PermissionsExt};
 use std::path::Path;
 
 const MAGIC: &[u8] = b"RONDODIR";
-/// Shorter repetitions are cheaper as they are.
+/// The minimum length of an encoded run. Shorter runs are smaller as literals.
 const RUN_MIN: usize = 12;
 
 /// Packs everything in `directory`.
@@ -66,7 +66,7 @@ fn pack_literal(literal: &mut Vec<u8>, archive: &mut Vec<u8>) {
     }
 }
 
-/// Unpacks an archive into `directory`, for this user alone; runs of zeros become holes.
+/// Unpacks an archive into `directory`, which gets mode 0700. Runs of zeros become holes.
 pub fn unpack(archive: &[u8], directory: &Path) {
     fs::create_dir_all(directory).expect("made");
     fs::set_permissions(directory, fs::Permissions::from_mode(0o700)).expect("ours");

@@ -1,4 +1,4 @@
-//! Asks servers over HTTP, and waits for what should happen soon.
+//! Minimal HTTP requests, and polling for conditions.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 /// Longest wait for anything that should happen soon; generous, because two cores run many tests.
 pub const SOON: Duration = Duration::from_secs(90);
 
-/// Looks again and again whether `condition` holds, for at most [`SOON`].
+/// Polls `condition` for at most [`SOON`]. Returns whether it became true.
 pub fn eventually(mut condition: impl FnMut() -> bool) -> bool {
     let start = Instant::now();
     while start.elapsed() < SOON {
@@ -19,16 +19,16 @@ pub fn eventually(mut condition: impl FnMut() -> bool) -> bool {
     condition()
 }
 
-/// Status and body of a GET, or `None` if nobody answers.
+/// Sends a GET and returns the status and the body, or `None` if there is no response.
 pub fn http_get(server: SocketAddr, path: &str) -> Option<(u16, String)> {
     http(server, &format!("GET {path}"), "host: localhost\r\n", "")
 }
 
-/// Status and body of the answer to `request`, a method and a path; `None` if nobody answers.
+/// Sends `request`, a method and a path. Returns the status and the body, or `None` if there is no response.
 pub fn http(server: SocketAddr, request: &str, headers: &str, body: &str) -> Option<(u16, String)> {
     let mut stream = TcpStream::connect(server).ok()?;
     stream.set_read_timeout(Some(Duration::from_secs(10))).ok()?;
-    // HTTP/1.0, so that the answer comes in one piece and ends the connection.
+    // HTTP/1.0, so that the response is not chunked and the server closes the connection.
     write!(stream, "{request} HTTP/1.0\r\n{headers}content-length: {}\r\n\r\n{body}", body.len()).ok()?;
     let mut answer = String::new();
     stream.read_to_string(&mut answer).ok()?;

@@ -1,4 +1,4 @@
-//! A real browser without a window, driven over WebDriver: some JSON over plain HTTP.
+//! A headless browser, driven over WebDriver (JSON over plain HTTP).
 
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
@@ -13,7 +13,7 @@ use super::{eventually, skip};
 
 /// Starting a browser takes long on a busy machine.
 const ANSWERS_WITHIN: Duration = Duration::from_secs(60);
-/// No window, no first steps, and no word to anybody but the node.
+/// Runs headless, without first-run dialogs and without background network traffic.
 const ARGUMENTS: [&str; 7] = [
     "--headless",
     "--disable-gpu",
@@ -24,7 +24,7 @@ const ARGUMENTS: [&str; 7] = [
     "--disable-sync",
 ];
 
-/// One window; the browser ends with it.
+/// A browser with one window. It is closed on drop.
 pub struct Browser {
     driver: Child,
     address: SocketAddr,
@@ -33,7 +33,7 @@ pub struct Browser {
 }
 
 impl Browser {
-    /// Starts Chromium; `None`, and says so, where it or its driver is missing.
+    /// Starts Chromium. If it or its driver is missing, reports a skipped test and returns `None`.
     pub fn start() -> Option<Browser> {
         let (Some(chromium), Some(driver)) = (find("chromium"), find("chromedriver")) else {
             skip("the page in a browser: chromium or chromedriver is missing");
@@ -69,18 +69,18 @@ impl Browser {
         Some(browser)
     }
 
-    /// Goes to a page and waits until it is there.
+    /// Opens a page and waits until it has loaded.
     pub fn open(&self, url: &str) {
         self.send("url", &json!({ "url": url }));
     }
 
-    /// Gives the page this width, which may be less than a window can have.
+    /// Sets the viewport width, which may be below the minimum width of a window.
     pub fn set_width(&self, pixels: u32) {
         let screen = json!({ "width": pixels, "height": 800, "deviceScaleFactor": 1, "mobile": false });
         self.send("goog/cdp/execute", &json!({ "cmd": "Emulation.setDeviceMetricsOverride", "params": screen }));
     }
 
-    /// What the body of a function gives back when it is run in the page.
+    /// Runs `script` as a function body in the page and returns its result.
     pub fn run(&self, script: &str) -> Value {
         self.send("execute/sync", &json!({ "script": script, "args": [] }))
     }
@@ -92,14 +92,14 @@ impl Browser {
         assert!(holds, "{condition}; the page:\n{}", self.run("return document.body.innerText"));
     }
 
-    /// Types on the keyboard. WebDriver has characters of its own for keys that write none.
+    /// Types these keys. WebDriver has special characters for non-printing keys.
     pub fn press(&self, keys: &str) {
         let press = |key: char| ["keyDown", "keyUp"].map(|what| json!({ "type": what, "value": key }));
         let presses: Vec<Value> = keys.chars().flat_map(press).collect();
         self.send("actions", &json!({ "actions": [{ "type": "key", "id": "keyboard", "actions": presses }] }));
     }
 
-    /// What has been written to the console since the last look.
+    /// The console messages since the last call.
     pub fn console(&self) -> Vec<String> {
         let lines = self.send("se/log", &json!({ "type": "browser" }));
         lines.as_array().into_iter().flatten().map(|line| line["message"].to_string()).collect()
@@ -115,7 +115,7 @@ impl Browser {
         value
     }
 
-    /// The driver keeps every connection open: the end of an answer is where its head says.
+    /// Sends a request. The driver keeps connections open, so the response is read by its `Content-Length`.
     fn try_ask(&self, request: &str, body: &str) -> io::Result<Value> {
         let mut stream = TcpStream::connect(self.address)?;
         stream.set_read_timeout(Some(ANSWERS_WITHIN))?;

@@ -5,7 +5,8 @@ use std::path::Path;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
 
-/// Writes `server.pem` and `server.key` for `certificate`, signed by a new authority. Returns the settings that name them, and the CA file.
+/// Writes `server.pem` and `server.key` for `certificate`, signed by a new authority. Returns the settings that name
+/// them, and the CA file.
 pub fn write_own(directory: &Path, certificate: &CertificateParams) -> (String, String) {
     let [authority_key, key] = [(); 2].map(|()| KeyPair::generate().expect("the system has random numbers"));
     let mut authority = CertificateParams::default();

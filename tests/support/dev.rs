@@ -10,7 +10,7 @@ use tempfile::TempDir;
 
 use super::{end_of, free_ports, http_get, send};
 
-/// Three nodes. They and their data end with this.
+/// A three-node `rondo dev` cluster. The nodes are killed and their data is deleted on drop.
 pub struct Dev {
     child: Child,
     out: BufReader<ChildStdout>,
@@ -23,16 +23,16 @@ pub struct Dev {
 impl Dev {
     /// Starts nodes with new data on free ports. They are ready when this returns.
     pub fn start() -> Dev {
-        // Whatever this user lets others do with new files.
+        // The most permissive umask, so that the file modes are rondo's own choice.
         Dev::start_after("umask 000")
     }
 
-    /// The same from a shell that has executed `order` before.
+    /// Like `start`, but runs the shell command `order` first.
     pub fn start_after(order: &str) -> Dev {
         Dev::start_on(TempDir::new().expect("a temporary directory"), "rondo-dev", free_ports(), order, 1)
     }
 
-    /// Starts nodes on the data that lies in `directory` under `name`, if there is any.
+    /// Starts nodes on the data directory `name` in `directory`, which may already exist.
     pub fn start_on(directory: TempDir, name: &str, base_port: u16, order: &str, shards: u16) -> Dev {
         let data = directory.path().join(name);
         let mut child = Command::new("sh")
@@ -79,7 +79,7 @@ impl Dev {
         rest
     }
 
-    /// The process id of a node: the child of ours that was started with its configuration file.
+    /// The process id of a node: the child of `rondo dev` that was started with the node's configuration file.
     pub fn pid_of(&self, node: u16) -> u32 {
         let config = self.data.join(format!("n{}.toml", node + 1)).display().to_string();
         let children = format!("/proc/{0}/task/{0}/children", self.child.id());
@@ -95,13 +95,13 @@ impl Dev {
 
 impl Drop for Dev {
     fn drop(&mut self) {
-        // Its nodes end with it.
+        // The nodes exit when `rondo dev` does.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
 }
 
-/// All that is said up to and with the line that contains `words`.
+/// Reads up to and including the line that contains `words`, and returns all that was read.
 pub fn read_until(source: &mut impl BufRead, words: &str) -> String {
     let mut said = String::new();
     while !said.contains(words) {

@@ -1,4 +1,4 @@
-//! A proxy that keeps all that it hears. A file of its own, for the tests of other crates.
+//! A TCP proxy that records all traffic. It is a separate file so that the tests of other crates can include it.
 
 use std::io::{Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
@@ -8,7 +8,7 @@ use std::thread;
 /// All bytes of both directions, of all connections.
 pub type Heard = Arc<Mutex<Vec<u8>>>;
 
-/// Forwards connections to `target`, and keeps all bytes.
+/// Starts a proxy to `target` that records all bytes in `heard`. Returns the proxy's address.
 pub fn eavesdrop(target: SocketAddr, heard: &Heard) -> SocketAddr {
     let listener = TcpListener::bind((target.ip(), 0)).expect("the address has free ports");
     let address = listener.local_addr().expect("it is bound");

@@ -1,4 +1,4 @@
-//! A gRPC client on bare HTTP/2, which also sends what generated clients cannot.
+//! A gRPC client on plain HTTP/2, which can also send requests that generated clients cannot.
 
 use std::net::SocketAddr;
 
@@ -15,7 +15,7 @@ pub mod messages {
     include!("../../src/api/grpc/generated/rondo.v1.rs");
 }
 
-/// One connection.
+/// One gRPC connection.
 #[derive(Clone)]
 pub struct Grpc {
     sender: SendRequest<Bytes>,
@@ -23,11 +23,11 @@ pub struct Grpc {
     pub headers: HeaderMap,
 }
 
-/// How a call has ended.
+/// The result of a call.
 #[derive(Debug)]
 pub struct Ended {
     pub status: Status,
-    /// With their prefixes.
+    /// The response messages, including their length prefixes.
     pub messages: Vec<u8>,
     /// The status came in the headers, so a client may retry the call.
     pub is_trailers_only: bool,
@@ -50,7 +50,7 @@ impl Grpc {
         Grpc { sender, headers: HeaderMap::from_iter(headers) }
     }
 
-    /// Sends the head of a call.
+    /// Sends the headers of a call.
     pub async fn begin(&self, path: &str) -> (ResponseFuture, SendStream<Bytes>) {
         let mut request = Request::post(format!("http://localhost/{path}")).body(()).expect("a request");
         *request.headers_mut() = self.headers.clone();
@@ -83,7 +83,7 @@ pub fn framed(message: &[u8]) -> Vec<u8> {
     [&[0][..], &(message.len() as u32).to_be_bytes(), message].concat()
 }
 
-/// Reads the whole answer.
+/// Reads the whole response.
 pub async fn end_of(response: ResponseFuture) -> Ended {
     let (head, mut body) = response.await.expect("an answer").into_parts();
     if let Some(status) = Status::from_header_map(&head.headers) {

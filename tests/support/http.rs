@@ -1,4 +1,4 @@
-//! HTTP over a connection that is kept, byte by byte as it stands on the wire.
+//! A raw HTTP client on a persistent connection, with control over every byte.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use super::SOON;
 
-/// An answer as it stood on the wire.
+/// An HTTP response as it was received.
 #[derive(Debug)]
 pub struct Answer {
     pub status: u16,
@@ -24,7 +24,7 @@ impl Answer {
         serde_json::from_slice(&self.body).unwrap_or_else(|error| panic!("{error}: {self:?}"))
     }
 
-    /// The last word of a problem's type, and whether anything changed.
+    /// Parses a problem response into its status, the last part of its `type`, and its `changed` field.
     pub fn problem(&self) -> (u16, String, String) {
         assert_eq!(self.header("content-type"), Some("application/problem+json"), "{self:?}");
         let json = self.json();
@@ -34,7 +34,7 @@ impl Answer {
     }
 }
 
-/// A connection that is kept.
+/// A persistent HTTP connection.
 pub struct Http(pub BufReader<TcpStream>);
 
 impl Http {
@@ -48,7 +48,7 @@ impl Http {
         self.0.get_mut().write_all(bytes).expect("the node takes it");
     }
 
-    /// The next answer; one to a `HEAD` has no body, whatever it says.
+    /// Reads the next response. A response to `HEAD` has no body, regardless of its `Content-Length`.
     pub fn answer(&mut self, is_head: bool) -> Answer {
         let mut lines = Vec::new();
         loop {

@@ -1,4 +1,4 @@
-//! A real Prometheus, and what it answers.
+//! Starts and queries a real Prometheus.
 
 use std::fs::File;
 use std::net::SocketAddr;
@@ -10,10 +10,10 @@ use tempfile::TempDir;
 
 use super::{eventually, http_get};
 
-/// How far back queries look: further than any test lasts.
+/// The time range of queries: longer than any test runs.
 const LOOK_BACK_SECONDS: f64 = 120.0;
 
-/// The process; it ends with this.
+/// A Prometheus process, killed on drop.
 pub struct Prometheus {
     child: Child,
     address: SocketAddr,
@@ -21,8 +21,8 @@ pub struct Prometheus {
 }
 
 impl Prometheus {
-    /// Starts one with `prometheus.yml` of `directory`, and waits until it has the numbers of `targets` programs. `None` where it is not
-    /// installed.
+    /// Starts Prometheus with the `prometheus.yml` in `directory` and waits until `targets` targets are up. `None` if
+    /// it is not installed.
     pub fn start(directory: TempDir, address: SocketAddr, targets: usize) -> Option<Prometheus> {
         let log = File::create(directory.path().join("log")).expect("made");
         let child = Command::new("prometheus")
@@ -41,12 +41,12 @@ impl Prometheus {
         Some(prometheus)
     }
 
-    /// What it has complained of.
+    /// The warnings and errors that Prometheus has logged.
     fn log(&self) -> String {
         std::fs::read_to_string(self.directory.path().join("log")).unwrap_or_default()
     }
 
-    /// The `data` of an answer of its HTTP interface, or its error.
+    /// Calls the HTTP API. Returns the `data` of the response, or its error.
     pub fn ask(&self, path: &str, parameters: &[(&str, &str)]) -> Result<Value, String> {
         let parameters: Vec<String> =
             parameters.iter().map(|(name, value)| format!("{name}={}", percent_encoded(value))).collect();
@@ -59,7 +59,7 @@ impl Prometheus {
         }
     }
 
-    /// The series that a query draws, as Grafana would ask for them.
+    /// Runs a range query, as Grafana does, and returns its series.
     pub fn drawn(&self, query: &str) -> Result<Vec<Value>, String> {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).expect("after 1970").as_secs_f64();
         let (start, end) = ((now - LOOK_BACK_SECONDS).to_string(), now.to_string());
@@ -71,13 +71,13 @@ impl Prometheus {
         }
     }
 
-    /// All numbers that a query draws, of whichever series; what is no number is left out.
+    /// The finite sample values of all series of a query.
     pub fn numbers(&self, query: &str) -> Result<Vec<f64>, String> {
         Ok(self.drawn(query)?.iter().flat_map(numbers_of).collect())
     }
 }
 
-/// The numbers of one series.
+/// The finite sample values of one series.
 pub fn numbers_of(series: &Value) -> Vec<f64> {
     let values = series["values"].as_array().into_iter().flatten();
     values.filter_map(|pair| pair[1].as_str()?.parse().ok()).filter(|value: &f64| value.is_finite()).collect()

@@ -1,4 +1,5 @@
-//! A client that sends exactly the bytes a test gives it, over a blocking socket. A file of its own, for the tests of other crates.
+//! A blocking client that sends exactly the bytes that a test gives it. It is a separate file so that the tests of
+//! other crates can include it.
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -35,7 +36,7 @@ impl RawClient {
         RawClient { stream, buffer: BytesMut::new(), next_id: 1 }
     }
 
-    /// A connection to the shard `wanted`, and what the node answered to HELLO.
+    /// Connects to the shard `wanted`. Also returns the node's reply to HELLO.
     pub fn hello(server: SocketAddr, wanted: Option<u16>) -> (RawClient, ServerHello) {
         RawClient::open(server, &ClientHello::new("test", wanted.map(ShardIndex))).expect("nobody needs a login")
     }
@@ -48,7 +49,7 @@ impl RawClient {
             .0
     }
 
-    /// A connection with this HELLO, and the answer to it; or why it is refused.
+    /// Connects with this HELLO. Returns the client and the node's reply, or the error if the node refuses.
     pub fn open(server: SocketAddr, hello: &ClientHello) -> Result<(RawClient, ServerHello), ErrorReply> {
         let mut client = RawClient::silent(server);
         let mut out = Vec::new();
@@ -65,7 +66,7 @@ impl RawClient {
         RawClient::hello(server, None).0
     }
 
-    /// Sends bytes; a node that has closed the connection already is no failure here.
+    /// Sends bytes. Ignores errors, because the node may already have closed the connection.
     pub fn send(&mut self, bytes: &[u8]) {
         let _ = self.stream.write_all(bytes);
     }
@@ -140,7 +141,7 @@ impl RawClient {
     }
 }
 
-/// A key of the keyspace that there always is.
+/// A key in the `default` keyspace.
 pub fn key_of(name: &str) -> ObjectKey {
     ObjectKey::new(b"default", name.as_bytes()).expect("the key is valid")
 }

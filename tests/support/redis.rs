@@ -1,4 +1,4 @@
-//! Clients of the port for Redis.
+//! Helpers for tests of the Redis port.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -6,7 +6,7 @@ use std::process::{Child, Command, Stdio};
 
 use super::{SOON, TestCluster, eventually, skip};
 
-/// A program that ends with the test.
+/// A child process that is killed on drop.
 pub struct Program(pub Child);
 
 impl Drop for Program {
@@ -16,7 +16,7 @@ impl Drop for Program {
     }
 }
 
-/// Starts a Redis beside the first node. `None`: there is none on this machine.
+/// Starts a `redis-server` on the address of the first node. `None` if it is not installed.
 pub fn start_redis(cluster: &TestCluster) -> Option<(Program, SocketAddr)> {
     let node = cluster.nodes()[0].redis;
     let server = SocketAddr::new(node.ip(), node.port() + 1);
@@ -32,7 +32,7 @@ pub fn start_redis(cluster: &TestCluster) -> Option<(Program, SocketAddr)> {
     Some((redis, server))
 }
 
-/// All replies to `lines`, up to the end of the connection.
+/// Sends `lines` and `QUIT`, and returns all replies.
 pub fn replies(server: SocketAddr, lines: &str) -> Vec<u8> {
     let mut stream = TcpStream::connect(server).expect("it listens");
     stream.set_read_timeout(Some(SOON)).expect("a socket");

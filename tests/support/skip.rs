@@ -1,8 +1,9 @@
-//! What a test says that cannot run here. A file of its own, for the tests of other crates.
+//! Reports tests that cannot run on this machine. It is a separate file so that the tests of other crates can include
+//! it.
 
 use std::io::Write;
 
-/// Says that a test cannot run here, past the harness's capture, so that the count of skips is true.
+/// Prints that a test is skipped. Bypasses the harness's output capture, so that CI can count the skips.
 pub fn skip(why: &str) {
     let mut out = std::io::stdout().lock();
     let _ = writeln!(out, "SKIPPED {why}");

@@ -1,6 +1,7 @@
-//! Nodes that are each in a network of their own, on one switch that can be taken apart.
+//! Runs nodes in separate network namespaces, on a virtual switch that can be partitioned.
 //!
-//! A partition drops packets silently: no connection is closed. Needs root. The networks are private, so tests do not interfere.
+//! A partition drops packets silently: no connection is closed. Needs root. The networks are private, so tests do not
+//! interfere.
 
 use std::fs::File;
 use std::net::Ipv4Addr;
@@ -10,20 +11,20 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
-/// The switches, and what hangs on them. All of it goes with this.
+/// Two bridges and the network namespaces ("places") attached to them. All are deleted on drop.
 pub struct Switch {
     name: String,
     places: usize,
 }
 
 impl Switch {
-    /// So many places on one switch; an error says why that is not possible here.
+    /// Creates `places` namespaces on one bridge. The error says why that is not possible on this machine.
     pub fn build(places: usize) -> Result<Switch, String> {
         static COUNT: AtomicU32 = AtomicU32::new(0);
         let name = format!("rt{}.{}", std::process::id(), COUNT.fetch_add(1, Ordering::Relaxed));
         let switch = Switch { name, places };
         let hub = &switch.name;
-        // The switches are in a network of their own too, so that no firewall of this machine has a say.
+        // The bridges have their own namespace too, so that the host's firewall does not affect them.
         ip(&format!("netns add {hub}"))?;
         for side in 0..2 {
             ip(&format!("-n {hub} link add side{side} type bridge"))?;
@@ -41,12 +42,12 @@ impl Switch {
         Ok(switch)
     }
 
-    /// The address of a place.
+    /// The IP address of a namespace.
     pub fn address(place: usize) -> Ipv4Addr {
         Ipv4Addr::new(10, 77, 0, 1 + place as u8)
     }
 
-    /// These places hear each other, and so do the others, but neither hears the other side.
+    /// Partitions the network into the namespaces in `away` and the rest.
     pub fn part(&self, away: &[usize]) {
         for place in 0..self.places {
             let side = usize::from(away.contains(&place));
@@ -59,7 +60,7 @@ impl Switch {
         self.part(&[]);
     }
 
-    /// Does something as whoever sits at this place: the threads and processes that it starts stay there.
+    /// Runs `work` in this namespace. Threads and processes that it starts stay in the namespace.
     pub fn at<T: Send>(&self, place: usize, work: impl FnOnce() -> T + Send) -> T {
         let network = File::open(format!("/run/netns/{}-{place}", self.name)).expect("the place is there");
         std::thread::scope(|scope| {

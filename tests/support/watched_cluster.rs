@@ -1,4 +1,4 @@
-//! Watches a test's cluster with the configuration of `grafana/`, only more often.
+//! Monitors a test cluster with the Prometheus configuration in `grafana/`, at a shorter interval.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -8,11 +8,11 @@ use tempfile::TempDir;
 use super::prometheus::Prometheus;
 use super::{TestCluster, rondo};
 
-/// What is shipped for Prometheus and Grafana.
+/// The directory of the shipped Prometheus and Grafana configuration.
 pub const GRAFANA: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/grafana");
 
 impl Prometheus {
-    /// Starts one for the nodes of `cluster` and waits until it has the numbers of all; `None` where it is not installed.
+    /// Starts Prometheus for `cluster` and waits until it has scraped all nodes. `None` if it is not installed.
     pub fn watch(cluster: &TestCluster) -> Option<Prometheus> {
         let directory = TempDir::new().expect("a temporary directory");
         let nodes: Vec<String> = cluster.nodes().iter().map(|node| node.admin.to_string()).collect();
@@ -25,13 +25,13 @@ impl Prometheus {
         };
         order(&["user", "create", "prometheus", "--monitor", "--admin-port", &admin], "prometheus.password");
         order(&["cluster", "ca", "--admin", &admin], "ca.pem");
-        // The cluster has an address of its own, on which this port is free.
+        // The cluster has its own IP address, on which this port is free.
         let address = SocketAddr::new(cluster.nodes()[0].admin.ip(), 7690);
         Prometheus::start(directory, address, nodes.len())
     }
 }
 
-/// Copies the shipped configuration into `directory`, with other nodes and shorter times.
+/// Copies the shipped configuration into `directory`, with these nodes as targets and shorter intervals.
 fn configure(nodes: &[String], directory: &Path) {
     let shipped = Path::new(GRAFANA);
     let mut text = std::fs::read_to_string(shipped.join("prometheus.yml")).expect("it is there");

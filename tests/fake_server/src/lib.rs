@@ -1,8 +1,8 @@
-//! A server inside this process, for tests and examples: it speaks the wire and keeps what it is told in memory.
+//! An in-process fake server for tests and examples. It speaks the wire protocol and stores objects in memory.
 //!
-//! No quorum, no disk, no other process; but it can be told to misbehave, which real servers do only when it hurts. Several started together
-//! share one store, as the nodes of a cluster seem to their clients. Three keyspaces exist: `default` (the last write wins),
-//! `siblings` and `registers`.
+//! It has no quorums and no disk, but it can misbehave on demand. Servers that are started together share one store, so
+//! they look like a cluster to clients. There are three keyspaces: `default` (last write wins), `siblings` and
+//! `registers`.
 
 mod security;
 
@@ -36,26 +36,26 @@ use rustls::{ServerConfig, ServerConnection, StreamOwned};
 
 use crate::security::Security;
 
-/// What a server does with requests on keys.
+/// How a server handles data requests.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Behaviour {
     Proper,
-    /// Answers what it has read at a time in reverse order.
+    /// Answers the requests of each socket read in reverse order.
     Reversed,
-    /// Does nothing and says nothing.
+    /// Neither executes nor answers requests.
     Silent,
-    /// Says nothing even to newcomers, as a machine without power.
+    /// Does not even answer the handshake, like a machine without power.
     Dead,
     Refusing(Refusal),
-    /// Says that it does not know.
+    /// Answers that the outcome is unknown.
     Unsure,
     /// Closes the connection without an answer.
     HangingUp,
-    /// Answers with bytes that are no frame.
+    /// Answers with bytes that are not a valid frame.
     Garbling,
-    /// Answers with a frame that claims to be longer than any may be.
+    /// Answers with a frame whose length field exceeds the limit.
     Boasting,
-    /// Answers requests that nobody made.
+    /// Answers with a request id that the client never sent.
     Inventing,
     /// Changes the last byte of each answer to a single request.
     Damaging,
@@ -82,14 +82,14 @@ struct Node {
     cluster: Arc<Cluster>,
 }
 
-/// What the nodes share.
+/// State shared by all nodes.
 #[derive(Debug)]
 struct Cluster {
     epoch: AtomicU64,
     started_at: Instant,
     clock: AtomicU64,
     ring: Ring,
-    /// Where clients reach a member, and how many shards it has.
+    /// The client address and shard count of each member.
     known: Mutex<HashMap<NodeId, (Arc<str>, u16)>>,
     objects: Mutex<HashMap<Bytes, EncodedObject>>,
 }
@@ -99,7 +99,7 @@ const CLUSTER_ID: u64 = 0xfa4e;
 const TLS_FIRST_BYTE: u8 = 0x16;
 
 impl FakeServer {
-    /// A cluster of one node with one shard, on a port of its own.
+    /// Starts a cluster of one node with one shard, on a free port.
     ///
     /// # Panics
     /// If no port can be opened on the loopback address.
@@ -107,7 +107,8 @@ impl FakeServer {
         FakeServer::start_cluster(1, 1).remove(0)
     }
 
-    /// One that lets only this user in, also over TLS. Its certificate is for 127.0.0.1, signed by an authority of its own.
+    /// Starts a server that admits only this user and also accepts TLS. Its certificate is for 127.0.0.1 and is signed
+    /// by its own CA.
     ///
     /// # Panics
     /// As [`FakeServer::start`].
@@ -115,7 +116,7 @@ impl FakeServer {
         FakeServer::start_members(1, 1, || Security::closed(user, password)).remove(0)
     }
 
-    /// A cluster of `nodes` nodes with `shards` shards each, in as many racks.
+    /// Starts a cluster of `nodes` nodes with `shards` shards each, one node per rack.
     ///
     /// # Panics
     /// As [`FakeServer::start`].
@@ -161,12 +162,12 @@ impl FakeServer {
         FakeServer { node }
     }
 
-    /// Where clients reach it, `HOST:PORT`.
+    /// The client address, as `HOST:PORT`.
     pub fn address(&self) -> String {
         self.node.address.to_string()
     }
 
-    /// The certificate of the authority by which clients know it, as PEM; empty if it speaks no TLS.
+    /// The CA certificate that verifies this server, as PEM. Empty without TLS.
     pub fn ca_file(&self) -> &str {
         self.node.security.tls.as_ref().map_or("", |tls| &tls.ca_file)
     }
@@ -176,39 +177,39 @@ impl FakeServer {
         self.node.security.tls.as_ref().map(|tls| tls.config.clone())
     }
 
-    /// Lets the user in no more. Open connections of the user end with the next request.
+    /// Removes the user. The user's open connections are closed at their next request.
     pub fn remove_user(&self, user: &str) {
         self.node.security.remove(user);
     }
 
-    /// From now on.
+    /// Sets the behaviour for all later requests.
     pub fn behave(&self, behaviour: Behaviour) {
         *lock(&self.node.behaviour) = behaviour;
     }
 
-    /// Requests on keys that were read so far, each item of a batch counted.
+    /// The number of data requests received so far. Each item of a batch counts as one.
     pub fn requests(&self) -> u64 {
         self.node.requests.load(Ordering::SeqCst)
     }
 
-    /// The shards that connections have asked for so far, in order, also those that were not let in.
+    /// The shards that connections have asked for so far, in order, including rejected connections.
     pub fn wanted_shards(&self) -> Vec<Option<ShardIndex>> {
         lock(&self.node.wanted_shards).clone()
     }
 
-    /// The whole cluster is in this epoch from now on.
+    /// Sets the epoch of the whole cluster.
     pub fn set_epoch(&self, epoch: u64) {
         self.node.cluster.epoch.store(epoch, Ordering::SeqCst);
     }
 
-    /// Ends all connections; new ones are taken.
+    /// Closes all connections. New ones are still accepted.
     pub fn disconnect_all(&self) {
         for connection in lock(&self.node.connections).drain(..) {
             let _ = connection.shutdown(Shutdown::Both);
         }
     }
 
-    /// Dies: ends all connections and takes no new ones.
+    /// Closes all connections and stops accepting new ones.
     pub fn stop(&self) {
         if !self.node.is_stopped.swap(true, Ordering::SeqCst) {
             // Wakes the accepting thread, which then drops the listener.
@@ -254,7 +255,7 @@ impl Node {
         let _ = socket.shutdown(Shutdown::Both);
     }
 
-    /// Reads, answers what was read at a time with one write, until the client leaves or is left.
+    /// Serves a connection until either side closes it. The replies to each socket read are sent in one write.
     fn converse(&self, mut stream: impl Read + Write, is_encrypted: bool) {
         let mut principal = Principal::Anonymous;
         let (mut buffer, mut chunk) = (BytesMut::new(), vec![0; 64 * 1024]);
@@ -308,7 +309,7 @@ impl Node {
         }
     }
 
-    /// On whose behalf the client sends `message`, who was `known` before.
+    /// Authenticates `message` and returns its principal. `known` is the connection's principal so far.
     fn identify(&self, message: &ClientMessage, is_encrypted: bool, known: Principal) -> Result<Principal, LoginError> {
         match message {
             ClientMessage::Hello(hello) => {
@@ -320,7 +321,7 @@ impl Node {
         }
     }
 
-    /// False if the connection is to end.
+    /// Appends the reply to `out`. Returns false if the connection must be closed.
     fn answer(&self, id: u32, message: ClientMessage, out: &mut Vec<u8>) -> bool {
         match message {
             ClientMessage::Hello(_) if *lock(&self.behaviour) == Behaviour::Dead => {}
@@ -358,7 +359,8 @@ impl Node {
         true
     }
 
-    /// What the behaviour makes of a request, and whether the connection goes on; `None` if it is to be answered.
+    /// Applies the configured misbehaviour and returns whether the connection stays open. `None` means that the request
+    /// is to be answered normally.
     fn misbehave(&self, id: u32, requests: u64, out: &mut Vec<u8>) -> Option<bool> {
         self.requests.fetch_add(requests, Ordering::SeqCst);
         match *lock(&self.behaviour) {
@@ -385,7 +387,7 @@ impl Node {
         }
     }
 
-    /// All keys that a query asks for, as one shard with all virtual nodes would list them.
+    /// Lists all keys that match the query, as a shard that owns all virtual nodes would.
     fn keys(&self, query: &KeyQuery) -> DataReply {
         let objects = lock(&self.cluster.objects);
         let live = objects.iter().filter(|(_, object)| !object.is_deleted());
@@ -510,7 +512,7 @@ impl Cluster {
     }
 }
 
-/// Changes a register, once.
+/// Applies a change to a register, at most once even if it is retried.
 fn make(
     key: &ObjectKey,
     change: &Change,

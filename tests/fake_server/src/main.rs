@@ -1,4 +1,4 @@
-//! The same as a program, for the load generator to work at its limit. It prints its address first.
+//! Runs the fake server as a process, to measure the load generator's own limit. Prints its address first.
 
 fn main() {
     let server = rondo_fake_server::FakeServer::start();

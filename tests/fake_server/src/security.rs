@@ -23,12 +23,12 @@ pub(crate) struct Security {
 #[derive(Debug)]
 pub(crate) struct ServerTls {
     pub(crate) config: Arc<ServerConfig>,
-    /// The certificate of the authority, as PEM.
+    /// The CA certificate, as PEM.
     pub(crate) ca_file: String,
 }
 
 impl Security {
-    /// Lets nobody in but this user, who may do everything.
+    /// Admits only this user, who may read and write all keyspaces.
     pub(crate) fn closed(user: &str, password: &str) -> Security {
         let rights = Rights {
             keyspaces: vec![KeyspaceRight { keyspace: "*".to_owned(), may_write: true }],
@@ -54,7 +54,7 @@ impl Security {
 }
 
 impl ServerTls {
-    /// With a certificate for 127.0.0.1, signed by a new authority.
+    /// Creates a certificate for 127.0.0.1, signed by a new CA.
     fn new() -> ServerTls {
         let authority_key = KeyPair::generate().expect("the system has random numbers");
         let mut authority = CertificateParams::default();

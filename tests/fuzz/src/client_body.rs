@@ -1,4 +1,4 @@
-//! What a client says: an opcode, then a body.
+//! Fuzzes the decoding of client requests.
 
 use bytes::Bytes;
 use rondo_protocol::wire::reply::Refusal;
@@ -7,7 +7,7 @@ use rondo_protocol::wire::{
     BatchRequest, ClientMessage, Decoded, HEADER_BYTES, Header, decode_client, encode_batch, encode_data, encode_keys,
 };
 
-/// What a client says: an opcode, then a body.
+/// Decodes a client request (an opcode, then a body) and checks that it encodes to the same bytes.
 pub fn client_body(input: &[u8]) {
     let Some((&opcode, body)) = input.split_first() else { return };
     let header = Header { opcode, body_bytes: body.len() as u32, request_id: 1, flags: 0 };

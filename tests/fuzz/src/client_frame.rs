@@ -1,10 +1,10 @@
-//! A stream of bytes, as a client's connection reads it.
+//! Fuzzes the framing of a client connection's byte stream.
 
 use bytes::BytesMut;
 use rondo_protocol::limits::FRAME_BODY_BYTES_MAX;
 use rondo_protocol::wire::{HEADER_BYTES, decode_client, next_frame};
 
-/// A stream of bytes, as a client's connection reads it.
+/// Splits a byte stream into frames, checks their bodies and decodes them.
 pub fn client_frame(stream: &[u8]) {
     let mut buffer = BytesMut::from(stream);
     let mut read = 0;

@@ -1,8 +1,9 @@
-//! A small file or page, as a disk gives it back: which format, whether somebody sealed it again, then the bytes.
+//! Fuzzes the on-disk formats of small files and pages. The input is a byte that selects the format, a byte that says
+//! whether to seal the data again, and the data.
 
 use rondo_storage::testing::Format;
 
-/// A small file or page, as a disk gives it back.
+/// Decodes a small file or page and checks that the result decodes to itself.
 pub fn disk_format(input: &[u8]) {
     let [choice, sealing, bytes @ ..] = input else { return };
     let format = Format::ALL[usize::from(*choice) % Format::ALL.len()];
@@ -15,7 +16,7 @@ pub fn disk_format(input: &[u8]) {
     }
 }
 
-/// Good bytes of every format, to begin from: a name, then an input.
+/// A valid input for every format, as seeds: a name and the bytes.
 pub fn disk_samples() -> impl Iterator<Item = (String, Vec<u8>)> {
     Format::ALL.into_iter().enumerate().map(|(choice, format)| {
         let input = [&[choice as u8, 1], format.sample().as_slice()].concat();

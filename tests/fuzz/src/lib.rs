@@ -1,7 +1,7 @@
-//! The bodies of the fuzz targets. Each takes any bytes, and panics if a law is broken.
+//! The bodies of the fuzz targets. Each accepts arbitrary bytes and panics if an invariant is violated.
 //!
-//! `cargo fuzz` runs them for hours behind a compiler that watches which way they take; the test below runs every one of
-//! them for seconds, on the stable compiler, with inputs drawn from a seed.
+//! `cargo fuzz` runs them for hours, guided by coverage. The test below runs each for seconds on the stable compiler,
+//! with deterministic mutations of the seeds.
 
 #[cfg(test)]
 #[macro_use]
@@ -34,7 +34,7 @@ mod tests {
     use super::targets;
     use std::panic::{self, AssertUnwindSafe};
 
-    /// Changed inputs for each seed of a target.
+    /// The number of mutated inputs per seed of a target.
     const CHANGES: usize = 4000;
 
     /// Marsaglia's xorshift: the same numbers in every run.
@@ -49,7 +49,7 @@ mod tests {
         }
     }
 
-    /// One to four bytes become others, or bytes go, come, or are doubled.
+    /// Applies one to four random mutations: truncate, delete, insert, duplicate or overwrite bytes.
     fn change(input: &mut Vec<u8>, random: &mut Random) {
         const ODD: [u8; 8] = [0, 1, 2, 0x10, 0x7F, 0x80, 0xFE, 0xFF];
         for _ in 0..=random.below(4) {

@@ -1,4 +1,4 @@
-//! Canonical bytes of an object, from a peer or a disk.
+//! Fuzzes the decoding of objects, as read from a peer or a disk.
 
 use bytes::{Bytes, BytesMut};
 use rondo_protocol::causality::Hlc;
@@ -6,7 +6,7 @@ use rondo_protocol::object::EncodedObject;
 use rondo_protocol::register::RegisterRecord;
 use rondo_protocol::view::ConflictPolicy;
 
-/// Canonical bytes of an object, from a peer or a disk.
+/// Decodes the canonical bytes of an object and checks its invariants.
 pub fn object(bytes: &[u8]) {
     let Ok(object) = EncodedObject::decode(Bytes::copy_from_slice(bytes)) else { return };
     assert_eq!(object.bytes(), bytes);
@@ -14,7 +14,7 @@ pub fn object(bytes: &[u8]) {
     object.append_context(1, &mut context);
     assert!(object.siblings().all(|sibling| object.seen().covers(sibling.dot)));
     if RegisterRecord::of(&object).is_none() {
-        // What has expired by the end of time is deleted, and that is an object too.
+        // At the maximum time all values with a TTL have expired. The result must still be a valid object.
         let over = object.at(Hlc(u64::MAX), &mut BytesMut::new());
         assert_eq!(over.expires_at(), None);
         assert_eq!(EncodedObject::decode(over.bytes().clone()), Ok(over));

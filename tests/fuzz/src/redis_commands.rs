@@ -1,11 +1,11 @@
-//! What a Redis client sends: a stream of commands, each of which gets exactly one reply.
+//! Fuzzes the parsing and execution of Redis commands.
 
 use std::collections::BTreeMap;
 
 use bytes::{Bytes, BytesMut};
 use rondo_redis::{Arguments, ClientFacts, KeyRequest, KeyState, Moment, NodeFacts, Parser, Reply, Session, Step};
 
-/// What a Redis client sends: a stream of commands, each of which gets exactly one reply.
+/// Executes a stream of Redis commands and checks that each gets exactly one reply.
 pub fn redis_commands(stream: &[u8]) {
     let address = ([127, 0, 0, 1], 6379).into();
     let mut session = Session::new(ClientFacts { id: 1, from: address, to: address, since: 0 }, false);
@@ -42,7 +42,7 @@ fn handle(arguments: &Arguments, session: &mut Session, keys: &mut BTreeMap<Byte
         }
         Step::Login(_, hello) => session.log_in(hello, &node, out),
         Step::Replied | Step::Quit | Step::Reset => {}
-        // The shard replies to the others.
+        // In a node, the shard replies to the remaining steps.
         _ => Reply::new(out, protocol).null(),
     }
 }

@@ -1,9 +1,9 @@
-//! What a node answers: an opcode, then a body.
+//! Fuzzes the client's decoding of replies.
 
 use bytes::Bytes;
 use rondo_protocol::wire::{ClientReply, DataAnswer, Header, decode_reply};
 
-/// What a node answers: an opcode, then a body.
+/// Decodes a reply (an opcode, then a body) and checks that the decoded data is no larger than the body.
 pub fn reply_body(input: &[u8]) {
     let Some((&opcode, body)) = input.split_first() else { return };
     let header = Header { opcode, body_bytes: body.len() as u32, request_id: 1, flags: 0 };

@@ -1,4 +1,4 @@
-//! What fuzzing begins from: the golden frames of the protocol, and good bytes of everything that is kept on disk.
+//! The seed inputs for fuzzing: the golden frames of the protocol and valid samples of all on-disk formats.
 
 use crate::{
     client_body, client_frame, context, disk_format, disk_samples, object, peer_body, redis_commands, reply_body,
@@ -10,13 +10,13 @@ use std::path::Path;
 /// Bytes of a frame's header.
 const HEADER_BYTES: usize = 20;
 
-/// One fuzz target: its name, its body, and the inputs that it begins from.
+/// A fuzz target and its seed inputs.
 pub struct Target {
-    /// Its name, and that of its corpus.
+    /// The name of the target and of its corpus.
     pub name: &'static str,
-    /// Takes any input, and panics if a law is broken.
+    /// Accepts any input and panics if an invariant is violated.
     pub body: fn(&[u8]),
-    /// A name and bytes for each.
+    /// The name and the bytes of each seed input.
     pub seeds: Vec<(String, Vec<u8>)>,
 }
 
@@ -32,7 +32,7 @@ pub fn targets() -> Vec<Target> {
         Target { name: "client_body", body: client_body, seeds: bodies().collect() },
         Target { name: "reply_body", body: reply_body, seeds: bodies().collect() },
         Target { name: "peer_body", body: peer_body, seeds: bodies().collect() },
-        // Behind what the table of `stored` and `replicate` in `docs/spec/wire.md` puts before it.
+        // The offsets come from the tables for `stored` and `replicate` in `docs/spec/wire.md`.
         Target { name: "context", body: context, seeds: tail("stored", HEADER_BYTES + 32) },
         Target { name: "object", body: object, seeds: tail("replicate", HEADER_BYTES + 24 + 4 + 13 + 4) },
         Target { name: "redis_commands", body: redis_commands, seeds: redis_dialogues() },
@@ -56,7 +56,7 @@ fn golden_frames() -> Vec<(String, Vec<u8>)> {
     frames
 }
 
-/// Hexadecimal digits in lines, with comments between.
+/// Parses a hex dump, skipping comment lines.
 fn bytes_of(text: &str) -> Vec<u8> {
     let digits: Vec<u8> = text
         .lines()
@@ -68,7 +68,7 @@ fn bytes_of(text: &str) -> Vec<u8> {
     digits.chunks_exact(2).map(|pair| pair[0] * 16 + pair[1]).collect()
 }
 
-/// Two records of a batch, and their number before them: a key's object, and a clock bound.
+/// A record count followed by a log batch of two records: an object and a clock bound.
 fn batch() -> Vec<u8> {
     let mut heads = [0; 64];
     (heads[0], heads[2], heads[4], heads[8]) = (1, 4, 6, 9);
@@ -76,7 +76,7 @@ fn batch() -> Vec<u8> {
     [&[2][..], &heads, b"\x01\x00kk", b"object", &7_u64.to_le_bytes()].concat()
 }
 
-/// Commands of each kind, as lines and as arrays.
+/// Commands of each kind, in inline form and as RESP arrays.
 fn redis_dialogues() -> Vec<(String, Vec<u8>)> {
     let lines = "SET a 1 EX 10 NX GET\r\nINCRBY a 5\r\nINCRBYFLOAT a 0.5\r\nMGET a b 'c \\' d'\r\nMULTI\r\nAPPEND a \"x\\x41\"\r\nPING\r\nDEL a b\r\nEXEC\r\n\
                  HELLO 3 AUTH a b SETNAME c\r\nSETRANGE a 5 x\r\nGETRANGE a -3 -1\r\nEXPIRE a 10 GT\r\nPTTL a\r\nGETEX a PERSIST\r\nCOMMAND DOCS get\r\n\

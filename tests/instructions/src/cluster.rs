@@ -1,4 +1,4 @@
-//! Nodes of one shard each, linked in memory, and a client of the first one.
+//! A cluster of single-shard nodes linked in memory, and a client of the first node.
 
 use core::time::Duration;
 use std::sync::Arc;
@@ -42,15 +42,15 @@ struct Node {
 /// One side of a link.
 struct Link {
     ticket: Ticket,
-    /// The index of the node at the other side, and its link to this one.
+    /// The index of the peer node. `peer_link` is the index of the peer's link to this node.
     peer: usize,
     peer_link: usize,
-    /// What is to arrive there.
+    /// Bytes sent but not yet delivered to the peer.
     sent: Vec<u8>,
 }
 
 impl Cluster {
-    /// Each of `count` nodes is a replica of all keys.
+    /// Creates a cluster of `count` nodes, each a replica of all keys.
     pub fn new(count: usize) -> Cluster {
         let now = Now { instant: Instant(1_000_000_000), wall: Hlc::from_millis(1_790_000_000_000) };
         let mut nodes: Vec<Node> = (0..count).map(|index| Node::open(index, count, now)).collect();
@@ -65,7 +65,8 @@ impl Cluster {
         cluster
     }
 
-    /// Sends these requests, and has `take` look at the bytes of the answers. Nothing is copied, for that would count.
+    /// Sends the requests and passes the bytes of the replies to `take`. Nothing is copied, because a copy would add to
+    /// the instruction count.
     pub fn ask(&mut self, requests: &[u8], take: impl FnMut(&[u8])) {
         self.now = Now { instant: self.now.instant + INTERVAL, wall: Hlc(self.now.wall.0 + Hlc::from_millis(1).0) };
         let Node { shard, clients, outputs, .. } = &mut self.nodes[0];
@@ -82,7 +83,7 @@ impl Cluster {
         self.run(take);
     }
 
-    /// Until nothing is left to do.
+    /// Runs all nodes until they are idle, then passes the replies to `take`.
     fn run(&mut self, mut take: impl FnMut(&[u8])) {
         let mut is_busy = true;
         while core::mem::take(&mut is_busy) {
@@ -102,7 +103,7 @@ impl Cluster {
         clients.measure(self.now.instant);
     }
 
-    /// Passes on what a node has sent on a link. False if it was nothing.
+    /// Delivers the bytes that a node has sent on a link. Returns false if there were none.
     fn deliver(&mut self, from: usize, link: usize) -> bool {
         let Link { peer, peer_link, .. } = self.nodes[from].links[link];
         let sent = core::mem::take(&mut self.nodes[from].links[link].sent);
@@ -150,7 +151,7 @@ impl Node {
         Node { shard, log, clients, outputs: Outputs::new(), links: Vec::new(), _directory: directory }
     }
 
-    /// Lets a client in.
+    /// Performs the handshake of a client connection.
     fn welcome(&mut self, now: Now) -> Ticket {
         let mut hello = Vec::new();
         ClientHello::new("instructions", None).encode(1, &mut hello);
@@ -162,7 +163,7 @@ impl Node {
         self.clients.open(&greeting, &hello, now.instant)
     }
 
-    /// Performs what the shard decides, until it waits for others.
+    /// Ends the turn and performs the shard's outputs until there are no more.
     fn end_turn(&mut self, now: Now) {
         loop {
             self.shard.end_turn(now, &mut self.outputs);
@@ -188,7 +189,7 @@ impl Node {
                 let peer = links.states().find(|state| state.link == Some(link.ticket)).expect("it is open").peer;
                 encode_envelope(links.version(link.ticket), stamp, &links.clock(peer.node), &message, &mut link.sent);
             }
-            // All that a shard does besides: nothing here depends on it.
+            // The measurement does not depend on the other outputs.
             Output::Link(_)
             | Output::Read { .. }
             | Output::Store(_)

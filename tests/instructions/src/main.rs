@@ -1,8 +1,8 @@
-//! Serves requests for values of 1 KB without sockets and threads, so that callgrind counts the same instructions in each run.
-//! `cargo xtask instructions` runs it, and compares the result with `kept.toml`.
+//! Serves requests for 1 KB values without sockets or threads, so that callgrind counts the same instructions in each
+//! run. `cargo xtask instructions` runs it and compares the result with `kept.toml`.
 //!
-//! Usage: `rondo-instructions CASE`. The instructions inside [`measured`] count: requests are decoded, answered from memory or written to the
-//! log, and the answers encoded.
+//! Usage: `rondo-instructions CASE`. Only the instructions inside [`measured`] count: decoding the requests, reading
+//! from memory or writing to the log, and encoding the replies.
 
 mod cluster;
 
@@ -17,9 +17,9 @@ use rondo_protocol::wire::{ClientReply, DataAnswer, decode_reply, encode_data, n
 
 use cluster::Cluster;
 
-/// Requests that arrive together, as from a client that keeps so many in flight.
+/// The number of requests that arrive together, as from a client with this many in flight.
 const TOGETHER: u32 = 16;
-/// Arrivals that are measured: so many that the rare work of a shard has its share.
+/// The number of measured rounds: enough to include a fair share of a shard's infrequent work.
 const ROUNDS: u32 = 250;
 const KEYS: u32 = 1000;
 const VALUE_BYTES: usize = 1024;
@@ -30,13 +30,13 @@ enum Kind {
     Put,
 }
 
-/// A measurement by its name: the kind of the requests, the nodes that hold each key, and how many of them must answer.
+/// The benchmark cases: name, kind of request, number of replicas and consistency level.
 const CASES: [(&str, Kind, usize, Level); 5] = [
     ("get", Kind::Get, 1, Level::One),
     ("put", Kind::Put, 1, Level::One),
     ("quorum-get", Kind::Get, 3, Level::Quorum),
     ("quorum-put", Kind::Put, 3, Level::Quorum),
-    // The same as `get`, with two superfluous checksums of all answers. The check has to notice them.
+    // The same as `get`, plus two needless checksums of all replies. The check must detect this regression.
     (PLANTED, Kind::Get, 1, Level::One),
 ];
 const PLANTED: &str = "planted-get";
@@ -55,7 +55,7 @@ fn main() -> ExitCode {
     let rounds: Vec<Vec<u32>> =
         (0..ROUNDS).map(|round| (0..TOGETHER).map(|place| number(round, place)).collect()).collect();
     let frames: Vec<Vec<u8>> = rounds.iter().map(|numbers| requests(kind, level, numbers)).collect();
-    // Once before it counts, so that buffers have their size.
+    // A warm-up round, so that the buffers have grown before the measurement.
     let bytes = check(&mut cluster, &frames[0], kind, &rounds[0]);
     let answered = measured(&mut cluster, &frames, name == PLANTED);
     assert_eq!(answered, bytes * frames.len(), "all rounds are answered alike");
@@ -63,7 +63,7 @@ fn main() -> ExitCode {
     ExitCode::SUCCESS
 }
 
-/// Callgrind collects from here to the end of this function.
+/// The measured region: callgrind counts only inside this function.
 #[inline(never)]
 fn measured(cluster: &mut Cluster, rounds: &[Vec<u8>], is_planted: bool) -> usize {
     let mut bytes = 0;
@@ -78,7 +78,7 @@ fn measured(cluster: &mut Cluster, rounds: &[Vec<u8>], is_planted: bool) -> usiz
     bytes
 }
 
-/// Spread over the keys, and the same in each run.
+/// Picks a key number. The choice is spread over all keys and is the same in each run.
 fn number(round: u32, place: u32) -> u32 {
     (round * TOGETHER + place).wrapping_mul(0x9e37_79b1) % KEYS
 }
@@ -101,7 +101,7 @@ fn value(number: u32) -> Bytes {
     Bytes::from(vec![number as u8; VALUE_BYTES])
 }
 
-/// Sends requests, and checks that each is answered as it should be. Returns the bytes of the answers.
+/// Sends the requests and checks each reply. Returns the total size of the replies in bytes.
 fn check(cluster: &mut Cluster, frames: &[u8], kind: Kind, numbers: &[u32]) -> usize {
     let (mut answers, mut answered) = (BytesMut::new(), Vec::new());
     cluster.ask(frames, |bytes| answers.extend_from_slice(bytes));

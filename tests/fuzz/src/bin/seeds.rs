@@ -1,4 +1,4 @@
-//! Writes the corpora that fuzzing begins from: `seeds DIRECTORY`.
+//! Writes the initial fuzzing corpora: `seeds DIRECTORY`.
 
 use std::path::PathBuf;
 use std::{env, fs, io};
