@@ -1,7 +1,9 @@
-//! The figures: CPU of the server per operation, latency, memory; beside a plain TCP echo, and Redis where there is one.
+//! The benchmarks: server CPU per operation, latency and memory, compared with a plain TCP echo and, if installed,
+//! Redis.
 //!
-//! Rates say more about the machine's neighbours than about rondo, so the unit is microseconds of server CPU per operation
-//! (all its threads, all its nodes), and each figure is given as a ratio to an echo of the same bytes at the same depth in the same run.
+//! On a shared machine, throughput depends mostly on other tenants. The unit is therefore microseconds of server CPU
+//! per operation, over all threads and nodes. Each figure is also given as a ratio to an echo of the same bytes at the
+//! same depth in the same run.
 
 mod beside;
 mod big;
@@ -35,19 +37,19 @@ use crate::proc::{cpu_seconds, dist, json, output};
 use crate::servers::{Cluster, Server};
 use report::{Figure, Report};
 
-/// Connections of every load.
+/// The number of connections in each load.
 const CONNECTIONS: usize = 50;
-/// Bytes of every value.
+/// The size of each value, in bytes.
 const VALUE_BYTES: usize = 1024;
-/// Keys of the Redis that is measured beside rondo: as many as rondo's cached ones.
+/// The number of keys in the Redis cases: the same as in rondo's cached cases.
 const REDIS_KEYS: u64 = 10_000;
-/// Requests that one connection keeps in flight: the two depths of the budgets.
+/// The pipeline depths (requests in flight per connection) for which budgets are defined.
 const DEPTHS: [usize; 2] = [1, 16];
 
 /// Options of `cargo xtask bench`.
 #[derive(Args)]
 pub struct BenchOptions {
-    /// A tenth of the time for each case: enough to see that all works, too short to quote.
+    /// Run each case for a tenth of the time: enough for a smoke test, too short to quote.
     #[arg(long)]
     quick: bool,
     /// Measure `target/dist/rondo` as it is, for example after `cargo xtask dist`, instead of building it.
@@ -56,39 +58,42 @@ pub struct BenchOptions {
     /// Write the figures as JSON to this file (`-` for standard output, instead of the table).
     #[arg(long, value_name = "FILE")]
     json: Option<PathBuf>,
-    /// Measure only this.
+    /// Measure only this part.
     #[arg(long, value_name = "PART")]
     only: Option<Part>,
-    /// The rondo binary of another version: compare each case with it and with Redis, in turns. With `--only healing`, what an idle cluster
-    /// of it takes at the same time is the budget of ours.
+    /// The rondo binary of another version: compare each case with it and with Redis, in alternating turns. With
+    /// `--only healing`, the CPU of its idle cluster, measured at the same time, is the budget for this version.
     #[arg(long, value_name = "PROGRAM")]
     beside: Option<PathBuf>,
     #[command(flatten)]
     big: big::BigOptions,
 }
 
-/// What can be measured by itself.
+/// The parts that can be measured separately.
 #[derive(Clone, Copy, clap::ValueEnum)]
 enum Part {
-    /// What healing costs the requests beside it, and an idle cluster.
+    /// The effect of repair on request latency, and the CPU of an idle cluster.
     Healing,
-    /// How much more the load generator can ask than a shard can answer.
+    /// The load generator's peak rate compared with a shard's.
     Generator,
-    /// What metrics cost: their scrape, the requests beside it, and measuring a request.
+    /// The cost of metrics: a scrape, its effect on requests, and the instrumentation of a request.
     Metrics,
-    /// What HTTP costs beside the binary protocol.
+    /// The cost of REST compared with the binary protocol.
     Rest,
-    /// Registers beside strict quorums, and beside etcd. Not in the table of all.
+    /// Registers compared with strict quorums and with etcd. Not part of the default run.
     Registers,
-    /// Two shards beside one. Not in the table of all.
+    /// Two shards compared with one. Not part of the default run.
     Shards,
-    /// The slowest gets beside checkpoints and merges. Not in the table of all.
+    /// The tail latency of gets during checkpoints and merges. Not part of the default run.
     Tails,
-    /// What clients feel while a cluster grows and shrinks, with a picture. Takes some minutes, and is not in the table of all.
+    /// Client latency while a cluster grows and shrinks, with a chart. Takes several minutes. Not part of the default
+    /// run.
     Growth,
-    /// Ten minutes at full load while nodes are killed: is every acknowledged write there? Not in the table of all.
+    /// Ten minutes at full load while nodes are killed, then a check of every acknowledged write. Not part of the
+    /// default run.
     Kills,
-    /// Data many times the memory, beside Kvrocks. Needs root, 30 GB of disk and an hour or more. Not in the table of all.
+    /// Data many times larger than memory, compared with Kvrocks. Needs root, 30 GB of disk and an hour or more. Not
+    /// part of the default run.
     Big,
 }
 
@@ -155,13 +160,13 @@ fn cargo_program() -> String {
     std::env::var("CARGO").unwrap_or_else(|_| "cargo".to_owned())
 }
 
-/// What cargo has printed, or the program that it ran.
+/// Runs cargo and returns its stdout, which includes that of a program that it runs.
 fn cargo(arguments: &str) -> Result<String, String> {
     let printed = output(Command::new(cargo_program()).args(arguments.split_whitespace()))?;
     Ok(String::from_utf8_lossy(&printed).into_owned())
 }
 
-/// The echo moves the bytes of a get: a small request, an answer with a value.
+/// Measures the echo with the message sizes of a get: a small request and a reply with a value.
 fn measure_echo(options: &BenchOptions, report: &mut Report) -> Result<(), String> {
     let sizes = (64, VALUE_BYTES + 64);
     for depth in DEPTHS {
@@ -200,12 +205,12 @@ fn cluster(nodes: usize, flags: &[&str]) -> Result<Cluster, String> {
     Cluster::start(&dist("rondo"), nodes, flags)
 }
 
-/// The load generator's `verb` on a cluster, with values of [`VALUE_BYTES`] and more `arguments`.
+/// The load generator's command `verb` for a cluster, with values of [`VALUE_BYTES`] and further `arguments`.
 fn loadgen(cluster: &Cluster, verb: &str, arguments: &str) -> Command {
     loadgen_at(["--addr", &cluster.addresses()], verb, arguments)
 }
 
-/// The same at another target.
+/// The load generator's command `verb` for any target.
 fn loadgen_at(target: [&str; 2], verb: &str, arguments: &str) -> Command {
     let mut command = Command::new(dist("rondo-loadgen"));
     command.arg(verb).args(target).args(["--quiet", "--value-size", &VALUE_BYTES.to_string()]);
@@ -213,7 +218,7 @@ fn loadgen_at(target: [&str; 2], verb: &str, arguments: &str) -> Command {
     command
 }
 
-/// How long to measure, and where the result goes.
+/// The load generator's flags for the warm-up, the duration and JSON output.
 fn window(seconds: u64) -> [String; 4] {
     ["--warmup=1s".to_owned(), format!("--duration={seconds}s"), "--json".to_owned(), "-".to_owned()]
 }
@@ -224,19 +229,19 @@ fn load(cluster: &Cluster, seconds: u64, arguments: &str) -> Result<Value, Strin
     load_at(["--addr", &cluster.addresses()], &pids, seconds, arguments)
 }
 
-/// Does the same at another target, whose processes are `pids`.
+/// Like `load`, for any target. `pids` are the target's processes.
 fn load_at(target: [&str; 2], pids: &[u32], seconds: u64, arguments: &str) -> Result<Value, String> {
     json(loadgen_watching(target, pids, arguments).args(window(seconds)))
 }
 
-/// A run of the load generator that also measures the CPU of the processes `pids`.
+/// The load generator's `run` command, which also measures the CPU of the processes `pids`.
 fn loadgen_watching(target: [&str; 2], pids: &[u32], arguments: &str) -> Command {
     let mut command = loadgen_at(target, "run", arguments);
     command.args(pids.iter().map(|pid| format!("--server-pid={pid}")));
     command
 }
 
-/// What the load generator is told for gets or puts, so many in flight on each connection.
+/// The load generator's arguments for gets or puts at this pipeline depth.
 fn arguments_of(kind: &str, depth: usize) -> String {
     format!("--reads {} --depth {depth} --cpus 1", u8::from(kind == "get"))
 }
@@ -258,7 +263,8 @@ fn measure_case(
     Ok(figure)
 }
 
-/// Runs `converse` on [`CONNECTIONS`] threads for some seconds, with the thread's number and the end; returns the sum of the answers.
+/// Runs `converse` on [`CONNECTIONS`] threads for `seconds`, passing the thread's number and the end time. Returns the
+/// sum of their reply counts.
 fn converse_on_all(
     seconds: u64,
     converse: impl Fn(u64, Instant) -> io::Result<u64> + Copy + Send + 'static,
@@ -274,18 +280,18 @@ fn fill(cluster: &Cluster, keys: u64, arguments: &str) -> Result<(), String> {
     output(loadgen(cluster, "load", arguments).args(["--keys", &keys.to_string()])).map(|_| ())
 }
 
-/// A number that the load generator says; none where it has measured nothing.
+/// A numeric field of the load generator's result; NaN if it was not measured.
 fn number(value: &Value, field: &str) -> f64 {
     value[field].as_f64().unwrap_or(f64::NAN)
 }
 
-/// Not a number if there are none.
+/// The median; NaN if there are no numbers.
 fn median(mut numbers: Vec<f64>) -> f64 {
     numbers.sort_by(f64::total_cmp);
     numbers.get(numbers.len() / 2).copied().unwrap_or(f64::NAN)
 }
 
-/// Progress goes to the terminal, so that `--json -` stays clean.
+/// Prints progress to stderr, so that the output of `--json -` stays clean.
 fn say(what: &str) {
     eprintln!("measuring {what} …");
 }

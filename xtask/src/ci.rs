@@ -28,7 +28,7 @@ pub struct CiOptions {
     /// Leave these steps out.
     #[arg(long, value_name = "STEPS", value_delimiter = ',', value_parser = step_names(), hide_possible_values = true)]
     skip: Vec<String>,
-    /// Seeds that the simulator runs.
+    /// The number of seeds that the simulator runs.
     #[arg(long, default_value_t = 1000)]
     seeds: u64,
     /// First seed.
@@ -48,7 +48,7 @@ pub fn run(options: &CiOptions) -> Result<(), String> {
         println!("\n=== {}", step.name);
         let (start, failed_before, others_before) = (Instant::now(), count.failed, count.passed + count.skipped);
         let outcome = perform(step, options, &mut count);
-        // A step without a harness counts as one test, and so does one that broke before its harness could count.
+        // A step without a test harness counts as one test, as does a step that fails before its harness reports.
         if let Err(why) = &outcome {
             println!("{why}");
             count.failed = count.failed.max(failed_before + 1);

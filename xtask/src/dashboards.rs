@@ -1,7 +1,7 @@
-//! Grafana's dashboards, from a page that a person can read.
+//! Generates Grafana dashboards from short TOML pages.
 //!
-//! `grafana/dashboards/NAME.toml` says what each panel asks, and nothing else; the JSON beside it is what Grafana loads. All that
-//! is the same for every panel is said here once: the data source, the variables, the layout (three in a row), the looks.
+//! `grafana/dashboards/NAME.toml` defines only the content of each panel; Grafana loads the JSON next to it. This
+//! module adds the common parts: the data source, the variables, the layout (three panels per row) and the style.
 
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -9,10 +9,10 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// The version of Grafana's dashboard format that is written; later Grafanas read it, too.
+/// The version of Grafana's dashboard schema that is written. Later Grafana releases read it too.
 const SCHEMA_VERSION: u32 = 39;
 const PANELS_PER_ROW: usize = 3;
-/// In columns, of which Grafana cuts a row into 24.
+/// The panel width in grid columns. A Grafana row has 24.
 const PANEL_WIDTH: usize = 24 / PANELS_PER_ROW;
 const PANEL_HEIGHT: usize = 8;
 
@@ -20,17 +20,17 @@ const PANEL_HEIGHT: usize = 8;
 #[serde(deny_unknown_fields)]
 struct Page {
     title: String,
-    /// Which question the whole page answers.
+    /// The question that the page answers.
     description: String,
     #[serde(default)]
     source: Source,
-    /// What it can be narrowed to beside some nodes: labels of `rondo_requests_total`.
+    /// Labels of `rondo_requests_total` by which the page can be filtered, in addition to the nodes.
     #[serde(default)]
     choices: Vec<String>,
     panel: Vec<Panel>,
 }
 
-/// The programs whose numbers a page shows.
+/// The programs whose metrics a page shows.
 #[derive(Deserialize, Clone, Copy, Default)]
 #[serde(rename_all = "kebab-case")]
 enum Source {
@@ -40,12 +40,12 @@ enum Source {
 }
 
 impl Source {
-    /// The choices at the top of a page by which its panels select series.
+    /// The dashboard variables by which the panels select their series.
     fn variables(self) -> Vec<Value> {
         match self {
             Source::Nodes => vec![
                 variable("cluster", "label_values(rondo_ready, job)", false),
-                // `up` is there for dead nodes, too.
+                // `up` also has a series for dead nodes.
                 variable("node", "label_values(up{job=\"$cluster\"}, instance)", true),
             ],
             Source::LoadGenerators => {
@@ -60,18 +60,18 @@ impl Source {
 #[serde(deny_unknown_fields)]
 struct Panel {
     title: String,
-    /// What to make of the answer.
+    /// How to interpret the panel.
     description: String,
     unit: Unit,
-    /// Where trouble begins: a red line.
+    /// The warning threshold, drawn as a red line.
     limit: Option<f64>,
-    /// What it means if there is nothing to draw. A panel without this must never be empty.
+    /// The text shown when there is no data. A panel without it must never be empty.
     nothing: Option<String>,
-    /// Queries by the name of what they draw, which may hold labels as in `{{instance}}`.
+    /// The queries by legend. A legend may contain labels, as in `{{instance}}`.
     lines: BTreeMap<String, String>,
 }
 
-/// What is measured, by the names of this project.
+/// The unit of a panel, as named in the TOML pages.
 #[derive(Deserialize, Clone, Copy, PartialEq)]
 #[serde(rename_all = "kebab-case")]
 enum Unit {
@@ -88,7 +88,7 @@ enum Unit {
 }
 
 impl Unit {
-    /// The name that Grafana has for it.
+    /// Grafana's name for the unit.
     fn of_grafana(self) -> &'static str {
         match self {
             Unit::YesNo | Unit::Alarm => "none",
@@ -111,7 +111,7 @@ pub fn write() -> Result<(), String> {
     Ok(())
 }
 
-/// The text of a dashboard: a line for each panel, so that a change can be read.
+/// Serializes a dashboard with one line per panel, to keep diffs readable.
 fn written(mut dashboard: Value) -> String {
     let panels = dashboard["panels"].take();
     let panels: Vec<String> = panels.as_array().into_iter().flatten().map(Value::to_string).collect();
@@ -119,7 +119,7 @@ fn written(mut dashboard: Value) -> String {
     format!("{dashboard}\n").replace("\"panels\":null", &lines)
 }
 
-/// What each JSON file should hold.
+/// The path and the expected content of each JSON file.
 fn generate() -> Result<Vec<(PathBuf, Value)>, String> {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../grafana/dashboards");
     let entries = fs::read_dir(&folder).map_err(|error| format!("cannot read {}: {error}", folder.display()))?;
@@ -165,14 +165,14 @@ fn dashboard(name: &str, page: &Page) -> Result<Value, String> {
     }))
 }
 
-/// A choice at the top of a page, filled by Prometheus.
+/// A dashboard variable whose values come from a Prometheus query.
 fn variable(name: &str, query: &str, takes_many: bool) -> Value {
     let mut variable = json!({
         "name": name,
         "type": "query",
         "datasource": data_source(),
         "query": { "query": query, "refId": name },
-        // Looked up again when the time changes, so that nodes come and go.
+        // Refresh when the time range changes, so that added and removed nodes show up.
         "refresh": 2,
         "sort": 3,
         "multi": takes_many,
@@ -219,7 +219,7 @@ fn drawn(place: usize, panel: &Panel) -> Result<Value, String> {
     }))
 }
 
-/// Grafana's name, looks and options of a band for each series: green where it is `good`, else red.
+/// The panel type, field defaults and options for a band per series: green for the value `good`, else red.
 fn band(good: u8) -> (&'static str, Value, Value) {
     let meaning = |value: u8| json!({ "text": if value == 1 { "yes" } else { "no" }, "color": if value == good { "green" } else { "red" } });
     let looks = json!({
@@ -233,7 +233,7 @@ fn band(good: u8) -> (&'static str, Value, Value) {
     )
 }
 
-/// The same of a curve for each series, with a red line at `limit`.
+/// The panel type, field defaults and options for a curve per series, with a red line at `limit`.
 fn curves(limit: Option<f64>) -> (&'static str, Value, Value) {
     let mut looks = json!({ "min": 0, "custom": { "fillOpacity": 8, "showPoints": "never", "spanNulls": false } });
     if let Some(limit) = limit {

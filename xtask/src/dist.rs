@@ -1,7 +1,8 @@
-//! Builds the programs for a release, in two steps: the compiler learns from a benchmark which code runs most, and then arranges all code for
-//! that. The gain is a tenth of the CPU of a request.
+//! Builds the release programs with profile-guided optimisation: an instrumented build runs a benchmark, and the final
+//! build uses the profile. This saves a tenth of the CPU per request.
 //!
-//! Code that the benchmark does not run is taken for rare, and gets slower. So the benchmark has to ask for everything that users do often.
+//! Code that the benchmark does not run is treated as cold and gets slower, so the benchmark must cover all common
+//! operations.
 
 use std::env;
 use std::fs;
@@ -18,7 +19,7 @@ pub fn run() -> Result<(), String> {
     let profile = directory.join("rondo.profdata");
     eprintln!("building programs that count what they run …");
     compile(&format!("-Cprofile-generate={}", directory.display()))?;
-    // The programs that cargo has run for the build have counted, too, and so has an earlier benchmark.
+    // Discard the profile data of build scripts and of earlier benchmarks.
     if directory.exists() {
         fs::remove_dir_all(&directory).map_err(|error| format!("{}: {error}", directory.display()))?;
     }
@@ -29,11 +30,11 @@ pub fn run() -> Result<(), String> {
     compile(&format!("-Cprofile-use={}", profile.display()))
 }
 
-/// The program that adds up what the others have counted. It has to be of the same LLVM as the compiler. Toolchains that do not come
-/// from rustup name theirs in `LLVM_PROFDATA`.
+/// Finds `llvm-profdata`, which merges the profile data. It must match the compiler's LLVM version. For toolchains that
+/// do not come from rustup, set `LLVM_PROFDATA`.
 fn llvm_profdata() -> Result<PathBuf, String> {
     if let Some(named) = env::var_os("LLVM_PROFDATA") {
-        // Tried now, and not after the first build.
+        // Try it now, to fail before the first build.
         return output(Command::new(&named).args(["merge", "--version"])).map(|_| named.into());
     }
     let printed = output(Command::new("rustc").args(["--print", "target-libdir"]))?;
@@ -53,10 +54,10 @@ fn files_in(directory: &Path) -> Result<Vec<PathBuf>, String> {
     entries.map(|entry| entry.map(|entry| entry.path()).map_err(|error| error.to_string())).collect()
 }
 
-/// Builds the programs with this flag for the compiler, behind those of the user's `RUSTFLAGS`.
+/// Builds the programs with this compiler flag appended to the user's `RUSTFLAGS`.
 fn compile(flag: &str) -> Result<(), String> {
     let said = env::var("RUSTFLAGS").unwrap_or_default();
     let flags: Vec<&str> = said.split_whitespace().chain([flag]).collect();
-    // This variable separates flags by a character that no path has.
+    // This variable separates flags with 0x1f, so paths may contain spaces.
     bench::build(&[("CARGO_ENCODED_RUSTFLAGS", &flags.join("\u{1f}"))])
 }

@@ -1,7 +1,8 @@
-//! A plain TCP echo: the floor that the kernel sets, measured in the same run as everything else.
+//! A plain TCP echo: the kernel's baseline cost, measured in the same run as everything else.
 //!
-//! One blocking thread a connection on both sides; the server answers all whole requests of a read with one write, which
-//! is the best a server can do at any depth. Sizes are those of rondo's own requests and answers, so that the same bytes cross the socket.
+//! Both sides use one blocking thread per connection. The server answers all complete requests of a read with one
+//! write, which is optimal at any depth. The message sizes match rondo's, so the same number of bytes crosses the
+//! socket.
 
 use std::io::{self, Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -19,8 +20,8 @@ pub fn serve(request_bytes: usize, reply_bytes: usize) -> Result<(), String> {
     Ok(())
 }
 
-/// Sends `first` messages of `said_bytes`, then one for each message of `heard_bytes` that it receives, until the other side closes
-/// the connection or `ends` is reached. Returns the number of received messages.
+/// Sends `first` messages of `said_bytes`, then one for each message of `heard_bytes` that it receives, until the other
+/// side closes the connection or `ends` is reached. Returns the number of received messages.
 pub fn converse(
     mut stream: TcpStream,
     heard_bytes: usize,

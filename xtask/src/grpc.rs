@@ -1,4 +1,5 @@
-//! Makes the code of the gRPC messages from `docs/spec/rondo.proto`. It is committed, so that a build of rondo needs no compiler for it.
+//! Generates the code of the gRPC messages from `docs/spec/rondo.proto`. The code is committed, so that building rondo
+//! needs no protobuf compiler.
 
 use std::fs;
 use std::path::Path;
@@ -8,7 +9,7 @@ use prost::Message;
 const SPEC: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/spec");
 const CODE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../src/api/grpc/generated");
 
-/// Writes the committed files anew.
+/// Regenerates the committed files.
 pub fn write() -> Result<(), String> {
     generate(Path::new(CODE)).map_err(|error| format!("the code of docs/spec/rondo.proto: {error}"))
 }

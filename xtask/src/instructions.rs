@@ -1,6 +1,7 @@
-//! Counts the instructions that a request takes, and fails if they are many more than the kept ones.
+//! Counts the instructions per request and fails if they have grown too far above the stored baseline.
 //!
-//! The time of a request depends on what else the machine does. The instructions of `tests/instructions` do not, so each change is compared.
+//! The duration of a request depends on other load on the machine. The instruction counts of `tests/instructions` do
+//! not, so every change can be checked.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -11,19 +12,20 @@ use serde::{Deserialize, Serialize};
 
 use crate::proc::{cargo, output, release};
 
-/// The requests that are counted, as `rondo-instructions` calls them.
+/// The measured cases, as named by `rondo-instructions`.
 const CASES: [&str; 4] = ["get", "put", "quorum-get", "quorum-put"];
-/// A case with superfluous work, and the same without. If the difference is not found, the check is worthless.
+/// A case with needless work, and the same case without it. The check must detect the difference.
 const PLANTED: (&str, &str) = ("planted-get", "get");
-/// A case may take this many times the kept instructions.
+/// The allowed ratio of a case's instructions to its baseline.
 const GROWTH_MAX: f64 = 1.15;
 
-/// Makes the C library copy large buffers in a loop on every processor. Callgrind would count an instruction for each byte of `rep movsb`.
+/// Makes glibc copy large buffers in a loop on every processor. Callgrind would count one instruction per byte of
+/// `rep movsb`.
 const COPYING: &str = "glibc.cpu.x86_rep_movsb_threshold=1000000000:glibc.cpu.x86_rep_stosb_threshold=1000000000";
 
 #[derive(Args)]
 pub struct InstructionsOptions {
-    /// Keep the present figures instead of comparing with the kept ones.
+    /// Store the current counts as the new baseline instead of comparing with it.
     #[arg(long)]
     renew: bool,
 }
@@ -31,7 +33,7 @@ pub struct InstructionsOptions {
 /// The content of `kept.toml`.
 #[derive(Serialize, Deserialize)]
 struct Kept {
-    /// The compiler of these figures.
+    /// The compiler version that produced these counts.
     rustc: String,
     instructions: BTreeMap<String, u64>,
 }
@@ -40,12 +42,12 @@ fn path() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/instructions/kept.toml")
 }
 
-/// Compares the instructions of each case with the kept ones.
+/// Compares the instructions of each case with the baseline.
 pub fn check() -> Result<(), String> {
     run(&InstructionsOptions { renew: false })
 }
 
-/// Compares the instructions of each case with the kept ones, or keeps them.
+/// Compares the instructions of each case with the baseline, or renews the baseline.
 pub fn run(options: &InstructionsOptions) -> Result<(), String> {
     let has_valgrind = Command::new("valgrind").arg("--version").output().is_ok();
     let obstacle = match cfg!(target_arch = "x86_64") {
@@ -86,24 +88,24 @@ pub fn run(options: &InstructionsOptions) -> Result<(), String> {
     Err(format!("{}{compiler}: {remedy}", troubles.join(", ")))
 }
 
-/// Builds the program that is counted, with the same optimisation wherever it is built.
+/// Builds the measured program, with the same optimisation on every machine.
 fn build() -> Result<(), String> {
     let mut cargo = cargo();
     cargo.args(["build", "--release", "--quiet", "--package", "rondo-instructions"]);
-    // Incremental builds inline less, which makes a fifth of difference.
+    // Incremental builds inline less, which changes the counts by a fifth.
     output(cargo.env("CARGO_INCREMENTAL", "0")).map(|_| ())
 }
 
-/// What is wrong with the figure of a case, if it is too much.
+/// Returns an error message if a case's count exceeds the allowed growth.
 fn grown(case: &str, kept: u64, found: u64) -> Option<String> {
     let growth = found as f64 / kept as f64;
     (GROWTH_MAX < growth).then(|| format!("{case} takes {found} instructions, {growth:.2} times the kept {kept}"))
 }
 
-/// The instructions of one request of a case.
+/// Counts the instructions per request of a case.
 fn count(case: &str) -> Result<u64, String> {
     let mut valgrind = Command::new("valgrind");
-    // Its own words go to the standard output, too.
+    // `--log-fd=1` sends valgrind's own messages to stdout too.
     valgrind.args(["--tool=callgrind", "--callgrind-out-file=/dev/null", "--toggle-collect=*measured*", "--log-fd=1"]);
     let printed = output(valgrind.arg(release("rondo-instructions")).arg(case).env("GLIBC_TUNABLES", COPYING))?;
     let printed = String::from_utf8_lossy(&printed);

@@ -1,4 +1,5 @@
-//! Chores of the project: `cargo xtask ci` is everything a change must pass, `cargo xtask bench` the figures.
+//! The project's development tasks: `cargo xtask ci` runs all checks that a change must pass, and `cargo xtask bench`
+//! runs the benchmarks.
 
 #[cfg(test)]
 #[macro_use]
@@ -19,7 +20,7 @@ mod style;
 use clap::{Parser, Subcommand};
 use std::process::ExitCode;
 
-/// Chores of the rondo project.
+/// Development tasks of the rondo project.
 #[derive(Parser)]
 #[command(name = "cargo xtask", bin_name = "cargo xtask")]
 struct Cli {
@@ -31,19 +32,20 @@ struct Cli {
 enum Chore {
     /// Run every check that a change must pass; the last line counts the tests.
     Ci(ci::CiOptions),
-    /// Build the programs for a release: twice, with a benchmark in between that shows the compiler what runs most.
+    /// Build the release programs with profile-guided optimisation: two builds with a benchmark in between.
     Dist,
-    /// Measure CPU per operation, latency and memory of the shipped binary, beside a plain TCP echo in the same run.
+    /// Measure CPU per operation, latency and memory of the shipped binary, compared with a plain TCP echo in the same
+    /// run.
     Bench(Box<bench::BenchOptions>),
     /// Measure the log: durable puts that share no sync, and the recovery after a crash.
     BenchStorage(bench::storage::StorageOptions),
     /// Count the instructions of a request, and fail if they have grown by more than 15 % (needs valgrind).
     Instructions(instructions::InstructionsOptions),
-    /// Write Grafana's dashboards (JSON) from the pages beside them (TOML).
+    /// Generate Grafana's dashboards (JSON) from the pages next to them (TOML).
     Dashboards,
     /// Write the Rust code for the messages and services of `docs/spec/rondo.proto`.
     Grpc,
-    /// The echo server that the benchmark measures beside rondo (started by it).
+    /// The echo server that the benchmark starts as its baseline.
     #[command(hide = true)]
     EchoServer {
         /// Bytes of each request.

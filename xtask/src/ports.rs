@@ -4,8 +4,8 @@ use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::ops::Range;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-/// Below the ports that Linux gives to outgoing connections, and below those of the tests. A port that the kernel chooses
-/// can be chosen again, for the next server or for a connection, before its server has bound it.
+/// The port range, below Linux's ephemeral ports and below those of the tests. A kernel-chosen port could be assigned
+/// again, to the next server or to a connection, before its server binds it.
 const PORTS: Range<u16> = 10_000..20_000;
 
 /// An address that is free, and that this process has not handed out among its last 10,000.

@@ -1,10 +1,10 @@
-//! Other processes: where our own programs lie, what they print, and what the kernel says of them.
+//! Helpers for other processes: the paths of the workspace's binaries, their output, and their statistics in `/proc`.
 
 use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
 
-/// Runs a program to its end: what it has printed, or what it complained of.
+/// Runs a program to completion. Returns its stdout, or an error with its stderr.
 pub fn output(command: &mut Command) -> Result<Vec<u8>, String> {
     let name = command.get_program().display().to_string();
     let output = command.output().map_err(|error| format!("cannot start {name}: {error}"))?;
@@ -24,7 +24,7 @@ pub fn json(command: &mut Command) -> Result<serde_json::Value, String> {
     serde_json::from_slice(&output(command)?).map_err(|error| format!("{command:?} prints no JSON: {error}"))
 }
 
-/// CPU seconds that the present threads of process `pid` have used so far, in the kernel too.
+/// The CPU seconds (user and kernel) that the live threads of process `pid` have used so far.
 pub fn cpu_seconds(pid: u32) -> Result<f64, String> {
     let path = format!("/proc/{pid}/task");
     let threads = fs::read_dir(&path).map_err(|error| format!("{path}: {error}"))?;
@@ -36,7 +36,7 @@ pub fn cpu_seconds(pid: u32) -> Result<f64, String> {
     Ok(nanos.sum::<u64>() as f64 / 1e9)
 }
 
-/// Seconds so far for which the host has withheld this machine's virtual cores, all added up. 0 on a machine of its own.
+/// The steal time so far, in seconds, summed over all virtual cores. 0 on a physical machine.
 pub fn stolen_seconds() -> Result<f64, String> {
     let text = fs::read_to_string("/proc/stat").map_err(|error| format!("/proc/stat: {error}"))?;
     // The eighth number of the first line, in hundredths of a second.
@@ -49,12 +49,12 @@ pub fn resident_bytes(pid: u32) -> Result<u64, String> {
     number(pid, "status", "VmRSS:").map(|kib| kib * 1024)
 }
 
-/// Bytes that process `pid` has had written to devices so far.
+/// The bytes that process `pid` has written to devices so far.
 pub fn written_bytes(pid: u32) -> Result<u64, String> {
     number(pid, "io", "write_bytes:")
 }
 
-/// What stands behind `name` in a file that the kernel keeps of process `pid`.
+/// Reads the number that follows `name` in `/proc/PID/FILE`.
 pub fn number(pid: u32, file: &str, name: &str) -> Result<u64, String> {
     let path = format!("/proc/{pid}/{file}");
     let text = fs::read_to_string(&path).map_err(|error| format!("{path}: {error}"))?;
@@ -76,7 +76,7 @@ fn built(profile: &str, name: &str) -> PathBuf {
     target().join(profile).join(name)
 }
 
-/// Where cargo puts what it builds.
+/// Cargo's target directory.
 pub fn target() -> PathBuf {
     std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| PathBuf::from("target"), PathBuf::from)
 }

@@ -1,4 +1,4 @@
-//! Servers that the benchmark starts, waits for, and always ends again.
+//! Starts the servers of a benchmark, waits until they are ready, and stops them on drop.
 
 use std::fs::File;
 use std::io::{BufRead, BufReader, Read, Write};
@@ -18,14 +18,14 @@ use crate::ports::free_address;
 
 /// How long a server may take to answer for the first time.
 const READY_WITHIN: Duration = Duration::from_secs(60);
-/// How long a server may take to end.
+/// How long a server may take to exit.
 const ENDS_WITHIN: Duration = Duration::from_secs(30);
-/// How long keys may move.
+/// How long rebalancing or repair may take.
 const MOVED_WITHIN: Duration = Duration::from_secs(1800);
 /// The last lines of each node's log that an error quotes.
 const QUOTED_LOG_LINES: usize = 5;
 
-/// A child process that ends with its owner.
+/// A server process that is stopped on drop.
 pub struct Server {
     child: Child,
     pub address: SocketAddr,
@@ -36,14 +36,14 @@ impl Server {
         self.child.id()
     }
 
-    /// The echo of this very program.
+    /// Starts this program as an echo server.
     pub fn echo(sizes: (usize, usize)) -> Result<Server, String> {
         let (request, reply) = (sizes.0.to_string(), sizes.1.to_string());
         let program = std::env::current_exe().map_err(|error| error.to_string())?;
         Server::start(&program, &["echo-server", "--request-bytes", &request, "--reply-bytes", &reply])
     }
 
-    /// A program that serves and prints its address first.
+    /// Starts a server program that prints its address as its first line.
     pub fn start(program: &Path, arguments: &[&str]) -> Result<Server, String> {
         let mut child = Command::new(program)
             .args(arguments)
@@ -58,8 +58,8 @@ impl Server {
         Ok(Server { child, address })
     }
 
-    /// A redis-server; `None` where there is none on this machine. With a directory it syncs each write to its log before it answers,
-    /// otherwise it has no persistence.
+    /// Starts a `redis-server`; `None` if it is not installed. With a directory it syncs each write to its log before
+    /// it replies; otherwise it has no persistence.
     pub fn redis(durable_in: Option<&Path>) -> Result<Option<Server>, String> {
         let address = free_address()?;
         let mut command = Command::new("redis-server");
@@ -72,7 +72,8 @@ impl Server {
             command.args(["--appendonly", "yes", "--appendfsync", "always", "--auto-aof-rewrite-percentage", "0"]);
             command.arg("--dir").arg(directory);
         }
-        // On the core that the first node has in its cases. A process is pinned as the thread that starts it.
+        // Pin Redis to the same core as the first rondo node. A process inherits the affinity of the thread that starts
+        // it.
         let start = || {
             core_affinity::set_for_current(CoreId { id: 0 });
             spawn_if_installed(&mut command, address)
@@ -83,7 +84,7 @@ impl Server {
         Ok(Some(server))
     }
 
-    /// Ends it at once: no clean stop.
+    /// Kills the process without a clean stop.
     pub fn kill(&mut self) {
         let _ = self.child.kill();
         let _ = self.child.wait();
@@ -91,7 +92,7 @@ impl Server {
 }
 
 impl Drop for Server {
-    /// Lets it end by itself: only then does a program write what it has counted for `cargo xtask dist`.
+    /// Stops the process cleanly first, because only then does it write its profile data for `cargo xtask dist`.
     fn drop(&mut self) {
         if let Ok(None) = self.child.try_wait() {
             let _ = kill_process(Pid::from_child(&self.child), Signal::TERM);
@@ -102,13 +103,13 @@ impl Drop for Server {
 }
 
 pub struct Etcd {
-    /// They end before their data goes.
+    /// Declared first, so that the nodes stop before their data is deleted.
     pub nodes: Vec<Server>,
     _directory: TempDir,
 }
 
 impl Etcd {
-    /// `None` if there is no etcd on this machine.
+    /// Starts a three-node etcd cluster. `None` if etcd is not installed.
     pub fn start() -> Result<Option<Etcd>, String> {
         let directory = TempDir::with_prefix("rondo-bench-").map_err(|error| error.to_string())?;
         let peers = (0..3).map(|_| free_address()).collect::<Result<Vec<_>, _>>()?;
@@ -136,21 +137,22 @@ impl Etcd {
 
 /// A rondo cluster on loopback.
 pub struct Cluster {
-    /// Its nodes, in order. They end before their data goes.
+    /// The nodes, in order. Declared first, so that they stop before their data is deleted.
     pub nodes: Vec<Server>,
-    /// How each node is started.
+    /// The command that starts each node.
     commands: Vec<Command>,
-    /// What all of them are told.
+    /// The flags passed to all nodes.
     flags: Vec<String>,
     admins: Vec<SocketAddr>,
-    /// Where the first one takes HTTP.
+    /// The HTTP address of the first node.
     pub http: SocketAddr,
-    /// Where it keeps its data: `nI` is the directory of node I.
+    /// The parent of the data directories: `nI` is the directory of node I.
     pub directory: TempDir,
 }
 
 impl Cluster {
-    /// Starts `count` nodes from `program` with these `flags` (and one shard, if they say nothing else), and waits until all are ready.
+    /// Starts `count` nodes of `program` with these `flags` and waits until all are ready. Each has one shard unless
+    /// the flags say otherwise.
     pub fn start(program: &Path, count: usize, flags: &[&str]) -> Result<Cluster, String> {
         let directory = TempDir::with_prefix("rondo-bench-").map_err(|error| error.to_string())?;
         let http = free_address()?;
@@ -158,7 +160,7 @@ impl Cluster {
         let (nodes, commands, admins) = (Vec::new(), Vec::new(), Vec::new());
         let mut cluster = Cluster { nodes, commands, flags, admins, http, directory };
         let peers = (0..count).map(|_| free_address()).collect::<Result<Vec<_>, _>>()?;
-        // One that is alone is a cluster of its own.
+        // A single node has an empty join list and forms its own cluster.
         let join: Vec<String> = peers.iter().filter(|_| 1 < count).map(SocketAddr::to_string).collect();
         for peer in &peers {
             cluster.add(program, *peer, &join)?;
@@ -172,7 +174,7 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// Another node becomes a member, and owns nothing yet.
+    /// Starts another node and joins it to the cluster. It owns no keys yet.
     pub fn join(&mut self) -> Result<(), String> {
         let first = &self.commands[0];
         let peer = first.get_args().find_map(|flag| flag.to_str()?.strip_prefix("--peer-listen=").map(str::to_owned));
@@ -183,7 +185,7 @@ impl Cluster {
 
     fn add(&mut self, program: &Path, peer: SocketAddr, join: &[String]) -> Result<(), String> {
         let (index, client, admin) = (self.nodes.len(), free_address()?, free_address()?);
-        // By itself each node would take the first ones.
+        // Assign cores explicitly; by default every node would use the first ones.
         let core = index % thread::available_parallelism().map_or(1, NonZeroUsize::get);
         let log = File::create(self.log_of(index)).map_err(|error| format!("cannot create a log: {error}"))?;
         let mut command = Command::new(program);
@@ -215,13 +217,13 @@ impl Cluster {
         self.admins[0]
     }
 
-    /// Waits until no keys move.
+    /// Waits until rebalancing has finished.
     pub fn wait_until_ring_stays(&self) -> Result<(), String> {
         let stays = || http_get(self.admins[0], "/admin/cluster").is_ok_and(|said| said.contains("\"steps_left\":0"));
         wait_within("the ring", MOVED_WITHIN, stays)
     }
 
-    /// Kills these nodes at once, starts them again, and gives the time from the start until all are ready.
+    /// Kills these nodes at once and restarts them. Returns the time from the restart until all are ready.
     pub fn restart_killed(&mut self, victims: Range<usize>) -> Result<Duration, String> {
         self.nodes[victims.clone()].iter_mut().for_each(Server::kill);
         let began = Instant::now();
@@ -232,7 +234,7 @@ impl Cluster {
         Ok(began.elapsed())
     }
 
-    /// A node ends, and begins again without anything on its disk.
+    /// Kills a node, deletes its data directory and restarts it.
     pub fn lose_disk(&mut self, index: usize) -> Result<(), String> {
         self.nodes[index].kill();
         let lost = self.directory.path().join(format!("n{index}"));
@@ -241,14 +243,14 @@ impl Cluster {
         self.wait_until_ready()
     }
 
-    /// Do all nodes have what the others have?
+    /// Whether all nodes report being in sync.
     pub fn is_in_sync(&self) -> bool {
         let is_in_sync =
             |admin| http_get(admin, "/health/in-sync").is_ok_and(|answer| answer.ends_with("\r\n\r\nin sync\n"));
         self.admins.iter().all(|admin| is_in_sync(*admin))
     }
 
-    /// Waits for that; how long it took.
+    /// Waits until all nodes are in sync and returns the time that took.
     pub fn wait_until_in_sync(&self) -> Result<Duration, String> {
         let began = Instant::now();
         wait_within("rondo", MOVED_WITHIN, || self.is_in_sync())?;
@@ -265,7 +267,7 @@ impl Cluster {
         self.directory.path().join(format!("n{index}.log"))
     }
 
-    /// Adds to an error what each node has logged last.
+    /// Appends the last lines of each node's log to an error.
     pub fn with_logs(&self, error: String) -> String {
         let mut lines = vec![error];
         for (index, command) in self.commands.iter().enumerate() {
@@ -287,7 +289,7 @@ impl Cluster {
         http_get(self.admins[0], "/metrics")
     }
 
-    /// A series of the first node's `/metrics`; not a number if it is not there.
+    /// The value of a series in the first node's `/metrics`; NaN if it is missing.
     pub fn metric(&self, series: &str) -> f64 {
         // Shards report four times a second.
         std::thread::sleep(Duration::from_millis(500));
@@ -301,7 +303,7 @@ pub fn spawn(command: &mut Command, address: SocketAddr) -> Result<Server, Strin
     spawn_if_installed(command, address)?.ok_or_else(|| format!("{} is missing", command.get_program().display()))
 }
 
-/// `None` if there is no such program on this machine.
+/// Starts a server. `None` if the program is not installed.
 fn spawn_if_installed(command: &mut Command, address: SocketAddr) -> Result<Option<Server>, String> {
     match command.spawn() {
         Ok(child) => Ok(Some(Server { child, address })),
@@ -310,12 +312,12 @@ fn spawn_if_installed(command: &mut Command, address: SocketAddr) -> Result<Opti
     }
 }
 
-/// The whole answer of an admin port, head included.
+/// Sends a GET and returns the whole response, including its headers.
 pub fn http_get(admin: SocketAddr, path: &str) -> std::io::Result<String> {
     ask(admin, &format!("GET {path}"))
 }
 
-/// The same to any request without a body, a method and a path.
+/// Sends `request` (a method and a path) without a body, and returns the whole response.
 fn ask(admin: SocketAddr, request: &str) -> std::io::Result<String> {
     let mut stream = TcpStream::connect(admin)?;
     stream.set_read_timeout(Some(Duration::from_secs(5)))?;

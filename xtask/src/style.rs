@@ -63,7 +63,7 @@ fn in_prose(text: &str) -> Option<&'static str> {
     })
 }
 
-/// A file beside a `tests/main.rs` runs only if that file or the manifest names it.
+/// Finds a test file that never runs: a file next to a `tests/main.rs` must be named by that file or by the manifest.
 fn test_without_module(path: &Path) -> Option<String> {
     let directory = path.parent().filter(|directory| directory.ends_with("tests"))?;
     let module = path.file_name()?.to_str()?.strip_suffix(".rs").filter(|module| *module != "main")?;

@@ -1,7 +1,7 @@
-//! Every case in turns with another version of rondo, and with Redis, in memory and durable.
+//! Compares every case with another version of rondo and with Redis, both in memory and durable.
 //!
-//! Other work on the machine changes even the CPU time of a request. So all servers run at once, the load takes turns between them, and medians
-//! count.
+//! Other work on the machine affects even the CPU time of a request. So all servers run at once, the load alternates
+//! between them, and medians are reported.
 
 use std::path::Path;
 
@@ -13,9 +13,9 @@ use super::{BenchOptions, arguments_of, cluster, loadgen_at, loadgen_watching, m
 use crate::proc::{json, output};
 use crate::servers::{Cluster, Server};
 
-/// Turns that each server has in each case.
+/// The number of turns per server and case.
 const ROUNDS: usize = 15;
-/// A turn is short, so that the machine is as fast for all servers of a round.
+/// Turns are short, so that all servers of a round see the same machine conditions.
 const TURN: [&str; 4] = ["--warmup=200ms", "--duration=600ms", "--json", "-"];
 
 /// A server or cluster that is compared.
@@ -42,7 +42,7 @@ impl Contestant {
         [&self.target[0], &self.target[1]]
     }
 
-    /// CPU of the server for each request of a turn, in microseconds.
+    /// Runs one turn and returns the server's CPU per request, in microseconds.
     fn take_turn(&self, case: &Case) -> Result<f64, String> {
         let levels = if self.is_redis { String::new() } else { case.levels() };
         let arguments = format!("{} {} {levels}", arguments_of(case.kind, case.depth), case.arguments());
@@ -68,7 +68,7 @@ pub fn measure(other: &Path, options: &BenchOptions, report: &mut Report) -> Res
             Contestant::of_cluster("this version".to_owned(), &ours),
             Contestant::of_cluster(other.display().to_string(), &theirs),
         ];
-        // It has no quorums.
+        // Redis has no quorums, so it takes part only in the single-node cases.
         contestants.extend(redis.iter().filter(|_| nodes == 1).map(|(name, redis)| Contestant::of_redis(name, redis)));
         for contestant in &contestants {
             output(&mut loadgen_at(contestant.target(), "load", &format!("--keys {HOT_KEYS}")))?;
@@ -98,7 +98,7 @@ fn compare(contestants: &[Contestant], case: &Case, options: &BenchOptions) -> R
     let standings = contestants().zip(&micros).map(|(contestant, theirs)| Standing {
         name: contestant.name.clone(),
         cpu_micros: median(theirs.clone()),
-        // Of the same round each: what has slowed one of them has mostly slowed both.
+        // Compare within each round: noise that slowed one server has usually slowed both.
         ours_to_theirs: median(micros[0].iter().zip(theirs).map(|(ours, theirs)| ours / theirs).collect()),
     });
     Ok(Comparison { case: case.name, depth: case.depth, standings: standings.collect() })

@@ -1,4 +1,4 @@
-//! What the compiler learns from (`cargo xtask dist`): all that users ask for often, a second each.
+//! The training workload for profile-guided optimisation (`cargo xtask dist`): a second of each common operation.
 
 use super::report::Report;
 use super::{BenchOptions, CONNECTIONS, DEPTHS, REDIS_KEYS, cluster, load_at, registers, rest, rondo, say, shards};

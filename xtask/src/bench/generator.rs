@@ -1,7 +1,7 @@
-//! Is the load generator ever what is measured? Its peak on one core, beside the peak of a shard.
+//! Checks that the load generator is not the bottleneck, by comparing its peak on one core with a shard's.
 //!
-//! Against a server that only answers from memory, it is the generator that works at its limit. Both peaks are given per core, that
-//! is as the processor time of an operation, and the ratio says how many times as much the generator can ask as one shard can answer.
+//! Against a fake server that answers from memory, the generator runs at its own limit. Both peaks are given as CPU
+//! time per operation. Their ratio is how many times more requests the generator can send than one shard can answer.
 
 use serde_json::Value;
 
@@ -11,15 +11,15 @@ use crate::proc::output;
 use crate::servers::Server;
 
 const KEYS: u64 = 1_000;
-/// The generator is to be able to ask this many times as much as a shard can answer.
+/// The required ratio of the generator's peak rate to a shard's.
 const RATIO_MIN: f64 = 1.5;
 
-/// What is asked, and how a shard that is alone answers it.
+/// The name of each case and its load generator arguments.
 const CASES: [(&str, &str); 2] = [("gets", "--reads 1 -r one"), ("9 gets to 1 put", "--reads 0.9 -r one -w one")];
 
 /// Adds both peaks and their ratio.
 pub fn measure(options: &BenchOptions, report: &mut Report) -> Result<(), String> {
-    // It speaks the protocol, answers from memory, and does nothing else.
+    // The fake server speaks the protocol and answers from memory.
     cargo("build --profile dist --quiet --package rondo-fake-server")?;
     let echo = Server::start(&dist("rondo-fake-server"), &[])?;
     let address = echo.address.to_string();

@@ -1,8 +1,9 @@
-//! What clients feel while three nodes become five, and three again: a timeline and a picture of it.
+//! Measures client latency while a cluster grows from three nodes to five and shrinks again. Produces a timeline and a
+//! chart.
 //!
-//! One load goes on all the time, half of what three nodes can take with a p99 of 10 ms. Beside it two nodes join, are given their part of
-//! the keys, give it back and go. Each second's p99 is compared with those from before anything changed, so the machine's neighbours
-//! matter less.
+//! A constant load runs at half of the rate that three nodes sustain with a p99 of 10 ms. Meanwhile two nodes join,
+//! receive their share of the keys, hand it back and leave. Each second's p99 is compared with those before the first
+//! change, which reduces the effect of other tenants of the machine.
 
 use std::fmt::Write;
 use std::process::{Child, Command, Stdio};
@@ -18,14 +19,14 @@ use crate::servers::Cluster;
 
 /// Two gigabytes of values.
 const KEYS: u64 = 2_000_000;
-/// The highest rate that holds it is the peak.
+/// The latency and error objective. The peak is the highest rate that meets it.
 const OBJECTIVE: &str = "--slo p99=10ms --slo errors=0.01%";
 /// How long each rate is tried.
 const TRIAL_SECONDS: u64 = 5;
-/// How long nothing changes, before and after.
+/// The duration of each phase without changes.
 const CALM: Duration = Duration::from_secs(20);
 const PICTURE: &str = "docs/growth.svg";
-/// What happens, one after the other.
+/// The names of the phases, in order.
 const PHASES: [&str; 5] = ["three nodes", "two join, keys move", "five nodes", "two leave, keys move", "three nodes"];
 
 /// One second of the load.
@@ -37,7 +38,7 @@ struct Second {
     p99_millis: f64,
 }
 
-/// Adds how much slower requests are while keys move, and writes the picture.
+/// Reports the slowdown of requests while keys move, and writes the chart.
 pub fn measure(options: &BenchOptions, report: &mut Report) -> Result<(), String> {
     let mut cluster = cluster(3, &[])?;
     let keys = if options.quick { KEYS / 20 } else { KEYS };
@@ -95,7 +96,8 @@ fn order(cluster: &Cluster, arguments: &[&str]) -> Result<(), String> {
     output(&mut command).map(|_| ())
 }
 
-/// Interrupts the load, and returns what it measured in each second. Phase number I ended `phase_ends[I]` seconds after the start.
+/// Interrupts the load, and returns what it measured in each second. Phase number I ended `phase_ends[I]` seconds after
+/// the start.
 fn end(load: Child, phase_ends: &[f64]) -> Result<Vec<Second>, String> {
     output(Command::new("kill").args(["-INT", &load.id().to_string()]))?;
     let result = load.wait_with_output().map_err(|error| format!("the load generator: {error}"))?;
@@ -108,7 +110,7 @@ fn end(load: Child, phase_ends: &[f64]) -> Result<Vec<Second>, String> {
 }
 
 impl Second {
-    /// `None` if nothing was answered in that second.
+    /// Parses one entry of the timeline. `None` if nothing was answered in that second.
     fn of(second: &Value, phase_ends: &[f64]) -> Option<Second> {
         let end = second["second"].as_f64()?;
         Some(Second {
@@ -141,7 +143,7 @@ fn report_seconds(seconds: &[Second], report: &mut Report) {
     report.note(&timeline);
 }
 
-/// The p99 of each second on a logarithmic scale, and a column for each phase.
+/// An SVG chart of each second's p99 on a logarithmic scale, with a band for each phase.
 fn picture(seconds: &[Second]) -> String {
     const WIDTH: f64 = 960.0;
     const HEIGHT: f64 = 320.0;

@@ -1,8 +1,8 @@
-//! What requests feel of healing beside them, and what a cluster costs that has nothing to heal.
+//! Measures the effect of repair on request latency, and the CPU of an idle cluster.
 //!
-//! The same load, half of what the cluster can take, runs in turns without anything beside it and while a lost disk is filled
-//! again. Only the ratio of the two says something on a shared machine. A node that lost its disk is silent until it is whole,
-//! and the others do its work: what that alone costs is measured apart, with a node that takes over next to nothing.
+//! The same load, half of the cluster's capacity, runs alternately alone and while a lost disk is rebuilt. On a shared
+//! machine only the ratio of the two is meaningful. A node that lost its disk does not answer until it is repaired, so
+//! the others do its work. That cost is measured separately, with repair throttled to almost nothing.
 
 use std::path::Path;
 use std::time::Duration;
@@ -14,17 +14,17 @@ use super::{BenchOptions, CONNECTIONS, VALUE_BYTES, cluster, fill, load, median,
 use crate::proc::cpu_seconds;
 use crate::servers::Cluster;
 
-/// At the pace that is set, filling a disk with so many takes longer than the load beside it.
+/// Enough keys that, at the configured repair rate, the rebuild outlasts the load.
 const KEYS: u64 = 30_000;
-/// The load asks for these of them.
+/// The number of keys that the load accesses.
 const HOT_KEYS: u64 = 10_000;
-/// Turns, of which the median counts.
+/// The number of rounds. The median is reported.
 const ROUNDS: usize = 3;
 
-/// What is looked at. The median tells healing's share of the cores also where neighbours make the tail.
+/// The reported latencies. The median shows repair's CPU share even when other tenants dominate the tail.
 const CASES: [(&str, &str); 4] = [("get", "p50"), ("get", "p99"), ("put", "p50"), ("put", "p99")];
 
-/// Adds latencies of quorum operations beside a disk that is filled again, as a multiple of that without.
+/// Reports the latency of quorum operations during a disk rebuild, as a multiple of the normal latency.
 pub fn measure_load_beside_it(options: &BenchOptions, report: &mut Report) -> Result<(), String> {
     let pace = tempfile::NamedTempFile::new().map_err(|error| error.to_string())?;
     let set_pace = |line: &str| std::fs::write(pace.path(), line).map_err(|error| error.to_string());
@@ -80,7 +80,7 @@ pub fn measure_load_beside_it(options: &BenchOptions, report: &mut Report) -> Re
     Ok(())
 }
 
-/// Adds the CPU of a cluster that is in sync and has no requests, and of the same one of another version at the same time.
+/// Reports the CPU of an idle, in-sync cluster. With `--beside`, measures the other version's at the same time.
 pub fn measure_idle(options: &BenchOptions, report: &mut Report) -> Result<(), String> {
     say("an idle cluster of three");
     let ours = cluster(3, &[])?;

@@ -1,4 +1,4 @@
-//! `kill -9` under full load: nodes die and start again all the time, and afterwards every acknowledged write must be there.
+//! Repeatedly kills nodes with `kill -9` under full load, then checks that every acknowledged write survived.
 
 use std::process::Command;
 use std::thread;
@@ -9,12 +9,12 @@ use super::{BenchOptions, CONNECTIONS, cluster, loadgen, number, say};
 use crate::proc::{dist, json};
 
 const KEYS: u64 = 100_000;
-/// Between two kills. The nodes have served under full load again for most of it.
+/// The time between two kills. The nodes serve under full load for most of it.
 const GAP: Duration = Duration::from_secs(8);
-/// Each kill of this number takes all nodes at once.
+/// Every n-th kill hits all nodes at once.
 const ALL_AT_ONCE_EVERY: usize = 4;
 
-/// Adds how many writes were acknowledged during ten minutes (with `--quick` one), and how many keys do not hold theirs.
+/// Reports the writes acknowledged in ten minutes (one with `--quick`), and the keys that lost their last one.
 pub fn measure(options: &BenchOptions, report: &mut Report) -> Result<(), String> {
     let mut cluster = cluster(3, &[])?;
     let seconds = 60 * options.seconds();
@@ -47,7 +47,7 @@ pub fn measure(options: &BenchOptions, report: &mut Report) -> Result<(), String
     Ok(())
 }
 
-/// It fails where keys are wrong, and says which before.
+/// Runs `verify` and parses its JSON. Ignores the exit status: wrong keys fail it, but the result is still printed.
 fn json_of_verify(verify: &mut Command) -> Result<serde_json::Value, String> {
     let output = verify.output().map_err(|error| error.to_string())?;
     serde_json::from_slice(&output.stdout).map_err(|_| String::from_utf8_lossy(&output.stderr).into_owned())

@@ -1,4 +1,4 @@
-//! Memory: an idle node, and what an idle connection adds.
+//! Measures the memory of an idle node and of an idle connection.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -24,7 +24,7 @@ pub fn measure(report: &mut Report) -> Result<(), String> {
     let mut connections = Vec::with_capacity(IDLE_CONNECTIONS);
     for _ in 0..IDLE_CONNECTIONS {
         connections.push(greeted(node.address)?);
-        // A node takes a thousand newcomers a second from one address.
+        // A node accepts at most a thousand new connections per second from one address.
         std::thread::sleep(Duration::from_millis(1));
     }
     let added = resident_bytes(node.pid())?.saturating_sub(idle);
@@ -33,7 +33,7 @@ pub fn measure(report: &mut Report) -> Result<(), String> {
     Ok(())
 }
 
-/// A connection that has said hello and heard the answer.
+/// Opens a connection and completes the handshake.
 fn greeted(server: std::net::SocketAddr) -> Result<TcpStream, String> {
     let talk = || -> std::io::Result<TcpStream> {
         let mut stream = TcpStream::connect(server)?;

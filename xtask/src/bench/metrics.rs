@@ -1,4 +1,4 @@
-//! What metrics cost: a scrape of a large node, the requests beside it, and each request for being measured.
+//! Measures the cost of metrics: a scrape of a large node, its effect on requests, and per-request instrumentation.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
@@ -11,15 +11,15 @@ use super::report::Report;
 use super::{BenchOptions, cargo, cluster, fill, say};
 use crate::servers::Cluster;
 
-/// Of the node that the budget speaks of.
+/// The number of shards for which the scrape budget is defined.
 const SHARDS: usize = 16;
 const KEYS: u64 = 10_000;
-/// Between two scrapes: a thousand times less than Prometheus usually waits.
+/// The pause between two scrapes: a thousandth of Prometheus's usual interval.
 const PAUSE: Duration = Duration::from_millis(10);
 
-/// Adds the time of a scrape, how much later it makes gets beside it, and the cost of measuring a request.
+/// Reports the duration of a scrape, the latency that it adds to gets, and the cost of instrumenting a request.
 pub fn measure(options: &BenchOptions, report: &mut Report) -> Result<(), String> {
-    // No node has more shards than cores. What is missing here is reckoned as if all of a scrape grew with them: not less than it is.
+    // A node has at most one shard per core. With fewer than `SHARDS`, scale the time linearly, which overestimates it.
     let shards = thread::available_parallelism().map_or(1, usize::from).min(SHARDS);
     let node = cluster(1, &[&format!("--shards={shards}")])?;
     fill(&node, KEYS, "")?;
@@ -50,15 +50,15 @@ pub fn measure(options: &BenchOptions, report: &mut Report) -> Result<(), String
     Ok(())
 }
 
-/// How long a scrape took, and how many bytes came.
+/// Scrapes once. Returns the duration and the size of the response.
 fn scrape(node: &Cluster) -> Result<(Duration, usize), String> {
     let began = Instant::now();
     let answer = node.scrape().map_err(|error| format!("a scrape failed: {error}"))?;
     Ok((began.elapsed(), answer.len()))
 }
 
-/// Gets, one after the other: how long each took that began between two scrapes, and during one, the shortest first. Both kinds
-/// are taken in turns of milliseconds, so that neighbours disturb them alike.
+/// Runs sequential gets. Returns the sorted latencies of those that began between scrapes and of those that began
+/// during one. The two phases alternate every few milliseconds, so noise affects both alike.
 fn latencies(node: &Cluster, duration: Duration) -> Result<[Vec<Duration>; 2], String> {
     let client = Client::connect(&[node.addresses()]).map_err(|error| error.to_string())?;
     let options = Options::new().level(Level::One);
@@ -68,7 +68,7 @@ fn latencies(node: &Cluster, duration: Duration) -> Result<[Vec<Duration>; 2], S
         scope.spawn(|| {
             while !is_over.load(Ordering::Relaxed) {
                 is_scraping.store(true, Ordering::Relaxed);
-                // One that fails is missed by nobody here: those before have not.
+                // Ignore errors: the earlier scrapes were checked.
                 let _ = scrape(node);
                 is_scraping.store(false, Ordering::Relaxed);
                 thread::sleep(PAUSE);

@@ -1,7 +1,7 @@
-//! What agreement costs: writes and reads of registers beside those of strict quorums, and beside etcd under the same load.
+//! Measures the cost of consensus: register reads and writes compared with strict quorums and with etcd.
 //!
-//! All of them get as many connections, keys and values of the same size, and three nodes on this machine. A connection waits for each
-//! answer, or has eight requests under way.
+//! All cases use the same number of connections, the same keys and value size, and three nodes on this machine. Each
+//! connection has one or eight requests in flight.
 
 use std::net::SocketAddr;
 use std::process::Command;
@@ -17,16 +17,16 @@ use super::{BenchOptions, CONNECTIONS, VALUE_BYTES, cluster, fill, measure_case,
 use crate::proc::{cpu_seconds, dist, output};
 use crate::servers::Etcd;
 
-/// Where a connection takes calls.
+/// The request handle of an HTTP/2 connection.
 type Requests = h2::client::SendRequest<Bytes>;
 
 const KEYS: u64 = 10_000;
-/// Requests that a busy connection has under way.
+/// The number of requests in flight per connection in the pipelined cases.
 const DEPTH: usize = 8;
-/// The keyspace of registers that is made for this.
+/// The register keyspace that the benchmark creates.
 const KEYSPACE: &str = "registers";
 
-/// Adds puts and gets of both kinds, puts of etcd, and how they compare.
+/// Reports puts and gets for registers and strict quorums, puts for etcd, and their ratios.
 pub fn measure(options: &BenchOptions, report: &mut Report) -> Result<(), String> {
     let [register_put, register_puts] = measure_own(options, report)?;
     let Some(etcd) = Etcd::start()? else {
@@ -45,7 +45,7 @@ pub fn measure(options: &BenchOptions, report: &mut Report) -> Result<(), String
     Ok(())
 }
 
-/// Adds rondo's own, and returns the puts to registers: one at a time, and [`DEPTH`].
+/// Reports rondo's cases. Returns the figures for register puts at depth 1 and at [`DEPTH`].
 pub fn measure_own(options: &BenchOptions, report: &mut Report) -> Result<[Figure; 2], String> {
     let cluster = cluster(3, &[])?;
     let mut command = Command::new(dist("rondo"));
@@ -92,7 +92,7 @@ fn measure_etcd(etcd: &Etcd, name: &str, depth: usize, options: &BenchOptions) -
     Ok(Figure { p50_micros: at(0.5), p99_micros: at(0.99), ..figure })
 }
 
-/// Puts over all connections for some time; how long each took.
+/// Sends puts over all connections for `duration` and returns their latencies.
 async fn put_for(etcd: &Etcd, depth: usize, duration: Duration) -> Result<Vec<Duration>, String> {
     let ends = Instant::now() + duration;
     let mut clients = JoinSet::new();
@@ -119,7 +119,7 @@ async fn connect(server: SocketAddr) -> Result<Requests, Box<dyn std::error::Err
     Ok(requests)
 }
 
-/// Puts one key after the other: the `first` one, and those that follow it at `steps`.
+/// Sends sequential puts until `ends`, starting at the key `first` and advancing by `steps`.
 async fn converse(mut requests: Requests, first: u64, steps: u64, ends: Instant) -> Result<Vec<Duration>, String> {
     let said = |error: &dyn std::fmt::Display| format!("etcd: {error}");
     let mut latencies = Vec::new();
@@ -136,7 +136,7 @@ async fn converse(mut requests: Requests, first: u64, steps: u64, ends: Instant)
     Ok(latencies)
 }
 
-/// One call of etcd's `KV.Put` (gRPC): its status.
+/// Calls etcd's `KV.Put` and returns the gRPC status.
 async fn put(requests: &mut Requests, message: Bytes) -> Result<String, h2::Error> {
     let request = Request::post("http://localhost/etcdserverpb.KV/Put")
         .header("content-type", "application/grpc")

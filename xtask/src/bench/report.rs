@@ -20,18 +20,18 @@ pub struct Figure {
     pub p50_micros: Option<f64>,
     /// 99th percentile of latency in microseconds, where it was measured.
     pub p99_micros: Option<f64>,
-    /// What the budget allows, in microseconds of CPU per operation.
+    /// The budget, in microseconds of CPU per operation.
     pub budget_micros: Option<f64>,
 }
 
 impl Figure {
-    /// What a server took for so many operations, where nothing else was measured.
+    /// A figure from the server's CPU time and the number of operations, without latencies.
     pub fn of_server(case: &str, depth: usize, cpu_seconds: f64, operations: u64) -> Figure {
         let cpu_micros = cpu_seconds * 1e6 / operations.max(1) as f64;
         Figure { case: case.to_owned(), depth, cpu_micros, operations, ..Figure::default() }
     }
 
-    /// What the load generator says of its gets or puts.
+    /// A figure from the load generator's result for gets or puts.
     pub fn of_load(case: &str, depth: usize, result: &Value, kind: &str) -> Result<Figure, String> {
         Ok(Figure {
             case: case.to_owned(),
@@ -53,7 +53,7 @@ struct Amount {
     budget: Option<f64>,
 }
 
-/// A case that several servers have had in turns; the first one is this version.
+/// The results of one case on several servers. The first server is this version.
 #[derive(Debug, Serialize)]
 pub struct Comparison {
     pub case: &'static str,
@@ -66,7 +66,7 @@ pub struct Standing {
     pub name: String,
     /// Median of the turns, in microseconds of CPU for each operation.
     pub cpu_micros: f64,
-    /// How many times as much this version takes, as the median of the rounds.
+    /// The ratio of this version's CPU to that server's, as the median over the rounds.
     pub ours_to_theirs: f64,
 }
 
@@ -96,7 +96,7 @@ impl Report {
         self.rows.push(row);
     }
 
-    /// Adds a figure that is no rate, and what the budget allows, in the same unit.
+    /// Adds a measurement other than CPU per operation, with its budget in the same unit.
     pub fn add_amount(&mut self, what: impl Into<String>, value: f64, unit: &'static str, budget: Option<f64>) {
         self.amounts.push(Amount { what: what.into(), value, unit, budget });
     }
@@ -106,7 +106,7 @@ impl Report {
         self.notes.push(note.to_owned());
     }
 
-    /// The echo of the same depth in this run.
+    /// The CPU per operation of the echo at this depth in this run.
     fn echo_micros(&self, depth: usize) -> Option<f64> {
         let echo = self.figures.iter().find(|figure| figure.case == "kernel TCP echo" && figure.depth == depth);
         echo.map(|figure| figure.cpu_micros)
@@ -126,7 +126,7 @@ impl Report {
         Ok(())
     }
 
-    /// Markdown, so that it can be pasted where people read it.
+    /// Formats the report as Markdown.
     fn table(&self) -> String {
         let mut table = String::new();
         if !self.figures.is_empty() {
@@ -163,7 +163,7 @@ impl Report {
 }
 
 impl Report {
-    /// A column for each server, with how many times as much this version takes.
+    /// Formats the comparisons: a column per server, with the ratio of this version's CPU to that server's.
     fn comparisons(&self) -> String {
         let Some(fullest) = self.comparisons.iter().max_by_key(|comparison| comparison.standings.len()) else {
             return String::new();

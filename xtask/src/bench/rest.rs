@@ -1,4 +1,4 @@
-//! What HTTP costs: the same keys and values over REST and over the binary protocol, from as many connections that wait for each answer.
+//! Compares REST with the binary protocol, using the same keys, values and number of connections, at depth 1.
 
 use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -10,7 +10,7 @@ use crate::proc::cpu_seconds;
 
 const KEYS: u64 = 1_000;
 
-/// Adds gets and puts of one node, over both.
+/// Reports gets and puts on one node over both protocols.
 pub fn measure(options: &BenchOptions, report: &mut Report) -> Result<(), String> {
     let cluster = cluster(1, &[])?;
     fill(&cluster, KEYS, "")?;
@@ -50,7 +50,7 @@ fn converse(server: SocketAddr, method: &str, client: u64, ends: Instant) -> io:
     Ok(done)
 }
 
-/// Is all of an answer there? Only one that says that all went well is an answer.
+/// Whether the response is complete. A status other than 20x is an error.
 fn is_whole(answer: &[u8]) -> io::Result<bool> {
     let Some(end) = answer.windows(4).position(|bytes| bytes == b"\r\n\r\n") else { return Ok(false) };
     let head = String::from_utf8_lossy(&answer[..end]);

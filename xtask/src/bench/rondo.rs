@@ -1,21 +1,21 @@
-//! The cases of rondo itself: a load generator beside a node of one shard, and beside three.
+//! The main rondo cases: load on one single-shard node, and on three.
 
 use super::report::Report;
 use super::{BenchOptions, CONNECTIONS, DEPTHS, cluster, fill, measure_case};
 
 /// Few enough keys that all of them are cached and a checkpoint sees each once.
 pub const HOT_KEYS: u64 = 10_000;
-/// So many that nearly every put is of a key of its own.
+/// Enough keys that nearly every put writes a new one.
 const MANY_KEYS: u64 = 100_000_000;
 
-/// What is asked of a cluster.
+/// One benchmark case.
 #[derive(Clone, Copy)]
 pub struct Case {
     pub name: &'static str,
     /// `get` or `put`.
     pub kind: &'static str,
     pub depth: usize,
-    /// How many nodes must answer.
+    /// The consistency level.
     level: &'static str,
     keys: u64,
     connections: usize,
@@ -31,17 +31,17 @@ impl Case {
         Case { budget_micros: Some(micros), ..self }
     }
 
-    /// False if nearly every put is of another key.
+    /// False if nearly every put writes a new key.
     pub fn keys_are_few(&self) -> bool {
         self.keys == HOT_KEYS
     }
 
-    /// What the load generator is told of keys and connections.
+    /// The load generator's arguments for keys and connections.
     pub fn arguments(&self) -> String {
         format!("--keys {} --connections {}", self.keys, self.connections)
     }
 
-    /// What it is told of quorums, which only rondo has.
+    /// The load generator's arguments for quorums, which apply only to rondo.
     pub fn levels(&self) -> String {
         format!("-r {0} -w {0}", self.level)
     }
@@ -70,7 +70,7 @@ pub fn three_nodes() -> impl Iterator<Item = Case> {
     DEPTHS.into_iter().flat_map(move |depth| kinds.map(|kind| of(depth, kind)))
 }
 
-/// Measures all cases, each on a fresh cluster of its size.
+/// Measures all cases, with one fresh cluster per cluster size.
 pub fn measure(options: &BenchOptions, report: &mut Report) -> Result<(), String> {
     for (nodes, cases) in [(1, ONE_NODE.to_vec()), (3, three_nodes().collect())] {
         let cluster = cluster(nodes, &[])?;

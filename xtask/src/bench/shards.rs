@@ -1,20 +1,20 @@
-//! Two shards beside one, and what it costs to ask a shard for the keys of the other.
+//! Compares two shards with one, and measures the cost of sending requests to the wrong shard.
 
 use super::report::{Figure, Report};
 use super::rondo::HOT_KEYS;
 use super::{BenchOptions, DEPTHS, cluster, fill, load, median, say};
 use crate::servers::Cluster;
 
-/// Turns that each way has.
+/// The number of turns per case.
 const ROUNDS: usize = 5;
 /// Seconds of a turn.
 const TURN_SECONDS: u64 = 2;
 /// A shard and a thread of the load generator for each of two cores.
 const LOAD: &str = "--reads 1 -r one --connections 48 --threads 2 --cpus 0,1";
-/// How many times as much a get may cost whose client does not know the ring.
+/// The limit on the CPU ratio of a get from a client that does not know the ring to one from a client that does.
 const UNROUTED_MAX: f64 = 1.3;
 
-/// Adds gets of one shard, and of two from clients that know the ring and from others.
+/// Reports gets on one shard, and on two shards with and without client-side routing.
 pub fn measure(options: &BenchOptions, report: &mut Report) -> Result<(), String> {
     let (one, two) = (cluster(1, &[])?, cluster(1, &["--shards=2"])?);
     for cluster in [&one, &two] {

@@ -1,4 +1,4 @@
-//! What the log costs: durable puts that share no sync, and the recovery after a crash.
+//! Measures the log: durable puts that share no sync, and recovery after a crash.
 
 mod recovery;
 
@@ -11,13 +11,13 @@ use super::{VALUE_BYTES, cluster, number, say};
 use crate::proc::{cpu_seconds, written_bytes};
 use crate::servers::Cluster;
 
-/// So many that every put is of a key of its own.
+/// Enough keys that every put writes a new one.
 const MANY_KEYS: u64 = 1_000_000_000;
 
 /// Options of `cargo xtask bench-storage`.
 #[derive(Args)]
 pub struct StorageOptions {
-    /// A tenth of the time and data: enough to see that all works, too little to quote.
+    /// Use less time and a tenth of the data: enough for a smoke test, too little to quote.
     #[arg(long)]
     quick: bool,
 }
@@ -39,7 +39,7 @@ pub fn run(options: &StorageOptions) -> Result<(), String> {
     recovery::measure(options)
 }
 
-/// Few puts: what one durable put costs when nothing can be shared.
+/// Measures the cost of a durable put at a rate too low for group commit.
 fn quiet_puts(options: &StorageOptions) -> Result<(), String> {
     let cluster = cluster(1, &[])?;
     let idle = idle_share(&cluster)?;
@@ -53,11 +53,11 @@ fn quiet_puts(options: &StorageOptions) -> Result<(), String> {
     Ok(())
 }
 
-/// The puts of a node that has one shard.
+/// The metric that counts the successful puts of a single-shard node.
 const PUTS: &str = r#"rondo_requests_total{shard="0",keyspace="default",operation="put",outcome="done"}"#;
 
-/// Puts of ever new keys: what the load generator measured, and device bytes a put. Warm-up writes too, so these are the bytes of all
-/// puts by their number.
+/// Puts new keys. Returns the load generator's result and the device bytes per put. The bytes include the warm-up, so
+/// they are divided by the node's count of all puts.
 fn puts(cluster: &Cluster, options: &StorageOptions, more: &str, connections: usize) -> Result<(Value, f64), String> {
     let before = written_bytes(cluster.nodes[0].pid())?;
     let result = load(cluster, options, &format!("--reads 0 --keys {MANY_KEYS} {more}"), connections)?;
@@ -65,7 +65,7 @@ fn puts(cluster: &Cluster, options: &StorageOptions, more: &str, connections: us
     Ok((result, bytes / cluster.metric(PUTS).max(1.0)))
 }
 
-/// Share of a core that a node takes that nobody asks anything.
+/// The fraction of a core that an idle node uses.
 fn idle_share(cluster: &Cluster) -> Result<f64, String> {
     let (pid, seconds) = (cluster.nodes[0].pid(), 5);
     let before = cpu_seconds(pid)?;
@@ -73,7 +73,7 @@ fn idle_share(cluster: &Cluster) -> Result<f64, String> {
     Ok((cpu_seconds(pid)? - before) / seconds as f64)
 }
 
-/// One load on the node, `connections` of depth 1 unless a rate is given.
+/// Runs a load on the node with `connections` connections, at depth 1, or 16 if a rate is given.
 fn load(cluster: &Cluster, options: &StorageOptions, what: &str, connections: usize) -> Result<Value, String> {
     say(&format!("{what} with {connections} connections"));
     let depth = if what.contains("--rate") { 16 } else { 1 };

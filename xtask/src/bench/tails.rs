@@ -1,8 +1,8 @@
-//! What checkpoints and merges do to the slowest gets.
+//! Measures the effect of checkpoints and merges on the tail latency of gets.
 //!
-//! Puts delay gets even without a checkpoint: on small machines both load generators share a core, and virtual cores stand still while
-//! their disk is busy. So gets beside new keys are also compared with gets beside as many puts that never leave memory. The report
-//! says for how long the cores stood still; with `TMPDIR=/dev/shm` the data is on no disk.
+//! Puts delay gets even without a checkpoint: on small machines both load generators share a core, and virtual cores
+//! stall while their disk is busy. So gets during puts of new keys are also compared with gets during equally many puts
+//! that stay in memory. The report includes the stall (steal) time; `TMPDIR=/dev/shm` keeps the data off the disk.
 
 use super::report::Report;
 use super::rondo::HOT_KEYS;
@@ -10,16 +10,16 @@ use super::{BenchOptions, cluster, fill, load, median, number, say};
 use crate::proc::stolen_seconds;
 use crate::servers::Cluster;
 
-/// Turns of each load, of which the median counts.
+/// The number of turns per load. The median is reported.
 const ROUNDS: usize = 5;
-/// Keys that the store has at first, so that there are runs to merge.
+/// The number of keys loaded first, so that there are runs to merge.
 const STORED_KEYS: u64 = 200_000;
 /// Enough for a checkpoint every few seconds, if the keys are new.
 const PUTS_PER_SECOND: u64 = 4000;
-/// How many times as long the slowest gets may take beside checkpoints and merges.
+/// The limit on the factor by which checkpoints and merges may increase the tail latency.
 const RATIO_MAX: f64 = 2.0;
 
-/// What runs beside the gets, and the keys of its puts.
+/// The background loads: a name and the key arguments of the puts.
 const LOADS: [(&str, Option<&str>); 3] = [
     ("alone", None),
     ("beside puts that stay in memory", Some("--keys 100 --prefix same-")),
@@ -53,7 +53,7 @@ pub fn measure(options: &BenchOptions, report: &mut Report) -> Result<(), String
     Ok(())
 }
 
-/// The P99.9 of gets in milliseconds, while these keys are put.
+/// The P99.9 of gets in milliseconds, while puts write `put_keys`.
 fn tail_beside(cluster: &Cluster, seconds: u64, put_keys: Option<&str>) -> Result<f64, String> {
     let run = |what: String| load(cluster, seconds, &format!("{what} --connections 16 -r one -w one --cpus 1"));
     let gets = std::thread::scope(|scope| {

@@ -11,7 +11,7 @@ const PROGRAMS: [&str; 16] = [
     "timeout", "true", "umount",
 ];
 
-/// A setting for cargo that runs tests with only [`PROGRAMS`] in their `PATH`. The compiler keeps the whole one.
+/// A cargo setting that runs tests with only [`PROGRAMS`] in their `PATH`. The compiler keeps the full `PATH`.
 pub fn runner() -> io::Result<String> {
     let directory = absolute(target().join("base-tools"))?;
     match fs::remove_dir_all(&directory) {

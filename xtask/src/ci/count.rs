@@ -1,6 +1,6 @@
-//! Counts tests by the output of the test harness, so that nothing is counted that did not run.
+//! Counts tests from the output of the test harness, so that only tests that ran are counted.
 
-/// What the closing lines of the test harness add up to.
+/// The totals of the test harness's summary lines.
 #[derive(Default)]
 pub struct Count {
     pub passed: u64,
@@ -11,8 +11,8 @@ pub struct Count {
 }
 
 impl Count {
-    /// `test result: ok. 12 passed; 0 failed; 1 ignored; …`, and `SKIPPED` where a test says that it could not run here. Ignored tests are
-    /// those of the other tier.
+    /// Counts one line of output: a summary (`test result: ok. 12 passed; 0 failed; 1 ignored; …`), or `SKIPPED` from a
+    /// test that cannot run on this machine. Ignored tests belong to the other tier and are not counted.
     pub fn add_line(&mut self, line: &str) {
         if line.starts_with("SKIPPED") {
             self.skipped += 1;

@@ -34,7 +34,7 @@ const fn step(name: &'static str, action: Action) -> Step {
     Step { name, action }
 }
 
-/// Each command with `--workspace` gets the same features, so they share what they build.
+/// All steps. The commands with `--workspace` use the same features, so they share their build artefacts.
 pub const STEPS: &[Step] = &[
     step("format", Action::Cargo("fmt --all --check")),
     step("style", Action::Call(style::check)),
@@ -42,7 +42,7 @@ pub const STEPS: &[Step] = &[
     step("build", Action::Cargo("test --workspace --no-run -q")),
     // The README's command.
     step("tests", Action::CargoWithoutTools("test --workspace --no-fail-fast")),
-    // The skipped one is no test: it writes golden files.
+    // `golden_directories` is skipped because it is not a test: it writes golden files.
     step(
         "second-tier",
         Action::Cargo("test --workspace --no-fail-fast --tests -- --ignored --skip golden_directories::"),
@@ -51,7 +51,7 @@ pub const STEPS: &[Step] = &[
     step("rocksdb", Action::Cargo("test -p rondo-storage --features rocksdb --lib catalogue::")),
     step("clippy", Action::Cargo("clippy --workspace --all-targets -q -- -D warnings")),
     step("doc", Action::Cargo("doc --workspace --no-deps -q --config build.rustdocflags=[\"-Dwarnings\"]")),
-    // Without the dependencies of tests, which may turn on features that the programs forget to ask for.
+    // Checks without dev-dependencies, which may enable features that the programs fail to declare.
     step("programs", Action::Cargo("check -q -p rondo -p rondo-loadgen")),
     step("release", Action::Cargo("build --release -q -p rondo-simulator -p rondo-faults --features planted")),
     step("instructions", Action::Call(instructions::check)),

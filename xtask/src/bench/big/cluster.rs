@@ -1,4 +1,4 @@
-//! Three nodes that each keep all keys: a restart, a comparison after a few writes, and the fill of an empty disk.
+//! Three nodes that each hold all keys: a restart, anti-entropy after a few writes, and the rebuild of an empty disk.
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write};
@@ -17,14 +17,14 @@ use crate::bench::report::Report;
 use crate::bench::{VALUE_BYTES, say};
 use crate::servers::{Cluster, Server, wait_within};
 
-/// The nodes share the machine, whose memory is not to hold their data.
+/// Small caches: the nodes share one machine, and their data must not fit into its memory.
 const SETTINGS: &str = "cache-mib = 64\nfilter-mib = 256\n";
 /// The node that is restarted.
 const VICTIM: usize = 2;
 const FEW_WRITES: u64 = 1000;
 /// Bytes of a key's entry in the summary of a run.
 const SUMMARY_ENTRY_BYTES: f64 = 72.0;
-/// The disk's sequential rate is measured with at most so many writes of a MiB.
+/// The maximum number of MiB written to measure the disk's sequential rate.
 const SEQUENTIAL_MIB_MAX: u64 = 1024;
 const PAGE_BYTES: usize = 4096;
 
@@ -100,7 +100,7 @@ fn seconds_until_in_sync(
     is_alive().map(|()| began.elapsed().as_secs_f64())
 }
 
-/// Bytes a second of direct writes, with one sync at the end.
+/// The disk's sequential write rate in bytes per second, using direct I/O and one sync at the end.
 fn sequential_rate(mib: u64) -> io::Result<f64> {
     let path = NamedTempFile::new()?.into_temp_path();
     let mut file = OpenOptions::new().write(true).custom_flags(OFlags::DIRECT.bits().cast_signed()).open(&path)?;

@@ -37,7 +37,7 @@ impl LoadGenerator {
         result_of(self.timed(reads, connections, seconds).arg(format!("--rate={rate}")))
     }
 
-    /// A closed loop that outlasts a restart of the server, and notes its writes in `record`.
+    /// Runs a closed loop that survives a restart of the server, and records its writes in `record`.
     pub(super) fn recorded(
         &self,
         reads: f64,
@@ -58,7 +58,7 @@ impl LoadGenerator {
     }
 
     fn timed(&self, reads: f64, connections: usize, seconds: u64) -> Command {
-        // A repeated seed would ask for the keys that the last run has left in the cache.
+        // A repeated seed would request the keys that the previous run left in the cache.
         let seed = std::time::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis();
         let mut command = self.writing("run");
         command.args([format!("--reads={reads}"), format!("--connections={connections}"), format!("--seed={seed}")]);
@@ -80,7 +80,7 @@ impl LoadGenerator {
     }
 }
 
-/// The exit status is ignored, because the result says what has failed.
+/// Runs the load generator and parses its JSON. Ignores the exit status, because the result reports failures.
 fn result_of(command: &mut Command) -> Result<Value, String> {
     check_interrupt()?;
     let output = command.output().map_err(|error| format!("cannot start the load generator: {error}"))?;

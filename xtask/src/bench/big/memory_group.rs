@@ -1,4 +1,4 @@
-//! A control group with a memory limit, of version 1 or 2.
+//! A cgroup (v1 or v2) with a memory limit.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -7,7 +7,7 @@ use std::process::Command;
 const LEGACY_ROOT: &str = "/sys/fs/cgroup/memory";
 const UNIFIED_ROOT: &str = "/sys/fs/cgroup";
 
-/// Removed when dropped, which must be after the end of its processes.
+/// A memory cgroup. It is removed on drop, so its processes must have exited by then.
 pub(super) struct MemoryGroup {
     path: PathBuf,
 }
@@ -28,7 +28,7 @@ impl MemoryGroup {
         Ok(group)
     }
 
-    /// A command whose process is in the group before `program` starts.
+    /// A command that joins the cgroup before it executes `program`.
     pub(super) fn command(&self, program: &Path) -> Command {
         let mut command = Command::new("sh");
         command.args(["-c", r#"echo $$ > "$0" && exec "$@""#]).arg(self.path.join("cgroup.procs")).arg(program);

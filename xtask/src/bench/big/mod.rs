@@ -1,6 +1,7 @@
-//! Data many times the memory: loading, cold gets and a mix beside Kvrocks, growth of the key count, repair, and a crash.
+//! Benchmarks with data many times larger than memory: loading, cold gets and a mixed load compared with Kvrocks;
+//! scaling with the key count; repair; and a crash.
 //!
-//! Servers run one after the other, each in a control group whose limit counts the page cache too. That needs root.
+//! Servers run one after the other, each in a cgroup whose limit includes the page cache. That needs root.
 
 mod cluster;
 mod load_generator;
@@ -24,11 +25,11 @@ use super::report::Report;
 use super::{BenchOptions, VALUE_BYTES};
 use crate::proc::{dist, target};
 
-/// Bytes of a value where the number of keys grows.
+/// The value size in the scaling benchmark, in bytes.
 const SMALL_VALUE_BYTES: usize = 200;
-/// Bytes of a key of the load generator.
+/// The size of the load generator's keys, in bytes.
 const KEY_BYTES: usize = 16;
-/// Bytes that a stored object takes beside its value: key, version, checksum and summary entry.
+/// The storage overhead per object, in bytes: key, version, checksum and summary entry.
 const OBJECT_OVERHEAD_BYTES: u64 = 200;
 
 static IS_INTERRUPTED: LazyLock<Arc<AtomicBool>> = LazyLock::new(Arc::default);
@@ -37,13 +38,13 @@ static IS_INTERRUPTED: LazyLock<Arc<AtomicBool>> = LazyLock::new(Arc::default);
 #[derive(Args)]
 #[command(next_help_heading = "With --only big")]
 pub struct BigOptions {
-    /// What to measure [default: all]
+    /// The rows to measure [default: all]
     #[arg(long, value_name = "ROW,…", value_delimiter = ',', requires = "only")]
     rows: Vec<Rows>,
-    /// Keys of 1 KB for load, get, mix and job.
+    /// The number of 1 KB keys for load, get, mix and job.
     #[arg(long, value_name = "COUNT", default_value_t = 8_000_000, value_parser = value_parser!(u64).range(1..), requires = "only")]
     keys: u64,
-    /// The memory limit for those, page cache included.
+    /// The memory limit for load, get, mix and job, including the page cache.
     #[arg(long, value_name = "MIB", default_value_t = 1024, value_parser = value_parser!(u64).range(1..1 << 30), requires = "only")]
     memory_mib: u64,
     /// Duration of each short measurement.
@@ -52,22 +53,22 @@ pub struct BigOptions {
     /// Duration of the mix.
     #[arg(long, value_name = "SECONDS", default_value_t = 300, requires = "only")]
     mix_seconds: u64,
-    /// Requests a second of the mix [default: the highest rate of Kvrocks; without it, half of rondo's]
+    /// Requests per second in the mix [default: the highest rate of Kvrocks; without it, half of rondo's]
     #[arg(long, value_name = "PER_SECOND", requires = "only")]
     mix_rate: Option<u64>,
     /// The longest wait for merges to settle, and for replicas to be in sync.
     #[arg(long, value_name = "SECONDS", default_value_t = 1800, requires = "only")]
     wait_seconds: u64,
-    /// The smaller number of keys for scaling. The larger one is ten times as much.
+    /// The smaller number of keys for scaling. The larger one is ten times as many.
     #[arg(long, value_name = "COUNT", default_value_t = 5_000_000, value_parser = value_parser!(u64).range(1..), requires = "only")]
     scaling_keys: u64,
-    /// Keys of 1 KB on each node of the cluster.
+    /// The number of 1 KB keys on each node of the cluster.
     #[arg(long, value_name = "COUNT", default_value_t = 5_000_000, value_parser = value_parser!(u64).range(1..), requires = "only")]
     cluster_keys: u64,
     /// A directory on the disk to measure [default: cargo's target directory]
     #[arg(long, value_name = "DIR", requires = "only")]
     dir: Option<PathBuf>,
-    /// The rondo program. Nothing is built then.
+    /// The rondo program to measure. Skips the build.
     #[arg(long, value_name = "PROGRAM", requires = "only")]
     rondo: Option<PathBuf>,
     /// The load generator [default: rondo-loadgen beside the rondo program]
@@ -86,11 +87,11 @@ enum Rows {
     Get,
     /// 90 % gets and 10 % puts at a fixed rate.
     Mix,
-    /// A node without settings is loaded, killed during the mix and started again; then every key is verified.
+    /// Load a node with default settings, kill it during the mix, restart it and verify every key.
     Job,
     /// CPU and memory at two numbers of keys.
     Scaling,
-    /// Three nodes: a restart, a comparison, and an empty disk.
+    /// Three nodes: a restart, anti-entropy, and the rebuild of an empty disk.
     Cluster,
 }
 
@@ -107,7 +108,7 @@ impl BigOptions {
         [Rows::Load, Rows::Get, Rows::Mix, Rows::Job].into_iter().any(|rows| self.wants(rows))
     }
 
-    /// The most disk space that a part takes: its data, half as much again for merges, and a gigabyte for logs.
+    /// The disk space for the largest chosen part: its data, 50 % more for merges, and a gigabyte for logs.
     fn disk_bytes_needed(&self) -> u64 {
         let parts = [
             (self.wants_one_shard(), self.keys, VALUE_BYTES),
@@ -120,7 +121,7 @@ impl BigOptions {
     }
 }
 
-/// What all parts need.
+/// The configuration shared by all parts.
 struct Setup<'a> {
     options: &'a BigOptions,
     rondo: PathBuf,
@@ -156,7 +157,7 @@ pub fn measure(bench: &BenchOptions, report: &mut Report) -> Result<(), String> 
     if errors.is_empty() { check_interrupt() } else { Err(errors.join("\n")) }
 }
 
-/// Checks the free space, and creates the directory in which all temporary directories of this process are created from then on.
+/// Checks the free space and creates the parent of all later temporary directories of this process.
 fn create_directory(options: &BigOptions) -> Result<TempDir, String> {
     let parent = options.dir.clone().unwrap_or_else(target);
     let failed = |error: &dyn ToString| format!("{}: {}", parent.display(), error.to_string());
@@ -174,7 +175,8 @@ fn create_directory(options: &BigOptions) -> Result<TempDir, String> {
     Ok(directory)
 }
 
-/// After the first signal the current step fails, so that servers and files are removed. The second one ends the process.
+/// Installs signal handlers. The first signal fails the current step, so that servers and files are cleaned up. The
+/// second terminates the process.
 fn catch_interrupts() -> std::io::Result<()> {
     for signal in [SIGINT, SIGTERM] {
         signal_hook::flag::register_conditional_default(signal, Arc::clone(&IS_INTERRUPTED))?;

@@ -1,4 +1,5 @@
-//! One server with values of 1 KB, first Kvrocks and then rondo: load, cold gets and a mix. Then rondo is killed and verified.
+//! One server with values of 1 KB, first Kvrocks and then rondo: load, cold gets and a mix. Then rondo is killed and
+//! verified.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -30,9 +31,9 @@ struct Figures {
 struct Load {
     rate: f64,
     settled_rate: f64,
-    /// Bytes written for each byte of keys and values.
+    /// Write amplification: bytes written per byte of keys and values.
     written: f64,
-    /// The same without the log. Only rondo reports it.
+    /// Write amplification without the log. Only rondo reports it.
     written_beside_log: f64,
 }
 
@@ -97,7 +98,8 @@ fn measure_kvrocks(setup: &Setup<'_>, figures: &mut Figures, report: &mut Report
     measured.map_err(|error| server.explain(&error))
 }
 
-/// Loads the server, and sets the chosen `figures` one by one. `mix_rate` chooses the rate of the mix from the server's highest one.
+/// Loads the server and fills in the chosen `figures` one by one. `mix_rate` derives the rate of the mix from the
+/// server's peak rate.
 fn measure_server(
     setup: &Setup<'_>,
     (name, server): (&str, &LimitedServer),
@@ -140,7 +142,7 @@ fn load(setup: &Setup<'_>, server: &LimitedServer, generator: &LoadGenerator) ->
 }
 
 fn gets(setup: &Setup<'_>, server: &LimitedServer, generator: &LoadGenerator) -> Result<Gets, String> {
-    // Fills the caches, and has Kvrocks open its files.
+    // Warm-up: fills the caches and makes Kvrocks open its files.
     generator.closed_loop(1.0, CONNECTIONS, setup.case_seconds.div_ceil(2))?;
     let so_far = || Usage::of(&server.pids()).map(|usage| (usage.cpu_micros, device_reads(server.directory.path())));
     let before = so_far()?;

@@ -1,4 +1,4 @@
-//! What processes and the disk have done so far, and the wait until merges have settled.
+//! Reads the resource usage of processes and the disk, and waits until merges have settled.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
@@ -10,22 +10,22 @@ use rustix::fs::{major, minor};
 use super::check_interrupt;
 use crate::proc::number;
 
-/// Servers have settled when they were quiet for this time. rondo publishes the sizes of its stores every ten seconds.
+/// Servers count as settled after being idle for this long. rondo publishes its store sizes every ten seconds.
 const QUIET_FOR: Duration = Duration::from_secs(12);
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
-/// What a quiet process may use and write in [`LOOK_INTERVAL`].
+/// The CPU time that an idle process may use per [`LOOK_INTERVAL`]. The next constant limits its writes.
 const QUIET_CPU_MICROS: f64 = 100_000.0;
 const QUIET_WRITTEN_BYTES: f64 = 1e6;
 /// The unit of CPU time in `/proc/PID/stat`.
 const TICK_MICROS: f64 = 10_000.0;
 
-/// The sum for some processes since their start.
+/// The total resource usage of some processes since their start.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Usage {
-    /// Of all threads, also those that have ended.
+    /// CPU time of all threads, including those that have exited.
     pub(super) cpu_micros: f64,
     pub(super) written_bytes: f64,
-    /// From files, through the page cache or past it.
+    /// Bytes read from files, with or without the page cache.
     pub(super) read_bytes: f64,
 }
 
@@ -34,7 +34,7 @@ impl Usage {
         let mut sum = Usage::default();
         for &pid in pids {
             let stat = fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
-            // Behind the name: the state, ten other fields, then user and system time.
+            // The fields after the process name: the state, ten others, then user and system time.
             let fields: Vec<&str> = stat.rsplit(')').next().unwrap_or_default().split_whitespace().collect();
             if fields.first().is_none_or(|state| *state == "Z") {
                 return Err("the server has ended".to_owned());
@@ -48,7 +48,7 @@ impl Usage {
     }
 }
 
-/// Reads of all processes from the device under `directory`. Not a number if it has no block device.
+/// The number of reads, by all processes, from the device that holds `directory`. NaN if it is not a block device.
 pub(super) fn device_reads(directory: &Path) -> f64 {
     let reads = || {
         let device = fs::metadata(directory).ok()?.dev();
@@ -58,7 +58,7 @@ pub(super) fn device_reads(directory: &Path) -> f64 {
     reads().unwrap_or(f64::NAN)
 }
 
-/// Waits until the processes neither compute nor write. Returns when they last did.
+/// Waits until the processes stop using CPU and writing. Returns the time at which they were last busy.
 pub(super) fn settle(pids: &[u32], limit: Duration) -> Result<Instant, String> {
     let began = Instant::now();
     let (mut busy_at, mut before, count) = (began, Usage::of(pids)?, pids.len() as f64);

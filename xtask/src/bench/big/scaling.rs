@@ -1,4 +1,4 @@
-//! One shard with small values, and then with ten times as many keys: do CPU and memory grow?
+//! Measures how a shard's CPU and memory use grow with ten times as many keys, using small values.
 
 use super::process::{Usage, settle};
 use super::server::LimitedServer;
@@ -10,14 +10,14 @@ use crate::bench::{number, say};
 const CONNECTIONS: usize = 64;
 /// So small that nearly all gets are cold at both sizes.
 const CACHE_MIB: u64 = 16;
-/// Memory for filters in bytes a key: so much that the store gives nothing up, and shows what it wants.
+/// The filter memory per key: enough that the store drops no filters, so that its full demand is measured.
 const FILTER_BYTES_A_KEY: u64 = 8;
 
 struct Costs {
     get_micros: f64,
-    /// With the merges that follow.
+    /// CPU per put, including the merges that follow.
     put_micros: f64,
-    /// Resident after a start, without memtables and object cache.
+    /// Resident memory after a start, excluding memtables and the object cache.
     memory_bytes: f64,
 }
 
@@ -47,7 +47,7 @@ fn costs(setup: &Setup<'_>, server: &mut LimitedServer, keys: u64) -> Result<Cos
     let generator = server.load_generator(setup, keys, SMALL_VALUE_BYTES);
     generator.load()?;
     settle(&server.pids(), setup.wait_limit)?;
-    // A new process has no memory that the allocator retains from the load.
+    // Restart, so that memory that the allocator retains from the load is not counted.
     server.kill_and_restart()?;
     let pids = server.pids();
     settle(&pids, setup.wait_limit)?;

@@ -1,4 +1,4 @@
-//! One rondo node or one Kvrocks, under a memory limit and with a directory of its own.
+//! A rondo node or a Kvrocks server, with a memory limit and its own directory.
 
 use std::fs::{self, File};
 use std::io::{Read, Write};
@@ -20,18 +20,18 @@ const READY_WITHIN: Duration = Duration::from_secs(600);
 /// The last lines of the log that an error quotes.
 const QUOTED_LOG_LINES: usize = 5;
 
-/// The fields are dropped in this order: the process, its group, its files.
+/// A server in a memory cgroup. The field order is the drop order: the process, its cgroup, its files.
 pub(super) struct LimitedServer {
     process: Server,
     command: Command,
-    /// `None` for Kvrocks.
+    /// The admin address; `None` for Kvrocks.
     admin: Option<SocketAddr>,
     _group: MemoryGroup,
     pub(super) directory: TempDir,
 }
 
 impl LimitedServer {
-    /// `settings`: lines for its configuration, beside the data directory and addresses.
+    /// Starts rondo. `settings` are configuration lines in addition to the data directory and the addresses.
     pub(super) fn rondo(program: &Path, memory_mib: u64, settings: &str) -> Result<LimitedServer, String> {
         let (clients, admin) = (free_address()?, free_address()?);
         let mut settings = format!("{settings}listen = \"{clients}\"\nadmin-listen = \"{admin}\"\n");
@@ -42,7 +42,7 @@ impl LimitedServer {
         LimitedServer::start((program, &["serve", "--config"]), memory_mib, (clients, Some(admin)), configure)
     }
 
-    /// With a quarter of the memory for its block cache, and without compression, as the values are random.
+    /// Starts Kvrocks with a quarter of the memory as block cache. Compression is off, because the values are random.
     pub(super) fn kvrocks(program: &Path, memory_mib: u64) -> Result<LimitedServer, String> {
         let clients = free_address()?;
         let (host, port, cache) = (clients.ip(), clients.port(), memory_mib / 4);
@@ -85,7 +85,7 @@ impl LimitedServer {
         LoadGenerator::new(setup, target, keys, value_bytes)
     }
 
-    /// The series of one of rondo's metrics. None for Kvrocks.
+    /// The values of one of rondo's metrics. Empty for Kvrocks.
     pub(super) fn series(&self, name: &str) -> Vec<f64> {
         self.admin.map_or_else(Vec::new, |admin| series(admin, name))
     }

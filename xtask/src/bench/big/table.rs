@@ -54,7 +54,7 @@ impl Row {
         }
     }
 
-    /// With three significant digits at least.
+    /// Formats a value and its unit, with about three significant digits or more.
     fn amount(&self, value: f64) -> String {
         let number = match value.abs() {
             size if size.is_nan() => return "unknown".to_owned(),
@@ -67,13 +67,13 @@ impl Row {
     }
 }
 
-/// Empty without rows.
+/// Formats the rows as a Markdown table; an empty string if there are none.
 pub fn markdown(rows: &[Row]) -> String {
     let head = rows.first().map(|_| "| | rondo | Kvrocks | goal |\n|---|--:|--:|---|".to_owned());
     head.into_iter().chain(rows.iter().map(Row::line)).map(|line| line + "\n").collect()
 }
 
-/// With commas between the thousands.
+/// Formats a number with thousands separators.
 pub(super) fn grouped(number: i64) -> String {
     match number / 1000 {
         0 => number.to_string(),

@@ -1,4 +1,4 @@
-//! A node that was killed with a gigabyte in log and store: what it takes up, and when it is ready again.
+//! Measures the disk use, the memory and the recovery time of a node that is killed with a gigabyte of data.
 
 use std::process::Command;
 
@@ -7,7 +7,7 @@ use crate::bench::{VALUE_BYTES, cluster, fill, say};
 use crate::proc::{output, resident_bytes};
 use crate::servers::Cluster;
 
-/// A gigabyte in log and store, `kill -9`, and the time until the node is ready again.
+/// Writes a gigabyte, kills the node with `kill -9` and prints the time until it is ready again.
 pub fn measure(options: &StorageOptions) -> Result<(), String> {
     let mut cluster = cluster(1, &[])?;
     let keys = options.recovery_keys();
