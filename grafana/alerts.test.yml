@@ -233,6 +233,20 @@ tests:
           - { labels: '{instance="10.0.0.2:7602"}', value: 1 }
           - { labels: '{peer="rondo-2"}', value: 1 }
 
+  - name: backups are overdue, and a cluster without a schedule is left alone
+    interval: 1m
+    input_series:
+      - { series: 'rondo_backup_overdue_timestamp_seconds{job="rondo", instance="n1"}', values: "600x30" }
+      - { series: 'rondo_backup_overdue_timestamp_seconds{job="other", instance="n1"}', values: "0x30" }
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 9m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 20m
+        exp_samples:
+          - { labels: '{alertname="RondoBackupOverdue"}', value: 1 }
+
   - name: a certificate has less than two weeks left
     interval: 1m
     input_series:

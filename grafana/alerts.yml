@@ -57,12 +57,12 @@ groups:
           runbook: docs/operations.md#the-budget-burns
 
       - alert: RondoNoQuorum
-        expr: max by (job, namespace) (rondo_vnodes_below_quorum) > 0
+        expr: max by (job, namespace) (rondo_vnodes_below_quorum) > 0 or max by (job, namespace) (rondo_trouble{trouble="no-quorum"}) > 0
         for: 1m
         labels: { severity: page }
         annotations:
           summary: "{{ $labels.job }}: some keys have no quorum"
-          description: "Of {{ $value }} virtual nodes less than a majority of the replicas answers: their keys cannot be used."
+          description: "Less than a majority of their replicas answers, so they cannot be used. rondo status names the cause."
           runbook: docs/operations.md#no-quorum
 
       - alert: RondoQuorumFailures
@@ -173,9 +173,18 @@ groups:
           description: "It has {{ $value | humanizeDuration }} left; then no client can connect over TLS."
           runbook: docs/operations.md#a-certificate-expires
 
+      - alert: RondoBackupOverdue
+        expr: time() - max by (job, namespace) (rondo_backup_overdue_timestamp_seconds > 0) > 0
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $labels.job }}: backups are overdue"
+          description: "Two scheduled backups in a row were not good. rondo backup schedule says why."
+          runbook: docs/operations.md#backups-are-overdue
+
       # What has no alert of its own. Troubles of later versions are among them.
       - alert: RondoTrouble
-        expr: rondo_trouble{trouble!~"behind|clock-apart|disk-.*|merge-backlog|out-of-reach|shard-silent|stopping"} == 1
+        expr: rondo_trouble{trouble!~"behind|clock-apart|disk-(failing|full|stalled)|merge-backlog|no-quorum|out-of-reach|shard-silent|stopping"} == 1
         for: 10m
         labels: { severity: ticket }
         annotations:

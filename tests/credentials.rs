@@ -7,7 +7,8 @@ use rcgen::{CertificateParams, date_time_ymd};
 use rustix::process::Signal;
 
 use crate::support::certificates::write_own;
-use crate::support::{TestCluster, TestNode, eventually, metric};
+use crate::support::shell::Shell;
+use crate::support::{TestCluster, TestNode, eventually, free_ports, http_json, metric};
 
 fn text_of(output: &Output) -> String {
     String::from_utf8_lossy(&[&output.stdout[..], &output.stderr].concat()).into_owned()
@@ -110,4 +111,22 @@ fn an_expired_certificate_is_a_trouble_until_it_is_renewed() {
     node.signal(Signal::HUP);
     assert!(eventually(|| node.log().contains("the current one has not")));
     assert_eq!(expiry(), 32_503_680_000.0);
+}
+
+#[test]
+fn a_cluster_whose_certificate_has_only_names_is_judged_by_what_its_members_hear() {
+    let (mut cluster, base) = (TestCluster::lay_out(3, 1), free_ports());
+    let certificate = CertificateParams::new(["localhost".to_owned()]).expect("a name");
+    let (settings, ca_file) = write_own(cluster.directory.path(), &certificate);
+    std::fs::write(cluster.directory.path().join("ca.pem"), ca_file).expect("written");
+    cluster.configure(&settings);
+    (0..3).for_each(|index| cluster.node(index).set("--listen", &format!("127.0.0.1:{}", base + 10 * index as u16)));
+    cluster.found();
+    let shell = Shell::beside(&cluster);
+    let status = format!("RONDO_CACERT=ca.pem rondo status --addr localhost:{base}");
+    shell.wait_for(&status, 0, "only to members");
+    cluster.node(2).kill();
+    shell.wait_for(&status, 6, "n2 is out of reach; all keys keep their quorum");
+    let n2 = || http_json(cluster.nodes()[0].admin, "/overview").expect("it answers")["members"][2].clone();
+    assert!(eventually(|| n2()["is_out_of_reach"] == true && n2()["requests_per_second"].is_null()), "{}", n2());
 }

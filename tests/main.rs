@@ -4,6 +4,7 @@
 extern crate rondo_time_limit;
 
 mod backup;
+mod backup_schedule;
 mod cli;
 mod client_cache;
 mod client_examples;
@@ -28,6 +29,7 @@ mod hostile;
 mod http_login;
 mod keyspaces;
 mod logs;
+mod manual;
 mod memory;
 mod metrics;
 mod openapi;

@@ -100,6 +100,12 @@ fn both_sides_of_a_cut_network_go_on_and_are_one_again_afterwards() {
     let accounts = SIDES.map(|side| Account::open(if side == SIDES[0] { "away" } else { "home" }, KEYS, 100));
     rack.at(0, |_, client| accounts.iter().for_each(|account| account.write_all(client, &patient())));
     rack.part();
+    for side in SIDES {
+        let status =
+            rack.at(side, |cluster, _| crate::support::rondo(&["status", "--addr", &cluster.addresses()[side]]));
+        let said = String::from_utf8_lossy(&status.stdout);
+        assert!(status.status.code() == Some(6) && said.contains("no quorum"), "{said}");
+    }
 
     let mut strict = BTreeSet::new();
     let carts = Options::new().keyspace("carts");

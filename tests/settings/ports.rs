@@ -85,6 +85,7 @@ fn a_connection_beyond_the_limit_is_refused() {
 
 /// Settings: `insecure-no-auth`
 #[test]
+#[ignore = "second tier: needs root and ip"]
 fn other_machines_get_in_without_a_login_only_if_that_is_set() {
     let switch = match Switch::build(2) {
         Ok(switch) => switch,

@@ -17,6 +17,8 @@ pub mod python;
 #[expect(dead_code, reason = "the tests of `rondo-shards` use the rest")]
 pub mod raw;
 pub mod redis;
+pub mod s3;
+pub mod shell;
 mod skip;
 pub mod switch;
 pub mod watched_cluster;

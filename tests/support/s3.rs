@@ -1,0 +1,100 @@
+//! A real S3 server, seaweedfs, behind a proxy that a test can cut.
+
+use std::io::{Read, Write};
+use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::process::{Child, Command, Stdio};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
+
+use serde_json::json;
+use tempfile::TempDir;
+
+use super::{eventually, http, own_loopback_address, skip};
+
+pub const KEY_ID: &str = "KEYIDOFTHETEST";
+pub const SECRET: &str = "secret-of-the-test";
+
+/// It has the bucket `acme-backups`.
+pub struct S3Server {
+    process: Child,
+    proxy: SocketAddr,
+    /// Bytes that the proxy still passes to the server.
+    budget: Arc<AtomicI64>,
+    _directory: TempDir,
+}
+
+impl S3Server {
+    /// `None` if seaweedfs is not installed; the test is then reported as skipped.
+    pub fn start() -> Option<S3Server> {
+        let (directory, host) = (TempDir::new().expect("a temporary directory"), own_loopback_address());
+        let identity = json!({ "name": "test", "credentials": [{ "accessKey": KEY_ID, "secretKey": SECRET }], "actions": ["Read", "Write", "List"] });
+        std::fs::write(directory.path().join("s3.json"), json!({ "identities": [identity] }).to_string())
+            .expect("written");
+        let flags = format!(
+            "server -dir=. -ip={host} -ip.bind={host} -master.telemetry=false -master.peers=none -master.volumeSizeLimitMB=256 -volume.max=64 \
+             -volume.minFreeSpace=0 -filer.localSocket=filer.sock -s3 -s3.config=s3.json -s3.localSocket=s3.sock -s3.port.iceberg=0"
+        );
+        let mut command = Command::new("weed");
+        let started = command
+            .args(flags.split_whitespace())
+            .current_dir(&directory)
+            .stdout(Stdio::null())
+            .stderr(Stdio::null())
+            .spawn();
+        let Ok(process) = started else {
+            skip("seaweedfs is not installed");
+            return None;
+        };
+        let listener = TcpListener::bind((host, 0)).expect("a port");
+        let (proxy, budget) = (listener.local_addr().expect("bound"), Arc::new(AtomicI64::new(i64::MAX)));
+        let server = S3Server { process, proxy, budget: Arc::clone(&budget), _directory: directory };
+        let (filer, s3) = (SocketAddr::from((host, 8888)), SocketAddr::from((host, 8333)));
+        let create = || {
+            http(filer, "POST /buckets/acme-backups/", "host: localhost\r\n", "")
+                .is_some_and(|(status, _)| status < 300)
+        };
+        assert!(eventually(create) && eventually(|| TcpStream::connect(s3).is_ok()), "seaweedfs has not started");
+        std::thread::spawn(move || listener.incoming().flatten().for_each(|client| relay(client, s3, &budget)));
+        Some(server)
+    }
+
+    /// Names the endpoint and the keys, so that nothing else is asked.
+    pub fn environment(&self) -> [String; 3] {
+        let endpoint = format!("AWS_ENDPOINT_URL=http://{}", self.proxy);
+        [endpoint, format!("AWS_ACCESS_KEY_ID={KEY_ID}"), format!("AWS_SECRET_ACCESS_KEY={SECRET}")]
+    }
+
+    /// Begins an outage after so many more bytes to the server. `i64::MAX` ends it.
+    pub fn fail_after(&self, bytes: i64) {
+        self.budget.store(bytes, Ordering::SeqCst);
+    }
+
+    pub fn is_failing(&self) -> bool {
+        self.budget.load(Ordering::SeqCst) <= 0
+    }
+}
+
+impl Drop for S3Server {
+    fn drop(&mut self) {
+        let _ = self.process.kill();
+        let _ = self.process.wait();
+    }
+}
+
+fn relay(client: TcpStream, server: SocketAddr, budget: &Arc<AtomicI64>) {
+    let Ok(server) = TcpStream::connect(server) else { return };
+    for (from, to, budget) in [(&client, &server, Some(Arc::clone(budget))), (&server, &client, None)] {
+        let (mut from, mut to) = (from.try_clone().expect("a socket"), to.try_clone().expect("a socket"));
+        let _ = to.set_nodelay(true);
+        std::thread::spawn(move || {
+            let mut piece = vec![0; 1 << 16];
+            while let Ok(read @ 1..) = from.read(&mut piece) {
+                let is_cut = budget.as_ref().is_some_and(|budget| budget.fetch_sub(read as i64, Ordering::SeqCst) <= 0);
+                if is_cut || to.write_all(&piece[..read]).is_err() {
+                    break;
+                }
+            }
+            let _ = to.shutdown(Shutdown::Both);
+        });
+    }
+}

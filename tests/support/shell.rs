@@ -1,0 +1,87 @@
+//! An operator's shell on the machine of a test's first node.
+
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+use super::{TestCluster, eventually};
+
+/// `sudo` leads to the admin socket without a login, as it does beside an installed node.
+const PRELUDE: &str = r#"sudo() { env -u RONDO_USER -u RONDO_PASSWORD -u RONDO_CACERT RONDO_ADMIN="$SOCKET" "$@"; }"#;
+
+pub struct Shell {
+    directory: PathBuf,
+    /// `NAME=value`; later ones win.
+    pub environment: Vec<String>,
+    /// Placeholders in commands, with their values.
+    placeholders: Vec<(String, String)>,
+}
+
+impl Shell {
+    pub fn beside(cluster: &TestCluster) -> Shell {
+        let (directory, node) = (cluster.directory.path().to_owned(), &cluster.nodes()[0]);
+        let programs = Path::new(env!("CARGO_BIN_EXE_rondo")).parent().expect("a directory").display();
+        let environment = vec![
+            format!("PATH={programs}:{}", std::env::var("PATH").unwrap_or_default()),
+            format!("SOCKET={}", directory.join("n0/admin.sock").display()),
+            format!("RONDO_ADDR={}", node.client),
+        ];
+        Shell { directory, environment, placeholders: Vec::new() }
+    }
+
+    /// Replaces `placeholder` in later commands. Later definitions are applied first.
+    pub fn define(&mut self, placeholder: &str, value: impl ToString) {
+        self.placeholders.insert(0, (placeholder.to_owned(), value.to_string()));
+    }
+
+    /// The exit code, and standard output followed by standard error.
+    pub fn try_run(&self, line: &str) -> (i32, String) {
+        let line = self
+            .placeholders
+            .iter()
+            .fold(line.to_owned(), |line, (placeholder, value)| line.replace(placeholder, value));
+        let mut command = Command::new("bash");
+        command.arg("-c").arg(format!("{PRELUDE}\n{line}")).current_dir(&self.directory).stdin(Stdio::null());
+        let output = command
+            .envs(self.environment.iter().filter_map(|pair| pair.split_once('=')))
+            .output()
+            .expect("bash starts");
+        (
+            output.status.code().unwrap_or(-1),
+            String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned(),
+        )
+    }
+
+    /// Runs a command that must succeed, and returns what it printed.
+    #[track_caller]
+    pub fn run(&self, line: &str) -> String {
+        self.expect(line, 0, "")
+    }
+
+    #[track_caller]
+    pub fn expect(&self, line: &str, code: i32, words: &str) -> String {
+        let (found, said) = self.try_run(line);
+        assert!(
+            found == code && said.contains(words),
+            "{line}: ended with {found}, expected {code} and {words:?}:\n{said}"
+        );
+        said
+    }
+
+    /// Repeats a command until it ends with `code` and prints `words`.
+    #[track_caller]
+    pub fn wait_for(&self, line: &str, code: i32, words: &str) -> String {
+        let mut last = (0, String::new());
+        let is_met = eventually(|| {
+            std::thread::sleep(std::time::Duration::from_millis(if last.1.is_empty() { 0 } else { 200 }));
+            last = self.try_run(line);
+            last.0 == code && last.1.contains(words)
+        });
+        assert!(is_met, "{line}: ended with {}, expected {code} and {words:?}:\n{}", last.0, last.1);
+        last.1
+    }
+}
+
+/// The first word of a command's output, without a colon: a password, or the name of a backup.
+pub fn first_word(said: &str) -> String {
+    said.split([':', ' ', '\n']).next().unwrap_or_default().to_owned()
+}
