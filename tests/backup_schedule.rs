@@ -153,8 +153,8 @@ fn backups_in_a_bucket_survive_outages_and_a_crash_and_show_no_secret() {
     shell.run(fill);
     // The increment verifies its parent first, which sends few bytes.
     s3.fail_after(7 << 20);
-    shell.run("rondo backup create --cluster --to PLACE > /dev/null 2>&1 &");
-    assert!(eventually(|| s3.is_failing()));
+    shell.run("rondo backup create --cluster --to PLACE > interrupted 2>&1 &");
+    assert!(eventually(|| s3.is_failing()), "{}{}", shell.run("cat interrupted"), cluster.nodes()[0].log());
     cluster.node(0).kill();
     s3.fail_after(i64::MAX);
     cluster.node(0).launch_under(&launcher);

@@ -30,9 +30,12 @@ impl S3Server {
         let identity = json!({ "name": "test", "credentials": [{ "accessKey": KEY_ID, "secretKey": SECRET }], "actions": ["Read", "Write", "List"] });
         std::fs::write(directory.path().join("s3.json"), json!({ "identities": [identity] }).to_string())
             .expect("written");
+        // It names sockets in /tmp by its ports, so these differ between servers although their addresses do.
+        let [master, volume, filer, s3] = [0, 1, 2, 3].map(|port| 9000 + 4 * u16::from(host.octets()[3]) + port);
         let flags = format!(
             "server -dir=. -ip={host} -ip.bind={host} -master.telemetry=false -master.peers=none -master.volumeSizeLimitMB=256 -volume.max=64 \
-             -volume.minFreeSpace=0 -filer.localSocket=filer.sock -s3 -s3.config=s3.json -s3.localSocket=s3.sock -s3.port.iceberg=0"
+             -volume.minFreeSpace=0 -filer.localSocket=filer.sock -s3 -s3.config=s3.json -s3.localSocket=s3.sock -s3.port.iceberg=0 \
+             -master.port={master} -volume.port={volume} -filer.port={filer} -s3.port={s3}"
         );
         let mut command = Command::new("weed");
         let started = command
@@ -48,7 +51,7 @@ impl S3Server {
         let listener = TcpListener::bind((host, 0)).expect("a port");
         let (proxy, budget) = (listener.local_addr().expect("bound"), Arc::new(AtomicI64::new(i64::MAX)));
         let server = S3Server { process, proxy, budget: Arc::clone(&budget), _directory: directory };
-        let (filer, s3) = (SocketAddr::from((host, 8888)), SocketAddr::from((host, 8333)));
+        let (filer, s3) = (SocketAddr::from((host, filer)), SocketAddr::from((host, s3)));
         let create = || {
             http(filer, "POST /buckets/acme-backups/", "host: localhost\r\n", "")
                 .is_some_and(|(status, _)| status < 300)

@@ -75,6 +75,16 @@ impl MirroredFile {
         ["", ".copy"].map(|ending| format!("{}{ending}", self.format.name))
     }
 
+    /// The bytes of a first file, for a medium that is not a [`Disk`].
+    pub(crate) fn encode(self, content: &impl Serialize) -> Vec<u8> {
+        self.format.encode(&Numbered { sequence: 1, content })
+    }
+
+    /// The value in one of the files, if it is valid.
+    pub(crate) fn decode<T: DeserializeOwned>(self, bytes: &[u8]) -> Option<T> {
+        self.format.decode::<Numbered<T>>(bytes).ok().map(|found| found.content)
+    }
+
     /// Replaces both files durably. After an error either the old or the new value is in effect.
     pub(crate) async fn write<D: Disk>(self, disk: &D, value: &impl Serialize) -> Result<(), StorageError> {
         self.write_each(disk, &Keyring::PLAIN, |_| value).await

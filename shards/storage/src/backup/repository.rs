@@ -289,9 +289,7 @@ fn read_mark(medium: &Medium, files: &[ListedFile]) -> Result<Option<u128>, Back
                 BackupError::io("read", &medium.path().join(&file.name))(error).damage().map(|_| Vec::new())?
             }
         };
-        if let Some(cluster_id) =
-            MARK.format.decode::<String>(&bytes).ok().and_then(|id| u128::from_str_radix(&id, 16).ok())
-        {
+        if let Some(cluster_id) = MARK.decode::<String>(&bytes).and_then(|id| u128::from_str_radix(&id, 16).ok()) {
             return Ok(Some(cluster_id));
         }
     }
@@ -306,7 +304,7 @@ fn write_mark(medium: &Medium, cluster_id: u128) -> Result<(), BackupError> {
             run_ready(MARK.write(&disk, &mark)).map_err(BackupError::within(path))
         }
         Medium::Bucket(bucket) => {
-            bucket.write(MARK.format.name, MARK.format.encode(&mark).into()).map_err(BackupError::io("write to", path))
+            bucket.write(MARK.format.name, MARK.encode(&mark).into()).map_err(BackupError::io("write to", path))
         }
     }
 }
