@@ -1,7 +1,7 @@
 //! Scheduled backups, pruning, and backups whose older neighbours are damaged, missing or under other keys.
 
 use crate::support::s3::{KEY_ID, S3Server, SECRET};
-use crate::support::shell::{Shell, first_word};
+use crate::support::shell::Shell;
 use crate::support::{Mount, TestCluster, eventually, http_json, metric, skip};
 
 const GOOD_AT: &str = "rondo_backup_last_good_timestamp_seconds";
@@ -17,12 +17,12 @@ fn a_schedule_outlives_its_first_member_and_prunes_what_has_expired() {
     let mut cluster = TestCluster::start(3, 1);
     let shell = Shell::beside(&cluster);
     shell.run("rondo put old value && rondo backup schedule --to backups --every 1s --keep 2s --full-every 2s");
-    let first = first_word(&shell.wait_for("rondo backup list backups | grep -m1 'every key is in it'", 0, ""));
+    shell.wait_for("rondo backup list backups", 0, "every key is in it");
     cluster.node(0).kill();
     let mut shell = Shell::beside(&cluster);
     shell.environment.push(format!("RONDO_ADDR={}", cluster.nodes()[1].client));
-    shell.run("rondo put new value");
-    shell.wait_for(&format!("rondo backup list backups | grep -c '^{first}: the whole'"), 1, "0");
+    let parts = shell.run("rondo put new value && ls -d backups/*-n1").replace('\n', " ");
+    shell.wait_for(&format!("ls -d {parts} 2> /dev/null | grep -c ."), 1, "0");
     shell.run("rondo backup schedule --off");
     shell.wait_for("rondo backup verify backups", 0, "every key is in it");
     shell.expect("rondo backup restore backups latest", 0, "2 were there already");
