@@ -1,7 +1,32 @@
-//! Answers gets that need nothing but what this node has in memory, and fetches of peers alike.
+//! The fast read: decides which gets, and which fetches of peers, this shard answers at once from memory.
 //!
-//! These are most gets of keyspaces in which one answer is enough. They wait for nothing, so they are no operations. All others
-//! are begun as [`super::get`] describes; the answer to a get does not depend on the way.
+//! An ordinary get (`get`) becomes an operation, with a plan, a ticket, events and effects. A get that needs one copy
+//! and finds it in memory waits for nothing, so the driver skips all that:
+//!
+//! - `plan_own_read` checks the request, and computes its receipt without a `Plan`. For a fetch, `may_answer_fetch`
+//!   checks the epoch and the copy.
+//! - The driver looks the key up in memory. It rejects a result that a loss of data makes doubtful.
+//! - `is_served_as_stored` checks the object, if there is one.
+//! - The driver replies, and calls `count_own_read` for a get or `on_clock` for a fetch.
+//!
+//! If a check fails, the request takes the ordinary path. The fast read itself refuses nothing.
+//!
+//! Returning any object found in memory would be wrong. The memtable receives a write before the log is synced, so a
+//! crash could undo a value that a client has read. A wounded replica could report a lost key as absent. While keys
+//! move, even R = 1 needs an answer in both rings.
+//!
+//! Invariants:
+//!
+//! 1. A get has the same answer on both paths. `plan_own_read` asserts that its receipt equals that of a `Plan`, and
+//!    `shards/driver/tests/own_copies.rs` compares the replies.
+//! 2. A get is answered only if this node is a replica, one answer is enough, and both rings have the same replicas.
+//!    The same assertion checks that this copy makes the quorum.
+//! 3. A returned object is durable. The simulator's checker `shown` detects the planted `CopyServedBeforeDurable`.
+//! 4. A replica does not answer in a wounded range, unless the key has no other replica (checker `acknowledged`).
+//! 5. A returned object has only values that never expire. Tombstones and expiry are left to the ordinary path, which
+//!    applies the clock and the sweep horizon (checkers `expiry` and `deleted`).
+//! 6. A get reads a register here only if it accepts any copy. All other gets of registers stay linearizable (checkers
+//!    `versions` and `linearizable`).
 
 use super::plan::{Access, Plan, deadline, level, wants_majority};
 use crate::access::{Action, Principal};

@@ -1,4 +1,4 @@
-//! Coordinates gets and changes of a register.
+//! Coordinates gets and changes of a register: leaderless Paxos for each key, at any node.
 //!
 //! ```text
 //! get:     reading ──a majority holds the same──► replied
@@ -9,16 +9,35 @@
 //!             │  ╰──pause──◄──a higher ballot exists───────────────────────────────────◄─╯
 //!             ╰──deadline, too few left──► refused, or unknown if a majority may have it
 //! ```
-//! Any node can coordinate, with or without a copy of its own. Each round of messages has a new ticket, so that late
-//! answers of an earlier round do not count.
 //!
-//! Requests that queue for a key while another one has its turn are served together: all of them are applied to the
-//! record under one ballot. No request joins once changes were sent, until their outcome is known. The record ensures that
-//! each change is made only once.
+//! A change takes four steps (`changing`, `rounds`, `ending`):
 //!
-//! - `requests` is what each request does to the record, and its reply.
-//! - `reading` and `changing` are the two rows of the drawing.
-//! - `rounds` asks the replicas and counts their answers; `ending` replies.
+//! - It queues for its key. Queued requests join the active operation until that sends a change.
+//! - The coordinator chooses a ballot. A majority promises it and returns its records. Accepting a ballot also promises
+//!   its successor, so the coordinator of the last change can skip this round.
+//! - The coordinator applies all requests to the newest record (`requests`), and sends the result to all replicas.
+//! - It replies when a majority has accepted. If a higher ballot prevents that, it pauses and tries again.
+//!
+//! A get (`reading`) needs no ballot if a majority holds the same unexpired record. If a replica's promise defeats its
+//! write-back, the get queues as a no-op change.
+//!
+//! Plain quorum reads and writes are not enough. Two coordinators could read the same value, and both replace it. A
+//! read could return a minority's record, which the next read misses. Plain Paxos with retries is not enough either:
+//! another coordinator can complete an attempt that seemed to fail, so a retry would apply the change twice.
+//!
+//! Invariants:
+//!
+//! 1. A ballot proposes at most one record. The coordinator consumes its remembered record when it uses the successor.
+//! 2. A reply reports only a record that a majority holds durably. A get writes the newest record back if necessary.
+//! 3. An answer counts only in its own round and epoch. Each round has a new ticket.
+//! 4. An attempt lasts at most `REGISTER_TRY_MAX`, unless the coordinator is the only replica. A replica that has lost
+//!    its promises does not vote for that long.
+//! 5. A change takes effect at most once, because the record remembers recent outcomes. After an attempt has sent a
+//!    change, a failure is reported as unknown, never as refused.
+//! 6. Only the active operation of a key chooses ballots on this shard.
+//!
+//! The simulator's checker `linearizable` detects violations of 1 to 5 in the clients' results. `pause` asserts 6 for
+//! retries.
 
 mod changing;
 mod ending;
@@ -180,6 +199,7 @@ fn attempt_time(plan: &Plan) -> Duration {
 /// Waits before the next ballot.
 fn pause(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(register) = get_mut(ticket, operations) else { return };
+    debug_assert!(register.has_turn, "invariant 6: only the active operation of a key waits for another ballot");
     register.stage = RegisterStage::Waiting;
     let pause_end = cx.now.instant + register.pause(cx.now.instant);
     register.pauses += 1;

@@ -1,14 +1,38 @@
-//! When deleted objects are removed for good.
+//! Sweeps: the cluster's agreement on when tombstones and expired objects may be purged.
 //!
-//! A *sweep* is an epoch that changes only the times below. It is decided when every member is *settled* since the
-//! sweep before: it has compared all its objects with all other replicas while none of them was wounded, it keeps no
-//! hints and no keys of dropped keyspaces, and no request is in progress there that began before that sweep.
+//! A fixed grace period, like `gc_grace_seconds`, fails when a replica is absent for longer. That replica still has the
+//! deleted value, and repair copies it back. One comparison of all replicas is not enough either: a hint or a request
+//! in progress can deliver the old value afterwards.
+//!
+//! A *sweep* is an epoch that changes only the times below. A keeper proposes it when the interval has passed, objects
+//! wait to be purged, no keys move, and every member is *settled*. A settled member has compared all its objects with
+//! all other replicas since the last sweep, while none of them was wounded. It keeps no hints and no keys of dropped
+//! keyspaces. Its operations from earlier epochs have ended.
 //!
 //! ```text
 //! a delete ──► latest: everything written from here on has a later time ──► swept: every replica has the tombstone
 //!          ──► horizon: no replica, hint or request has anything older, so the tombstone is removed
 //! ```
-//! This needs no synchronised clocks: the times that a shard issues are later than the latest sweep that it knows.
+//!
+//! Each sweep moves the times one step on, so a tombstone needs three sweeps. After the third, reads treat it as absent
+//! (`ClusterView::is_gone`), and compaction drops it.
+//!
+//! Invariants:
+//!
+//! 1. Every member is settled in the epoch that a sweep ends (`ShardCore::is_settled`). An absent member therefore
+//!    blocks sweeps. The keepers refuse a proposal that names another epoch.
+//! 2. `horizon.time <= swept.time <= latest.time`, and none of them decreases. `Sweeps::with` ensures this by
+//!    construction.
+//! 3. A shard issues only times later than the latest sweep that it knows (`ShardClock::pass`). Deletes therefore need
+//!    no synchronised clocks.
+//! 4. A tombstone counts as absent only when the horizon has reached it.
+//! 5. An old copy of a data directory resurrects nothing. A shard that has missed two sweeps marks all its data as
+//!    wounded. Pulls ignore objects up to `swept` from a wounded source, unless the puller is wounded too and knows no
+//!    intact replica.
+//!
+//! The simulator's checker `deleted` checks the result of all five: no read returns a version whose tombstone is behind
+//! the horizon, and all tombstones are eventually purged. The planted bugs `HintsHoldUpNoSweep`, `GoneAtFirstSweep` and
+//! `DoubtIgnored` break 1, 4 and 5.
 
 use crate::causality::Hlc;
 use crate::encoding::fields;

@@ -1,7 +1,31 @@
 //! The shard: connects the protocol core with the store, the log and the links.
 //!
-//! A *turn* is one pass of the event loop. Each event goes to the core, and each effect of the core is performed at once, which may cause
-//! further events. At its end [`Shard::end_turn`] emits what has gathered: one batch for the log and the requests to the store thread.
+//! A *turn* is one pass of the event loop:
+//!
+//! - The caller passes in the inputs that are ready: requests, messages of peers, results of the disk, ticks.
+//! - The core handles each event and returns effects. `perform_all` performs those that concern memory, and turns the
+//!   others into outputs.
+//! - An effect can cause another event, such as a load that finds its key in memory. That event waits in `follow_ups`.
+//!   `perform_all` repeats until no effect, follow-up or link action is left.
+//! - `end_turn` emits the gathered work: device reads, requests to the store thread, a due checkpoint, and at most one
+//!   task for the log. The log comes after the reads, because a read that ends at once can cause an append.
+//!
+//! Doing the I/O of each effect at once would cost one sync for each write. Passing a follow-up to the core at once
+//! would reorder effects: its appends could overtake earlier ones that are not performed yet.
+//!
+//! Invariants:
+//!
+//! 1. The core receives no event while its effects are being performed. `perform_all` asserts that no new effect
+//!    appears meanwhile.
+//! 2. Records reach the store in the order of their sequence numbers, without gaps. `ShardStore::append` asserts this.
+//! 3. The log has at most one task in progress (`begin_log_task`). Records that arrive meanwhile form the next batch.
+//!    No assertion checks this.
+//! 4. The core receives `Event::Durable` only for synced records. `Durability::advance` asserts that they were
+//!    appended. The simulator's checkers `acknowledged` and `shown` detect a reply that precedes its sync.
+//! 5. After the log is sealed, the core receives only requests, and refuses them. A later write would be lost, and the
+//!    next start could assign its dot to another version (checker `dots`).
+//! 6. The requests in flight are within their bound after each turn. An idle shard has no request left, and no record
+//!    that is not durable (checker `limits`).
 
 use std::collections::VecDeque;
 use std::path::PathBuf;
@@ -341,6 +365,7 @@ impl Shard {
         loop {
             let mut effects = core::mem::take(&mut self.effects);
             effects.drain(..).for_each(|effect| self.perform(now, effect, out));
+            debug_assert!(self.effects.is_empty(), "invariant 1: the core was called while effects were performed");
             self.effects = effects;
             if let Some(event) = self.follow_ups.pop_front() {
                 self.send_to_core(now, event);

@@ -18,12 +18,16 @@
 //! determine everything.
 //!
 //! Invariants:
+//!
 //! 1. In a column, a run is replaced by a run with a higher number that has all of its positions.
 //! 2. The positions of a stack do not overlap. A merge therefore takes whole runs of each column, and is discarded if
 //!    they change before it is placed.
 //! 3. Each stack has all positions from 1 to the last one, also where the shard keeps no key. A missing position is a
 //!    lost file.
 //! 4. The token ranges in which a run is live only shrink. So holes may be punched over the records of other tokens.
+//!
+//! `Layout::of` implements 1, and 4 follows from it. `StoreState::place` asserts that a merge takes whole runs (2). The
+//! simulator's checker `runs` verifies that a piece changes no object (1, 4) and leaves no gap (3).
 
 use super::name::{Area, RunName, Tokens};
 
