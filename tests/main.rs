@@ -49,3 +49,4 @@ mod restore;
 mod scripts;
 mod settings;
 mod support;
+mod tutorial;
