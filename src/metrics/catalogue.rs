@@ -47,7 +47,7 @@ pub(super) const AREAS: &[(&str, &[Family])] = &[
 const REQUESTS: &[Family] = &[
     counter(
         "rondo_requests_total",
-        "Requests for single keys that were answered, those of batches too; refused: the cluster could not, invalid: nobody could",
+        "Single-key requests answered, including those in batches; refused: the cluster could not serve it, invalid: bad request",
         Each(&["shard", "keyspace", "operation", "outcome"], requests),
     ),
     counter(
@@ -64,18 +64,18 @@ const REQUESTS: &[Family] = &[
     ),
     histogram(
         "rondo_request_latency_seconds",
-        "Time from a request's being read to its answer's being sent, by shard; a batch counts once",
+        "Latency from reading a request to sending its reply, by shard; a batch counts once",
         Each(&["shard", "operation"], latency_by_shard),
     ),
     histogram(
         "rondo_keyspace_latency_seconds",
-        "The same by keyspace, of all shards together",
+        "Request latency by keyspace, over all shards",
         Each(&["keyspace", "operation"], latency_by_keyspace),
     ),
     gauge("rondo_requests_in_flight", "Requests that are not answered yet", Shard(|s| s.stats.in_flight)),
     gauge(
         "rondo_hot_key_share_ratio",
-        "The part of the shard's requests in the last minute that its hottest key has, 0 to 1; rondo hotkeys names it",
+        "Share of the shard's requests in the last minute that went to its hottest key, 0 to 1; rondo hotkeys names it",
         Each(&["shard"], |scrape, samples| {
             for shard in &scrape.status.shards {
                 samples.add(&[&shard.shard.0], shard.report.hottest_share);
@@ -89,12 +89,12 @@ const REQUESTS: &[Family] = &[
     ),
     counter(
         "rondo_read_hedges_skipped_total",
-        "Slow reads that asked nobody else, because too many had",
+        "Slow reads that were not hedged because the hedging limit was reached",
         Shard(|s| s.stats.read_hedges_saved),
     ),
     counter(
         "rondo_reads_shared_total",
-        "Reads that got the answer of another read of the same key that came with them",
+        "Reads that shared the result of a concurrent read of the same key",
         Shard(|s| s.stats.reads_shared),
     ),
     counter("rondo_read_mismatches_total", "Reads whose replicas disagreed", Shard(|s| s.stats.read_mismatches)),
@@ -119,22 +119,22 @@ const CONNECTIONS: &[Family] = &[
     gauge("rondo_connections_open", "Connections of clients", Shard(|s| s.connections as u64)),
     counter(
         "rondo_connections_opened_total",
-        "Connections of clients that were taken in",
+        "Client connections accepted",
         Shard(|s| s.report.clients.opened),
     ),
     counter(
         "rondo_connections_refused_total",
-        "Connections refused for want of room",
+        "Connections refused because of the connection limit",
         Shard(|s| s.report.clients.refused + s.report.counters.connections_refused),
     ),
     counter(
         "rondo_connections_handed_over_total",
-        "Connections that went on to the shard that they asked for",
+        "Connections handed over to the shard that they requested",
         Shard(|s| s.report.counters.connections_handed_over),
     ),
     counter(
         "rondo_connections_closed_total",
-        "Connections that the node closed, by reason: bytes that make no sense, half a frame or untaken answers for too long, no HELLO in time",
+        "Connections that the node closed, by reason: malformed input, a partial frame or unread replies for too long, no HELLO in time",
         Words(
             "reason",
             &[
@@ -146,7 +146,7 @@ const CONNECTIONS: &[Family] = &[
     ),
     counter(
         "rondo_connections_evicted_total",
-        "Connections that had not said who they are and made room for others, by port",
+        "Unidentified connections closed to admit new ones, by port",
         Words(
             "port",
             &[
@@ -157,12 +157,12 @@ const CONNECTIONS: &[Family] = &[
     ),
     counter(
         "rondo_admin_connections_evicted_total",
-        "Connections to the admin port that made room for others",
+        "Connections to the admin port closed to admit new ones",
         Node(|scrape| scrape.evicted as f64),
     ),
     counter(
         "rondo_rest_connections_evicted_total",
-        "Connections to the REST port that made room for others",
+        "Connections to the REST port closed to admit new ones",
         Node(|scrape| scrape.rest.evicted() as f64),
     ),
     counter(
@@ -247,19 +247,19 @@ const PEERS: &[Family] = &[
     ),
     gauge(
         "rondo_peer_phi",
-        "How surprising the silence of a peer's links to the shard is; from 8 on a shard of it is suspected",
+        "Phi of the failure detector for a peer's links to the shard; from 8 on a shard of it is suspected",
         Each(&["shard", "peer"], |scrape, samples| {
             each_peer(scrape, |shard, peer, report| samples.add(&[&shard, &peer], report.phi))
         }),
     ),
     counter(
         "rondo_peer_suspicions_total",
-        "Times a shard of a peer went out of reach: it fell silent, or its link broke and could not be opened",
+        "Times a shard of a peer became unreachable: it stopped responding, or its link broke and could not be reopened",
         Words("reason", &[("silent", |s| s.report.counters.peers_silent), ("lost", |s| s.report.counters.peers_lost)]),
     ),
     counter(
         "rondo_peer_reconnects_total",
-        "Times a link to a peer was connected anew",
+        "Times a link to a peer was reconnected",
         Shard(|s| s.report.counters.link_reconnects),
     ),
     gauge(
@@ -297,7 +297,7 @@ const PEERS: &[Family] = &[
 const REPAIR: &[Family] = &[
     gauge(
         "rondo_in_sync",
-        "1 if nothing is missing here and everything was compared with the replicas in reach, else 0",
+        "1 if nothing is missing here and everything was compared with the reachable replicas, else 0",
         Node(|scrape| scrape.status.sync.is_in_sync().into()),
     ),
     gauge(
@@ -307,22 +307,22 @@ const REPAIR: &[Family] = &[
     ),
     gauge(
         "rondo_vnodes_wounded",
-        "Virtual nodes that lack something and are silent until they were filled from every other replica",
+        "Virtual nodes that are missing data and do not serve until repaired from every other replica",
         Shard(|s| s.stats.vnodes_wounded),
     ),
     counter(
         "rondo_vnodes_healed_total",
-        "Virtual nodes that had lost something and have all of it again",
+        "Virtual nodes that lost data and were fully repaired",
         Shard(|s| s.stats.vnodes_healed),
     ),
     counter(
         "rondo_vnodes_healed_uncertain_total",
-        "Of these, those of which another replica had lost something too: a write that only the two had is gone",
+        "Repaired virtual nodes of which another replica also lost data: writes held only by those two are lost",
         Shard(|s| s.stats.heals_uncertain),
     ),
     gauge(
         "rondo_wounds",
-        "Ranges of keys of which something acknowledged is missing; see rondo damage list",
+        "Key ranges in which acknowledged writes are missing; see rondo damage list",
         Shard(|s| s.losses as u64),
     ),
     counter("rondo_replica_merges_total", "Objects merged in on behalf of peers", Shard(|s| s.stats.replicated_in)),
@@ -350,24 +350,24 @@ const REPAIR: &[Family] = &[
     ),
     counter(
         "rondo_read_repairs_total",
-        "Keys that a read found behind here: fetched, or dropped for want of room or of an answer",
+        "Keys that a read found behind here: fetched, or dropped for lack of capacity or of an answer",
         Words("outcome", &[("fetched", |s| s.stats.read_repairs), ("dropped", |s| s.stats.read_repairs_dropped)]),
     ),
     gauge("rondo_hint_bytes", "Bytes of writes kept for replicas that are away", Shard(|s| s.stats.hint_bytes)),
     gauge(
         "rondo_hint_bound_bytes",
-        "What these may take: hint-mib, and a sixteenth of it for one virtual node",
+        "Size limit of hints: hint-mib, and a sixteenth of it for one virtual node",
         Shard(|s| s.stats.hint_bytes_max),
     ),
     counter("rondo_hints_taken_total", "Writes kept for a replica that was away", Shard(|s| s.stats.hints_taken)),
     counter(
         "rondo_hints_handed_over_total",
-        "Of these, those that every replica has and that went",
+        "Hints deleted because every replica has the write",
         Shard(|s| s.stats.hints_handed_over),
     ),
     counter(
         "rondo_hints_refused_total",
-        "Writes for an absent replica that found no room",
+        "Writes for an absent replica that did not fit in the hint storage",
         Shard(|s| s.stats.hints_refused),
     ),
     gauge(
@@ -387,7 +387,7 @@ const REPAIR: &[Family] = &[
     ),
     gauge(
         "rondo_repair_pairs_unreachable",
-        "Of these, those whose other replica is out of reach",
+        "Pairs not yet compared whose other replica is unreachable",
         Shard(|s| s.stats.pairs_put_off),
     ),
     counter(
@@ -406,7 +406,7 @@ const REPAIR: &[Family] = &[
     ),
     counter(
         "rondo_repair_pulls_failed_total",
-        "Such comparisons that came to nothing and were begun again",
+        "Comparisons with another replica that failed and were restarted",
         Shard(|s| s.stats.pulls_failed),
     ),
     counter(
@@ -431,17 +431,17 @@ const REPAIR: &[Family] = &[
     ),
     counter(
         "rondo_repair_compared_bytes_total",
-        "Bytes of fingerprints that other replicas have told",
+        "Bytes of fingerprints received from other replicas",
         Shard(|s| s.stats.repair_compared_bytes),
     ),
     counter(
         "rondo_repair_moved_bytes_total",
-        "Bytes of objects taken over from other replicas",
+        "Bytes of objects fetched from other replicas",
         Shard(|s| s.stats.repair_moved_bytes),
     ),
     counter(
         "rondo_repair_moved_objects_total",
-        "Objects taken over from other replicas",
+        "Objects fetched from other replicas",
         Shard(|s| s.stats.repair_objects),
     ),
     gauge(
@@ -528,7 +528,7 @@ const MEMORY: &[Family] = &[
     gauge("rondo_cache_bytes", "Bytes in the object cache", Shard(|s| s.store.cache_bytes)),
     counter(
         "rondo_cache_evictions_total",
-        "Objects that left the cache for want of room",
+        "Objects that were evicted from the cache for lack of space",
         Shard(|s| s.report.store.cache_evictions_total),
     ),
     gauge(
@@ -660,10 +660,10 @@ const DISK: &[Family] = &[
     ),
     counter(
         "rondo_disk_condition_changes_total",
-        "Times the disk came to take other writes than before",
+        "Times the state of the disk changed",
         Shard(|s| s.report.storage.disk_changes),
     ),
-    gauge("rondo_disk_free_bytes", "Room left on the file system of the shard", Shard(|s| s.report.disk.free_bytes)),
+    gauge("rondo_disk_free_bytes", "Free space on the file system of the shard", Shard(|s| s.report.disk.free_bytes)),
     gauge(
         "rondo_disk_set_aside_bytes",
         "Bytes of damaged files that were set aside",
@@ -740,7 +740,7 @@ const PROCESS: &[Family] = &[
     ),
     gauge(
         "rondo_build_info",
-        "1, and what the node was built from",
+        "Always 1; the labels describe the build",
         Each(&["version", "revision", "profile"], |_, samples| {
             let profile = if cfg!(debug_assertions) { "debug" } else { "release" };
             samples
@@ -749,17 +749,17 @@ const PROCESS: &[Family] = &[
     ),
     gauge(
         "rondo_node_info",
-        "1, and what the node is called",
+        "Always 1; the labels identify the node",
         Each(&["name", "rack"], |scrape, samples| samples.add(&[&scrape.status.name, &scrape.status.rack], 1)),
     ),
     counter(
         "rondo_log_lines_dropped_total",
-        "Lines of the node's log that nobody took in time, and that are missing there",
+        "Log lines dropped because the log output was too slow",
         Node(|_| dropped_lines() as f64),
     ),
     gauge(
         "rondo_memory_bound_bytes",
-        "What the parts of the node may hold in memory together, by its settings",
+        "Total memory that the node may use, according to its settings",
         Node(|scrape| scrape.status.memory_bound as f64),
     ),
     counter(
