@@ -7,7 +7,7 @@ use rondo_protocol::wire::SyncState;
 /// Describes the repair work that is left; `None` if the node is in sync.
 pub(crate) fn behind(sync: SyncState) -> Option<String> {
     let SyncState { wounded_vnodes, comparisons_left, comparisons, time_left } = sync;
-    let lacks = (0 < wounded_vnodes).then(|| format!("{wounded_vnodes} virtual nodes lack something"));
+    let lacks = (0 < wounded_vnodes).then(|| format!("{wounded_vnodes} virtual nodes are missing data"));
     let left = (0 < comparisons_left).then(|| format!("{comparisons_left} of {comparisons} comparisons are left"));
     let time = (Duration::ZERO < time_left).then(|| format!("about {} s", time_left.as_secs() + 1));
     let said: Vec<String> = [lacks, left, time].into_iter().flatten().collect();
@@ -23,9 +23,9 @@ mod tests {
         let sync = SyncState { comparisons: 8, ..SyncState::default() };
         assert_eq!(behind(sync), None);
         let sync = SyncState { wounded_vnodes: 2, ..sync };
-        assert_eq!(behind(sync).as_deref(), Some("2 virtual nodes lack something"));
+        assert_eq!(behind(sync).as_deref(), Some("2 virtual nodes are missing data"));
         let sync = SyncState { comparisons_left: 3, time_left: Duration::from_millis(1500), ..sync };
-        let expected = "2 virtual nodes lack something, 3 of 8 comparisons are left, about 2 s";
+        let expected = "2 virtual nodes are missing data, 3 of 8 comparisons are left, about 2 s";
         assert_eq!(behind(sync).as_deref(), Some(expected));
     }
 }

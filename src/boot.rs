@@ -39,7 +39,7 @@ pub(crate) fn serve(flags: &ServeFlags) -> Outcome {
         std::io::stdout().write_all(settings.as_bytes())?;
         return Ok(Exit::Done);
     }
-    logging::begin(settings.keys.log_format).map_err(failed("cannot start the log"))?;
+    logging::begin(settings.keys.log_format).map_err(failed("cannot start logging"))?;
     let log_levels = logging::start(&settings.keys.log, settings.keys.log_format);
     crate::core_dumps::forbid_with(&settings.node.keyring());
     if let Some(parent) = flags.stop_with_parent {
@@ -73,11 +73,11 @@ pub(crate) fn serve(flags: &ServeFlags) -> Outcome {
         totals,
         Arc::clone(&keys),
     )
-    .map_err(failed("cannot serve admin"))?;
+    .map_err(failed("cannot start the admin server"))?;
     let start_rest =
         |listeners| api::start(listeners, entrance, Arc::clone(&lifecycle), rest_totals, Patience::default());
     let rest = bind_rest(&settings.http)?.map(start_rest).transpose();
-    let rest = rest.map_err(failed("cannot serve REST"))?;
+    let rest = rest.map_err(failed("cannot start the REST server"))?;
     tracing::info!(data = %settings.node.data.display(), shards = settings.node.shards.get(), "starting");
     let is_told = AtomicBool::new(false);
     let on_step = |step| {
@@ -85,7 +85,7 @@ pub(crate) fn serve(flags: &ServeFlags) -> Outcome {
         // Others may have to be started before it can go on.
         let waits_for_others = matches!(step, StartStep::Joining | StartStep::Unfounded);
         if waits_for_others && !is_told.load(Ordering::Relaxed) {
-            let state = "READY=1\nSTATUS=waits to become a member of a cluster; to found one: rondo cluster init";
+            let state = "READY=1\nSTATUS=waiting to join a cluster; to create one: rondo cluster init";
             is_told.store(service_manager::notify(state), Ordering::Relaxed);
         }
         if stop.is_empty() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
@@ -93,17 +93,17 @@ pub(crate) fn serve(flags: &ServeFlags) -> Outcome {
     let node = match Node::start_watched(node, &on_step, lifecycle.orders()) {
         Ok(node) => node,
         Err(StartError::Interrupted) => {
-            tracing::info!("stopped before it served");
+            tracing::info!("stopped during startup");
             return Ok(Exit::Done);
         }
         Err(error) => return Err(error.into()),
     };
     lifecycle.enter(LifecycleStage::Serving(Box::new(node)));
-    jobs::calls::serve(Arc::clone(&lifecycle), Arc::clone(&jobs)).map_err(failed("cannot answer other nodes"))?;
+    jobs::calls::serve(Arc::clone(&lifecycle), Arc::clone(&jobs)).map_err(failed("cannot serve calls from other nodes"))?;
     keys.start(Arc::clone(&lifecycle)).map_err(failed("cannot compare the cluster keys"))?;
     crate::backups::schedule::start(Arc::clone(&lifecycle), Arc::clone(&jobs))
         .map_err(failed("cannot schedule backups"))?;
-    supervisor::watch(Arc::clone(&lifecycle)).map_err(failed("cannot watch the shards"))?;
+    supervisor::watch(Arc::clone(&lifecycle)).map_err(failed("cannot monitor the shards"))?;
     if !settings.scrub.interval.is_zero() {
         jobs::start_scrub_schedule(jobs, settings.node.data.clone(), settings.scrub)
             .map_err(failed("cannot schedule scrubs"))?;
@@ -113,7 +113,7 @@ pub(crate) fn serve(flags: &ServeFlags) -> Outcome {
 
     let signal = stop.recv().unwrap_or("the signal thread's end");
     service_manager::notify("STOPPING=1");
-    tracing::info!(signal, limit = ?settings.drain_limit, "draining; a second signal ends at once");
+    tracing::info!(signal, limit = ?settings.drain_limit, "draining; a second signal exits immediately");
     Ok(end(&lifecycle, rest, settings.drain_limit))
 }
 
@@ -123,19 +123,19 @@ fn end(lifecycle: &Lifecycle, rest: Option<RestPort>, limit: Duration) -> Exit {
     let left = lifecycle.with_node(|node| node.drain(limit)).unwrap_or(0);
     // Disconnected is what is waited for: those who asked over HTTP have their answers too.
     if rest.is_some_and(|rest| rest.recv_deadline(until) == Err(RecvTimeoutError::Timeout)) {
-        tracing::warn!("the drain limit passed with REST requests unanswered");
+        tracing::warn!("the drain timeout expired with REST requests unanswered");
     }
     if left > 0 {
-        tracing::warn!(left, "the drain limit passed with requests unanswered");
+        tracing::warn!(left, "the drain timeout expired with requests unanswered");
     }
     let LifecycleStage::Serving(node) = lifecycle.enter(LifecycleStage::Stopped) else { return Exit::Failed };
     let stopped = node.stop(Duration::ZERO);
     let cut_short = left.max(stopped.cut_short);
     if cut_short > 0 {
-        tracing::warn!(cut_short, "stopped; clients of these requests must ask again");
+        tracing::warn!(cut_short, "stopped; clients must retry the unanswered requests");
     }
     if stopped.left > 0 {
-        tracing::warn!(shards = stopped.left, "stopped without them; the next start takes a new incarnation");
+        tracing::warn!(shards = stopped.left, "stopped without waiting for all shards; the next start uses a new incarnation");
         // Their threads are still at work: a library that tidies up at the end of a process would wait for them, or trip over them.
         logging::flush();
         signal_hook::low_level::exit(Exit::CutShort as i32);
@@ -153,9 +153,9 @@ fn warn_of(certificate: &ServerCertificate, advertised: &str) {
 
 fn reload(certificate: &ServerCertificate, advertised: &str) {
     match certificate.reload() {
-        Ok(true) => tracing::info!("SIGHUP: tls-cert and tls-key are read again"),
-        Ok(false) => tracing::info!("SIGHUP: there is nothing to read again, and the node goes on; SIGTERM stops it"),
-        Err(error) => tracing::error!(%error, "SIGHUP: the present certificate stays in use"),
+        Ok(true) => tracing::info!("SIGHUP: reloaded tls-cert and tls-key"),
+        Ok(false) => tracing::info!("SIGHUP: nothing to reload; the node keeps running (SIGTERM stops it)"),
+        Err(error) => tracing::error!(%error, "SIGHUP: the current certificate stays in use"),
     }
     warn_of(certificate, advertised);
 }
@@ -166,7 +166,7 @@ fn bind(ListenAt { first, beside }: &ListenAt, flag: &str) -> Result<Vec<TcpList
         match TcpListener::bind(address) {
             Ok(listener) => listeners.push(listener),
             Err(error) if address != first => {
-                tracing::warn!(%address, %error, "the node goes on without listening here")
+                tracing::warn!(%address, %error, "cannot listen on this address; continuing without it")
             }
             Err(error) => {
                 let remedy = format!("is another node running? Choose another {flag}, or stop it");
@@ -182,7 +182,7 @@ fn bind(ListenAt { first, beside }: &ListenAt, flag: &str) -> Result<Vec<TcpList
 fn bind_rest(place: &ListenAt) -> Result<Option<Vec<TcpListener>>, Failure> {
     match bind(place, "--http-listen") {
         Err(failure) if place.first == SocketAddr::from((Ipv4Addr::LOCALHOST, REST_PORT)) => {
-            tracing::warn!("no REST here: {}", failure.message);
+            tracing::warn!("REST is disabled: {}", failure.message);
             Ok(None)
         }
         bound => bound.map(Some),
@@ -198,8 +198,9 @@ fn warn_if_exposed(settings: &Settings, entrance: &HttpEntrance) {
     for address in listeners.into_iter().chain(redis).filter(|address| !address.ip().is_loopback()) {
         tracing::warn!(
             %address,
-            "INSECURE: clients without a login are let in from beyond this machine: everybody who reaches this address can read, change and \
-             delete everything. To end that, say `rondo user create` for each program, then `rondo user remove anonymous`"
+            "INSECURE: clients without a login are accepted from other machines: anyone who can reach this \
+             address can read, change and delete everything. To fix this, run `rondo user create` for each \
+             program, then `rondo user remove anonymous`"
         );
     }
 }
@@ -209,7 +210,7 @@ fn announce(settings: &Settings, lifecycle: &Lifecycle) {
     let status = lifecycle.with_node(|node| node.status());
     let bound = MemoryBound::of(node);
     if let Some(memory) = rondo_shards::memory_of_machine().filter(|memory| *memory < bound.total()) {
-        tracing::warn!(memory_mib = memory >> 20, %bound, "at its fullest the node exceeds the machine: lower cache-mib or filter-mib");
+        tracing::warn!(memory_mib = memory >> 20, %bound, "the node's peak memory use exceeds the machine's memory: lower cache-mib or filter-mib");
     }
     let (clients, peers, redis) = status.map_or((node.listen, node.peer_listen, None), |status| {
         (status.listen, status.peer_listen, status.redis_listen)
@@ -234,7 +235,7 @@ fn announce(settings: &Settings, lifecycle: &Lifecycle) {
 /// Asks the kernel for a SIGTERM when the process that started us ends, however it ends.
 fn stop_with_parent(parent: u32) -> Result<(), Failure> {
     use rustix::process::{Pid, Signal, getppid, set_parent_process_death_signal};
-    set_parent_process_death_signal(Some(Signal::TERM)).map_err(failed("cannot follow the parent"))?;
+    set_parent_process_death_signal(Some(Signal::TERM)).map_err(failed("cannot monitor the parent process"))?;
     // It may have ended before we asked.
     if getppid().map(Pid::as_raw_nonzero).map(|pid| pid.get() as u32) == Some(parent) {
         return Ok(());

@@ -125,14 +125,14 @@ fn warnings_of(members: &[Named<'_>]) -> Vec<String> {
     }
     let mut warnings = Vec::new();
     if let Some(names) = by_first_key.remove(&None).filter(|_| !by_first_key.is_empty()) {
-        warnings.push(format!("no cluster key, and so plain files, on {}", names.join(", ")));
+        warnings.push(format!("no cluster key is set on {}, so files there are not encrypted", names.join(", ")));
     }
     if 1 < by_first_key.len() {
         let groups: Vec<String> = by_first_key.values().map(|names| names.join(", ")).collect();
-        warnings.push(format!("the first cluster key differs ({}): remove no line yet", groups.join(" against ")));
+        warnings.push(format!("the first cluster key differs ({}): do not remove any key yet", groups.join(" against ")));
     }
     for (name, report) in members.iter().filter(|(_, report)| 0 < report.plain_bytes) {
-        warnings.push(format!("{} on {name} are still plain, and being encrypted", HumanBytes(report.plain_bytes)));
+        warnings.push(format!("{} on {name} are still unencrypted; encryption is in progress", HumanBytes(report.plain_bytes)));
     }
     warnings
 }
@@ -153,15 +153,15 @@ mod tests {
     fn no_step_of_a_proper_change_is_a_trouble() {
         for (files, warning) in [
             (["", "", ""], ""),
-            (["a", "", ""], "no cluster key, and so plain files, on n2, n3"),
+            (["a", "", ""], "no cluster key is set on n2, n3, so files there are not encrypted"),
             (["a", "a", "a"], ""),
-            (["ba", "a", "a"], "the first cluster key differs (n2, n3 against n1): remove no line yet"),
+            (["ba", "a", "a"], "the first cluster key differs (n2, n3 against n1): do not remove any key yet"),
             (["ba", "ba", "ba"], ""),
             (["b", "ba", "ba"], ""),
         ] {
             assert_eq!(compare(files, 0), ([false; 3], warning.to_owned()), "{files:?}");
         }
-        assert!(compare(["a"; 3], 2048).1.starts_with("2.00 KiB on n1 are still plain"));
+        assert!(compare(["a"; 3], 2048).1.starts_with("2.00 KiB on n1 are still unencrypted"));
     }
 
     #[test]

@@ -55,7 +55,7 @@ pub(crate) struct Group {
 impl WrittenOperation {
     /// Validates the operation, and converts it into a step.
     pub(crate) fn step(self) -> Result<Step, String> {
-        let key = one_of("key", self.key, self.key_base64)?.ok_or("there is no key")?;
+        let key = one_of("key", self.key, self.key_base64)?.ok_or("the key is missing")?;
         let value = one_of("value", self.value, self.value_base64)?;
         let context = self.context.as_deref().map(parse_context).transpose()?.unwrap_or_default();
         let ttl = self.ttl_ms.as_ref().map(parse_ttl).transpose()?;
@@ -77,7 +77,7 @@ fn parse_ttl(number: &Number) -> Result<Duration, String> {
     let is_whole = |number: &f64| number.fract() == 0.0 && 0.0 <= *number;
     let millis = number.as_u64().or_else(|| number.as_f64().filter(is_whole).map(|number| number as u64));
     let millis = millis.filter(|millis| *millis != 0);
-    millis.map(Duration::from_millis).ok_or_else(|| "ttl_ms is a whole number of milliseconds, 1 or more".to_owned())
+    millis.map(Duration::from_millis).ok_or_else(|| "ttl_ms must be a whole number of milliseconds, 1 or more".to_owned())
 }
 
 fn one_of(name: &str, text: Option<String>, base64: Option<String>) -> Result<Option<Vec<u8>>, String> {

@@ -17,7 +17,7 @@ pub(crate) fn notify(state: &str) -> bool {
     if let Err(error) = &told
         && !HAS_FAILED.swap(true, Ordering::Relaxed)
     {
-        tracing::warn!(%error, ?place, "the service manager cannot be told how the node is");
+        tracing::warn!(%error, ?place, "cannot send the node's status to the service manager");
     }
     told.is_ok()
 }

@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 const NAMES_MAX: usize = 4;
 
 const PARTITION_REMEDY: &str =
-    "Check the network and the firewall between their ports for peers, and restart no node meanwhile.";
+    "Check the network and the firewall between their peer ports, and do not restart any node meanwhile.";
 
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Summary {
@@ -81,8 +81,8 @@ impl Summary {
         said.extend(partition.map(describe_partition));
         let others = match said.len() {
             0 | 1 => String::new(),
-            2 => " There is 1 other trouble.".to_owned(),
-            all => format!(" There are {} other troubles.", all - 1),
+            2 => " There is 1 other problem.".to_owned(),
+            all => format!(" There are {} other problems.", all - 1),
         };
         match said.into_iter().next() {
             Some((text, remedy)) => Summary { is_well: false, text: text + &others, remedy: Some(remedy) },
@@ -103,10 +103,10 @@ fn all_is_well(nodes: usize, keyless: Vec<&str>) -> String {
     let note = match keyless.len() {
         0 => String::new(),
         // Which may be meant so.
-        _ => format!(" No keys are kept by {}: `rondo cluster add` changes that.", Names(keyless).list()),
+        _ => format!(" No keys are stored on {}: run `rondo cluster add` to rebalance.", Names(keyless).list()),
     };
     match nodes {
-        0 | 1 => "All is well: the node answers and lacks nothing.".to_owned(),
+        0 | 1 => "All is well: the node is up and no data is missing.".to_owned(),
         nodes => format!("All is well: {nodes} nodes answer and are in sync.{note}"),
     }
 }
@@ -117,14 +117,14 @@ fn no_quorum(what: &str, is_counted: bool, absent: &Names<'_>, partition: Option
     let start = format!("Start {} again.", absent.list());
     match partition {
         Some(partition) if absent.0.is_empty() => (format!("{what}: {partition}."), PARTITION_REMEDY.to_owned()),
-        Some(partition) => (format!("{what}: {} out of reach, and {partition}.", absent.are()), start),
+        Some(partition) => (format!("{what}: {} unreachable, and {partition}.", absent.are()), start),
         None if absent.0.is_empty() => {
-            (format!("{what}: too many replicas lack something."), "Wait until they are filled from the others.".into())
+            (format!("{what}: too many replicas are missing data."), "Wait until they are repaired from the other replicas.".into())
         }
-        None if is_counted => (format!("{what}: {} out of reach.", absent.are()), start),
+        None if is_counted => (format!("{what}: {} unreachable.", absent.are()), start),
         None => (
-            format!("{what}: {} out of reach, and other replicas are leaving or lack data.", absent.are()),
-            format!("{start} If keys are moving between nodes, `rondo cluster abort` ends that."),
+            format!("{what}: {} unreachable, and other replicas are leaving or lack data.", absent.are()),
+            format!("{start} If keys are moving between nodes, `rondo cluster abort` cancels the move."),
         ),
     }
 }
@@ -140,78 +140,86 @@ fn describe(trouble: Trouble, names: &Names<'_>, facts: &Facts<'_>) -> (String, 
     let (text, remedy) = match trouble {
         Trouble::ShardSilent => (
             format!("A shard of {list} does not answer."),
-            "Look at the load and the disk of that machine; a node that stays so ends and has to be started again."
+            "Check the load and the disk of that machine; if the shard stays unresponsive, the node exits and \
+             must be restarted."
                 .into(),
         ),
         Trouble::LossWaits => (
-            format!("{list} lost something that {} may have, which cannot be asked.", absent.list()),
+            format!("{list} lost data that may exist on {}, which cannot be reached.", absent.list()),
             format!(
-                "Start {} again. Only if that can never be: `rondo damage accept --admin ADDR`, with the address of {list}.",
+                "Start {} again. Only if that is impossible, run `rondo damage accept --admin ADDR`, with the \
+                 address of {list}.",
                 absent.list()
             ),
         ),
         Trouble::DiskFailing => (
-            format!("The disk of {list} fails and takes no writes."),
-            "Look at the kernel's log there, and repair, replace or remount it; no restart is needed.".into(),
+            format!("The disk of {list} is failing, and writes are refused there."),
+            "Check the kernel log there, and repair, replace or remount it; no restart is needed.".into(),
         ),
         Trouble::DiskStalled => (
-            format!("The disk of {list} does not answer and takes no writes."),
-            "Find out what holds it up (the kernel's log, the storage behind it); no restart is needed.".into(),
+            format!("The disk of {list} does not answer, and writes are refused there."),
+            "Find out what is blocking it (check the kernel log and the underlying storage); no restart is \
+             needed.".into(),
         ),
         Trouble::DiskFull => (
-            format!("The disk of {list} is full and takes only deletes."),
-            "Delete something, or enlarge the disk; no restart is needed.".into(),
+            format!("The disk of {list} is full and accepts only deletes."),
+            "Delete data, or enlarge the disk; no restart is needed.".into(),
         ),
         Trouble::ClockApart => (
             format!(
-                "The clock of {list} is more than {CLOCK_SKEW_MAX:?} off the others', and writes are refused there."
+                "The clock of {list} differs from the other nodes by more than {CLOCK_SKEW_MAX:?}, and writes \
+                 are refused there."
             ),
             "Repair the time synchronisation (NTP) there.".into(),
         ),
         Trouble::ClockAhead => (
             format!("The clock of {list} was ahead and has been set back: writes are refused there until it has caught up."),
-            "Wait for as long as it was ahead; other nodes take writes meanwhile. Set a clock back slowly (chrony and ntpd do) to avoid this."
+            "Wait for as long as it was ahead; other nodes accept writes meanwhile. Set a clock back slowly \
+             (chrony and ntpd do) to avoid this."
                 .into(),
         ),
         Trouble::StoreDown => (
-            format!("The sorted store of {list} is down and being opened again."),
-            "Wait; if it stays so, `rondo status --admin ADDR` of that node says why.".into(),
+            format!("The sorted store of {list} is down and being reopened."),
+            "Wait; if this persists, `rondo status --admin ADDR` of that node shows why.".into(),
         ),
         Trouble::OutOfReach => (
-            format!("{} out of reach{}.", names.are(), if keeps_quorum { "; all keys keep their quorum" } else { "" }),
-            format!("Start {list} again, or find out why nobody answers there."),
+            format!("{} unreachable{}.", names.are(), if keeps_quorum { "; all keys keep their quorum" } else { "" }),
+            format!("Start {list} again, or find out why there is no response."),
         ),
-        Trouble::Stopping => (format!("{} stopping.", names.are()), "Start it again when it has ended.".into()),
+        Trouble::Stopping => (format!("{} stopping.", names.are()), "Start it again after it has stopped.".into()),
         Trouble::NonVoting => (
-            format!("{} being filled and {} no vote on registers yet.", names.are(), if names.0.len() == 1 { "has" } else { "have" }),
-            "Wait, and restart no other node meanwhile.".into(),
+            format!("{} still receiving data and {} no vote on registers yet.", names.are(), if names.0.len() == 1 { "has" } else { "have" }),
+            "Wait, and do not restart any other node meanwhile.".into(),
         ),
         Trouble::MergeBacklog => (
             format!("Compaction on {list} is far behind, and writes are slowed down."),
-            "It ends by itself after a bulk load, an upgrade or a change of shards. If it lasts, free disk space, write less, or add nodes."
+            "This resolves itself after a bulk load, an upgrade or a change of shards. If it persists, free \
+             disk space, write less, or add nodes."
                 .into(),
         ),
         Trouble::NoQuorum => no_quorum(&format!("Some keys have no quorum at {list}"), false, absent, None),
         Trouble::DiskSlow => (
             format!("The disk of {list} is slow: its writes take {DISK_SLOW_LAG:?} or longer."),
-            "Requests that need that replica are as slow. Check the disk and its other users, and restart no other node meanwhile."
+            "Requests that need that replica are as slow. Check the disk and its other users, and do not \
+             restart any other node meanwhile."
                 .into(),
         ),
         Trouble::ScriptsStuck => (
             format!("The script thread of {list} is stuck: scripts of Redis clients are refused there."),
-            "Other commands work. If it stays so, restart that node, and report the script that was running.".into(),
+            "Other commands work. If this persists, restart that node, and report the script that was running.".into(),
         ),
         Trouble::CertificateExpired => (
             format!("The certificate of {list} has expired: clients cannot connect there over TLS."),
             "Renew the files in tls-cert and tls-key there, then `systemctl reload rondo` or SIGHUP.".into(),
         ),
         Trouble::ClusterKeyApart => (
-            format!("The cluster key of {list} is unknown to other members: backups need several keys, and a lost disk may not be filled."),
+            format!("The cluster key of {list} is unknown to other members: backups need several keys, and a lost \
+                disk may not be rebuilt."),
             "Give all nodes a file with all keys, the new one first, and restart one at a time. Then remove the old line.".into(),
         ),
         Trouble::Unknown => (
-            format!("{list} tells of a trouble that this version of rondo does not know."),
-            "Ask that node: `rondo status --admin ADDR`, with the rondo that runs there.".into(),
+            format!("{list} reports a problem that this version of rondo does not know."),
+            "Run `rondo status --admin ADDR` for that node, with the rondo version that runs there.".into(),
         ),
         Trouble::Behind => {
             let time = match time_left.as_secs() {
@@ -219,7 +227,7 @@ fn describe(trouble: Trouble, names: &Names<'_>, facts: &Facts<'_>) -> (String, 
                 seconds => format!(", done in about {} s", seconds + 1),
             };
             let text = format!("{} catching up with the other replicas{time}.", names.are());
-            (text, "Wait, and restart no other node meanwhile.".into())
+            (text, "Wait, and do not restart any other node meanwhile.".into())
         }
     };
     (text, remedy)
@@ -274,39 +282,39 @@ mod tests {
 
     #[test]
     fn when_all_is_well_there_is_nothing_to_do() {
-        check([(WELL, IN_SYNC)], 0, "All is well: the node answers and lacks nothing.", "");
+        check([(WELL, IN_SYNC)], 0, "All is well: the node is up and no data is missing.", "");
         check([(WELL, IN_SYNC); 3], 0, "All is well: 3 nodes answer and are in sync.", "");
         let text =
-            "All is well: 4 nodes answer and are in sync. No keys are kept by n4: `rondo cluster add` changes that.";
+            "All is well: 4 nodes answer and are in sync. No keys are stored on n4: run `rondo cluster add` to rebalance.";
         check([(WELL, IN_SYNC); 4], 0, text, "");
     }
 
     #[test]
     fn each_trouble_has_a_sentence_and_a_remedy() {
         use Trouble::*;
-        check_one(ShardSilent, "A shard of n2 does not answer.", "Look at the load");
-        check_one(DiskFailing, "The disk of n2 fails and takes no writes.", "Look at the kernel's log");
-        check_one(DiskStalled, "The disk of n2 does not answer and takes no writes.", "Find out what holds it up");
-        check_one(DiskFull, "The disk of n2 is full and takes only deletes.", "Delete something");
-        let clock = "The clock of n2 is more than 500ms off the others', and writes are refused there.";
+        check_one(ShardSilent, "A shard of n2 does not answer.", "Check the load");
+        check_one(DiskFailing, "The disk of n2 is failing, and writes are refused there.", "Check the kernel log");
+        check_one(DiskStalled, "The disk of n2 does not answer, and writes are refused there.", "Find out what is blocking it");
+        check_one(DiskFull, "The disk of n2 is full and accepts only deletes.", "Delete data");
+        let clock = "The clock of n2 differs from the other nodes by more than 500ms, and writes are refused there.";
         check_one(ClockApart, clock, "Repair the time synchronisation");
         check_one(
             ClockAhead,
             "The clock of n2 was ahead and has been set back: writes are refused there until it has caught up.",
             "Wait for",
         );
-        check_one(NonVoting, "n2 is being filled and has no vote on registers yet.", "Wait, and restart no other");
-        check_one(Unknown, "n2 tells of a trouble that this version of rondo does not know.", "Ask that node");
-        check_one(StoreDown, "The sorted store of n2 is down and being opened again.", "Wait; if it stays so");
-        check_one(OutOfReach, "n2 is out of reach; all keys keep their quorum.", "Start n2 again");
-        check_one(Stopping, "n2 is stopping.", "Start it again when it has ended");
+        check_one(NonVoting, "n2 is still receiving data and has no vote on registers yet.", "Wait, and do not restart any other");
+        check_one(Unknown, "n2 reports a problem that this version of rondo does not know.", "Run `rondo status --admin ADDR` for that node");
+        check_one(StoreDown, "The sorted store of n2 is down and being reopened.", "Wait; if this persists");
+        check_one(OutOfReach, "n2 is unreachable; all keys keep their quorum.", "Start n2 again");
+        check_one(Stopping, "n2 is stopping.", "Start it again after it has stopped");
     }
 
     #[test]
     fn a_node_that_catches_up_says_when_it_is_done_if_it_knows() {
         let behind = SyncState { comparisons_left: 3, time_left: Duration::from_millis(4200), ..IN_SYNC };
         let (text, remedy) =
-            ("n1 is catching up with the other replicas, done in about 5 s.", "Wait, and restart no other");
+            ("n1 is catching up with the other replicas, done in about 5 s.", "Wait, and do not restart any other");
         check([(WELL, behind), (WELL, IN_SYNC)], 0, text, remedy);
         let filled = SyncState { wounded_vnodes: 3, ..IN_SYNC };
         check([(WELL, filled), (WELL, filled)], 0, "n1 and n2 are catching up with the other replicas.", remedy);
@@ -319,22 +327,22 @@ mod tests {
         check(
             [(WELL, IN_SYNC), away, away],
             1024,
-            &format!("{what}: n2 and n3 are out of reach."),
+            &format!("{what}: n2 and n3 are unreachable."),
             "Start n2 and n3 again.",
         );
         let filled = SyncState { wounded_vnodes: 1024, ..IN_SYNC };
-        let text = format!("{what}: too many replicas lack something. There is 1 other trouble.");
-        check([(WELL, filled); 3], 1024, &text, "Wait until they are filled");
+        let text = format!("{what}: too many replicas are missing data. There is 1 other problem.");
+        check([(WELL, filled); 3], 1024, &text, "Wait until they are repaired");
     }
 
     #[test]
     fn a_quorum_that_only_the_members_know_to_be_missing_is_named_with_its_cause() {
         let (refusing, away) = ((&[Trouble::NoQuorum][..], IN_SYNC), (&[Trouble::OutOfReach][..], IN_SYNC));
-        let text = "Some keys have no quorum at n1 and n3, and requests for them are refused: n2 is out of reach, and other \
+        let text = "Some keys have no quorum at n1 and n3, and requests for them are refused: n2 is unreachable, and other \
                     replicas are leaving or lack data.";
         check([refusing, away, refusing], 0, text, "Start n2 again. If keys are moving");
         let stopping = (&[Trouble::Stopping][..], IN_SYNC);
-        check([(WELL, IN_SYNC), away, stopping], 0, "n2 is out of reach. There is 1 other trouble.", "Start n2");
+        check([(WELL, IN_SYNC), away, stopping], 0, "n2 is unreachable. There is 1 other problem.", "Start n2");
     }
 
     #[test]
@@ -353,22 +361,22 @@ mod tests {
     #[test]
     fn what_was_lost_waits_for_the_node_that_may_have_it() {
         let waits = (&[Trouble::LossWaits][..], SyncState { wounded_vnodes: 7, ..IN_SYNC });
-        let text = "n1 lost something that n3 may have, which cannot be asked. There are 2 other troubles.";
+        let text = "n1 lost data that may exist on n3, which cannot be reached. There are 2 other problems.";
         let away = (&[Trouble::OutOfReach][..], SyncState::default());
         check(
             [waits, (WELL, IN_SYNC), away],
             0,
             text,
-            "Start n3 again. Only if that can never be: `rondo damage accept",
+            "Start n3 again. Only if that is impossible, run `rondo damage accept",
         );
     }
 
     #[test]
     fn of_several_troubles_the_worst_is_named_and_the_others_are_counted() {
         use Trouble::*;
-        let text = "The disk of n2 is full and takes only deletes. There is 1 other trouble.";
-        check([(&[ClockApart], IN_SYNC), (&[DiskFull], IN_SYNC)], 0, text, "Delete something");
+        let text = "The disk of n2 is full and accepts only deletes. There is 1 other problem.";
+        check([(&[ClockApart], IN_SYNC), (&[DiskFull], IN_SYNC)], 0, text, "Delete data");
         let away = (&[OutOfReach][..], IN_SYNC);
-        check([away; 6], 0, "n1 and 5 other nodes are out of reach; all keys keep their quorum.", "Start n1");
+        check([away; 6], 0, "n1 and 5 other nodes are unreachable; all keys keep their quorum.", "Start n1");
     }
 }

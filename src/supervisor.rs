@@ -139,7 +139,7 @@ pub(crate) fn watch(lifecycle: Arc<Lifecycle>) -> io::Result<()> {
         {
             if lifecycle.with_node(Node::has_left) == Some(true) && !has_left {
                 has_left = true;
-                tracing::info!("this node has no place in the cluster any more, and stops");
+                tracing::info!("this node is no longer a member of the cluster; stopping");
                 // Use the normal graceful shutdown, which answers all requests and makes all writes durable.
                 drop(signal_hook::low_level::raise(signal_hook::consts::SIGTERM));
             }
@@ -149,10 +149,10 @@ pub(crate) fn watch(lifecycle: Arc<Lifecycle>) -> io::Result<()> {
             let silent = watchdog.check(Instant::now(), &ages);
             match silent {
                 Some((shard, age)) if TICK_AGE_ABORT <= age => {
-                    end(&format!("shard {shard} has been silent for {age:.1?}; only a restart helps"))
+                    end(&format!("shard {shard} has been unresponsive for {age:.1?}; the node must be restarted"))
                 }
                 Some((shard, age)) if !was_silent => {
-                    tracing::warn!(shard, ?age, "a shard is silent; the node is not ready")
+                    tracing::warn!(shard, ?age, "a shard is unresponsive; the node is not ready")
                 }
                 Some(_) | None => {}
             }

@@ -176,7 +176,7 @@ fn a_lost_data_directory_is_rebuilt_under_a_new_incarnation_with_other_shards() 
     let session = cluster.connect().get("session", &options("default")).expect("readable");
     assert_eq!(session.expires_at, Some(expiry), "the bytes are the same");
     let next = create(&cluster, 0, &backups, &[]);
-    assert!(next["full_because"].as_str().is_some_and(|why| why.contains("anew")), "{next}");
+    assert!(next["full_because"].as_str().is_some_and(|why| why.contains("renumbered")), "{next}");
 }
 
 fn incarnation_of(cluster: &mut TestCluster) -> u64 {
@@ -250,7 +250,7 @@ fn orders_that_cannot_be_right_are_refused_and_touch_nothing() {
         (vec![at("photos")], "cat.jpg"),
         (vec![at("n0/backups")], "inside the data directory"),
         (vec![at("link/backups")], "inside the data directory"),
-        (vec![at("missing/../n0/backups")], "without . and .."),
+        (vec![at("missing/../n0/backups")], "without . or .."),
         (vec![at("b"), "--keyspace".to_owned(), "none".to_owned()], "no keyspace"),
         (vec![at("b"), "--parent".to_owned(), "20261125T195117.123Z-n0".to_owned()], "there is no backup"),
         (vec![at("photos/cat.jpg")], "cat.jpg"),
@@ -381,7 +381,7 @@ fn a_full_backup_disk_is_said_and_leaves_no_backup_behind() {
     let (admin, to) = (cluster.node(0).admin.to_string(), small.join("backups").display().to_string());
     let full = rondo(&["backup", "create", "--admin", &admin, "--to", &to]);
     assert_eq!(full.status.code(), Some(70), "{full:?}");
-    assert!(words(&full).contains("Free some room"), "{full:?}");
+    assert!(words(&full).contains("Free some space"), "{full:?}");
     let (_, listed) = rondo_json(&["backup", "list", &to]);
     assert_eq!(
         (listed["backups"].as_array().map(Vec::len), listed["partial"].as_array().map(Vec::len)),

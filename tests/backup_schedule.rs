@@ -29,14 +29,14 @@ fn a_schedule_outlives_its_first_member_and_prunes_what_has_expired() {
     let good_at = metric(cluster.nodes()[2].admin, GOOD_AT);
     cluster.node(0).restart();
     assert!(0.0 < good_at && eventually(|| good_at <= metric(cluster.nodes()[0].admin, GOOD_AT)));
-    shell.wait_for("rondo status", 0, "The last good backup was begun");
+    shell.wait_for("rondo status", 0, "The last successful backup started");
 }
 
 #[test]
 fn a_failing_schedule_says_why_and_the_age_survives_a_restart() {
     let (mut cluster, shell) = one_node();
     shell.run("rondo backup schedule --to backups --every 1s --keep 1h");
-    shell.wait_for("rondo backup schedule", 0, "The last good backup");
+    shell.wait_for("rondo backup schedule", 0, "The last successful backup");
     shell.wait_for("rm -rf backups && touch backups && test -f backups", 0, "");
     shell.wait_for("rondo backup schedule", 6, "The last attempt FAILED");
     shell.wait_for("rondo status", 0, "OVERDUE");
@@ -55,7 +55,7 @@ fn a_schedule_that_cannot_be_right_is_refused_and_changes_nothing() {
     let (_cluster, shell) = one_node();
     for (flags, code, words) in [
         ("--to b --every 1h --keep 0d", 2, "at least 1s"),
-        ("--to b --every 1h --keep 14", 2, "with its unit"),
+        ("--to b --every 1h --keep 14", 2, "with a unit"),
         ("--to b --every '0 2 * * *' --keep 1d", 2, "15m, 6h, 14d"),
         ("--to b --every 1d --keep 2d --at 24:00", 2, "00:00 to 23:59"),
         ("--to b --every 1d", 2, "--keep"),
@@ -63,7 +63,7 @@ fn a_schedule_that_cannot_be_right_is_refused_and_changes_nothing() {
         ("--to b --every 1d --keep 1h", 2, "shorter than the interval"),
         ("--to b --every 1d --keep 99999999999999d", 2, "100 years"),
         ("--to n0/inside --every 1h --keep 1d", 2, "inside the data directory"),
-        ("--to . --every 1h --keep 1d", 2, "no backup directory"),
+        ("--to . --every 1h --keep 1d", 2, "not a rondo backup directory"),
     ] {
         shell.expect(&format!("rondo backup schedule {flags}"), code, words);
     }
@@ -85,7 +85,7 @@ fn a_broken_chain_is_named_and_the_next_backup_is_full() {
         let said = shell.expect(&format!("rondo backup list {place}"), listed, "");
         assert!(listed == 0 || !said.contains("every key is in it"), "{said}");
         assert!(!shell.expect(&format!("rondo backup verify {place}"), 5, "DAMAGED").contains("every key is in it"));
-        shell.expect(&create, 0, "it could not go on from");
+        shell.expect(&create, 0, "it could not be based on");
         shell.run(&format!("rm {place}/repository* && rondo backup verify {place} latest && sleep 1"));
         shell.expect(&format!("rondo backup prune {place} --keep 1s && rondo backup verify {place}"), 0, "; 1 stay");
     }
@@ -142,7 +142,7 @@ fn backups_in_a_bucket_survive_outages_and_a_crash_and_show_no_secret() {
     // Three parts of an upload.
     let fill = "for n in $(seq 13); do head -c 1000000 /dev/urandom > $n; rondo put $n @$n; done";
     shell.run(fill);
-    let repeated = |cluster: &TestCluster| cluster.nodes()[0].log().matches("it is repeated").count();
+    let repeated = |cluster: &TestCluster| cluster.nodes()[0].log().matches("object storage failed; retrying").count();
     s3.fail_after(7 << 20);
     std::thread::scope(|scope| {
         let backup = scope.spawn(|| shell.run("rondo backup create --cluster --to PLACE"));
@@ -170,7 +170,7 @@ fn backups_in_a_bucket_survive_outages_and_a_crash_and_show_no_secret() {
         ("AWS_ACCESS_KEY_ID=wrong rondo backup verify PLACE", 2, "check AWS_ACCESS_KEY_ID"),
         ("rondo backup create --to s3://missing/a", 70, "create the bucket"),
         ("rondo backup schedule --to s3://missing/a --every 1h --keep 1d", 2, "create the bucket"),
-        ("rondo backup list s3://acme-backups/other", 2, "no backup directory"),
+        ("rondo backup list s3://acme-backups/other", 2, "not a rondo backup directory"),
         ("rondo backup list s3://$AWS_ACCESS_KEY_ID:$AWS_SECRET_ACCESS_KEY@acme-backups", 2, "takes no credentials"),
     ] {
         said += &shell.expect(line, code, words);

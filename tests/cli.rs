@@ -65,7 +65,7 @@ fn registers_are_changed_only_if_they_are_what_the_writer_thinks_and_count_each_
     check(&["put", "leader", "n2", "--if-absent"], REFUSED);
     let elsewhere = cluster.rondo(&["put", "leader", "n2", "--if-absent", "--keyspace", "carts"]);
     assert_eq!(elsewhere.status.code(), Some(REFUSED));
-    assert!(String::from_utf8_lossy(&elsewhere.stderr).contains("take --keyspace registers"), "{elsewhere:?}");
+    assert!(String::from_utf8_lossy(&elsewhere.stderr).contains("use --keyspace registers"), "{elsewhere:?}");
     let seen = json(&check(&["get", "leader", "--json"], DONE))["context"].as_str().expect("a context").to_owned();
     check(&["put", "leader", "n2", "--if-version", &seen], DONE);
     check(&["put", "leader", "n3", "--if-version", &seen], REFUSED);
@@ -276,7 +276,7 @@ fn a_password_is_shown_once_and_a_closed_cluster_asks_for_it() {
     let created = create("shop");
     assert_exit(&created, &["user", "create", "shop"], DONE);
     let password = text(&created.stdout).trim_end().to_owned();
-    assert!(password.len() == 32 && text(&created.stderr).contains("no node can go back"), "{created:?}");
+    assert!(password.len() == 32 && text(&created.stderr).contains("no node can be downgraded"), "{created:?}");
     let ca = check(&cluster, &["cluster", "ca"], DONE);
     assert!(ca.starts_with(b"-----BEGIN CERTIFICATE-----\n"), "{}", text(&ca));
     let both = text(&check(&cluster, &["cluster", "ca", "--renew"], DONE));

@@ -24,7 +24,7 @@ fn nodes_that_are_started_one_after_the_other_do_not_wait_for_the_last_to_be_rea
         said
     };
     let said = ready(&mut cluster, 0);
-    assert_eq!(said, format!("ready; out of reach: n1, n2; no quorum for {VNODES} virtual nodes\n"));
+    assert_eq!(said, format!("ready; unreachable: n1, n2; no quorum for {VNODES} virtual nodes\n"));
     let admin = cluster.node(0).admin;
     assert_eq!(metric(admin, "rondo_vnodes_below_quorum"), f64::from(VNODES));
     let status = cluster.node(0).order(&["status"]);
@@ -65,6 +65,6 @@ fn a_hangup_stops_nothing() {
         cluster.node(0).signal(Signal::HUP);
     }
     let node = cluster.node(0);
-    assert!(eventually(|| node.log().contains("nothing to read again")), "{}", node.log());
+    assert!(eventually(|| node.log().contains("nothing to reload")), "{}", node.log());
     node.stop();
 }

@@ -46,7 +46,7 @@ fn a_bad_file_is_refused_with_its_line_and_a_remedy() {
         ("data = \"d\"\nadmin-listen = \"192.0.2.1:7602\"\n", 2, "--cluster-key-file"),
         ("data = \"d\"\nhttp-listen = \"192.0.2.1:7603\"\n", 2, "--cluster-key-file"),
         ("data = \"d\"\ninsecure-no-auth = true\nlisten = \"0.0.0.0:7600\"\n", 3, "--advertise"),
-        ("data = \"d\"\nhttp-hosts = [\"a.example\", \"b.example:80\"]\n", 2, "no host name"),
+        ("data = \"d\"\nhttp-hosts = [\"a.example\", \"b.example:80\"]\n", 2, "not a valid host name"),
         ("data = \"d\"\nadmin-listen = \"127.0.0.1:7600\"\n", 2, "two purposes"),
         ("data = \"d\"\nhttp-listen = \"127.0.0.1:7602\"\n", 2, "two purposes"),
         ("data = \"d\"\ninsecure-no-auth = true\npeer-listen = \"0.0.0.0:7601\"\n", 3, "--peer-advertise"),
@@ -56,7 +56,7 @@ fn a_bad_file_is_refused_with_its_line_and_a_remedy() {
         ("data = \"d\"\nname = \"a b\"\n", 2, "not allowed"),
         ("data = \"d\"\nvnode-bits = 17\n", 2, "1 to 16"),
         ("data = \"d\"\nfilter-mib = 0\n", 2, "1 to 1048576"),
-        ("data = \"d\"\nshards = 1\nstore-cache-mib = 9\ncache-mib = 1000000\n", 4, "the node may take 1000"),
+        ("data = \"d\"\nshards = 1\nstore-cache-mib = 9\ncache-mib = 1000000\n", 4, "the node may use 1000"),
         ("data = \"d\"\nshards = 1\ncache-mib = 1000000\n", 3, "cache 1000000, filter 64, engine"),
         ("data = \"d\"\nengine = \"leveldb\"\n", 2, "leveldb"),
         ("data = \"d\"\ndrain-seconds = -1\n", 2, "0 to 600"),
@@ -68,10 +68,10 @@ fn a_bad_file_is_refused_with_its_line_and_a_remedy() {
         ("data = \"d\"\n[[keyspace]]\nname = \"a\"\npolicy = \"newest\"\n", 4, "siblings"),
         ("data = \"d\"\n[[keyspace]]\nname = \"a\"\nreplicas = 17\n", 4, "16"),
         ("data = \"d\"\n[[keyspace]]\nname = \"a\"\nread = 4\n", 4, "read waits for 4"),
-        ("data = \"d\"\n[[keyspace]]\nname = \"a\"\nwrite = 0\n", 4, "no level"),
+        ("data = \"d\"\n[[keyspace]]\nname = \"a\"\nwrite = 0\n", 4, "not a valid consistency level"),
         ("data = \"d\"\n[[keyspace]]\nname = \"a\"\nquorum = \"loose\"\n", 4, "sloppy"),
         ("data = \"d\"\n[[keyspace]]\nname = \"a\"\nttl = \"soon\"\n", 4, "12h"),
-        ("data = \"d\"\n[[keyspace]]\nname = \"a\"\nttl-max = \"0s\"\n", 4, "more than zero"),
+        ("data = \"d\"\n[[keyspace]]\nname = \"a\"\nttl-max = \"0s\"\n", 4, "greater than 0"),
         ("data = \"d\"\n[[keyspace]]\nname = \"a\"\nttl = \"2d\"\nttl-max = \"1d\"\n", 4, "longer than ttl-max"),
         ("data = \"d\"\n[[keyspace]]\nname = \"a\"\n[[keyspace]]\nname = \"a\"\n", 5, "declared twice"),
     ];
@@ -119,7 +119,7 @@ fn an_empty_variable_is_none_and_a_tilde_is_the_home_directory() {
     let printed = String::from_utf8_lossy(&output.stdout);
     assert!(output.status.success(), "{output:?}");
     assert!(printed.contains("log = \"info\"") && printed.contains("data = \"/home/ada/n1\""), "{printed}");
-    check(&["serve", "--data=~ada/n1"], USAGE, &["another user", "write the whole path"]);
+    check(&["serve", "--data=~ada/n1"], USAGE, &["another user", "use the full path"]);
 }
 
 #[test]

@@ -32,7 +32,7 @@ fn the_ca_is_renewed_in_the_file_that_the_operator_uses() {
         assert_eq!(std::fs::read_to_string(&file).expect("it is there").matches("BEGIN").count(), authorities);
         assert!(eventually(|| run("put k v").status.success()), "{step}");
     }
-    assert!(text_of(&run("cluster ca --retire --out ca.pem")).contains("no second authority"));
+    assert!(text_of(&run("cluster ca --retire --out ca.pem")).contains("no second certificate authority"));
     assert!(run("get k").status.success());
 }
 
@@ -67,7 +67,7 @@ fn status_follows_a_change_of_the_cluster_key_and_names_the_node_that_it_has_mis
     cluster.put("key", "value");
     let warns = |cluster: &TestCluster, words: &str| eventually(|| warnings_of(&cluster.nodes()[0]).contains(words));
     restart_with_keys(&mut cluster, 0, "a", false);
-    assert!(warns(&cluster, "no cluster key, and so plain files, on n1, n2"));
+    assert!(warns(&cluster, "no cluster key is set on n1, n2, so files there are not encrypted"));
     (1..3).for_each(|index| restart_with_keys(&mut cluster, index, "a", false));
     // No shard gets a write meanwhile.
     assert!(eventually(|| warnings_of(&cluster.nodes()[0]).is_empty()), "{}", warnings_of(&cluster.nodes()[0]));
@@ -126,7 +126,7 @@ fn a_cluster_whose_certificate_has_only_names_is_judged_by_what_its_members_hear
     let status = format!("RONDO_CACERT=ca.pem rondo status --addr localhost:{base}");
     shell.wait_for(&status, 0, "only to members");
     cluster.node(2).kill();
-    shell.wait_for(&status, 6, "n2 is out of reach; all keys keep their quorum");
+    shell.wait_for(&status, 6, "n2 is unreachable; all keys keep their quorum");
     let n2 = || http_json(cluster.nodes()[0].admin, "/overview").expect("it answers")["members"][2].clone();
     assert!(eventually(|| n2()["is_out_of_reach"] == true && n2()["requests_per_second"].is_null()), "{}", n2());
 }

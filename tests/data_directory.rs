@@ -126,7 +126,7 @@ fn a_directory_where_this_user_may_not_write_is_refused() {
     let Ok(output) = nobody else { return skip("starting a node as another user: it may not run the binary") };
     let said = String::from_utf8_lossy(&output.stderr).into_owned() + &String::from_utf8_lossy(&output.stdout);
     assert_eq!(output.status.code(), Some(CONFIG), "{said}");
-    assert!(said.contains("Permission denied") && said.contains("name another directory"), "{said}");
+    assert!(said.contains("Permission denied") && said.contains("choose another directory"), "{said}");
 }
 
 #[test]
@@ -138,7 +138,7 @@ fn a_disk_that_is_full_or_read_only_is_told_apart_with_the_remedy() {
     };
     fs::write(place.join("filler"), vec![0; 128 << 10]).expect("it just fits");
     let node = cluster.node(0);
-    refused(node, &place.join("data"), &["No space left on device", "Free some room on that disk"]);
+    refused(node, &place.join("data"), &["No space left on device", "Free some space on that disk"]);
     fs::remove_file(place.join("filler")).expect("removed");
     mount.remount("ro");
     refused(node, &place.join("data"), &["Read-only file system", "Mount it writable"]);

@@ -58,7 +58,7 @@ fn a_second_cluster_on_the_same_ports_or_in_the_same_directory_is_refused_and_ch
     let before = configuration();
     for (more, base_port, data, cause, remedy) in [
         // It shares the ports of n3 only.
-        (&["--nodes", "1"][..], dev.base_port + 20, &elsewhere, "is taken by another process", "--base-port"),
+        (&["--nodes", "1"][..], dev.base_port + 20, &elsewhere, "is in use by another process", "--base-port"),
         (&[], free_ports(), data, "is in use", "--data"),
     ] {
         // One that is not refused would stay.
@@ -108,12 +108,12 @@ fn add(dev: &Dev, words: &str) -> (Child, String) {
 fn a_node_that_was_added_and_stopped_is_started_again_until_it_leaves() {
     let dev = Dev::start();
     let (mut added, said) = add(&dev, "Ctrl-C");
-    assert!(said.contains("n4 joins") && said.contains("n4 keeps its part"), "{said}");
+    assert!(said.contains("n4 joins") && said.contains("n4 has its share"), "{said}");
     send(added.id(), Signal::INT);
     assert!(added.wait().expect("our own child").success());
 
     let (mut again, said) = add(&dev, "Ctrl-C");
-    assert!(said.contains("n4 was stopped, and comes back"), "{said}");
+    assert!(said.contains("n4 was stopped, and rejoins"), "{said}");
     // The advice that was printed, as it stands.
     let advice = said.lines().find(|line| line.contains("cluster leave")).expect("how it leaves").trim().to_owned();
     let words: Vec<&str> = advice.split(' ').skip(1).collect();

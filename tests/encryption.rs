@@ -163,7 +163,7 @@ fn an_encrypted_directory_takes_no_plain_topology_and_its_node_dumps_no_core() {
     assert_eq!(fs::read_to_string(format!("/proc/{pid}/coredump_filter")).expect("it runs"), "00000000\n");
     cluster.node(0).stop();
     plain.iter().for_each(|(path, bytes)| fs::write(path, bytes).expect("written"));
-    refused(cluster.node(0), &data, "its topology is plain");
+    refused(cluster.node(0), &data, "its topology is not");
 }
 
 #[test]

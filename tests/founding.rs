@@ -43,7 +43,7 @@ fn nodes_that_wait_for_each_other_become_one_cluster_when_all_are_there_and_some
     cluster.node(1).set("--cluster", "shop");
     cluster.node(1).launch();
     cluster.node(2).launch();
-    refused(cluster.node(0), "is to be of cluster shop, and this node of rondo");
+    refused(cluster.node(0), "is configured for cluster shop, and this node for rondo");
     cluster.node(1).kill();
     cluster.node(1).set("--cluster", "rondo");
     cluster.node(1).set("--name", "n2");
@@ -52,7 +52,7 @@ fn nodes_that_wait_for_each_other_become_one_cluster_when_all_are_there_and_some
     cluster.node(1).kill();
     cluster.node(1).set("--name", "n1");
     cluster.node(1).launch();
-    assert!(eventually(|| cluster.nodes()[1].log().contains("say once: rondo cluster init")));
+    assert!(eventually(|| cluster.nodes()[1].log().contains("run once: rondo cluster init")));
     cluster.init();
     refused(cluster.node(1), "n1 is a member of a cluster already");
     assert!(cluster.rondo(&["put", "key", "value", "--w", "all"]).status.success());
@@ -69,7 +69,7 @@ fn nodes_that_wait_for_each_other_become_one_cluster_when_all_are_there_and_some
 fn orders_can_follow_the_founding_and_a_restart_at_once() {
     let mut cluster = TestCluster::lay_out(3, 1);
     (0..3).for_each(|index| cluster.node(index).launch());
-    let is_asked_for = |node: &TestNode| node.log().contains("say once: rondo cluster init");
+    let is_asked_for = |node: &TestNode| node.log().contains("run once: rondo cluster init");
     assert!(eventually(|| cluster.nodes().iter().all(is_asked_for)));
     let output = init(&cluster.nodes()[0]);
     assert!(output.status.success(), "{output:?}");
@@ -115,7 +115,7 @@ fn strangers_are_not_let_in_and_hear_why() {
     let sees_both = || http_get(admin, "/metrics").is_some_and(|(_, said)| said.contains(link));
     cluster.node(2).set("--name", "n1");
     cluster.node(2).launch();
-    ends(cluster.node(2), "a member called n1 is at work");
+    ends(cluster.node(2), "a member called n1 is already running");
 
     // It stands still so long that the other one is let in: when it wakes up it does not fight for its place.
     cluster.node(1).signal(Signal::STOP);
@@ -124,7 +124,7 @@ fn strangers_are_not_let_in_and_hear_why() {
     cluster.node(1).signal(Signal::CONT);
     assert!(cluster.node(1).wait().success());
     let log = cluster.node(1).log();
-    assert!(log.contains("has taken the place of this one"), "{log}");
+    assert!(log.contains("has replaced this node"), "{log}");
     cluster.node(1).launch();
     ends(cluster.node(1), "has had another data directory since");
 }
@@ -172,7 +172,7 @@ fn what_has_a_successor_or_was_removed_does_not_come_back_not_even_as_a_copy() {
     for _ in 0..2 {
         replace_by_copy(&data);
         cluster.node(1).launch();
-        ends(cluster.node(1), "is no member of the cluster any more");
+        ends(cluster.node(1), "is no longer a member of the cluster");
     }
 }
 
@@ -202,7 +202,7 @@ fn keepers_that_come_back_empty_get_a_vote_again_when_an_operator_gives_up_what_
 fn two_who_found_a_cluster_at_once_found_the_same_one() {
     let mut cluster = TestCluster::lay_out(3, 1);
     (0..3).for_each(|index| cluster.node(index).launch());
-    let waits = |node: &TestNode| node.log().contains("say once: rondo cluster init");
+    let waits = |node: &TestNode| node.log().contains("run once: rondo cluster init");
     assert!(eventually(|| cluster.nodes().iter().all(waits)));
     thread::scope(|scope| {
         cluster.nodes()[..2].iter().for_each(|node| drop(scope.spawn(|| init(node))));

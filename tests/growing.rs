@@ -82,7 +82,7 @@ fn three_nodes_become_five_lose_one_for_good_and_go_back_to_three_under_load() {
     // A node that was removed while it was down learns that when it starts, and exits.
     cluster.node(2).launch();
     cluster.node(2).wait();
-    assert!(cluster.nodes()[2].log().contains("no member of the cluster any more"), "{}", cluster.nodes()[2].log());
+    assert!(cluster.nodes()[2].log().contains("no longer a member of the cluster"), "{}", cluster.nodes()[2].log());
 }
 
 #[test]
@@ -124,7 +124,7 @@ fn orders_count_who_answers_now_and_say_what_the_cluster_can_lose() {
     let is_ready = |node: &TestNode| http_get(node.admin, "/health/ready").is_some_and(|(status, _)| status == 200);
     assert!(eventually(|| cluster.nodes()[..2].iter().all(is_ready)), "{}", cluster.nodes()[0].log());
     let why = ask(&cluster, &["cluster", "leave", "n1", "--yes"]).expect_err("one of two copies would be left");
-    assert!(why.contains("n2 does not answer: start it again, or let it leave first"), "{why}");
+    assert!(why.contains("n2 does not answer: start it again, or run `rondo cluster leave` for it first"), "{why}");
     order(&cluster, &["leave", "n2", "--yes"]);
     assert_eq!(settled(&cluster), ["n0", "n1"]);
 }
@@ -138,10 +138,10 @@ fn a_new_node_takes_the_place_of_a_dead_one_and_nothing_else_moves() {
     assert!(advice.contains("With one node more, in a rack of its own") && advice.contains("another-node"), "{advice}");
     cluster.node(3).restart();
     let refused = |words: &[&str]| ask(&cluster, words).expect_err("it makes no sense");
-    assert!(refused(&["cluster", "replace", "n2", "n3", "--yes"]).contains("n2 answers"));
-    assert!(refused(&["cluster", "replace", "n2", "n1", "--even-if-alive"]).contains("n1 keeps keys already"));
+    assert!(refused(&["cluster", "replace", "n2", "n3", "--yes"]).contains("n2 is still running"));
+    assert!(refused(&["cluster", "replace", "n2", "n1", "--even-if-alive"]).contains("n1 already stores"));
     assert!(refused(&["cluster", "replace", "n2", "n9", "--even-if-alive"]).contains("there is no member n9"));
-    assert!(refused(&["cluster", "leave", "n0", "n1", "n2", "n3"]).contains("somebody must keep the keys"));
+    assert!(refused(&["cluster", "leave", "n0", "n1", "n2", "n3"]).contains("the last member cannot leave"));
 
     cluster.node(2).kill();
     // The plan counts the nodes that answer: n3, which has just been started again, among them.
@@ -172,14 +172,14 @@ fn a_cluster_goes_on_without_most_of_its_keepers() {
     let recover = |cluster: &TestCluster, more: &[&str]| {
         ask_at(cluster, 3, &[&["cluster", "recover", "--lost", "n0,n1"], more].concat())
     };
-    assert!(recover(&cluster, &[]).expect_err("they are there").contains("n0 answers"));
+    assert!(recover(&cluster, &[]).expect_err("they are there").contains("n0 is reachable"));
 
     (0..2).for_each(|index| cluster.node(index).kill());
     assert!(eventually(|| recover(&cluster, &[]).is_ok()), "{:?}", recover(&cluster, &[]));
     let said = recover(&cluster, &["--yes"]).expect("three of five are left");
-    assert!(said.contains("The members go on without n0, n1 (epoch 281474976710656)"), "{said}");
+    assert!(said.contains("The members continue without n0, n1 (epoch 281474976710656)"), "{said}");
     let said = recover(&cluster, &["--write-off", "--yes"]).expect("there are keepers again");
-    assert!(said.contains("served with what is left"), "{said}");
+    assert!(said.contains("served from the remaining copies"), "{said}");
     kept.check_until_answered(&connect(&cluster), &patient());
     ask_at(&cluster, 3, &["cluster", "leave", "n0", "n1", "--yes"]).expect("they can leave");
     assert_eq!(settled(&cluster), ["n2", "n3", "n4"]);
@@ -188,7 +188,7 @@ fn a_cluster_goes_on_without_most_of_its_keepers() {
     // A keeper that was given up has no vote.
     cluster.node(0).launch();
     cluster.node(0).wait();
-    assert!(cluster.nodes()[0].log().contains("no member of the cluster any more"), "{}", cluster.nodes()[0].log());
+    assert!(cluster.nodes()[0].log().contains("no longer a member of the cluster"), "{}", cluster.nodes()[0].log());
 }
 
 #[test]
@@ -199,7 +199,7 @@ fn a_dropped_keyspace_takes_its_keys_along_and_its_name_comes_back_without_them(
     let put = |number: usize| client.put(format!("k{number}"), "old", &carts);
     (0..300).for_each(|number| drop(put(number).expect("it is stored")));
     let said = ask(&cluster, &["keyspace", "drop", "carts"]).expect("it only says what it would do");
-    assert!(said.contains("would be deleted"), "{said}");
+    assert!(said.contains("would be permanently deleted"), "{said}");
     client.get("k1", &carts).expect("it is still there");
 
     // A node that is down removes the keys when it returns. Until then the name cannot be reused.

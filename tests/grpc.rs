@@ -45,7 +45,7 @@ fn grpcurl_finds_its_way() {
         ("{}", "grpc.health.v1.Health/Check", "SERVING"),
         (r#"{"key": "YQ==", "value": "aGVsbG8="}"#, "rondo.v1.KV/Put", r#""done": true"#),
         (r#"{"key": "YQ=="}"#, "rondo.v1.KV/Get", "aGVsbG8="),
-        (r#"{"key": ""}"#, "rondo.v1.KV/Get", "a key has 1 to 4096 bytes"),
+        (r#"{"key": ""}"#, "rondo.v1.KV/Get", "a key must have 1 to 4096 bytes"),
         (r#"{"keyspace": "none", "key": "YQ=="}"#, "rondo.v1.KV/Get", "there is no keyspace of that name"),
     ] {
         let answer = ask(request, asked).expect("it ran before");

@@ -115,8 +115,8 @@ async fn each_error_has_the_status_of_the_manual() {
         (grpc.call_with("rondo.v1.KV/Get", "").await, Code::InvalidArgument, "one gRPC message"),
         (grpc.call_with("rondo.v1.KV/Get", vec![1, 0, 0, 0, 0]).await, Code::Unimplemented, "compress"),
         (grpc.call("Fly", &get("k")).await, Code::Unimplemented, "method"),
-        (grpc.call("Get", &get("")).await, Code::InvalidArgument, "a key has"),
-        (grpc.call("Add", &add).await, Code::FailedPrecondition, "no number"),
+        (grpc.call("Get", &get("")).await, Code::InvalidArgument, "a key must have"),
+        (grpc.call("Add", &add).await, Code::FailedPrecondition, "not an integer"),
         (grpc.call("Keys", &nowhere).await, Code::NotFound, "there are: carts, default, registers"),
     ] {
         let metadata = ended.status.metadata();
@@ -169,5 +169,5 @@ async fn no_open_stream_holds_up_a_stop() {
         assert!(index != 0 || ended.messages.ends_with(&framed(&[1 << 3, 2])), "the last status is NOT_SERVING");
     }
     // The runtime stands still meanwhile, so the connection of gRPC answers no ping.
-    assert!(node.wait().success() && !node.log().contains("the drain limit passed"), "{}", node.log());
+    assert!(node.wait().success() && !node.log().contains("the drain timeout expired"), "{}", node.log());
 }

@@ -142,7 +142,7 @@ fn change_members(cluster: &mut TestCluster, shell: &Shell) {
     };
     let join = |cluster: &mut TestCluster, index: usize| {
         cluster.node(index).launch();
-        shell.wait_for("rondo status", 0, &format!("No keys are kept by n{index}"));
+        shell.wait_for("rondo status", 0, &format!("No keys are stored on n{index}"));
     };
     join(cluster, 4);
     cluster.node(2).kill();
@@ -154,7 +154,7 @@ fn change_members(cluster: &mut TestCluster, shell: &Shell) {
     ["rondo cluster add --yes", "rondo cluster set-weight n4 2 --yes", "rondo cluster set-rack n4 zone-b --yes"]
         .into_iter()
         .for_each(order);
-    shell.expect("rondo cluster abort", 3, "no keys move");
+    shell.expect("rondo cluster abort", 3, "no keys are moving");
     order("rondo cluster leave n2 --yes");
     assert!(cluster.node(2).wait().success());
 }
@@ -219,7 +219,7 @@ fn after_the_loss_of_all_nodes_programs_find_their_keys_with_their_old_logins() 
     ));
     shell.run("sudo rondo backup schedule --to s3://acme-backups/rondo --every 2s --keep 4s --full-every 5s");
     launch(&mut cluster, 3, &environment);
-    shell.wait_for("rondo status", 0, "No keys are kept by n3");
+    shell.wait_for("rondo status", 0, "No keys are stored on n3");
     shell.run("rondo cluster add --yes");
     shell.wait_for("rondo cluster status", 0, "");
     cluster.node(2).kill();
@@ -248,7 +248,7 @@ fn after_the_loss_of_all_nodes_programs_find_their_keys_with_their_old_logins() 
     let fresh = found_closed(&mut cluster, 2, &environment);
     fresh.run("sudo rondo backup restore s3://acme-backups/rondo latest --cluster --cluster-key-file /etc/credstore/rondo.cluster.key");
     fresh.run("sudo rondo backup schedule --to s3://acme-backups/rondo-2 --every 1h --keep 14d");
-    shell.wait_for("rondo status", 0, "The last good backup");
+    shell.wait_for("rondo status", 0, "The last successful backup");
     assert_eq!((shell.run("rondo user list"), shell.run(keyspaces)), before);
     account.check_all(&connect(), &patient());
     shell.expect("env -u RONDO_USER -u RONDO_PASSWORD rondo get key", 3, "log in");

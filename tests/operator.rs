@@ -36,7 +36,7 @@ fn a_node_that_was_away_is_ready_before_it_is_in_sync_and_everybody_says_so() {
     assert_eq!(status["summary"]["text"], "All is well: 3 nodes answer and are in sync.");
     cluster.node(2).kill();
     put(&cluster, 0..300, "news");
-    let sentence = "n2 is out of reach; all keys keep their quorum.\nStart n2 again";
+    let sentence = "n2 is unreachable; all keys keep their quorum.\nStart n2 again";
     assert_eq!(cluster.rondo(&["status"]).status.code(), Some(UNWELL), "a node is away");
     // The others first compare with each other what the last writes of the dead one may have left at one of them.
     let says_so = || text(&cluster.rondo(&["status"]).stdout).starts_with(sentence);
@@ -47,7 +47,7 @@ fn a_node_that_was_away_is_ready_before_it_is_in_sync_and_everybody_says_so() {
 
     // The others are in sync with whoever is there.
     let admin = cluster.node(0).admin;
-    let said = Some((200, "in sync; out of reach: n2\n".to_owned()));
+    let said = Some((200, "in sync; unreachable: n2\n".to_owned()));
     assert!(eventually(|| http_get(admin, "/health/in-sync") == said), "{:?}", http_get(admin, "/health/in-sync"));
 
     cluster.node(2).restart();
@@ -84,7 +84,7 @@ fn a_repair_compares_everything_now_and_says_what_it_did() {
     for (flags, code, said) in [
         (["--keyspace", "cars"], BAD_INPUT, "there are: carts, default"),
         (["--node", "n7"], BAD_INPUT, "the others are: n1, n2"),
-        (["--node", "n0"], BAD_INPUT, "name another one"),
+        (["--node", "n0"], BAD_INPUT, "choose another node"),
     ] {
         let refused = repair(&mut cluster, 0, &flags);
         assert_eq!(refused.status.code(), Some(code), "{refused:?}");
@@ -97,7 +97,7 @@ fn a_repair_compares_everything_now_and_says_what_it_did() {
     assert!(eventually(|| status()["peers"][1]["is_up"] == false), "{}", status()["peers"]);
     let refused = repair(&mut cluster, 0, &["--node", "n2"]);
     assert_eq!(refused.status.code(), Some(REFUSED), "{refused:?}");
-    assert!(text(&refused.stderr).contains("n2 is out of reach"), "{refused:?}");
+    assert!(text(&refused.stderr).contains("n2 is unreachable"), "{refused:?}");
     let report = repair(&mut cluster, 0, &[]);
     assert!(text(&report.stdout).starts_with(&format!("{VNODES} comparisons")), "{report:?}");
     assert!(text(&report.stderr).contains(&format!("{VNODES} comparisons could not be made")), "{report:?}");
@@ -121,9 +121,9 @@ fn a_lost_disk_waits_for_a_node_that_is_gone_until_an_operator_accepts_that() {
     assert!(eventually(waits_for_one), "{:?}", damage());
     let said = http_get(admin, "/health/in-sync").expect("it answers");
     assert_eq!(said.0, 503);
-    assert!(said.1.starts_with(&format!("not in sync: {VNODES} virtual nodes lack something")), "{said:?}");
+    assert!(said.1.starts_with(&format!("not in sync: {VNODES} virtual nodes are missing data")), "{said:?}");
     let told = text(&rondo(&["damage", "list", "--admin", &address]).stdout);
-    assert!(told.contains("waits for n2 (out of reach)") && told.contains("rondo damage accept"), "{told}");
+    assert!(told.contains("waits for n2 (unreachable)") && told.contains("rondo damage accept"), "{told}");
 
     let accept = ["damage", "accept", "--admin", &address];
     assert_eq!(rondo(&accept).status.code(), Some(BAD_INPUT), "nobody has said yes");
@@ -133,7 +133,7 @@ fn a_lost_disk_waits_for_a_node_that_is_gone_until_an_operator_accepts_that() {
     assert!(text(&again.stderr).contains("nothing is missing in virtual node 7"), "{again:?}");
     let accepted = json_of(&rondo(&[&accept[..], &["--yes", "--json"]].concat()));
     assert_eq!(accepted["served"], VNODES - 1);
-    let in_sync = Some((200, "in sync; out of reach: n2\n".to_owned()));
+    let in_sync = Some((200, "in sync; unreachable: n2\n".to_owned()));
     assert!(eventually(|| http_get(admin, "/health/in-sync") == in_sync), "{:?}", http_get(admin, "/health/in-sync"));
     for key in 0..100 {
         let found = cluster.rondo(&["get", &format!("key-{key}"), "--strict"]);
@@ -144,7 +144,7 @@ fn a_lost_disk_waits_for_a_node_that_is_gone_until_an_operator_accepts_that() {
 #[test]
 fn where_two_disks_were_lost_at_once_it_is_said_that_writes_may_be_gone() {
     let mut cluster = TestCluster::start(3, 1);
-    let said = "two replicas lacked something";
+    let said = "two replicas lost data";
     assert!((0..3).all(|node| !cluster.node(node).log().contains(said)), "a new cluster has lost nothing");
     put(&cluster, 0..100, "value");
     for lost in [1, 2] {

@@ -47,7 +47,7 @@ fn three_nodes_at_work_are_drawn_and_one_that_goes_is_shown_within_seconds() {
         let killed = Instant::now();
         browser.wait_for("document.querySelector('#teeth path.away[data-node=n2]')");
         let shown = killed.elapsed();
-        browser.wait_for(&reads("sentence", "n2 is out of reach"));
+        browser.wait_for(&reads("sentence", "n2 is unreachable"));
         browser.wait_for(&reads("event-rows", "n2 is out of reach"));
         cluster.node(2).launch();
         browser.wait_for("!document.querySelector('#teeth path.away')");
@@ -65,7 +65,7 @@ fn a_page_that_stays_open_meets_its_node_again_and_does_not_grow() {
     let mut cluster = TestCluster::start(1, 1);
     open(&browser, &mut cluster);
     cluster.node(0).kill();
-    browser.wait_for(&reads("sentence", "does not answer since"));
+    browser.wait_for(&reads("sentence", "has not responded since"));
     cluster.node(0).restart();
     browser.wait_for(&reads("sentence", "^All is well"));
     // All is drawn once there is a history to draw.
@@ -161,6 +161,6 @@ fn the_page_fits_a_phone_and_nodes_without_racks_differ_in_hue() {
     open(&browser, &mut cluster);
     browser.wait_for("new Set([...document.querySelectorAll('#teeth path')].map((it) => it.style.getPropertyValue('--hue'))).size === 3");
     cluster.node(2).kill();
-    browser.wait_for(&reads("sentence", "out of reach"));
+    browser.wait_for(&reads("sentence", "unreachable"));
     assert_eq!(browser.run("const page = document.documentElement; return page.scrollWidth - page.clientWidth"), 0);
 }

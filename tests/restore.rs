@@ -50,7 +50,7 @@ fn values_keep_their_ends_whatever_the_new_keyspace_gives_to_others() {
     let refused = rondo(&["backup", "restore", &dir, &id[0], "--addr", &addresses]);
     let said = String::from_utf8_lossy(&refused.stderr).into_owned();
     assert_eq!(refused.status.code(), Some(3), "{said}");
-    assert!(said.contains("values that do: 2") && said.contains("alter sessions --ttl-max never"), "{said}");
+    assert!(said.contains("values above it: 2") && said.contains("alter sessions --ttl-max never"), "{said}");
     assert_eq!(text(&restored, "sessions", "day"), None, "nothing was put");
 
     order(&fresh, 0, &["keyspace", "alter", "sessions", "--ttl-max", "never"]);

@@ -343,5 +343,5 @@ impl Client {
 }
 
 pub(crate) fn wrong_kind() -> Error {
-    Error::Protocol { address: "the cluster".into(), reason: "the answer is of another kind than the request".into() }
+    Error::Protocol { address: "the cluster".into(), reason: "the response type does not match the request".into() }
 }

@@ -71,9 +71,9 @@ impl Connection {
         let opening = Opening::shake_hands(target, login);
         let opened = match timeout(CONNECT_TIMEOUT, opening).await {
             Ok(opened) => opened?,
-            Err(_) => return Err(unreachable(&address, "no welcome within 2 s")),
+            Err(_) => return Err(unreachable(&address, "the handshake did not complete within 2 s")),
         };
-        let routing = opened.session.welcome().cloned().ok_or_else(|| unreachable(&address, "no welcome"))?;
+        let routing = opened.session.welcome().cloned().ok_or_else(|| unreachable(&address, "no handshake response"))?;
         let (commands, queue) = mpsc::channel(QUEUED_PER_CONNECTION_MAX);
         tokio::spawn(Task::new(opened, address.clone(), queue, metrics.count_connection()).run());
         Ok((Connection { address, commands }, routing))
@@ -192,9 +192,9 @@ fn not_welcome(address: &Arc<str>, login: &Login, error: SessionError) -> Error 
         SessionError::Rejected { code: ErrorCode::Authentication, reason } => Error::login_refused(address, reason),
         // Older nodes reject a hello with a login as malformed.
         SessionError::Rejected { code: ErrorCode::Malformed, .. } if login.user().is_some() => {
-            Error::node_refused(address, "it knows no users: upgrade the node, or connect without a login")
+            Error::node_refused(address, "it does not support users: upgrade the node, or connect without a login")
         }
-        error => unreachable(address, format!("no proper welcome: {error}")),
+        error => unreachable(address, format!("invalid handshake response: {error}")),
     }
 }
 
@@ -278,7 +278,7 @@ impl Task {
         };
         let (waiter, reason) = match asked {
             Ok(_) => return,
-            Err(NotEncoded::Full(waiter)) => (waiter, "the connection is full".to_owned()),
+            Err(NotEncoded::Full(waiter)) => (waiter, "too many requests are in flight on the connection".to_owned()),
             Err(NotEncoded::NotOpen(waiter)) => (waiter, "the connection has failed".to_owned()),
             Err(NotEncoded::TooLong(waiter, error)) => (waiter, error.to_string()),
         };
@@ -340,7 +340,7 @@ impl Task {
     fn check_liveness(&mut self) -> Result<(), Error> {
         let silent_since = self.heard_at.max(self.latest_deadline);
         if self.link.session.in_flight() != 0 && silent_since.elapsed() > SILENCE_MAX {
-            return Err(lost(&self.address, "the server owes answers and says nothing"));
+            return Err(lost(&self.address, "the server stopped responding with requests outstanding"));
         }
         let now = self.link.clock(Instant::now());
         self.link.session.read_clock(now, &mut self.link.out);

@@ -51,10 +51,10 @@ pub enum Error {
         reason: Arc<str>,
     },
     /// The timeout passed before the request could be sent; nothing happened.
-    #[error("the timeout passed while the request waited for its turn; nothing was sent")]
+    #[error("the request timed out in the client's queue; nothing was sent")]
     NotSent,
     /// The server violated the protocol. The connection is closed.
-    #[error("{address} does not speak the protocol as it should: {reason}")]
+    #[error("protocol error from {address}: {reason}")]
     Protocol {
         /// The address of the node.
         address: Arc<str>,
@@ -80,37 +80,37 @@ pub enum Error {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BadInput {
     /// Keys have 1 to [`rondo_protocol::limits::KEY_BYTES_MAX`] bytes.
-    #[error("a key has 1 to 4096 bytes, this one has {bytes}")]
+    #[error("a key must have 1 to 4096 bytes, this one has {bytes}")]
     Key {
         /// The actual length, in bytes.
         bytes: usize,
     },
     /// Values have at most [`rondo_protocol::limits::VALUE_BYTES_MAX`] bytes.
-    #[error("a value has at most 1048576 bytes, this one has {bytes}")]
+    #[error("a value must have at most 1048576 bytes, this one has {bytes}")]
     Value {
         /// The actual length, in bytes.
         bytes: usize,
     },
     /// Keyspace names have 1 to [`rondo_protocol::limits::KEYSPACE_NAME_BYTES_MAX`] bytes.
-    #[error("a keyspace name has 1 to 64 bytes, this one has {bytes}")]
+    #[error("a keyspace name must have 1 to 64 bytes, this one has {bytes}")]
     Keyspace {
         /// The actual length, in bytes.
         bytes: usize,
     },
     /// Contexts have at most [`rondo_protocol::limits::CONTEXT_BYTES_MAX`] bytes.
-    #[error("a context has at most 16448 bytes, this one has {bytes}")]
+    #[error("a context must have at most 16448 bytes, this one has {bytes}")]
     Context {
         /// The actual length, in bytes.
         bytes: usize,
     },
     /// Timeouts are at most [`rondo_protocol::limits::REQUEST_TIMEOUT_MAX`] and not zero.
-    #[error("a timeout is more than zero and at most 60 s, this one is {timeout:?}")]
+    #[error("the timeout must be greater than 0 and at most 60 s, this one is {timeout:?}")]
     Timeout {
         /// The rejected timeout.
         timeout: Duration,
     },
     /// The TTL must be greater than zero.
-    #[error("a time to live is more than zero")]
+    #[error("the TTL must be greater than 0")]
     Ttl,
     /// The list of seed addresses is empty.
     #[error("no address was given")]
@@ -228,50 +228,53 @@ fn words_of(refusal: Refusal) -> (&'static str, &'static str) {
         ),
         Refusal::Busy => ("busy", "the node is busy; try later"),
         Refusal::DeadlinePassed => {
-            ("deadline_passed", "the timeout passed before any work was done; try again, with more time")
+            ("deadline_passed", "the request timed out before any work was done; retry with a longer timeout")
         }
         Refusal::UnknownKeyspace => ("unknown_keyspace", "there is no keyspace of that name"),
-        Refusal::BadKey => ("bad_key", "a key has 1 to 4096 bytes"),
-        Refusal::ValueTooLarge => ("value_too_large", "a value has at most 1048576 bytes"),
+        Refusal::BadKey => ("bad_key", "a key must have 1 to 4096 bytes"),
+        Refusal::ValueTooLarge => ("value_too_large", "a value must have at most 1048576 bytes"),
         Refusal::BadContext => (
             "bad_context",
-            "the context is not one that a get or put of this key gave, or the register was changed since; get the key",
+            "the context does not come from a get or put of this key, or the register was changed since; get \
+             the key again",
         ),
         Refusal::ContextFromFuture => {
-            ("context_from_future", "the context names a time that has not come yet; compare the clocks of the nodes")
+            ("context_from_future", "the context has a timestamp in the future; compare the clocks of the nodes")
         }
         Refusal::BadQuorum => (
             "bad_quorum",
-            "R and W are 1 to the number of replicas that the key has, which is less than N while there are fewer nodes; registers take neither",
+            "R and W must be from 1 to the key's number of replicas (less than N if there are fewer nodes); \
+             registers accept neither",
         ),
         Refusal::TooManySiblings => (
             "too_many_siblings",
             "the key has too many siblings; get it, merge them, and put with the context of the get",
         ),
-        Refusal::ClockSkew => ("clock_skew", "the node's clock is too far from its peers'; another node may do it"),
-        Refusal::DiskFailed => ("disk_failed", "the node's disk fails or does not answer; another node may do it"),
-        Refusal::DiskFull => ("disk_full", "the node's disk is full: it takes only deletes; another node may do it"),
-        Refusal::Unreadable => ("unreadable", "the node could not read the stored bytes; another node may do it"),
-        Refusal::Stopping => ("stopping", "the node is stopping; another node may do it"),
+        Refusal::ClockSkew => ("clock_skew", "the node's clock differs too much from its peers; try another node"),
+        Refusal::DiskFailed => ("disk_failed", "the node's disk is failing or not responding; try another node"),
+        Refusal::DiskFull => ("disk_full", "the node's disk is full: it accepts only deletes; try another node"),
+        Refusal::Unreadable => ("unreadable", "the node could not read the stored bytes; try another node"),
+        Refusal::Stopping => ("stopping", "the node is stopping; try another node"),
         Refusal::BadRequest => ("bad_request", "the request is not valid"),
-        Refusal::ReplyFull => ("reply_full", "the reply has no room for this key; ask again for it in a smaller batch"),
+        Refusal::ReplyFull => ("reply_full", "the reply is too large to include this key; request it in a smaller batch"),
         Refusal::EpochTooOld => {
-            ("epoch_too_old", "the node does not know yet how the cluster looks now; another node may do it")
+            ("epoch_too_old", "the node does not have the current cluster topology yet; try another node")
         }
         Refusal::OtherPolicy => (
             "other_policy",
-            "the keyspace does not know this operation: registers are changed, keys of other keyspaces are put and deleted",
+            "the keyspace does not support this operation: use change for registers, and put or delete for \
+             other keyspaces",
         ),
         Refusal::NotRemembered => (
             "not_remembered",
-            "the change may have been made before, and been forgotten; get the key to see what it holds",
+            "the change may already have been applied; get the key to check its value",
         ),
         Refusal::BadTtl => {
-            ("bad_ttl", "the keyspace does not allow so long a time to live; rondo keyspace list shows which")
+            ("bad_ttl", "the TTL exceeds the keyspace's maximum; rondo keyspace list shows the limit")
         }
         Refusal::HintsFull => (
             "hints_full",
-            "replicas are away, and what is kept for them has no room for more; bring them back, or try later",
+            "replicas are down, and the hint storage for them is full; bring them back, or try later",
         ),
     }
 }

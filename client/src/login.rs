@@ -43,7 +43,7 @@ const CLIENT_NAME: &str = concat!("rondo-client/", env!("CARGO_PKG_VERSION"));
 #[non_exhaustive]
 pub enum CaFileError {
     /// The file has no block that begins with `-----BEGIN CERTIFICATE-----`.
-    #[error("it has no certificate, but {found}: take what `rondo cluster ca` prints")]
+    #[error("it has no certificate, but {found}: use what `rondo cluster ca` prints")]
     NoCertificate {
         /// A description of the file's content, such as `other text`.
         found: String,

@@ -29,7 +29,7 @@ impl ClientTls {
         let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
         let host = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
         let name = ServerName::try_from(host.to_owned())
-            .map_err(|_| io::Error::new(ErrorKind::InvalidInput, format!("no certificate can be for {host:?}")))?;
+            .map_err(|_| io::Error::new(ErrorKind::InvalidInput, format!("{host:?} is not a valid TLS server name")))?;
         let mut connection = ClientConnection::new(config, name).map_err(io::Error::other)?;
         connection.set_buffer_limit(Some(WRITE_BYTES_MAX));
         Ok(Some(Box::new(ClientTls { connection })))
@@ -91,7 +91,7 @@ pub fn explain(error: &io::Error) -> Option<String> {
         rustls::Error::InvalidCertificate(certificate) => certificate,
         // The node's first bytes are not TLS. Corruption later in the stream gives a different error.
         rustls::Error::InvalidMessage(_) => {
-            return Some("it speaks no TLS: upgrade the node, or connect without a CA file".to_owned());
+            return Some("it does not support TLS: upgrade the node, or connect without a CA file".to_owned());
         }
         rustls::Error::AlertReceived(alert) => {
             return Some(format!(
@@ -114,7 +114,7 @@ pub fn explain(error: &io::Error) -> Option<String> {
         CertificateError::NotValidYetContext { .. } => {
             format!("its {certificate}: compare the clocks of both machines")
         }
-        other => format!("its certificate is of no use: {other}"),
+        other => format!("its certificate is invalid: {other}"),
     })
 }
 

@@ -56,7 +56,7 @@ async fn a_refused_login_is_told_at_once() {
     let server = FakeServer::start_closed("shop", "secret");
     let wrong = Login::new("shop", "wrong").trust_pem(server.ca_file()).expect("a certificate");
     let said = refused(wrong, &server.address()).await;
-    assert!(said.contains("no user of this name and password"), "{said}");
+    assert!(said.contains("invalid user name or password"), "{said}");
     let anonymous = Login::anonymous().trust_pem(server.ca_file()).expect("a certificate");
     assert!(refused(anonymous, &server.address()).await.contains("log in"));
     assert_eq!(server.wanted_shards().len(), 2, "each was tried once");
@@ -74,7 +74,7 @@ async fn a_node_that_cannot_prove_its_name_hears_no_password() {
     assert!(said.contains("not signed by the given CA file") && said.contains("rondo cluster ca"), "{said}");
     let said = refused(login(&server), &server.address().replace("127.0.0.1", "localhost")).await;
     assert!(said.contains("is not for localhost") && said.contains("http-hosts"), "{said}");
-    assert!(refused(login(&server), &plain.address()).await.contains("speaks no TLS"));
+    assert!(refused(login(&server), &plain.address()).await.contains("does not support TLS"));
     assert!(server.wanted_shards().is_empty() && plain.wanted_shards().is_empty());
 }
 

@@ -215,25 +215,25 @@ fn parse_target(url: &str) -> Result<String, String> {
     let address = address.filter(is_address).filter(|address| !address.contains(['/', '@']));
     address
         .map(str::to_owned)
-        .ok_or_else(|| "write redis://HOST:PORT; passwords and databases other than 0 are not spoken".to_owned())
+        .ok_or_else(|| "expected redis://HOST:PORT; passwords and databases other than 0 are not supported".to_owned())
 }
 
 fn parse_timeout(text: &str) -> Result<Duration, String> {
     let timeout = parse_duration(text)?;
     if timeout.is_zero() || timeout > REQUEST_TIMEOUT_MAX {
-        return Err("a timeout is more than 0s and at most 60s".to_owned());
+        return Err("the timeout must be greater than 0 and at most 60s".to_owned());
     }
     Ok(timeout)
 }
 
 fn parse_ttl(text: &str) -> Result<Duration, String> {
     let ttl = parse_duration(text)?;
-    if ttl.is_zero() { Err("a time to live is more than 0s".to_owned()) } else { Ok(ttl) }
+    if ttl.is_zero() { Err("the TTL must be greater than 0".to_owned()) } else { Ok(ttl) }
 }
 
 fn parse_number(text: &str, least: f64, most: f64) -> Result<f64, String> {
     let number = text.parse().ok().filter(|number| (least..=most).contains(number));
-    number.ok_or_else(|| format!("{text:?} is no number from {least} to {most}"))
+    number.ok_or_else(|| format!("{text:?} is not a number from {least} to {most}"))
 }
 
 #[cfg(test)]

@@ -185,7 +185,7 @@ pub(crate) fn try_redis(address: &str) -> io::Result<()> {
     let mut input = [0; 512];
     while !session.is_welcome() {
         match stream.read(&mut input)? {
-            0 => return Err(io::Error::other("it closes the connection")),
+            0 => return Err(io::Error::other("the server closed the connection")),
             bytes => session.next_completed(&mut &input[..bytes])?,
         };
     }

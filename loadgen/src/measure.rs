@@ -61,7 +61,7 @@ fn meet_rondo(common: &CommonArguments, login: Login) -> io::Result<Arc<Routing>
             Error::Rejected { .. } if is_anonymous => LOGIN_REMEDY,
             // The error already includes advice.
             Error::Rejected { .. } => return io::Error::other(error),
-            _ => "--addr is where nodes take clients, port 7600 unless told otherwise",
+            _ => "--addr must be a node's client address (port 7600 by default)",
         };
         io::Error::other(format!("{error}; {remedy}"))
     })?;
@@ -99,7 +99,7 @@ impl Measured {
 fn check(plan: &Plan) -> io::Result<()> {
     let common = &plan.common;
     if !common.cpus.is_empty() && common.cpus.len() != plan.threads() {
-        return Err(io::Error::other("--cpus names as many processors as there are --threads"));
+        return Err(io::Error::other("--cpus must list as many processors as there are --threads"));
     }
     let usable: Vec<usize> = core_affinity::get_core_ids().unwrap_or_default().iter().map(|core| core.id).collect();
     if let Some(cpu) = common.cpus.iter().find(|cpu| !usable.contains(cpu)) {

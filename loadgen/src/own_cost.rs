@@ -89,16 +89,16 @@ impl OwnCost {
     /// Explains why the load generator, not the server, was the bottleneck; `None` if it was not.
     pub(crate) fn limit(&self, tally: &Tally) -> Option<String> {
         let waited = if self.waited > self.cpu / 4 {
-            "it waited for a processor that others had: give it one of its own (--cpus), or a machine"
+            "it competed with other processes for a CPU: give it a dedicated CPU (--cpus) or machine"
         } else {
             "give it more --threads, or another machine"
         };
         if self.busy_share > BUSY_SHARE_MAX {
-            return Some(format!("a thread had something to do all the time; {waited}"));
+            return Some(format!("a thread was busy all the time; {waited}"));
         }
         let (lag, latency) = (tally.lag(99.0)?, tally.latency(None, 99.0)?);
         (lag > latency.mul_f64(LAG_SHARE_MAX))
-            .then(|| format!("requests left up to {lag:.2?} late (p99), which latencies contain; {waited}"))
+            .then(|| format!("requests were sent up to {lag:.2?} late (p99), which is included in the latencies; {waited}"))
     }
 }
 

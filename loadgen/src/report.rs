@@ -66,7 +66,8 @@ pub(crate) fn as_text(Measured { plan, result, verdicts }: &Measured) -> String 
         let overwritten = tally.wrong_keys.iter().filter(|(_, what)| *what == Wrong::Overwritten.name()).count();
         if overwritten != 0 {
             line(format!(
-                "{overwritten} keys were overwritten by another program, by a run at the same time, or by one with values below {STAMP_BYTES} bytes: they say nothing of what was acknowledged"
+                "{overwritten} keys were overwritten by another program, by a run at the same time, or by one \
+                 with values below {STAMP_BYTES} bytes: they cannot be verified"
             ));
         }
     }

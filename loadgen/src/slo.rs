@@ -73,11 +73,11 @@ impl FromStr for Slo {
 fn parse_percent(text: &str) -> Result<f64, String> {
     let number = if text == "max" { Some("100") } else { text.strip_prefix('p').filter(|number| *number != "100") };
     let percent = number.and_then(|number| number.parse().ok()).filter(|percent| *percent > 0.0 && *percent <= 100.0);
-    percent.ok_or_else(|| format!("{text:?} is none of p50, p90, p99, p99.9 (any pNN), max, errors"))
+    percent.ok_or_else(|| format!("{text:?} is not one of p50, p90, p99, p99.9 (any pNN), max, errors"))
 }
 
 fn parse_share(text: &str) -> Result<f64, String> {
-    let percent = text.strip_suffix('%').ok_or_else(|| format!("{text:?} is no percentage; try errors=0.01%"))?;
+    let percent = text.strip_suffix('%').ok_or_else(|| format!("{text:?} is not a percentage; try errors=0.01%"))?;
     match percent.parse::<f64>() {
         Ok(percent) if (0.0..=100.0).contains(&percent) => Ok(percent / 100.0),
         _ => Err(format!("{text:?} is not between 0% and 100%")),

@@ -93,7 +93,7 @@ impl<'a> Watch<'a> {
                 Ok(Report::Failed(error)) => return Err(error),
                 Ok(_) => ready += 1,
                 Err(_) if interrupt::is_interrupted() => {
-                    return Err(io::Error::other("interrupted before anything was asked"));
+                    return Err(io::Error::other("interrupted before any request was sent"));
                 }
                 Err(_) if asked_at.elapsed() < READY_WITHIN => {}
                 Err(_) => {
@@ -122,7 +122,7 @@ impl<'a> Watch<'a> {
                 }
                 Ok(Report::Failed(error)) => return Err(error),
                 Ok(Report::Ready) => {}
-                Err(_) if heard_at.elapsed() > SILENCE_MAX => return Err(io::Error::other("the threads fell silent")),
+                Err(_) if heard_at.elapsed() > SILENCE_MAX => return Err(io::Error::other("the worker threads stopped responding")),
                 Err(_) => continue,
             }
             heard_at = Instant::now();

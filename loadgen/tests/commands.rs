@@ -357,7 +357,7 @@ fn a_closed_cluster_is_asked_as_the_user_of_the_environment() {
         assert_eq!(status, Some(0), "{arguments}: {errors}");
     }
     let (status, errors) = run("verify --keys 500", "wrong");
-    assert!(status == Some(2) && errors.contains("no user of this name and password"), "{errors}");
+    assert!(status == Some(2) && errors.contains("invalid user name or password"), "{errors}");
     let anonymous = loadgen(&server, "verify --keys 500");
     let errors = String::from_utf8_lossy(&anonymous.stderr);
     assert!(anonymous.status.code() == Some(2) && errors.contains("RONDO_USER"), "{errors}");

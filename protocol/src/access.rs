@@ -136,7 +136,7 @@ impl PeerCredentials {
 pub enum LoginError {
     #[error("log in: this node lets nobody in without a user and password")]
     Needed,
-    #[error("there is no user of this name and password")]
+    #[error("invalid user name or password")]
     Wrong,
     #[error("passwords are taken over TLS only: connect with the CA file that `rondo cluster ca` prints")]
     Exposed,
@@ -145,11 +145,11 @@ pub enum LoginError {
 /// Why the members cannot agree on these users.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum AccessError {
-    #[error("{name:?} is no name for a user: take 1 to {USER_NAME_BYTES_MAX} of the characters A-Z a-z 0-9 . _ @ -")]
+    #[error("{name:?} is not a valid user name: use 1 to {USER_NAME_BYTES_MAX} of the characters A-Z a-z 0-9 . _ @ -")]
     BadName { name: String },
-    #[error("anonymous stands for clients without a login: choose another name")]
+    #[error("anonymous is reserved for clients without a login: choose another name")]
     Anonymous,
-    #[error("there are two users {name}")]
+    #[error("duplicate user {name}")]
     TwoOfAName { name: String },
     #[error("a cluster has at most {USERS_MAX} users, each with rights for at most {USER_KEYSPACES_MAX} keyspaces")]
     TooMany,

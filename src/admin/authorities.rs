@@ -16,7 +16,7 @@ const PEM_LINE: usize = 64;
 pub(super) async fn show(State(admin): State<Admin>) -> Response {
     let pem: String = admin.entrance.with_access(|access| access.authorities.iter().map(pem_of).collect());
     if pem.is_empty() {
-        let text = "this cluster has no certificate authority yet: the first `rondo user create` makes one";
+        let text = "this cluster has no certificate authority yet: the first `rondo user create` creates one";
         return refusal(StatusCode::NOT_FOUND, text).into_response();
     }
     ([(header::CONTENT_TYPE, "application/x-pem-file")], pem).into_response()

@@ -62,7 +62,7 @@ fn checked(lifecycle: &Lifecycle, order: ScheduleOrder) -> Result<Option<BackupS
     let full_every_seconds = full_every_seconds.unwrap_or(BACKUP_FULL_EVERY.as_secs().min(keep_seconds.div_ceil(2)));
     let is_time = |seconds: &u64| (1..=BACKUP_SCHEDULE_TIME_MAX.as_secs()).contains(seconds);
     if ![every_seconds, keep_seconds, full_every_seconds].iter().all(is_time) {
-        return bad("the intervals and the retention are between 1 second and 100 years; nothing was changed");
+        return bad("the intervals and the retention must be between 1 second and 100 years; nothing was changed");
     }
     if keep_seconds < every_seconds {
         return bad("the retention is shorter than the interval; keep backups at least until the next one is made");

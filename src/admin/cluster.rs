@@ -131,7 +131,7 @@ fn obey(node: &Node, order: ClusterOrder) -> Result<Value, Refusal> {
         }
         ClusterOrder::Replace(ReplaceOrder { old, new, even_if_alive, commit }) => {
             if !even_if_alive && is_there(node, &old) {
-                let remedy = "let it leave, and all others share its keys; or say --even-if-alive";
+                let remedy = "use `rondo cluster leave` to move its keys to the other nodes, or pass --even-if-alive";
                 return Err(conflict(format!("{old} answers: {remedy}")));
             }
             place_of(&topology, &old)?;
@@ -148,7 +148,7 @@ fn obey(node: &Node, order: ClusterOrder) -> Result<Value, Refusal> {
         ClusterOrder::Advise => return advice::advise(&topology, &node.status()),
         ClusterOrder::Abort => Change::Abort,
         ClusterOrder::Remove { name } if is_there(node, &name) => {
-            return Err(conflict(format!("{name} answers: let it leave, and it goes by itself")));
+            return Err(conflict(format!("{name} is still running: use `rondo cluster leave`, which removes it automatically")));
         }
         ClusterOrder::Remove { name } => Change::Remove { name },
         ClusterOrder::CreateKeyspace(order) => {

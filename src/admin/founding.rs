@@ -26,7 +26,7 @@ pub(super) async fn found(State(admin): State<Admin>) -> Result<Json<Value>, Ref
     // Founding blocks while the node contacts the others.
     let lifecycle = Arc::clone(&admin.lifecycle);
     let founded = tokio::task::spawn_blocking(move || lifecycle.found()).await.ok().flatten();
-    let founded = founded.ok_or_else(|| failed("the node has not answered; look at rondo status"))?;
+    let founded = founded.ok_or_else(|| failed("the node did not respond; check `rondo status`"))?;
     let topology = founded.map_err(|why| failed(&why))?;
     admin.lifecycle.entered().await;
     let members: Vec<&str> = topology.members.iter().map(|member| member.name.as_str()).collect();

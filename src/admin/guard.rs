@@ -44,7 +44,7 @@ impl Guard {
             return Ok(());
         }
         let (name, option) = (&caller.name, option_of(action));
-        Err(format!("{name} may not do this: it needs the right {option}, which an admin gives with `rondo user set`"))
+        Err(format!("{name} may not do this: it needs the right {option}, which an admin grants with `rondo user set`"))
     }
 }
 
@@ -78,11 +78,11 @@ pub(super) async fn pass(State(at): State<RouteGuard>, request: Request, next: N
     }
     // The limit covers processing, not the wait for the body.
     let Ok(Ok(body)) = timeout(ADMIN_REQUEST_WITHIN, to_bytes(body, ORDER_BYTES_MAX)).await else {
-        let text = format!("an order has at most {ORDER_BYTES_MAX} bytes, and comes within {ADMIN_REQUEST_WITHIN:?}");
+        let text = format!("an admin request must have at most {ORDER_BYTES_MAX} bytes and arrive within {ADMIN_REQUEST_WITHIN:?}");
         return refusal(StatusCode::BAD_REQUEST, text).into_response();
     };
     let Ok(_place) = guard.places.try_acquire() else {
-        let text = format!("{ADMIN_REQUESTS_MAX} requests are worked on already\n");
+        let text = format!("too many admin requests: {ADMIN_REQUESTS_MAX} are already in progress\n");
         return (StatusCode::SERVICE_UNAVAILABLE, [(header::RETRY_AFTER, "1")], text).into_response();
     };
     let (Some(caller), Some(route), false) = (caller, route, head.method.is_safe()) else {

@@ -20,12 +20,13 @@ use crate::supervisor::LifecycleStage;
 /// What a probe is told.
 pub(super) fn readiness(stage: &LifecycleStage) -> (StatusCode, String) {
     let reason = match stage {
-        LifecycleStage::Starting(StartStep::Joining) => "starting: it asks the members to let it in".to_owned(),
+        LifecycleStage::Starting(StartStep::Joining) => "starting: waiting to join the cluster".to_owned(),
         LifecycleStage::Starting(StartStep::Unfounded) => {
-            "starting: none of the nodes in `join` is of a cluster; to found one, say once: rondo cluster init"
+            "starting: none of the nodes in `join` belongs to a cluster; to create one, run once: rondo cluster \
+             init"
                 .to_owned()
         }
-        LifecycleStage::Starting(StartStep::Recovering) => "starting: the shards recover".to_owned(),
+        LifecycleStage::Starting(StartStep::Recovering) => "starting: the shards are recovering".to_owned(),
         LifecycleStage::Starting(StartStep::Moving { shards, permille }) => {
             format!("moving vnodes to {shards} shards: {} %", permille / 10)
         }
@@ -66,7 +67,7 @@ fn disk_trouble(shard: &ShardStatus) -> Option<String> {
             Some(format!("the sorted store of shard {index} is down: {trouble}"))
         }
         DiskCondition::Full => Some(format!("the disk of shard {index} is full: {reason}")),
-        DiskCondition::Failing => Some(format!("the disk of shard {index} fails: {reason}")),
+        DiskCondition::Failing => Some(format!("the disk of shard {index} is failing: {reason}")),
         DiskCondition::Stalled => {
             let time = shard.disk_stalled_for.unwrap_or_default();
             Some(format!("the disk of shard {index} has not answered for {time:.1?}"))
@@ -83,7 +84,7 @@ pub(crate) fn reason_of(status: &NodeStatus) -> Option<String> {
     }
     let silence = |shard: &ShardStatus| {
         let (index, age) = (shard.shard.0, shard.tick_age);
-        (TICK_AGE_UNREADY <= age).then(|| format!("shard {index} has been silent for {age:.1?}"))
+        (TICK_AGE_UNREADY <= age).then(|| format!("shard {index} has been unresponsive for {age:.1?}"))
     };
     let told = status.shards.iter().find_map(silence).or_else(|| status.shards.iter().find_map(disk_trouble));
     let is_ahead = status.troubles.contains(Trouble::ClockAhead);
@@ -95,7 +96,7 @@ pub(crate) fn reason_of(status: &NodeStatus) -> Option<String> {
 fn remarks(status: &NodeStatus) -> Option<String> {
     let ahead = status.clock_ahead_millis;
     let side = if ahead < 0 { "behind" } else { "ahead of" };
-    let clock = || format!("the clock is {} ms {side} most others', and writes are refused", ahead.unsigned_abs());
+    let clock = || format!("the clock is {} ms {side} most other nodes, and writes are refused", ahead.unsigned_abs());
     let clock = status.troubles.contains(Trouble::ClockApart).then(clock);
     let said: Vec<String> = clock.into_iter().chain(MissingReplicas::of(status).said()).collect();
     (!said.is_empty()).then(|| said.join("; "))
@@ -114,7 +115,7 @@ pub(crate) fn summary<'a>(status: &'a NodeStatus) -> Summary {
     let is_held_up = members.iter().any(|member| member.report.as_ref().is_none_or(holds_up))
         && !summary.remedy.as_ref().is_some_and(|remedy| remedy.contains("cluster abort"));
     if let (Some(_), Some(remedy), true) = (&status.view.next, &mut summary.remedy, is_held_up) {
-        *remedy += " Keys are moving between nodes, and that waits too; `rondo cluster abort` ends it.";
+        *remedy += " Rebalancing is blocked too; `rondo cluster abort` cancels it.";
     }
     summary
 }

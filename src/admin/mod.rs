@@ -190,7 +190,7 @@ fn conflict(why: impl Display) -> Refusal {
 
 /// A shard has not answered in time.
 pub(crate) fn silent() -> Refusal {
-    refusal(StatusCode::SERVICE_UNAVAILABLE, "a shard does not answer now; ask again")
+    refusal(StatusCode::SERVICE_UNAVAILABLE, "a shard is not responding; try again")
 }
 
 /// The JSON body of a POST. A request with another body is answered with 400 and the reason.

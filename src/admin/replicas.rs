@@ -75,7 +75,7 @@ impl<'a> MissingReplicas<'a> {
 
     /// Describes the missing replicas in words; `None` if there are none.
     pub(super) fn said(&self) -> Option<String> {
-        let nodes = (!self.nodes.is_empty()).then(|| format!("out of reach: {}", self.nodes.join(", ")));
+        let nodes = (!self.nodes.is_empty()).then(|| format!("unreachable: {}", self.nodes.join(", ")));
         let vnodes = self.vnodes_below_quorum;
         let vnodes = (0 < vnodes).then(|| format!("no quorum for {vnodes} virtual nodes"));
         let said: Vec<String> = nodes.into_iter().chain(vnodes).collect();

@@ -45,7 +45,7 @@ pub(super) async fn restore(State(admin): State<Admin>, Order(order): Order<Rest
 fn obey(node: &Node, order: &RestoreOrder) -> Result<Value, Refusal> {
     let settings = STANDARD.decode(&order.settings).ok().and_then(|bytes| ClusterSettings::decode(bytes.into()).ok());
     let settings = settings.filter(|settings| settings.access.authorities.iter().all(is_authority));
-    let settings = settings.ok_or_else(|| refusal(StatusCode::BAD_REQUEST, "these are no settings of a backup"))?;
+    let settings = settings.ok_or_else(|| refusal(StatusCode::BAD_REQUEST, "the request does not contain valid backup settings"))?;
     let mut keyspaces = Vec::new();
     for keyspace in settings.keyspaces {
         let name = keyspace.name.clone();
@@ -69,7 +69,7 @@ fn obey(node: &Node, order: &RestoreOrder) -> Result<Value, Refusal> {
 /// Returns true if the keyspace was created or altered. One with another policy stays: the restore checks whether its keys fit.
 fn restore_keyspace(node: &Node, wanted: Keyspace, replaces: bool) -> Result<bool, Refusal> {
     if !is_keyspace_name(&wanted.name) {
-        let why = format!("{:?} is no name for a keyspace; use the characters a-z 0-9 _ -", wanted.name);
+        let why = format!("{:?} is not a valid keyspace name; use the characters a-z 0-9 _ -", wanted.name);
         return Err(refusal(StatusCode::BAD_REQUEST, why));
     }
     let change = match node.topology().ok_or_else(silent)?.keyspace(&wanted.name) {

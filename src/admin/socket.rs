@@ -27,9 +27,9 @@ pub(crate) struct AdminSocket {
 /// Why there is no admin socket.
 #[derive(Debug, thiserror::Error)]
 enum SocketError {
-    #[error("another process answers on it: is this node running already?")]
+    #[error("another process is listening on it: is this node running already?")]
     InUse,
-    #[error("there is a file of this name that is no socket: remove it")]
+    #[error("a file of this name exists and is not a socket: remove it")]
     OtherFile,
     #[error("the path is too long for a socket: choose a shorter one for the data directory")]
     TooLong,
@@ -47,7 +47,7 @@ impl AdminSocket {
         }
         let path = data.join(NAME);
         let opened = listen_at(&path).and_then(|listener| Ok((listener, AdminSocket::at(path.clone())?)));
-        let opened = opened.inspect_err(|why| tracing::warn!(path = %path.display(), %why, "no admin socket"));
+        let opened = opened.inspect_err(|why| tracing::warn!(path = %path.display(), %why, "cannot open the admin socket"));
         opened.ok()
     }
 

@@ -97,7 +97,7 @@ fn confirmation_json(access: &Access) -> Value {
     } else {
         "make sure that each program has one of these users"
     };
-    json["error"] = format!("clients without a login will not be let in any more: {remedy}").into();
+    json["error"] = format!("clients without a login will be rejected: {remedy}").into();
     json["needs"] = "yes".into();
     json
 }
@@ -115,11 +115,11 @@ fn clients_without_login(status: &NodeStatus) -> Value {
 fn changed(topology: &Topology, order: UserOrder) -> Result<(Access, Value), Refusal> {
     let mut access = topology.access.clone();
     let unknown =
-        |name: &str| refusal(StatusCode::NOT_FOUND, format!("there is no user {name}; rondo user list names them"));
+        |name: &str| refusal(StatusCode::NOT_FOUND, format!("there is no user {name}; rondo user list lists all users"));
     let answer = match order {
         UserOrder::Create(order) => {
             if access.user(&order.name).is_some() {
-                let why = format!("there is a user {} already: `rondo user set` changes the rights", order.name);
+                let why = format!("user {} already exists: use `rondo user set` to change its rights", order.name);
                 return Err(conflict(why));
             }
             let (rights, password) = (rights_of(&order, topology)?, new_password()?);
@@ -145,7 +145,7 @@ fn changed(topology: &Topology, order: UserOrder) -> Result<(Access, Value), Ref
         order @ (UserOrder::RenewCa | UserOrder::AddCa | UserOrder::RetireCa) => {
             match (order, access.authorities.len() < AUTHORITIES_MAX) {
                 (UserOrder::RetireCa, true) => {
-                    return Err(conflict("there is no second authority: `rondo cluster ca --add` makes one"));
+                    return Err(conflict("there is no second certificate authority: `rondo cluster ca --add` creates one"));
                 }
                 (_, true) => access.authorities.push(authority()?),
                 (UserOrder::AddCa, false) => {}

@@ -209,7 +209,7 @@ impl Reservation {
 }
 
 pub(super) fn busy() -> Problem {
-    Problem::busy("other requests hold the memory that this node has for REST and gRPC; try later")
+    Problem::busy("the node's memory limit for REST and gRPC requests is reached; try later")
 }
 
 #[cfg(test)]

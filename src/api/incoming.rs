@@ -100,7 +100,7 @@ impl Incoming {
             biased;
             received = read => received,
             () = sleep(rest.patience.body) => {
-                let detail = format!("the body did not come within {:?}", rest.patience.body);
+                let detail = format!("the request body was not received within {:?}", rest.patience.body);
                 Err(Problem::bad(StatusCode::REQUEST_TIMEOUT, "too_slow", detail))
             }
             () = stopped => Err(Problem::stopping()),

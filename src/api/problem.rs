@@ -42,13 +42,13 @@ impl Problem {
 
     /// The key has no value. `context` is for the next write to it.
     pub(super) fn not_found(context: &Context) -> Problem {
-        let problem = Problem::bad(StatusCode::NOT_FOUND, "not_found", "there is nothing under this key");
+        let problem = Problem::bad(StatusCode::NOT_FOUND, "not_found", "key not found");
         Problem { context: Some(context_text(context)), ..problem }
     }
 
     /// The condition of a request is not met. `context` is that of the key's current state.
     pub(super) fn conflict(context: Context) -> Problem {
-        let detail = "the key holds something else than this was asked for; get it, and ask again with its ETag";
+        let detail = "the key does not match the precondition; get it and retry with its ETag";
         let problem = Problem::bad(StatusCode::PRECONDITION_FAILED, "conflict", detail);
         Problem { context: Some(context_text(&context)), ..problem }
     }
@@ -58,11 +58,11 @@ impl Problem {
     }
 
     pub(super) fn wrong_kind() -> Problem {
-        Problem::bad(StatusCode::BAD_GATEWAY, "protocol", "the node's answer is of another kind than the request")
+        Problem::bad(StatusCode::BAD_GATEWAY, "protocol", "the node's response type does not match the request")
     }
 
     pub(super) fn stopping() -> Problem {
-        Problem::bad(StatusCode::SERVICE_UNAVAILABLE, "stopping", "the node is stopping; ask another one")
+        Problem::bad(StatusCode::SERVICE_UNAVAILABLE, "stopping", "the node is stopping; try another node")
     }
 
     /// The error response for a failed read, which never changes anything.
@@ -97,7 +97,8 @@ impl Problem {
         };
         let keyspace = String::from_utf8_lossy(keyspace);
         let detail = format!(
-            "{user} may not {verb} {keyspace}: it needs the right {option} {keyspace}, which an admin gives with `rondo user set`"
+            "{user} may not {verb} {keyspace}: it needs the right {option} {keyspace}, which an admin grants \
+             with `rondo user set`"
         );
         Problem::bad(StatusCode::FORBIDDEN, "not_allowed", detail)
     }

@@ -58,7 +58,7 @@ impl CommonBackup {
         }
         let latest = all.rfind(|common| common.keyspace.is_none() && common.holds_all_keys());
         let place = repository.path().display();
-        let remedy = "`rondo backup list` shows what is there; encrypted backups need --cluster-key-file";
+        let remedy = "`rondo backup list` lists the backups; encrypted backups need --cluster-key-file";
         let none =
             || BackupError::unfit(format!("no backup of the whole cluster in {place} holds every key; {remedy}"));
         latest.map(Some).ok_or_else(none)

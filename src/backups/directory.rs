@@ -11,9 +11,9 @@ use std::path::{Path, PathBuf};
 pub(super) fn resolve(to: &Path, data: &Path) -> Result<PathBuf, String> {
     let is_dot = |part: &[u8]| part == b"." || part == b"..";
     if !to.is_absolute() || to.as_os_str().as_bytes().split(|&byte| byte == b'/').any(is_dot) {
-        return Err(format!("{} is no absolute path without . and ..", to.display()));
+        return Err(format!("{} must be an absolute path without . or ..", to.display()));
     }
-    let failed = |error: io::Error| format!("cannot look at {}: {error}", to.display());
+    let failed = |error: io::Error| format!("cannot access {}: {error}", to.display());
     // What does not exist yet is made by us, and holds no links.
     let (existing, part) = to
         .ancestors()
@@ -25,13 +25,13 @@ pub(super) fn resolve(to: &Path, data: &Path) -> Result<PathBuf, String> {
     for parent in existing.ancestors() {
         if number(parent).map_err(failed)? == own {
             return Err(
-                "the backup directory lies inside the data directory; name one outside, on another disk".to_owned()
+                "the backup directory is inside the data directory; choose one outside it, on another disk".to_owned()
             );
         }
     }
     let mounts = fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
     if is_private(&existing, &mounts, std::env::var_os("NOTIFY_SOCKET").is_some()) {
-        let remedy = "name another directory, and allow it with ReadWritePaths= in the unit";
+        let remedy = "choose another directory, and allow it with ReadWritePaths= in the unit";
         return Err(format!(
             "{} is private to the service (PrivateTmp), and vanishes when it stops; {remedy}",
             to.display()

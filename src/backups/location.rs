@@ -63,7 +63,8 @@ impl TryFrom<PathBuf> for Location {
         match typed.to_str().and_then(|text| text.split_once("://")).filter(|(scheme, _)| is_scheme(scheme)) {
             Some((scheme, rest)) if scheme.eq_ignore_ascii_case("s3") => S3Address::parse(rest).map(Location::Bucket),
             Some((scheme, _)) => Err(format!(
-                "{scheme}:// is not supported; name a directory, or s3://BUCKET/PREFIX?endpoint=URL for any S3-compatible server"
+                "{scheme}:// is not supported; use a directory, or s3://BUCKET/PREFIX?endpoint=URL for any \
+                 S3-compatible server"
             )),
             None => Ok(Location::Directory(typed)),
         }

@@ -86,10 +86,10 @@ pub(crate) fn age_line(age: BackupAge) -> Option<String> {
     let ago = HumanDuration(Duration::from_secs((unix_millis() / 1000).saturating_sub(age.good_at)));
     let last = match age.good_at {
         0 if age.overdue_at == 0 => return None,
-        0 => "There is no good backup yet.".to_owned(),
-        _ => format!("The last good backup was begun {ago} ago."),
+        0 => "There is no successful backup yet.".to_owned(),
+        _ => format!("The last successful backup started {ago} ago."),
     };
-    Some(if is_overdue(age) { format!("{last} Backups are OVERDUE: `rondo backup schedule` says why.") } else { last })
+    Some(if is_overdue(age) { format!("{last} Backups are OVERDUE: `rondo backup schedule` shows why.") } else { last })
 }
 
 pub(crate) fn age_json(age: BackupAge) -> Value {

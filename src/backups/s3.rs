@@ -114,7 +114,7 @@ impl S3Bucket {
         }
         if let Some(endpoint) = [Key::S3Endpoint, Key::Endpoint].iter().find_map(|key| builder.get_config_value(key)) {
             if !is_endpoint(&endpoint) {
-                return Err("the S3 endpoint of the environment is no URL; write http(s)://HOST:PORT".to_owned());
+                return Err("the S3 endpoint in the environment is not a valid URL; use http(s)://HOST:PORT".to_owned());
             }
             builder = builder.with_allow_http(endpoint.starts_with("http://"));
         }
@@ -151,7 +151,7 @@ impl S3Bucket {
                 return Err(error);
             }
             if std::mem::take(&mut is_first) {
-                tracing::warn!(url = self.url, %error, "a request to object storage has failed; it is repeated");
+                tracing::warn!(url = self.url, %error, "a request to object storage failed; retrying");
             }
             std::thread::sleep(S3_RETRY_PAUSE);
         }
@@ -179,7 +179,7 @@ impl S3Bucket {
                     .last()
                     .map(ToString::to_string)
             },
-            |status| Some(format!("the server answers {status} {code}").trim_end().to_owned()),
+            |status| Some(format!("the server returned {status} {code}").trim_end().to_owned()),
         );
         let message = format!("{}; {remedy}", cause.unwrap_or_default());
         let message = self.secrets.iter().fold(message, |message, secret| message.replace(secret, "…"));
@@ -289,7 +289,7 @@ fn check_credentials(builder: &AmazonS3Builder) -> Result<(), String> {
     // The library puts these into a header, and panics if it cannot.
     let values = [Key::AccessKeyId, Key::Token, Key::Region].map(|key| builder.get_config_value(&key));
     if values.iter().flatten().any(|value| !value.bytes().all(|byte| byte.is_ascii_graphic())) {
-        return Err("an AWS_ variable contains a space, a line break or another character that no key has".to_owned());
+        return Err("an AWS_ variable contains a space, a line break or another invalid character".to_owned());
     }
     Ok(())
 }

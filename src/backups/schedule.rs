@@ -131,7 +131,7 @@ impl Scheduler {
     }
 
     fn note_failure(&self, failure: String, status: &NodeStatus) {
-        tracing::warn!(failure, "the scheduled backup has failed; it is tried again");
+        tracing::warn!(failure, "the scheduled backup has failed; it will be retried");
         let failure = failure.chars().take(2000).collect();
         self.note(&BackupRecord {
             failed_at: unix_millis(),
@@ -154,7 +154,7 @@ impl Scheduler {
         let order = json!(PruneOrder { to: to.clone(), cutoff_millis });
         let questions = others.chain([status.node]).map(|member| (member, order.clone()));
         for error in ask(&self.lifecycle, CallKind::Prune, questions).into_iter().filter_map(Result::err) {
-            tracing::warn!(%error, "a member has not begun to prune its backups; it does after the next backup");
+            tracing::warn!(%error, "a member did not start pruning its backups; it will after the next backup");
         }
     }
 }

@@ -137,7 +137,7 @@ fn prefer_socket(
     };
     let reason = match &port {
         Ok(port) if !needs_login(port) => return Ok(port.clone()),
-        Ok(port) => format!("{port} lets nobody in without a login"),
+        Ok(port) => format!("{port} requires a login"),
         Err(failure) => failure.message.clone(),
     };
     let refused = |error| format!("{reason}\n  {}: {error}; {SOCKET_REMEDY}", socket.display());
@@ -184,7 +184,7 @@ fn follow(nodes: &[String]) -> Result<AdminAddress, Failure> {
         match greet(node, &login) {
             Ok(Some(Ok(admin))) => return Ok(AdminAddress::on(parts_of(node).0, admin, false)),
             Ok(Some(Err(reason))) => reasons.push(format!("{node}: {reason}")),
-            Ok(None) => silent.push((node, "it does not tell its admin port".to_owned())),
+            Ok(None) => silent.push((node, "it does not report its admin port".to_owned())),
             Err(error) => silent.push((node, error.to_string())),
         }
     }
@@ -193,10 +193,10 @@ fn follow(nodes: &[String]) -> Result<AdminAddress, Failure> {
         let next = port.parse().unwrap_or(CLIENT_PORT).saturating_add(ADMIN_PORT - CLIENT_PORT);
         match connect(&format!("{host}:{next}")).and_then(|stream| stream.peer_addr()) {
             Ok(admin) => return Ok(AdminAddress::on(host, admin, false)),
-            Err(error) => reasons.push(format!("{node}: {reason}; the usual admin port beside it, {next}: {error}")),
+            Err(error) => reasons.push(format!("{node}: {reason}; also tried the default admin port {next}: {error}")),
         }
     }
-    let remedy = "is the node running? --addr says where clients reach it, and --admin-port where its admin port is";
+    let remedy = "is the node running? Set its client address with --addr, or its admin address with --admin-port";
     Err(Failure::new(Exit::Refused, format!("found no admin port: {remedy}\n  {}", reasons.join("\n  "))))
 }
 
@@ -222,7 +222,8 @@ fn reachable(
     Some(match admin.ip() {
         ip if ip.is_unspecified() => Ok(SocketAddr::new(peer.ip(), admin.port())),
         ip if ip.is_loopback() && !is_here => Err(format!(
-            "its admin port {admin} can be reached from its own machine alone: run the command there, or set admin-listen"
+            "its admin port {admin} is only reachable from its own machine: run the command there, or set \
+             admin-listen"
         )),
         _ => Ok(admin),
     })

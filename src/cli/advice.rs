@@ -11,8 +11,8 @@ use super::cluster::table;
 pub(super) const HELP: &str = "Example:
   rondo cluster advise
 
-The node that is asked looks at its own cores, for a second, and at its disk, and takes itself for as full as the others. Ask while the
-cluster has its usual load, and more than one node if some are larger than others.";
+The node measures its own CPU load for a second and its disk usage, and assumes that the other nodes are similar.
+Run this under normal load, and against several nodes if they differ in size.";
 
 pub(super) fn print(out: &mut dyn Write, said: &Value) -> io::Result<()> {
     let shares = |of: &Value| {
@@ -20,15 +20,15 @@ pub(super) fn print(out: &mut dyn Write, said: &Value) -> io::Result<()> {
     };
     let (name, newcomer) = (said.text("node"), &said["newcomer"]);
     let advice = match said.text("advice") {
-        "add" => "Add a node: when one is away, the others have its work too.",
-        "remove" => "One node fewer would do.",
-        _ => "There are enough nodes, and none too many.",
+        "add" => "Add a node: when one node is down, the others must take over its load.",
+        "remove" => "The cluster could run with one node fewer.",
+        _ => "The cluster has the right number of nodes.",
     };
     writeln!(out, "{advice}")?;
     let [core, disk] = shares(said);
     writeln!(
         out,
-        "The busiest core of {name} works {core} of the time, and its files take {disk} of the room on its disk."
+        "The busiest core of {name} is busy {core} of the time, and its files use {disk} of its disk space."
     )?;
     let [core, disk] = shares(newcomer);
     let rack = newcomer["rack"].as_str().unwrap_or("a rack of its own");

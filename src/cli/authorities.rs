@@ -95,6 +95,7 @@ fn change_ca(admin: &AdminAddress, order: &str) -> Result<String, Failure> {
         std::thread::sleep(CA_LOOK_INTERVAL);
     }
     let what =
-        format!("the authorities are renewed, but {admin} does not know it yet: `rondo cluster ca` prints them later");
+        format!("the certificate authorities were updated, but {admin} has not received them yet: run `rondo \
+            cluster ca` later");
     Err(Failure::new(Exit::Unknown, what))
 }

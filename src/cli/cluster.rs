@@ -37,8 +37,8 @@ pub(crate) struct StatusArguments {
 }
 
 /// Warning about nodes that other machines reach, if clients need no login.
-const OPEN: &str = "Everybody who reaches these nodes may do everything. To close the cluster: `rondo user create` for each program, then \
-                    `rondo user remove anonymous`.";
+const OPEN: &str = "Anyone who can reach these nodes has full access. To require a login: `rondo user create` for \
+    each program, then `rondo user remove anonymous`.";
 
 /// Copies that `ring` counts: N of the default keyspace in a cluster of three and more.
 const COPIES: usize = 3;
@@ -184,7 +184,8 @@ pub(crate) fn ring(target: &Target) -> Outcome {
         let off = imbalance * 100.0;
         writeln!(
             out,
-            "{vnodes} vnodes, epoch {epoch}, kept as N = {COPIES} asks; the fullest node owns {off:+.1} % off the mean"
+            "{vnodes} vnodes, epoch {epoch}, replicated with N = {COPIES}; the fullest node owns {off:+.1} % \
+             off the mean"
         )
     })
 }
@@ -249,7 +250,7 @@ pub(super) fn print_sweeps(out: &mut dyn Write, sweeps: &Value) -> std::io::Resu
     let long = |blocker: &&Value| SWEEP_WAITS_SECONDS <= blocker.number("seconds");
     for blocker in sweeps.list("waits_for").iter().filter(long) {
         let (name, time) = (blocker.text("name"), HumanDuration(Duration::from_secs(blocker.number("seconds"))));
-        writeln!(out, "deleted keys are not forgotten yet: {name} has been awaited for {time}")?;
+        writeln!(out, "tombstones are not purged yet: waiting for {name} for {time}")?;
     }
     Ok(())
 }

@@ -61,23 +61,23 @@ const LIST_HELP: &str = "Examples:
   rondo damage list --admin 127.0.0.1:7602
   rondo damage list --data /var/lib/rondo --json
 
-What a node has lost and others have, it takes over from them by itself, and until then it hands on the requests for it. It has
-to hear all other replicas: --admin says for whom it waits. Only if one of them is gone for good is it right to accept.
+A node repairs lost data from the other replicas automatically, and forwards the affected requests until then. Repair needs all
+other replicas: --admin shows which ones it is waiting for. Accept the loss only if one of them is permanently lost.
 
---data lists the wounds: ranges of keys of which something that was acknowledged is missing. Where nobody else has the keys, they
-are answered as unreadable, never as absent or old, until they are written again, or the loss is accepted. Files that were set
-aside are never opened again; remove them when nobody wants to look at them any more.";
+--data lists the wounds: key ranges in which acknowledged writes are missing. Keys that no other replica has are
+reported as unreadable, never as absent or stale, until they are written again or the loss is accepted. Files that were set
+aside are never opened again; remove them when you no longer need to inspect them.";
 
 const ACCEPT_HELP: &str = "Examples:
   rondo damage accept --admin 127.0.0.1:7602
   rondo damage accept --admin 127.0.0.1:7602 --vnode 17,18
   rondo damage accept --data /var/lib/rondo --yes
 
---admin: a replica that the running node waits for is gone for good. What the others have is served without it; writes that only
-it had are gone. Until all is healed, a restart forgets that.
+--admin: use it if a replica that the running node is waiting for is permanently lost. The data of the other replicas is served;
+writes held only by the lost replica are lost. If the node restarts before repair completes, accept again.
 
---data: the node must be stopped. With other replicas of the keys, start it instead: it heals itself. What is accepted so is
-answered as absent, or as it was before, and a read at R = 1 cannot tell.";
+--data: the node must be stopped. If the keys have other replicas, start it instead: it repairs itself. After the loss is
+accepted, the keys read as absent or return older values, and a read at R = 1 cannot detect that.";
 
 /// Selects the node: by its data directory, or by an address if it is running.
 #[derive(clap::Args, Debug)]
@@ -145,7 +145,7 @@ fn accept(data: &Path, keyring: &Keyring, yes: bool, json: bool) -> Outcome {
     accepted?;
     show(json, &json!({ "data": data.display().to_string(), "accepted": &shards }), |out| {
         let count = shards.iter().flat_map(|shard| shard.list("wounds")).count();
-        writeln!(out, "{count} wounds are accepted: their keys are answered with what is left, absent where nothing is")
+        writeln!(out, "{count} wounds are accepted: their keys return the remaining data, or are absent if there is none")
     })
 }
 
@@ -158,12 +158,12 @@ fn accept_in(data: &Path, keyring: &Keyring, identity: &Identity, shard: u16) ->
 /// Asks for confirmation on the terminal.
 fn confirm(told: impl FnOnce(&mut dyn Write) -> std::io::Result<()>) -> Result<(), Failure> {
     if !std::io::stdin().is_terminal() {
-        let what = "say --yes to accept these losses; rondo damage list shows them";
+        let what = "pass --yes to accept these losses; rondo damage list shows them";
         return Err(Failure::new(Exit::BadInput, what));
     }
     let mut out = std::io::stderr().lock();
     told(&mut out)?;
-    write!(out, "From now on these keys are answered as absent, or as they were before. Accept that? Type yes: ")?;
+    write!(out, "From now on these keys read as absent or return older values. Accept that? Type yes: ")?;
     out.flush()?;
     let mut answer = String::new();
     std::io::stdin().lock().read_line(&mut answer)?;
@@ -176,7 +176,7 @@ fn damage_of(data: &Path, keyring: &Keyring, identity: &Identity) -> Vec<Value> 
         let path = shard_path(data, identity, shard);
         // Opening the disk would create its directory.
         if !path.is_dir() {
-            return Err(format!("{} is not there", path.display()));
+            return Err(format!("{} does not exist", path.display()));
         }
         let disk = StdDisk::open(path, keyring).map_err(|error| error.to_string())?;
         let wounds = run_ready(Wounds::read(&disk)).map_err(|error| error.to_string())?;

@@ -178,7 +178,7 @@ fn print_change(
         return Ok(Exit::Done);
     }
     let held = value.map_or_else(|| "nothing".to_owned(), |value| format!("{:?}", key_text(&value)));
-    let why = if is_sum { " (only to a whole number can be added, and the sum has 64 bits)" } else { "" };
+    let why = if is_sum { " (the value must be a whole number, and the sum must fit in 64 bits)" } else { "" };
     let what = format!("nothing was changed: the key now holds {held}, version {}{why}", context_text(&context));
     Err(Failure::new(Exit::Refused, if is_json { String::new() } else { what }))
 }

@@ -14,7 +14,7 @@ pub(crate) enum EngineCommand {
     /// Show engine, shards and sizes of a data directory
     #[command(after_help = SHOW_HELP)]
     Show {
-        /// The data directory; the node on it must be stopped if anything is to be changed
+        /// The data directory; it is only read, so its node may be running
         #[arg(long, value_name = "DIR")]
         data: PathBuf,
         /// Print one JSON object
@@ -39,7 +39,7 @@ pub(super) fn show(data: &Path, is_json: bool) -> Outcome {
         "vnode_bits": identity.vnode_bits, "shards": &shards,
     });
     output::show(is_json, &object, |out| {
-        let left = if identity.is_clean { "left cleanly" } else { "in use, or not left cleanly" };
+        let left = if identity.is_clean { "shut down cleanly" } else { "in use, or not shut down cleanly" };
         writeln!(out, "node {node_name} (incarnation {incarnation}), {left}")?;
         writeln!(out, "engine {engine}, {} shards, layout {layout}", identity.shards)?;
         for shard in &shards {

@@ -18,7 +18,7 @@ use crate::config::{ServeFlags, Settings};
 pub(crate) const HELP: &str = "Example, in a Dockerfile:
   HEALTHCHECK CMD [\"rondo\", \"health\"]
 
-Ends with 0 if every node that runs here answers clients, wherever it listens, and with 3 if not.";
+Exits with 0 if every node on this machine serves clients, wherever it listens, and with 3 if not.";
 
 /// `rondo health`.
 #[derive(clap::Args, Debug)]
@@ -33,7 +33,7 @@ pub(crate) fn health(arguments: &HealthArguments) -> Outcome {
     let pids = arguments.pid.map_or_else(all_processes, |pid| vec![pid]);
     let nodes: Vec<ServeFlags> = pids.into_iter().filter_map(flags_of_node).collect();
     if nodes.is_empty() {
-        return Err(Failure::new(Exit::Refused, "no node runs here"));
+        return Err(Failure::new(Exit::Refused, "no node is running on this machine"));
     }
     for flags in nodes {
         let address = reachable(Settings::load(&flags)?.node.listen).to_string();

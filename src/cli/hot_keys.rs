@@ -14,10 +14,10 @@ pub(super) const HELP: &str = "Examples:
   rondo hotkeys --admin n1:7602,n2:7602,n3:7602 --top 5            # the whole cluster
   rondo hotkeys --admin 127.0.0.1:7602,127.0.0.1:7612,127.0.0.1:7622 --json    # that of `rondo dev`
 
-Each node knows what it was asked itself: name the admin ports of all nodes to see the cluster. The numbers speak of the last
-minute. A key is listed if it has about a hundredth of the requests of its core; where all keys are equal, none is. A key that is
+Each node counts only the requests it received: list the admin ports of all nodes to see the cluster. The numbers cover the last
+minute. A key is listed if it has about a hundredth of the requests of its core; under uniform load, none is. A key that is
 not plain text is shown as 0x and hexadecimal digits, as `rondo get --key-hex` takes it.
-A hot key is relieved if clients keep its value for a moment (`max_staleness` of the Rust client), or if it is spread over several keys.";
+To relieve a hot key, cache its value briefly in clients (`max_staleness` of the Rust client), or spread it over several keys.";
 
 /// `rondo hotkeys`.
 #[derive(clap::Args, Debug)]

@@ -57,7 +57,7 @@ const LOGIN_REMEDY: &str =
     "set RONDO_USER and RONDO_PASSWORD, or on the node's machine: --admin-port DIR/admin.sock, with its data directory";
 
 /// Advice for users who lack the CA file that TLS needs.
-const CA_FILE: &str = "the file that `rondo cluster ca` prints: set RONDO_CACERT to its path";
+const CA_FILE: &str = "the CA file that `rondo cluster ca` prints: set RONDO_CACERT to its path";
 
 /// The client name under which nodes list this program.
 const NAME: &str = concat!("rondo/", env!("CARGO_PKG_VERSION"));
@@ -122,7 +122,7 @@ pub(crate) fn json_of(server: &AdminAddress, answer: HttpAnswer) -> Result<Value
 pub(crate) fn post(server: &AdminAddress, path: &str, order: &Value) -> Result<HttpAnswer, Failure> {
     let login = login()?;
     let request = request(Method::POST, path, server, &login, Some(order))?;
-    let unknown = |error| format!("{server} was told, and has not answered: {error}; look whether it is done");
+    let unknown = |error| format!("{server} received the command but did not respond: {error}; check whether it took effect");
     let answer = exchange(server, &login, request, ORDER_WITHIN)?;
     answer.map_err(|error| Failure::new(Exit::Unknown, unknown(error)))
 }
@@ -267,7 +267,7 @@ fn check_plain(login: &Login, local: SocketAddr, peer: SocketAddr) -> io::Result
     if login.may_be_sent(local.ip(), peer.ip()) {
         return Ok(());
     }
-    Err(io::Error::other(format!("passwords go to other machines over TLS only, which needs {CA_FILE}")))
+    Err(io::Error::other(format!("passwords are sent to other machines over TLS only, which needs {CA_FILE}")))
 }
 
 fn server_name(host: &str) -> io::Result<ServerName<'static>> {

@@ -15,17 +15,17 @@ use crate::signals::{self, Hangup};
 pub(super) const SCRUB_HELP: &str = "Example:
   rondo scrub --admin 127.0.0.1:7602 --share 100
 
-Ends with 0 if everything is as it was written, with 5 if not: the damaged places are listed.";
+Exits with 0 if all data is intact, with 5 if not: the damaged places are listed.";
 
 pub(super) const REPAIR_HELP: &str = "Examples:
   rondo repair
   rondo repair --admin 10.0.0.2:7602 --keyspace carts --node n3 --json
 
-The node takes over what the others have and it lacks, and gives them nothing: ask each node to make all of them equal. Nobody
-has to do that; each node compares everything with every other replica once an hour, and at once after an absence. Keyspaces with
-equally many replicas are compared together.
+The node fetches the data it is missing from the other replicas and sends none: run this on each node to repair all of them.
+This is optional; each node compares all data with every other replica once an hour, and right after an outage. Keyspaces with
+the same number of replicas are compared together.
 
-Ctrl-C ends it; what was taken over by then stays.";
+Ctrl-C cancels the repair; data that was already fetched is kept.";
 
 /// Resolution of the progress bar.
 const BAR_STEPS: u64 = 1000;
@@ -73,7 +73,7 @@ pub(crate) fn repair(arguments: &RepairArguments) -> Outcome {
             let seconds = result["seconds"].as_f64().unwrap_or_default();
             writeln!(out, "{comparisons} comparisons of a virtual node with another replica, in {seconds:.1} s")?;
         }
-        writeln!(out, "{} objects taken over, {}", result["objects"], HumanBytes(result.number("bytes")))
+        writeln!(out, "{} objects fetched, {}", result["objects"], HumanBytes(result.number("bytes")))
     })
 }
 
@@ -114,7 +114,7 @@ fn follow(admin: &AdminAddress, path: &str, order: &Value) -> Result<Value, Fail
     let mut heard_at = Instant::now();
     loop {
         if stop.recv_timeout(JOB_LOOK_INTERVAL).is_ok() {
-            eprint_line("cancelling; a second signal leaves the job alone");
+            eprint_line("cancelling; a second signal exits without waiting for the job");
             http_client::post(admin, &format!("/admin/jobs/{id}/cancel"), &Value::Null)?;
         }
         match look(admin, id) {
@@ -137,6 +137,6 @@ fn follow(admin: &AdminAddress, path: &str, order: &Value) -> Result<Value, Fail
 fn look(admin: &AdminAddress, id: &Value) -> Result<Value, Failure> {
     let jobs = http_client::get_json(admin, "/admin/jobs")?;
     let job = jobs.list("jobs").iter().find(|job| job["id"] == *id);
-    let unknown = || format!("{admin} knows nothing of job {id}: was the node restarted?");
+    let unknown = || format!("{admin} has no job {id}: was the node restarted?");
     job.cloned().ok_or_else(|| Failure::new(Exit::Refused, unknown()))
 }

@@ -17,9 +17,10 @@ pub(super) const HELP: &str = "Examples:
   rondo keys carts --prefix user: --all | wc -l
   rondo keys carts --count 1000 --json
 
-One key a line, in no order that has a meaning. One that is not plain text, or that looks like such digits itself, is shown as 0x and
-hexadecimal digits, as `rondo get --key-hex` takes it. If there are more, the last line, on standard error, says how to go on. A prefix is no index: all keys of the keyspace are read.
-A key that is there all the time is listed exactly once, also while the cluster changes.";
+Prints one key per line, in no particular order. A key that is not plain text, or that looks like such digits itself, is shown as 0x and
+hexadecimal digits, as `rondo get --key-hex` takes it. If there are more, the last line, on standard error, shows how to continue.
+A prefix does not use an index: all keys of the keyspace are read.
+A key that exists throughout the listing is listed exactly once, also while the cluster changes.";
 
 /// `rondo keys`.
 #[derive(clap::Args, Debug)]
@@ -70,7 +71,7 @@ pub(crate) fn keys(arguments: &KeysArguments) -> Outcome {
             Some(next) if left != 0 => wanted = wanted.cursor(next),
             Some(next) => {
                 if !target.json {
-                    eprint_line(format!("there may be more: go on with --cursor {next}"));
+                    eprint_line(format!("there may be more keys: continue with --cursor {next}"));
                 }
                 return Ok(Exit::Done);
             }

@@ -37,15 +37,15 @@ pub(crate) enum KeyspaceCommand {
 const DROP_HELP: &str = "Example:
   rondo keyspace drop carts --yes
 
-Requests to it are refused at once, as to one that never was, and rights that name it end. Its keys are removed little by little; until every member has done that no
-keyspace can have its name (`rondo keyspace list` says so).";
+Requests to it are refused at once, and rights for it are revoked. Its keys are deleted in the background; the name cannot be
+reused until every member has finished (`rondo keyspace list` shows this).";
 
 const ALTER_HELP: &str = "Examples:
   rondo keyspace alter carts --write all
   rondo keyspace alter carts --replicas 5
 
-What is not said stays as it is; the defaults above are those of `create`. With another number of replicas keys are copied, or copies
-removed, while requests go on.";
+Omitted settings are unchanged; the defaults above are those of `create`. Changing the number of replicas adds or
+removes copies while requests are served.";
 
 /// Runs `rondo keyspace`.
 pub(crate) fn keyspace(command: KeyspaceCommand) -> Outcome {
@@ -54,7 +54,7 @@ pub(crate) fn keyspace(command: KeyspaceCommand) -> Outcome {
         KeyspaceCommand::Create(NodeOrder { order, target }) => {
             let (name, refused) = (order.name.clone(), refused_to_redis_clients(&order));
             target.order(&ClusterOrder::CreateKeyspace(order), |out, answer| {
-                writeln!(out, "there is a keyspace {name} (epoch {})", answer["epoch"])?;
+                writeln!(out, "keyspace {name} created (epoch {})", answer["epoch"])?;
                 print_policy(out, answer.text("policy"))?;
                 refused.iter().try_for_each(|refused| writeln!(out, "{refused}"))?;
                 print_users(out, "These users have a right for it already", answer)?;
@@ -86,7 +86,7 @@ pub(crate) fn keyspace(command: KeyspaceCommand) -> Outcome {
                 return Err(Failure::new(Exit::BadInput, what));
             }
             show(target.json, &json!({ "epoch": null }), |out| {
-                writeln!(out, "All keys of {name} would be deleted on all nodes, for good. --yes does it.")
+                writeln!(out, "All keys of {name} would be permanently deleted on all nodes. Pass --yes to confirm.")
             })
         }
     }
@@ -123,11 +123,11 @@ fn list(target: &AdminTarget) -> Outcome {
         if dropped.is_empty() {
             return Ok(());
         }
-        writeln!(out, "Keys are still being removed of: {}.", dropped.join(", "))?;
+        writeln!(out, "Keys of dropped keyspaces are still being deleted: {}.", dropped.join(", "))?;
         let away = cluster.list("members").iter().filter(|member| member["standing"] == "suspected");
         match away.map(|member| member.text("name")).collect::<Vec<_>>().as_slice() {
             [] => Ok(()),
-            away => writeln!(out, "All members have to do that, and these do not answer: {}.", away.join(", ")),
+            away => writeln!(out, "All members must delete them, and these do not answer: {}.", away.join(", ")),
         }
     })
 }
@@ -154,8 +154,8 @@ fn size_in_words(keyspace: &Value) -> Value {
 /// Explains the policy, because it cannot be changed later. An older node does not report it.
 fn print_policy(out: &mut dyn Write, policy: &str) -> io::Result<()> {
     let meaning = match policy {
-        "lww" => "of concurrent writes to a key the last one stays, and the others are dropped",
-        "siblings" => "concurrent writes to a key all stay until a client merges them",
+        "lww" => "the last of concurrent writes to a key wins, and the others are dropped",
+        "siblings" => "concurrent writes to a key are all kept until a client merges them",
         "register" => "a majority of the replicas agrees on each change of a key",
         _ => return Ok(()),
     };
@@ -179,10 +179,10 @@ fn print_replicas(out: &mut dyn Write, answer: &Value, replicas: u8) -> io::Resu
         )?;
     }
     match answer.number("bytes") {
-        0 => writeln!(out, "`rondo cluster status` shows how far its keys are."),
+        0 => writeln!(out, "`rondo cluster status` shows the progress."),
         bytes => {
             let bytes = HumanBytes(bytes);
-            writeln!(out, "At most {bytes} are copied meanwhile; `rondo cluster status` shows how far that is.")
+            writeln!(out, "At most {bytes} will be copied; `rondo cluster status` shows the progress.")
         }
     }
 }

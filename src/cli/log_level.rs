@@ -10,7 +10,7 @@ pub(super) const HELP: &str = "Examples:
   rondo log-level info,rondo_storage=debug
   rondo log-level off --admin 10.0.0.2:7602
 
-Each line names the area that wrote it. Counts until the next start, which takes the levels of the configuration again.";
+Each line names the area that wrote it. The change lasts until the next start, which restores the configured levels.";
 
 /// `rondo log-level`.
 #[derive(clap::Args, Debug)]

@@ -18,7 +18,7 @@ pub(crate) enum ClusterCommand {
     #[command(after_help = INIT_HELP)]
     Init(AdminTarget),
     /// Show the members, their shares of the keys, and whether keys are moving
-    #[command(after_help = "Example:\n  rondo cluster status\n\nEnds with 6 while keys are moving.")]
+    #[command(after_help = "Example:\n  rondo cluster status\n\nExits with 6 while keys are moving.")]
     Status(AdminTarget),
     /// Redistribute the keys by the members' weights; gives newly joined members their share
     #[command(visible_alias = "add", after_help = REBALANCE_HELP)]
@@ -49,7 +49,8 @@ pub(crate) enum ClusterCommand {
     Replace(NodeOrder<ReplaceOrder>),
     /// Change the rack of a member
     #[command(
-        after_help = "Example:\n  rondo cluster set-rack n4 zone-b\n\nKeys move so that their copies lie in different racks again."
+        after_help = "Example:\n  rondo cluster set-rack n4 zone-b\n\nKeys move so that their copies are in \
+            different racks again."
     )]
     SetRack(NodeOrder<RackOrder>),
     /// Continue without permanently lost members, when too few are left to agree on changes
@@ -63,7 +64,8 @@ pub(crate) enum ClusterCommand {
     Ca(authorities::CaArguments),
     /// Stop moving keys, and keep the current ring
     #[command(
-        after_help = "Example:\n  rondo cluster abort\n\nWhat the step under way has moved is handed back by itself; steps that were over stay. `rondo cluster add` deals the keys\nevenly again."
+        after_help = "Example:\n  rondo cluster abort\n\nThe current step is rolled back automatically; completed \
+            steps are kept. `rondo cluster add` distributes the keys\nevenly again."
     )]
     Abort(AdminTarget),
     /// Remove a member that stores no keys and will not return
@@ -80,10 +82,10 @@ const INIT_HELP: &str = "Example, on three machines whose settings name all thre
   rondo serve --config /etc/rondo/rondo.toml   (on each)
   rondo cluster init                           (on one)
 
-On nodes with a cluster key it has to be the user that they run as, or root: sudo rondo cluster init
+On nodes with a cluster key run it as the node's user or as root: sudo rondo cluster init
 
-All of them must answer, so that no second cluster is founded while a node that is switched off knows the first. Nodes that start later are let
-in by those, and get their part of the keys by `rondo cluster add`.";
+All nodes must be reachable, so that no second cluster is created while a stopped node belongs to the first. Nodes that start
+later join through these, and get their share of the keys by `rondo cluster add`.";
 
 const REBALANCE_HELP: &str = "Examples:
   rondo serve --data ./n4 --name n4 --rack d --join 10.0.0.1:7601 --listen 10.0.0.4:7600 --peer-listen 10.0.0.4:7601 \\
@@ -91,15 +93,15 @@ const REBALANCE_HELP: &str = "Examples:
   rondo cluster add
   rondo cluster add --yes
 
-Without --yes it only says what would move between whom. Requests go on while keys move; each write is kept by as many replicas as
-ever, in the present ring and in the next one.";
+Without --yes it only prints the plan. Requests are served while keys move; each write is stored on the usual number of
+replicas, in both the current ring and the next one.";
 
 const LEAVE_HELP: &str = "Examples:
   rondo cluster leave n2
   rondo cluster leave n2 --yes
 
-Without --yes it only says what would move between whom. When the others have all keys, the node ends by itself. A node that is dead
-for good leaves in the same way, and is then forgotten with `rondo cluster remove`.";
+Without --yes it only prints the plan. The node exits once the others have all its keys. A permanently lost node
+leaves in the same way, and is then removed with `rondo cluster remove`.";
 
 const REPLACE_HELP: &str = "Examples:
   rondo serve --data ./n4 --name n4 --rack r2 --join 127.0.0.1:7601   (on the new machine, in the rack of the old one)
@@ -107,15 +109,15 @@ const REPLACE_HELP: &str = "Examples:
   rondo cluster replace n2 n4 --yes
   rondo cluster remove n2                                            (when no keys move any more: `rondo cluster status`)
 
-For a node that is dead for good: nothing moves but what it kept, and the others have that too. A node that answers leaves instead
+For a permanently lost node: only its keys are copied, from the other replicas. A running node must leave instead
 (`rondo cluster leave`).";
 
 const REMOVE_HELP: &str = "Example:
   rondo cluster leave n2 --yes
   rondo cluster remove n2        (when no keys move any more: `rondo cluster status`)
 
-For nodes that are dead for good. One that answers goes by itself when it has handed on what it had. What only the dead one had is
-gone; started again it is refused, and joins with an empty directory.";
+For permanently lost nodes. A running node is removed automatically once it has handed off its data. Data held only by the lost
+node is lost; if restarted, the node is rejected and must join with an empty directory.";
 
 /// The flags of a command that moves keys.
 #[derive(clap::Args, Debug)]
@@ -144,7 +146,7 @@ pub(crate) fn cluster(command: ClusterCommand) -> Outcome {
         ClusterCommand::Ca(arguments) => authorities::ca(&arguments),
         ClusterCommand::Abort(target) => simple(&target, &ClusterOrder::Abort, "the ring stays as it is"),
         ClusterCommand::Remove { name, target } => {
-            let done = format!("{name} is no member any more");
+            let done = format!("{name} is no longer a member");
             simple(&target, &ClusterOrder::Remove { name }, &done)
         }
     }
@@ -179,7 +181,7 @@ fn init(target: &AdminTarget) -> Outcome {
     let founded = http_client::order(&target.admin.find()?, "/admin/cluster/init", &Value::Null)?;
     let (cluster, members) = (founded.text("cluster"), founded.words("members").join(", "));
     show(target.json, &founded, |out| {
-        writeln!(out, "There is a cluster {cluster} now. Its members: {members}. How they are says `rondo status`.")
+        writeln!(out, "Created cluster {cluster}. Its members: {members}. Run `rondo status` to check them.")
     })
 }
 
@@ -194,7 +196,7 @@ fn status(target: &AdminTarget) -> Outcome {
         match steps {
             0 => writeln!(out, "No keys are moving (epoch {}).", cluster["epoch"])?,
             1 if waiting.is_empty() => writeln!(out, "Keys have moved; the ring is about to change.")?,
-            _ => writeln!(out, "Keys are moving; steps left: {steps}. Still filled: {}.", waiting.join(", "))?,
+            _ => writeln!(out, "Keys are moving; steps left: {steps}. Still receiving data: {}.", waiting.join(", "))?,
         }
         let fields = "name rack weight standing owned_vnodes kept_vnodes is_keeper peer_address";
         writeln!(out, "{}", table(fields, members))?;
@@ -203,7 +205,9 @@ fn status(target: &AdminTarget) -> Outcome {
             let (names, list) = (new.join(", "), new.join(","));
             writeln!(
                 out,
-                "{names}: came back with another data directory, without a vote until most keepers know it. If they cannot agree on\nthat, being among these: rondo cluster recover --lost {list} --force"
+                "{names}: rejoined with a new data directory and cannot vote until a majority of keepers \
+                 accepts it. If too many\nkeepers are affected for that: rondo cluster recover --lost {list} \
+                 --force"
             )?;
         }
         print_sweeps(out, &cluster["sweeps"])
@@ -214,14 +218,14 @@ fn status(target: &AdminTarget) -> Outcome {
 /// Prints the moves of a command. If `plan` has an epoch, the moves have begun; otherwise they are only planned.
 fn print(out: &mut dyn Write, plan: &Value) -> io::Result<()> {
     if plan["steps"] == 0 {
-        return writeln!(out, "Nothing to do: the keys are dealt as the weights ask.");
+        return writeln!(out, "Nothing to do: the keys are already distributed according to the weights.");
     }
     writeln!(out, "{}", table("from to vnodes bytes", plan.list("moves")))?;
     let fields = "name kept_vnodes kept_vnodes_then kept_vnodes_wanted owned_vnodes owned_vnodes_then";
     writeln!(out, "{}", table(fields, plan.list("members")))?;
     let time = HumanDuration(Duration::from_secs(plan.number("seconds").max(1)));
     let bytes = match plan.number("bytes") {
-        0 => "Next to nothing moves".to_owned(),
+        0 => "Almost no data moves".to_owned(),
         bytes => format!("About {} move", HumanBytes(bytes)),
     };
     let steps = match plan.number("steps") {
@@ -232,19 +236,20 @@ fn print(out: &mut dyn Write, plan: &Value) -> io::Result<()> {
         (now, then) if then < now => format!("Each key has up to {now} copies now, and {then} afterwards."),
         _ => "All keys keep all their copies meanwhile.".to_owned(),
     };
-    writeln!(out, "{bytes} in {steps}, which takes about {time} at the usual pace. {copies}")?;
+    writeln!(out, "{bytes} in {steps}, which takes about {time} at the usual rate. {copies}")?;
     print_can_lose(out, plan)?;
     for rack in plan.list("uneven_racks") {
         writeln!(
             out,
-            "Rack {rack} has too many or too few nodes beside the others: its nodes cannot keep what their weights ask for."
+            "Rack {rack} has too many or too few nodes compared with the others: its keys cannot be distributed \
+             according to the weights."
         )?;
     }
     match &plan["epoch"] {
         Value::Null if io::stdout().is_terminal() => {
-            writeln!(out, "Nothing has changed yet: say the same with --yes to do it.")
+            writeln!(out, "Nothing has changed yet: repeat the command with --yes to apply it.")
         }
-        Value::Null => writeln!(out, "Nothing has changed yet; --yes does it."),
-        epoch => writeln!(out, "It has begun (epoch {epoch}); `rondo cluster status` shows how far it is."),
+        Value::Null => writeln!(out, "Nothing has changed yet; pass --yes to apply it."),
+        epoch => writeln!(out, "The change has started (epoch {epoch}); `rondo cluster status` shows the progress."),
     }
 }

@@ -57,18 +57,20 @@ pub(crate) struct CommandLine {
     command: Command,
 }
 
-const EXIT_CODES: &str = "Exit codes: 0 done · 1 not found · 2 bad usage or input · 3 refused, nothing happened · 4 unknown, \
-it may have happened · 5 done, and damage was found · 6 asked, and not all is well · 69 not started, try again · 75 stopped before all requests were answered · 78 bad configuration or machine not fit";
+const EXIT_CODES: &str = "Exit codes: 0 done · 1 not found · 2 bad usage or input · 3 refused, nothing happened · \
+    4 unknown, it may have happened · 5 done, and damage was found · 6 the check found a problem · \
+    69 not started, try again · 75 stopped before all requests were answered · 78 bad configuration or unsuitable \
+    machine";
 
 const SERVE_HELP: &str = "Examples:
   rondo serve --data ./data
   rondo serve --config /etc/rondo/rondo.toml --log debug
   rondo serve --data ./n4 --name n4 --rack d --join 127.0.0.1:7601 --peer-listen 127.0.0.1:7631
 
-A new data directory begins a cluster of its own, unless --join names other nodes (or `join` in the file, the same on each): then it asks
-them to let it in, until they do. To make a cluster of nodes that all wait so, say `rondo cluster init` once.
+A new data directory starts a new cluster, unless --join names other nodes (or `join` in the file, the same on each): then it
+keeps trying to join them. To create a cluster from nodes that are all waiting to join, run `rondo cluster init` once.
 
-SIGTERM and SIGINT drain: nothing acknowledged is lost, requests in flight are answered. A second signal ends at once.";
+SIGTERM and SIGINT drain: nothing acknowledged is lost, requests in flight are answered. A second signal exits immediately.";
 
 const PUT_HELP: &str = "Examples:
   rondo put greeting 'hello'
@@ -77,28 +79,29 @@ const PUT_HELP: &str = "Examples:
   rondo put carts:7 'milk, bread' --keyspace carts --context AQ…
   rondo put leader n2 --keyspace registers --if-absent
 
-Outside registers a context is no condition: the put is made whatever the key holds. To write only if nobody else has, take a keyspace of registers (policy
-\"register\"), and --if-version with what `rondo get` printed, or --if-absent. If the key is not so, nothing changes, and the command ends with 3.";
+Outside registers a context is not a condition: the put is applied whatever the key holds. For a conditional write, use a keyspace
+of registers (policy \"register\"), and --if-version with what `rondo get` printed, or --if-absent. If the condition fails,
+nothing changes, and the command exits with 3.";
 
 const GET_HELP: &str = "Examples:
   rondo get greeting
   rondo get photo --r one > cat.jpg
   rondo get carts:7 --keyspace carts --json
 
-The value goes to standard output as it is. Several siblings are set apart by lines `--- sibling 1 of 2, 5 bytes`.";
+The value goes to standard output as it is. Several siblings are separated by lines `--- sibling 1 of 2, 5 bytes`.";
 
 const ADD_HELP: &str = "Examples:
   rondo add visits 1 --keyspace registers
   rondo add seats -2 --keyspace registers
 
-The keyspace must have the policy \"register\". A key that holds nothing counts as 0.";
+The keyspace must have the policy \"register\". A missing key counts as 0.";
 
 const DELETE_HELP: &str = "Examples:
   rondo delete greeting
   rondo delete 00ff --key-hex --w quorum
   rondo delete lock --keyspace registers --if-version AQ…
 
---if-version takes what `rondo put` or `rondo get` printed. If somebody has changed the register since, nothing happens, and the command ends with 3.";
+--if-version takes what `rondo put` or `rondo get` printed. If the register has changed since, nothing happens, and the command exits with 3.";
 
 const BATCH_HELP: &str = r#"Examples:
   rondo batch operations.jsonl > results.jsonl
@@ -113,7 +116,7 @@ const STATUS_HELP: &str = "Examples:
   rondo status --admin 127.0.0.1:7602 --json
   until rondo status; do sleep 1; done
 
-The first lines say whether all is well, and if not, what to do. Ends with 0 if it is, with 6 if not, and with 3 if nobody answers.";
+The first lines say whether all is well, and if not, what to do. Exits with 0 if it is, with 6 if not, and with 3 if no node responds.";
 
 const RING_HELP: &str = "Example:
   rondo ring --addr 127.0.0.1:7610";

@@ -11,14 +11,14 @@ pub(super) const HELP: &str = "Examples:
   rondo cluster recover --lost n1,n2 --yes
   rondo cluster recover --lost n1,n2 --write-off --yes
 
-Changes of the cluster are agreed on by its keepers (`rondo cluster status` names them). If most of them are gone for good nothing can be
-changed any more, though keys are served. This has the members decide in their place. Never name a node that may come back: what it alone
-had is given up, and its data directory is refused for ever. Start it again if you can.
+Changes of the cluster are agreed on by its keepers (`rondo cluster status` names them). If most of them are permanently lost, the
+cluster cannot be changed, though keys are served. This command lets the members decide instead. Never list a node that may come back:
+data held only by it is lost, and its data directory is permanently rejected. Start it again if you can.
 
---write-off is about keys: where most copies of a key were on lost nodes it is neither read nor written, for a later write may have been
-on those alone. With it the copies that are left count as all there is, and such a write is gone.
+--write-off accepts data loss: a key with most of its copies on lost nodes cannot be read or written, because a newer write may
+exist only on those nodes. With this flag the remaining copies are authoritative, and such a write is lost.
 
-Without --yes it only says what would happen. Afterwards let the lost nodes leave (`rondo cluster leave n1 n2 --yes`), so that all keys
+Without --yes it only prints what would happen. Afterwards let the lost nodes leave (`rondo cluster leave n1 n2 --yes`), so that all keys
 have all their copies again, and then remove them.";
 
 /// Prints the consequences of the loss. If `said` has an epoch, the command was executed; otherwise it is only a plan.
@@ -28,32 +28,37 @@ pub(super) fn print(out: &mut dyn Write, said: &Value) -> io::Result<()> {
     if is_done {
         writeln!(
             out,
-            "The {voters} go on without {names} (epoch {epoch}). Their data directories are refused from now on."
+            "The {voters} continue without {names} (epoch {epoch}). Their data directories are refused from now \
+             on."
         )?;
     } else {
         writeln!(
             out,
-            "The {voters} would decide to go on without {names}, and refuse their data directories for ever."
+            "The {voters} would decide to continue without {names}, and refuse their data directories \
+             permanently."
         )?;
     }
     let (vnodes, below, gone) = (&said["vnodes"], &said["vnodes_below_quorum"], &said["vnodes_without_copy"]);
     if *below != 0 {
-        writeln!(out, "Of {vnodes} virtual nodes {below} have lost most of their copies, and {gone} of these all.")?;
+        writeln!(out, "Of {vnodes} virtual nodes {below} have lost most of their copies, and {gone} of these have \
+            lost all copies.")?;
         let keys = match is_written_off {
-            true => "They are served with what is left: writes that only the lost nodes had are gone.",
+            true => "They are served from the remaining copies: writes held only by the lost nodes are lost.",
             false => {
-                "Their keys stay out of reach until you say --write-off, which gives up what only the lost nodes had."
+                "Their keys stay unavailable until you pass --write-off, which discards data held only by the \
+                 lost nodes."
             }
         };
         writeln!(out, "{keys}")?;
     }
     match is_done {
         true if *below != 0 && !is_written_off => Ok(()),
-        true => writeln!(out, "To have all copies made again: rondo cluster leave {} --yes", names.replace(',', "")),
+        true => writeln!(out, "To rebuild all copies: rondo cluster leave {} --yes", names.replace(',', "")),
         false => {
             writeln!(
                 out,
-                "Nothing has changed yet; --yes does it. If any of them can still be started, do that instead."
+                "Nothing has changed yet; pass --yes to apply it. If any of them can still be started, do that \
+                 instead."
             )
         }
     }

@@ -26,10 +26,10 @@ fn describe(
         }
         // Nodes also return this refusal to users who lack the right.
         (Refusal::UnknownKeyspace, Some(_)) => Some(format!(
-            "this user has no right for that in keyspace {asked:?}: an admin gives it with `rondo user set`"
+            "this user has no right to do that in keyspace {asked:?}: an admin grants it with `rondo user set`"
         )),
         (Refusal::BadQuorum, Some(Keyspace { policy: ConflictPolicy::Register, .. })) => Some(format!(
-            "{asked} is a keyspace of registers, where a majority always decides: ask without a number of replicas"
+            "{asked} is a keyspace of registers, where a majority always decides: omit the number of replicas"
         )),
         (Refusal::BadQuorum, Some(Keyspace { replicas, .. })) => {
             let Some(Level::Count(count)) = level else { return None };
@@ -41,8 +41,8 @@ fn describe(
             };
             let most = if copies > 1 { format!("1 to {copies}") } else { "1".to_owned() };
             Some(format!(
-                "{count} replicas cannot answer: {asked} keeps each key on {replicas} nodes (N = {replicas}){few}; say {most}, \
-                 one, quorum or all"
+                "{count} replicas cannot answer: {asked} keeps each key on {replicas} nodes (N = \
+                 {replicas}){few}; use {most}, one, quorum or all"
             ))
         }
         _ => None,

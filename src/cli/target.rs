@@ -86,7 +86,8 @@ impl Target {
                 Error::Unreachable { reason, .. } if reason.contains("welcome") => {
                     "is it the port for clients (7600 by default), and not that for HTTP?"
                 }
-                _ => "is the node running? --addr says where; `rondo dev` starts a cluster to try things out",
+                _ => "is the node running? Set its address with --addr; `rondo dev` starts a cluster to try \
+                    things out",
             };
             Failure::new(exit, format!("{message}\n  {remedy}"))
         })
@@ -130,9 +131,9 @@ impl Request {
         let names = routing.keyspaces().iter().filter(|known| is_of_registers(known)).map(|known| known.name.as_str());
         let remedy = match names.collect::<Vec<_>>().as_slice() {
             [] => "add one to the configuration of all nodes, with policy = \"register\"".to_owned(),
-            names => format!("take --keyspace {}", names.join(" or ")),
+            names => format!("use --keyspace {}", names.join(" or ")),
         };
-        let what = "has no registers, so nothing can be compared or added there";
+        let what = "has no registers, so it does not support conditional writes or add";
         Err(Failure::new(Exit::Refused, format!("the keyspace {:?} {what}: {remedy}", self.keyspace)))
     }
 }
@@ -141,7 +142,7 @@ impl Request {
 pub(super) fn node_addresses(typed: &[String]) -> Result<Vec<String>, Failure> {
     let named = typed.iter().filter(|typed| !typed.trim().is_empty());
     let complete = |typed: &String| {
-        let wrong = |reason| Failure::new(Exit::BadInput, format!("{typed:?} is no address of a node: {reason}"));
+        let wrong = |reason| Failure::new(Exit::BadInput, format!("{typed:?} is not a valid node address: {reason}"));
         host_and_port(typed, CLIENT_PORT).map_err(wrong)
     };
     let addresses: Vec<String> = named.map(complete).collect::<Result<_, _>>()?;

@@ -73,7 +73,7 @@ fn read_bounded(source: impl Read, name: &str) -> Result<Vec<u8>, Failure> {
     let read = source.take(VALUE_BYTES_MAX as u64 + 1).read_to_end(&mut value);
     read.map_err(|error| Failure::new(Exit::BadInput, format!("cannot read {name}: {error}")))?;
     if value.len() > VALUE_BYTES_MAX {
-        let message = format!("{name} has more than {VALUE_BYTES_MAX} bytes, the most that a value may have");
+        let message = format!("{name} has more than {VALUE_BYTES_MAX} bytes, the maximum value size");
         return Err(Failure::new(Exit::BadInput, message));
     }
     Ok(value)
@@ -129,7 +129,7 @@ pub(crate) fn parse_duration(typed: &str) -> Result<Duration, String> {
     let duration = parse_time(typed)?;
     if duration.is_zero() || duration > REQUEST_TIMEOUT_MAX {
         return Err(format!(
-            "a timeout such as 500ms or 2s is more than zero and at most {} s",
+            "the timeout must be greater than 0 and at most {} s, such as 500ms or 2s",
             REQUEST_TIMEOUT_MAX.as_secs()
         ));
     }
@@ -141,8 +141,8 @@ pub(crate) fn parse_ttl(typed: &str) -> Result<Duration, String> {
     if typed == "never" {
         return Ok(Duration::MAX);
     }
-    match parse_time(typed).map_err(|_| "write a time such as 30s, 12h or 90d, or never".to_owned())? {
-        Duration::ZERO => Err("a time to live is more than zero".to_owned()),
+    match parse_time(typed).map_err(|_| "expected a duration such as 30s, 12h or 90d, or never".to_owned())? {
+        Duration::ZERO => Err("the TTL must be greater than 0".to_owned()),
         ttl => Ok(ttl),
     }
 }

@@ -19,7 +19,7 @@ pub(crate) const HELP: &str = "Examples:
   rondo top
   rondo top --admin 127.0.0.1:7612 --once
 
-Ends with q or Ctrl-C. Where nobody looks, as in a pipe, it looks once.";
+Press q or Ctrl-C to quit. If the output is not a terminal, it prints once and exits.";
 
 /// The keys that quit: q, Ctrl-C and Ctrl-D. The terminal mode delivers the last two as ordinary characters.
 const ENDS: [u8; 3] = [b'q', 3, 4];

@@ -59,8 +59,8 @@ const REMOVE_HELP: &str = "Examples:
   rondo user remove anonymous
   rondo user remove anonymous --yes
 
-The connections of the user end. Without `anonymous` the cluster is closed: each client needs a user and a password. Because that
-stops all programs without one, the command shows the users first, changes nothing, and ends with 3, until you say --yes.";
+The user's connections are closed. Without `anonymous` the cluster is closed: each client needs a user and a password. Because that
+stops all programs without one, the command shows the users first, changes nothing, and exits with 3, unless you pass --yes.";
 
 /// `rondo user create` and `rondo user set`. Here `--admin` is short for the right `--all-rights`, elsewhere for
 /// `--admin-port`.
@@ -137,13 +137,13 @@ fn create(arguments: &UserArguments) -> Outcome {
     })?;
     show(arguments.json, &created, |out| writeln!(out, "{}", created.text("password")))?;
     if !arguments.json {
-        let hint = format!(", and {name} has no rights yet: `rondo user set` gives some");
+        let hint = format!(", and {name} has no rights yet: `rondo user set` grants them");
         eprint_line(format!(
             "this is the password of {name}; it is not shown again{}",
             if arguments.has_rights() { "" } else { &hint }
         ));
         if created["is_first"] == true {
-            eprint_line("this is the first user: from now on no node can go back to a version without users");
+            eprint_line("this is the first user: from now on no node can be downgraded to a version without users");
         }
     }
     Ok(Exit::Done)
@@ -154,7 +154,7 @@ fn list(target: &AdminTarget) -> Outcome {
     let access = http_client::json_of(&admin, known(&admin, http_client::get(&admin, USERS_PATH)?)?)?;
     show(target.json, &access, |out| {
         if access["anonymous"] == true {
-            writeln!(out, "Clients without a login may do everything. `rondo user remove anonymous` ends that.")?;
+            writeln!(out, "Clients without a login may do everything. `rondo user remove anonymous` requires a login.")?;
         }
         print_users(out, access.list("users"))
     })
@@ -170,7 +170,7 @@ fn remove(name: &str, yes: bool, target: &AdminTarget) -> Outcome {
             writeln!(out, "{}", refusal.text("error"))?;
             print_users(out, refusal.list("users"))?;
             print_anonymous(out, refusal.list("clients_without_login"))?;
-            writeln!(out, "Nothing has changed yet; --yes does it.")
+            writeln!(out, "Nothing has changed yet; pass --yes to apply it.")
         })?;
         return Ok(Exit::Refused);
     }
@@ -198,7 +198,7 @@ pub(super) fn known(admin: &AdminAddress, answer: HttpAnswer) -> Result<HttpAnsw
 
 fn print_users(out: &mut dyn Write, users: &[Value]) -> io::Result<()> {
     if users.is_empty() {
-        return writeln!(out, "There are no users; `rondo user create` makes one.");
+        return writeln!(out, "There are no users; `rondo user create` creates one.");
     }
     let mut table = Table::new(["user", "may"]);
     for user in users {
@@ -210,7 +210,7 @@ fn print_users(out: &mut dyn Write, users: &[Value]) -> io::Result<()> {
 /// Prints how many clients will be refused once the cluster requires a login.
 fn print_anonymous(out: &mut dyn Write, nodes: &[Value]) -> io::Result<()> {
     if nodes.iter().all(|node| node["clients"] == 0) {
-        return writeln!(out, "No client has come without a login in the last hour.");
+        return writeln!(out, "No client has connected without a login in the last hour.");
     }
     writeln!(out, "Clients without a login in the last hour (`rondo status --admin ADDR` lists those of one node):")?;
     let mut table = Table::new(["node", "clients"]);
@@ -242,10 +242,10 @@ fn rights_of(user: &Value) -> String {
 
 /// Validates a user name by the same rules as the nodes.
 fn parse_user(typed: &str) -> Result<String, String> {
-    let allowed = format!("a name has 1 to {USER_NAME_BYTES_MAX} of the characters A-Z a-z 0-9 . _ @ -");
+    let allowed = format!("a name must have 1 to {USER_NAME_BYTES_MAX} of the characters A-Z a-z 0-9 . _ @ -");
     match typed.chars().find(|c| !c.is_ascii_alphanumeric() && !"._@-".contains(*c)) {
-        Some(':') => Err(format!("a colon ends the name in a login: {allowed}")),
-        Some(other) => Err(format!("{other:?} cannot be in it: {allowed}")),
+        Some(':') => Err(format!("a user name cannot contain a colon: {allowed}")),
+        Some(other) => Err(format!("{other:?} is not allowed: {allowed}")),
         None if typed.is_empty() || USER_NAME_BYTES_MAX < typed.len() => Err(allowed),
         None => Ok(typed.to_owned()),
     }

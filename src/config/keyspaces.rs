@@ -59,13 +59,13 @@ fn resolve_one(keys: &KeyspaceKeys, place: &str, problems: &mut Problems) -> Key
     }
     if let Some(word) = &keys.policy {
         let unknown = || {
-            (format!("there is no conflict policy {word:?}"), "choose \"lww\", \"siblings\" or \"register\"".to_owned())
+            (format!("unknown conflict policy {word:?}"), "choose \"lww\", \"siblings\" or \"register\"".to_owned())
         };
         let policy = parse_policy(word).ok_or_else(unknown);
         keyspace.policy = problems.take(&format!("{place}.policy"), policy).unwrap_or(keyspace.policy);
     }
     if let Some(word) = &keys.quorum {
-        let unknown = || (format!("there is no quorum {word:?}"), "choose \"strict\" or \"sloppy\"".to_owned());
+        let unknown = || (format!("unknown quorum {word:?}"), "choose \"strict\" or \"sloppy\"".to_owned());
         let quorum = parse_quorum(word).ok_or_else(unknown);
         keyspace.quorum = problems.take(&format!("{place}.quorum"), quorum).unwrap_or(keyspace.quorum);
     }
@@ -115,7 +115,7 @@ fn resolve_level(what: &str, said: &Value, replicas: u8) -> Result<Level, Compla
         Some(level) => Ok(level),
         None => {
             let remedy = "choose \"one\", \"quorum\", \"all\" or a number from 1".to_owned();
-            Err((format!("{what} is {said}, which is no level"), remedy))
+            Err((format!("{what} is {said}, which is not a valid consistency level"), remedy))
         }
     }
 }

@@ -59,7 +59,7 @@ impl Problems {
         } else if let Some(offset) = self.offset_of(key) {
             self.add_at(offset, what, remedy);
         } else {
-            self.told.push(format!("`{name}`, which nobody set: {what}\n  remedy: {remedy}"));
+            self.told.push(format!("`{name}` (default value): {what}\n  remedy: {remedy}"));
         }
     }
 

@@ -103,7 +103,7 @@ pub(crate) fn resolve(
         filter_bytes: 0,
         store_cache_bytes: mib(keys.store_cache_mib),
         engine: keys.engine.parse().unwrap_or_else(|error: UnknownEngine| {
-            problems.add("engine", error, "leave it out for sled, or choose lsm");
+            problems.add("engine", error, "omit it for sled, or choose lsm");
             Engine::default()
         }),
         disk_free_min_bytes: mib(keys.disk_free_min_mib) as u64,
@@ -193,7 +193,7 @@ fn resolve_certificate(keys: &Keys, problems: &mut Problems) -> Arc<ServerCertif
     match (path(&keys.tls_cert), path(&keys.tls_key)) {
         (Some(chain), Some(key)) => {
             if let Err(error) = certificate.use_files(CertificateFiles { certificate: chain, key }) {
-                problems.add("tls-cert", error, "name a certificate with its chain, and in tls-key its private key");
+                problems.add("tls-cert", error, "set tls-cert to a certificate with its chain, and tls-key to its private key");
             }
         }
         (None, None) => {}
@@ -221,12 +221,12 @@ fn resolve_data(keys: &Keys, problems: &mut Problems) -> PathBuf {
         said
     });
     if keys.data.is_none() {
-        problems.add("data", "there is no data directory", "say --data DIR, or data = \"DIR\" in the file");
+        problems.add("data", "no data directory is set", "pass --data DIR, or set data = \"DIR\" in the file");
     } else if data.as_os_str().is_empty() {
-        problems.add("data", "the data directory is empty", "name a directory; it is created if it is absent");
+        problems.add("data", "the path of the data directory is empty", "specify a directory; it is created if it is absent");
     } else if data.exists() && !data.is_dir() {
         let what = format!("{} is not a directory", data.display());
-        problems.add("data", what, "name a directory, or remove the file");
+        problems.add("data", what, "specify a directory, or remove the file");
     }
     data
 }
@@ -236,7 +236,7 @@ fn resolve_cluster_keys(keys: &Keys, problems: &mut Problems) -> Option<ClusterK
     let path = expand_home(Path::new(said)).unwrap_or_else(|_| PathBuf::from(said));
     let read = ClusterKeys::read(&path);
     read.map_err(|error| {
-        let remedy = "name the file with the cluster key of the other nodes";
+        let remedy = "specify the file with the cluster key of the other nodes";
         problems.add("cluster-key-file", error, remedy);
     })
     .ok()
@@ -249,7 +249,7 @@ fn resolve_shards(keys: &Keys, machine: &Machine, problems: &mut Problems) -> (N
     for &core in keys.cores.iter().flatten() {
         match usize::try_from(core).ok().filter(|core| usable.contains(core)) {
             Some(core) if !cores.contains(&core) => cores.push(core),
-            Some(core) => problems.add("cores", format!("core {core} is named twice"), "name each core once"),
+            Some(core) => problems.add("cores", format!("core {core} is listed twice"), "list each core once"),
             None => {
                 let what = format!("this process may not use core {core}");
                 problems.add("cores", what, format!("choose from {usable:?}"));
@@ -280,8 +280,9 @@ fn check_listeners(keys: &Keys, places: &[(&str, &ListenAt)], problems: &mut Pro
         // The addresses after the first are always loopback.
         if !address.ip().is_loopback() && !keys.insecure_no_auth && !has_cluster_key {
             let what =
-                format!("{address} can be reached from beyond this machine, and no cluster-key-file keeps others out");
-            problems.add(key, what, "say --cluster-key-file FILE, or listen on 127.0.0.1; --insecure-no-auth lets everybody read and write everything");
+                format!("{address} is reachable from other machines, and no cluster-key-file is set");
+            problems.add(key, what, "pass --cluster-key-file FILE, or listen on 127.0.0.1; --insecure-no-auth lets \
+                anyone read and write everything");
         }
         if address.port() != 0 && places[..index].iter().any(|(_, place)| place.first == *address) {
             let what = format!("{address} is used for two purposes");
@@ -296,8 +297,8 @@ fn check_join(keys: &Keys, problems: &mut Problems) {
         problems.take(&format!("join.{index}"), check_address(address));
     }
     if JOIN_MAX < keys.join.len() {
-        let what = format!("{} nodes are too many to ask", keys.join.len());
-        problems.add("join", what, format!("name at most {JOIN_MAX}: one that answers is enough"));
+        let what = format!("`join` lists too many nodes ({})", keys.join.len());
+        problems.add("join", what, format!("list at most {JOIN_MAX}: one reachable node is enough"));
     }
 }
 
@@ -312,16 +313,16 @@ fn check_advertised(keys: &Keys, listen: SocketAddr, peer_listen: SocketAddr, pr
             None => (listen_key, Some(listen)),
         };
         if let Some(told) = told.filter(|told: &SocketAddr| told.ip().is_unspecified()) {
-            let what = format!("{who} would be told to connect to {told}, which is no address that they can reach");
-            problems.add(at, what, format!("say --{key} ADDR:PORT with an address of this machine that they reach"));
+            let what = format!("{who} would be told to connect to {told}, which is not an address that they can reach");
+            problems.add(at, what, format!("pass --{key} ADDR:PORT with an address of this machine that they can reach"));
         }
     }
 }
 
 fn check_http_hosts(keys: &Keys, problems: &mut Problems) {
     for name in keys.http_hosts.iter().filter(|name| !is_host_name(name)) {
-        let remedy = "write names without a port; IP addresses and localhost are answered anyway";
-        problems.add("http-hosts", format!("{name:?} is no host name"), remedy);
+        let remedy = "write names without a port; IP addresses and localhost are always accepted";
+        problems.add("http-hosts", format!("{name:?} is not a valid host name"), remedy);
     }
 }
 
@@ -340,13 +341,13 @@ fn resolve_memory(node: &mut NodeConfig, keys: &Keys, machine: &Machine) {
 fn check_memory(node: &NodeConfig, memory: Option<u64>, keys: &Keys, problems: &mut Problems) {
     let bound = MemoryBound::of(node);
     if let Some(allowed) = keys.memory_mib.filter(|mib| (*mib as u64) << 20 < bound.total()) {
-        let what = format!("memory-mib is {allowed}, and the node may take {bound} (for {} shards)", node.shards);
+        let what = format!("memory-mib is {allowed}, and the node may use {bound} (for {} shards)", node.shards);
         problems.add("memory-mib", what, "raise it, or lower shards or the other settings that end in -mib");
     }
     let Some(memory) = memory.filter(|memory| *memory < MemoryBound::required(node)) else { return };
     let (has, shards) = (memory >> 20, node.shards);
     let what =
-        format!("the node may take {bound} (for {shards} shards), and this machine or control group has {has} MiB");
+        format!("the node may use {bound} (for {shards} shards), and this machine or control group has {has} MiB");
     // Attribute the problem to the largest setting.
     let shares = [
         (keys.memtable_mib, "memtable-mib"),

@@ -23,7 +23,7 @@ pub(super) fn add(plan: &Plan) -> Outcome {
     plan.write(std::slice::from_ref(node))?;
     match is_new {
         true => eprint_line(format!("{name} joins the cluster in {directory}")),
-        false => eprint_line(format!("{name} was stopped, and comes back to the cluster in {directory}")),
+        false => eprint_line(format!("{name} was stopped, and rejoins the cluster in {directory}")),
     }
     let mut children = vec![Child::start(node)?];
     if wait_until_well(&mut children, &stop, &["/unready_reason"])? {
@@ -46,9 +46,9 @@ pub(super) fn add(plan: &Plan) -> Outcome {
             }
         }
         let member = running.first().unwrap_or(node).client;
-        eprint_line(format!("{name} keeps its part of the keys. To see who keeps what:"));
+        eprint_line(format!("{name} has its share of the keys. To see the distribution:"));
         eprint_line(format!("  rondo cluster status --addr {member}"));
-        eprint_line(format!("To let it go again:\n  rondo cluster leave {name} --yes --addr {member}"));
+        eprint_line(format!("To remove it again:\n  rondo cluster leave {name} --yes --addr {member}"));
         eprint_line("Ctrl-C stops it; its data stays, and the same command starts it again.");
         stay(&mut children, &stop);
         if children.is_empty() && node.has_left() {

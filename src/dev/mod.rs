@@ -22,21 +22,21 @@ use crate::signals::{self, Hangup};
 use child::Child;
 use plan::Plan;
 
-pub(crate) const HELP: &str = "Node i (n1, n2, …) stands in rack r<i> and takes clients, peers, admin HTTP and REST on base-port + 10 (i - 1) and the \
-     three ports after it: n1 on 7600 to 7603, n2 on 7610 to 7613, and so on. Redis clients are taken on 6379, 6380, and so on; with another --base-port \
+pub(crate) const HELP: &str = "Node i (n1, n2, …) is in rack r<i> and serves clients, peers, admin HTTP and REST on base-port + 10 (i - 1) and the \
+     three ports after it: n1 on 7600 to 7603, n2 on 7610 to 7613, and so on. Redis clients connect on 6379, 6380, and so on; with another --base-port \
      on the port after REST. All listen on 127.0.0.1 only.
 
 The data directory is kept from one run to the next. In it, n1/ is the data of n1, n1.toml its configuration, and n1.log \
      its log. There are three keyspaces: `default` (last write wins), `carts` (concurrent writes stay as siblings) and `registers` \
-     (all replicas agree on each change).
+     (a majority of the replicas agrees on each change).
 
-Ctrl-C stops all nodes and loses nothing; a second one ends them at once, which loses nothing that was acknowledged \
-     either. A node that dies is left alone, and the command that restarts it is printed.
+Ctrl-C stops all nodes and loses nothing; a second one kills them immediately, which loses nothing that was acknowledged \
+     either. A node that dies is not restarted, and the command that restarts it is printed.
 
 Examples:
   rondo dev
   rondo dev --nodes 5 --data /tmp/five --base-port 9000
-  rondo dev add        (while it runs: n4 joins, and is given its part of the keys)";
+  rondo dev add        (while it runs: n4 joins, and gets its share of the keys)";
 
 /// `rondo dev`.
 #[derive(clap::Args, Debug)]
@@ -75,7 +75,7 @@ pub(crate) fn run(arguments: &DevArguments) -> Outcome {
     plan.check_directory()?;
     plan.check_ports()?;
     for address in plan.give_up_redis_ports() {
-        eprint_line(format!("{address} is taken: that node goes on without Redis clients"));
+        eprint_line(format!("{address} is in use: that node continues without a Redis port"));
     }
     let stop = signals::listen(Hangup::Ends)?;
     plan.write(&plan.nodes)?;
@@ -168,10 +168,10 @@ fn stay(children: &mut Vec<Child>, stop: &flume::Receiver<&'static str>) {
             has_left = node.has_left();
             if has_left {
                 let data = plan::shell_word(&node.data.display().to_string());
-                eprint_line(format!("\n{name} has left the cluster and ended. Nobody needs its data any more:"));
+                eprint_line(format!("\n{name} has left the cluster and exited. Its data is no longer needed:"));
                 eprint_line(format!("  rm -r {data}"));
             } else {
-                eprint_line(format!("\n{name} has ended ({how}). The others go on as long as the quorum allows."));
+                eprint_line(format!("\n{name} has ended ({how}). The others keep serving as long as the quorum allows."));
                 eprint_line(format!("To restart it, in another terminal:\n  {}", node.restart_command()));
             }
             false
@@ -192,7 +192,7 @@ fn stop_all(children: &mut [Child]) -> Exit {
             std::thread::sleep(Duration::from_millis(20));
         }
         if child.end().is_none() {
-            eprint_line(format!("{} does not stop and is killed; nothing acknowledged is lost", child.node.name));
+            eprint_line(format!("{} did not stop and is being killed; no acknowledged write is lost", child.node.name));
             child.kill();
             exit = Exit::CutShort;
         }

@@ -65,7 +65,8 @@ impl Plan {
                 "all nodes in {directory} have left their clusters; remove it, or choose another --data"
             ))),
             Some(nodes) if !is_meant(nodes) => Err(bad(format!(
-                "{directory} holds a cluster of {found} nodes; say --nodes {found}, choose another --data, or remove it"
+                "{directory} holds a cluster of {found} nodes; pass --nodes {found}, choose another --data, or \
+                 remove it"
             ))),
             Some(_) | None => Ok(plan),
         }
@@ -76,7 +77,7 @@ impl Plan {
         let shards = arguments.shards;
         if usize::from(shards) > usable.len() {
             return Err(bad(format!(
-                "--shards {shards}: this process may use {} cores; ask for at most as many",
+                "--shards {shards}: this process may use {} cores; use at most that many shards",
                 usable.len()
             )));
         }
@@ -128,7 +129,7 @@ impl Plan {
         let place = directory.display();
         let Some((first, settings)) = kept.iter().filter(|number| is_running(number)).find_map(settings_of) else {
             let start = format!("rondo dev --data {}", shell_word(&place.to_string()));
-            return Err(bad(format!("no cluster runs in {place}: start one with `{start}`, or say another --data")));
+            return Err(bad(format!("no cluster runs in {place}: start one with `{start}`, or pass another --data")));
         };
         let port_of = |address: &String| address.parse().ok().map(|address: SocketAddr| address.port());
         let port = port_of(&settings.listen).unwrap_or(CLIENT_PORT);
@@ -282,7 +283,7 @@ fn is_locked(data: &Path) -> bool {
 /// The failure for an address that another process uses.
 pub(super) fn taken(address: SocketAddr) -> Failure {
     let remedy = "stop it, or choose another --base-port and --data";
-    let message = format!("{address} is taken by another process, perhaps another `rondo dev`: {remedy}");
+    let message = format!("{address} is in use by another process, perhaps another `rondo dev`: {remedy}");
     Failure::new(Exit::BadInput, message)
 }
 

@@ -110,7 +110,7 @@ pub(crate) async fn serve(
             Ok(accepted) => accepted,
             Err(error) => {
                 // Usually the process has no free descriptor until a connection ends.
-                tracing::warn!(%error, "an HTTP port cannot take a connection; trying again");
+                tracing::warn!(%error, "cannot accept an HTTP connection; trying again");
                 tokio::time::sleep(HTTP_ACCEPT_RETRY_AFTER).await;
                 continue;
             }

@@ -89,7 +89,8 @@ pub(crate) fn status_of(error: LoginError) -> (StatusCode, String) {
     match error {
         LoginError::Needed | LoginError::Wrong => (StatusCode::UNAUTHORIZED, error.to_string()),
         LoginError::Exposed => {
-            let text = "use https: this node takes logins from other machines over TLS only; `rondo cluster ca` prints the CA file";
+            let text = "use https: this node accepts logins from other machines over TLS only; `rondo cluster ca` \
+                prints the CA file";
             (StatusCode::FORBIDDEN, text.to_owned())
         }
     }

@@ -53,13 +53,13 @@ impl OwnNames {
         let host = request.headers.get(header::HOST).map(HeaderValue::as_bytes);
         let host = host.or_else(|| request.uri.authority().map(|authority| authority.as_str().as_bytes()));
         if host.is_some_and(|host| !str::from_utf8(host).is_ok_and(|host| self.is_ours(host))) {
-            let text = "ask for an IP address, for localhost, or for a name that http-hosts lists";
+            let text = "unknown Host header: use an IP address, localhost, or a name listed in http-hosts";
             return Err((StatusCode::MISDIRECTED_REQUEST, text));
         }
         // A page in a browser on this machine reaches loopback. Its requests that change something carry an `Origin`.
         let changes_something = !request.method.is_safe();
         if changes_something && request.headers.contains_key(header::ORIGIN) || is_of_another_page(&request.headers) {
-            return Err((StatusCode::FORBIDDEN, "requests of web pages are refused here"));
+            return Err((StatusCode::FORBIDDEN, "requests from web pages are refused here"));
         }
         Ok(())
     }

@@ -75,7 +75,7 @@ pub(super) fn plan(lifecycle: &Lifecycle, order: BackupOrder, common: Option<Str
     let seen = |node: &Node| (node.status(), node.lineages().to_vec(), node.data().to_owned(), node.keyring().clone());
     let (status, lineages, data, keyring) = lifecycle.with_node(seen).ok_or(NotBegun::NotServing)?;
     if order.full && order.parent.is_some() {
-        return Err(NotBegun::bad("a full backup has no parent; say one or the other"));
+        return Err(NotBegun::bad("a full backup has no parent; specify only one of the two"));
     }
     if let Some(keyspace) = &order.keyspace
         && !status.view.keyspaces.iter().any(|known| known.name == *keyspace)
@@ -230,7 +230,7 @@ fn look(
         }
     }
     Err(BackupError::unfit(
-        "the cluster was changed again and again meanwhile; begin again when that has ended".to_owned(),
+        "the cluster kept changing during the backup; retry when the changes are complete".to_owned(),
     ))
 }
 

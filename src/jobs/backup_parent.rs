@@ -70,17 +70,17 @@ impl NextBackup<'_> {
     fn why_unfit(&self, parent: &BackupManifest) -> Option<String> {
         let next = self.manifest;
         if parent.cluster != next.cluster || parent.node != next.node || parent.keyspace != next.keyspace {
-            return Some("it is of another node or another choice of keyspaces".to_owned());
+            return Some("it belongs to another node or covers different keyspaces".to_owned());
         }
         if !parent.losses().is_empty() {
             return Some("it is incomplete: objects were unreadable when it was made".to_owned());
         }
         let is_renumbered = !parent.shards.iter().map(|part| part.lineage).eq(self.lineages.iter().copied());
         (is_renumbered || parent.vnode_bits != next.vnode_bits)
-            .then(|| "the node's shards were built anew since, and their records are numbered anew".to_owned())
+            .then(|| "the node's shards were rebuilt since, and their records were renumbered".to_owned())
     }
 }
 
 fn refusal(id: &str, why: &str) -> BackupError {
-    BackupError::unfit(format!("{id} cannot be the parent: {why}; leave --parent away for another"))
+    BackupError::unfit(format!("{id} cannot be the parent: {why}; omit --parent to choose one automatically"))
 }

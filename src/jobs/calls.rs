@@ -112,10 +112,10 @@ pub(crate) fn ask(
 
 fn read(CallAnswer { status, body }: CallAnswer) -> Result<Value, CallError> {
     let answer: Value = serde_json::from_slice(&body)
-        .map_err(|error| CallError::Refused(format!("it answered {status}, and no JSON: {error}")))?;
+        .map_err(|error| CallError::Refused(format!("it returned {status} with invalid JSON: {error}")))?;
     match status {
         200..=299 => Ok(answer),
-        _ => Err(CallError::Refused(answer["error"].as_str().unwrap_or("it does not say why").to_owned())),
+        _ => Err(CallError::Refused(answer["error"].as_str().unwrap_or("no reason was given").to_owned())),
     }
 }
 
@@ -136,10 +136,10 @@ fn answer(call: &IncomingCall, jobs: &Jobs) -> CallAnswer {
     let answered = match (kind, serde_json::from_slice(&call.body)) {
         (Some(kind), Ok(question)) => kind.answer(&question, jobs),
         (None, _) => {
-            let why = format!("it runs a version of rondo that does not know calls of kind {}: upgrade it", call.kind);
+            let why = format!("it runs a version of rondo that does not support calls of kind {}: upgrade it", call.kind);
             Err((StatusCode::NOT_IMPLEMENTED, why))
         }
-        (_, Err(error)) => Err((StatusCode::BAD_REQUEST, format!("the question is no JSON: {error}"))),
+        (_, Err(error)) => Err((StatusCode::BAD_REQUEST, format!("the request is not valid JSON: {error}"))),
     };
     let (status, body) = match answered {
         Ok(answer) => (StatusCode::OK, answer),

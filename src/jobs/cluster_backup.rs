@@ -35,7 +35,7 @@ type Part = Result<Value, CallError>;
 /// Checks the order against this node.
 pub(super) fn plan(lifecycle: &Lifecycle, mut order: BackupOrder) -> Result<Plan, NotBegun> {
     if order.parent.is_some() {
-        return Err(NotBegun::Bad("a parent is of one node: each member chooses its own".to_owned()));
+        return Err(NotBegun::Bad("a cluster backup cannot take a parent: each member chooses its own".to_owned()));
     }
     order.cluster = false;
     let common = common_name(unix_millis());
@@ -63,11 +63,11 @@ pub(super) fn run(lifecycle: &Lifecycle, plan: &Plan, job: &Job) -> Ended {
         }
         parts.extend(make(lifecycle, plan, due, job));
         if job.is_cancelled() {
-            let message = "it was cancelled; the backups of the members that had finished stay".to_owned();
+            let message = "it was cancelled; the backups of the members that had finished are kept".to_owned();
             return Ended { state: JobState::Cancelled, message, result: Value::Null };
         }
     }
-    Ended::failed("the cluster was changed again and again meanwhile; begin again when that has ended")
+    Ended::failed("the cluster kept changing during the backup; retry when the changes are complete")
 }
 
 fn members(view: &ClusterView) -> BTreeSet<NodeId> {

@@ -192,18 +192,21 @@ impl Coverage {
             .collect();
         if !self.gaps.is_empty() {
             lines.push(format!(
-                "no backup has what these nodes held, or keys moved between the backups: {}. Back up all nodes while `rondo cluster status` shows no change",
+                "no backup has the data of these nodes, or keys moved between the backups: {}. Back up all \
+                 nodes while `rondo cluster status` shows no change",
                 names(&self.absent)
             ));
         } else if !self.absent.is_empty() {
             lines.push(format!(
-                "there is no backup of {} for this ring: every key is there whose write was acknowledged as its keyspace asks; writes that waited for fewer nodes may be missing",
+                "there is no backup of {} for this ring: all writes acknowledged at their keyspace's write \
+                 level are included; writes that waited for fewer nodes may be missing",
                 names(&self.absent)
             ));
         }
         if !self.unknown.is_empty() {
             lines.push(format!(
-                "whether every key is there cannot be told: {} of the backups were made by a version that does not note it",
+                "cannot check that every key is included: {} of the backups were made by a version that does \
+                 not record this",
                 self.unknown.len()
             ));
         }

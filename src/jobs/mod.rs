@@ -43,7 +43,7 @@ pub(crate) use totals::Totals;
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub(crate) enum NotBegun {
     /// One of its kind runs already.
-    #[error("a {} is running already (job {id}); wait for its end, or cancel it", kind.word())]
+    #[error("a {} is running already (job {id}); wait for it to finish, or cancel it", kind.word())]
     Running { id: u64, kind: JobKind },
     /// It cannot be right; nothing was touched.
     #[error("{0}")]
@@ -155,7 +155,7 @@ impl Jobs {
         let body = move || {
             let ended = catch_unwind(AssertUnwindSafe(|| work(&lifecycle, &at_work))).unwrap_or_else(|_| {
                 at_work.stop.store(true, Ordering::Release);
-                Ended::failed("it panicked; the node's log says where")
+                Ended::failed("it panicked; see the node's log")
             });
             totals.count(kind, &ended);
             at_work.end(ended);
@@ -232,7 +232,7 @@ fn on_each_shard<S: Send, T: Send>(job: &Job, shards: Vec<S>, work: impl Fn(S, &
         let begin = |(shard, progress): (S, Arc<JobProgress>)| {
             scope.spawn(move || {
                 if let Err(error) = rustix::process::setpriority_process(None, NICE) {
-                    tracing::debug!(%error, "a job keeps its priority");
+                    tracing::debug!(%error, "cannot lower the priority of a job");
                 }
                 work(shard, &progress)
             })

@@ -48,7 +48,8 @@ fn plan_at(node: &Node, RepairOrder { keyspace, node: other }: &RepairOrder) -> 
     }
     let Some(name) = other else { return Ok(RepairCommand::Compare { copies, source: None }) };
     if *name == status.name {
-        let what = "is the node that would compare; name another one, or ask another one (--admin)";
+        let what = "is the node that runs the repair; choose another node to compare with, or run it on another \
+            node (--admin)";
         return Err(NotBegun::Bad(format!("{name} {what}")));
     }
     let Some(peer) = status.peers.iter().find(|peer| peer.name == *name) else {
@@ -56,7 +57,7 @@ fn plan_at(node: &Node, RepairOrder { keyspace, node: other }: &RepairOrder) -> 
         return Err(NotBegun::Bad(format!("there is no node {name:?}; the others are: {known}")));
     };
     if !peer.is_up {
-        let what = "is out of reach; when it is back it is compared with by itself";
+        let what = "is unreachable; it will be compared automatically when it is back";
         return Err(NotBegun::NotNow(format!("{name} {what}")));
     }
     Ok(RepairCommand::Compare { copies, source: Some(peer.node) })
@@ -67,7 +68,7 @@ pub(super) fn run(lifecycle: &Lifecycle, order: RepairCommand, job: &Job) -> End
     let began = Instant::now();
     let ask = |order| lifecycle.with_node(|node: &Node| node.repair(order)).flatten();
     let Some((before, first)) = ask(None).zip(ask(Some(order))) else {
-        return Ended::failed("a shard does not answer now, or the node is stopping; begin again");
+        return Ended::failed("a shard is not responding, or the node is stopping; try again");
     };
     let progress = job.follow(first.len());
     let mut now = first.clone();
@@ -104,11 +105,11 @@ fn conclude(before: &[RepairView], first: &[RepairView], now: &[RepairView], job
         - sum(before, |stats| stats.comparisons_missed);
     let (state, message) = match missed {
         _ if job.is_cancelled() => {
-            (JobState::Cancelled, "it was cancelled; what had been taken over by then stays".to_owned())
+            (JobState::Cancelled, "it was cancelled; data that was already fetched is kept".to_owned())
         }
         0 => (JobState::Done, String::new()),
         missed => {
-            let why = "the other replica is out of reach; they are made when it is back";
+            let why = "the other replica is unreachable; they will run when it is back";
             (JobState::Done, format!("{missed} comparisons could not be made: {why}"))
         }
     };

@@ -64,7 +64,7 @@ fn read(data: &Path) -> Option<u64> {
 
 fn note(data: &Path, last: u64) {
     if let Err(error) = std::fs::write(data.join(LAST), format!("{last}\n")) {
-        tracing::warn!(%error, "when the last scrub was could not be noted; after a restart the next one comes later");
+        tracing::warn!(%error, "cannot record the time of the last scrub; a restart will delay the next one");
     }
 }
 

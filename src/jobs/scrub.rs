@@ -33,7 +33,7 @@ pub(super) struct Plan {
 pub(super) fn plan(lifecycle: &Lifecycle, order: ScrubOrder) -> Result<Plan, NotBegun> {
     let share = order.share_percent.unwrap_or(SCRUB_SHARE_PERCENT);
     if !(1..=100).contains(&share) {
-        return Err(NotBegun::Bad(format!("a share of {share} percent; say 1 to 100")));
+        return Err(NotBegun::Bad(format!("invalid share of {share} percent; use 1 to 100")));
     }
     let seen = lifecycle.with_node(|node| (node.lineages().len(), node.data().to_owned(), node.keyring().clone()));
     let (shards, data, keyring) = seen.ok_or(NotBegun::NotServing)?;
@@ -85,7 +85,7 @@ fn conclude(plan: &Plan, job: &Job, found: Scrubbed, ended: usize) -> Ended {
         tracing::error!(place = damage.place, what = damage.what, "a scrub has found damage");
     }
     let (state, message) = match (job.is_cancelled(), found.cut_short, first) {
-        (true, _, _) => (JobState::Cancelled, "it was cancelled; what it had found by then is counted".to_owned()),
+        (true, _, _) => (JobState::Cancelled, "it was cancelled; damage found so far is counted".to_owned()),
         (false, Some(why), _) => (JobState::Failed, why),
         (false, None, _) if ended < plan.shards => (JobState::Failed, "a shard ended before its scrub did".to_owned()),
         (false, None, Some(first)) => (JobState::Damaged, format!("{} damaged places: {first}", found.damaged)),

@@ -60,14 +60,14 @@ impl LogLevels {
     pub(crate) fn change(&self, levels: &str) -> Result<(), String> {
         let (new, before) = (parse(levels)?, self.in_force());
         self.0.reload(new).map_err(|error| error.to_string())?;
-        tracing::info!(before, now = self.in_force(), "other log levels are in force");
+        tracing::info!(before, now = self.in_force(), "the log levels were changed");
         Ok(())
     }
 }
 
 /// Parses a level, or several by area: `info,rondo_storage=debug`.
 pub(crate) fn parse(levels: &str) -> Result<Targets, String> {
-    let targets: Targets = levels.parse().map_err(|_| format!("{levels:?} is no list of log levels"))?;
+    let targets: Targets = levels.parse().map_err(|_| format!("{levels:?} is not a valid list of log levels"))?;
     // A misspelt level parses as an area, so this check catches it too.
     let is_area = |name: &str| name.split("::").next().is_some_and(|first| AREAS.contains(&first));
     match targets.iter().find(|(area, _)| !is_area(area)) {
@@ -79,7 +79,8 @@ pub(crate) fn parse(levels: &str) -> Result<Targets, String> {
 /// The advice to show when [`parse`] fails.
 pub(crate) fn remedy() -> String {
     format!(
-        "write error, warn, info, debug, trace or off, or several by area as in info,rondo_storage=debug; areas are {}",
+        "use error, warn, info, debug, trace or off, or several by area as in info,rondo_storage=debug; areas \
+         are {}",
         AREAS.join(", ")
     )
 }

@@ -24,7 +24,7 @@ static STDOUT: OnceLock<LineWriter> = OnceLock::new();
 /// use `format`.
 pub(crate) fn begin(format: LogFormat) -> io::Result<()> {
     let missing = move |lines| {
-        line(format, "WARN", &format!("{lines} lines of the log are missing here: nobody took them in time"))
+        line(format, "WARN", &format!("{lines} lines of the log are missing here: the log output was too slow"))
     };
     // Duplicate the descriptors: a thread that holds the standard library's lock on a stream may be blocked.
     let open = |output: BorrowedFd<'_>| output.try_clone_to_owned().map(File::from);

@@ -12,7 +12,7 @@ async function lookUp(keyspace, key) {
   const said = part("whereabouts");
   try {
     const found = await ask(`/key?keyspace=${encodeURIComponent(keyspace)}&key=${key}`);
-    const verdict = found.do_agree ? "All that answer hold the same." : "They differ; a read or healing will settle it.";
+    const verdict = found.do_agree ? "All replicas that responded hold the same version." : "The replicas differ; a read or background repair will reconcile them.";
     say(said, `Token ${found.token.slice(0, 8)}…, virtual node ${found.vnode}. ${verdict}`);
     drawPointer(found);
     rows(part("holding-rows"), "holding-row", found.replicas, drawHolding);

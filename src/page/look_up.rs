@@ -30,11 +30,11 @@ pub(crate) fn parse_query(uri: &Uri) -> Result<(Vec<u8>, Vec<u8>), Refusal> {
         let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
         // In a query `+` is a space.
         let value = percent_decode(&value.replace('+', " "));
-        let value = value.ok_or_else(|| bad("a percent sign wants two hexadecimal digits behind it"))?;
+        let value = value.ok_or_else(|| bad("a percent sign must be followed by two hexadecimal digits"))?;
         match name {
             "keyspace" => keyspace = value,
             "key" => key = value,
-            _ => return Err(bad("ask for keyspace=NAME&key=BYTES, with %XX for what is no text")),
+            _ => return Err(bad("expected keyspace=NAME&key=BYTES, with %XX for bytes that are not text")),
         }
     }
     Ok((keyspace, key))
@@ -49,11 +49,11 @@ pub(crate) fn look_up(node: &Node, keyspace: &[u8], key: &[u8]) -> Result<Json<V
         return Err(refusal(StatusCode::NOT_FOUND, why));
     }
     let key = ObjectKey::new(keyspace, key);
-    let key = key.ok_or_else(|| refusal(StatusCode::BAD_REQUEST, "a key has 1 to 4096 bytes"))?;
+    let key = key.ok_or_else(|| refusal(StatusCode::BAD_REQUEST, "a key must have 1 to 4096 bytes"))?;
     let holdings = node
         .key_inspection(key.clone())
         .ok_or_else(silent)?
-        .map_err(|why| refusal(StatusCode::SERVICE_UNAVAILABLE, format!("nobody was asked: {}", refusal_word(why))))?;
+        .map_err(|why| refusal(StatusCode::SERVICE_UNAVAILABLE, format!("no replica was queried: {}", refusal_word(why))))?;
     Ok(Json(answer_json(&view, node.lineages().len(), &key, &holdings)))
 }
 

@@ -44,7 +44,7 @@ function drawMembers(members) {
   const there = members.filter((member) => !member.is_out_of_reach);
   say(part("rate"), count(there.reduce((sum, member) => sum + (member.requests_per_second ?? 0), 0)));
   const words = `${plural(ring.vnodes, "virtual node")} of ${plural(members.length, "member")} in ${plural(racksOf(ring).length, "rack")}`;
-  say(part("ring-words"), `${words}; ${there.length === members.length ? "all answer" : `${there.length} answer`}`);
+  say(part("ring-words"), `${words}; ${there.length === members.length ? "all reachable" : `${there.length} reachable`}`);
 }
 
 function drawKeyspaces(keyspaces) {
@@ -64,12 +64,12 @@ function drawCores(cores) {
 }
 
 function drawHealing({ behind, comparisons, comparisons_left, ...healed }) {
-  say(part("behind"), behind ?? "In sync: this node has compared everything with the replicas in reach.");
+  say(part("behind"), behind ?? "In sync: this node has compared all its data with the reachable replicas.");
   part("compared").hidden = !comparisons_left;
   fillBar(part("compared"), 1 - comparisons_left / Math.max(comparisons, 1));
   const facts = [
-    ["taken over from others", `${plural(healed.objects_taken_over, "object")}, ${bytes(healed.bytes_taken_over)}`],
-    ["kept for absent ones", bytes(healed.hint_bytes)],
+    ["fetched from other replicas", `${plural(healed.objects_taken_over, "object")}, ${bytes(healed.bytes_taken_over)}`],
+    ["hints for unreachable replicas", bytes(healed.hint_bytes)],
   ];
   rows(part("healed"), "fact", facts, (row, [name, value]) => fillIn(row, { name, value }));
 }
@@ -107,8 +107,8 @@ async function look() {
   } catch (error) {
     silentSince ??= Date.now();
     mark(document.body, "class", "silent");
-    const text = `${last?.name ?? "The node"} does not answer since ${clock(silentSince)}.`;
-    drawSummary({ is_well: false, text, remedy: "What you see is how it was then. It is asked again and again." });
+    const text = `${last?.name ?? "The node"} has not responded since ${clock(silentSince)}.`;
+    drawSummary({ is_well: false, text, remedy: "The page shows the last known state and keeps retrying." });
   }
   setTimeout(look, ASK_AGAIN_AFTER);
 }

@@ -257,7 +257,7 @@ fn a_file_system_that_turned_read_only_gives_reads_and_all_of_it_after_it_was_mo
         return skip(&format!("a file system that turned read-only: {}: {error}", trigger.display()));
     }
     patient.put_until_refused("refused", 1000, &[Refusal::DiskFailed]);
-    patient.unready("the disk of shard 0 fails: ");
+    patient.unready("the disk of shard 0 is failing: ");
     patient.check_all();
     patient.survive(|| volume.remount().expect("it mounts again"));
     patient.put_many("after", 50, 1000);
@@ -355,7 +355,7 @@ fn a_node_that_is_to_stop_while_its_disk_hangs_says_so_within_its_limit_and_lose
     let frozen = Instant::now();
     let waits = patient.put("waits", 100).expect_err("it waits for the disk");
     patient.node().signal(Signal::TERM);
-    let said = "the disk does not answer, and the shards that wait for it are left";
+    let said = "the disk does not answer; stopping without the shards that are blocked on it";
     let is_said = eventually(|| patient.node().log().contains(said));
     println!("hung and stopping: {waits}; {:.1} s after the freeze it is given up", frozen.elapsed().as_secs_f64());
     assert!(is_said, "{}", patient.node().log());

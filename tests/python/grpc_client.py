@@ -101,7 +101,7 @@ assert [key for page in rest for key in page.keys] == listed[len(pages[0].keys) 
 
 # What cannot be right is told.
 for message, call, expected, words in [
-    (rondo.GetRequest(), kv.Get, grpc.StatusCode.INVALID_ARGUMENT, "a key has 1 to 4096 bytes"),
+    (rondo.GetRequest(), kv.Get, grpc.StatusCode.INVALID_ARGUMENT, "a key must have 1 to 4096 bytes"),
     (rondo.GetRequest(keyspace="nowhere", key=b"k"), kv.Get, grpc.StatusCode.NOT_FOUND, "default"),
     (rondo.PutRequest(key=b"k", only_if=absent), kv.Put, grpc.StatusCode.FAILED_PRECONDITION, "registers"),
     (rondo.PutRequest(key=b"k", value=bytes(1048577)), kv.Put, grpc.StatusCode.INVALID_ARGUMENT, "1048576"),

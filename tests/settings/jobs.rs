@@ -89,5 +89,5 @@ fn a_stop_waits_for_requests_only_as_long_as_set() {
     assert_eq!(http.answer(true).status, 100);
     node.signal(Signal::TERM);
     node.wait();
-    assert_eq!(node.log().matches("the drain limit passed").count(), 1, "{}", node.log());
+    assert_eq!(node.log().matches("the drain timeout expired").count(), 1, "{}", node.log());
 }

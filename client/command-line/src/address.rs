@@ -17,7 +17,7 @@ pub fn look_up(address: &str) -> io::Result<Vec<SocketAddr>> {
     addresses.sort_by_key(SocketAddr::is_ipv6);
     addresses.dedup();
     if addresses.is_empty() {
-        Err(io::Error::new(io::ErrorKind::NotFound, "this name has no address"))
+        Err(io::Error::new(io::ErrorKind::NotFound, "the host name does not resolve"))
     } else {
         Ok(addresses)
     }
@@ -55,11 +55,11 @@ pub fn host_and_port(typed: &str, default_port: u16) -> Result<String, String> {
     let port = match port {
         None => default_port,
         Some(port) => {
-            port.parse().map_err(|_| format!("{port:?} is no port: write HOST:PORT, the port from 1 to 65535"))?
+            port.parse().map_err(|_| format!("{port:?} is not a valid port: write HOST:PORT, the port from 1 to 65535"))?
         }
     };
     if host.is_empty() || host.contains(|c: char| c.is_whitespace() || "/@[]".contains(c)) {
-        return Err(format!("{host:?} is no host: write HOST:PORT, such as localhost:{default_port}"));
+        return Err(format!("{host:?} is not a valid host: write HOST:PORT, such as localhost:{default_port}"));
     }
     Ok(if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") })
 }

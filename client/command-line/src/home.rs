@@ -13,7 +13,7 @@ pub fn expand_home(path: &Path) -> Result<PathBuf, String> {
 fn expand(path: &Path, home: Option<PathBuf>) -> Result<PathBuf, String> {
     let mut parts = path.components();
     let first = parts.next().map(|part| part.as_os_str().as_encoded_bytes());
-    let remedy = format!("write the whole path, or ./{} for a file of that name", path.display());
+    let remedy = format!("use the full path, or ./{} for a file of that name", path.display());
     match first {
         Some(b"~") => match home.filter(|home| home.is_absolute()) {
             Some(home) => Ok(home.join(parts.as_path())),
@@ -46,10 +46,10 @@ mod tests {
     #[test]
     fn a_home_directory_that_is_not_known_is_an_error_with_a_remedy() {
         let others = expand(Path::new("~bob/data"), Some(PathBuf::from("/home/ada"))).expect_err("it is not ours");
-        assert!(others.contains("write the whole path"), "{others}");
+        assert!(others.contains("use the full path"), "{others}");
         for home in [None, Some(PathBuf::new())] {
             let none = expand(Path::new("~/data"), home).expect_err("there is none");
-            assert!(none.contains("write the whole path"), "{none}");
+            assert!(none.contains("use the full path"), "{none}");
         }
     }
 }

@@ -60,7 +60,7 @@ const ODD_CHARACTERS: [(char, &str, &str); 14] = [
     ('\u{202f}', "a narrow non-breaking space", "an ordinary space"),
     ('\u{2007}', "a figure space", "an ordinary space"),
     ('\u{3000}', "an ideographic space", "an ordinary space"),
-    ('\u{200b}', "an invisible space of no width", "nothing"),
+    ('\u{200b}', "a zero-width space", "nothing"),
     ('\u{200e}', "an invisible direction mark", "nothing"),
     ('\u{feff}', "an invisible byte-order mark", "nothing"),
     ('\u{201c}', "a typographic quote", "\""),
@@ -69,7 +69,7 @@ const ODD_CHARACTERS: [(char, &str, &str); 14] = [
     ('\u{2018}', "a typographic apostrophe", "'"),
     ('\u{2019}', "a typographic apostrophe", "'"),
     ('\u{2013}', "a dash", "-"),
-    ('\u{2212}', "a minus sign of typography", "-"),
+    ('\u{2212}', "a typographic minus sign", "-"),
 ];
 
 /// Describes the first look-alike or invisible character in `text`, as a hint for a parse error.

@@ -53,7 +53,7 @@ pub enum SessionError {
     #[error(transparent)]
     Decode(#[from] DecodeError),
     /// The topology does not describe a valid ring.
-    #[error("the topology makes no ring: {0}")]
+    #[error("the topology is not a valid ring: {0}")]
     Ring(#[from] RingError),
     /// The server closed the connection with an error.
     #[error("the server ended the connection: {reason}")]
@@ -64,19 +64,19 @@ pub enum SessionError {
         reason: String,
     },
     /// An answer to a request that was never sent.
-    #[error("an answer to request {id}, which was never asked")]
+    #[error("received a response to unknown request {id}")]
     Unasked {
         /// The request id in the reply.
         id: u32,
     },
     /// The kind of a reply does not match its request.
-    #[error("the answer to request {id} is of another kind than the request")]
+    #[error("the response type does not match request {id}")]
     OtherKind {
         /// The request id.
         id: u32,
     },
     /// The first reply was not `HELLO_REPLY`, or a second `HELLO_REPLY` arrived.
-    #[error("the handshake is not what it should be")]
+    #[error("invalid handshake")]
     Handshake,
 }
 

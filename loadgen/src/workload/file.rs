@@ -79,7 +79,8 @@ impl TryFrom<Shares> for Mix {
         let sum: f64 = all.iter().sum();
         if all.iter().any(|share| !(0.0..=1.0).contains(share)) || (sum - 1.0).abs() > 1e-6 {
             return Err(format!(
-                "the shares of get, put, insert and modify lie from 0 to 1 and add up to 1; these add up to {}",
+                "the shares of get, put, insert and modify must be from 0 to 1 and add up to 1; these add up to \
+                 {}",
                 (sum * 1e6).round() / 1e6
             ));
         }
@@ -119,7 +120,8 @@ impl FromStr for WorkloadFile {
         let text = read_text_file(&expand_home(Path::new(name))?, WORKLOAD_BYTES_MAX).map_err(|error| match error {
             TextFileError::Io(error) => {
                 let presets = PRESETS.map(|(preset, _)| preset).join(", ");
-                format!("{error}; it is no preset either: those are {presets} (E scans, which rondo does not)")
+                format!("{error}; it is not a preset either: the presets are {presets} (E needs scans, which rondo \
+                    does not support)")
             }
             error => error.to_string(),
         })?;
@@ -164,7 +166,7 @@ mod tests {
     fn a_file_that_does_not_parse_or_add_up_is_refused_with_the_place_and_the_reason() {
         check("keys = 0", "line 1");
         check("keys = 10\ncolour = 1", "unknown field `colour`");
-        check("distribution = \"zipf\"", "none of uniform");
+        check("distribution = \"zipf\"", "not one of uniform");
         check("value-size = 2000000", "at most 1048576");
         check("[operations]\nget = 0.5\nput = 0.4", "add up to 0.9");
         check("[operations]\nget = 1.5\nput = -0.5", "from 0 to 1");

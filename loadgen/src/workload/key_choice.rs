@@ -55,7 +55,8 @@ impl core::str::FromStr for KeyChoice {
             "ycsb-latest" if numbers.is_none() => Ok(KeyChoice::YcsbLatest),
             "hot-set" => parse_hot_set(numbers.unwrap_or("0.2:0.8")),
             _ => Err(format!(
-                "{text:?} is none of uniform, zipfian, zipfian:THETA, latest, latest:THETA, ycsb-zipfian, ycsb-latest, hot-set, hot-set:KEYS:REQUESTS"
+                "{text:?} is not one of uniform, zipfian, zipfian:THETA, latest, latest:THETA, ycsb-zipfian, \
+                 ycsb-latest, hot-set, hot-set:KEYS:REQUESTS"
             )),
         }
     }
@@ -63,7 +64,7 @@ impl core::str::FromStr for KeyChoice {
 
 fn parse_theta(text: &str) -> Result<f64, String> {
     let theta = text.parse().ok().filter(|theta| *theta > 0.0 && *theta <= 10.0);
-    theta.ok_or_else(|| format!("theta is a number above 0 and at most 10, not {text:?}"))
+    theta.ok_or_else(|| format!("theta must be a number above 0 and at most 10, not {text:?}"))
 }
 
 fn parse_hot_set(text: &str) -> Result<KeyChoice, String> {

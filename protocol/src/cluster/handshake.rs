@@ -40,23 +40,23 @@ pub fn judge(
     let (name, caller) = (&hello.name, hello.greeting.from.node);
     let Some(version) = PeerVersion::common(hello.version_min, hello.version_max) else {
         let (lowest, highest) = (PeerVersion::LOWEST as u8, PeerVersion::HIGHEST as u8);
-        let message = format!("{me} speaks versions {lowest} to {highest}: bring one of the two nodes up to date");
+        let message = format!("{me} speaks versions {lowest} to {highest}: upgrade the older of the two nodes");
         return Err(PeerReject { reason: RejectReason::Version, message });
     };
     let known_key = view.ring.node(caller).and_then(|known| known.key);
     let (reason, message) = if hello.cluster_id != view.cluster_id {
         let (own, other) = (name_cluster(cluster, view.cluster_id), name_cluster(&hello.cluster, hello.cluster_id));
-        let remedy = "whoever is wrong there begins with an empty directory, and join in its settings";
-        (RejectReason::OtherCluster, format!("{me} is of cluster {own}, and {name} is of {other}: {remedy}"))
+        let remedy = "restart the node that is in the wrong cluster with an empty directory and `join` in its settings";
+        (RejectReason::OtherCluster, format!("{me} belongs to cluster {own}, and {name} belongs to {other}: {remedy}"))
     } else if hello.target.node != view.me {
-        (RejectReason::WrongTarget, format!("this is {me}, and another member was called here"))
+        (RejectReason::WrongTarget, format!("this is {me}, but the connection was meant for another member"))
     } else if view.ring.node(caller).is_none() || caller == view.me {
-        let remedy = "begin with an empty directory, and join in its settings";
-        (RejectReason::UnknownNode, format!("{name:?} is no member of the cluster of {me}: {remedy}"))
+        let remedy = "start it with an empty directory and `join` in its settings";
+        (RejectReason::UnknownNode, format!("{name:?} is not a member of the cluster of {me}: {remedy}"))
     } else if known_key.is_some() && credentials.key.is_none() {
         (
             RejectReason::Version,
-            format!("the links of this cluster use TLS, and {name} speaks none: bring it up to date"),
+            format!("the links of this cluster use TLS, and {name} does not support it: upgrade that node"),
         )
     } else if known_key.is_some()
         && known_key != credentials.key
@@ -72,7 +72,8 @@ pub fn judge(
 /// The answer to a node that may not enter.
 pub fn lacks_cluster_key(me: &str, name: &str) -> String {
     format!(
-        "{me} lets in only nodes that know the cluster key, and the data directory of {name} is new: give it the cluster-key-file of the other nodes"
+        "{me} accepts only nodes that know the cluster key, and the data directory of {name} is new: give it \
+         the cluster-key-file of the other nodes"
     )
 }
 

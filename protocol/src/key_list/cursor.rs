@@ -68,7 +68,7 @@ impl FromStr for KeyCursor {
     fn from_str(text: &str) -> Result<KeyCursor, &'static str> {
         let digits = Some(text).filter(|text| text.bytes().all(|byte| byte.is_ascii_digit()));
         let cursor = digits.and_then(|digits| digits.parse().ok()).and_then(KeyCursor::from_number);
-        cursor.ok_or("take 0 to begin, and then the cursor of the last page")
+        cursor.ok_or("invalid cursor: use 0 to start, and then the cursor of the previous page")
     }
 }
 

@@ -21,7 +21,7 @@ pub(super) fn check(bytes: &[u8]) -> Result<(), ObjectDecodeError> {
     let counts = check_header(bytes)?;
     let siblings_start = HEADER_BYTES + counts.actors * ENTRY_BYTES;
     let Some(entries) = bytes.get(HEADER_BYTES..siblings_start) else {
-        return wrong("the end inside the vector", bytes.len());
+        return wrong("a truncated version vector", bytes.len());
     };
     let vector = EncodedVector::from_checked(entries);
     if let Err(place) = vector.check() {
@@ -43,7 +43,7 @@ pub(super) fn check(bytes: &[u8]) -> Result<(), ObjectDecodeError> {
 
 fn check_header(bytes: &[u8]) -> Result<Counts, ObjectDecodeError> {
     if bytes.len() < HEADER_BYTES {
-        return wrong("the end inside the header", bytes.len());
+        return wrong("a truncated header", bytes.len());
     }
     if OBJECT_BYTES_MAX < bytes.len() {
         return wrong("more bytes than allowed", OBJECT_BYTES_MAX);
@@ -67,7 +67,7 @@ fn check_header(bytes: &[u8]) -> Result<Counts, ObjectDecodeError> {
 /// Checks the sibling at the offset `at`, and returns its dot and its end.
 fn check_sibling(bytes: &[u8], at: usize) -> Result<(Dot, usize), ObjectDecodeError> {
     let Some(header) = bytes[at..].first_chunk::<SIBLING_HEADER_BYTES>() else {
-        return wrong("the end inside a sibling", bytes.len());
+        return wrong("a truncated sibling", bytes.len());
     };
     let header = SiblingHeader::read(header);
     if header.dot.hlc.0 == 0 {
@@ -87,16 +87,16 @@ fn check_sibling(bytes: &[u8], at: usize) -> Result<(Dot, usize), ObjectDecodeEr
     let mut value_at = at + SIBLING_HEADER_BYTES;
     if header.kind == KIND_EXPIRING {
         let Some(millis) = bytes[value_at..].first_chunk::<EXPIRY_BYTES>() else {
-            return wrong("the end inside an expiry", bytes.len());
+            return wrong("a truncated expiry time", bytes.len());
         };
         if !Hlc::is_expiry(u64::from_le_bytes(*millis)) {
-            return wrong("an expiry that no clock can show", value_at);
+            return wrong("an expiry time out of range", value_at);
         }
         value_at += EXPIRY_BYTES;
     }
     let end = value_at + header.value_bytes;
     if bytes.len() < end {
-        return wrong("the end inside a value", bytes.len());
+        return wrong("a truncated value", bytes.len());
     }
     Ok((header.dot, end))
 }

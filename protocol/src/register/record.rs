@@ -273,11 +273,11 @@ impl RegisterRecord {
         if OBJECT_BYTES_MAX < bytes.len() {
             return Err(wrong("more bytes than allowed"));
         }
-        let record = RegisterRecord::read(bytes.clone()).map_err(|_| wrong("a register that makes no sense"))?;
+        let record = RegisterRecord::read(bytes.clone()).map_err(|_| wrong("an invalid register"))?;
         let is_small = record.value.as_ref().is_none_or(|value| value.len() <= VALUE_BYTES_MAX);
         let is_ours =
             is_small && record.expires_at.is_none_or(|expiry| expiry.millis() != 0) && record.to_bytes() == *bytes;
-        if is_ours { Ok(()) } else { Err(wrong("a register written otherwise than here")) }
+        if is_ours { Ok(()) } else { Err(wrong("a register with a non-canonical encoding")) }
     }
 
     pub(crate) fn read(bytes: Bytes) -> Result<RegisterRecord, DecodeError> {

@@ -41,10 +41,10 @@ pub enum RingError {
     #[error("{nodes} nodes cannot share {vnodes} virtual nodes")]
     TooManyNodes { nodes: usize, vnodes: usize },
     /// The name of a node or rack is empty, too long or has invalid characters.
-    #[error("{name:?} is no name for a node or rack: 1 to {NODE_NAME_BYTES_MAX} of A-Z a-z 0-9 . _ -")]
+    #[error("{name:?} is not a valid node or rack name: use 1 to {NODE_NAME_BYTES_MAX} of A-Z a-z 0-9 . _ -")]
     BadName { name: String },
     /// A list of owners has unknown nodes or a wrong length, or the nodes are not sorted.
-    #[error("{owners} owners, of nodes in the order of their names, were to be given for {vnodes} vnodes")]
+    #[error("expected one owner per vnode, with nodes sorted by name; got {owners} owners for {vnodes} vnodes")]
     OwnersUnfit {
         owners: usize,
         /// The expected number of owners.
@@ -53,7 +53,7 @@ pub enum RingError {
     #[error("the node name {name:?} occurs twice")]
     DuplicateName { name: String },
     /// The ids of two names are equal.
-    #[error("the node names {first:?} and {second:?} have the same number; rename one")]
+    #[error("the node names {first:?} and {second:?} hash to the same ID; rename one")]
     NumberCollision { first: String, second: String },
 }
 

@@ -57,7 +57,8 @@ pub enum Undecided {
     Senseless(#[from] ChangeError),
     /// Too few voters have answered. The change may still be made.
     #[error(
-        "too few of those who decide ({voters}) answered in time; the change may still be made: look at rondo cluster status"
+        "too few of the voting nodes ({voters}) answered in time; the change may still be made: check rondo \
+         cluster status"
     )]
     NoMajority { voters: String },
 }

@@ -110,23 +110,23 @@ pub enum ChangeError {
     #[error("{name} is a member already")]
     MemberExists { name: String },
     /// Its data may be older than what the others have agreed on without it.
-    #[error("the data directory of {name} was given up; start it with an empty one and --join")]
+    #[error("the data directory of {name} was declared lost; start it with an empty one and --join")]
     GivenUp { name: String },
     /// It would replace a data directory that the request does not know.
-    #[error("{name} has yet another data directory by now")]
+    #[error("the data directory of {name} has changed again in the meantime")]
     TakenBefore { name: String },
-    #[error("they are given up already, and the others go on without them")]
+    #[error("these nodes are already declared lost, and the cluster continues without them")]
     GivenUpBefore,
     /// The members know all data directories by their present numbers.
     #[error("no member has a copied data directory that the others do not know")]
     NobodyToReadmit,
-    #[error("there is no member {name}; rondo status names them")]
+    #[error("there is no member {name}; rondo status lists the members")]
     UnknownMember { name: String },
     /// Its keys would be lost.
-    #[error("{name} still owns a part of the ring, or is to own one; let it leave first")]
+    #[error("{name} still owns or is about to own a part of the ring; run `rondo cluster leave` for it first")]
     OwnsKeys { name: String },
     /// A member can only take another one's place if it owns nothing.
-    #[error("{name} keeps keys already, or is to get some: start a new node with --join, and name that one")]
+    #[error("{name} already stores or is about to receive keys: start a new node with --join, and use that one")]
     KeepsKeys { name: String },
     /// The cluster has changed since the plan.
     #[error("this was planned in epoch {planned}, and the cluster is in epoch {found} by now; plan it again")]
@@ -136,40 +136,41 @@ pub enum ChangeError {
         found: u64,
     },
     /// No keys move, or none would.
-    #[error("no keys move: the ring is as it is to be")]
+    #[error("no keys are moving: no ring change is in progress")]
     NothingMoves,
     /// No member would keep keys.
-    #[error("somebody must keep the keys: the last member cannot leave; stop it if the cluster is to end")]
+    #[error("the last member cannot leave, because no node would store the keys; stop it to shut down the cluster")]
     NobodyKeeps,
     /// Some replicas still have to receive objects that others have.
-    #[error("keys move: deleted objects stay until they have arrived")]
+    #[error("keys are moving: tombstones are kept until the move completes")]
     KeysMove,
-    #[error("there is a keyspace {name} already")]
+    #[error("keyspace {name} already exists")]
     KeyspaceExists { name: String },
     /// Some member may still have keys of the former keyspace.
     #[error(
-        "the keys of the former keyspace {name} are still being removed, which every member has to have done; choose another name, or wait"
+        "the keys of the former keyspace {name} are still being removed on some members; choose another name, \
+         or wait"
     )]
     KeysLeft { name: String },
-    #[error("there is no keyspace {name}; rondo keyspace list names them")]
+    #[error("there is no keyspace {name}; rondo keyspace list lists the keyspaces")]
     UnknownKeyspace { name: String },
     /// The request is based on an older state of the keyspace, and would undo another change.
-    #[error("somebody else has altered {name} at the same moment; look at rondo keyspace list, and say it again")]
+    #[error("keyspace {name} was altered concurrently; check rondo keyspace list and try again")]
     AlteredBefore { name: String },
     #[error("the policy of a keyspace cannot be changed; create another one")]
     FixedPolicy,
     /// Requests would wait for more replicas than there are.
-    #[error("reads and writes of {name} cannot wait for {count} replicas: it has {replicas}, or is to have so many")]
+    #[error("reads and writes of {name} cannot wait for {count} replicas: it has {replicas}, or will have that many")]
     BadLevel { name: String, count: u8, replicas: u8 },
-    #[error("a keyspace has 1 to {REPLICAS_MAX} replicas, not {replicas}")]
+    #[error("a keyspace must have 1 to {REPLICAS_MAX} replicas, not {replicas}")]
     BadReplicas { replicas: u8 },
     /// Writes without a time to live would be refused.
-    #[error("the time to live of a keyspace ({ttl:?}) is longer than the longest that it allows ({ttl_max:?})")]
+    #[error("the TTL of a keyspace ({ttl:?}) is longer than its maximum TTL ({ttl_max:?})")]
     BadTtl { ttl: Duration, ttl_max: Duration },
-    #[error("somebody else has changed the users at the same moment; look at rondo user list, and say it again")]
+    #[error("the users were changed concurrently; check rondo user list and try again")]
     AccessChangedBefore,
     /// Passwords and rights would travel in plain text.
-    #[error("the key of {name} is not known yet: say it again")]
+    #[error("the key of {name} is not known yet: try again")]
     NoKey { name: String },
     #[error(transparent)]
     Access(#[from] AccessError),

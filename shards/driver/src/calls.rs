@@ -51,19 +51,19 @@ pub struct CallAnswer {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum CallFailure {
     /// Nothing was sent.
-    #[error("it runs an older version of rondo that takes no calls: upgrade it first")]
+    #[error("it runs an older version of rondo that does not support this call: upgrade it first")]
     TooOld,
     /// Nothing was sent.
-    #[error("it is out of reach")]
+    #[error("it is unreachable")]
     OutOfReach,
     /// Nothing was sent.
-    #[error("too many calls are under way: try again later")]
+    #[error("too many calls are in progress: try again later")]
     Busy,
     /// Nothing was sent.
-    #[error("the question has more than {CALL_BODY_BYTES_MAX} bytes")]
+    #[error("the request has more than {CALL_BODY_BYTES_MAX} bytes")]
     TooLong,
     /// The call may have been carried out.
-    #[error("no answer came in time; it may have done what it was asked for")]
+    #[error("the call timed out; it may still have taken effect")]
     NoAnswer,
 }
 

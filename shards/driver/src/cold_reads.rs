@@ -120,7 +120,7 @@ impl Shard {
             StoreAnswer::Lost(_) if self.log.has_unrecorded_loss => {}
             StoreAnswer::Lost(wounds) => self.add_wounds(now, wounds, out),
             StoreAnswer::Down(reason) => {
-                tracing::error!(shard, reason, "a checkpoint cannot be written; it is tried again");
+                tracing::error!(shard, reason, "cannot write a checkpoint; retrying");
                 self.counters.store_failures += 1;
                 self.cold_reads.trouble = Some(reason);
             }

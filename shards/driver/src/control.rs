@@ -273,7 +273,7 @@ impl Shard {
         }
         if topology.has_keys() && member.key.is_none() {
             let message =
-                format!("the links of this cluster use TLS, and {} speaks none: bring it up to date", member.name);
+                format!("the links of this cluster use TLS, and {} does not support it: upgrade that node", member.name);
             return reject(RejectReason::Version, message);
         }
         let is_known =
@@ -283,12 +283,12 @@ impl Shard {
             return reject(RejectReason::NoClusterKey, handshake::lacks_cluster_key(me, &member.name));
         }
         if control.agreement.lacks_secrets() {
-            return reject(RejectReason::NotYet, "this node has left the cluster; ask another one".to_owned());
+            return reject(RejectReason::NotYet, "this node has left the cluster; try another node".to_owned());
         }
         let is_other = |known: &Member| known.disk != member.disk || topology.has_keys() && known.key != member.key;
         if known.is_some_and(|known| is_other(known) && is_at_work(known.id())) {
             let remedy = "choose another name with --name, or stop that node first";
-            return reject(RejectReason::NameTaken, format!("a member called {} is at work: {remedy}", member.name));
+            return reject(RejectReason::NameTaken, format!("a member called {} is already running: {remedy}", member.name));
         }
         let is_expected = |node| control.gossip.said_by(node).is_none() && now.instant - control.adopted < HEARD_WITHIN;
         if known.is_some_and(|known| is_other(known) && is_expected(known.id())) {
@@ -306,7 +306,7 @@ impl Shard {
         if !control.agreement.is_busy() {
             self.request(now, NOBODY, Change::Join(member.clone()), out);
         }
-        reject(RejectReason::NotYet, "the members have not agreed yet; ask again".to_owned())
+        reject(RejectReason::NotYet, "the members have not agreed yet; try again".to_owned())
     }
 
     /// For a peer that is refused because it was removed from the cluster: the topology that shows the removal.

@@ -48,10 +48,10 @@ impl Shard {
         let DiskReport { condition, reason, .. } = self.disk.report();
         let (shard, reason) = (self.index.0, reason.as_deref().unwrap_or_default());
         match condition {
-            DiskCondition::Writable => tracing::info!(shard, "the disk takes writes again"),
-            DiskCondition::Full => tracing::error!(shard, reason, "the disk is full: only deletes are taken"),
-            DiskCondition::Failing => tracing::error!(shard, reason, "the disk fails: no writes are taken"),
-            DiskCondition::Stalled => tracing::error!(shard, reason, "the disk does not answer: no writes are taken"),
+            DiskCondition::Writable => tracing::info!(shard, "the disk accepts writes again"),
+            DiskCondition::Full => tracing::error!(shard, reason, "the disk is full: only deletes are accepted"),
+            DiskCondition::Failing => tracing::error!(shard, reason, "the disk is failing: writes are refused"),
+            DiskCondition::Stalled => tracing::error!(shard, reason, "the disk does not answer: writes are refused"),
         }
     }
 

@@ -152,7 +152,7 @@ impl Shard {
         let view = self.view();
         let has_single_copies = view.keyspaces.iter().any(|keyspace| view.copies_of(keyspace) == 1);
         if self.store.clear_wounds(has_single_copies, votes) {
-            tracing::info!(shard = self.index.0, votes, "what was missing here was given back by the replicas");
+            tracing::info!(shard = self.index.0, votes, "the missing data was repaired from the other replicas");
             self.log.owes_wounds = true;
         }
     }

@@ -204,7 +204,7 @@ impl Shard {
                 self.maintenance.is_stale = true;
             }
             LogDone::CheckpointRefused { table, error } => {
-                tracing::warn!(shard = self.index.0, %error, "a checkpoint could not be finished; it is tried again");
+                tracing::warn!(shard = self.index.0, %error, "cannot finish a checkpoint; retrying");
                 self.store.checkpoint_failed();
                 self.checkpoint.applied = Some(table);
                 self.disk.refused(Attempt::Checkpoint, error.trouble(), error.to_string(), since_start(now));
@@ -217,27 +217,27 @@ impl Shard {
                 out.push(Output::Store(StoreRequest::Run(StoreJob::losses_noted(wounds))));
             }
             LogDone::WoundsNoted(Err(error)) => {
-                tracing::warn!(shard = self.index.0, %error, "what was lost could not be noted; it is tried again");
+                tracing::warn!(shard = self.index.0, %error, "cannot record the data loss; retrying");
                 self.log.owes_wounds = true;
                 self.log.note_not_before = now.instant + NOTE_AGAIN_AFTER;
             }
             LogDone::RoomGiven(given) => {
                 if let Err(error) = &given {
-                    tracing::warn!(shard = self.index.0, %error, "the log could not give room back to the disk");
+                    tracing::warn!(shard = self.index.0, %error, "the log could not release disk space");
                 }
                 self.disk.gave_room(!matches!(given, Ok(false)));
                 self.look_at_disk(now, out);
             }
             LogDone::Refilled(refilled) => {
                 if let Err(error) = &refilled {
-                    tracing::warn!(shard = self.index.0, %error, "the reserve of the log could not be set aside");
+                    tracing::warn!(shard = self.index.0, %error, "cannot reserve disk space for the log");
                 }
                 self.disk.refilled(matches!(refilled, Ok(true)), since_start(now));
                 self.look_at_disk(now, out);
             }
             LogDone::Sealed(sealed) => {
                 if let Err(error) = sealed {
-                    tracing::warn!(shard = self.index.0, %error, "the end of the log could not be noted");
+                    tracing::warn!(shard = self.index.0, %error, "cannot record the end position of the log");
                 }
                 self.log.end = End::Sealed { is_durable: true };
             }

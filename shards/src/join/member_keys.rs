@@ -29,7 +29,7 @@ impl Node {
                 let asked: Vec<_> = members.iter().map(|member| scope.spawn(|| ask(member))).collect();
                 asked
                     .into_iter()
-                    .map(|asked| asked.join().unwrap_or_else(|_| Err("asking has failed".into())))
+                    .map(|asked| asked.join().unwrap_or_else(|_| Err("the request failed".into())))
                     .collect()
             })
         };
@@ -42,8 +42,8 @@ fn ask_key(own: &NodeTls, Member { name, peer_addr, .. }: &Member) -> Result<Nod
     let connection = own.connect(None).map_err(|error| error.to_string())?;
     let mut stream = StreamOwned::new(connection, connect(peer_addr).map_err(silent)?);
     match stream.conn.complete_io(&mut stream.sock) {
-        Ok(_) => peer_key(&stream.conn).ok_or_else(|| format!("{name} has shown no key")),
-        Err(error) if speaks_no_tls(&error) => Err(format!("{name} speaks no TLS: upgrade it first")),
+        Ok(_) => peer_key(&stream.conn).ok_or_else(|| format!("{name} presented no key")),
+        Err(error) if speaks_no_tls(&error) => Err(format!("{name} does not support TLS: upgrade it first")),
         Err(error) => Err(silent(error)),
     }
 }

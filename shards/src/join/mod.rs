@@ -140,7 +140,7 @@ fn wait(
                 JoinAnswer::Admitted(topology) => {
                     let place = topology.members.iter().position(|member| member.name == config.name);
                     if place.is_some_and(|place| !topology.owners.contains(&(place as u16))) {
-                        tracing::info!("this node is a member now; `rondo cluster add` gives it its part of the keys");
+                        tracing::info!("this node is a member now; `rondo cluster add` gives it its share of the keys");
                     }
                     return Ok((topology, None));
                 }
@@ -153,13 +153,13 @@ fn wait(
                 }
                 JoinAnswer::Rejected(PeerReject { message, .. }) => {
                     let name = &config.name;
-                    return Err(contradiction(format!("{address} does not let {name} in: {message}")));
+                    return Err(contradiction(format!("{address} does not let {name} join: {message}")));
                 }
                 JoinAnswer::Failed(error) => troubles.push(format!("{address} does not answer: {error}")),
             }
         }
         if !is_founded {
-            troubles.push("none of them is a member of a cluster; to found one, say once: rondo cluster init".into());
+            troubles.push("none of them is a member of a cluster; to create one, run once: rondo cluster init".into());
         }
         let trouble = troubles.join("; ");
         if !trouble.is_empty() && trouble != last {
@@ -184,7 +184,7 @@ fn found_with(
         let PeerJoin { cluster, member, .. } = match answer {
             JoinAnswer::Waits(other) => other,
             JoinAnswer::Admitted(_) | JoinAnswer::Rejected(_) => {
-                return Err(format!("there is a cluster already: {address} is a member, and lets this node in"));
+                return Err(format!("there is a cluster already: {address} is a member, and this node will join it"));
             }
             JoinAnswer::Failed(error) => {
                 let remedy = "start it, or take it out of `join` here if it is to join later";
@@ -193,7 +193,7 @@ fn found_with(
         };
         if *cluster != newcomer.request.cluster {
             let own = &newcomer.request.cluster;
-            return Err(format!("{address} is to be of cluster {cluster}, and this node of {own}: correct `cluster`"));
+            return Err(format!("{address} is configured for cluster {cluster}, and this node for {own}: correct `cluster`"));
         }
         match members.iter().find(|known| known.name == member.name) {
             Some(known) if known.disk != member.disk => {

@@ -54,7 +54,7 @@ pub(crate) fn rejoin_with_new_disk(
                     known = if known.epoch < topology.epoch { topology } else { known };
                 }
                 JoinAnswer::Rejected(PeerReject { reason: RejectReason::NameTaken, message }) => {
-                    at_work = Some(format!("{address} does not let {} in: {message}", own.name));
+                    at_work = Some(format!("{address} does not let {} join: {message}", own.name));
                 }
                 JoinAnswer::Rejected(PeerReject { reason: RejectReason::NotYet, .. }) => is_to_wait = true,
                 JoinAnswer::Rejected(_) | JoinAnswer::Waits(_) | JoinAnswer::Failed(_) => {}

@@ -47,7 +47,7 @@ impl Newcomer<'_> {
         thread::scope(|scope| {
             let ask = |address| scope.spawn(move || self.ask(address).unwrap_or_else(JoinAnswer::Failed));
             let asked: Vec<_> = addresses.iter().map(|address| (address.clone(), ask(address))).collect();
-            let failed = |_| JoinAnswer::Failed(io::Error::other("asking it has failed"));
+            let failed = |_| JoinAnswer::Failed(io::Error::other("the request to it failed"));
             asked.into_iter().map(|(address, answer)| (address, answer.join().unwrap_or_else(failed))).collect()
         })
     }
@@ -92,7 +92,7 @@ impl Newcomer<'_> {
         match question {
             PeerFrame::Join(_) => self.request.encode(&mut reply),
             _ => {
-                let message = format!("{} is no member of a cluster yet", self.request.member.name);
+                let message = format!("{} is not a member of a cluster yet", self.request.member.name);
                 PeerReject { reason: RejectReason::NotYet, message }.encode(&mut reply);
             }
         }
@@ -127,7 +127,7 @@ impl Newcomer<'_> {
                     // A node that starts or stops hangs up, too. An answer in plain bytes leaves no doubt.
                     let is_answer = error.kind() == io::ErrorKind::InvalidData;
                     return if is_answer {
-                        Ok(lacks_cluster_key("it speaks no TLS: bring it up to date"))
+                        Ok(lacks_cluster_key("it does not support TLS: upgrade it"))
                     } else {
                         Err(error)
                     };
@@ -172,7 +172,7 @@ fn lacks_cluster_key(remedy: &str) -> JoinAnswer {
 }
 
 pub(super) fn connect(address: &str) -> io::Result<TcpStream> {
-    let unknown = || io::Error::new(io::ErrorKind::NotFound, "the name has no address");
+    let unknown = || io::Error::new(io::ErrorKind::NotFound, "the host name does not resolve");
     let found = address.to_socket_addrs()?.next().ok_or_else(unknown)?;
     let stream = TcpStream::connect_timeout(&found, JOIN_ANSWER_WITHIN)?;
     stream.set_read_timeout(Some(JOIN_ANSWER_WITHIN))?;
@@ -198,7 +198,7 @@ fn answer_of(frame: PeerFrame) -> io::Result<JoinAnswer> {
         PeerFrame::Join(other) => Ok(JoinAnswer::Waits(other)),
         PeerFrame::Reject(reject) => Ok(JoinAnswer::Rejected(reject)),
         PeerFrame::Hello(_) | PeerFrame::Welcome(_) | PeerFrame::Proof(_) | PeerFrame::Message(..) => {
-            Err(malformed("the answer does not fit the request"))
+            Err(malformed("the response does not match the request"))
         }
     }
 }
@@ -223,5 +223,5 @@ fn next_message(stream: &mut impl Read, received: &mut BytesMut) -> io::Result<P
 }
 
 fn malformed(what: impl Display) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, format!("{what}; is that its address for peers?"))
+    io::Error::new(io::ErrorKind::InvalidData, format!("{what}; is that its peer address?"))
 }

@@ -38,13 +38,13 @@ enum DialError {
     Silent,
     #[error("refused: {}", .0.message)]
     Rejected(PeerReject),
-    #[error("refused: this node is no member of the cluster any more")]
+    #[error("refused: this node is no longer a member of the cluster")]
     Removed,
     #[error("the answer is malformed: {0}")]
     Malformed(#[from] DecodeError),
     #[error("another node answers, or one whose data directory is new, and it does not know the cluster key")]
     Unproved,
-    #[error("the answer does not fit PEER_HELLO")]
+    #[error("unexpected response to PEER_HELLO")]
     Unexpected,
 }
 
@@ -169,7 +169,7 @@ impl Reactor {
         let trouble = error.to_string();
         let troubles = self.peers.troubles.entry(to).or_default();
         if troubles.get(&address) != Some(&trouble) {
-            tracing::info!(node = %to.node, shard = to.shard.0, %address, trouble, "no link; trying again");
+            tracing::info!(node = %to.node, shard = to.shard.0, %address, trouble, "cannot connect to a peer; trying again");
             troubles.insert(address, trouble);
         }
         self.driver.dial_failed(self.now, to, error.failure());
@@ -206,7 +206,7 @@ impl Reactor {
         };
         // A member tries all known addresses of another one, so this is no error.
         if reject.reason == RejectReason::WrongTarget {
-            tracing::info!(message = reject.message, "a peer looks for another member here");
+            tracing::info!(message = reject.message, "a peer expected a different member at this address");
         } else {
             self.counters.connections_malformed += 1;
             tracing::warn!(reason = ?reject.reason, message = reject.message, "a peer's link was refused");

@@ -116,7 +116,7 @@ impl Reactor {
             }
             LinkAction::Break { link } => {
                 if let Some(LinkSocket { socket, peer, .. }) = self.peers.sockets.remove(&link) {
-                    let trouble = "closed: the peer was silent, or has restarted".to_owned();
+                    let trouble = "closed: the peer stopped responding or restarted".to_owned();
                     self.peers.troubles.insert(peer, [("".into(), trouble)].into());
                     socket.shutdown();
                 }

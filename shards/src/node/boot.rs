@@ -121,7 +121,7 @@ pub(crate) fn listen_on_each(
     for address in beside {
         match listen_on(*address) {
             Ok((listener, _)) => listeners.push(listener),
-            Err(error) => tracing::warn!(%error, "the node goes on without it"),
+            Err(error) => tracing::warn!(%error, "the node continues without it"),
         }
     }
     Ok((listeners, bound))
@@ -132,7 +132,7 @@ pub(crate) fn listen_for_redis(port: &RedisPort) -> Result<Option<(Vec<TcpListen
     if port.is_optional
         && let Err(error) = bind(port.listen)
     {
-        tracing::warn!(address = %port.listen, %error, "Redis clients cannot connect here; another address is set with redis-listen");
+        tracing::warn!(address = %port.listen, %error, "cannot listen for Redis clients; set another address with redis-listen");
         return Ok(None);
     }
     listen_on_each(port.listen, &port.beside).map(Some)

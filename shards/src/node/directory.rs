@@ -35,7 +35,7 @@ pub(crate) fn open(config: &NodeConfig, cluster_id: u64, on_step: OnStep<'_>) ->
         tracing::warn!(data = %directory.path().display(), "{notice}");
     }
     for layout in directory.remove_leftovers()? {
-        tracing::info!(layout, "removed what an interrupted move had left behind");
+        tracing::info!(layout, "removed the files left by an interrupted change of the shard count");
     }
     if directory.identity().shards != config.shards.get() {
         move_vnodes(config, &mut directory, on_step)?;
@@ -75,7 +75,7 @@ pub(crate) fn renew_incarnation(directory: &mut NodeDir) -> Result<(), StartErro
     let incarnation = directory.renew_incarnation(unix_time().as_secs())?;
     tracing::info!(
         incarnation,
-        "the directory is new, or something is missing in it: the node takes a new incarnation"
+        "the data directory is new or incomplete: the node takes a new incarnation"
     );
     Ok(())
 }

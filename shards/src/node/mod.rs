@@ -142,7 +142,8 @@ impl Node {
             let (name, rack) = (&own.name, &config.rack);
             tracing::warn!(
                 known = own.rack,
-                "the members know {name} in another rack than {rack}: rondo cluster set-rack {name} {rack}"
+                "{name} is registered in a rack other than {rack}; to change that: rondo cluster set-rack \
+                 {name} {rack}"
             );
         }
         let view = topology.view(own.id()).map_err(|error| contradiction(error.to_string()))?;
@@ -332,10 +333,10 @@ impl Node {
             0 => {}
             _ if self.only_stalled_shards_are_left() => tracing::error!(
                 shards,
-                "the disk does not answer, and the shards that wait for it are left; what was acknowledged is on it, and the \
-                 process is gone when the kernel lets go of its threads"
+                "the disk does not answer; stopping without the shards that are blocked on it. Acknowledged \
+                 writes are on disk, and the process exits when the kernel releases its threads"
             ),
-            _ => tracing::error!(shards, "shards do not end; they are left"),
+            _ => tracing::error!(shards, "some shards did not stop; exiting without them"),
         }
         shards
     }
@@ -421,7 +422,7 @@ impl Node {
     fn first_failure(&self) -> StartError {
         match self.failures.recv_timeout(FAILURE_REPORT_LIMIT) {
             Ok(ShardFailure { shard, reason }) => StartError::Executor { shard, reason },
-            Err(_) => StartError::Executor { shard: ShardIndex(0), reason: "it ended without a word".to_owned() },
+            Err(_) => StartError::Executor { shard: ShardIndex(0), reason: "it exited without reporting a reason".to_owned() },
         }
     }
 

@@ -67,7 +67,7 @@ pub(crate) fn check_descriptors(config: &NodeConfig, members: usize) -> Result<(
             wanted,
             connections_max,
             runs,
-            "the limit of open files bounds connections and runs: see ulimit -n"
+            "the open file limit restricts connections and data files: see ulimit -n"
         );
     }
     Ok(())

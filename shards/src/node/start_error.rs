@@ -22,7 +22,8 @@ pub enum StartError {
     #[error(transparent)]
     Directory(#[from] DirectoryError),
     /// The virtual nodes could not be moved to the configured number of shards.
-    #[error("cannot move the vnodes of {from} shards to {to}: {error}. Start with --shards {from} to go on as before")]
+    #[error("cannot move the vnodes of {from} shards to {to}: {error}. Start with --shards {from} to keep the \
+        current layout")]
     Move {
         /// Shards that the directory has.
         from: u16,
@@ -30,7 +31,7 @@ pub enum StartError {
         error: Box<RelayoutError>,
     },
     /// The start was cancelled.
-    #[error("stopped before it served")]
+    #[error("stopped during startup")]
     Interrupted,
     #[error("cannot listen on {address}: {error}")]
     Listen { address: SocketAddr, error: io::Error },

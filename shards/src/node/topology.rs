@@ -78,7 +78,7 @@ pub(crate) fn find(
     orders: &Receiver<FoundingOrder>,
 ) -> Result<StartTopology, StartError> {
     let kept = read_topology(&config.data, &config.keyring())?.map(|bytes| DurableState::decode(&bytes)).transpose();
-    let senseless = |error| format!("the file topology in the data directory makes no sense: {error}");
+    let senseless = |error| format!("the file topology in the data directory is invalid: {error}");
     let kept = kept.map_err(|error| contradiction(senseless(error)))?;
     let is_kept = kept.is_some();
     let (durable_state, order) = match kept {
@@ -117,12 +117,13 @@ pub(crate) fn find(
     if is_kept && topology.members.len() == 1 && config.join.iter().any(|other| *other != topology.members[0].peer_addr)
     {
         tracing::warn!(
-            "this node is a cluster of its own, and `join` names others: to join them it needs an empty data directory"
+            "this node is a cluster of its own, and `join` lists other nodes: to join them it needs an empty \
+             data directory"
         );
     }
     if !topology.has_keys() && !config.is_open && !config.peer_listen.ip().is_loopback() {
         let remedy = "start it with --insecure-no-auth, and create a user: rondo user create";
-        return Err(contradiction(format!("the nodes of this cluster use no TLS between them yet: {remedy}")));
+        return Err(contradiction(format!("the nodes of this cluster do not use TLS between them yet: {remedy}")));
     }
     config.vnode_bits = topology.vnode_bits;
     config.keyspaces.clone_from(&topology.keyspaces);
@@ -138,13 +139,13 @@ pub(crate) fn own_entry<'a>(durable_state: &'a DurableState, name: &str) -> Resu
 }
 
 fn superseded(name: &str) -> StartError {
-    let remedy = "start that one, or if it is lost, an empty one with --join";
+    let remedy = "start the node with the newer directory or, if that is lost, with an empty one and --join";
     contradiction(format!("{name} has had another data directory since, and this one is out of date: {remedy}"))
 }
 
 fn no_member(name: &str) -> StartError {
-    let remedy = "start it with an empty directory and --join to make it one again";
-    contradiction(format!("{name} is no member of the cluster any more: {remedy}"))
+    let remedy = "start it with an empty directory and --join to rejoin";
+    contradiction(format!("{name} is no longer a member of the cluster: {remedy}"))
 }
 
 impl Outlook {
@@ -192,7 +193,7 @@ pub(crate) fn keep(
             TopologyTask::Keep(durable_state) => {
                 let kept = write_topology(&directory, &keyring, &durable_state.encode());
                 if let Err(error) = &kept {
-                    tracing::error!(%error, "the topology cannot be kept; it is tried again");
+                    tracing::error!(%error, "cannot save the topology; retrying");
                 }
                 let is_durable = kept.is_ok();
                 mesh.run(FIRST_SHARD, WaitForRoom::Always, move |reactor| {
@@ -200,7 +201,7 @@ pub(crate) fn keep(
                 });
             }
             TopologyTask::Adopt(topology) if topology.is_over_for(me, disk) => {
-                tracing::info!(epoch = topology.epoch, "this node is no member of the cluster any more, and ends");
+                tracing::info!(epoch = topology.epoch, "this node is no longer a member of the cluster; exiting");
                 outlook.has_left.store(true, Ordering::Release);
             }
             // If this node continued, the two would keep replacing each other.
@@ -210,16 +211,16 @@ pub(crate) fn keep(
                 let epoch = topology.epoch;
                 tracing::error!(
                     epoch,
-                    "a node of the same name, with another data directory, has taken the place of this one, which ends"
+                    "a node with the same name and another data directory has replaced this node; exiting"
                 );
                 outlook.has_left.store(true, Ordering::Release);
             }
             TopologyTask::Adopt(topology) => match topology.view(me) {
                 Ok(view) => {
-                    tracing::info!(epoch = view.epoch, members = topology.members.len(), "the cluster looks different");
+                    tracing::info!(epoch = view.epoch, members = topology.members.len(), "the cluster topology changed");
                     outlook.adopt(view, &mesh);
                 }
-                Err(error) => tracing::error!(%error, "the members have agreed on what makes no ring"),
+                Err(error) => tracing::error!(%error, "the agreed topology is not a valid ring"),
             },
         }
     }

@@ -46,6 +46,6 @@ const SHORT_SLICE: Duration = Duration::from_micros(100);
 /// short tasks for which requests wait. Without effect on older kernels.
 fn go_before_others() {
     if let Err(error) = raw::run_in_slices(SHORT_SLICE) {
-        tracing::debug!(%error, "the scheduler treats threads that requests wait for like all others");
+        tracing::debug!(%error, "cannot shorten the scheduler time slice of latency-critical threads");
     }
 }

@@ -45,7 +45,7 @@ impl Poller {
             Ok((events, _)) => events,
             // Most completions of io_uring end the wait in this way. The caller looks for them, and polls again.
             Err(Errno::INTR) => return,
-            Err(error) => panic!("the epoll of an executor fails: {error}"),
+            Err(error) => panic!("epoll failed in an executor: {error}"),
         };
         let sources = self.sources.borrow();
         for event in events {

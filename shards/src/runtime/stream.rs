@@ -42,7 +42,7 @@ impl Stream {
 
     /// Connects to `address`, HOST:PORT. A name is resolved each time, because a machine may return with another address.
     pub(crate) async fn connect(address: &str, limit: Duration) -> io::Result<Stream> {
-        let mut trouble = io::Error::new(io::ErrorKind::NotFound, "the name has no address");
+        let mut trouble = io::Error::new(io::ErrorKind::NotFound, "the host name does not resolve");
         for address in look_up(address).await? {
             let give_up = async {
                 sleep(limit).await;
@@ -208,5 +208,5 @@ async fn look_up(address: &str) -> io::Result<Vec<SocketAddr>> {
         drop(answer.send(found));
     };
     thread::Builder::new().name("look-up".to_owned()).spawn(ask)?;
-    answered.recv_async().await.unwrap_or_else(|_| Err(io::Error::other("the look-up ended without an answer")))
+    answered.recv_async().await.unwrap_or_else(|_| Err(io::Error::other("the DNS lookup ended without a result")))
 }

@@ -78,8 +78,8 @@ async fn ask<T: Send + 'static>(
     let (done, outcome) = flume::bounded(1);
     // The task may have given up; then the outcome is not needed.
     let job = Box::new(move || drop(done.send(call())));
-    jobs.send_async(job).await.map_err(|_| io::Error::other("the thread of the disk has ended"))?;
-    outcome.recv_async().await.unwrap_or_else(|_| Err(io::Error::other("the call ended without an outcome")))
+    jobs.send_async(job).await.map_err(|_| io::Error::other("the disk I/O thread has exited"))?;
+    outcome.recv_async().await.unwrap_or_else(|_| Err(io::Error::other("the disk operation ended without a result")))
 }
 
 /// Bypasses the page cache if the file system allows it: the log is not read before the next start.

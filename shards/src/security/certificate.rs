@@ -200,7 +200,7 @@ impl Current {
         }
         match issue(&self.key, self.authority.as_ref(), &self.hosts) {
             Ok(certificate) => (self.certificate, self.since) = (certificate, SystemTime::now()),
-            Err(error) => tracing::error!(%error, "no new certificate for clients"),
+            Err(error) => tracing::error!(%error, "cannot issue a new certificate for client connections"),
         }
     }
 }

@@ -59,18 +59,18 @@ fn fault_of_chain(leaf: &CertificateDer<'_>, issuers: &[CertificateDer<'_>], now
         }
         // The verifier has no variant of its own for it.
         Err(error) if format!("{error:?}").contains("CaUsedAsEndEntity") => {
-            "is that of an authority, which `rondo` and other clients refuse: have it sign one with CA:FALSE"
+            "is a CA certificate, which `rondo` and other clients refuse: use it to sign one with CA:FALSE"
         }
         // Its authority is not in the file, as is usual.
         Err(_) if issuers.is_empty() => return None,
-        Err(_) => "is not signed by any certificate behind it: put its own chain into the file",
+        Err(_) => "is not signed by any certificate that follows it: put its own chain into the file",
     };
     Some(fault.to_owned())
 }
 
 fn fault_of_name(leaf: &CertificateDer<'_>, host: &str) -> Option<String> {
     verify_server_name(&ParsedCertificate::try_from(leaf).ok()?, &ServerName::try_from(host).ok()?).err()?;
-    Some(format!("is not for {host}, which clients are told: add that to its names, or set `advertise` to one of them"))
+    Some(format!("is not for {host}, the advertised address: add that to its names, or set `advertise` to one of them"))
 }
 
 fn verify(certificate: &CertificateDer<'_>, anchors: &[CertificateDer<'_>], now: u64) -> Result<(), Error> {
@@ -124,7 +124,7 @@ mod tests {
             (vec![signed(valid(1001, 2000), &issuer)], "db.example", Some("is not valid yet")),
             (vec![signed(of_client, &issuer)], "db.example", Some("is not for servers")),
             (vec![valid(0, 2000).self_signed(&key).expect("signed").der().clone()], "db.example", Some("self-signed")),
-            (vec![ca], "db.example", Some("that of an authority")),
+            (vec![ca], "db.example", Some("is a CA certificate")),
         ] {
             match (&warnings_of(&chain, host, NOW)[..], expected) {
                 ([], None) => {}

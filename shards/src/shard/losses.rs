@@ -27,14 +27,15 @@ impl Losses {
                     shard,
                     losses,
                     vnodes = in_words(vnodes),
-                    "something that was acknowledged is missing: these virtual nodes are silent until the other replicas have given \
-                     it back, and what nobody else has is answered as unreadable; see rondo damage list"
+                    "acknowledged data is missing: these virtual nodes do not serve requests until they are \
+                     repaired from the other replicas, and keys without another replica are reported as \
+                     unreadable; see rondo damage list"
                 );
             } else if losses < wounds.len() && 0 < vnodes.len() {
                 tracing::info!(
                     shard,
                     vnodes = vnodes.len(),
-                    "the directory is new: it is filled from the other replicas"
+                    "the data directory is new: fetching its data from the other replicas"
                 );
             }
             self.losses = losses;
@@ -51,8 +52,8 @@ impl Losses {
             tracing::error!(
                 shard = shard.0,
                 vnodes = in_words(core.healed_uncertainly().keys().copied()),
-                "two replicas lacked something of these virtual nodes at once: writes that only they had are gone, if there were \
-                 any; rondo damage list --admin names the tokens"
+                "possible data loss: two replicas of these virtual nodes lost data at the same time, so any \
+                 writes held only by them are lost; rondo damage list --admin lists the tokens"
             );
         }
     }

@@ -31,7 +31,7 @@ pub(crate) enum Fault {
     #[error("{0}")]
     Bad(String),
     /// The file is intact, but has an unknown format version.
-    #[error("format version {found}, this program knows {known}; use the version that wrote it")]
+    #[error("format version {found}, this program supports {known}; use the version that wrote it")]
     Version { found: String, known: u16 },
 }
 
@@ -62,7 +62,7 @@ impl CheckedJson {
         }
         let (first, json) = body.split_once('\n').unwrap_or_default();
         match first.strip_prefix("RONDO ").and_then(|first| first.strip_prefix(self.name)?.strip_prefix(' ')) {
-            None => Err(Fault::Bad(format!("it begins with {first:?} and is no {}", self.name))),
+            None => Err(Fault::Bad(format!("it begins with {first:?} and is not a valid {}", self.name))),
             Some(found) if !self.knows(found) => {
                 Err(Fault::Version { found: found.to_owned(), known: self.encrypted.unwrap_or(self.version) })
             }

@@ -42,7 +42,7 @@ pub async fn finish_checkpoint<D: Disk>(
     next.write(writer.disk()).await?;
     *manifest = next;
     if let Err(error) = writer.remove_before(first_needed).await {
-        tracing::warn!(%error, "segments that are no longer needed stay until the next checkpoint");
+        tracing::warn!(%error, "cannot delete obsolete log segments; retrying at the next checkpoint");
     }
     Ok(())
 }

@@ -82,7 +82,8 @@ pub enum KeyFileError {
     Exposed { path: PathBuf, mode: u32 },
     #[error("{path} has no cluster key; to make one: openssl rand -hex 32 > {path}", path = path.display())]
     Empty { path: PathBuf },
-    #[error("line {line} of {path} is no cluster key: {what}; a key has 64 hexadecimal digits, as openssl rand -hex 32 prints them", path = path.display())]
+    #[error("line {line} of {path} is not a valid cluster key: {what}; a key has 64 hexadecimal digits, as openssl \
+        rand -hex 32 prints them", path = path.display())]
     Line { path: PathBuf, line: usize, what: String },
     #[error("{path} has more than {CLUSTER_KEYS_MAX} lines; a file of cluster keys has one key a line", path = path.display())]
     TooLong { path: PathBuf },
@@ -145,7 +146,7 @@ fn parse_key(digits: &[u8]) -> Result<ClusterKey, String> {
     let mut key = [0; KEY_BYTES];
     let values = digits.iter().map(|&digit| char::from(digit).to_digit(16));
     let Some(values) = values.collect::<Option<Vec<u32>>>() else {
-        return Err("it has other characters than hexadecimal digits".to_owned());
+        return Err("it contains non-hexadecimal characters".to_owned());
     };
     if values.len() != 2 * KEY_BYTES {
         return Err(format!("it has {} digits", values.len()));
@@ -237,8 +238,8 @@ mod tests {
             ("", "openssl rand -hex 32"),
             ("\r\n\n", "no cluster key"),
             (&ONE[2..], "it has 62 digits"),
-            (&format!("{ONE}\n{ONE}00"), "line 2 of cluster.key is no cluster key: it has 66 digits"),
-            ("correct horse battery staple", "other characters"),
+            (&format!("{ONE}\n{ONE}00"), "line 2 of cluster.key is not a valid cluster key: it has 66 digits"),
+            ("correct horse battery staple", "non-hexadecimal characters"),
             (&many, "more than"),
         ] {
             let error = parse(text.as_bytes()).expect_err("no key").to_string();

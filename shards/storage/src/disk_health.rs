@@ -302,10 +302,10 @@ impl DiskHealth {
     pub fn report(&self) -> DiskReport {
         let reason = match self.condition {
             DiskCondition::Writable => None,
-            DiskCondition::Stalled => Some("a write or sync has not come back".to_owned()),
+            DiskCondition::Stalled => Some("a write or sync has not completed".to_owned()),
             DiskCondition::Full | DiskCondition::Failing => {
                 let refusal = self.refusal.as_ref().map(|(_, reason)| reason.clone());
-                let owed = || "the reserve of the log is to be filled again".to_owned();
+                let owed = || "the log's reserved disk space must be allocated again".to_owned();
                 // A missing directory explains any later failure, so it is reported first.
                 let gone = (self.room == Room::Gone).then(|| self.room.reason()).flatten();
                 Some(gone.or(refusal).or_else(|| self.room.reason()).unwrap_or_else(owed))

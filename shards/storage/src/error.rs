@@ -128,7 +128,8 @@ pub enum DirectoryError {
     Unavailable(String),
     /// Another process is using the directory.
     #[error(
-        "{path} is in use by another process{which}; stop that node first, or name another directory with --data",
+        "{path} is in use by another process{which}; stop that node first, or choose another directory with \
+         --data",
         path = path.display(),
         which = process.as_ref().map(|process| format!(", {process}")).unwrap_or_default()
     )]
@@ -154,7 +155,7 @@ fn describe_missing_key(path: &Path, missing: &MissingKey) -> String {
     match missing {
         MissingKey::NoKeys => {
             format!(
-                "{path} is encrypted: name the file with the cluster key with --cluster-key-file; nothing was changed"
+                "{path} is encrypted: pass the cluster key with --cluster-key-file; nothing was changed"
             )
         }
         MissingKey::OtherKey(file) => {
@@ -167,11 +168,11 @@ fn describe_missing_key(path: &Path, missing: &MissingKey) -> String {
 
 fn remedy_for(error: &io::Error) -> &'static str {
     match error.kind() {
-        io::ErrorKind::PermissionDenied => "Give this user the right to do that, or name another directory",
-        io::ErrorKind::StorageFull => "Free some room on that disk, or name a directory on another",
+        io::ErrorKind::PermissionDenied => "Grant this user the required permission, or choose another directory",
+        io::ErrorKind::StorageFull => "Free some space on that disk, or choose a directory on another disk",
         io::ErrorKind::QuotaExceeded => "Free some of the quota there, or have it raised",
-        io::ErrorKind::ReadOnlyFilesystem => "Mount it writable, or name another directory",
-        io::ErrorKind::NotADirectory | io::ErrorKind::AlreadyExists => "Name a directory",
+        io::ErrorKind::ReadOnlyFilesystem => "Mount it writable, or choose another directory",
+        io::ErrorKind::NotADirectory | io::ErrorKind::AlreadyExists => "Specify a directory",
         _ => "Check the disk",
     }
 }

@@ -13,7 +13,7 @@ use crate::record::Lsn;
 use serde::{Deserialize, Serialize};
 
 pub(crate) const FILE: MirroredFile = MirroredFile { format: CheckedJson::new("manifest", 5), growth_bytes: None };
-const REMEDY: &str = "Start the node: it rebuilds what can be rebuilt and says what is lost; or restore a backup";
+const REMEDY: &str = "Start the node: it rebuilds what can be rebuilt and reports what is lost; or restore a backup";
 
 /// The metadata of a shard's directory, replaced atomically at each checkpoint.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]

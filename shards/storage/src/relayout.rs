@@ -62,7 +62,7 @@ pub struct RelayoutReport {
 #[derive(Debug, thiserror::Error)]
 pub enum RelayoutError {
     /// A shard of the old layout could not be read, or one of the new layout not written.
-    #[error("shard {shard} of the {layout} layout: {error}; the old layout stays in force")]
+    #[error("shard {shard} of the {layout} layout: {error}; the old layout stays in use")]
     Shard {
         shard: u16,
         /// `old` or `new`.
@@ -70,7 +70,7 @@ pub enum RelayoutError {
         error: StorageError,
     },
     /// The caller has cancelled it.
-    #[error("interrupted; the old layout stays in force, and the next call begins again")]
+    #[error("interrupted; the old layout stays in use, and the next call begins again")]
     Interrupted,
     /// An error of the data directory as a whole.
     #[error(transparent)]

@@ -25,7 +25,7 @@ impl StoreJob {
         StoreJob::new(move |store| {
             let are_noted = store.losses().iter().all(|loss| noted.include(loss));
             if are_noted && let Err(error) = store.forget_losses() {
-                tracing::warn!(%error, "a store goes on telling what it has lost, which is noted");
+                tracing::warn!(%error, "a store keeps reporting a data loss that is already recorded");
             }
         })
     }

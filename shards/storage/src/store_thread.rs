@@ -36,7 +36,7 @@ impl StoreThread {
             if let Some(core) = core
                 && !core_affinity::set_for_current(CoreId { id: core })
             {
-                tracing::warn!(core, "the store thread could not be pinned; it goes on unpinned");
+                tracing::warn!(core, "the store thread could not be pinned; it runs unpinned");
             }
             turns.run_guarded(StoreWorker::new(store));
         };
@@ -122,11 +122,11 @@ impl Turns {
                     self.is_alone = true;
                     worker.ask(StoreRequest::Stop);
                 }
-                Moment::Lost => return Err("the thread beside the store thread has ended"),
+                Moment::Lost => return Err("the store's auxiliary thread has ended"),
             }
             worker.step(start.elapsed());
             if let Some(task) = worker.take_task() {
-                self.tasks.send(task).map_err(|_| "the thread beside the store thread has ended")?;
+                self.tasks.send(task).map_err(|_| "the store's auxiliary thread has ended")?;
             }
             while let Some(answer) = worker.take_answer() {
                 let is_last = matches!(answer, StoreAnswer::Stopped);

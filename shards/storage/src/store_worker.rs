@@ -316,7 +316,7 @@ impl StoreWorker {
         self.tell_filter();
         if core::mem::take(&mut self.is_ingesting) {
             if let Err(error) = &outcome {
-                tracing::warn!(%error, "a bulk change of the sorted store failed; repair makes up for it");
+                tracing::warn!(%error, "a bulk change of the sorted store failed; repair will restore the data");
             }
             return self.answers.push_back(StoreAnswer::Ingested { is_whole: outcome.is_ok() });
         }

@@ -253,7 +253,7 @@ impl Wounds {
     /// # Errors
     /// [`StorageError::Damaged`] if neither file is good, [`StorageError::Foreign`] if they are of another version.
     pub async fn read<D: Disk>(disk: &D) -> Result<Wounds, StorageError> {
-        let remedy = "Start the node: it then takes everything for lost that it cannot vouch for";
+        let remedy = "Start the node: it then treats all data that it cannot verify as lost";
         Ok(Wounds::read_copies(disk).await?.or_damaged(remedy)?.unwrap_or_default())
     }
 

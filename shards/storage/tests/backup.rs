@@ -384,7 +384,7 @@ fn a_manifest_that_was_changed_or_is_of_another_version_is_refused_by_name() {
     let (body, _) = text.rsplit_once("crc32c ").expect("it ends with a checksum");
     let body = body.replace("RONDO backup 3", "RONDO backup 4");
     fs::write(&path, format!("{body}crc32c {:08x}\n", crc32c::crc32c(body.as_bytes()))).expect("writable");
-    assert!(node.problems(&full.id).contains("format version 4, this program knows 3"));
+    assert!(node.problems(&full.id).contains("format version 4, this program supports 3"));
 }
 
 #[test]
@@ -395,7 +395,7 @@ fn a_directory_of_something_else_or_of_another_cluster_is_refused_and_left_alone
         Repository::create(Medium::Directory(directory.path().into()), &keyring(), CLUSTER).expect_err("foreign");
     assert!(refused.to_string().contains("thesis.txt"), "{refused}");
     let refused = Repository::open(Medium::Directory(directory.path().into()), &keyring()).expect_err("foreign");
-    assert!(refused.to_string().contains("is no backup directory of rondo"), "{refused}");
+    assert!(refused.to_string().contains("is not a rondo backup directory"), "{refused}");
     assert_eq!(fs::read_dir(directory.path()).expect("readable").count(), 1);
     let refused = Repository::create(Node::new().repository.medium().clone(), &keyring(), CLUSTER + 1)
         .expect_err("another cluster's");

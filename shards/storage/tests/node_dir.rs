@@ -164,7 +164,7 @@ fn a_tool_makes_no_directories() {
     let dir = private_dir();
     assert!(refusal_of_tool(dir.path()).contains("is empty"));
     let absent = dir.path().join("absent");
-    assert!(refusal_of_tool(&absent).contains("is not there"));
+    assert!(refusal_of_tool(&absent).contains("does not exist"));
     assert!(!absent.exists());
 }
 
@@ -260,7 +260,7 @@ fn another_version_is_refused_by_name() {
         let text = format!("{body}crc32c {:08x}\n", crc32c::crc32c(body.as_bytes()));
         fs::write(dir.path().join(name), text).expect("writable");
     }
-    assert!(refusal(dir.path(), &options()).contains("identity: format version 9, this program knows 7"));
+    assert!(refusal(dir.path(), &options()).contains("identity: format version 9, this program supports 7"));
 }
 
 /// Copies the files of the top of a directory, as `cp` does.
@@ -322,7 +322,7 @@ fn a_file_a_link_to_nothing_or_a_directory_of_something_else_is_no_data_director
     let link = dir.path().join("link");
     symlink("/nowhere/to/be/found", &link).expect("a link");
     let said = refusal(&link, &options());
-    assert!(said.contains("is a link to /nowhere/to/be/found, which is not there"), "{said}");
+    assert!(said.contains("is a link to /nowhere/to/be/found, which does not exist"), "{said}");
     fs::remove_file(&link).expect("removable");
     symlink(&file, &link).expect("a link");
     assert!(refusal(&link, &options()).contains("is not a directory"));
@@ -339,7 +339,7 @@ fn what_others_may_change_is_refused_and_what_they_may_read_is_told() {
     }
     set(0o755);
     let held = NodeDir::open(dir.path(), &options()).expect("readable for all");
-    assert!(matches!(held.notices(), [notice] if notice.contains("may look into") && notice.contains("mode 0755")));
+    assert!(matches!(held.notices(), [notice] if notice.contains("can list") && notice.contains("mode 0755")));
     drop(held);
     set(0o750);
     assert!(NodeDir::open(dir.path(), &options()).expect("a group may").notices().is_empty());

@@ -115,7 +115,7 @@ fn a_node_that_hangs_up_while_it_starts_is_asked_again_and_one_without_tls_is_no
         stream.write_all(b"I do not know what you mean").expect("it listens");
         refused.join().expect("no panic").expect_err("it has no TLS")
     });
-    assert!(error.contains("it speaks no TLS"), "{error}");
+    assert!(error.contains("it does not support TLS"), "{error}");
     let nodes = thread::scope(|scope| {
         let second = scope.spawn(|| join("c"));
         listener.set_nonblocking(true).expect("it is open");

@@ -85,8 +85,8 @@ pub(super) fn keyspace_of(order: &KeyspaceOrder, known: Option<&Keyspace>) -> Re
         || order.write.as_deref().is_some_and(|said| said != "quorum")
         || order.quorum.as_deref() == Some("sloppy");
     if keyspace.policy == ConflictPolicy::Register && says_otherwise {
-        let why = "a keyspace of registers reads and writes at strict majorities: leave --write and --quorum out; --read one has one \
-                   copy answer Redis clients";
+        let why = "a keyspace of registers always uses strict majorities: omit --write and --quorum; --read one \
+            lets a single replica answer Redis reads";
         return Err(refusal(StatusCode::BAD_REQUEST, why));
     }
     keyspace.replicas = order.replicas.unwrap_or(keyspace.replicas);

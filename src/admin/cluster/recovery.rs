@@ -41,7 +41,7 @@ pub(super) fn plan(
         // A node that answers with an empty directory has lost its previous one.
         let is_as_ever = |peer: &PeerStatus| peer.name == *name && peer.is_up && !has_other_disk(topology, peer);
         if *name == status.name || status.peers.iter().any(is_as_ever) {
-            return Err(conflict(format!("{name} answers, so it is not lost: let it leave instead")));
+            return Err(conflict(format!("{name} is reachable, so it is not lost: use `rondo cluster leave` instead")));
         }
     }
     let is_lost = |node: NodeId| order.lost.iter().any(|name| NodeId::of_name(name) == node);
@@ -52,8 +52,8 @@ pub(super) fn plan(
         () if keepers.len() / 2 < keepers_left && order.write_off => Voters::Keepers,
         () if keepers.len() / 2 < keepers_left => {
             return Err(conflict(format!(
-                "{keepers_left} of {} keepers are left, which is enough: use `rondo cluster replace` or `leave` for members that are \
-                 dead. If keys have lost most of their copies, say --write-off",
+                "{keepers_left} of {} keepers are left, which is enough: use `rondo cluster replace` or `leave` \
+                 for members that are dead. If keys have lost most of their copies, pass --write-off",
                 keepers.len()
             )));
         }
@@ -61,8 +61,8 @@ pub(super) fn plan(
         () if order.force => Voters::WhoeverIsLeft,
         () => {
             return Err(conflict(format!(
-                "only {left} of {members} members would be left, and the others could go on without them. If each of {} is switched off \
-                 and stays so, say --force",
+                "only {left} of {members} members would be left, and the others could continue without them. If \
+                 each of {} is permanently shut down, pass --force",
                 order.lost.join(", ")
             )));
         }

@@ -133,7 +133,7 @@ fn reply_of(client: &Client, outcome: Outcome, is_add: bool) -> Result<Reply, Pr
             let sum = change.value.as_ref().filter(|_| change.is_made);
             let sum = sum.and_then(|digits| std::str::from_utf8(digits).ok()?.parse().ok());
             let context = change.context.as_bytes().to_vec().into();
-            let detail = "the key holds no number, or the sum would not fit into 64 bits";
+            let detail = "the value is not an integer, or the sum would overflow 64 bits";
             let sum = sum.ok_or_else(|| Problem::bad(StatusCode::PRECONDITION_FAILED, "conflict", detail))?;
             Reply::Added(AddReply { sum, context, receipt })
         }

@@ -151,7 +151,7 @@ fn refusal_of(head: &Parts) -> Option<(StatusCode, &'static str)> {
     } else if !matches!(kind.map(str::trim), Some("application/grpc" | "application/grpc+proto")) {
         Some((StatusCode::UNSUPPORTED_MEDIA_TYPE, "only application/grpc with protocol buffers is supported"))
     } else if head.method != Method::POST {
-        Some((StatusCode::METHOD_NOT_ALLOWED, "a call of gRPC is a POST"))
+        Some((StatusCode::METHOD_NOT_ALLOWED, "a gRPC call must use POST"))
     } else {
         None
     }

@@ -88,7 +88,7 @@ pub(super) fn timeout_of(headers: &HeaderMap) -> Result<Duration, Problem> {
         })
     });
     let time =
-        time.ok_or_else(|| Problem::bad_request("grpc-timeout is a number with one of the units H M S m u n"))?;
+        time.ok_or_else(|| Problem::bad_request("grpc-timeout must be a number with one of the units H M S m u n"))?;
     Ok(time.clamp(Duration::from_nanos(1), REQUEST_TIMEOUT_MAX))
 }
 

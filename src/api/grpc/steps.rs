@@ -57,7 +57,7 @@ impl Step {
             Ok(messages::Level::One) => Level::One,
             Ok(messages::Level::Quorum) => Level::Quorum,
             Ok(messages::Level::All) => Level::All,
-            Err(_) => return Err(Problem::bad_request(format!("there is no level {level}"))),
+            Err(_) => return Err(Problem::bad_request(format!("unknown consistency level {level}"))),
         };
         let options = Options::new().keyspace(&keyspace).level(level).ttl(lifetime(ttl_ms));
         Ok(Step { keyspace, options, operation })
@@ -120,7 +120,7 @@ fn condition_of(
         Some(Holds::Context(context)) => (Some(Condition::Unchanged), Context::from_bytes(context)),
         Some(Holds::Value(value)) => (Some(Condition::Value(value)), seen),
         Some(Holds::Nothing(false)) | None => {
-            return Err(Problem::bad_request("only_if says nothing: set nothing to true, or a context or a value"));
+            return Err(Problem::bad_request("only_if is empty: set its field `nothing` to true, or set a context or a value"));
         }
     })
 }

@@ -27,13 +27,13 @@ pub(super) struct Parameters {
 pub(super) fn parse_path(path: &str) -> Result<(Vec<u8>, Option<Vec<u8>>), Problem> {
     let decode = |text: &str| {
         percent_decode(text)
-            .ok_or_else(|| Problem::bad_request("a % in the path needs two hexadecimal digits behind it"))
+            .ok_or_else(|| Problem::bad_request("a % in the path must be followed by two hexadecimal digits"))
     };
     let Some((keyspace, key)) = path.split_once('/') else { return Ok((decode(path)?, None)) };
     // Most clients and proxies resolve dot segments, even percent-encoded ones, and so request a different key.
     let is_step = |part: &str| matches!(&*part.to_ascii_lowercase().replace("%2e", "."), "." | "..");
     if key.split('/').any(is_step) {
-        return Err(Problem::bad_request("a key with a part . or .. is not safe in a path"));
+        return Err(Problem::bad_request("a key with a . or .. segment is not safe in a path"));
     }
     Ok((decode(keyspace)?, Some(decode(key)?)))
 }
@@ -47,10 +47,10 @@ impl Parameters {
             let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
             let wrong = |remedy: &str| Problem::bad_request(format!("the parameter {name:?}: {remedy}"));
             if seen.contains(&name) {
-                return Err(wrong("say it once"));
+                return Err(wrong("specify it only once"));
             }
             let value = percent_decode(value).and_then(|value| String::from_utf8(value).ok());
-            let value = value.ok_or_else(|| wrong("its value is no text"))?;
+            let value = value.ok_or_else(|| wrong("its value is not valid text"))?;
             match name {
                 "r" => parameters.read = Some(value.parse().map_err(wrong)?),
                 "w" => parameters.write = Some(value.parse().map_err(wrong)?),
@@ -66,7 +66,7 @@ impl Parameters {
                     let millis = value.parse().ok().filter(|millis| *millis != 0);
                     parameters.ttl = Some(Duration::from_millis(millis.ok_or_else(|| wrong("choose 1 or more"))?));
                 }
-                _ => return Err(wrong("there is none of that name")),
+                _ => return Err(wrong("unknown parameter")),
             }
             // Holds only known names, each once, so the list stays short.
             seen.push(name);

@@ -110,7 +110,7 @@ fn check_content(headers: &HeaderMap) -> Result<(), Problem> {
     if kind.is_some_and(|kind| kind.trim().eq_ignore_ascii_case("application/json")) {
         return Ok(());
     }
-    let detail = "a batch is JSON: send Content-Type: application/json";
+    let detail = "a batch must be JSON: send Content-Type: application/json";
     Err(Problem::bad(StatusCode::UNSUPPORTED_MEDIA_TYPE, "unsupported_content", detail))
 }
 

@@ -92,7 +92,7 @@ pub(super) async fn change(
             return Ok(changed);
         }
     }
-    Err(Problem::busy("others change this key again and again; try later"))
+    Err(Problem::busy("too many concurrent changes to this key; try later"))
 }
 
 /// Applies the change if `condition` holds. Otherwise the inner error is the register's current context.
@@ -109,7 +109,7 @@ async fn change_if(
         Ok(changed) => Ok(Err(changed.context)),
         // The tag is invalid or belongs to another key, so it cannot match.
         Err(Error::Refused { refusal: Refusal::BadContext, .. }) if is_tagged => {
-            let detail = "If-Match names no state that this key has had; get it, and ask again with its ETag";
+            let detail = "If-Match does not match any version of this key; get it and retry with its ETag";
             Err(Problem::bad(StatusCode::PRECONDITION_FAILED, "conflict", detail))
         }
         Err(error) => Err(Problem::of_write(&error)),

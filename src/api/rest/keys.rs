@@ -52,7 +52,7 @@ pub(in crate::api) async fn serve(
             Err(Problem::bad_request("w is for writes; a read takes r"))
         }
         Method::GET | Method::HEAD | Method::DELETE if parameters.ttl.is_some() => {
-            Err(Problem::bad_request("only what is written has a time to live"))
+            Err(Problem::bad_request("a TTL is only valid for writes"))
         }
         Method::GET | Method::HEAD => {
             let found = get(rest, head, (&keyspace, &key), &parameters).await;
@@ -87,7 +87,7 @@ async fn write(
         _ => {
             let number = body.read(rest, head, NUMBER_BYTES_MAX).await?.bytes;
             let number = std::str::from_utf8(&number).ok().and_then(|digits| digits.trim().parse().ok());
-            let wrong = || Problem::bad_request("the body is the number that is to be added, such as -5");
+            let wrong = || Problem::bad_request("the body must be the integer to add, such as -5");
             (StatusCode::OK, Action::Add(number.ok_or_else(wrong)?))
         }
     };
@@ -214,11 +214,11 @@ fn headers_of(client: &Client, context: &Context, receipt: &Receipt) -> HeaderMa
 /// value itself.
 fn check_content(headers: &HeaderMap) -> Result<(), Problem> {
     if headers.contains_key(header::CONTENT_RANGE) {
-        return Err(Problem::bad_request("a value is put as a whole, without Content-Range"));
+        return Err(Problem::bad_request("Content-Range is not supported: put the whole value"));
     }
     let is_form = |kind: &HeaderValue| kind.as_bytes().to_ascii_lowercase().starts_with(b"multipart/");
     if headers.get(header::CONTENT_TYPE).is_some_and(is_form) || headers.contains_key(header::CONTENT_ENCODING) {
-        let detail = "send the value itself, neither in a form nor with a Content-Encoding";
+        let detail = "send the raw value: form data and Content-Encoding are not supported";
         return Err(Problem::bad(StatusCode::UNSUPPORTED_MEDIA_TYPE, "unsupported_content", detail));
     }
     Ok(())

@@ -44,13 +44,13 @@ fn parse(query: &str) -> Result<(KeysWanted, String), Problem> {
             continue;
         }
         if seen.contains(&name) {
-            return Err(wrong("say it once"));
+            return Err(wrong("specify it only once"));
         }
         seen.push(name);
         wanted = match name {
             "prefix" => {
                 let prefix = percent_decode(value);
-                wanted.prefix(prefix.ok_or_else(|| wrong("a % needs two hexadecimal digits behind it"))?)
+                wanted.prefix(prefix.ok_or_else(|| wrong("a % must be followed by two hexadecimal digits"))?)
             }
             "count" => {
                 let count = value.parse().ok().filter(|count| (1..=KEY_PAGE_KEYS_MAX as u16).contains(count));

@@ -31,10 +31,10 @@ pub(super) fn list(repository: &Repository, is_json: bool) -> Outcome {
         writeln!(out, "{table}")?;
         common.iter().try_for_each(|common| common.print(out))?;
         for partial in &listing.partial {
-            writeln!(out, "{partial}: being made, or left unfinished (the node's next backup removes it)")?;
+            writeln!(out, "{partial}: in progress or unfinished (the node's next backup removes it)")?;
         }
         for foreign in &listing.foreign {
-            writeln!(out, "{foreign}: no backup; rondo did not put it there")?;
+            writeln!(out, "{foreign}: not a backup; rondo did not create it")?;
         }
         Ok(())
     })?;
@@ -82,7 +82,7 @@ pub(super) fn verify(repository: &Repository, id: Option<&str>, is_json: bool) -
             let state = if one.is_sound() { "as it was written" } else { "DAMAGED" };
             writeln!(out, "{}: {state}; {} records, {}", one.id, one.records, HumanBytes(one.bytes))?;
             one.problems.iter().try_for_each(|problem| writeln!(out, "  {problem}"))?;
-            one.losses.iter().try_for_each(|loss| writeln!(out, "  not in it since it was made: {loss}"))?;
+            one.losses.iter().try_for_each(|loss| writeln!(out, "  missing since the backup was made: {loss}"))?;
         }
         common.iter().try_for_each(|common| common.print(out))?;
         if verified.is_empty() { writeln!(out, "no backups") } else { Ok(()) }
@@ -124,7 +124,7 @@ fn inherit_damage(backups: &mut [Listed], verified: &mut [Verified]) {
     }
     for one in verified.iter_mut().filter(|one| one.is_sound()) {
         one.problems
-            .extend(causes.get(&one.id).map(|cause| format!("its own files are intact, but it rests on {cause}")));
+            .extend(causes.get(&one.id).map(|cause| format!("its own files are intact, but it depends on {cause}")));
     }
 }
 

@@ -21,13 +21,13 @@ const CREATE_HELP: &str = "Examples:
   rondo backup create --to s3://acme-backups/rondo --cluster
   rondo backup create --to /backup/rondo --full --keyspace carts
 
-The node writes it, so DIR is a path on the node's machine. Everything acknowledged before the command is in it. It is an
-increment of the node's newest backup there, if it can be one; otherwise it is full, and says why.
+The node writes it, so DIR is a path on the node's machine. The backup contains all writes acknowledged before the command.
+It is incremental to the node's newest backup there if possible; otherwise it is a full backup, and the command prints why.
 
-With --cluster each member makes its own in DIR on its machine, all under one name. A member that is out of reach is named; the
-command ends with 5 if keys may be missing for that reason.
+With --cluster each member writes its own backup to DIR on its machine, all under one name. Unreachable members are listed;
+the exit code is 5 if keys may be missing as a result.
 
-For S3, each process reads AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY from its environment. Other servers than Amazon's are named
+For S3, each process reads AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY from its environment. Servers other than Amazon's are set
 in the URL: s3://BUCKET/PREFIX?endpoint=https://HOST:PORT&region=NAME.";
 
 const VERIFY_HELP: &str = "Examples:
@@ -127,9 +127,9 @@ fn create(arguments: &CreateArguments) -> Outcome {
         };
         writeln!(out, "{name}: {} records, {bytes}, {kind}", result["records"])?;
         if let Some(why) = result["full_because"].as_str() {
-            writeln!(out, "It is a full one because it could not go on from {why}")?;
+            writeln!(out, "This is a full backup because it could not be based on {why}")?;
         }
-        result.words("losses").iter().try_for_each(|loss| writeln!(out, "  not in it: {loss}"))
+        result.words("losses").iter().try_for_each(|loss| writeln!(out, "  not in the backup: {loss}"))
     })
 }
 
@@ -140,9 +140,9 @@ fn print_cluster_backup(out: &mut dyn Write, result: &Value) -> io::Result<()> {
         let kind = if part["parent"].is_null() { "full" } else { "an increment" };
         writeln!(out, "  {member}: {} records, {}, {kind}", part["records"], HumanBytes(part.number("bytes")))?;
         if let Some(why) = part["full_because"].as_str() {
-            writeln!(out, "    it could not go on from {why}")?;
+            writeln!(out, "    it could not be based on {why}")?;
         }
-        part.words("losses").iter().try_for_each(|loss| writeln!(out, "    not in it: {loss}"))?;
+        part.words("losses").iter().try_for_each(|loss| writeln!(out, "    not in the backup: {loss}"))?;
     }
     for (member, why) in result["missing"].as_object().into_iter().flatten() {
         writeln!(out, "  {member}: NO BACKUP: {}", why.as_str().unwrap_or_default())?;

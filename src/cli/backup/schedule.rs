@@ -20,13 +20,13 @@ pub(super) const SCHEDULE_HELP: &str = "Examples:
   rondo backup schedule
   rondo backup schedule --off
 
-The members agree on the schedule, and any of them carries it out. The first backup begins at once. After each good one, the
+The members agree on the schedule, and any of them carries it out. The first backup begins at once. After each successful one, the
 backups that have expired are removed as by rondo backup prune. Without flags the command shows the schedule and its last failure.";
 
 pub(super) const PRUNE_HELP: &str = "Example:
   rondo backup prune /backup/rondo --keep 14d --dry-run
 
-These stay however old they are: the parents of all that stay, the newest backup of each member, the newest backup of the cluster
+Kept regardless of age: the parents of all kept backups, the newest backup of each member, the newest backup of the cluster
 that holds every key, and backups that cannot be read with the given key.";
 
 /// `rondo backup schedule`.
@@ -111,7 +111,7 @@ fn print_schedule(out: &mut dyn Write, answer: &Value) -> io::Result<()> {
 pub(super) fn prune(arguments: &PruneArguments) -> Outcome {
     let cutoff = unix_millis().saturating_sub(arguments.keep.saturating_mul(1000));
     let pruned = retention::prune(&arguments.key.open_backups(&arguments.dir)?, cutoff, arguments.dry_run)?;
-    pruned.unjudged.iter().for_each(|backup| eprint_line(format!("rondo: it cannot be read, and stays: {backup}")));
+    pruned.unjudged.iter().for_each(|backup| eprint_line(format!("rondo: keeping an unreadable backup: {backup}")));
     let verb = if arguments.dry_run { "would be removed" } else { "removed" };
     show(arguments.json, &json!(pruned), |out| {
         pruned.removed.iter().try_for_each(|name| writeln!(out, "{name}: {verb}"))?;
@@ -125,7 +125,7 @@ fn parse_seconds(typed: &str) -> Result<u64, String> {
     seconds
         .ok()
         .filter(|seconds| 0 < *seconds)
-        .ok_or_else(|| "write a time of at least 1s with its unit: 15m, 6h, 14d".to_owned())
+        .ok_or_else(|| "expected a duration of at least 1s with a unit: 15m, 6h, 14d".to_owned())
 }
 
 fn parse_time_of_day(typed: &str) -> Result<u64, String> {
@@ -134,5 +134,5 @@ fn parse_time_of_day(typed: &str) -> Result<u64, String> {
     let parts = parts.filter(|(hour, minute)| *hour < 24 && *minute < 60);
     parts
         .map(|(hour, minute)| (hour * 60 + minute) * 60)
-        .ok_or_else(|| "write a time of day from 00:00 to 23:59".to_owned())
+        .ok_or_else(|| "expected a time of day from 00:00 to 23:59".to_owned())
 }

@@ -26,10 +26,10 @@ pub(super) fn accept(admin: &AdminAddress, vnodes: Option<&[u16]>, is_sure: bool
     }
     let accepted = http_client::order(admin, "/admin/damage/accept", &json!({ "vnodes": vnodes }))?;
     show(is_json, &accepted, |out| {
-        writeln!(out, "{} virtual nodes are served again, without what only the lost node had", accepted["served"])?;
+        writeln!(out, "{} virtual nodes are served again, without the data held only by the lost node", accepted["served"])?;
         match accepted.number("still_filled") {
             0 => Ok(()),
-            rest => writeln!(out, "{rest} follow as soon as they are filled from the nodes in reach"),
+            rest => writeln!(out, "{rest} more follow once they are repaired from the reachable nodes"),
         }
     })
 }
@@ -38,37 +38,37 @@ fn describe(out: &mut dyn Write, admin: &AdminAddress, damage: &Value) -> io::Re
     let mut waiting = BTreeMap::<String, Vec<u64>>::new();
     for wounded in damage.list("healing") {
         let sources = wounded.list("waits_for").iter().map(|source| {
-            let name = source["name"].as_str().unwrap_or("a node that is no member");
-            if source["is_up"] == true { name.to_owned() } else { format!("{name} (out of reach)") }
+            let name = source["name"].as_str().unwrap_or("a node that is not a member");
+            if source["is_up"] == true { name.to_owned() } else { format!("{name} (unreachable)") }
         });
         let sources = sources.collect::<Vec<_>>().join(" and ");
         waiting.entry(sources).or_default().extend(wounded["vnode"].as_u64());
     }
     for (sources, vnodes) in &waiting {
-        writeln!(out, "being filled, and silent until then: {}; waits for {sources}", named(vnodes))?;
+        writeln!(out, "being repaired, not serving until then: {}; waits for {sources}", named(vnodes))?;
     }
-    if waiting.keys().any(|sources| sources.contains("(out of reach)")) {
+    if waiting.keys().any(|sources| sources.contains("(unreachable)")) {
         writeln!(
             out,
-            "Start the node that is out of reach again: it may have what nobody else has. If it is gone for good:"
+            "Restart the unreachable node: it may hold the only copy of some data. If it is permanently lost:"
         )?;
         writeln!(out, "  rondo damage accept --admin {admin}")?;
     }
     let uncertain = damage.list("uncertain");
     for range in uncertain.iter().take(VNODES_NAMED) {
         let (from, to) = (range.text("from"), range.text("to"));
-        writeln!(out, "virtual node {}, tokens {from} to {to}: two replicas lacked something at once", range["vnode"])?;
+        writeln!(out, "virtual node {}, tokens {from} to {to}: two replicas lost data at the same time", range["vnode"])?;
     }
     if let more @ 1.. = uncertain.len().saturating_sub(VNODES_NAMED) {
-        writeln!(out, "… and {more} more, which --json names")?;
+        writeln!(out, "… and {more} more, which --json lists")?;
     }
     if !uncertain.is_empty() {
-        writeln!(out, "Writes there that only these two had are gone, if there were any; a backup may have them.")?;
+        writeln!(out, "Any writes held only by these two replicas are lost; a backup may have them.")?;
     }
     match damage.number("wounds") {
         0 if waiting.is_empty() => writeln!(out, "nothing is missing"),
         0 => Ok(()),
-        wounds => writeln!(out, "{wounds} wounds are noted; rondo damage list --data DIR tells what was lost"),
+        wounds => writeln!(out, "{wounds} wounds are recorded; rondo damage list --data DIR shows what was lost"),
     }
 }
 

@@ -21,13 +21,14 @@ pub(super) fn restore(chain: &Chain, data: &Path, keyring: &Keyring, wanted: &Re
     let manifest = chain.newest();
     if let Some(name) = wanted.name.as_ref().filter(|name| **name != manifest.node) {
         let text = format!(
-            "{} is a backup of node {}, not of {name}; to give another node's data to {name}, restore through the ring (--addr)",
+            "{} is a backup of node {}, not of {name}; to load another node's data into {name}, restore through \
+             the ring (--addr)",
             manifest.id, manifest.node
         );
         return Err(Failure::new(Exit::BadInput, text));
     }
     if manifest.keyspace.is_some() {
-        let text = format!("{} holds one keyspace only; a data directory is built from a backup of all", manifest.id);
+        let text = format!("{} holds one keyspace only; a data directory needs a backup of all keyspaces", manifest.id);
         return Err(Failure::new(Exit::BadInput, text));
     }
     let staging = Staging::begin(data)?;
@@ -102,7 +103,8 @@ fn report(chain: &Chain, data: &Path, is_json: bool, incarnation: u32, lost: &Lo
     let others: Vec<_> = manifest.keyspaces.iter().filter(|rule| rule.name != DEFAULT_KEYSPACE).collect();
     if !others.is_empty() {
         eprint_line(
-            "rondo: if this node begins a cluster of its own, that has the keyspaces of its settings alone. Those that are missing:",
+            "rondo: if this node starts a new cluster, it only has the keyspaces in its settings. Missing \
+             keyspaces:",
         );
         let create = |rule: &KeyspaceRule| creation(&rule.name, &rule.policy, [manifest].into_iter());
         others.into_iter().for_each(|rule| eprint_line(format!("rondo:   {}", create(rule))));
@@ -112,6 +114,6 @@ fn report(chain: &Chain, data: &Path, is_json: bool, incarnation: u32, lost: &Lo
     if losses.is_empty() && lost.is_empty() {
         return Ok(Exit::Done);
     }
-    eprint_line("rondo: what is missing is answered as unreadable: rondo damage list --data DIR");
+    eprint_line("rondo: missing keys are reported as unreadable: rondo damage list --data DIR");
     Ok(Exit::Damaged)
 }

@@ -73,7 +73,8 @@ pub(super) fn check(
         return Ok(());
     }
     let text = format!(
-        "nothing was restored, for the cluster's keyspaces do not take everything as it was:\n  {}\nOr add --fit to restore what they allow: values that stay shorter, the latest version, no key of a missing keyspace",
+        "nothing was restored, because the backup does not fit the cluster's keyspace settings:\n  {}\nOr add \
+         --fit to restore what they allow: shorter TTLs, only the latest version, no keys of missing keyspaces",
         lines.join("\n  ")
     );
     Err(Failure::new(Exit::Refused, text))
@@ -105,15 +106,15 @@ impl Misfits {
         let mut lines = Vec::new();
         if 0 < *homeless {
             lines.push(format!(
-                "keyspace {name} is not there (keys: {homeless}): {}",
+                "keyspace {name} does not exist (keys: {homeless}): {}",
                 creation(name, policy, chains.iter().map(Chain::newest))
             ));
         }
         if 0 < *too_long {
             let most = ttl_word(keyspace.and_then(|keyspace| keyspace.ttl_max));
             lines.push(format!(
-                "keyspace {name} lets no value stay longer than {most} (values that do: {too_long}): \
-                 rondo keyspace alter {name} --ttl-max never, and set it back to {most} after the restore"
+                "keyspace {name} limits the TTL to {most} (values above it: {too_long}): rondo keyspace alter \
+                 {name} --ttl-max never, and set it back to {most} after the restore"
             ));
         }
         if 0 < *versions {

@@ -39,7 +39,7 @@ impl Groups {
                 }
                 Some(Err(name)) => {
                     self.tally.undecodable += 1;
-                    self.tally.name(format!("{name}: what the backup holds is no object"));
+                    self.tally.name(format!("{name}: the backup record is not a valid object"));
                 }
                 None => {
                     self.is_over = true;

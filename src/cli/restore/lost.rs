@@ -30,8 +30,8 @@ pub(super) fn print_losses(losses: &Losses) {
     eprint_line(format!("rondo: the backup is damaged: {records} records of it are not restored"));
     if *withheld > 0 {
         eprint_line(format!(
-            "rondo: {withheld} keys of its parents are left out too: a newer version of them may be among what is lost. \
-             To have the old ones, restore the parent behind it: what is there already stays"
+            "rondo: {withheld} keys of its parents are left out too: a newer version of them may have been \
+             lost. To get the old versions, restore the parent afterwards: existing keys are kept"
         ));
     }
 }

@@ -35,18 +35,18 @@ pub(crate) const HELP: &str = "Examples:
   rondo backup restore /backup/rondo 20261125T195117.123Z-n1 --to-data /var/lib/rondo --shards 8
 
 Through the ring (all but the last): every value is put as a client would put it, so the cluster may have any number of nodes. A
-backup is of one node; name those of all nodes with --with, and each key is merged from all of them before it is put. If they do not
-hold every key, that is said first, and the command ends with 5. It may be interrupted and repeated: what is there already is not put
+backup is of one node; list those of all nodes with --with, and each key is merged from all of them before it is put. If they do not
+hold every key, the command warns first and exits with 5. It may be interrupted and repeated: existing values are not put
 again. Values expire when they would have, or never. If the cluster's keyspaces do not allow that, the command says so before it puts
 anything.
 
-With --cluster the keyspaces, the users and the CA come back, too, so programs go on with their logins. Users that exist keep
+With --cluster the keyspaces, the users and the CA are restored too, so existing logins keep working. Users that exist keep
 their passwords and rights.
 
-Where a backup is damaged, everything else is restored, what is not is listed, and the command ends with 5. If it must be all
+Where a backup is damaged, everything else is restored, the losses are listed, and the command exits with 5. If it must be all
 or nothing, run rondo backup verify first.
 
-As a data directory (the last): for the very node that the backup is of, while it is stopped and its directory lost.";
+As a data directory (the last): only for the node that made the backup, while it is stopped and its directory lost.";
 
 /// What becomes of a key that the cluster holds already.
 #[derive(clap::ValueEnum, Clone, Copy, PartialEq, Eq, Debug)]
@@ -127,7 +127,7 @@ fn restore_cluster(chains: &[Chain], arguments: &RestoreArguments) -> Outcome {
     destination.restore_keyspaces(&settings)?;
     let exit = put::restore(destination.connect(&arguments.target)?, chains, &Selection::All, arguments)?;
     if exit == Exit::Unknown {
-        eprint_line("rondo: the users are restored when no key is refused any more");
+        eprint_line("rondo: the users will be restored once all keys are restored without being refused");
     } else {
         destination.restore_access(&settings)?;
     }
@@ -196,7 +196,7 @@ fn chain_of_node<'a>(chains: &'a [Chain], name: Option<&str>) -> Result<&'a Chai
     }
     let nodes: Vec<&str> = chains.iter().map(|chain| &chain.newest().node[..]).collect();
     let place = nodes.iter().position(|node| Some(*node) == name);
-    let what = "this backup is of several nodes; say with --name whose data directory it is";
+    let what = "this backup covers several nodes; select one with --name";
     place
         .map(|place| &chains[place])
         .ok_or_else(|| Failure::new(Exit::BadInput, format!("{what}: {}", nodes.join(", "))))

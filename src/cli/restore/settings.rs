@@ -148,8 +148,8 @@ impl Destination {
             let [every, keep] =
                 [schedule.every_seconds, schedule.keep_seconds].map(|time| ttl_word(Some(Duration::from_secs(time))));
             eprint_line(format!(
-                "rondo: the backup schedule is not restored; set it with another place than {}: \
-                 rondo backup schedule --to PLACE --every {every} --keep {keep}",
+                "rondo: the backup schedule is not restored; set it with a destination other than {}: rondo \
+                 backup schedule --to PLACE --every {every} --keep {keep}",
                 schedule.to
             ));
         }
@@ -164,7 +164,7 @@ pub(super) fn restore_keyspace(admin: &AdminAddress, keyspace: Keyspace, replace
     answer
         .words("keyspaces")
         .iter()
-        .for_each(|name| eprint_line(format!("rondo: keyspace {name} has its former settings")));
+        .for_each(|name| eprint_line(format!("rondo: the settings of keyspace {name} were restored")));
     Ok(())
 }
 

@@ -33,7 +33,7 @@ impl Staging {
         let mut names = names_in(data).map_err(BackupError::io("look at", data))?;
         names.retain(|name| name != LOST_AND_FOUND);
         if let Some(found) = names.iter().find(|name| !is_leftover(name)) {
-            let remedy = "a data directory is restored into an empty one";
+            let remedy = "the target data directory must be empty";
             return Err(BackupError::unfit(format!("{} is not empty (it holds {found:?}); {remedy}", data.display())));
         }
         names.sort_by_key(|name| name == STAGING);

@@ -61,7 +61,8 @@ pub(super) fn report(tally: &Tally, coverage: &Coverage, is_json: bool) -> Outco
     show(is_json, &object, |out| {
         writeln!(
             out,
-            "{restored} keys restored; {already} were there already, {left_alone} hold something else and were left alone"
+            "{restored} keys restored; {already} were there already, {left_alone} have a different value and \
+             were left alone"
         )?;
         writeln!(
             out,
@@ -71,13 +72,13 @@ pub(super) fn report(tally: &Tally, coverage: &Coverage, is_json: bool) -> Outco
     troubles.iter().for_each(|trouble| eprint_line(format!("rondo: {trouble}")));
     print_losses(lost);
     if *refused > 0 {
-        eprint_line("rondo: run the same command again for what was refused; what is restored is not put twice");
+        eprint_line("rondo: run the same command again to retry the refused keys; restored keys are not written twice");
     }
     Ok(match () {
         () if *refused > 0 => Exit::Unknown,
         () if *undecodable > 0 || !lost.is_empty() => Exit::Damaged,
         () if !coverage.gaps.is_empty() => {
-            eprint_line("rondo: the backups did not hold every key, as was said at the beginning");
+            eprint_line("rondo: the backups did not hold every key (see the warning above)");
             Exit::Damaged
         }
         () => Exit::Done,

@@ -148,7 +148,7 @@ impl Connections {
         };
         let idle = self.all.iter_mut().filter(|(_, connection)| is_idle(connection) && is_meant(connection));
         let idle: Vec<Ticket> = idle.map(|(client, _)| client).collect();
-        let message = "the node is stopping; ask another one".to_owned();
+        let message = "the node is stopping; try another node".to_owned();
         let error = ErrorReply { code: ErrorCode::Stopping, ends_connection: true, message };
         for client in idle {
             self.end_with(client, &error, now);

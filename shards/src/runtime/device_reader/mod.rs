@@ -101,7 +101,7 @@ impl<T> DeviceReader<T> {
         }
         DeviceReader::with_ring().or_else(|error| {
             LOGGED.call_once(|| {
-                tracing::warn!(%error, "the kernel refuses a further io_uring, so threads read the disk; raise ulimit -l");
+                tracing::warn!(%error, "cannot create another io_uring, so disk reads use threads; raise ulimit -l");
             });
             DeviceReader::with_threads(name)
         })

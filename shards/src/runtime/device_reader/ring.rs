@@ -56,7 +56,7 @@ impl Ring {
         }
         let began = Instant::now();
         if let Err(error) = self.reads.borrow_mut().submit() {
-            tracing::debug!(%error, "io_uring does not take reads now");
+            tracing::debug!(%error, "io_uring is not accepting reads");
         }
         self.note_submission(began, Instant::now());
         if self.reads.borrow_mut().has_unsubmitted() {

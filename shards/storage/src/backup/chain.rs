@@ -64,7 +64,7 @@ impl Chain {
     pub fn why_no_increment(&self, seed: u64) -> Result<Option<String>, BackupError> {
         let encrypts = self.repository.keyring().encrypts();
         if encrypts && self.keys.contains(&Wrapped::Plain) {
-            return Ok(Some("it is not encrypted; remove the plain backups when you need them no more".to_owned()));
+            return Ok(Some("it is not encrypted; remove the unencrypted backups when you no longer need them".to_owned()));
         }
         if self.keys.contains(&Wrapped::Outdated) {
             return Ok(Some("it is encrypted under a former cluster key".to_owned()));
@@ -130,14 +130,14 @@ pub(super) fn check_link(parent: &BackupManifest, child: &BackupManifest) -> Res
     let refuse = |what: String| Err(unusable(&child.id, &what));
     let face = |of: &BackupManifest| (of.cluster.clone(), of.node.clone(), of.vnode_bits, of.shards.len());
     if face(parent) != face(child) {
-        return refuse(format!("its parent {} is of another node or another number of shards", parent.id));
+        return refuse(format!("its parent {} belongs to another node or has a different number of shards", parent.id));
     }
     if parent.keyspace != child.keyspace {
-        return refuse(format!("its parent {} has another choice of keyspaces", parent.id));
+        return refuse(format!("its parent {} covers different keyspaces", parent.id));
     }
     for (before, after) in parent.shards.iter().zip(&child.shards) {
         if before.lineage != after.lineage || before.upto != after.after {
-            return refuse(format!("shard {} does not go on where its parent {} ends", after.shard, parent.id));
+            return refuse(format!("shard {} does not continue where its parent {} ends", after.shard, parent.id));
         }
     }
     Ok(())

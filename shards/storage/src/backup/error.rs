@@ -14,7 +14,7 @@ pub enum BackupError {
     #[error("{path} is damaged: {what}; use another backup, or a copy of the file", path = path.display())]
     Damaged { path: PathBuf, what: String },
     /// The job was cancelled, or the node stops.
-    #[error("it ended before it was done: it was cancelled, the node stopped, or a store failed and was opened again")]
+    #[error("it did not complete: it was cancelled, the node stopped, or a store failed and was reopened")]
     Cut,
     /// The store could not be read.
     #[error("the store of shard {shard} cannot be copied: {what}")]

@@ -210,14 +210,14 @@ impl BackupManifest {
     /// What a checksum cannot know: that names stay inside the directory, and numbers are numbers.
     fn check(&self) -> Result<(), String> {
         if self.cluster_id().is_none() || !(1..=16).contains(&self.vnode_bits) {
-            return Err("its cluster or vnode bits make no sense".to_owned());
+            return Err("its cluster or vnode bits are invalid".to_owned());
         }
         if !self.shards.iter().map(|part| part.shard).eq(0..self.shards.len() as u16) || self.shards.is_empty() {
-            return Err("its shards are not one after the other".to_owned());
+            return Err("its shards are not numbered consecutively".to_owned());
         }
         let sum = |of: fn(&RunFile) -> u64| self.runs().try_fold(0_u64, |sum, file| sum.checked_add(of(file)));
         if sum(|file| file.records).is_none() || sum(|file| file.bytes).is_none() {
-            return Err("its records or bytes are more than there can be".to_owned());
+            return Err("its record or byte count is out of range".to_owned());
         }
         for part in &self.shards {
             let mut names = part.runs.iter().enumerate();

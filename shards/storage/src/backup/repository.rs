@@ -195,7 +195,7 @@ impl Repository {
             Some(Err(error)) if !error.is_missing() || self.has(id)? => return Err(error),
             Some(Err(_)) | None => {
                 let what = format!("there is no backup {id:?} in {}", self.path().display());
-                return Err(BackupError::unfit(format!("{what}; `rondo backup list` names those that are there")));
+                return Err(BackupError::unfit(format!("{what}; `rondo backup list` lists the available backups")));
             }
         };
         let manifest = BackupManifest::decode(&bytes).map_err(|fault| match fault {
@@ -329,14 +329,16 @@ fn check_cluster(path: &Path, found: u128, expected: u128) -> Result<(), BackupE
         return Ok(());
     }
     Err(BackupError::unfit(format!(
-        "{path} belongs to cluster {found:032x}, not to {expected:032x}; use a directory of its own for each cluster",
+        "{path} belongs to cluster {found:032x}, not to {expected:032x}; use a separate directory for each \
+         cluster",
         path = path.display()
     )))
 }
 
 fn not_ours(path: &Path, found: &str) -> BackupError {
     BackupError::unfit(format!(
-        "{path} is no backup directory of rondo: it holds {found:?}; name an empty directory, or one made by `rondo backup create`",
+        "{path} is not a rondo backup directory: it holds {found:?}; use an empty directory, or one made by \
+         `rondo backup create`",
         path = path.display()
     ))
 }

@@ -112,7 +112,7 @@ impl CatalogueWriter {
             self.home.erase()
         });
         if let Err(error) = erased {
-            tracing::debug!(%error, "the files of a failed catalogue stay until a new one is opened");
+            tracing::debug!(%error, "cannot remove the files of a failed catalogue; they stay until a new one is opened");
         }
     }
 

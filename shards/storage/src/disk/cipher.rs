@@ -169,7 +169,7 @@ impl Head {
             }
         }
         if found.is_none() && version != VERSION {
-            let what = format!("it is encrypted in format version {version}, this program knows {VERSION}");
+            let what = format!("it is encrypted in format version {version}, this program supports {VERSION}");
             return Err(io::Error::new(io::ErrorKind::Unsupported, what));
         }
         Ok(match found {
@@ -302,6 +302,6 @@ mod tests {
         let mut later = head;
         PageCipher::copies().into_iter().for_each(|copy| later[copy.start + 8] = 2);
         let refused = Head::read(&later, &[one]).err().expect("it is of another version");
-        assert!(refused.to_string().contains("version 2, this program knows 1"), "{refused}");
+        assert!(refused.to_string().contains("version 2, this program supports 1"), "{refused}");
     }
 }

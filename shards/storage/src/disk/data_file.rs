@@ -21,7 +21,7 @@ const PAGE: u64 = PAGE_BYTES as u64;
 /// None of the cluster keys opens an encrypted file.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum MissingKey {
-    #[error("it is encrypted, and no cluster key was named")]
+    #[error("it is encrypted, and no cluster key was given")]
     NoKeys,
     #[error("it is encrypted under a key that {0} does not have")]
     OtherKey(String),

@@ -166,7 +166,7 @@ impl DiskFile for StdFile {
     async fn punch(&self, offset: u64, bytes: u64) -> io::Result<()> {
         let file = self.data.file();
         if file.metadata()?.nlink() != 1 {
-            return Err(io::Error::new(io::ErrorKind::ResourceBusy, "the file has other names"));
+            return Err(io::Error::new(io::ErrorKind::ResourceBusy, "the file has other hard links"));
         }
         file.try_lock().map_err(io::Error::from)?;
         let punched = self.data.punch(offset, bytes);

@@ -109,7 +109,7 @@ impl RunFilter {
             return Err("it does not begin with RONDOFIL".to_owned());
         }
         if u16_at(&bytes, 8) != VERSION {
-            return Err(format!("format version {}, this program knows {VERSION}", u16_at(&bytes, 8)));
+            return Err(format!("format version {}, this program supports {VERSION}", u16_at(&bytes, 8)));
         }
         let end = usize::try_from(u64_at(&bytes, 16)).ok().and_then(|length| length.checked_add(HEAD_BYTES));
         let Some(end) = end.filter(|end| *end <= bytes.len()) else {

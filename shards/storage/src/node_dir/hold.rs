@@ -69,7 +69,7 @@ impl Hold {
         }
         match lock_file(&self.path) {
             Ok(file) => {
-                tracing::warn!(data = %self.path.display(), "the file LOCK was removed; it is there again");
+                tracing::warn!(data = %self.path.display(), "the file LOCK was removed and has been recreated");
                 *lock = Some(file);
                 HoldState::Kept
             }

@@ -14,7 +14,7 @@ use std::path::Path;
 
 const COPIED: &str = "the data directory was copied, restored or moved to another disk since it was last used: the node takes a \
                       new incarnation; never let two copies run";
-const ONE_MISSING: &str = "one of the files identity and identity.copy was missing; it is made anew from the other";
+const ONE_MISSING: &str = "one of the files identity and identity.copy was missing; it was rebuilt from the other";
 /// Longest node name, in bytes.
 pub(super) const NAME_BYTES_MAX: usize = 255;
 /// The version of this file is the format version of the whole data directory.
@@ -112,7 +112,7 @@ impl FoundIdentity {
         let aside = run_ready(self.files.set_bad_aside(&disk(directory)?, unix_seconds))
             .map_err(DirectoryError::within(directory))?;
         let damaged = self.files.bad.iter().zip(aside).map(|((name, what), (aside, _))| {
-            format!("the file {name} was damaged ({what}): it is now {aside}, and made anew from the other copy")
+            format!("the file {name} was damaged ({what}): it was renamed to {aside} and rebuilt from the other copy")
         });
         let copied = self.is_copy.then(|| COPIED.to_owned());
         let missing = self.files.is_one_missing.then(|| ONE_MISSING.to_owned());

@@ -228,6 +228,6 @@ fn check(found: &Identity, options: &NodeDirOptions) -> Result<(), DirectoryErro
 fn unused(path: &Path) -> DirectoryError {
     let path = path.display();
     DirectoryError::Unfit(format!(
-        "{path} is empty: no node has used it yet; name the data directory of a node with --data"
+        "{path} is empty: no node has used it yet; specify the data directory of a node with --data"
     ))
 }

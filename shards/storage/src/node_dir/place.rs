@@ -33,7 +33,8 @@ pub(super) fn resolve(path: &Path) -> Result<Option<PathBuf>, DirectoryError> {
             let target = fs::read_link(path).map_err(DirectoryError::io("look at", path))?;
             let (path, target) = (path.display(), target.display());
             Err(DirectoryError::Unavailable(format!(
-                "{path} is a link to {target}, which is not there: mount or create what it means, or correct the link"
+                "{path} is a link to {target}, which does not exist: mount or create the target, or correct the \
+                 link"
             )))
         }
         Err(error) => Err(DirectoryError::io("look at", path)(error)),
@@ -41,12 +42,12 @@ pub(super) fn resolve(path: &Path) -> Result<Option<PathBuf>, DirectoryError> {
 }
 
 fn not_a_directory(path: &Path) -> DirectoryError {
-    DirectoryError::Unfit(format!("{} is not a directory; name another with --data", path.display()))
+    DirectoryError::Unfit(format!("{} is not a directory; choose another with --data", path.display()))
 }
 
 /// Like `resolve`, but fails if the directory does not exist.
 pub(super) fn resolve_used(path: &Path) -> Result<PathBuf, DirectoryError> {
-    let missing = || format!("{} is not there; name the data directory of a node with --data", path.display());
+    let missing = || format!("{} does not exist; specify the data directory of a node with --data", path.display());
     resolve(path)?.ok_or_else(|| DirectoryError::Unfit(missing()))
 }
 
@@ -76,13 +77,16 @@ pub(super) fn check_permissions(path: &Path) -> Result<Option<String>, Directory
     if mode & OTHERS_WRITE != 0 {
         let path = path.display();
         return Err(DirectoryError::Unfit(format!(
-            "everybody on this machine may write into {path} (mode {mode:04o}), and so change or destroy what is stored: chmod 700 {path}, or name a directory inside it with --data, which is then created for this user alone"
+            "all users of this machine can write to {path} (mode {mode:04o}), and so change or destroy what is \
+             stored: chmod 700 {path}, or specify a directory inside it with --data, which is then created for \
+             this user alone"
         )));
     }
     let path = path.display();
     let notice = || {
         format!(
-            "everybody on this machine may look into {path} (mode {mode:04o}) and read what is stored: chmod 700 {path}"
+            "all users of this machine can list {path} (mode {mode:04o}) and read what is stored: chmod 700 \
+             {path}"
         )
     };
     Ok((mode & OTHERS_ANY != 0).then(notice))
@@ -108,7 +112,8 @@ pub(super) fn refuse_strangers(path: &Path) -> Result<(), DirectoryError> {
         if !is_expected {
             let (path, found) = (path.display(), name.to_string_lossy());
             return Err(DirectoryError::Unfit(format!(
-                "{path} holds {found} but no identity file: it is no data directory of rondo, or its identity was lost; name an empty directory with --data, or restore the file"
+                "{path} holds {found} but no identity file: it is not a rondo data directory, or its identity \
+                 was lost; specify an empty directory with --data, or restore the file"
             )));
         }
     }

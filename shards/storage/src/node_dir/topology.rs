@@ -59,7 +59,7 @@ fn read(directory: &Path, keyring: &Keyring) -> Result<Option<Vec<u8>>, Director
     // The topology is encrypted before any other file. It lists the users, so accepting a plain one would expose the
     // data to anyone who can write to this directory.
     if keyring.encrypts() && is_plain(&text) && has_encrypted_files(directory, keyring) {
-        let what = format!("the files in {} are encrypted, but its topology is plain", directory.display());
+        let what = format!("the files in {} are encrypted, but its topology is not", directory.display());
         return Err(DirectoryError::Unfit(format!("{what}: it was replaced; {remedy}")));
     }
     Ok(Some(from_text(&text, directory, keyring)?).filter(|bytes| !bytes.is_empty()))

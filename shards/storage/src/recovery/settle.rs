@@ -127,7 +127,7 @@ async fn reserve<D: Disk>(disk: &D, wanted: u64) -> Result<u64, StorageError> {
         return Ok(wanted);
     }
     if 0 < wanted {
-        tracing::warn!("there is no room for the log's reserve");
+        tracing::warn!("not enough disk space for the log's reserve");
     }
     Ok(0)
 }

@@ -67,7 +67,7 @@ impl Footer {
             return Err(damaged(format!("checksum {found:08x}, expected {expected:08x}")));
         }
         if u16_at(bytes, 8) != VERSION {
-            let what = format!("format version {}, this program knows {VERSION}", u16_at(bytes, 8));
+            let what = format!("format version {}, this program supports {VERSION}", u16_at(bytes, 8));
             return Err(io::Error::new(io::ErrorKind::Unsupported, what));
         }
         let footer = Footer {

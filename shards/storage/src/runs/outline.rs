@@ -54,7 +54,7 @@ impl Outline {
         let length = Outline::checksum_at(bytes).filter(|_| bytes[..8] == MAGIC);
         let length = length.ok_or("it does not begin with RONDOOUT")?;
         if u16_at(bytes, 8) != VERSION {
-            return Err(format!("format version {}, this program knows {VERSION}", u16_at(bytes, 8)));
+            return Err(format!("format version {}, this program supports {VERSION}", u16_at(bytes, 8)));
         }
         if bytes.len() < length + 4 {
             return Err(format!("it has {} bytes, and should have {}", bytes.len(), length + 4));

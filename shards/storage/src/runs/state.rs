@@ -150,7 +150,7 @@ impl<D: RunDisk> StoreState<D> {
     pub(super) fn write_run<T>(&self, name: &str, write: impl FnOnce(RunWriter<D>) -> io::Result<T>) -> io::Result<T> {
         let outcome = RunWriter::create(&self.disk, name, &self.limits).and_then(write);
         if let Err(error) = remove_file(&self.disk, name) {
-            tracing::debug!(name, %error, "a half-written run stays until the next start");
+            tracing::debug!(name, %error, "cannot delete a partially written run; it stays until the next start");
         }
         outcome
     }
@@ -219,7 +219,7 @@ impl<D: RunDisk> StoreState<D> {
         let replaced: Vec<Arc<Run<D>>> = replaced.cloned().collect();
         for file in replaced.iter().flat_map(|run| [run.name.to_string()].into_iter().chain(index_files(&run.name))) {
             if let Err(error) = remove_file(&self.disk, &file) {
-                tracing::debug!(file, %error, "a replaced file stays until the next start");
+                tracing::debug!(file, %error, "cannot delete a replaced file; it stays until the next start");
             }
         }
         let mut retired = lock(&self.retired);
@@ -242,7 +242,7 @@ impl<D: RunDisk> StoreState<D> {
         drop(unused);
         for part in &oldest.parts {
             if let Err(error) = part.run.punch(&part.live) {
-                tracing::trace!(run = %part.run.name, %error, "the replaced part of a run stays on the disk");
+                tracing::trace!(run = %part.run.name, %error, "cannot free the disk space of the replaced part of a run");
             }
         }
         is_done

@@ -68,7 +68,7 @@ impl RunStore {
 
 fn compaction_loop<D: RunDisk>(state: &StoreState<D>) {
     if let Err(error) = rustix::process::setpriority_process(None, NICE) {
-        tracing::debug!(%error, "compaction keeps its priority");
+        tracing::debug!(%error, "cannot lower the priority of compaction");
     }
     let mut timeout = None;
     while state.signal.wait(timeout) {
@@ -84,7 +84,7 @@ fn compaction_loop<D: RunDisk>(state: &StoreState<D>) {
                 Ok(Compacted::NoRoom) => break Some(RETRY_INTERVAL),
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => break None,
                 Err(error) => {
-                    tracing::warn!(%error, "compaction failed; it is tried again after the next checkpoint");
+                    tracing::warn!(%error, "compaction failed; retrying after the next checkpoint");
                     break state.is_full().then_some(RETRY_INTERVAL);
                 }
             }

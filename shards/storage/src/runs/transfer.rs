@@ -135,7 +135,7 @@ impl<D: RunDisk> StoreState<D> {
                 return Ok(());
             }
         }
-        Err(io::Error::other("compaction replaced the runs of the range again and again"))
+        Err(io::Error::other("compaction kept replacing the runs of the range"))
     }
 }
 

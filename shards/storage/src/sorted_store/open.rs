@@ -53,7 +53,7 @@ impl fmt::Display for Engine {
 /// Why a name selects no engine.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum UnknownEngine {
-    #[error("no engine is called {0:?}; choose \"sled\", \"lsm\" or \"rocksdb\"")]
+    #[error("unknown engine {0:?}; choose \"sled\", \"lsm\" or \"rocksdb\"")]
     Name(String),
     /// The engine exists, but is not part of this build.
     #[error(
