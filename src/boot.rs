@@ -99,7 +99,8 @@ pub(crate) fn serve(flags: &ServeFlags) -> Outcome {
         Err(error) => return Err(error.into()),
     };
     lifecycle.enter(LifecycleStage::Serving(Box::new(node)));
-    jobs::calls::serve(Arc::clone(&lifecycle), Arc::clone(&jobs)).map_err(failed("cannot serve calls from other nodes"))?;
+    jobs::calls::serve(Arc::clone(&lifecycle), Arc::clone(&jobs))
+        .map_err(failed("cannot serve calls from other nodes"))?;
     keys.start(Arc::clone(&lifecycle)).map_err(failed("cannot compare the cluster keys"))?;
     crate::backups::schedule::start(Arc::clone(&lifecycle), Arc::clone(&jobs))
         .map_err(failed("cannot schedule backups"))?;
@@ -135,7 +136,10 @@ fn end(lifecycle: &Lifecycle, rest: Option<RestPort>, limit: Duration) -> Exit {
         tracing::warn!(cut_short, "stopped; clients must retry the unanswered requests");
     }
     if stopped.left > 0 {
-        tracing::warn!(shards = stopped.left, "stopped without waiting for all shards; the next start uses a new incarnation");
+        tracing::warn!(
+            shards = stopped.left,
+            "stopped without waiting for all shards; the next start uses a new incarnation"
+        );
         // Their threads are still at work: a library that tidies up at the end of a process would wait for them, or trip over them.
         logging::flush();
         signal_hook::low_level::exit(Exit::CutShort as i32);

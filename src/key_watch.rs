@@ -129,10 +129,14 @@ fn warnings_of(members: &[Named<'_>]) -> Vec<String> {
     }
     if 1 < by_first_key.len() {
         let groups: Vec<String> = by_first_key.values().map(|names| names.join(", ")).collect();
-        warnings.push(format!("the first cluster key differs ({}): do not remove any key yet", groups.join(" against ")));
+        warnings
+            .push(format!("the first cluster key differs ({}): do not remove any key yet", groups.join(" against ")));
     }
     for (name, report) in members.iter().filter(|(_, report)| 0 < report.plain_bytes) {
-        warnings.push(format!("{} on {name} are still unencrypted; encryption is in progress", HumanBytes(report.plain_bytes)));
+        warnings.push(format!(
+            "{} on {name} are still unencrypted; encryption is in progress",
+            HumanBytes(report.plain_bytes)
+        ));
     }
     warnings
 }

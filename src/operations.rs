@@ -77,7 +77,9 @@ fn parse_ttl(number: &Number) -> Result<Duration, String> {
     let is_whole = |number: &f64| number.fract() == 0.0 && 0.0 <= *number;
     let millis = number.as_u64().or_else(|| number.as_f64().filter(is_whole).map(|number| number as u64));
     let millis = millis.filter(|millis| *millis != 0);
-    millis.map(Duration::from_millis).ok_or_else(|| "ttl_ms must be a whole number of milliseconds, 1 or more".to_owned())
+    millis
+        .map(Duration::from_millis)
+        .ok_or_else(|| "ttl_ms must be a whole number of milliseconds, 1 or more".to_owned())
 }
 
 fn one_of(name: &str, text: Option<String>, base64: Option<String>) -> Result<Option<Vec<u8>>, String> {

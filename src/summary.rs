@@ -118,9 +118,10 @@ fn no_quorum(what: &str, is_counted: bool, absent: &Names<'_>, partition: Option
     match partition {
         Some(partition) if absent.0.is_empty() => (format!("{what}: {partition}."), PARTITION_REMEDY.to_owned()),
         Some(partition) => (format!("{what}: {} unreachable, and {partition}.", absent.are()), start),
-        None if absent.0.is_empty() => {
-            (format!("{what}: too many replicas are missing data."), "Wait until they are repaired from the other replicas.".into())
-        }
+        None if absent.0.is_empty() => (
+            format!("{what}: too many replicas are missing data."),
+            "Wait until they are repaired from the other replicas.".into(),
+        ),
         None if is_counted => (format!("{what}: {} unreachable.", absent.are()), start),
         None => (
             format!("{what}: {} unreachable, and other replicas are leaving or lack data.", absent.are()),
@@ -284,8 +285,7 @@ mod tests {
     fn when_all_is_well_there_is_nothing_to_do() {
         check([(WELL, IN_SYNC)], 0, "All is well: the node is up and no data is missing.", "");
         check([(WELL, IN_SYNC); 3], 0, "All is well: 3 nodes answer and are in sync.", "");
-        let text =
-            "All is well: 4 nodes answer and are in sync. No keys are stored on n4: run `rondo cluster add` to rebalance.";
+        let text = "All is well: 4 nodes answer and are in sync. No keys are stored on n4: run `rondo cluster add` to rebalance.";
         check([(WELL, IN_SYNC); 4], 0, text, "");
     }
 
@@ -294,7 +294,11 @@ mod tests {
         use Trouble::*;
         check_one(ShardSilent, "A shard of n2 does not answer.", "Check the load");
         check_one(DiskFailing, "The disk of n2 is failing, and writes are refused there.", "Check the kernel log");
-        check_one(DiskStalled, "The disk of n2 does not answer, and writes are refused there.", "Find out what is blocking it");
+        check_one(
+            DiskStalled,
+            "The disk of n2 does not answer, and writes are refused there.",
+            "Find out what is blocking it",
+        );
         check_one(DiskFull, "The disk of n2 is full and accepts only deletes.", "Delete data");
         let clock = "The clock of n2 differs from the other nodes by more than 500ms, and writes are refused there.";
         check_one(ClockApart, clock, "Repair the time synchronisation");
@@ -303,8 +307,16 @@ mod tests {
             "The clock of n2 was ahead and has been set back: writes are refused there until it has caught up.",
             "Wait for",
         );
-        check_one(NonVoting, "n2 is still receiving data and has no vote on registers yet.", "Wait, and do not restart any other");
-        check_one(Unknown, "n2 reports a problem that this version of rondo does not know.", "Run `rondo status --admin ADDR` for that node");
+        check_one(
+            NonVoting,
+            "n2 is still receiving data and has no vote on registers yet.",
+            "Wait, and do not restart any other",
+        );
+        check_one(
+            Unknown,
+            "n2 reports a problem that this version of rondo does not know.",
+            "Run `rondo status --admin ADDR` for that node",
+        );
         check_one(StoreDown, "The sorted store of n2 is down and being reopened.", "Wait; if this persists");
         check_one(OutOfReach, "n2 is unreachable; all keys keep their quorum.", "Start n2 again");
         check_one(Stopping, "n2 is stopping.", "Start it again after it has stopped");

@@ -73,7 +73,8 @@ impl Connection {
             Ok(opened) => opened?,
             Err(_) => return Err(unreachable(&address, "the handshake did not complete within 2 s")),
         };
-        let routing = opened.session.welcome().cloned().ok_or_else(|| unreachable(&address, "no handshake response"))?;
+        let routing =
+            opened.session.welcome().cloned().ok_or_else(|| unreachable(&address, "no handshake response"))?;
         let (commands, queue) = mpsc::channel(QUEUED_PER_CONNECTION_MAX);
         tokio::spawn(Task::new(opened, address.clone(), queue, metrics.count_connection()).run());
         Ok((Connection { address, commands }, routing))

@@ -256,7 +256,9 @@ fn words_of(refusal: Refusal) -> (&'static str, &'static str) {
         Refusal::Unreadable => ("unreadable", "the node could not read the stored bytes; try another node"),
         Refusal::Stopping => ("stopping", "the node is stopping; try another node"),
         Refusal::BadRequest => ("bad_request", "the request is not valid"),
-        Refusal::ReplyFull => ("reply_full", "the reply is too large to include this key; request it in a smaller batch"),
+        Refusal::ReplyFull => {
+            ("reply_full", "the reply is too large to include this key; request it in a smaller batch")
+        }
         Refusal::EpochTooOld => {
             ("epoch_too_old", "the node does not have the current cluster topology yet; try another node")
         }
@@ -265,16 +267,12 @@ fn words_of(refusal: Refusal) -> (&'static str, &'static str) {
             "the keyspace does not support this operation: use change for registers, and put or delete for \
              other keyspaces",
         ),
-        Refusal::NotRemembered => (
-            "not_remembered",
-            "the change may already have been applied; get the key to check its value",
-        ),
-        Refusal::BadTtl => {
-            ("bad_ttl", "the TTL exceeds the keyspace's maximum; rondo keyspace list shows the limit")
+        Refusal::NotRemembered => {
+            ("not_remembered", "the change may already have been applied; get the key to check its value")
         }
-        Refusal::HintsFull => (
-            "hints_full",
-            "replicas are down, and the hint storage for them is full; bring them back, or try later",
-        ),
+        Refusal::BadTtl => ("bad_ttl", "the TTL exceeds the keyspace's maximum; rondo keyspace list shows the limit"),
+        Refusal::HintsFull => {
+            ("hints_full", "replicas are down, and the hint storage for them is full; bring them back, or try later")
+        }
     }
 }

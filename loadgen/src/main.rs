@@ -109,14 +109,20 @@ impl TimedArguments {
 
 fn find_peak(timed: &TimedArguments) -> io::Result<bool> {
     if timed.run.slo.is_empty() {
-        return Err(io::Error::other("specify the objectives that a rate must meet, as in --slo p99=10ms --slo errors=0.1%"));
+        return Err(io::Error::other(
+            "specify the objectives that a rate must meet, as in --slo p99=10ms --slo errors=0.1%",
+        ));
     }
     let measure = |rate| measure(timed.plan(Some(rate))?);
     let Peak { rate, best, trials } = find_peak::find(timed.first_rate()?, measure, find_peak::judge)?;
     let is_interrupted = interrupt::is_interrupted();
     let (Some(rate), Some(measured)) = (rate, best) else {
         let document = json!({ "peak_per_second": Value::Null, "trials": trials, "is_interrupted": is_interrupted });
-        let found = if is_interrupted { "interrupted before any rate met the objectives" } else { "no rate meets the objectives" };
+        let found = if is_interrupted {
+            "interrupted before any rate met the objectives"
+        } else {
+            "no rate meets the objectives"
+        };
         publish(&timed.common, &format!("{found}\n"), document)?;
         return Ok(false);
     };

@@ -97,8 +97,9 @@ impl OwnCost {
             return Some(format!("a thread was busy all the time; {waited}"));
         }
         let (lag, latency) = (tally.lag(99.0)?, tally.latency(None, 99.0)?);
-        (lag > latency.mul_f64(LAG_SHARE_MAX))
-            .then(|| format!("requests were sent up to {lag:.2?} late (p99), which is included in the latencies; {waited}"))
+        (lag > latency.mul_f64(LAG_SHARE_MAX)).then(|| {
+            format!("requests were sent up to {lag:.2?} late (p99), which is included in the latencies; {waited}")
+        })
     }
 }
 

@@ -122,7 +122,9 @@ impl<'a> Watch<'a> {
                 }
                 Ok(Report::Failed(error)) => return Err(error),
                 Ok(Report::Ready) => {}
-                Err(_) if heard_at.elapsed() > SILENCE_MAX => return Err(io::Error::other("the worker threads stopped responding")),
+                Err(_) if heard_at.elapsed() > SILENCE_MAX => {
+                    return Err(io::Error::other("the worker threads stopped responding"));
+                }
                 Err(_) => continue,
             }
             heard_at = Instant::now();

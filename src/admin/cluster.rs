@@ -148,7 +148,9 @@ fn obey(node: &Node, order: ClusterOrder) -> Result<Value, Refusal> {
         ClusterOrder::Advise => return advice::advise(&topology, &node.status()),
         ClusterOrder::Abort => Change::Abort,
         ClusterOrder::Remove { name } if is_there(node, &name) => {
-            return Err(conflict(format!("{name} is still running: use `rondo cluster leave`, which removes it automatically")));
+            return Err(conflict(format!(
+                "{name} is still running: use `rondo cluster leave`, which removes it automatically"
+            )));
         }
         ClusterOrder::Remove { name } => Change::Remove { name },
         ClusterOrder::CreateKeyspace(order) => {

@@ -43,16 +43,14 @@ fn accept_at(node: &Node, order: AcceptOrder) -> Result<Json<Value>, Refusal> {
         return Err(conflict(format!("nothing is missing in virtual node {whole}")));
     }
     if let Some(VNode(healing)) = vnodes.difference(&before.for_absent).next() {
-        let why = "is being repaired from reachable nodes; wait for the repair, or stop a node that is permanently lost";
+        let why =
+            "is being repaired from reachable nodes; wait for the repair, or stop a node that is permanently lost";
         return Err(conflict(format!("virtual node {healing} {why}")));
     }
     if vnodes.is_empty() {
         return Err(conflict("no missing data on this node is waiting for an unreachable node"));
     }
-    tracing::warn!(
-        vnodes = vnodes.len(),
-        "an operator accepted the loss of data held only by unreachable nodes"
-    );
+    tracing::warn!(vnodes = vnodes.len(), "an operator accepted the loss of data held only by unreachable nodes");
     let accepted: Vec<VNode> = vnodes.into_iter().collect();
     let after = look(Some(RepairCommand::AcceptLoss { vnodes: accepted.clone() }))?;
     let served = accepted.iter().filter(|vnode| !after.all.contains(vnode)).count();

@@ -78,7 +78,9 @@ pub(super) async fn pass(State(at): State<RouteGuard>, request: Request, next: N
     }
     // The limit covers processing, not the wait for the body.
     let Ok(Ok(body)) = timeout(ADMIN_REQUEST_WITHIN, to_bytes(body, ORDER_BYTES_MAX)).await else {
-        let text = format!("an admin request must have at most {ORDER_BYTES_MAX} bytes and arrive within {ADMIN_REQUEST_WITHIN:?}");
+        let text = format!(
+            "an admin request must have at most {ORDER_BYTES_MAX} bytes and arrive within {ADMIN_REQUEST_WITHIN:?}"
+        );
         return refusal(StatusCode::BAD_REQUEST, text).into_response();
     };
     let Ok(_place) = guard.places.try_acquire() else {

@@ -45,7 +45,8 @@ pub(super) async fn restore(State(admin): State<Admin>, Order(order): Order<Rest
 fn obey(node: &Node, order: &RestoreOrder) -> Result<Value, Refusal> {
     let settings = STANDARD.decode(&order.settings).ok().and_then(|bytes| ClusterSettings::decode(bytes.into()).ok());
     let settings = settings.filter(|settings| settings.access.authorities.iter().all(is_authority));
-    let settings = settings.ok_or_else(|| refusal(StatusCode::BAD_REQUEST, "the request does not contain valid backup settings"))?;
+    let settings = settings
+        .ok_or_else(|| refusal(StatusCode::BAD_REQUEST, "the request does not contain valid backup settings"))?;
     let mut keyspaces = Vec::new();
     for keyspace in settings.keyspaces {
         let name = keyspace.name.clone();

@@ -47,7 +47,8 @@ impl AdminSocket {
         }
         let path = data.join(NAME);
         let opened = listen_at(&path).and_then(|listener| Ok((listener, AdminSocket::at(path.clone())?)));
-        let opened = opened.inspect_err(|why| tracing::warn!(path = %path.display(), %why, "cannot open the admin socket"));
+        let opened =
+            opened.inspect_err(|why| tracing::warn!(path = %path.display(), %why, "cannot open the admin socket"));
         opened.ok()
     }
 

@@ -114,8 +114,9 @@ fn clients_without_login(status: &NodeStatus) -> Value {
 /// The access after an order, and what the caller is told.
 fn changed(topology: &Topology, order: UserOrder) -> Result<(Access, Value), Refusal> {
     let mut access = topology.access.clone();
-    let unknown =
-        |name: &str| refusal(StatusCode::NOT_FOUND, format!("there is no user {name}; rondo user list lists all users"));
+    let unknown = |name: &str| {
+        refusal(StatusCode::NOT_FOUND, format!("there is no user {name}; rondo user list lists all users"))
+    };
     let answer = match order {
         UserOrder::Create(order) => {
             if access.user(&order.name).is_some() {
@@ -145,7 +146,9 @@ fn changed(topology: &Topology, order: UserOrder) -> Result<(Access, Value), Ref
         order @ (UserOrder::RenewCa | UserOrder::AddCa | UserOrder::RetireCa) => {
             match (order, access.authorities.len() < AUTHORITIES_MAX) {
                 (UserOrder::RetireCa, true) => {
-                    return Err(conflict("there is no second certificate authority: `rondo cluster ca --add` creates one"));
+                    return Err(conflict(
+                        "there is no second certificate authority: `rondo cluster ca --add` creates one",
+                    ));
                 }
                 (_, true) => access.authorities.push(authority()?),
                 (UserOrder::AddCa, false) => {}

@@ -94,8 +94,9 @@ fn change_ca(admin: &AdminAddress, order: &str) -> Result<String, Failure> {
         }
         std::thread::sleep(CA_LOOK_INTERVAL);
     }
-    let what =
-        format!("the certificate authorities were updated, but {admin} has not received them yet: run `rondo \
-            cluster ca` later");
+    let what = format!(
+        "the certificate authorities were updated, but {admin} has not received them yet: run `rondo \
+            cluster ca` later"
+    );
     Err(Failure::new(Exit::Unknown, what))
 }

@@ -145,7 +145,10 @@ fn accept(data: &Path, keyring: &Keyring, yes: bool, json: bool) -> Outcome {
     accepted?;
     show(json, &json!({ "data": data.display().to_string(), "accepted": &shards }), |out| {
         let count = shards.iter().flat_map(|shard| shard.list("wounds")).count();
-        writeln!(out, "{count} wounds are accepted: their keys return the remaining data, or are absent if there is none")
+        writeln!(
+            out,
+            "{count} wounds are accepted: their keys return the remaining data, or are absent if there is none"
+        )
     })
 }
 

@@ -122,7 +122,8 @@ pub(crate) fn json_of(server: &AdminAddress, answer: HttpAnswer) -> Result<Value
 pub(crate) fn post(server: &AdminAddress, path: &str, order: &Value) -> Result<HttpAnswer, Failure> {
     let login = login()?;
     let request = request(Method::POST, path, server, &login, Some(order))?;
-    let unknown = |error| format!("{server} received the command but did not respond: {error}; check whether it took effect");
+    let unknown =
+        |error| format!("{server} received the command but did not respond: {error}; check whether it took effect");
     let answer = exchange(server, &login, request, ORDER_WITHIN)?;
     answer.map_err(|error| Failure::new(Exit::Unknown, unknown(error)))
 }

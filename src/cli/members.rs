@@ -48,10 +48,8 @@ pub(crate) enum ClusterCommand {
     #[command(after_help = REPLACE_HELP)]
     Replace(NodeOrder<ReplaceOrder>),
     /// Change the rack of a member
-    #[command(
-        after_help = "Example:\n  rondo cluster set-rack n4 zone-b\n\nKeys move so that their copies are in \
-            different racks again."
-    )]
+    #[command(after_help = "Example:\n  rondo cluster set-rack n4 zone-b\n\nKeys move so that their copies are in \
+            different racks again.")]
     SetRack(NodeOrder<RackOrder>),
     /// Continue without permanently lost members, when too few are left to agree on changes
     #[command(after_help = recovery::HELP)]

@@ -40,8 +40,11 @@ pub(super) fn print(out: &mut dyn Write, said: &Value) -> io::Result<()> {
     }
     let (vnodes, below, gone) = (&said["vnodes"], &said["vnodes_below_quorum"], &said["vnodes_without_copy"]);
     if *below != 0 {
-        writeln!(out, "Of {vnodes} virtual nodes {below} have lost most of their copies, and {gone} of these have \
-            lost all copies.")?;
+        writeln!(
+            out,
+            "Of {vnodes} virtual nodes {below} have lost most of their copies, and {gone} of these have \
+            lost all copies."
+        )?;
         let keys = match is_written_off {
             true => "They are served from the remaining copies: writes held only by the lost nodes are lost.",
             false => {

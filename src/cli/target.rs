@@ -86,8 +86,10 @@ impl Target {
                 Error::Unreachable { reason, .. } if reason.contains("welcome") => {
                     "is it the port for clients (7600 by default), and not that for HTTP?"
                 }
-                _ => "is the node running? Set its address with --addr; `rondo dev` starts a cluster to try \
-                    things out",
+                _ => {
+                    "is the node running? Set its address with --addr; `rondo dev` starts a cluster to try \
+                    things out"
+                }
             };
             Failure::new(exit, format!("{message}\n  {remedy}"))
         })

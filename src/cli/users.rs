@@ -154,7 +154,10 @@ fn list(target: &AdminTarget) -> Outcome {
     let access = http_client::json_of(&admin, known(&admin, http_client::get(&admin, USERS_PATH)?)?)?;
     show(target.json, &access, |out| {
         if access["anonymous"] == true {
-            writeln!(out, "Clients without a login may do everything. `rondo user remove anonymous` requires a login.")?;
+            writeln!(
+                out,
+                "Clients without a login may do everything. `rondo user remove anonymous` requires a login."
+            )?;
         }
         print_users(out, access.list("users"))
     })

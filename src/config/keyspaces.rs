@@ -58,9 +58,8 @@ fn resolve_one(keys: &KeyspaceKeys, place: &str, problems: &mut Problems) -> Key
         problems.add(&format!("{place}.name"), what, remedy);
     }
     if let Some(word) = &keys.policy {
-        let unknown = || {
-            (format!("unknown conflict policy {word:?}"), "choose \"lww\", \"siblings\" or \"register\"".to_owned())
-        };
+        let unknown =
+            || (format!("unknown conflict policy {word:?}"), "choose \"lww\", \"siblings\" or \"register\"".to_owned());
         let policy = parse_policy(word).ok_or_else(unknown);
         keyspace.policy = problems.take(&format!("{place}.policy"), policy).unwrap_or(keyspace.policy);
     }

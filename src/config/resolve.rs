@@ -193,7 +193,11 @@ fn resolve_certificate(keys: &Keys, problems: &mut Problems) -> Arc<ServerCertif
     match (path(&keys.tls_cert), path(&keys.tls_key)) {
         (Some(chain), Some(key)) => {
             if let Err(error) = certificate.use_files(CertificateFiles { certificate: chain, key }) {
-                problems.add("tls-cert", error, "set tls-cert to a certificate with its chain, and tls-key to its private key");
+                problems.add(
+                    "tls-cert",
+                    error,
+                    "set tls-cert to a certificate with its chain, and tls-key to its private key",
+                );
             }
         }
         (None, None) => {}
@@ -223,7 +227,11 @@ fn resolve_data(keys: &Keys, problems: &mut Problems) -> PathBuf {
     if keys.data.is_none() {
         problems.add("data", "no data directory is set", "pass --data DIR, or set data = \"DIR\" in the file");
     } else if data.as_os_str().is_empty() {
-        problems.add("data", "the path of the data directory is empty", "specify a directory; it is created if it is absent");
+        problems.add(
+            "data",
+            "the path of the data directory is empty",
+            "specify a directory; it is created if it is absent",
+        );
     } else if data.exists() && !data.is_dir() {
         let what = format!("{} is not a directory", data.display());
         problems.add("data", what, "specify a directory, or remove the file");
@@ -279,10 +287,13 @@ fn check_listeners(keys: &Keys, places: &[(&str, &ListenAt)], problems: &mut Pro
     for (index, (key, ListenAt { first: address, .. })) in places.iter().enumerate() {
         // The addresses after the first are always loopback.
         if !address.ip().is_loopback() && !keys.insecure_no_auth && !has_cluster_key {
-            let what =
-                format!("{address} is reachable from other machines, and no cluster-key-file is set");
-            problems.add(key, what, "pass --cluster-key-file FILE, or listen on 127.0.0.1; --insecure-no-auth lets \
-                anyone read and write everything");
+            let what = format!("{address} is reachable from other machines, and no cluster-key-file is set");
+            problems.add(
+                key,
+                what,
+                "pass --cluster-key-file FILE, or listen on 127.0.0.1; --insecure-no-auth lets \
+                anyone read and write everything",
+            );
         }
         if address.port() != 0 && places[..index].iter().any(|(_, place)| place.first == *address) {
             let what = format!("{address} is used for two purposes");
@@ -314,7 +325,11 @@ fn check_advertised(keys: &Keys, listen: SocketAddr, peer_listen: SocketAddr, pr
         };
         if let Some(told) = told.filter(|told: &SocketAddr| told.ip().is_unspecified()) {
             let what = format!("{who} would be told to connect to {told}, which is not an address that they can reach");
-            problems.add(at, what, format!("pass --{key} ADDR:PORT with an address of this machine that they can reach"));
+            problems.add(
+                at,
+                what,
+                format!("pass --{key} ADDR:PORT with an address of this machine that they can reach"),
+            );
         }
     }
 }

@@ -171,7 +171,9 @@ fn stay(children: &mut Vec<Child>, stop: &flume::Receiver<&'static str>) {
                 eprint_line(format!("\n{name} has left the cluster and exited. Its data is no longer needed:"));
                 eprint_line(format!("  rm -r {data}"));
             } else {
-                eprint_line(format!("\n{name} has ended ({how}). The others keep serving as long as the quorum allows."));
+                eprint_line(format!(
+                    "\n{name} has ended ({how}). The others keep serving as long as the quorum allows."
+                ));
                 eprint_line(format!("To restart it, in another terminal:\n  {}", node.restart_command()));
             }
             false

@@ -27,7 +27,11 @@ pub(super) fn run(lifecycle: &Lifecycle, order: &PruneOrder, job: &Job) -> Ended
     };
     pruned().map_or_else(Ended::failed, |pruned| Ended {
         state: JobState::Done,
-        message: pruned.unjudged.first().map(|first| format!("unreadable backups are kept: {first}")).unwrap_or_default(),
+        message: pruned
+            .unjudged
+            .first()
+            .map(|first| format!("unreadable backups are kept: {first}"))
+            .unwrap_or_default(),
         result: json!({ "removed": pruned.removed.len(), "bytes": pruned.bytes, "kept": pruned.kept }),
     })
 }

@@ -117,11 +117,7 @@ const REQUESTS: &[Family] = &[
 
 const CONNECTIONS: &[Family] = &[
     gauge("rondo_connections_open", "Connections of clients", Shard(|s| s.connections as u64)),
-    counter(
-        "rondo_connections_opened_total",
-        "Client connections accepted",
-        Shard(|s| s.report.clients.opened),
-    ),
+    counter("rondo_connections_opened_total", "Client connections accepted", Shard(|s| s.report.clients.opened)),
     counter(
         "rondo_connections_refused_total",
         "Connections refused because of the connection limit",

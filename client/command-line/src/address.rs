@@ -54,9 +54,9 @@ pub fn host_and_port(typed: &str, default_port: u16) -> Result<String, String> {
     let host = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
     let port = match port {
         None => default_port,
-        Some(port) => {
-            port.parse().map_err(|_| format!("{port:?} is not a valid port: write HOST:PORT, the port from 1 to 65535"))?
-        }
+        Some(port) => port
+            .parse()
+            .map_err(|_| format!("{port:?} is not a valid port: write HOST:PORT, the port from 1 to 65535"))?,
     };
     if host.is_empty() || host.contains(|c: char| c.is_whitespace() || "/@[]".contains(c)) {
         return Err(format!("{host:?} is not a valid host: write HOST:PORT, such as localhost:{default_port}"));

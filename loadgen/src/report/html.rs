@@ -19,8 +19,7 @@ pub(crate) fn write(results: &[PathBuf], page: &Path) -> io::Result<()> {
 }
 
 fn read(path: &Path) -> io::Result<Value> {
-    let wrong =
-        |what: String| io::Error::other(format!("{}: {what}; pass files written by --json", path.display()));
+    let wrong = |what: String| io::Error::other(format!("{}: {what}; pass files written by --json", path.display()));
     let text = read_text_file(path, RESULT_BYTES_MAX).map_err(|error| wrong(error.to_string()))?;
     let mut run: Value = serde_json::from_str(&text).map_err(|error| wrong(error.to_string()))?;
     if run["get"].is_null() && run["steps"].is_null() {

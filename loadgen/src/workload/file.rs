@@ -120,8 +120,10 @@ impl FromStr for WorkloadFile {
         let text = read_text_file(&expand_home(Path::new(name))?, WORKLOAD_BYTES_MAX).map_err(|error| match error {
             TextFileError::Io(error) => {
                 let presets = PRESETS.map(|(preset, _)| preset).join(", ");
-                format!("{error}; it is not a preset either: the presets are {presets} (E needs scans, which rondo \
-                    does not support)")
+                format!(
+                    "{error}; it is not a preset either: the presets are {presets} (E needs scans, which rondo \
+                    does not support)"
+                )
             }
             error => error.to_string(),
         })?;

@@ -272,8 +272,10 @@ impl Shard {
             return reject(RejectReason::OtherCluster, message);
         }
         if topology.has_keys() && member.key.is_none() {
-            let message =
-                format!("the links of this cluster use TLS, and {} does not support it: upgrade that node", member.name);
+            let message = format!(
+                "the links of this cluster use TLS, and {} does not support it: upgrade that node",
+                member.name
+            );
             return reject(RejectReason::Version, message);
         }
         let is_known =
@@ -288,7 +290,10 @@ impl Shard {
         let is_other = |known: &Member| known.disk != member.disk || topology.has_keys() && known.key != member.key;
         if known.is_some_and(|known| is_other(known) && is_at_work(known.id())) {
             let remedy = "choose another name with --name, or stop that node first";
-            return reject(RejectReason::NameTaken, format!("a member called {} is already running: {remedy}", member.name));
+            return reject(
+                RejectReason::NameTaken,
+                format!("a member called {} is already running: {remedy}", member.name),
+            );
         }
         let is_expected = |node| control.gossip.said_by(node).is_none() && now.instant - control.adopted < HEARD_WITHIN;
         if known.is_some_and(|known| is_other(known) && is_expected(known.id())) {

@@ -193,7 +193,9 @@ fn found_with(
         };
         if *cluster != newcomer.request.cluster {
             let own = &newcomer.request.cluster;
-            return Err(format!("{address} is configured for cluster {cluster}, and this node for {own}: correct `cluster`"));
+            return Err(format!(
+                "{address} is configured for cluster {cluster}, and this node for {own}: correct `cluster`"
+            ));
         }
         match members.iter().find(|known| known.name == member.name) {
             Some(known) if known.disk != member.disk => {

@@ -73,10 +73,7 @@ fn move_vnodes(config: &NodeConfig, directory: &mut NodeDir, on_step: OnStep<'_>
 /// After a loss, assigned dots may be forgotten. A new incarnation prevents that they are assigned again.
 pub(crate) fn renew_incarnation(directory: &mut NodeDir) -> Result<(), StartError> {
     let incarnation = directory.renew_incarnation(unix_time().as_secs())?;
-    tracing::info!(
-        incarnation,
-        "the data directory is new or incomplete: the node takes a new incarnation"
-    );
+    tracing::info!(incarnation, "the data directory is new or incomplete: the node takes a new incarnation");
     Ok(())
 }
 

@@ -422,7 +422,9 @@ impl Node {
     fn first_failure(&self) -> StartError {
         match self.failures.recv_timeout(FAILURE_REPORT_LIMIT) {
             Ok(ShardFailure { shard, reason }) => StartError::Executor { shard, reason },
-            Err(_) => StartError::Executor { shard: ShardIndex(0), reason: "it exited without reporting a reason".to_owned() },
+            Err(_) => {
+                StartError::Executor { shard: ShardIndex(0), reason: "it exited without reporting a reason".to_owned() }
+            }
         }
     }
 

@@ -22,8 +22,10 @@ pub enum StartError {
     #[error(transparent)]
     Directory(#[from] DirectoryError),
     /// The virtual nodes could not be moved to the configured number of shards.
-    #[error("cannot move the vnodes of {from} shards to {to}: {error}. Start with --shards {from} to keep the \
-        current layout")]
+    #[error(
+        "cannot move the vnodes of {from} shards to {to}: {error}. Start with --shards {from} to keep the \
+        current layout"
+    )]
     Move {
         /// Shards that the directory has.
         from: u16,

@@ -217,7 +217,11 @@ pub(crate) fn keep(
             }
             TopologyTask::Adopt(topology) => match topology.view(me) {
                 Ok(view) => {
-                    tracing::info!(epoch = view.epoch, members = topology.members.len(), "the cluster topology changed");
+                    tracing::info!(
+                        epoch = view.epoch,
+                        members = topology.members.len(),
+                        "the cluster topology changed"
+                    );
                     outlook.adopt(view, &mesh);
                 }
                 Err(error) => tracing::error!(%error, "the agreed topology is not a valid ring"),

@@ -154,9 +154,7 @@ fn describe_missing_key(path: &Path, missing: &MissingKey) -> String {
     let path = path.display();
     match missing {
         MissingKey::NoKeys => {
-            format!(
-                "{path} is encrypted: pass the cluster key with --cluster-key-file; nothing was changed"
-            )
+            format!("{path} is encrypted: pass the cluster key with --cluster-key-file; nothing was changed")
         }
         MissingKey::OtherKey(file) => {
             format!(

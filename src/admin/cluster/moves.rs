@@ -86,9 +86,14 @@ pub(super) fn judge(topology: &Topology, then: &Topology, status: &NodeStatus) -
             let (lost, all) = (found.vnodes_below_quorum - now.vnodes_below_quorum, topology.vnode_bits.count());
             let remedy = match &absent[..] {
                 [] => "some nodes still lack keys: wait until `rondo status` reports that all are in sync".to_owned(),
-                absent => format!("{} does not answer: start it again, or run `rondo cluster leave` for it first", absent.join(", ")),
+                absent => format!(
+                    "{} does not answer: start it again, or run `rondo cluster leave` for it first",
+                    absent.join(", ")
+                ),
             };
-            return Err(conflict(format!("{lost} of {all} virtual nodes would have no quorum afterwards, because {remedy}")));
+            return Err(conflict(format!(
+                "{lost} of {all} virtual nodes would have no quorum afterwards, because {remedy}"
+            )));
         }
         let is_known = |refused: &&RefusedDefault| topology.keyspace(&refused.keyspace).is_some();
         if let Some(refused) = found.refused.difference(&now.refused).find(is_known) {

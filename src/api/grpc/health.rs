@@ -36,7 +36,9 @@ impl Health for HealthOfNode {
     async fn check(&self, request: Request<HealthCheckRequest>) -> Result<Response<HealthCheckResponse>, Status> {
         match request.get_ref().service.as_str() {
             "" | "rondo.v1.KV" => Ok(Response::new(response_of(status_of(&self.0)))),
-            other => Err(Status::not_found(format!("unknown service {other}; use rondo.v1.KV or an empty service name"))),
+            other => {
+                Err(Status::not_found(format!("unknown service {other}; use rondo.v1.KV or an empty service name")))
+            }
         }
     }
 

@@ -120,7 +120,9 @@ fn condition_of(
         Some(Holds::Context(context)) => (Some(Condition::Unchanged), Context::from_bytes(context)),
         Some(Holds::Value(value)) => (Some(Condition::Value(value)), seen),
         Some(Holds::Nothing(false)) | None => {
-            return Err(Problem::bad_request("only_if is empty: set its field `nothing` to true, or set a context or a value"));
+            return Err(Problem::bad_request(
+                "only_if is empty: set its field `nothing` to true, or set a context or a value",
+            ));
         }
     })
 }

@@ -26,7 +26,11 @@ pub(super) fn accept(admin: &AdminAddress, vnodes: Option<&[u16]>, is_sure: bool
     }
     let accepted = http_client::order(admin, "/admin/damage/accept", &json!({ "vnodes": vnodes }))?;
     show(is_json, &accepted, |out| {
-        writeln!(out, "{} virtual nodes are served again, without the data held only by the lost node", accepted["served"])?;
+        writeln!(
+            out,
+            "{} virtual nodes are served again, without the data held only by the lost node",
+            accepted["served"]
+        )?;
         match accepted.number("still_filled") {
             0 => Ok(()),
             rest => writeln!(out, "{rest} more follow once they are repaired from the reachable nodes"),
@@ -57,7 +61,11 @@ fn describe(out: &mut dyn Write, admin: &AdminAddress, damage: &Value) -> io::Re
     let uncertain = damage.list("uncertain");
     for range in uncertain.iter().take(VNODES_NAMED) {
         let (from, to) = (range.text("from"), range.text("to"));
-        writeln!(out, "virtual node {}, tokens {from} to {to}: two replicas lost data at the same time", range["vnode"])?;
+        writeln!(
+            out,
+            "virtual node {}, tokens {from} to {to}: two replicas lost data at the same time",
+            range["vnode"]
+        )?;
     }
     if let more @ 1.. = uncertain.len().saturating_sub(VNODES_NAMED) {
         writeln!(out, "… and {more} more, which --json lists")?;

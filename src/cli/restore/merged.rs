@@ -58,7 +58,8 @@ impl Merged {
     pub(super) fn open(chains: &[Chain], selection: &Selection<'_>) -> Result<Merged, Failure> {
         let cluster = chains.first().map(|chain| chain.newest().cluster.clone()).unwrap_or_default();
         if let Some(other) = chains.iter().map(Chain::newest).find(|manifest| manifest.cluster != cluster) {
-            let text = format!("{} belongs to cluster {}, but the first backup belongs to {cluster}", other.id, other.cluster);
+            let text =
+                format!("{} belongs to cluster {}, but the first backup belongs to {cluster}", other.id, other.cluster);
             return Err(Failure::new(Exit::BadInput, text));
         }
         let mut merged = Merged {

@@ -64,7 +64,9 @@ impl Chain {
     pub fn why_no_increment(&self, seed: u64) -> Result<Option<String>, BackupError> {
         let encrypts = self.repository.keyring().encrypts();
         if encrypts && self.keys.contains(&Wrapped::Plain) {
-            return Ok(Some("it is not encrypted; remove the unencrypted backups when you no longer need them".to_owned()));
+            return Ok(Some(
+                "it is not encrypted; remove the unencrypted backups when you no longer need them".to_owned(),
+            ));
         }
         if self.keys.contains(&Wrapped::Outdated) {
             return Ok(Some("it is encrypted under a former cluster key".to_owned()));

@@ -75,7 +75,8 @@ impl Verified {
     fn foreign(&mut self, directory: &Path, manifest: &BackupManifest, mut names: Vec<String>) {
         names.retain(|name| name != MANIFEST && manifest.runs().all(|file| file.name != *name));
         names.sort();
-        let foreign = |name: &String| format!("{} is foreign: it does not belong to this backup", directory.join(name).display());
+        let foreign =
+            |name: &String| format!("{} is foreign: it does not belong to this backup", directory.join(name).display());
         self.problems.extend(names.iter().map(foreign));
     }
 

@@ -18,7 +18,9 @@ pub enum SortedStoreError {
 impl SortedStoreError {
     pub(crate) fn failed(path: &str, error: &io::Error) -> SortedStoreError {
         let remedy = match error.kind() {
-            io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => "Free some space on its disk; the store resumes automatically",
+            io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => {
+                "Free some space on its disk; the store resumes automatically"
+            }
             _ if is_damage(error) => "Its files are damaged; restart the node, which then reports what is lost",
             _ => "Check the disk and the kernel log; the operation will be retried",
         };
