@@ -16,8 +16,8 @@ use crate::planted::{Planted, is_planted};
 /// The name by which a right covers all keyspaces.
 pub const ALL_KEYSPACES: &str = "*";
 
-/// On whose behalf a request is made. It is set with the first message of a connection, and each request carries it to
-/// the core that admits the request.
+/// The identity on whose behalf a request is made. It is set by the first message of a connection, and each request
+/// carries it to the core that admits the request.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub enum Principal {
     /// A client that has not logged in.
@@ -26,12 +26,12 @@ pub enum Principal {
     User(UserId),
 }
 
-/// A user with the present password: the first bytes of its hash. So connections that were opened with an earlier
-/// password end as soon as the user has another one.
+/// Identifies a user together with its current password, by the first bytes of the password hash. Connections that were
+/// opened with an earlier password therefore end when the password changes.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct UserId(pub u64);
 
-/// The SHA-256 hash of a password. The password has 160 random bits, so nobody can guess it from the hash.
+/// The SHA-256 hash of a password. The password has 160 random bits, so it cannot be guessed from the hash.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct PasswordHash([u8; 32]);
 
@@ -89,7 +89,7 @@ pub enum Action<'a> {
     Read(&'a [u8]),
     /// Change keys of this keyspace.
     Write(&'a [u8]),
-    /// See how the cluster is.
+    /// Read the state of the cluster.
     Monitor,
     /// Anything else.
     Administer,
@@ -105,13 +105,14 @@ pub struct Entrance {
     pub is_open: bool,
 }
 
-/// True if a connection between the addresses `own` and `peer` does not leave the machine, so nobody else can read it.
+/// True if a connection between the addresses `own` and `peer` does not leave the machine, so no other host can read
+/// it.
 pub fn is_same_machine(own: IpAddr, peer: IpAddr) -> bool {
     let (own, peer) = (own.to_canonical(), peer.to_canonical());
     peer.is_loopback() || peer == own
 }
 
-/// The proofs that a node has given to the one that it has called.
+/// The credentials that a calling node has proved to the called node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct PeerCredentials {
     /// The key of its data directory. `None` without TLS.
@@ -188,7 +189,7 @@ impl Rights {
     }
 }
 
-/// The access of a cluster without users: everybody who reaches it may do everything.
+/// The access of a cluster without users: any client may do everything.
 impl Default for Access {
     fn default() -> Access {
         Access { allows_anonymous: true, users: Vec::new(), authorities: Vec::new() }
@@ -201,7 +202,7 @@ impl Access {
         Access { allows_anonymous: false, ..Access::default() }
     }
 
-    /// Lets a client in that has come by `entrance`, with the name and password of a user or without a login.
+    /// Authenticates a client that has connected through `entrance`, by user name and password or without a login.
     pub fn admit(&self, entrance: Entrance, login: Option<(&str, &str)>) -> Result<Principal, LoginError> {
         let Entrance { is_local, is_encrypted, is_open } = entrance;
         let Some((name, password)) = login else {
@@ -278,7 +279,7 @@ impl Access {
         self.users.len() < users
     }
 
-    /// Checks what the members are to agree on.
+    /// Validates the access settings before the members agree on them.
     pub(crate) fn check(&self) -> Result<(), AccessError> {
         if USERS_MAX < self.users.len()
             || self.users.iter().any(|user| USER_KEYSPACES_MAX < user.rights.keyspaces.len())

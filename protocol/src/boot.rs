@@ -28,8 +28,8 @@ pub struct Boot {
     pub wounded: Vec<TokenRange>,
     /// Ranges that are repaired, but in which this replica does not vote on registers yet.
     pub non_voting: Vec<TokenRange>,
-    /// What [`crate::ShardCore::saved_cursors`] has returned in an earlier run, if this shard had no wound since that is
-    /// missing from `wounded`. Otherwise empty.
+    /// The result of [`crate::ShardCore::saved_cursors`] in an earlier run. Empty if this shard has since had a wound
+    /// that is missing from `wounded`.
     pub cursors: bytes::Bytes,
     /// How much of the resources repair may use.
     pub repair: RepairLimits,

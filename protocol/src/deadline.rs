@@ -36,7 +36,7 @@ impl Deadline {
 
 /// A lower bound for the monotonic clock of another node.
 ///
-/// Each message tells the sender's clock, which has moved on since, so the message with the shortest delay gives the
+/// Each message carries the sender's clock, which has moved on since, so the message with the shortest delay gives the
 /// best bound. The two clocks may run at different rates, so a reading loses precision with its age.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct RemoteClock {
@@ -57,7 +57,7 @@ impl RemoteClock {
         }
     }
 
-    /// The least that their clock shows when ours shows `ours`; `None` if no message has arrived.
+    /// A lower bound for their clock at our time `ours`; `None` if no message has arrived.
     pub fn when(&self, ours: Instant) -> Option<Instant> {
         self.ahead(ours).map(|ahead| Instant(ours.0.wrapping_add_signed(ahead)))
     }

@@ -30,7 +30,7 @@ pub enum Event {
         stamp: Stamp,
         message: PeerMessage,
     },
-    /// A question of this shard was not sent, because the peer's version does not know it.
+    /// A request of this shard was not sent, because the peer's version does not support it.
     PeerTooOld {
         ticket: Ticket,
         peer: PeerShard,
@@ -79,8 +79,8 @@ pub enum Event {
         /// At most the last appended record.
         upto: Lsn,
     },
-    /// The disk accepts other writes than before. Records that are already appended stay uncertain until `Durable`
-    /// covers them, which may take long.
+    /// The kinds of writes that the disk accepts have changed. Records that are already appended stay uncertain until
+    /// `Durable` covers them, which may take long.
     DiskChanged {
         state: DiskState,
     },

@@ -27,7 +27,7 @@ use crate::ring::{KeyRef, ObjectKey, Token};
 pub const KEYS_MAX: usize = 128;
 /// The least number of keys that a reduction removes. It is large, so that reductions are rare.
 const CUT: usize = 320;
-/// Maximum number of counted keys: the capacity of a map with 512 places.
+/// Maximum number of counted keys: the capacity of a map with 512 slots.
 const TALLIES_MAX: usize = KEYS_MAX + CUT;
 /// The weight of a request halves in this time. After a minute a sixteenth is left.
 const HALF_LIFE_SECONDS: f64 = 15.0;
@@ -75,7 +75,7 @@ pub struct HotKeys {
     left: u32,
     gap: u32,
     gap_mean: u32,
-    /// Samples in the present second.
+    /// Samples in the current second.
     looks: u32,
     chance: u64,
 }
@@ -176,7 +176,7 @@ impl HotKeys {
         self.looks += 1;
     }
 
-    /// Makes room: reduces all counts by the largest count that is removed, and at least [`KEYS_MAX`] keys reach it.
+    /// Frees slots: reduces all counts by the largest count that is removed, and at least [`KEYS_MAX`] keys reach it.
     #[cold]
     fn cut(&mut self) {
         // The bits of non-negative floats have the same order as the floats, and integers are sorted faster.

@@ -11,11 +11,11 @@ pub const VALUE_BYTES_MAX: usize = 1024 * 1024;
 pub const KEYSPACE_NAME_BYTES_MAX: usize = 64;
 /// Longest name of a node or rack, in bytes.
 pub const NODE_NAME_BYTES_MAX: usize = 64;
-/// Longest causal context, in bytes: room for 1,000 actors.
+/// Longest causal context, in bytes: enough for 1,000 actors.
 pub const CONTEXT_BYTES_MAX: usize = 16 * 1024 + 64;
 /// Actors in one version vector. A write that needs more is refused.
 pub const ACTORS_MAX: usize = 1000;
-/// Longest body of a client's frame, in bytes: a batch with one largest value and some room.
+/// Longest body of a client's frame, in bytes: a batch with one largest value and some margin.
 pub const FRAME_BODY_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// Longest body of a frame between nodes, in bytes: the largest object.
 pub const PEER_BODY_BYTES_MAX: usize = OBJECT_BYTES_MAX + KEY_BYTES_MAX + 1024;
@@ -38,10 +38,10 @@ pub const REPLICAS_MAX: usize = 16;
 pub const RING_STEPS_MAX: usize = 64;
 /// Operations in progress in one core. Above it the reply is `Busy`.
 pub const REQUESTS_IN_FLIGHT_MAX: usize = 16 * 1024;
-/// Operations in progress above which writes are refused. If the disk hangs and writes pile up, there is still room for
-/// reads.
+/// Operations in progress above which writes are refused. If the disk hangs and writes pile up, there is still capacity
+/// for reads.
 pub const WRITES_IN_FLIGHT_MAX: usize = REQUESTS_IN_FLIGHT_MAX / 4 * 3;
-/// Bytes of writes in progress in one core. Above it the reply is `Busy`. There is room for four of the largest
+/// Bytes of writes in progress in one core. Above it the reply is `Busy`. There is space for four of the largest
 /// objects, or for thousands of usual size, so that a disk that hangs does not fill the memory.
 pub const WRITE_BYTES_IN_FLIGHT_MAX: usize = 4 * OBJECT_BYTES_MAX;
 /// Answered writes that wait for acknowledgements of further replicas. Above it a write ends with its reply.
@@ -115,7 +115,7 @@ pub const KEY_PAGE_KEYS_MAX: usize = 10_000;
 pub const KEY_LIST_BYTES_MAX: usize = 64 * 1024;
 /// Entries of the store that a replica reads for one answer, of all keyspaces: some milliseconds.
 pub const KEY_LIST_ENTRIES_MAX: usize = 10_000;
-/// Virtual nodes in one question to a replica: 1 KiB.
+/// Virtual nodes in one request to a replica: 1 KiB.
 pub const KEY_LIST_VNODES_MAX: usize = 512;
 /// Keys of one answer that are read because replicas differ on them.
 pub const KEY_LIST_DOUBTS_MAX: usize = 64;
@@ -145,7 +145,7 @@ pub const PULLS_MAX: usize = 4;
 /// Scans for peers in progress. Above it the reply is `Busy`.
 pub const SURVEYS_MAX: usize = 64;
 /// Scans in progress for one shard of a peer: twice its number of pulls, because it may have given up some. A peer with
-/// endless requests leaves room for others.
+/// endless requests leaves capacity for others.
 pub const SURVEYS_PEER_MAX: usize = 2 * PULLS_MAX;
 /// Bytes of the objects that all scans for peers hold: some of the largest, or a full answer for each of many peers.
 /// Above it a peer must retry.
@@ -242,7 +242,7 @@ pub const BUSY_PERCENT: u8 = 80;
 pub const PACE_LEAST_SHARE: u64 = 4;
 /// Measurements of the load until repair has its full rate again: some seconds.
 pub const PACE_STEPS: u64 = 32;
-/// The hints of one virtual node take at most one part in this many of the room. So one failed replica does not use up
+/// The hints of one virtual node take at most one part in this many of the space. So one failed replica does not use up
 /// that of others.
 pub const HINT_VNODE_PART: u64 = 16;
 /// The default limit for all hints of a shard, in bytes.
@@ -260,27 +260,27 @@ pub const FALLBACK_AFTER: Duration = Duration::from_millis(100);
 /// Elements of a list in a message between nodes.
 pub const LIST_ITEMS_MAX: usize = 64 * 1024;
 
-/// Time between two signs of life on a link.
+/// Time between two heartbeats on a link.
 pub const LINK_ALIVE_INTERVAL: Duration = Duration::from_millis(500);
-/// The phi value from which on a silent shard is suspected. It is wrong for one in a hundred million signs of life.
+/// The phi value from which on a silent shard is suspected. It is wrong for one in a hundred million heartbeats.
 pub const PHI_SUSPECTED: f64 = 8.0;
-/// Number of intervals between signs of life from which the next one is predicted: those of the last minute.
+/// Number of intervals between heartbeats from which the next one is predicted: those of the last minute.
 pub const PHI_INTERVALS_MAX: usize = 100;
 /// With fewer intervals a shard is not suspected, because nodes are busiest just after their start.
 pub const PHI_INTERVALS_MIN: usize = 8;
 /// The least standard deviation that is assumed for the intervals. It allows for a group commit, a merge, or another
 /// program on the machine.
 pub const PHI_DEVIATION_MIN: Duration = Duration::from_millis(150);
-/// A link without any data for this time is broken, whatever phi says. That is six lost signs of life.
+/// A link without any data for this time is broken, whatever phi says. That is six lost heartbeats.
 pub const LINK_SILENCE_MAX: Duration = Duration::from_secs(3);
 /// If a shard checks its links later than this after the last check, it has itself stalled. It then does not blame
 /// peers for the silence.
 pub const LINK_LOOK_INTERVAL_MAX: Duration = Duration::from_millis(250);
 /// Unused links between shards without common vnodes are closed after this time. Gossip opens such a link in every
-/// round, and each link costs signs of life.
+/// round, and each link costs heartbeats.
 pub const LINK_IDLE_AFTER: Duration = Duration::from_secs(10);
-/// The time after which a shard is told that a notice for it was lost. It then compares its data, which would not help
-/// a full queue at once.
+/// The time after which a shard is notified that a notice for it was lost. It then compares its data, which would not
+/// help a full queue at once.
 pub const LINK_NOTICE_AFTER: Duration = Duration::from_secs(1);
 /// The first pause before an unreachable shard is dialled again. It doubles up to [`LINK_PAUSE_MAX`].
 pub const LINK_PAUSE_MIN: Duration = Duration::from_millis(50);
@@ -308,8 +308,8 @@ pub const GOSSIP_SAY_AGAIN_PER_NODE: Duration = Duration::from_millis(30);
 pub const GOSSIP_NEWS_MAX: usize = 256;
 /// Unreachable shards that a member reports: all of its peers in a rack, unless nodes have many cores.
 pub const GOSSIP_SILENT_MAX: usize = 64;
-/// Members that get urgent news at once. Each passes it on to as many, and about one in a hundred hears it only a round
-/// later.
+/// Members that get urgent news at once. Each passes it on to as many, and about one in a hundred receives it only a
+/// round later.
 pub const GOSSIP_URGENT_TARGETS: usize = 5;
 /// Member states in one urgent message. If a rack fails, the others follow in the next.
 pub const GOSSIP_URGENT_NEWS_MAX: usize = 16;
@@ -328,7 +328,7 @@ pub const AGREE_PAUSE_MAX: Duration = Duration::from_millis(200);
 pub const AGREE_WITHIN: Duration = Duration::from_secs(5);
 /// The time after which another node is asked for a later topology.
 pub const TOPOLOGY_ASK_AGAIN_AFTER: Duration = Duration::from_millis(200);
-/// Members that are sent a new topology at once. The others see its epoch, and ask.
+/// Members that are sent a new topology immediately. The others see its epoch, and ask.
 pub const TOPOLOGY_TOLD_MAX: usize = 16;
 /// Votes on the next topology that wait for the disk. Above it a proposer must ask again.
 pub const AGREE_ANSWERS_MAX: usize = 32;
@@ -344,7 +344,7 @@ pub const CLOCK_WINDOW: Duration = Duration::from_millis(500);
 pub const CLOCK_PEERS_MAX: usize = 1024;
 /// Longest echo of a ping, in bytes.
 pub const PING_BYTES_MAX: usize = 64;
-/// Longest body of the first frame, in bytes. It is small because the client may be a stranger.
+/// Longest body of the first frame, in bytes. It is small because the client is not authenticated yet.
 pub const HELLO_BODY_BYTES_MAX: usize = 4 * 1024;
 /// Longest body of a handshake between nodes, in bytes.
 pub const PEER_HELLO_BODY_BYTES_MAX: usize = 8 * 1024;

@@ -36,7 +36,7 @@ pub enum Planted {
     PulledBeforeSync,
     /// The objects of a bulk fill count before the store has them.
     FilledBeforeStored,
-    /// During a ring change, a quorum of the present ring is enough.
+    /// During a ring change, a quorum of the current ring is enough.
     NextRingIgnored,
     /// A new replica counts as complete although its source lacked data.
     WoundedSourceCounts,
@@ -80,7 +80,7 @@ pub enum Planted {
     TransactionAbandoned,
     /// `WATCH` misses a value that was set and deleted again.
     WriteLeavesNoTrace,
-    /// A list goes on behind keys that a replica had no room for.
+    /// A key listing skips keys that did not fit into a replica's answer.
     ListSkipsKeys,
     /// Replicas that have missed a change of a register are not repaired.
     MissedChangeForgotten,
@@ -108,7 +108,7 @@ pub enum Planted {
     DoubtIgnored,
     /// A node that has proved nothing may enter.
     StrangerAdmitted,
-    /// A removed member is told passwords and the keys of authorities.
+    /// A removed member is sent passwords and the keys of authorities.
     SecretsTold,
     /// A clock bound is 400 ms ahead, however long it takes to become durable.
     BoundIgnoresSlowDisk,

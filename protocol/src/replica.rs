@@ -137,7 +137,7 @@ enum MergeSource {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct PulledBy {
     pub(crate) ticket: Ticket,
-    /// A cursor claims that the object was merged before, so it must change nothing.
+    /// A cursor claims that the object was merged before, so the merge must change nothing.
     pub(crate) is_covered: bool,
 }
 
@@ -308,7 +308,7 @@ impl Merge {
         own.meet(&offered, votes).map(|met| if met == own { held.clone() } else { met.encode() })
     }
 
-    /// Has the replicas agree on the key again. A pull that brought the object is notified afterwards.
+    /// Starts a new agreement of the replicas on the key. A pull that brought the object is notified afterwards.
     fn leave_unsettled(&self, cx: &mut Context<'_>) -> Progress {
         let pull = match self.merge_source {
             MergeSource::Pull(pull) => Some(pull.ticket),
@@ -350,7 +350,7 @@ impl Merge {
     }
 }
 
-/// Accounts for a stored object as a hint if this node is no replica of the group.
+/// Accounts for a stored object as a hint if this node is not a replica of the group.
 pub(crate) fn note_hint(group: ReplicaGroup, before: Option<&LoadResult>, now: &EncodedObject, cx: &mut Context<'_>) {
     if cx.state.view.is_replica(group) {
         return;

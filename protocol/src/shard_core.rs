@@ -159,12 +159,12 @@ impl ShardCore {
         finish_event(&mut self.operations, cx);
     }
 
-    /// Has the processor fetch what writes of keys with these tokens change.
+    /// Prefetches the state that writes to keys with these tokens modify.
     pub fn prefetch(&self, tokens: impl Iterator<Item = Token> + Clone) {
         self.state.repair.fingerprints.prefetch(tokens);
     }
 
-    /// Has the processor fetch the operation that a peer has answered.
+    /// Prefetches the operation that a peer has answered.
     #[inline]
     pub fn prefetch_call(&self, ticket: Ticket) {
         self.operations.prefetch(ticket);
@@ -299,7 +299,7 @@ impl ShardCore {
         usize::try_from(self.state.stats.in_flight).expect("as many as there are places")
     }
 
-    /// Does anybody wait for the answer to the load or scan of this ticket? False once its operation has ended.
+    /// True if an operation still waits for the load or scan of this ticket.
     pub fn awaits(&self, ticket: Ticket) -> bool {
         self.operations.has(ticket)
     }
@@ -321,7 +321,7 @@ impl ShardCore {
     }
 }
 
-/// Handles what operations of this shard have left for each other.
+/// Processes the results that operations of this shard have queued for each other during the event.
 fn finish_event(operations: &mut InFlight, cx: &mut Context<'_>) {
     register::finish_event(operations, cx);
     while key_list::finish_event(operations, cx) {

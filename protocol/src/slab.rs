@@ -59,7 +59,7 @@ impl<T> Slab<T> {
         Ticket { index, generation: place.generation }
     }
 
-    /// Has the processor fetch the value of `ticket`, which is changed soon.
+    /// Prefetches the value of `ticket`, which is changed soon.
     #[inline]
     pub fn prefetch(&self, ticket: Ticket) {
         self.places.get(ticket.index as usize).into_iter().for_each(rondo_prefetch::for_write);

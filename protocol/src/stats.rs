@@ -39,11 +39,11 @@ pub struct Stats {
     pub replicated_in: u64,
     /// Objects fetched because a read found this replica stale.
     pub read_repairs: u64,
-    /// Stale keys that were not fetched, because there was no room or no answer.
+    /// Stale keys that were not fetched, because there was no space or no answer.
     pub read_repairs_dropped: u64,
     /// Completed pulls of replica groups, by reason (see [`crate::repair::scheduler::Urgency`]).
     pub pulls_done: [u64; 5],
-    /// Those among them that went by a cursor.
+    /// Those among them that used a cursor.
     pub pulls_by_cursor: u64,
     /// Objects that a comparison has brought although a cursor covered them. Anything but 0 is a bug or undetected damage.
     pub cursor_misses: u64,
@@ -71,7 +71,7 @@ pub struct Stats {
     pub hints_handed_over: u64,
     /// Virtual nodes that had moved away and were dropped as a whole.
     pub vnodes_dropped: u64,
-    /// Hints refused because there was no room.
+    /// Hints refused because there was no space.
     pub hints_refused: u64,
     /// Gauge: memory of the fingerprints, in bytes.
     pub fingerprint_bytes: u64,

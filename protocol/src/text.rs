@@ -1,4 +1,4 @@
-//! Small text files as people save them.
+//! Decodes small text files as editors and shells save them.
 
 use std::borrow::Cow;
 

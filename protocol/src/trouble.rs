@@ -1,4 +1,4 @@
-//! The troubles of a node: the reasons why it is not well.
+//! The troubles of a node: the reasons why it is unhealthy.
 //!
 //! A node reports its troubles to clients and other nodes, and every view of the health of a node or cluster is derived
 //! from them. Each trouble has a sentence for operators, and the match over all of them ensures that a new one gets its

@@ -240,7 +240,7 @@ impl ClusterView {
         placement.place(self.me).is_some_and(|me| placement.ring.has(me))
     }
 
-    /// Is this node a replica of the group in the next ring, with other replicas than in the present one?
+    /// Is this node a replica of the group in the next ring, with other replicas than in the current one?
     pub(crate) fn is_to_change(&self, group: ReplicaGroup) -> bool {
         let placement @ Placement { ring, next, .. } = self.placement(group);
         ring != next && placement.place(self.me).is_some_and(|me| next.has(me))

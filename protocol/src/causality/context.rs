@@ -19,7 +19,7 @@ const CHECKSUM_BYTES: usize = 4;
 
 const _: () = assert!(HEADER_BYTES + ACTORS_MAX * ENTRY_BYTES + CHECKSUM_BYTES <= CONTEXT_BYTES_MAX);
 
-/// Why bytes are no context of this key. A retry with the same bytes does not help.
+/// Why bytes are not a context of this key. A retry with the same bytes does not help.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ContextError {
     /// The bytes are damaged, or were never a context.

@@ -126,7 +126,7 @@ impl HybridClock {
         self.last = self.last.max(seen);
     }
 
-    /// The next bound to make durable, if less than half of [`HLC_BOUND_AHEAD`] is left of the present one. Always
+    /// The next bound to make durable, if less than half of [`HLC_BOUND_AHEAD`] is left of the current one. Always
     /// `Some` after `BoundReached`.
     pub fn bound_wanted(&self, now: Now) -> Option<Hlc> {
         let next = self.next(now);
@@ -177,7 +177,7 @@ fn check_skew(now: Now, time: Hlc) -> Result<(), ClockError> {
     if time <= latest_tolerated(now) { Ok(()) } else { Err(ClockError::TooFarAhead) }
 }
 
-// `BoundReached` must always be curable: the bound wanted is later than the next time.
+// `BoundReached` must always be recoverable: the bound wanted is later than the next time.
 const _: () = assert!(HLC_BOUND_AHEAD.as_millis() < CLOCK_SKEW_MAX.as_millis());
 const _: () = assert!(HLC_BOUND_AHEAD.as_millis() >= 4);
 

@@ -9,8 +9,8 @@
 //! agreed ──failed──► first of `join` ──failed──► agreed ──► second ──► agreed ──► …
 //!                            ╰──the member answers──► found: dialled there until that fails, or the members agree on another address
 //! ```
-//! The agreed address has every other turn, because a member that was out of reach for a moment is still there, and dead
-//! addresses take seconds each.
+//! The agreed address is tried every other time, because a member that was unreachable for a moment is still there, and
+//! dead addresses take seconds each.
 //!
 //! The dials to all shards of a member share one search, and may overlap. Only the first failure of each step moves the
 //! search on: a second failure at the agreed address would start it anew, and it would never reach the later addresses.
@@ -29,7 +29,7 @@ use crate::view::ClusterView;
 /// The addresses that a node knows before it knows any other node.
 #[derive(Clone, Debug, Default)]
 pub struct KnownAddresses {
-    /// Where its peers reach it. No other member is looked for there.
+    /// The peer address of this node. No other member is searched for there.
     pub own: Option<Arc<str>>,
     /// Where members may be: the setting `join`.
     pub named: Arc<[Arc<str>]>,
@@ -42,11 +42,11 @@ pub(super) struct Addresses {
     members: BTreeMap<NodeId, Search>,
 }
 
-/// Counts the failed dials that have moved the search for a member on.
+/// The number of failed dials that have advanced the search for a member.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) struct SearchStep(u32);
 
-/// Where one member is, or is looked for.
+/// The state of the search for one member's address.
 #[derive(Debug)]
 struct Search {
     agreed: Arc<str>,
@@ -54,12 +54,12 @@ struct Search {
     found: Option<Arc<str>>,
     /// An address that is dialled once more before any other.
     repeated: Option<Arc<str>>,
-    /// The place in `named` that is tried next, counted from 1. 0: the search has not begun.
+    /// The position in `named` that is tried next, counted from 1. 0: the search has not begun.
     next: usize,
     /// The agreed address is tried before that.
     is_agreed_due: bool,
     step: SearchStep,
-    /// Places where another node answered: how often, and until when they are left out.
+    /// Positions of addresses at which another node answered: how often it did, and until when they are skipped.
     refusals: BTreeMap<usize, (u32, Instant)>,
 }
 
@@ -93,8 +93,8 @@ impl Addresses {
         }
     }
 
-    /// Where `node` is dialled next, and whether that is one more address of the present search. An address at which another member has
-    /// answered is left out as long as that one `is_linked`.
+    /// Where `node` is dialled next, and whether that is one more address of the current search. An address at which
+    /// another member has answered is left out as long as that one `is_linked`.
     pub(super) fn choose(&self, node: NodeId, is_linked: impl Fn(NodeId) -> bool, now: Instant) -> (Arc<str>, bool) {
         let Some(search) = self.members.get(&node) else { return ("".into(), false) };
         if let Some(repeated) = &search.repeated {
@@ -120,7 +120,7 @@ impl Addresses {
         }
     }
 
-    /// The step to which a dial to `node` belongs that begins now.
+    /// The search step of a dial to `node` that begins now.
     pub(super) fn step(&self, node: NodeId) -> SearchStep {
         self.members.get(&node).map(|search| search.step).unwrap_or_default()
     }
@@ -132,7 +132,7 @@ impl Addresses {
         }
     }
 
-    /// Has `node` dialled at `address` until [`Addresses::failed`] is called for it, or the search ends.
+    /// Directs dials to `node` to `address` until [`Addresses::failed`] is called for it, or the search ends.
     pub(super) fn repeat(&mut self, node: NodeId, address: Arc<str>) {
         if let Some(search) = self.members.get_mut(&node) {
             search.repeated = Some(address);
@@ -181,7 +181,7 @@ impl Addresses {
     }
 }
 
-/// How long an address is left out at which another node has answered so many times before.
+/// How long an address is skipped after another node has answered there `times` times before.
 fn rest(times: u32) -> Duration {
     (ADDRESS_REST_MIN * (1 << times.min(16))).min(ADDRESS_REST_MAX)
 }

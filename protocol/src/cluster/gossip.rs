@@ -134,7 +134,7 @@ impl Gossip {
         }
     }
 
-    /// The latest state of a member that this node has heard.
+    /// The latest state that this node has received for a member.
     pub fn said_by(&self, node: NodeId) -> Option<&NodeState> {
         let heard = self.members[*self.places.get(&node)?].heard.as_ref()?;
         Some(&heard.state)
@@ -173,7 +173,7 @@ impl Gossip {
             let known_addr = known.details.as_ref().and_then(|details| details.redis_addr.clone());
             match &mut state.details {
                 Some(details) => {
-                    // It is the same for a whole life.
+                    // The address does not change during one run of the process.
                     details.redis_addr = details.redis_addr.take().or(known_addr);
                     if version == member.version {
                         known.details = Some(details.clone());
@@ -186,7 +186,8 @@ impl Gossip {
             return;
         }
         if place == self.me {
-            // A report from before the restart of this node, or an invented one. The present state needs a later version.
+            // A report from before the restart of this node, or an invented one. The current state needs a later
+            // version.
             self.members[place].version = version.next();
             self.urgent.insert(place);
             return;

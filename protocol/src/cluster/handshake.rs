@@ -77,7 +77,7 @@ pub fn lacks_cluster_key(me: &str, name: &str) -> String {
     )
 }
 
-/// The name of a cluster for people, with its number, because two clusters may have the same name.
+/// The display name of a cluster, with its id, because two clusters may have the same name.
 pub fn name_cluster(name: &str, id: u64) -> String {
     format!("{name} ({id:016x})")
 }

@@ -12,9 +12,9 @@
 //! A shard counts as reachable until a failure is known, and then until a link to it is open again. This holds for each
 //! shard alone: if one core of a node stalls, its other shards stay reachable.
 //!
-//! Both sides of a link send a sign of life twice a second. A shard whose silence is too improbable is *suspected*: it
+//! Both sides of a link send a heartbeat twice a second. A shard whose silence is too improbable is *suspected*: it
 //! counts as unreachable at once, but its link stays, and its next message ends the suspicion. A shard that was
-//! unreachable is told that it has missed something.
+//! unreachable is notified that it may have missed messages.
 //!
 //! This module is pure: the caller owns addresses, sockets and greetings, and executes the [`LinkAction`]s in their order.
 
@@ -57,7 +57,7 @@ pub enum LinkAction {
     Dial {
         to: PeerShard,
         address: Arc<str>,
-        /// The time that the greeting tells, however long connecting takes.
+        /// The timestamp for the greeting, however long connecting takes.
         at: Instant,
     },
     Say {
@@ -86,7 +86,7 @@ pub type Caller = (PeerGreeting, PeerVersion);
 pub struct Words {
     /// The peer's clock when it sent the last of them.
     pub clock: Option<Instant>,
-    /// There was a sign of life among them.
+    /// There was a heartbeat among them.
     pub has_alive: bool,
     pub has_message: bool,
 }
@@ -118,7 +118,7 @@ pub struct Links {
 
 #[derive(Debug)]
 struct Node {
-    /// The number of this node's own shards, until the peer has told its number.
+    /// The number of this node's own shards, until the peer has reported its own.
     shards: NonZeroU16,
     life: Option<u64>,
     clock: RemoteClock,
@@ -175,7 +175,7 @@ impl Links {
         self.lay_routes(now, actions);
     }
 
-    /// Sends signs of life, dials what is due, and gives up silent links. To be called a few times a second.
+    /// Sends heartbeats, dials what is due, and gives up silent links. To be called a few times a second.
     pub fn look(&mut self, now: Instant, actions: &mut Vec<LinkAction>) {
         self.attention.look(now);
         let epoch = self.view.epoch;
@@ -227,7 +227,7 @@ impl Links {
         }
     }
 
-    /// A message was dropped because its link had no room.
+    /// A message was dropped because its link had no space.
     pub fn lost(&mut self, link: Ticket, message: &PeerMessage, now: Instant) {
         if let Some(peer) = self.open.get(link).map(|link| link.peer) {
             self.note_loss(peer, message, now);
@@ -299,8 +299,8 @@ impl Links {
     }
 }
 
-/// Tells a peer that was unreachable that it has missed something. The peer may not know: if it only stalled, or only
-/// one direction was cut, the old link was open on its side until the new one was.
+/// Notifies a peer that was unreachable that it may have missed messages. The peer may not know: if it only stalled, or
+/// only one direction was cut, the old link was open on its side until the new one was.
 fn missed(link: Ticket, epoch: u64) -> LinkAction {
     LinkAction::Say { link, epoch, message: PeerMessage::Missed }
 }

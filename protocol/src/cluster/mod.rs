@@ -1,4 +1,4 @@
-//! Membership on the network: which nodes may connect, which are in reach, and the state of each.
+//! Membership on the network: which nodes may connect, which are reachable, and the state of each.
 
 mod addresses;
 mod counterparts;

@@ -1,7 +1,7 @@
 //! The φ accrual failure detector: the suspicion of a silent peer, as a number.
 //!
-//! φ compares a silence with the usual intervals between the peer's signs of life. At 8, one in a hundred million of
-//! them would come as late.
+//! φ compares a silence with the usual intervals between the peer's heartbeats. At 8, one in a hundred million of them
+//! would come as late.
 //!
 //! After Hayashibara, Défago, Yared and Katayama, "The φ accrual failure detector" (2004), with intervals that are normally distributed.
 //!
@@ -12,7 +12,7 @@ use core::time::Duration;
 
 use crate::limits::{PHI_DEVIATION_MIN, PHI_INTERVALS_MAX, PHI_INTERVALS_MIN};
 
-/// The last intervals between the signs of life of a peer.
+/// The last intervals between the heartbeats of a peer.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct PhiAccrual {
     /// In milliseconds; a new one replaces the oldest.
@@ -27,7 +27,7 @@ impl PhiAccrual {
         PhiAccrual { intervals: [0; PHI_INTERVALS_MAX], recorded: 0, sum: 0, sum_of_squares: 0 }
     }
 
-    /// A sign of life has arrived, so long after the one before.
+    /// Records the interval between the latest heartbeat and the previous one.
     pub(super) fn record(&mut self, interval: Duration) {
         let newest = u16::try_from(interval.as_millis()).unwrap_or(u16::MAX);
         let oldest = core::mem::replace(&mut self.intervals[self.recorded % PHI_INTERVALS_MAX], newest);

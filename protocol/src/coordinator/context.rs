@@ -52,9 +52,9 @@ pub(crate) struct CoreState {
     pub(crate) repair: RepairState,
     pub(crate) sharing: Sharing,
     pub(crate) registers: Registers,
-    /// Answers of this shard to its own questions for keys. They are handled at the end of the event.
+    /// Answers of this shard to its own key list requests. They are handled at the end of the event.
     pub(crate) key_answers: Vec<(Ticket, KeyAnswer)>,
-    /// The same for the gets of keys on which replicas differ, with their places in the list.
+    /// The same for the gets of keys on which replicas differ, with their indexes in the list.
     pub(crate) key_gets: Vec<(Ticket, u32, DataReply)>,
     pub(crate) hot_keys: HotKeys,
     pub(crate) stats: Stats,
@@ -130,7 +130,7 @@ impl Context<'_> {
         self.write(group, key, Record::Object { key: key.clone(), object: object.clone() })
     }
 
-    /// A copy of `key` beside the objects.
+    /// Copies `key` into the arena that holds the objects.
     pub(crate) fn copy_key(&mut self, key: &ObjectKey) -> ObjectKey {
         key.copied_to(&mut self.state.arena)
     }

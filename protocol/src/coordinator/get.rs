@@ -57,7 +57,7 @@ pub(crate) struct Get {
     /// When the wait for the local disk ended; `None` while it lasts.
     own_at: Option<Instant>,
     has_hedged: bool,
-    /// The replicas that had not answered when further ones were asked.
+    /// The replicas that had not answered when the get was hedged.
     silent: ReplicaSet,
     /// The reason of the last refusal.
     refusal: Refusal,
@@ -268,7 +268,8 @@ impl Get {
             self.ask_enough(ticket, cx);
         }
         if !self.plan.quorum.can_still_be_reached() {
-            // The reason of a single replica says more than `NotEnoughReplicas`, and so does an epoch mismatch.
+            // The reason of a single replica is more informative than `NotEnoughReplicas`, and so does an epoch
+            // mismatch.
             let is_telling = self.plan.quorum.copies() == 1 || self.refusal == Refusal::EpochTooOld;
             let refusal = if is_telling { self.refusal } else { Refusal::NotEnoughReplicas };
             return self.give_up(refusal, cx);
@@ -283,7 +284,7 @@ impl Get {
         Progress::Settled
     }
 
-    /// Has each replica that lacks something fetch the key from one that has it.
+    /// Asks each stale replica to fetch the key from a replica that is up to date.
     fn notify_stale_replicas(&mut self, cx: &mut Context<'_>) {
         if self.plan.policy == ConflictPolicy::Register {
             return; // Reads by a majority repair registers.
@@ -313,7 +314,7 @@ impl Get {
             Err(refusal) => return refused(refusal),
         };
         match object {
-            // A fallback cannot know that a key has no value, so only a strict quorum can say it.
+            // A fallback cannot know that a key has no value, so only a strict quorum can report it as absent.
             object if !receipt.strict && object.as_ref().is_none_or(EncodedObject::is_deleted) => {
                 DataReply::Refused { refusal: Refusal::NotEnoughReplicas, retry_after: None }
             }

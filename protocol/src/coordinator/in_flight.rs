@@ -66,7 +66,7 @@ pub(crate) enum Operation {
 #[must_use]
 pub(crate) enum Progress {
     Waits,
-    /// The requester is answered. The operation goes on while there is room for it ([`REPLIED_IN_FLIGHT_MAX`]).
+    /// The requester is answered. The operation goes on while there is capacity for it ([`REPLIED_IN_FLIGHT_MAX`]).
     Replied,
     Settled,
 }
@@ -75,7 +75,7 @@ const NEVER: Instant = Instant(u64::MAX);
 /// Wake times are rounded up to a multiple of this, so that they are scanned at most a thousand times a second.
 const WAKE_NANOS: u64 = 1_000_000;
 
-/// The share of an operation in the limits.
+/// An operation's share of the in-flight limits.
 #[derive(Clone, Copy, Debug, Default)]
 struct Room {
     write_bytes: u32,
@@ -90,7 +90,7 @@ pub(crate) struct InFlight {
     earliest: Instant,
     write_bytes: usize,
     replied: usize,
-    /// Operations that ended with their reply for lack of room.
+    /// Operations that ended with their reply for lack of capacity.
     cut_short: Vec<Operation>,
 }
 
@@ -116,7 +116,8 @@ impl Operation {
         }
     }
 
-    /// Refuses a request that ends on this shard's own account. Does nothing to operations that cannot be refused.
+    /// Refuses a request that this shard ends for a reason of its own. Does nothing to operations that cannot be
+    /// refused.
     pub(crate) fn refuse(&mut self, refusal: Refusal, cx: &mut Context<'_>) -> Progress {
         match self {
             Operation::Put(put) => put.refuse(refusal, cx),
@@ -165,13 +166,13 @@ impl InFlight {
         }
     }
 
-    /// Is there room for another request? Operations that have replied do not count.
+    /// Is there capacity for another request? Operations that have replied do not count.
     #[inline]
     pub(crate) fn has_room(&self) -> bool {
         self.operations.len() - self.replied < REQUESTS_IN_FLIGHT_MAX
     }
 
-    /// Is there room for a write that holds this many bytes? A single write always fits.
+    /// Is there capacity for a write that holds this many bytes? A single write always fits.
     pub(crate) fn has_room_for_write(&self, bytes: usize) -> bool {
         let has_bytes = self.write_bytes == 0 || self.write_bytes + bytes <= WRITE_BYTES_IN_FLIGHT_MAX;
         has_bytes && self.operations.len() - self.replied < WRITES_IN_FLIGHT_MAX
@@ -194,7 +195,7 @@ impl InFlight {
         ticket
     }
 
-    /// Has the processor fetch the operation of `ticket`, which is resumed soon.
+    /// Prefetches the operation of `ticket`, which is resumed soon.
     #[inline]
     pub(crate) fn prefetch(&self, ticket: Ticket) {
         self.operations.prefetch(ticket);
@@ -235,7 +236,7 @@ impl InFlight {
         }
     }
 
-    /// The next operation that ended with its reply for lack of room.
+    /// The next operation that ended with its reply for lack of capacity.
     pub(crate) fn take_cut_short(&mut self) -> Option<Operation> {
         self.cut_short.pop()
     }

@@ -43,20 +43,21 @@ pub(crate) struct KeyList {
     /// All keys before this position are in `keys`.
     position: KeyCursor,
     keys: Vec<ObjectKey>,
-    /// The number of virtual nodes in the next round. It grows, the faster while few keys are found: most of them may be empty.
+    /// The number of virtual nodes in the next round. It grows with each round, and faster while few keys are found:
+    /// most of them may be empty.
     span: usize,
     round: Round,
     /// Nodes that have not answered in time, or cannot list keys.
     silent: Vec<NodeId>,
     /// Replicas that have refused a virtual node.
     refusing: Vec<(NodeId, VNode)>,
-    /// The last reason.
+    /// The reason of the last refusal.
     refusal: Refusal,
     /// A node whose version cannot list keys.
     too_old: Option<NodeId>,
 }
 
-/// The questions about some virtual nodes.
+/// One round of requests to the replicas of some virtual nodes.
 #[derive(Debug, Default)]
 struct Round {
     epoch: u64,
@@ -69,7 +70,7 @@ struct Round {
     /// There may be more keys in the virtual nodes of the round.
     is_cut: bool,
     found: Vec<Found>,
-    /// Gets without an answer.
+    /// The number of unanswered gets for keys on which the replicas differ.
     doubts: usize,
 }
 
@@ -193,7 +194,7 @@ fn compare(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
     }
 }
 
-/// Handles the answer to a get of a doubtful key.
+/// Handles the answer to a get of a key on which the replicas differ.
 fn decide(ticket: Ticket, place: u32, reply: &DataReply, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(Operation::KeyList(list)) = operations.get_mut(ticket) else { return };
     let Some(found) = list.round.found.get_mut(place as usize) else { return };
@@ -244,7 +245,7 @@ pub(crate) fn woken(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<
     ask(list, operations, cx);
 }
 
-/// Asks another replica if a shard with an open question has become unreachable.
+/// Asks another replica if a shard with an unanswered request has become unreachable.
 pub(crate) fn link_down(ticket: Ticket, peer: PeerShard, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(Operation::KeyList(list)) = operations.get_mut(ticket) else { return };
     if list.round.asked.iter().any(|asked| asked.peer == peer && asked.answer.is_none()) {
@@ -269,7 +270,7 @@ pub(crate) fn view_changed(ticket: Ticket, operations: &mut InFlight, cx: &mut C
     }
 }
 
-/// Handles this shard's answers to its own questions. False if there were none.
+/// Handles this shard's answers to its own requests. False if there were none.
 pub(crate) fn finish_event(operations: &mut InFlight, cx: &mut Context<'_>) -> bool {
     if cx.state.key_answers.is_empty() && cx.state.key_gets.is_empty() {
         return false;

@@ -1,8 +1,8 @@
 //! Repairs replicas that lack a write which others have.
 //!
-//! A replica may refuse a write (it has another epoch, does not vote, has no room) or never receive it. Only the
+//! A replica may refuse a write (it has another epoch, does not vote, has no space) or never receive it. Only the
 //! coordinator knows. So a write does not end with its reply, but when every replica has answered or at its deadline.
-//! Then each replica that lacks it is told which node has it, and fetches it.
+//! Then each replica that lacks it is sent the name of a node that has it, and fetches it.
 
 use super::context::Context;
 use super::in_flight::{InFlight, Operation, Progress};

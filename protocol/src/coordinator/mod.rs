@@ -47,7 +47,7 @@ pub(crate) enum Requester {
     Client(Origin),
     /// A peer that forwards a request of its client.
     Peer { peer: PeerShard, ticket: Ticket },
-    /// A list of keys of this shard, for the key at `place`.
+    /// A key listing on this shard, for the key at index `place`.
     KeyList { ticket: Ticket, place: u32 },
 }
 

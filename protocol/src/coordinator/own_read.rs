@@ -44,8 +44,8 @@ use crate::wire::request::RequestOptions;
 use core::time::Duration;
 
 impl ShardCore {
-    /// The receipt of a get that arrives now, if the copy of this node is all that it needs. Reckoned without a `Plan`, of which most gets
-    /// use next to nothing.
+    /// Returns the receipt for a get that arrives now, if the local copy is enough to answer it. Avoids building a
+    /// `Plan`, most of which such a get would not use.
     #[inline]
     pub fn plan_own_read(
         &self,

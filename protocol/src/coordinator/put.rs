@@ -300,7 +300,7 @@ impl Put {
         progress
     }
 
-    /// Has the replicas that lack the write fetch it.
+    /// Asks the replicas that lack the write to fetch it.
     fn notify_missed(&self, cx: &mut Context<'_>) {
         missed::notify(&self.plan, &self.key, cx);
     }

@@ -73,14 +73,14 @@ pub(crate) struct Register {
     /// The requests that are served together. A get is alone until it queues.
     requests: Vec<RegisterRequest>,
     key: ObjectKey,
-    /// Its deadline is that of the present attempt. Each request has its own.
+    /// Its deadline is that of the current attempt. Each request has its own.
     pub(super) plan: Plan,
     stage: RegisterStage,
-    /// It is the active one of its key on this shard; later ones queue behind it.
+    /// True if this is the active operation of its key on this shard; later ones queue behind it.
     has_turn: bool,
     /// The ballot under which changes were sent first. Since then they may take effect.
     first_sent: Option<Ballot>,
-    /// Outcomes that the record of the present attempt has forgotten.
+    /// Outcomes that the record of the current attempt has forgotten.
     older: Option<OlderOutcomes>,
     /// Some replicas may have accepted the last record, and others not.
     is_spreading: bool,
@@ -164,7 +164,7 @@ fn begin(purpose: Purpose, key: ObjectKey, mut plan: Plan, operations: &mut InFl
     let now = cx.now.instant;
     let is_get = matches!(purpose, Purpose::Get(_));
     let attempt_end = plan.deadline.min(now + attempt_time(&plan));
-    // Clients repeat a change, at another node if need be. Nobody repeats an edit.
+    // Clients retry a change, at another node if necessary. An edit is never retried by its requester.
     let deadline = if matches!(purpose, Purpose::Edit(..)) { plan.deadline } else { attempt_end };
     plan.deadline = attempt_end;
     let register = Box::new(Register {
@@ -288,7 +288,7 @@ impl Register {
         self.first_sent.is_some()
     }
 
-    /// When the present attempt ends or the first request gives up.
+    /// When the current attempt ends or the first request gives up.
     fn wake(&self) -> Instant {
         let attempt_end = match self.stage {
             RegisterStage::Waiting => None,

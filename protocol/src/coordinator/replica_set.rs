@@ -1,6 +1,6 @@
 //! A set of nodes of one preference list.
 
-/// One bit for each position in the list. There is room for the replicas of two rings.
+/// One bit for each position in the list. There is space for the replicas of two rings.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct ReplicaSet(u32);
 

@@ -61,10 +61,10 @@ impl ShardClock {
         self.actor
     }
 
-    /// Gives later dots a new actor, because versions of the old one may be lost here. Otherwise later versions would
-    /// appear to have seen the lost ones. The new incarnation is never persisted. No start of the node can choose the
-    /// same one: persisted incarnations count seconds and stay below bit 31, which is set here above the lowest bits of
-    /// the clock.
+    /// Switches later dots to a new actor, because versions of the old one may be lost here. Otherwise later versions
+    /// would appear to have seen the lost ones. The new incarnation is never persisted. No start of the node can choose
+    /// the same one: persisted incarnations count seconds and stay below bit 31, which is set here above the lowest
+    /// bits of the clock.
     pub(crate) fn renew_actor(&mut self, now: Now) {
         self.actor.incarnation = Incarnation(1 << 31 | now.wall.0 as u32);
         (self.is_renamed, self.has_handed_over) = (true, false);

@@ -18,7 +18,7 @@ use crate::ring::shard_of;
 use crate::ticket::Ticket;
 use crate::wire::reply::Refusal;
 
-/// Operations that are resumed in the time that the processor needs to fetch one from memory.
+/// The prefetch distance: the number of operations that are resumed while the CPU loads one from memory.
 const FETCHED_AHEAD: usize = 4;
 
 /// Resumes all operations whose log records are durable.

@@ -34,7 +34,7 @@ pub enum DecodeError {
     /// A text is not UTF-8.
     #[error("{what} is not UTF-8 at offset {offset}")]
     NotText { what: &'static str, offset: usize },
-    /// The bytes are no valid object.
+    /// The bytes are not a valid object.
     #[error(transparent)]
     BadObject(#[from] ObjectDecodeError),
 }

@@ -107,7 +107,7 @@ mod tests {
         KeyQuery { keyspace: Bytes::from_static(b"carts"), options, cursor, prefix, keys_max }
     }
 
-    /// What a shard answers that has `keys`, and stops after `keys_max` of them.
+    /// The answer of a shard that holds `keys` and stops after `keys_max` of them.
     fn answer(request: &DataRequest, keys: &[ObjectKey], bits: VNodeBits, shards: NonZeroU16) -> DataReply {
         let DataRequest::ListKeys { from, keys_max, .. } = request else { panic!("{request:?}") };
         let shard = shard_of(bits.vnode(from.token()), shards);

@@ -21,7 +21,7 @@ use crate::view::ConflictPolicy;
 use crate::wire::peer::PeerMessage;
 use crate::wire::reply::Refusal;
 
-/// A coordinator's question to a replica.
+/// A coordinator's request for the keys of a replica.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct KeyAsk {
     pub keyspace: Bytes,
@@ -48,7 +48,8 @@ kinds!(KeyAnswer: Held(keys) = 1, Refused(refusal) = 2);
 pub struct HeldKeys {
     /// Ascending by token.
     pub keys: Vec<HeldKey>,
-    /// All keys before this position are listed. The end: all in the virtual nodes of the question.
+    /// All keys before this position are listed. The end cursor means that the requested virtual nodes are listed
+    /// completely.
     pub next: KeyCursor,
 }
 
@@ -120,7 +121,7 @@ fn admit(asker: KeyAsker, ask: &KeyAsk, operations: &InFlight, cx: &mut Context<
         let group = ReplicaGroup { vnode: *vnode, copies };
         !repair.is_recovering_in(group) && (!is_register || repair.votes(group, bits.tokens(*vnode).first))
     };
-    // The coordinator asks for the others afterwards, and then somebody else.
+    // The coordinator requests the remaining vnodes afterwards, and then asks another replica.
     let readable = ask.vnodes.iter().take_while(|vnode| is_readable(vnode)).last();
     let readable = readable.ok_or(Refusal::Unreadable)?;
     debug_assert!(first <= readable && readable <= last);
@@ -175,7 +176,7 @@ impl KeyScan {
             self.held.keys.push(HeldKey { key, is_sure });
         }
         let Some(upto) = page.upto else {
-            // Behind the readable ones there may be others.
+            // Unreadable vnodes may follow the readable ones.
             let is_all = self.ask.vnodes.last().is_some_and(|last| bits.tokens(*last).last <= self.rest.last);
             self.held.next = if is_all { KeyCursor::START } else { KeyCursor::behind(self.rest.last) };
             return true;
@@ -194,7 +195,7 @@ impl KeyScan {
         false
     }
 
-    /// Ends the answer if it has enough keys and a cursor can tell the last one from `token`.
+    /// Ends the answer if it has enough keys and a cursor can distinguish the last one from `token`.
     fn ends_before(&mut self, token: Token) -> bool {
         let is_full = usize::from(self.ask.keys_max) <= self.held.keys.len() || KEY_LIST_BYTES_MAX <= self.bytes;
         let last = self.held.keys.last().map(|held| held.key.token()).filter(|last| is_full && are_apart(*last, token));

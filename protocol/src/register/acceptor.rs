@@ -161,7 +161,7 @@ impl Voting {
     }
 }
 
-/// The stored object and its log record. `None` if it is unreadable or no register.
+/// The stored object and its log record. `None` if it is unreadable or not a register.
 fn held(current: Option<&LoadResult>) -> Option<(Option<EncodedObject>, Lsn)> {
     match current {
         None | Some(LoadResult::Nothing) => Some((None, Lsn(0))),

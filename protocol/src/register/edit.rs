@@ -16,7 +16,8 @@ use crate::causality::{Ballot, Hlc};
 use crate::limits::VALUE_BYTES_MAX;
 use crate::planted::{Planted, is_planted};
 
-/// In the entry of a coordinator's edits: none of them has written. Zero is left to coordinators that do not tell.
+/// Marks a coordinator's entry if none of its edits has written. Zero is reserved for coordinators that do not record
+/// this.
 const NEVER_WRITTEN: i64 = -1;
 
 /// The content of a register.
@@ -26,12 +27,12 @@ pub struct Held {
     pub value: Option<Bytes>,
     /// When the value expires, in whole milliseconds; `None`: never.
     pub expires_at: Option<Hlc>,
-    /// The version of the value; the default if there is none. An edit cannot choose it: what it returns here is
-    /// ignored. It may compare it with one that a get has told, but not tell it: a value that is replaced in the same
-    /// attempt gets another version.
+    /// The version of the value; the default if there is none. An edit cannot set it: the returned field is ignored. An
+    /// edit may compare it with a version from a get, but must not put it in its answer, because a value that is
+    /// replaced in the same attempt gets another version.
     pub version: Ballot,
-    /// See [`RegisterRecord::write_trace`]. Only given while there is no value, whose version would tell more. What an edit
-    /// returns here is ignored.
+    /// See [`RegisterRecord::write_trace`]. Only set while there is no value; otherwise the version is more precise.
+    /// The field that an edit returns is ignored.
     pub write_trace: u64,
     /// Set by an edit that counts as a write even if it leaves the same content, such as one that sets and deletes a value.
     pub is_written: bool,
@@ -142,8 +143,8 @@ impl RegisterRecord {
     /// A number that changes with each write, also with one that leaves no value and therefore no version. It is 0 for a
     /// register that was never written, or whose record a sweep has removed.
     ///
-    /// Reads and edits that only look leave it as it is. It may change without a write: with a client's change that fails,
-    /// and when an outcome is forgotten.
+    /// Reads and edits that only read leave it as it is. It may change without a write: with a client's change that
+    /// fails, and when an outcome is forgotten.
     pub fn write_trace(&self) -> u64 {
         let traces = self.remembered.iter().filter_map(|outcome| {
             outcome.written_at().map(|time| xxh3_64_with_seed(&time.to_le_bytes(), outcome.client))

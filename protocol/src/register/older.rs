@@ -1,4 +1,4 @@
-//! Outcomes of changes that a record has forgotten and its coordinator has not.
+//! Outcomes of changes that were evicted from a record, but that its coordinator still remembers.
 //!
 //! A record remembers few clients. More of them may wait for one key, so the outcome of a client's last change is often
 //! gone when its next one comes. The coordinator that has written the record since then knows what it has removed.
@@ -19,7 +19,7 @@ pub struct OlderOutcomes {
 }
 
 impl OlderOutcomes {
-    /// Nothing is known of a record that has forgotten outcomes up to this ballot.
+    /// An empty set, for a record that has forgotten the outcomes up to this ballot.
     pub fn since(forgotten: Ballot) -> OlderOutcomes {
         OlderOutcomes { since: forgotten, outcomes: BTreeMap::new() }
     }
@@ -33,7 +33,7 @@ impl OlderOutcomes {
         self.outcomes.get(&client).copied()
     }
 
-    /// Adds an outcome that the record has no room for. If there are too many, the older half goes.
+    /// Adds an outcome that the record has no space for. If there are too many, the older half is dropped.
     pub(super) fn add(&mut self, outcome: Remembered) {
         self.outcomes.insert(outcome.client, outcome);
         if REGISTER_OLDER_MAX < self.outcomes.len() {

@@ -156,7 +156,7 @@ impl RegisterRecord {
         Ok(outcome)
     }
 
-    /// Replaces the last outcome of the same client. If there is none, the oldest outcome may have to make room.
+    /// Replaces the last outcome of the same client. If there is none, the oldest outcome may be evicted.
     pub(super) fn remember(&mut self, outcome: Remembered, older: &mut OlderOutcomes) {
         if let Some(place) = self.remembered.iter().position(|known| known.client == outcome.client) {
             self.remembered.remove(place);

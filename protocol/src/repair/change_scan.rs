@@ -4,7 +4,7 @@
 //! requester: naming its own recent objects ──hashes──► source: listing its recent objects ──► reading those not named
 //! ```
 //! The source lists digests first, because it usually has to send nothing. A scan ends early when its result is large
-//! or it has taken long, and then tells the token at which the next one begins.
+//! or it has taken long, and then returns the token at which the next one begins.
 
 use std::collections::{BTreeSet, VecDeque};
 

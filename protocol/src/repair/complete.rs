@@ -1,9 +1,9 @@
 //! Tracks whether this shard has the data that the next ring demands of it.
 //!
 //! The ring may only be replaced when the next one has every acknowledged write. So a replica of the next ring pulls
-//! each group whose replicas change from more than half of its replicas in the present ring, and counts itself if it is
+//! each group whose replicas change from more than half of its replicas in the current ring, and counts itself if it is
 //! one of them. That includes every write at a quorum. Only sources count that lacked nothing when they answered, and
-//! only pulls of the present epoch: a source that has adopted the epoch takes no writes of older ones.
+//! only pulls of the current epoch: a source that has adopted the epoch takes no writes of older ones.
 
 use super::RepairState;
 use crate::ring::{ReplicaGroup, VNode};

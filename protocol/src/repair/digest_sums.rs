@@ -22,7 +22,7 @@ pub(crate) struct DigestSums {
     /// Ascending and disjoint.
     parts: Vec<TreeNode>,
     digests: Vec<NodeDigest>,
-    /// The steps so far cover all places of the finest level below this one.
+    /// The steps so far cover all indexes of the finest level below this one.
     covered: u64,
     /// The leaves that the current step reads, ascending.
     readings: VecDeque<Reading>,
@@ -61,7 +61,8 @@ impl DigestSums {
                 let place = from >> leaf_span.ilog2();
                 self.covered = end.min((place + 1) * leaf_span);
                 let leaf = tree.leaves[place as usize];
-                // A leaf that is larger than a child of the part does not tell the child's fingerprint, unless it is empty.
+                // A leaf that is larger than a child of the part does not determine the child's fingerprint, unless it
+                // is empty.
                 let is_summand = leaf_span <= child_span && self.covered - from == leaf_span;
                 if leaf.is_known(view) && (is_summand || leaf.objects == 0) {
                     digest.parts[((from - first) >> child_span.ilog2()) as usize] ^= leaf.fingerprint;
@@ -83,8 +84,8 @@ impl DigestSums {
         unread
     }
 
-    /// Fits the leaves of a group that is read from its beginning to the number of objects, which its first page tells
-    /// roughly. Returns true if the computation starts over with new leaves, for which that page is still valid.
+    /// Fits the leaves of a group that is read from its beginning to the number of objects, which is estimated from its
+    /// first page. Returns true if the computation starts over with new leaves, for which that page is still valid.
     pub(super) fn fit_leaves(
         &mut self,
         (page, whole): (&ScannedPage, TokenRange),

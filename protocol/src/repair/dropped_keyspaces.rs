@@ -89,7 +89,7 @@ pub(super) fn found(key: &ObjectKey, cx: &mut Context<'_>) {
     }
 }
 
-/// A group that is compared with no other replica.
+/// A placeholder group that is never compared with another replica.
 fn nowhere(vnode: VNode) -> ReplicaGroup {
     ReplicaGroup { vnode, copies: Copies::default() }
 }

@@ -92,7 +92,7 @@ impl Fingerprints {
         }
     }
 
-    /// Marks the leaves of a range within a vnode as unknown, because the store has changed there past the log.
+    /// Marks the leaves of a range within a vnode as unknown, because the store has changed there without a log record.
     pub(super) fn forget(&mut self, vnode: VNode, range: TokenRange) {
         if shard_of(vnode, self.shards) != self.own {
             return;

@@ -1,8 +1,8 @@
-//! Hints: objects that this shard keeps for replicas that were out of reach.
+//! Hints: objects that this shard keeps for replicas that were unreachable.
 //!
-//! A hint is an ordinary object in the store of a node that is no replica of its key. The replicas are told of their
-//! hints and pull them. Hints are removed when the last replica has them, and never earlier: a hint may be one of the
-//! copies that a client was promised.
+//! A hint is an ordinary object in the store of a node that is not a replica of its key. The replicas are notified of
+//! their hints and pull them. Hints are removed when the last replica has them, and never earlier: a hint may be one of
+//! the copies that a client was promised.
 //!
 //! The copy of a virtual node that has moved away counts as hints too. The store drops it as a range, and only the keys
 //! in the memtable are removed one by one.
@@ -98,7 +98,8 @@ impl Hints {
         self.bytes_max
     }
 
-    /// Checks whether there is room for another hint. Each group has a limit too, so that one dead replica cannot use up all the room.
+    /// Checks whether there is space for another hint. Each group has a limit too, so that one dead replica cannot use
+    /// up all the space.
     pub(crate) fn check_room(&self, group: ReplicaGroup, bytes: usize) -> Result<(), Refusal> {
         let of_group = self.held.get(&group).map_or(0, |held| held.bytes);
         let (bytes, bytes_max) = (bytes as u64, self.bytes_max);
@@ -115,7 +116,7 @@ impl Hints {
         self.bytes += grown;
     }
 
-    /// When the replicas are to be told of their hints next.
+    /// When the replicas are to be notified of their hints next.
     pub(super) fn next_offer(&self) -> Option<Instant> {
         (!self.held.is_empty() || self.count == Count::Owed).then_some(self.offer_at)
     }
@@ -152,7 +153,7 @@ impl Hints {
         }
     }
 
-    /// Offers the hints at once, because a node is in reach again.
+    /// Offers the hints at once, because a node is reachable again.
     pub(crate) fn offer_soon(&mut self) {
         self.offer_at = Instant(0);
     }
@@ -198,7 +199,7 @@ fn is_foreign(vnode: VNode, view: &ClusterView) -> bool {
     !view.copies().any(|copies| view.is_replica(ReplicaGroup { vnode, copies }))
 }
 
-/// Has the store drop the former copies of the vnodes in which all hints are handed over, if that is due.
+/// Asks the store to drop the former copies of the vnodes in which all hints are handed over, if that is due.
 pub(super) fn drop_former_copies(cx: &mut Context<'_>) {
     let (view, repair) = (&cx.state.view, &mut cx.state.repair);
     let hints = &mut repair.hints;

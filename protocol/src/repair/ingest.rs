@@ -1,4 +1,5 @@
-//! Changes the sorted store in bulk, past log and memtable: fills empty parts, and drops virtual nodes that have moved away.
+//! Changes the sorted store in bulk, bypassing log and memtable: fills empty parts, and drops virtual nodes that have
+//! moved away.
 //!
 //! Where a wounded or new replica has nothing, objects need no merge. They are written to the sorted store some megabytes
 //! at a time; RocksDB calls that ingestion. They arrive as stored records, or as objects if the source runs an older
@@ -162,7 +163,7 @@ fn disjoint(mut chunks: Vec<RecordChunk>) -> Vec<Vec<RecordChunk>> {
     lists
 }
 
-/// Has the store drop all that it holds of these vnodes. No other bulk change may be under way.
+/// Asks the store to drop all that it holds of these vnodes. No other bulk change may be under way.
 pub(super) fn drop_vnodes(vnodes: BTreeSet<VNode>, cx: &mut Context<'_>) {
     let ranges = vnodes.iter().map(|vnode| cx.state.view.ring.bits().tokens(*vnode)).collect();
     cx.effects.push(Effect::DropRanges { ranges, upto: cx.state.durability.appended() });

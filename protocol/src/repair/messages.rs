@@ -17,8 +17,8 @@ pub struct SourceState {
     pub is_whole: bool,
     /// The hints that the source had taken.
     pub hints: HintMark,
-    /// For a requester that merges all that the source had then. Only replicas of the current ring that lack nothing give
-    /// one, and only on links of version 4, where it follows at the end of the message.
+    /// The cursor for a requester that merges everything the source had at that time. Only unwounded replicas of the
+    /// current ring provide one, and only on links of version 4, where it is at the end of the message.
     pub cursor: Option<RepairCursor>,
 }
 

@@ -11,7 +11,7 @@
 //! whose fingerprints are computed from the store.
 //!
 //! A *wound* is a range of tokens in which this replica may lack something that it had. A *hint* is an object at a node
-//! that is no replica of its key. `docs/adr/0017` gives the rules.
+//! that is not a replica of its key. `docs/adr/0017` gives the rules.
 
 mod change_scan;
 mod command;
@@ -63,7 +63,7 @@ use scheduler::RepairScheduler;
 use store_scan::PeerSurvey;
 use wounds::Wounds;
 
-/// The missing data that a shard knows of, its own and that of others.
+/// The repair state of a shard: the data that it knows to be missing, here and on other replicas.
 #[derive(Debug)]
 pub(crate) struct RepairState {
     pub(crate) fingerprints: Fingerprints,

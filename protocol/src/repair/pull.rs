@@ -48,7 +48,7 @@ mod records;
 mod requests;
 
 impl SourceState {
-    /// The present state of this shard.
+    /// The current state of this shard.
     pub(super) fn of(group: ReplicaGroup, cx: &Context<'_>) -> SourceState {
         let repair = &cx.state.repair;
         let is_whole = !repair.wounds.touch(group.vnode);
@@ -81,8 +81,8 @@ pub(crate) struct Pull {
     parts: Vec<TreeNode>,
     /// Parts to fetch, the next one last.
     wanted_nodes: Vec<WantedNode>,
-    /// Parts with damaged objects, which are fetched at the end. No comparison finds them: the digest of an object is stored
-    /// apart from its record, and stays right when that rots.
+    /// Parts with damaged objects, which are fetched at the end. No comparison finds them: the digest of an object is
+    /// stored apart from its record, and stays right when the record is corrupted.
     damaged: Vec<WantedNode>,
     /// Parts to fill in bulk, the next one last.
     fills: Vec<WantedNode>,
@@ -129,7 +129,7 @@ enum PullStage {
     Settling,
 }
 
-/// Begins a pull, or postpones it if the source is out of reach.
+/// Begins a pull, or postpones it if the source is unreachable.
 pub(super) fn begin(task: PullTask, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(source) = cx.state.reach.owner(task.source, task.group.vnode) else {
         let was_asked = cx.state.repair.rounds.put_off(task);

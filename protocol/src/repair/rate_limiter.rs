@@ -38,12 +38,14 @@ impl RepairRateLimiter {
         self.most.get()
     }
 
-    /// Bytes of a page of records: so few that the pauses for many of them are shorter than a pull's patience.
+    /// The size of a page of records in bytes. It is small enough that the pauses for many pages stay below a pull's
+    /// timeout.
     pub(super) fn page_bytes(&self) -> usize {
         (self.bytes_a_second.get() / 32).clamp(4096, OBJECTS_ANSWER_BYTES as u64) as usize
     }
 
-    /// Charges for objects that were read or merged: `bytes` for all together, and `bytes_each` more for each.
+    /// Charges the limiter for objects that were read or merged: `bytes` for all together, and `bytes_each` more for
+    /// each.
     pub(super) fn spend(&mut self, objects: usize, bytes_each: u64, bytes: u64, now: Instant) {
         let bytes = bytes.saturating_add(objects as u64 * bytes_each);
         let nanos = bytes.saturating_mul(1_000_000_000) / self.bytes_a_second;

@@ -1,7 +1,7 @@
-//! Read repair: a replica that a read has found behind fetches the key from one that knows more.
+//! Read repair: a replica that a read has found behind fetches the key from one with a newer version.
 //!
 //! It runs after the reply, so no reader waits for it. There is one fetch at a time for each key, and a limit for all
-//! of them. Without room or answer the whole replica group is compared.
+//! of them. At that limit, or without an answer, the whole replica group is compared.
 
 use crate::coordinator::context::Context;
 use crate::coordinator::in_flight::{InFlight, Operation, Progress};
@@ -24,7 +24,7 @@ pub(crate) struct ReadRepair {
 /// The fetches in progress, and reports from epochs that this node has not reached.
 #[derive(Debug, Default)]
 pub(crate) struct Repairs {
-    /// Keys that are being fetched, by token, with the replica that was named meanwhile as knowing more.
+    /// Keys that are being fetched, by token, with the replica that was named meanwhile as having a newer version.
     under_way: BTreeMap<Token, Option<NodeId>>,
     /// The latest epoch in which this node was said to lack a key that it does not keep in its own, earlier epoch.
     early: Option<u64>,
@@ -61,7 +61,7 @@ pub(super) fn repair_key(finding: Finding, operations: &mut InFlight, cx: &mut C
         Finding::There { key, behind, holder } if behind == cx.state.view.me => begin(key, holder, operations, cx),
         Finding::There { key, behind, holder } => {
             let (state, vnode) = (&*cx.state, cx.state.view.ring.vnode(key.token()));
-            // Also to a node that is out of reach: its link remembers that it has missed something.
+            // Also to a node that is unreachable: its link remembers that it has missed something.
             let shards = state.reach.shards(behind).unwrap_or(state.shards);
             let to = PeerShard { node: behind, shard: shard_of(vnode, shards) };
             cx.send_back(to, PeerMessage::Stale { key, holder });
@@ -69,7 +69,7 @@ pub(super) fn repair_key(finding: Finding, operations: &mut InFlight, cx: &mut C
     }
 }
 
-/// A peer in that epoch says that `holder` knows more of `key` than this replica.
+/// Handles a peer's report, from that epoch, that `holder` has a newer version of `key` than this replica.
 pub(crate) fn on_stale(
     key: ObjectKey,
     (holder, epoch): (NodeId, u64),
@@ -108,7 +108,7 @@ fn begin(key: ObjectKey, holder: NodeId, operations: &mut InFlight, cx: &mut Con
     }
 }
 
-/// Compares the whole group with `holder`, because there is no room or no answer.
+/// Compares the whole group with `holder`, because the limit of fetches is reached or there is no answer.
 fn compare(key: &ObjectKey, holder: NodeId, cx: &mut Context<'_>) {
     cx.state.stats.read_repairs_dropped += 1;
     if let Some(group) = cx.state.group(key) {

@@ -1,8 +1,8 @@
 //! Saves cursors and history, so that a restart compares only what has changed.
 //!
-//! What is saved may be lost, or come back in an earlier state. Both are safe: an earlier cursor only claims less. But
-//! a cursor must not come back from before something that has voided it. A change of the ring is recognised here by the
-//! epoch, and a wound by the caller, which saves its count of wounds beside these bytes.
+//! The saved state may be lost, or come back in an earlier state. Both are safe: an earlier cursor only claims less.
+//! But a cursor must not come back from before something that has voided it. A change of the ring is recognised here by
+//! the epoch, and a wound by the caller, which saves its count of wounds beside these bytes.
 
 use bytes::Bytes;
 
@@ -66,7 +66,8 @@ impl RepairState {
         bytes
     }
 
-    /// Takes over what the previous run has saved, unless the ring may have changed since or the log ends before it.
+    /// Restores the state that the previous run has saved, unless the ring may have changed since or the log ends
+    /// before it.
     pub(super) fn resume(&mut self, boot: &Boot) {
         let is_valid = |saved: &SavedCursors| {
             let is_in_log = saved.runs.iter().all(|run| run.upto <= boot.recovered);

@@ -32,7 +32,7 @@ mod tests;
 pub enum Urgency {
     /// This replica is wounded, and does not answer before the pull.
     Wounded,
-    /// This node or the source was out of reach.
+    /// This node or the source was unreachable.
     Returned,
     /// The source keeps hints for this node.
     Hints,
@@ -151,7 +151,7 @@ impl RepairScheduler {
     }
 
     /// True if the pair is being pulled, or its group from another source: two sources at a time would send the same
-    /// objects twice. A pull from another source that is a retry delays nobody.
+    /// objects twice. A pull from another source that is a retry delays no other pull.
     fn must_wait(&self, place: usize) -> bool {
         let Pair { group, source, .. } = self.pairs[place];
         let first = self.pairs.partition_point(|pair| pair.group < group);
@@ -287,7 +287,7 @@ impl RepairScheduler {
         }
     }
 
-    /// Postpones a pull until its source is in reach. Returns true if an operator has waited for it.
+    /// Postpones a pull until its source is reachable. Returns true if an operator has waited for it.
     pub(super) fn put_off(&mut self, task: PullTask) -> bool {
         let Some(place) = self.place(task.group, task.source) else { return false };
         self.change(place, |pair| {
@@ -309,7 +309,8 @@ impl RepairScheduler {
         }
     }
 
-    /// A peer's shard is in reach again, and either side may have missed something. `shards` is the number of shards of that node.
+    /// A peer's shard is reachable again, and either side may have missed something. `shards` is the number of shards
+    /// of that node.
     pub(crate) fn returned(&mut self, peer: PeerShard, shards: NonZeroU16, now: Instant) {
         for place in 0..self.pairs.len() {
             let pair = &self.pairs[place];

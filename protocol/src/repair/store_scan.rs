@@ -80,7 +80,7 @@ pub(crate) enum Task {
     Doubt { parts: Vec<TreeNode>, marks: BTreeSet<u64>, until: Hlc },
     /// Reads stored records for the bulk fill of a peer.
     Export(RecordExport),
-    /// Reads nothing, and tells the requester that its cursor is void.
+    /// Reads nothing, and reports to the requester that its cursor is void.
     RefuseCursor,
     /// Removes hints that every replica has.
     Forget,
@@ -261,7 +261,7 @@ pub(crate) fn go_on(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<
     if store_scan.has_step_left() {
         store_scan.plan(cx);
         if store_scan.has_step_left() {
-            // Nothing has to be read for this step. Requests go first, then the next one follows.
+            // Nothing has to be read for this step. Client requests run first, then the next step.
             return operations.wake_at(ticket, cx.now.instant + PAUSE_BETWEEN_STEPS);
         }
     }
@@ -295,7 +295,7 @@ fn is_in_vain(ticket: Ticket, operations: &mut InFlight) -> bool {
     }
 }
 
-/// Sends the result to the requester. What was found is durable where it has to be.
+/// Sends the result to the requester. The result is already durable where that is required.
 pub(crate) fn answer(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(Operation::StoreScan(store_scan)) = operations.remove(ticket) else { return };
     let StoreScan { requester, group, task, source_state, .. } = *store_scan;
@@ -450,7 +450,7 @@ impl StoreScan {
     }
 }
 
-/// Reserves room among the bytes that all scans for peers may hold. If there is none, the peer asks again later.
+/// Reserves space among the bytes that all scans for peers may hold. If there is none, the peer asks again later.
 fn take_room(surveys: &mut [PeerSurvey], requester: ScanRequester, group: ReplicaGroup, bytes: usize) -> bool {
     let ScanRequester::Peer(PeerRequest { peer, .. }) = requester else { return true };
     let held: usize = surveys.iter().map(|store_scan| store_scan.bytes).sum();

@@ -95,7 +95,7 @@ impl Field for TreeNode {
     }
 }
 
-/// The objects that a replica has in a part, in short.
+/// A summary of the objects that a replica has in a part.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct NodeDigest {
     pub objects: u32,

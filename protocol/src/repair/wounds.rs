@@ -1,4 +1,4 @@
-//! Wounds: ranges in which this replica may lack something that it had.
+//! Wounds: token ranges in which this replica may have lost data.
 //!
 //! A write that two replicas acknowledged may have one copy left, and it is unknown where. So this replica neither
 //! reads nor writes a wounded range for requests until it has pulled it from every other replica, whatever state those
@@ -46,7 +46,7 @@ pub struct Wounded {
 }
 
 impl Wounds {
-    /// True if the token lies in a wounded range. Fast if there is none.
+    /// True if the token is in a wounded range. Fast if there is none.
     #[inline]
     pub(crate) fn covers(&self, vnode: VNode, token: Token) -> bool {
         !self.ranges.is_empty()

@@ -1,7 +1,7 @@
-//! The ring that is to replace the present one while requests go on.
+//! The ring that is to replace the current one while requests go on.
 //!
 //! Until all keys have moved, a quorum must be reached in both rings (joint consensus, as in Ongaro's thesis on Raft,
-//! 2014, chapter 4). So the plan of a request uses one list for each vnode: the nodes of the present ring, then those
+//! 2014, chapter 4). So the plan of a request uses one list for each vnode: the nodes of the current ring, then those
 //! that only the next one names.
 
 use crate::node::NodeId;
@@ -40,7 +40,7 @@ impl NextRing {
         &self.replicas
     }
 
-    /// The preference list of the present ring, then the nodes that only the next one names.
+    /// The preference list of the current ring, then the nodes that only the next one names.
     pub fn nodes(&self, vnode: VNode) -> &[NodeId] {
         let vnode = usize::from(vnode.0);
         let begin = vnode.checked_sub(1).map_or(0, |before| self.ends[before]);

@@ -12,7 +12,7 @@ use crate::limits::{KEY_BYTES_MAX, KEYSPACE_NAME_BYTES_MAX};
 /// Bytes before the keyspace's name.
 const LENGTH_BYTES: usize = 2;
 
-/// An [`ObjectKey`] in somebody else's buffer.
+/// An [`ObjectKey`] borrowed from another buffer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct KeyRef<'a> {
     token: Token,
@@ -48,7 +48,7 @@ impl<'a> KeyRef<'a> {
         keyspace_of(self.routed)
     }
 
-    /// A copy of its own.
+    /// An owned copy.
     pub fn to_owned(self) -> ObjectKey {
         ObjectKey { token: self.token, routed: Bytes::copy_from_slice(self.routed) }
     }
@@ -80,8 +80,8 @@ impl ObjectKey {
         Some(ObjectKey { token: Token::of_routed(&routed), routed: routed.freeze() })
     }
 
-    /// The place of `token` in a keyspace, for requests that concern a part of the ring. It has no key. `None` if the
-    /// keyspace is empty or too long.
+    /// The position of `token` in a keyspace, for requests that concern a part of the ring. It has no key. `None` if
+    /// the keyspace is empty or too long.
     pub(crate) fn place(keyspace: &[u8], token: Token) -> Option<ObjectKey> {
         ObjectKey::new(keyspace, b"-").map(|key| ObjectKey { token, routed: key.routed })
     }

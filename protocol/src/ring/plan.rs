@@ -83,7 +83,7 @@ const OFFERS: usize = 3;
 const PLACES: usize = 16;
 
 /// Plans a ring of `nodes` (in the order of [`super::Ring::nodes`]), balanced by `weights` for keys with `copies`
-/// copies. `before` has the present owners, and is empty for a new ring. Nodes with weight 0 own nothing after the last
+/// copies. `before` has the current owners, and is empty for a new ring. Nodes with weight 0 own nothing after the last
 /// step: they leave, or are members only.
 ///
 /// The plan balances first the vnodes that nodes *keep*, then those that they own. No step changes more than one copy
@@ -187,7 +187,7 @@ fn admit(draft: &mut Draft) -> bool {
             continue;
         }
         // If some nodes have joined in this step, the others can follow in the next one. If none can, a rack has one
-        // place too few in some list. Where one node owns two successive vnodes there is room for another.
+        // place too few in some list. Where one node owns two successive vnodes there is space for another.
         return admitted > 0 || !give_one(draft, |draft, vnode| draft.owners()[(vnode + 1) % draft.owners().len()]);
     }
     true

@@ -3,7 +3,7 @@
 use super::VNode;
 use crate::encoding::fields;
 
-/// The number of replicas of a key (N), in the present ring and in the next one.
+/// The number of replicas of a key (N), in the current ring and in the next one.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct Copies {
     pub ring: u8,

@@ -32,7 +32,7 @@ impl RingNode {
     }
 }
 
-/// Why a list of nodes makes no ring. A retry does not help.
+/// Why a list of nodes does not form a valid ring. A retry does not help.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum RingError {
     #[error("a ring needs at least one node")]
@@ -177,7 +177,7 @@ impl Ring {
     }
 }
 
-/// Refuses nodes that make no ring. `nodes` must be sorted by name.
+/// Rejects nodes that do not form a valid ring. `nodes` must be sorted by name.
 fn check_and_number(nodes: &[RingNode], nodes_max: usize) -> Result<Vec<(NodeId, u16)>, RingError> {
     if nodes.is_empty() {
         return Err(RingError::Empty);

@@ -1,8 +1,8 @@
 //! Assigns the vnodes of a new ring to nodes.
 //!
-//! All nodes stand in one order, the *cycle*, which repeats around the ring with one vnode for each node. The largest
-//! rack takes its places in the cycle first, evenly spaced, and the others take free places in the same way. So a node
-//! seldom stands next to one of its own rack.
+//! All nodes are arranged in one order, the *cycle*, which repeats around the ring with one vnode for each node. The
+//! largest rack takes its places in the cycle first, evenly spaced, and the others take free places in the same way. So
+//! a node is seldom next to one of its own rack.
 //!
 //! From cycle to cycle the nodes of a rack exchange their places, because these are not equal: a node in front of many
 //! nodes of one other rack gets a copy of all their keys. And the cycle is shifted by one vnode several times around

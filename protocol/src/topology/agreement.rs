@@ -43,7 +43,7 @@ pub enum AgreementAction {
     Send(NodeId, AgreementMessage),
     /// Store this durably in place of the former state, then call [`Agreement::kept`]. There is at most one such write at a time.
     Keep(Box<DurableState>),
-    /// Act by this topology from now on.
+    /// Use this topology from now on.
     Adopt(Topology),
     /// Report the outcome of the change with this `id`: the epoch that contains it, or why there is none.
     Tell(u64, Result<u64, Undecided>),
@@ -158,7 +158,7 @@ impl Agreement {
 
     /// Requests a change. Its outcome is reported under `id`.
     pub fn request(&mut self, id: u64, change: Change, now: Instant, actions: &mut Vec<AgreementAction>) {
-        // Changes that members decide go first. Those that need the keepers might wait in vain.
+        // Changes that members decide are proposed first. Those that need the keepers might never complete.
         let waits_for_keepers = |pending: &PendingChange| pending.change.by() == Voters::Keepers;
         let place = match change.by() {
             Voters::Keepers => self.pending.len(),
@@ -287,7 +287,7 @@ impl Agreement {
         }
     }
 
-    /// True if this node may vote. Otherwise the proposer is told why not.
+    /// True if this node may vote. Otherwise the reason is sent to the proposer.
     fn may_vote(
         &mut self,
         from: NodeId,
@@ -417,7 +417,8 @@ impl Agreement {
         proposal.heard.insert(from);
         let topology = proposal.topology.clone();
         if self.is_enough() {
-            // The next keepers, removed members and some others are told. The rest sees the epoch, and asks.
+            // The next keepers, removed members and some others are notified. The others see the epoch and request the
+            // topology.
             let members = |topology: &Topology| topology.members.iter().map(Member::id).collect::<Vec<_>>();
             let mut gone = members(&self.durable_state.topology);
             gone.retain(|member| topology.member(*member).is_none());
@@ -509,7 +510,7 @@ impl Agreement {
     }
 }
 
-/// A removed member learns that it is one, and no secrets.
+/// A removed member learns of its removal, but receives no secrets.
 fn send_topology(to: NodeId, topology: &Topology) -> AgreementAction {
     let topology = if topology.member(to).is_some() { topology.clone() } else { topology.without_secrets() };
     AgreementAction::Send(to, AgreementMessage::Decided { topology })

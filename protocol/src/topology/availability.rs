@@ -14,7 +14,8 @@ use crate::wire::request::{Level, QuorumKind};
 pub struct Availability {
     /// Virtual nodes in which no majority of the replicas answers, for some keyspace.
     pub vnodes_below_quorum: usize,
-    /// So many nodes may fail at once, whichever they are, and a majority of the replicas of each key still answers.
+    /// The number of nodes, whichever they are, that may fail at once while a majority of each key's replicas still
+    /// answers.
     pub spare_nodes: usize,
     /// True if a majority also answers when all nodes of one rack fail, whichever it is.
     pub has_spare_rack: bool,

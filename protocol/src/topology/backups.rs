@@ -31,7 +31,7 @@ pub struct BackupAge {
     pub overdue_at: u64,
 }
 
-/// Everything that programs need of a cluster beside its keys.
+/// The state of a cluster that applications need, apart from its keys.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct ClusterSettings {
     pub keyspaces: Vec<Keyspace>,

@@ -20,7 +20,7 @@ use crate::wire::request::Level;
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Change {
     /// Adds a member that owns nothing yet, or gives a member another data directory or address. For another directory
-    /// [`Member::since`] has to be that of the present entry.
+    /// [`Member::since`] has to be that of the current entry.
     Join(Member),
     /// Keys begin to move, because the ring is to become another one. If keys move already, they go to the new goal instead.
     Begin {
@@ -28,7 +28,8 @@ pub enum Change {
         epoch: u64,
         goal: Goal,
     },
-    /// All keys are where the next ring has them: it replaces the present one. If the goal has another step, keys move on to that.
+    /// All keys are where the next ring has them: it replaces the current one. If the goal has another step, keys move
+    /// on to that.
     Finish {
         /// The epoch in which the keys have moved.
         epoch: u64,
@@ -49,7 +50,7 @@ pub enum Change {
         by: Voters,
     },
     /// Gives votes back to members whose data directories were copied, restored or moved to other disks, and so have
-    /// other numbers. For each the number that the members know, and the present one.
+    /// other numbers. For each the number that the members know, and the current one.
     Readmit {
         copies: Vec<(u64, u64)>,
     },
@@ -103,7 +104,7 @@ pub enum Voters {
     WhoeverIsLeft,
 }
 
-/// Why a change is not possible in the present epoch. Trying again does not help.
+/// Why a change is not possible in the current epoch. Trying again does not help.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum ChangeError {
     /// The member is known with this data directory and address.
@@ -117,7 +118,7 @@ pub enum ChangeError {
     TakenBefore { name: String },
     #[error("these nodes are already declared lost, and the cluster continues without them")]
     GivenUpBefore,
-    /// The members know all data directories by their present numbers.
+    /// The members know all data directories by their current numbers.
     #[error("no member has a copied data directory that the others do not know")]
     NobodyToReadmit,
     #[error("there is no member {name}; rondo status lists the members")]
@@ -254,7 +255,7 @@ impl Topology {
         Ok(topology)
     }
 
-    /// Sets the goal of the ring, unless the ring is there already.
+    /// Sets the goal of the ring, unless the ring already matches it.
     fn set_out(&mut self, goal: Goal) -> Result<(), ChangeError> {
         self.next = None;
         let (members, keyspaces) = (self.members.len(), self.keyspaces.len());
@@ -291,7 +292,7 @@ impl Topology {
                 return Err(ChangeError::TakenBefore { name: member.name });
             }
             Ok(known) => {
-                // The ring was made with the present rack and weight.
+                // The ring was made with the current rack and weight.
                 let Member { rack, weight, since, disk, .. } = self.members[known].clone();
                 let since = if disk == member.disk { since } else { member.since };
                 self.members[known] = Member { rack, weight, since, ..member };
@@ -418,7 +419,7 @@ impl Topology {
     }
 }
 
-/// Checks the number of replicas, the default levels and the times to live. `replicas` is the present N, which counts
+/// Checks the number of replicas, the default levels and the times to live. `replicas` is the current N, which counts
 /// until keys have moved.
 fn check_keyspace(keyspace: &Keyspace, replicas: u8) -> Result<(), ChangeError> {
     if !(1..=REPLICAS_MAX).contains(&usize::from(keyspace.replicas)) {

@@ -24,12 +24,12 @@ fields!(Goal: steps, weights, racks, replicas);
 optional!(Goal);
 
 impl Topology {
-    /// The target of the ring; the present ring if no keys move.
+    /// The target of the ring; the current ring if no keys move.
     pub fn goal(&self) -> Goal {
         self.next.clone().unwrap_or_else(|| self.standing())
     }
 
-    /// The present ring as a goal.
+    /// The current ring as a goal.
     pub fn standing(&self) -> Goal {
         Goal {
             steps: vec![self.owners.clone()],
@@ -48,7 +48,7 @@ impl Topology {
     /// The goal in which `new` has the place and weight of `old`. Nothing else moves if both are in the same rack.
     ///
     /// # Errors
-    /// One of them is no member, `old` owns nothing, or `new` owns something or is to.
+    /// One of them is not a member, `old` owns nothing, or `new` owns something or is planned to.
     pub fn replaced(&self, old: &str, new: &str) -> Result<Goal, ChangeError> {
         let place = |name: &str| {
             let place = self.members.iter().position(|member| member.name == name);
@@ -109,7 +109,7 @@ impl Topology {
         Ok(all.max_by_key(Vec::len).unwrap_or_default())
     }
 
-    /// The first ring that is to replace the present one.
+    /// The first ring that is to replace the current one.
     pub(super) fn next_ring(&self, ring: &Ring, goal: &Goal) -> Result<NextRing, RingError> {
         let owners = goal.steps.first().map_or(&[][..], Vec::as_slice);
         let next = Ring::from_owners(self.vnode_bits, self.nodes_at(goal), owners)?;

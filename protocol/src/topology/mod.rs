@@ -65,7 +65,7 @@ pub struct Topology {
     pub members: Vec<Member>,
     /// The index in `members` of the owner of each vnode.
     pub owners: Vec<u16>,
-    /// The rings that are to replace the present one, while keys move.
+    /// The rings that are to replace the current one, while keys move.
     pub next: Option<Goal>,
     /// Ascending by name.
     pub keyspaces: Vec<Keyspace>,

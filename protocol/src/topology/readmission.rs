@@ -30,9 +30,9 @@ pub(super) fn readmission_epoch(known: u64) -> u64 {
 }
 
 impl Topology {
-    /// The copies that need a vote: of each the number that the members know, and the present one. `None` if most
+    /// The copies that need a vote: of each the number that the members know, and the current one. `None` if most
     /// keepers have a vote, because they can decide on the others, or if too few members answer. `disk` returns the
-    /// present number of a node that answers.
+    /// current number of a node that answers.
     pub fn copies_to_readmit(&self, disk: impl Fn(NodeId) -> Option<u64>) -> Option<Vec<(u64, u64)>> {
         let there: BTreeMap<NodeId, (u64, u64)> =
             self.present().filter_map(|member| Some((member.id(), (member.disk, disk(member.id())?)))).collect();
@@ -47,7 +47,7 @@ impl Topology {
         (is_needed && is_possible).then(|| copies.collect())
     }
 
-    /// Names these copies by their present numbers from the next such epoch on. Directories that were given up stay so.
+    /// Names these copies by their current numbers from the next such epoch on. Directories that were given up stay so.
     pub(super) fn readmit(&mut self, copies: &[(u64, u64)]) -> Result<(), ChangeError> {
         let before = self.epoch - 1;
         let mut is_news = false;

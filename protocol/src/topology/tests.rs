@@ -641,7 +641,7 @@ fn a_member_that_moves_before_it_knows_of_keys_keeps_its_own() {
     assert!(matches!(closed.amended(&Change::Join(stranger)), Err(ChangeError::NoKey { .. })));
 }
 
-/// Node 4 of a cluster with a user, just after it has heard of its removal, and the topology before that.
+/// Node 4 of a cluster with a user, just after it has learned of its removal, and the topology before that.
 fn removed(pending: Option<Change>) -> (Agreement, Vec<AgreementAction>, Topology) {
     let mut before = with_keys(&founded(4));
     before.access.set(User {

@@ -167,7 +167,7 @@ pub struct KeysReply {
     pub receipt: Receipt,
     /// Where the next page begins; [`KeyCursor::is_end`] if there is none.
     pub next: KeyCursor,
-    /// In no order that has a meaning. Slices of the frame's body.
+    /// In no particular order. Slices of the frame's body.
     pub keys: Vec<Bytes>,
 }
 
@@ -194,7 +194,7 @@ pub enum DataAnswer {
     /// The put or delete is durable.
     Stored {
         receipt: Receipt,
-        /// The versions that the coordinating replica has seen. Empty if a batch's reply had no room for it.
+        /// The versions that the coordinating replica has seen. Empty if a batch's reply had no space for it.
         context: Bytes,
         /// The number of live versions of the key. If there is more than one, the context covers versions that the
         /// writer may not know. A put with this context would replace them, so the client should get and merge them

@@ -21,7 +21,7 @@ numbered! {
         UnknownOpcode = 4,
         /// The frame exceeds the limits in the hello reply. Ends the connection.
         TooLong = 5,
-        /// The first frame was no `HELLO`, or a later one was. Ends the connection.
+        /// The first frame was not `HELLO`, or a later one was. Ends the connection.
         HelloExpected = 6,
         /// The authentication has failed. Ends the connection.
         Authentication = 7,
@@ -39,7 +39,7 @@ pub struct ErrorReply {
     pub code: ErrorCode,
     /// The sender closes the connection.
     pub ends_connection: bool,
-    /// For people. Cut at [`MESSAGE_BYTES_MAX`] bytes.
+    /// A human-readable text. Truncated to [`MESSAGE_BYTES_MAX`] bytes.
     pub message: String,
 }
 

@@ -48,7 +48,7 @@ pub struct Frame {
 /// claimed length.
 ///
 /// # Errors
-/// The bytes are no frame, exceed `body_max` or are damaged. The rest of the stream cannot be decoded.
+/// The bytes are not a frame, exceed `body_max` or are damaged. The rest of the stream cannot be decoded.
 pub fn next_frame(buffer: &mut BytesMut, body_max: usize) -> Result<Option<Frame>, DecodeError> {
     check_start(buffer)?;
     let Some(head) = buffer.first_chunk::<HEADER_BYTES>() else { return Ok(None) };
@@ -164,7 +164,8 @@ impl FrameStart {
         self.finish_with(out, checksum);
     }
 
-    /// The same for a frame that ends with a value of `value_bytes`. `kept` belongs to this value, and is 0 at first.
+    /// The same for a frame that ends with a value of `value_bytes`. `kept` caches the checksum of this value, and is 0
+    /// at first.
     pub(super) fn finish_with_value(self, out: &mut [u8], value_bytes: usize, kept: &AtomicU32) {
         if !(KEPT_BYTES_MIN..=KEPT_BYTES_MAX).contains(&value_bytes) {
             return self.finish(out);

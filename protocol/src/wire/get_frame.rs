@@ -1,4 +1,4 @@
-//! Reads a get where it stands in the receive buffer.
+//! Parses a get in place in the receive buffer.
 //!
 //! Most gets are answered at once from memory, so their frames are not split off the buffer. All other frames, incomplete and
 //! damaged ones included, are left to [`super::next_frame`] and [`super::decode_client`].
@@ -69,7 +69,7 @@ mod tests {
         frame
     }
 
-    /// What the general decoder makes of it.
+    /// The result of the general decoder for these bytes.
     fn decoded(bytes: &[u8]) -> Option<(u32, DataRequest)> {
         let frame = next_frame(&mut BytesMut::from(bytes), FRAME_BODY_BYTES_MAX).ok()??;
         match decode_client(frame.header, frame.body) {

@@ -155,7 +155,7 @@ impl NodeState {
         self.details.as_ref().map_or(Troubles::default(), |details| details.troubles)
     }
 
-    /// Does it lack nothing?
+    /// True if the node lacks no data.
     pub fn is_whole(&self) -> bool {
         self.wounded_vnodes == 0 && self.pairs_behind == 0
     }

@@ -188,7 +188,7 @@ pub enum PeerMessage {
     },
     /// The receiver was unreachable, and may have missed writes. It should compare its data with the sender.
     Missed,
-    /// A sign of life. Each side of a link sends one twice a second.
+    /// A heartbeat. Each side of a link sends one twice a second.
     Alive,
     /// The state of the members, between the first shards of two nodes.
     Gossip { gossip: GossipMessage },

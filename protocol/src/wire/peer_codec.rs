@@ -70,7 +70,8 @@ pub fn decode_message(version: PeerVersion, header: Header, body: Bytes) -> Resu
 }
 
 /// Appends the frame of a message that is sent at `stamp`, on a link of this version, which must support the message.
-/// `theirs` is the receiver's clock as told on this connection; the deadline of a forwarded request is converted to it.
+/// `theirs` is the receiver's clock as reported on this connection; the deadline of a forwarded request is converted to
+/// it.
 pub fn encode_envelope(
     version: PeerVersion,
     stamp: Stamp,

@@ -52,7 +52,7 @@ pub struct PeerWelcome {
 }
 
 /// The first message of a node that wants to become a member. It is repeated until the node is admitted. A node that is
-/// no member itself answers with its own `PeerJoin`.
+/// not a member itself answers with its own `PeerJoin`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct PeerJoin {
     /// The name of the cluster to join.
@@ -85,7 +85,7 @@ numbered! {
         Version = 1,
         /// The address is wrong, or the data directory belongs to another cluster.
         OtherCluster = 2,
-        /// The caller is no member.
+        /// The caller is not a member.
         UnknownNode = 3,
         /// Another node than the expected one answers at this address.
         WrongTarget = 4,
@@ -93,7 +93,7 @@ numbered! {
         Malformed = 5,
         /// Another node of this name is running with another data directory.
         NameTaken = 6,
-        /// The members have not agreed on the caller yet, or the answering node is no member itself yet: try again.
+        /// The members have not agreed on the caller yet, or the answering node is not a member itself yet: try again.
         NotYet = 7,
         /// The members do not know the caller's data directory, and it has not proved that it knows the cluster key.
         NoClusterKey = 8,

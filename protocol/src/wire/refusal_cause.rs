@@ -9,7 +9,7 @@ use crate::trouble::Trouble;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Cause {
     Request,
-    /// It passes by itself: a queue is full, or a deadline has passed.
+    /// A transient condition: a queue is full, or a deadline has passed.
     Moment,
     /// Replicas are unreachable, or lack data until they are repaired.
     Replicas,

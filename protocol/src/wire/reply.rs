@@ -68,7 +68,7 @@ pub enum DataReply {
         token_low: u32,
         object: EncodedObject,
     },
-    /// The answer of an edit that was made. It goes to the part of the node that has asked, and has no form on the wire.
+    /// The answer of an edit that was made. It is returned to the requester inside the node, and has no wire encoding.
     Edited { receipt: Receipt, answer: Bytes },
     /// Keys of one shard's virtual nodes: a part of a [`crate::key_list::KeyPage`].
     Keys {
@@ -78,7 +78,7 @@ pub enum DataReply {
         /// All keys of these virtual nodes before this position are listed.
         next: KeyCursor,
     },
-    /// Keys cannot be listed, because this node has a version that does not know how.
+    /// Keys cannot be listed, because this node has a version that does not support it.
     PeerTooOld { name: Arc<str> },
     Refused {
         refusal: Refusal,
@@ -148,7 +148,7 @@ numbered! {
         DiskFull = 17,
         /// The node does not know the current epoch yet. Another node may accept the request.
         EpochTooOld = 18,
-        /// Between nodes: there is no room for more hints.
+        /// Between nodes: there is no space for more hints.
         HintsFull = 19,
         /// The keyspace does not support this operation: registers are changed, other keys are put and deleted.
         OtherPolicy = 20,

@@ -74,8 +74,8 @@ pub struct RequestOptions {
     /// The lifetime of the written value, more than zero; a time beyond the year 10889 means for ever. `None`: the
     /// keyspace's default. Gets and deletes have none.
     pub ttl: Option<Duration>,
-    /// One replica may answer a get, also of a register, which may be old or show a change that is under way. No frame
-    /// says it: the context of such an answer must not be sent with a change.
+    /// One replica may answer a get, even of a register. The answer may be stale or show a change in progress. This
+    /// option has no wire encoding: the context of such an answer must not be sent with a change.
     pub takes_any_copy: bool,
 }
 
@@ -152,8 +152,8 @@ pub enum Condition {
 pub enum Action {
     Put(Bytes),
     Delete,
-    /// Adds to the value, which is a decimal number; an absent value counts as 0. It is a conflict if the value is no
-    /// 64-bit number, or the sum would be none.
+    /// Adds to the value, which is a decimal number; an absent value counts as 0. It is a conflict if the value is not
+    /// a 64-bit integer, or the sum overflows.
     Add(i64),
 }
 

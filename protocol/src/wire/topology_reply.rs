@@ -29,7 +29,7 @@ pub struct TopologyNode {
     pub up: bool,
 }
 
-/// How many of its data a node has compared with the other replicas.
+/// How much of its data a node has compared with the other replicas.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct SyncState {
     /// Virtual nodes in which it lacks data. It does not answer there until they are repaired.
@@ -38,7 +38,7 @@ pub struct SyncState {
     pub comparisons_left: u32,
     /// All comparisons: one for each replica group and other replica.
     pub comparisons: u32,
-    /// The estimated time for the remaining ones at the present rate; zero if unknown.
+    /// The estimated time for the remaining ones at the current rate; zero if unknown.
     pub time_left: Duration,
 }
 

@@ -46,7 +46,7 @@ impl Village {
         }
     }
 
-    /// One member looks, and all messages that follow from it are delivered.
+    /// Calls `look` on one member, and delivers all resulting messages.
     fn look(&mut self, place: usize) {
         if self.is_down[place] {
             return;
@@ -203,7 +203,7 @@ fn news_keep_the_address_for_redis_clients_on_the_way_through_a_member_that_spea
     assert_eq!(on_message(3, 6, details(2, None)), details(2, None), "another life, which may have no such port");
 }
 
-/// Has `listener` hear a report of its second member. Returns the details that it knows afterwards.
+/// Passes `listener` a report of its second member. Returns the details that it knows afterwards.
 fn receive_details(
     listener: &mut Gossip,
     version: u32,

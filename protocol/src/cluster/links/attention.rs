@@ -1,7 +1,7 @@
 //! Measures for how long this shard has listened.
 //!
-//! A shard that stalls does not hear its peers, and must not blame them for it. So this clock stops while the shard
-//! stalls, and the silence of peers is measured by it.
+//! A shard that stalls receives nothing from its peers, and must not blame them for it. So this clock stops while the
+//! shard stalls, and the silence of peers is measured by it.
 
 use core::time::Duration;
 
@@ -24,7 +24,7 @@ impl Attention {
         Attention { looked: now, listened: Duration::ZERO, judges_from: Duration::ZERO }
     }
 
-    /// To be called regularly. A call that comes too late shows that the shard has stalled.
+    /// Advances the clock. Must be called regularly: a late call shows that the shard has stalled.
     pub(super) fn look(&mut self, now: Instant) {
         let stood_still = LINK_LOOK_INTERVAL_MAX < now - self.looked;
         self.listened = self.until(now);

@@ -1,4 +1,4 @@
-//! Takes links out of use. A shard whose link ends in good order stays reachable; one whose link breaks does not, because
+//! Takes links out of use. A shard whose link closes cleanly stays reachable; one whose link breaks does not, because
 //! messages may be lost.
 
 use super::link::Link;
@@ -36,13 +36,14 @@ impl Links {
         link.into_iter().for_each(|link| self.break_off(link, now, actions));
     }
 
-    /// Takes a link out of use. Unless it ended in good order, messages may be lost.
+    /// Takes a link out of use. Unless it closed cleanly, messages may be lost.
     fn leave(&mut self, link: Ticket, peer: PeerShard, is_in_order: bool, now: Instant, actions: &mut Vec<LinkAction>) {
         let Some(route) = self.routes.get_mut(&peer).filter(|route| route.link == Some(link)) else { return };
         route.link = None;
         // Half the time, because the two sides do not measure from the same moment.
         let is_farewell = route.is_idle_for(LINK_IDLE_AFTER / 2, now);
-        // If this side is dialling too, the peer may have ended the link because of that dial. The answer to the dial will tell.
+        // If this side is dialling too, the peer may have ended the link because of that dial. The answer to the dial
+        // will show that.
         if !(is_farewell || is_in_order && route.dialling.is_some()) {
             self.lose(peer, now, actions);
         }

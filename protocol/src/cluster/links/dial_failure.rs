@@ -1,4 +1,4 @@
-//! Why a dial has failed, as far as the next one depends on it.
+//! Why a dial has failed, as far as that affects the next dial.
 
 use crate::wire::RejectReason;
 

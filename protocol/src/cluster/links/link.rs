@@ -1,4 +1,4 @@
-//! One connection to a shard of a peer: its signs of life, and which of two connections stays.
+//! One connection to a shard of a peer: its heartbeats, and which of two connections stays.
 
 use core::time::Duration;
 
@@ -19,7 +19,7 @@ pub(super) struct Link {
     pub(super) greeted: Instant,
     /// When something last arrived. This and the next are listening times of this shard (`Attention`).
     heard: Duration,
-    /// When the last sign of life arrived.
+    /// When the last heartbeat arrived.
     heard_alive: Duration,
     habits: PhiAccrual,
     alive_said: Instant,
@@ -66,7 +66,8 @@ impl Link {
         !new.is_dialled_here && self.greeted < new.greeted
     }
 
-    /// Something has arrived. Any message ends a silence, but only signs of life are regular, and show which intervals to expect.
+    /// Something has arrived. Any message ends a silence, but only heartbeats are regular, and show which intervals to
+    /// expect.
     pub(super) fn on_traffic(&mut self, has_alive: bool, listened: Duration) {
         self.heard = listened;
         if has_alive {
@@ -85,7 +86,7 @@ impl Link {
         LINK_SILENCE_MAX <= listened.saturating_sub(self.heard)
     }
 
-    /// True if a sign of life is due. The caller then sends it.
+    /// True if a heartbeat is due. The caller then sends it.
     pub(super) fn says_alive(&mut self, now: Instant) -> bool {
         let is_due = !self.is_draining && LINK_ALIVE_INTERVAL <= now - self.alive_said;
         if is_due {

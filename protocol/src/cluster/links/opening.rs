@@ -119,8 +119,8 @@ impl Links {
         link
     }
 
-    /// Sends the messages for a shard on this link from now on. The shard is told if it may have missed some: because it was
-    /// unreachable, or because it `has_missed` what was sent on a link that seemed to work here.
+    /// Sends the messages for a shard on this link from now on. The shard is notified if it may have missed some:
+    /// because it was unreachable, or because it `has_missed` what was sent on a link that seemed to work here.
     fn take_into_use(
         &mut self,
         link: Ticket,
@@ -140,8 +140,8 @@ impl Links {
         actions.extend(was_away.then(|| missed(link, self.view.epoch)));
     }
 
-    /// Takes over the facts that a greeting tells of its node. If the node has restarted, its former links are broken.
-    /// If it has another number of shards than assumed, returns the messages that waited for them.
+    /// Records the node's details from its greeting. If the node has restarted, its former links are broken. If it has
+    /// another number of shards than assumed, returns the messages that waited for them.
     fn meet(&mut self, greeting: PeerGreeting, now: Instant, actions: &mut Vec<LinkAction>) -> Vec<(u64, PeerMessage)> {
         let id = greeting.from.node;
         let Some(node) = self.nodes.get_mut(&id) else { return Vec::new() };

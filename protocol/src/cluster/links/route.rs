@@ -33,9 +33,10 @@ pub(super) struct Route {
     /// Number of links so far.
     pub(super) opened: u64,
     pub(super) waiting: Waiting,
-    /// A notice was lost: from this time on the shard is to be told that it has missed something.
+    /// Set when a notice was lost: the time from which the shard is to be notified that it has missed messages.
     pub(super) owes_notice: Option<Instant>,
-    /// The state that the shard core was told last: the number of shards of the node, or `None` if this one is unreachable.
+    /// The state last reported to the shard core: the number of shards of the node, or `None` if this one is
+    /// unreachable.
     told: Option<NonZeroU16>,
 }
 
@@ -91,8 +92,9 @@ impl Route {
         self.rests_until = now + pause.min(LINK_PAUSE_MAX);
     }
 
-    /// Tells the shard core a change: `peer` is reachable and its node has so many shards, or `peer` is unreachable
-    /// (`None`). Waiting messages were planned for the former state, so they are dropped. Returns their number.
+    /// Reports a change to the shard core: `peer` is reachable and its node has `shards` shards, or `peer` is
+    /// unreachable (`None`). Waiting messages were planned for the former state, so they are dropped. Returns their
+    /// number.
     pub(super) fn notify(&mut self, peer: PeerShard, shards: Option<NonZeroU16>, actions: &mut Vec<LinkAction>) -> u64 {
         let before = core::mem::replace(&mut self.told, shards);
         if before == shards && shards.is_some() {

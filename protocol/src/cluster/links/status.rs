@@ -29,7 +29,7 @@ impl Links {
         self.nodes.get(&node).map(|node| node.clock).unwrap_or_default()
     }
 
-    /// The number of shards of a node and the address for its clients, if the node has told them.
+    /// The number of shards of a node and the address for its clients, if the node has reported them.
     pub fn told_by(&self, node: NodeId) -> Option<(NonZeroU16, Option<&str>)> {
         let node = self.nodes.get(&node).filter(|node| node.life.is_some())?;
         Some((node.shards, node.client_addr.as_deref()))

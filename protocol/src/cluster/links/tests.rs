@@ -75,7 +75,7 @@ impl Desk {
         LinkAction::Dial { to: self.peer(shard), address, at }
     }
 
-    /// Advances time in steps of 100 ms. Meanwhile signs of life arrive from `alive`.
+    /// Advances time in steps of 100 ms. Meanwhile heartbeats arrive from `alive`.
     fn pass(&mut self, time: Duration, alive: &[Ticket]) {
         let until = self.now + time;
         while self.now < until {
@@ -86,7 +86,7 @@ impl Desk {
         }
     }
 
-    /// The actions since the last call, without signs of life.
+    /// The actions since the last call, without heartbeats.
     fn wanted(&mut self) -> Vec<LinkAction> {
         let actions = core::mem::take(&mut self.actions);
         actions

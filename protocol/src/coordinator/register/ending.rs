@@ -47,7 +47,7 @@ pub(super) fn succeed(ticket: Ticket, record: &RegisterRecord, operations: &mut 
     free(register, cx);
 }
 
-/// Replies that the present attempt has failed. Edits that may have been made go on.
+/// Replies that the current attempt has failed. Edits that may have been made go on.
 pub(super) fn give_up(ticket: Ticket, refusal: Refusal, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(register) = get_mut(ticket, operations) else { return };
     let (now, is_out) = (cx.now.instant, register.is_out());

@@ -72,7 +72,7 @@ pub(super) fn conclude_read(
         if is_over && is_planted(Planted::ExpiryNotAgreed) {
             (record.value, record.expires_at) = (None, None);
         } else if is_over || cx.state.clock_skew.is_ours_off(cx.now) {
-            // Clocks differ, so the replicas must agree on the expiry before a client is told of it.
+            // Clocks differ, so the replicas must agree on the expiry before it is reported to a client.
             register.stage = RegisterStage::Waiting;
             let wake = register.wake();
             let ticket = operations.insert(Operation::Register(register), Some(wake));

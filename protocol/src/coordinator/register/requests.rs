@@ -1,4 +1,4 @@
-//! One request for a register: what it does to the record, and its reply.
+//! A single register request: its effect on the record, and its reply.
 
 use core::time::Duration;
 use std::sync::Arc;
@@ -26,7 +26,7 @@ pub(super) struct RegisterRequest {
     /// How long a written value lives; `None`: for ever.
     lifetime: Option<Duration>,
     begun: Instant,
-    /// When its requester is told that the outcome is unknown, or that nothing happened.
+    /// When the request fails, with an unknown outcome or a refusal.
     pub(super) deadline: Instant,
     outcome: Outcome,
 }
@@ -40,10 +40,11 @@ pub(super) enum Purpose {
     Settle(Option<Ticket>),
 }
 
-/// The answers of an edit by the ballots under which it was sent. A later attempt may find that any of them has made it.
+/// The answers of an edit, by the ballot under which it was sent. A later attempt may find that any of these ballots
+/// took effect.
 pub(super) type EditAnswers = Vec<(Ballot, Bytes)>;
 
-/// The outcome if a majority accepts the record of the present attempt.
+/// The outcome if a majority accepts the record of the current attempt.
 #[derive(Clone, Debug)]
 enum Outcome {
     /// The current value.
@@ -64,7 +65,8 @@ pub(super) enum Effect {
     Written,
 }
 
-/// The edits of an attempt are made together, so they are found together.
+/// The ballot under which the edits took effect, if any. The edits of an attempt are applied together, so one result
+/// covers all.
 pub(super) type EditsMade = Result<Option<Ballot>, Rejection>;
 
 impl RegisterRequest {
@@ -81,7 +83,7 @@ impl RegisterRequest {
         matches!(self.purpose, Purpose::Get(_))
     }
 
-    /// Edits are not asked for again, so their coordinator goes on as long as their requester waits.
+    /// Requesters do not retry edits, so the coordinator keeps trying as long as the requester waits.
     pub(super) fn is_edit(&self) -> bool {
         matches!(self.purpose, Purpose::Edit(..))
     }
@@ -207,7 +209,7 @@ pub(super) struct Failure {
 }
 
 impl Failure {
-    /// Of a request that `rejection` keeps out of an attempt; `is_out`: it was part of an earlier one.
+    /// The failure of a request that `rejection` excludes from an attempt. `is_out`: it was sent in an earlier attempt.
     pub(super) fn of(rejection: Rejection, is_out: bool) -> Failure {
         match rejection {
             // A later change of the client was made, so this one may have been made earlier.

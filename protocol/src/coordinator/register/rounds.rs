@@ -1,4 +1,4 @@
-//! Rounds of messages: a question to the replicas, and their answers until enough of them agree.
+//! Rounds of messages: a request to the replicas, and their answers until enough of them agree.
 
 use super::changing::{enter, write};
 use super::ending::{agreed, give_up, give_way};

@@ -1,7 +1,7 @@
 //! A pull by cursor: fetches the objects that the source has written since the last pull, range by range.
 //!
 //! Most of them have arrived here too, as copies of the same writes. So each request names the hashes of the own recent
-//! objects in its range. Any choice of them is correct; an object that is not named is only sent in vain.
+//! objects in its range. Any choice of them is correct; an object that is not named is only sent needlessly.
 
 use super::{Pull, PullStage, fail, go_on, merging, pull_from};
 use crate::coordinator::context::Context;

@@ -75,7 +75,7 @@ fn compare(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
     let (parts, own, theirs) = (core::mem::take(parts), core::mem::take(own), core::mem::take(theirs));
     pull.has_objects |= own.iter().chain(&theirs).any(|summary| summary.parts != [0; CHILDREN]);
     let (bits, vnode) = (cx.state.view.ring.bits(), pull.task.group.vnode);
-    // Only pulls write to a wounded range, and nobody reads it. A future replica takes writes already. A write that
+    // Only pulls write to a wounded range, and no request reads it. A future replica takes writes already. A write that
     // looks for an older object before the bulk fill brings it hides that object; the second pull finds it.
     let is_coming = !cx.state.view.is_present(pull.task.group);
     let is_recovering = cx.state.repair.wounds.cover(bits, &bits.tokens(vnode));

@@ -1,5 +1,5 @@
-//! Merges the objects that the source sends, or adds them to the bulk fill. The source may have lost something itself, so
-//! its old objects are accepted only if no other replica knows better.
+//! Merges the objects that the source sends, or adds them to the bulk fill. The source may have lost something itself,
+//! so its old objects are accepted only if no other replica is a more reliable source.
 
 use super::{Pull, PullStage, fail, go_on, pull_from};
 use crate::coordinator::context::Context;
@@ -18,7 +18,8 @@ use crate::ticket::{Lsn, Ticket};
 use crate::wire::reply::Refusal;
 
 /// Handles objects of the source. `unknown` are hashes that this side has sent and the source does not know. The last
-/// `left` of the requested parts may have more objects. `lsns` are the records of the objects at the source, if it tells them.
+/// `left` of the requested parts may have more objects. `lsns` are the records of the objects at the source, if it
+/// sends them.
 pub(crate) fn on_objects(
     ticket: Ticket,
     (from, epoch): (PeerShard, u64),
@@ -145,7 +146,7 @@ impl Pull {
     }
 
     /// True if the source's old objects are accepted. They are not if they may have come back there through a loss, and
-    /// other replicas know better.
+    /// other replicas are more reliable sources.
     fn takes_old(&self, cx: &Context<'_>) -> bool {
         let RepairState { wounds, rounds, .. } = &cx.state.repair;
         let group = self.task.group;

@@ -1,4 +1,5 @@
-//! Comparisons after this replica may have missed something, while it is unknown what, or which replica has it.
+//! Schedules comparisons when this replica may have missed writes, but does not know which ones or which replica has
+//! them.
 
 use core::num::NonZeroU16;
 use std::collections::BTreeSet;
@@ -10,7 +11,7 @@ use crate::now::Instant;
 use crate::ring::{ReplicaGroup, shard_of};
 
 impl RepairScheduler {
-    /// This replica has missed something of a group, and any other replica may have it.
+    /// Notes that this replica has missed a write of a group, which any other replica may have.
     pub(crate) fn missed_of_any(&mut self, group: ReplicaGroup, now: Instant) {
         for place in self.places_of(group.vnode) {
             if self.pairs[place].group == group {
@@ -19,9 +20,9 @@ impl RepairScheduler {
         }
     }
 
-    /// A peer's shard could not tell this one what it has missed. That shard coordinates all keys of its virtual nodes,
-    /// even those that it keeps no copy of, so any other replica may have what is missing. `shards` is the number of
-    /// shards of that node.
+    /// Notes that a peer's shard could not report which writes this one has missed. That shard coordinates all keys of
+    /// its virtual nodes, even those that it keeps no copy of, so any other replica may have what is missing. `shards`
+    /// is the number of shards of that node.
     pub(crate) fn missed_from(&mut self, peer: PeerShard, shards: NonZeroU16, now: Instant) {
         for place in 0..self.pairs.len() {
             if shard_of(self.pairs[place].group.vnode, shards) == peer.shard {
@@ -30,7 +31,7 @@ impl RepairScheduler {
         }
     }
 
-    /// This replica has missed something of an unknown group.
+    /// Notes that this replica has missed a write of an unknown group.
     pub(crate) fn missed_something(&mut self, now: Instant) {
         (0..self.pairs.len()).for_each(|place| self.fall_behind(place, now));
     }
@@ -40,8 +41,8 @@ impl RepairScheduler {
         self.outside_coordinators.insert(peer);
     }
 
-    /// A peer's shard went out of reach. Its last writes may have reached other replicas and not this one, and it may
-    /// never say so. So the groups that it has coordinated are compared with the other replicas after
+    /// Handles a peer's shard becoming unreachable. Its last writes may have reached other replicas and not this one,
+    /// and it may never report that. So the groups that it has coordinated are compared with the other replicas after
     /// [`COMPARE_AFTER_LOSS`], when those writes have arrived.
     pub(crate) fn lost(&mut self, peer: PeerShard, shards: NonZeroU16, now: Instant) {
         let is_outside = self.outside_coordinators.remove(&peer);

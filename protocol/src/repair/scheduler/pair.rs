@@ -19,7 +19,7 @@ pub(super) struct Pair {
     pub(super) mute_until: Option<Instant>,
     /// An operator waits for the comparison.
     pub(super) is_asked: bool,
-    /// The source was out of reach when the pull was due.
+    /// The source was unreachable when the pull was due.
     pub(super) is_put_off: bool,
     pub(super) is_running: bool,
     /// The pull was due while the group was being pulled from another source.
@@ -40,7 +40,7 @@ pub(crate) struct Tally {
     pub(crate) behind: usize,
     /// Without votes on registers.
     pub(crate) mute: usize,
-    /// Those of `behind` whose source is out of reach.
+    /// Those of `behind` whose source is unreachable.
     pub(crate) put_off: usize,
     /// An operator waits for their comparison.
     pub(crate) asked: usize,

@@ -30,7 +30,7 @@ fn settled() -> RepairScheduler {
     rounds
 }
 
-/// Performs all pulls that are due from the nodes in reach.
+/// Performs all pulls that are due from the reachable nodes.
 fn pull_all(rounds: &mut RepairScheduler, is_in_reach: impl Fn(NodeId) -> bool) {
     while let Some(task) = rounds.next(NOW) {
         if is_in_reach(task.source) {
@@ -189,7 +189,7 @@ fn a_group_is_pulled_from_one_source_at_a_time_except_silent_ones() {
     assert_eq!(rounds.next(much_later).map(|task| task.source), Some(other.source));
 }
 
-/// Otherwise a write would stay lost here of which the other replicas take the hint only later.
+/// Otherwise a write would stay lost here if the other replicas pull its hint only later.
 #[test]
 fn a_wounded_replica_takes_its_hints_again() {
     let (mut rounds, group) = (settled(), ReplicaGroup { vnode: VNode(1), copies: Copies::steady(3) });

@@ -68,7 +68,7 @@ impl DurableState {
         out
     }
 
-    /// Reads what [`DurableState::encode`] has written.
+    /// Decodes the output of [`DurableState::encode`].
     ///
     /// # Errors
     /// The bytes are something else.

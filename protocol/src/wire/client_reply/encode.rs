@@ -25,8 +25,8 @@ pub fn encode_data_reply(request_id: u32, reply: &DataReply, out: &mut Vec<u8>) 
     frame.finish(out);
 }
 
-/// The same for a copy that stays in memory. `kept` is a number beside that copy: 0 at first, and after each change. It spares the checksum
-/// of the value from the second time on.
+/// The same for a copy that stays in memory. `kept` caches the checksum of its value, so that it is computed only once.
+/// It must be 0 at first and after each change.
 pub fn encode_own_copy(request_id: u32, reply: &DataReply, kept: &AtomicU32, out: &mut Vec<u8>) {
     let frame = begin_frame(out, Opcode::DataReply, request_id);
     let value_bytes = append_answer(reply, limits::FRAME_BODY_BYTES_MAX, out);

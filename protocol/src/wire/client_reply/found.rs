@@ -1,4 +1,4 @@
-//! Reads the usual reply to a get where it lies in the read buffer, for clients that look at the value and do not keep it.
+//! Parses the usual reply to a get in place in the read buffer, for clients that inspect the value and do not keep it.
 //!
 //! `decode_reply` returns slices that keep the buffer alive; counting their references and allocating their list takes
 //! longer than reading them.

@@ -36,7 +36,7 @@ struct Peer {
     life: u64,
     /// The start of its process, when its clock showed 0.
     born: Instant,
-    /// Its present address.
+    /// Its current address.
     address: String,
     stands_still_until: Instant,
     /// Its links, each as one end of a wire.
