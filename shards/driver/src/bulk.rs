@@ -40,7 +40,7 @@ struct AcceptedRecords {
 }
 
 impl BulkRequests {
-    /// Queues a request, or takes back one for which the store thread had no room.
+    /// Queues a request, or takes back one for which the store thread had no space.
     pub(crate) fn push(&mut self, request: StoreRequest) {
         self.unsent.push(request);
     }
@@ -51,7 +51,7 @@ impl BulkRequests {
 }
 
 impl Shard {
-    /// Has the store thread read a page of the records of these keyspaces.
+    /// Asks the store thread to read a page of the records of these keyspaces.
     pub(crate) fn export(&mut self, ticket: Ticket, tokens: TokenRange, keyspaces: &[String], bytes_max: usize) {
         let range = bounds(tokens);
         let prefix = |name: &String| [&(name.len() as u16).to_le_bytes(), name.as_bytes()].concat();
@@ -70,7 +70,7 @@ impl Shard {
         self.handle(now, Event::Exported { ticket: Ticket::from_u64(tag), records, next: next.map(Token) }, out);
     }
 
-    /// Puts objects into the sorted store, past the log.
+    /// Puts objects into the sorted store, bypassing the log.
     pub(crate) fn ingest(&mut self, objects: Vec<KeyedObject>) {
         if objects.is_empty() {
             return self.follow_ups.push_back(Event::Ingested { is_whole: true, imported: Default::default() });

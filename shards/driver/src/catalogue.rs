@@ -1,4 +1,4 @@
-//! Gives the catalogue on the store thread its steps, and keeps its last report.
+//! Schedules the steps of the catalogue on the store thread, and keeps its last report.
 //!
 //! ```text
 //! ticks: sample the memtable, some entries each ──► job: step, count ──► report, polled at a later tick

@@ -49,7 +49,7 @@ impl ColdReads {
 }
 
 impl Shard {
-    /// Has the store thread search the summaries for a key.
+    /// Asks the store thread to search the summaries for a key.
     pub(crate) fn ask_store_thread(&mut self, now: Now, read: ColdRead, out: &mut Outputs) {
         if self.cold_reads.has_ended {
             let found = self.unreadable();
@@ -67,8 +67,9 @@ impl Shard {
         }
     }
 
-    /// Takes back a request for which the store thread has no room. It is sent again at the end of the next turn, unless the thread has
-    /// ended. Reads and scans are dropped if their operation has ended: so no more of them wait than there are operations.
+    /// Takes back a request for which the store thread has no space. It is sent again at the end of the next turn,
+    /// unless the thread has ended. Reads and scans are dropped if their operation has ended: so no more of them wait
+    /// than there are operations.
     pub fn take_back(&mut self, request: StoreRequest) {
         if self.cold_reads.has_ended {
             return;
@@ -116,7 +117,7 @@ impl Shard {
             StoreAnswer::Exported(page) => self.take_exported(now, page, out),
             StoreAnswer::Ingested { is_whole } => self.take_ingested(now, is_whole, out),
             StoreAnswer::Applied(table) => self.checkpoint.applied = Some(table),
-            // If the losses are being recorded, the store hears of that afterwards.
+            // If the losses are being recorded, the store is notified of that afterwards.
             StoreAnswer::Lost(_) if self.log.has_unrecorded_loss => {}
             StoreAnswer::Lost(wounds) => self.add_wounds(now, wounds, out),
             StoreAnswer::Down(reason) => {

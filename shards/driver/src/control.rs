@@ -1,7 +1,8 @@
 //! The control part of a node: tasks of its first shard on behalf of all shards.
 //!
-//! Each shard reports its state and the peers that it does not hear to the first shard at intervals. The first shard combines these reports
-//! and gossips them. Gossip is informational: it is displayed and determines which peer is asked first, but never what a shard may do.
+//! Each shard reports its state and the peers that it finds silent to the first shard at intervals. The first shard
+//! combines these reports and gossips them. Gossip is informational: it is displayed and determines which peer is asked
+//! first, but never what a shard may do.
 //!
 //! The control part also takes part in the agreement on the topology. Decided topologies go to all shards.
 
@@ -43,7 +44,7 @@ pub(crate) struct Control {
     /// The last report of each other shard of this node, and when it came.
     parts: Vec<Option<(Instant, NodeState)>>,
     pub(crate) agreement: Agreement,
-    /// When this node adopted its present view.
+    /// When this node adopted its current view.
     adopted: Instant,
     /// When the change of the ring was last checked, and since when it can be concluded.
     looked: Instant,
@@ -150,7 +151,7 @@ impl Shard {
         }
     }
 
-    /// Takes the number of clients that have come to this node without a login. For the node's first shard.
+    /// Sets the number of clients that have come to this node without a login. For the node's first shard.
     pub fn set_anonymous_clients(&mut self, count: u32) {
         if let Some(control) = &mut self.control {
             control.anonymous_clients = count;
@@ -169,7 +170,7 @@ impl Shard {
         self.control.iter().flat_map(move |control| control.gossip.members(now.instant))
     }
 
-    /// At each check of the links.
+    /// Runs gossip and the topology agreement. Called at each check of the links.
     pub(crate) fn look_at_members(&mut self, now: Now, out: &mut Outputs) {
         let stats = self.core.stats();
         self.rate.count(stats.gets + stats.puts + stats.deletes, now.instant);

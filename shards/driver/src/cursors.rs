@@ -15,7 +15,7 @@ use crate::shard::Shard;
 /// The name of the value in the catalogue.
 const NAME: &str = "cursors";
 
-/// When and what was saved last.
+/// The time and content of the last save.
 #[derive(Debug)]
 pub(crate) struct CursorSaver {
     lineage: u64,
@@ -63,7 +63,7 @@ impl Shard {
         }
     }
 
-    /// Has the store thread save the cursors, if they have changed.
+    /// Asks the store thread to save the cursors, if they have changed.
     pub(crate) fn save_cursors(&mut self) {
         let cursors = self.core.saved_cursors();
         if cursors.is_empty() {

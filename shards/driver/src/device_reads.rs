@@ -1,4 +1,4 @@
-//! Gets from the runs: the shard has their pages read from the device, many at once and in any order.
+//! Reads keys from the runs: the shard requests their pages from the device, many at once and in any order.
 //!
 //! ```text
 //! load ─► queued ──a free slot──► Output::Read ──read_done──► the next run, the result, or the store thread
@@ -17,7 +17,7 @@ use crate::limits::{DEVICE_READS_MAX, DEVICE_READS_QUEUED};
 use crate::output::{Output, Outputs};
 use crate::shard::Shard;
 
-/// Names a read until its result has come.
+/// Identifies a read until its result arrives.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ReadId(usize);
 
@@ -26,7 +26,7 @@ pub(crate) struct DeviceReads {
     /// Gets that have not begun. Those of operations that have ended are dropped when the queue grows long, so it is bounded by the
     /// operations that the core takes.
     queued: VecDeque<ColdRead>,
-    /// The length of the queue after that was done last.
+    /// The length of the queue after it was last pruned.
     awaited: usize,
     /// The gets that wait for a read, by its id.
     slots: Vec<Option<ColdGet>>,

@@ -30,7 +30,7 @@ pub struct JobStart {
     pub upto: Lsn,
     /// The largest clock bound among those records.
     pub hlc_bound: u64,
-    /// What the shard has lost and not recovered.
+    /// The data that the shard has lost and not recovered.
     pub wounds: Wounds,
 }
 
@@ -90,7 +90,8 @@ impl Jobs {
         self.start.hlc_bound = self.start.hlc_bound.max(table.hlc_bound());
     }
 
-    /// Queues a job for the store thread. It is sent at the end of the turn, and again if the thread has no room; the order is kept.
+    /// Queues a job for the store thread. It is sent at the end of the turn, and again if the thread has no space; the
+    /// order is kept.
     pub(crate) fn take_back(&mut self, job: StoreJob) {
         self.refused.push_back(job);
     }

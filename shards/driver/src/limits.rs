@@ -42,9 +42,9 @@ pub const CONCLUDE_AFTER: Duration = Duration::from_millis(1000);
 pub const READMIT_AFTER: Duration = Duration::from_secs(5);
 /// Share of its time, in percent, from which a shard that has work lets copies for peers wait for the next batch of its log.
 pub const SEND_DELAY_BUSY_PERCENT_MIN: u8 = 50;
-/// Unsent bytes of one link that end this wait. A little less than TLS seals for one send.
+/// Unsent bytes of one link that end this wait. A little less than TLS encrypts for one send.
 pub const SEND_DELAY_BYTES_MAX: usize = 56 * 1024;
-/// Gets that wait for a read of the device. Twice what the device is given at once, so that it never idles.
+/// Gets that wait for a read of the device. Twice the number of reads in flight, so that it never idles.
 pub const DEVICE_READS_MAX: usize = 128;
 /// With more gets behind these, those whose operations have ended are dropped.
 pub const DEVICE_READS_QUEUED: usize = 1024;

@@ -48,9 +48,9 @@ pub(crate) struct LogState {
 enum End {
     #[default]
     No,
-    /// The log takes no more records; the store thread has to be told to stop.
+    /// The log takes no more records; the store thread has yet to be sent the stop command.
     Sealed { is_durable: bool },
-    /// The store thread has been told to stop.
+    /// The store thread has been sent the stop command.
     Told { is_durable: bool },
 }
 
@@ -157,7 +157,7 @@ impl Shard {
         }
     }
 
-    /// The store thread had no room for the order to stop: it is sent again.
+    /// Sends the stop command again, because the store thread's queue was full.
     pub(crate) fn notify_end_again(&mut self) {
         if let End::Told { is_durable } = self.log.end {
             self.log.end = End::Sealed { is_durable };

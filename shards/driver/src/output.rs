@@ -28,8 +28,8 @@ pub enum Output {
     Log(LogTask),
     /// Read these pages, and pass them to [`Shard::read_done`](crate::Shard::read_done). Reads may end in any order.
     Read { id: ReadId, pages: PageRead },
-    /// Send this to the store thread. Its answers go to [`Shard::store_answered`](crate::Shard::store_answered), and a request that it has
-    /// no room for to [`Shard::take_back`](crate::Shard::take_back).
+    /// Send this to the store thread. Its answers go to [`Shard::store_answered`](crate::Shard::store_answered), and a
+    /// request that it has no space for to [`Shard::take_back`](crate::Shard::take_back).
     Store(StoreRequest),
     /// Durably replace the node's saved agreement state, then call [`Shard::kept`](crate::Shard::kept). Only the first shard emits this,
     /// and not again before that call.

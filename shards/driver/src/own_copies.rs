@@ -71,7 +71,7 @@ impl LocalReads for Shard {
 }
 
 impl Shard {
-    /// Has the processor fetch what [`Shard::handle`] needs for these requests. There are at most [`FETCHED_TOGETHER_MAX`].
+    /// Prefetches the data that [`Shard::handle`] needs for these requests. There are at most [`FETCHED_TOGETHER_MAX`].
     pub fn prefetch_requests(&self, requests: &[ClientRequest]) {
         let mut read = Expected::new(Purpose::Read);
         let mut replaced = Expected::new(Purpose::Write);
@@ -84,7 +84,7 @@ impl Shard {
         self.expect_all(&[read, replaced]);
     }
 
-    /// Has the processor fetch these objects. For a single one that is no gain.
+    /// Prefetches these objects. For a single object there is no gain.
     pub(crate) fn expect_all(&self, all: &[Expected]) {
         for Expected { purpose, places, count } in all.iter().filter(|expected| 1 < expected.count) {
             self.store.fetch_ahead(&places[..*count], *purpose);
@@ -137,7 +137,8 @@ fn digest_of(object: &EncodedObject, kept: Option<Kept<'_>>) -> u64 {
     digest
 }
 
-/// A copy in memory if it can be told as it is stored, with the numbers beside it; the inner `None` means that the key is absent.
+/// Returns the object with its cached checksum and digest, if it is in memory and can be served as stored. The inner
+/// `None` means that the key is absent.
 #[inline]
 fn present_copy<'a>(
     store: &'a mut ShardStore,

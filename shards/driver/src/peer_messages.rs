@@ -45,7 +45,7 @@ impl Shard {
         Ok(())
     }
 
-    /// Has the processor fetch the objects and operations that these messages are about.
+    /// Prefetches the objects and operations that these messages are about.
     fn fetch_ahead_for(&self, messages: &[(Stamp, PeerMessage)]) {
         let mut read = Expected::new(Purpose::Read);
         let mut merged = Expected::new(Purpose::Write);

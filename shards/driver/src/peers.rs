@@ -1,4 +1,4 @@
-//! The links of a shard to other nodes, and what it tells them about its own node.
+//! The links of a shard to other nodes, and the information that it sends them about its own node.
 //!
 //! [`Links`] makes the decisions. Those that concern the core go there at once, the others to the caller, which owns the sockets.
 
@@ -30,7 +30,7 @@ use crate::shard::Shard;
 /// Time between two checks of the links.
 pub(crate) const LINK_LOOK_INTERVAL: Duration = Duration::from_millis(50);
 
-/// What a shard tells others about its node, beside what the view contains.
+/// The information that a shard sends about its node, in addition to the view.
 #[derive(Clone, Debug)]
 pub struct Introduction {
     /// The cluster's name.
@@ -39,7 +39,8 @@ pub struct Introduction {
     /// Identifies this run of the process: the wall-clock time of its start.
     pub life: u64,
     pub client_addr: Option<Arc<str>>,
-    /// The address for peers, and further addresses where members may be found. If the former changes, the members are told.
+    /// The address for peers, and further addresses where members may be found. If the former changes, the members are
+    /// notified.
     pub addresses: KnownAddresses,
     pub admin: Option<AdminPort>,
     /// The address of the port for Redis clients, if other machines can reach it.
@@ -53,7 +54,7 @@ pub struct Introduction {
 }
 
 impl Introduction {
-    /// Of a node with one shard that has nothing else to tell.
+    /// The introduction of a node with one shard and no optional details.
     pub fn new(cluster: &str) -> Introduction {
         Introduction {
             cluster: cluster.into(),
@@ -82,8 +83,8 @@ pub enum ExpectedKey {
 }
 
 impl Introduction {
-    /// Returns the address of the admin port for other members. If the port listens on all addresses, this is the host of the peer address.
-    /// If it listens on loopback only, members are told only when peers use loopback, too.
+    /// Returns the address of the admin port for other members. If the port listens on all addresses, this is the host
+    /// of the peer address. If it listens on loopback only, it is advertised only when peers use loopback, too.
     pub(crate) fn admin_addr(&self) -> Option<Arc<str>> {
         let (admin, peer) = (&self.admin.as_ref()?.address, self.addresses.own.as_deref());
         let peer_host = peer.and_then(|address| address.rsplit_once(':')).map(|(host, _)| host);
@@ -129,7 +130,7 @@ impl Shard {
 }
 
 impl Shard {
-    /// Adopts a new view of the cluster. Views whose epoch is not later than the present one are ignored.
+    /// Adopts a new view of the cluster. Views whose epoch is not later than the current one are ignored.
     pub fn adopt(&mut self, now: Now, view: &Arc<ClusterView>, out: &mut Outputs) {
         if view.epoch <= self.core.epoch() {
             return;
@@ -141,7 +142,7 @@ impl Shard {
         self.look_for_old_copy(now, before, out);
     }
 
-    /// A message was dropped because its link had no room.
+    /// A message was dropped because its link had no space.
     pub fn message_lost(&mut self, now: Now, link: Ticket, message: &PeerMessage) {
         self.links.lost(link, message, now.instant);
     }
@@ -168,9 +169,9 @@ impl Shard {
         handshake::hello(self.greeting(Now { instant: at, ..now }), to, self.view(), &self.introduction.cluster)
     }
 
-    /// The key that shard `to` must prove when it is dialled: the one on which the members have agreed. But a
-    /// node that does not answer for some seconds may have come back with a new data directory, which the members may
-    /// be too few to agree on. Then it has to know the cluster key, unless the cluster is open to everybody.
+    /// The key that shard `to` must prove when it is dialled: the one on which the members have agreed. But a node that
+    /// does not answer for some seconds may have come back with a new data directory, which the members may be too few
+    /// to agree on. Then it has to know the cluster key, unless the cluster is open to any node.
     pub fn expected_key(&self, to: PeerShard) -> ExpectedKey {
         let Introduction { has_cluster_key, is_open, .. } = self.introduction;
         // Nodes that use loopback addresses alone need no setting to be open.
@@ -241,7 +242,7 @@ impl Shard {
         (self.sync, self.node_troubles) = (sync, troubles);
     }
 
-    /// Sets the troubles that the other members report by gossip, which only the first shard hears.
+    /// Sets the troubles that the other members report by gossip, which only the first shard receives.
     pub fn set_troubles_of_others(&mut self, members: &[MemberView]) {
         let others = members.iter().filter(|member| member.node != self.view().me);
         self.troubles_of_others = others.map(MemberView::troubles).fold(Troubles::default(), Troubles::and);

@@ -17,7 +17,8 @@ pub struct ReceiveBuffer {
 }
 
 impl ReceiveBuffer {
-    /// The buffer to which the next bytes of a connection are to be appended. `rest` is what is left of its earlier ones.
+    /// The buffer to which the next bytes of a connection are to be appended. `rest` holds its earlier bytes that are
+    /// not processed yet.
     pub fn room(&mut self, rest: &[u8]) -> &mut BytesMut {
         self.shared.clear();
         let wanted = REST_BYTES_MAX + RECEIVED_BYTES_MAX;
@@ -41,7 +42,7 @@ impl ReceiveBuffer {
         }
     }
 
-    /// Ends that. `rest` is what is left now, and `has_taken` tells whether anything was processed.
+    /// Ends the loan of the buffer. `rest` holds the unprocessed bytes, and `has_taken` is true if any were processed.
     pub fn take_back(&mut self, rest: &mut BytesMut, has_taken: bool) {
         if self.is_lent || has_taken {
             // Copied, so that a few bytes do not keep a large buffer.

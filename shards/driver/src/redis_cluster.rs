@@ -1,4 +1,4 @@
-//! The members of the cluster as Redis clients are told of them: which take writes, and where they are reached.
+//! The cluster members as reported to Redis clients: which of them accept writes, and their addresses.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -16,21 +16,21 @@ use crate::clients::database_keyspace;
 use crate::peers::is_loopback;
 use crate::shard::Shard;
 
-/// The addresses of a node, from which follows where other machines reach its port for Redis clients.
+/// The addresses of a node, from which the external address of its Redis port is derived.
 #[derive(Clone, Copy, Debug)]
 pub struct RedisReach<'a> {
     /// Where the node listens for Redis clients, and for those of the binary protocol.
     pub redis: SocketAddr,
     pub listen: SocketAddr,
-    /// The address that clients of the binary protocol are told, HOST:PORT.
+    /// The address advertised to clients of the binary protocol, HOST:PORT.
     pub advertised: &'a str,
-    /// The address that other nodes are told, HOST:PORT.
+    /// The address advertised to other nodes, HOST:PORT.
     pub peer: Option<&'a str>,
 }
 
 impl RedisReach<'_> {
-    /// Returns HOST:PORT. If both ports for clients listen on the same host, it is the host that clients are told. `None`: the port listens
-    /// on loopback only, and other nodes are elsewhere.
+    /// Returns HOST:PORT. If both ports for clients listen on the same host, it is the host advertised to clients.
+    /// `None`: the port listens on loopback only, and other nodes are elsewhere.
     pub fn address(self) -> Option<Arc<str>> {
         let RedisReach { redis, listen, advertised, peer } = self;
         let is_elsewhere = |address: &str| is_loopback(address) && !peer.is_some_and(is_loopback);
@@ -67,7 +67,7 @@ impl Shard {
         troubles.iter().any(refuses_requests) || !self.reaches_replicas()
     }
 
-    /// How many keys of a keyspace the cluster has if this node has `own`. Keys lie evenly on the ring.
+    /// How many keys of a keyspace the cluster has if this node has `own`. Keys are spread evenly over the ring.
     pub fn keys_in_cluster(&self, keyspace: &Keyspace, own: u64) -> u64 {
         let (view, copies) = (self.view(), usize::from(self.view().copies_of(keyspace)));
         if own == 0 || view.ring.nodes().len() <= copies {

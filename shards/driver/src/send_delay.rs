@@ -16,12 +16,12 @@ use crate::limits::{SEND_DELAY_BUSY_PERCENT_MIN, SEND_DELAY_BYTES_MAX};
 #[derive(Debug, Default)]
 pub struct SendDelay {
     is_busy: bool,
-    /// Everything is sent at the end of the present turn.
+    /// Everything is sent at the end of the current turn.
     is_due: bool,
 }
 
 impl SendDelay {
-    /// Takes for how much of the recent time the shard had work.
+    /// Records the share of the recent time in which the shard was busy.
     pub fn note_load(&mut self, busy_percent: u8) {
         self.is_busy = SEND_DELAY_BUSY_PERCENT_MIN <= busy_percent;
     }

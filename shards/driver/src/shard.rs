@@ -351,7 +351,7 @@ impl Shard {
         Some(object).filter(|object| !object.gone().is_some_and(|gone| self.view().is_gone(gone)))
     }
 
-    /// Has the core refuse writes while the log or a checkpoint cannot keep up.
+    /// Makes the core refuse writes while the log or a checkpoint cannot keep up.
     fn notify_overload(&mut self, now: Now, out: &mut Outputs) {
         let is_overloaded = self.store.is_overloaded();
         if is_overloaded != self.has_told_overload {
@@ -430,7 +430,7 @@ impl Shard {
         }
     }
 
-    /// Converts the result of a lookup in memory. `None`: only the sorted store can tell.
+    /// Converts the result of a lookup in memory. `None`: the sorted store must be read.
     pub(crate) fn load_result_of(&mut self, key: &ObjectKey, found: Option<Delivery>) -> Option<LoadResult> {
         Some(match found {
             Some(Delivery::Object { is_doubtful: true, .. } | Delivery::Absent { is_doubtful: true })

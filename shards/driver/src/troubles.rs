@@ -1,4 +1,4 @@
-//! What is wrong with a shard: troubles known to the core, and those of disk and store.
+//! The troubles of a shard: those known to the core, and those of disk and store.
 
 use rondo_protocol::now::Now;
 use rondo_protocol::trouble::{Trouble, Troubles};

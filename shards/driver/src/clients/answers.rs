@@ -99,7 +99,8 @@ impl ReplyCounters {
         &self.keyspaces
     }
 
-    /// Gives these keyspaces counters of their own, as far as there is room. Counters are never removed, so that none falls.
+    /// Gives these keyspaces counters of their own, as far as there is space. Counters are never removed, so that none
+    /// falls.
     pub fn add_keyspaces<'a>(&mut self, names: impl Iterator<Item = &'a str>) {
         for name in names {
             let place = self.keyspaces.len();

@@ -35,7 +35,8 @@ impl Connections {
         self.count(client, now);
     }
 
-    /// Returns a connection that has new bytes to send, or room for further requests. Each is returned once until that happens again.
+    /// Returns a connection that has new bytes to send, or capacity for further requests. Each is returned once until
+    /// that happens again.
     pub(super) fn next_listed(&mut self) -> Option<Ticket> {
         self.unflushed = 0;
         let client = self.listed.pop()?;
@@ -90,7 +91,8 @@ impl Connections {
         self.send(client, now, |out| reply.encode(request_id, out));
     }
 
-    /// Calls `encode` with the send buffer of `client`. What it appends is discarded if the last message was sent, or the client has gone.
+    /// Calls `encode` with the send buffer of `client`. The appended bytes are discarded if the last message was sent,
+    /// or the client has gone.
     pub(super) fn send(&mut self, client: Ticket, now: Instant, encode: impl FnOnce(&mut Vec<u8>)) {
         let Some(connection) = self.all.get_mut(client) else { return };
         if connection.is_detached() {
@@ -106,7 +108,7 @@ impl Connections {
         self.count(client, now);
     }
 
-    /// Has [`Connections::next_listed`] return `client`, so that its replies are sent and its task is woken.
+    /// Queues `client` for [`Connections::next_listed`], so that its replies are sent and its task is woken.
     pub(super) fn list(&mut self, client: Ticket) {
         let Some(connection) = self.all.get_mut(client) else { return };
         if connection.stage != ConnectionStage::Gone && !core::mem::replace(&mut connection.is_listed, true) {
@@ -114,7 +116,7 @@ impl Connections {
         }
     }
 
-    /// True if a detached connection can go on with its commands. No task of a socket gives it turns.
+    /// True if a detached connection can continue with its commands. It has no socket task that would schedule it.
     pub(super) fn wants_detached_turn(&self, client: Ticket) -> bool {
         let wants_turn = |connection: &Connection| connection.next_work(self.is_under_pressure()) == Next::Turn;
         self.all.get(client).is_some_and(|connection| connection.is_detached() && wants_turn(connection))
@@ -141,7 +143,7 @@ impl Connections {
         self.list(client);
     }
 
-    /// Tells those of the clients without requests in progress that are meant that the node stops.
+    /// Notifies the idle clients for which `is_meant` returns true that the node stops.
     pub(super) fn end_all(&mut self, now: Instant, is_meant: impl Fn(&Connection) -> bool) {
         let is_idle = |connection: &Connection| {
             connection.in_flight == 0 && connection.stage == ConnectionStage::Serving && !connection.has_work()

@@ -1,4 +1,4 @@
-//! Frames with requests that are not answered yet, and how answers find them.
+//! The frames whose requests are not answered yet, and the routing of answers to them.
 
 use rondo_protocol::ClientRequest;
 use rondo_protocol::effect::RequestTimings;
@@ -71,14 +71,14 @@ pub(super) struct Call {
     /// The kind of the single requests in it.
     pub(super) asked: RequestKind,
     pub(super) keyspace: KeyspacePlace,
-    /// Of its first key.
+    /// The token of its first key.
     pub(super) token: Token,
     /// The stages of the request that was answered last.
     pub(super) timings: RequestTimings,
     /// Bytes that it keeps in memory until it is answered.
     pub(super) bytes: usize,
     pub(super) batch: Option<Box<Batch>>,
-    /// The query of which the items of the batch are the parts.
+    /// The key query that the items of the batch belong to.
     pub(super) query: Option<Box<KeyQuery>>,
     /// The requests that have begun, by their items, if they are [repeated](super::retry) while a core is busy.
     pub(super) kept: Vec<ClientRequest>,
@@ -172,7 +172,7 @@ pub(super) fn refused(refusal: Refusal) -> DataReply {
     DataReply::Refused { refusal, retry_after: None }
 }
 
-/// Where an answer goes. The core returns it with the answer, as an [`Origin`].
+/// The destination of an answer. The core returns it with the answer, as an [`Origin`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Destination {
     /// The shard that has the connection.

@@ -10,7 +10,7 @@ pub(super) enum Codec {
     Redis { state: Ticket, demand: Demand },
 }
 
-/// What the commands of a Redis client need from its connection.
+/// The resources and attention that the commands of a Redis client need from its connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) struct Demand {
     pub(super) wish: Wish,
@@ -26,13 +26,13 @@ pub(super) struct Demand {
 /// How a Redis connection would continue if it had no limits.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) enum Wish {
-    /// With bytes from the client.
+    /// By reading bytes from the client.
     #[default]
     Input,
     Turn,
     /// With a turn for which no limit applies: the scripts of others wait for it, or it frees memory.
     UrgentTurn,
-    /// With an answer, a keyspace or space for requests, which will list the connection.
+    /// By waiting for an answer, a keyspace or space for requests, any of which queues the connection again.
     Wait,
 }
 

@@ -22,14 +22,14 @@ use super::codec::{Codec, Wish};
 use super::limits::{ANSWER_BYTES_FIRST, CONNECTION_BYTES_MAX};
 use crate::outgoing::Outgoing;
 
-/// What a connection waits for.
+/// The event that a connection waits for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Next {
     /// Bytes from the client.
     Read,
     /// Its next turn: received requests are left.
     Turn,
-    /// Room for further requests: earlier ones must be answered, or replies read by the client.
+    /// Capacity for further requests: earlier ones must be answered, or replies read by the client.
     Room,
     /// The client to close the connection. Nothing more is sent, so the caller can shut down the sending side. Input is discarded.
     Farewell,
@@ -144,7 +144,7 @@ impl Connection {
         }
     }
 
-    /// What its requests wait for, whatever its stage.
+    /// The event that its requests wait for, regardless of the connection's stage.
     pub(super) fn next_work(&self, is_under_pressure: bool) -> Next {
         let wish = match self.codec.demand() {
             Some(demand) if self.rest.is_none() || demand.wish == Wish::UrgentTurn => demand.wish,

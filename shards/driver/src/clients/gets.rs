@@ -44,11 +44,11 @@ pub trait LocalReads {
 #[derive(Debug)]
 pub struct OwnAnswer<'a> {
     pub reply: DataReply,
-    /// A number beside the copy that was found: see [`encode_own_copy`](rondo_protocol::wire::encode_own_copy).
+    /// The cached checksum of the value that was found: see [`encode_own_copy`](rondo_protocol::wire::encode_own_copy).
     pub kept: Option<&'a AtomicU32>,
 }
 
-/// What [`Connections::take_gets`] needs of a protocol.
+/// The protocol-specific part of [`Connections::take_gets`].
 pub(super) trait GetCodec {
     /// True if a get that needs the core becomes a request at once. Otherwise it stays in the receive buffer, and ends the batch.
     const BEGINS_REQUESTS: bool;

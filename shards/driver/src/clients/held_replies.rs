@@ -1,7 +1,8 @@
-//! Lets the replies to a client's gets leave together when another shard answers some of them.
+//! Batches the replies to a client's gets into one send when another shard answers some of them.
 //!
-//! A client that does not know the ring sends gets for the keys of all shards on one connection. A second send for the same read costs more
-//! than passing the gets on does. So the replies from this shard's memory wait for the first answer of another shard, or for the next beat.
+//! A client that does not know the ring sends gets for the keys of all shards on one connection. A second send for the
+//! same read costs more than passing the gets on does. So the replies from this shard's memory wait for the first
+//! answer of another shard, or for the next tick.
 
 use rondo_protocol::ring::{Token, shard_of};
 use rondo_protocol::ticket::Ticket;
@@ -15,7 +16,7 @@ impl Connections {
         shard_of(bits.vnode(token), shards) != self.shard
     }
 
-    /// Has the replies of `client` sent with its next one, or after [`Connections::release_replies`].
+    /// Holds the replies of `client` until its next reply, or until [`Connections::release_replies`].
     pub(super) fn hold_replies(&mut self, client: Ticket) {
         let Some(connection) = self.all.get_mut(client) else { return };
         if !core::mem::replace(&mut connection.is_held, true) {
@@ -23,7 +24,8 @@ impl Connections {
         }
     }
 
-    /// Has all held replies sent. Call it every few milliseconds, so that a slow shard does not delay the replies of this one.
+    /// Releases all held replies for sending. Call it every few milliseconds, so that a slow shard does not delay the
+    /// replies of this one.
     pub(super) fn release_replies(&mut self) {
         while let Some(client) = self.held.pop() {
             let Some(connection) = self.all.get_mut(client) else { continue };

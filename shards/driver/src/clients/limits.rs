@@ -12,8 +12,8 @@ use crate::outgoing::KEPT_BYTES_MAX;
 /// Bytes of one connection: its requests in progress, the expected size of their replies, and unsent replies. Beyond it no further request
 /// is begun. One turn encodes as many bytes of replies at most, which takes half a millisecond of copying and checksums.
 pub const CONNECTION_BYTES_MAX: usize = 1024 * 1024;
-/// Bytes in the receive and send buffers of all connections. Beyond it the connection that has held the most for the longest time is closed.
-/// Room for five of the largest frames.
+/// Bytes in the receive and send buffers of all connections. Beyond it the connection that has held the most for the
+/// longest time is closed. Space for five of the largest frames.
 pub const BUFFERED_BYTES_MAX: usize = 5 * FRAME_BODY_BYTES_MAX;
 /// Buffered bytes from which on connections with unsent replies begin no further requests, and slow clients are closed sooner.
 pub const PRESSURE_BYTES: usize = BUFFERED_BYTES_MAX / 2;
@@ -39,9 +39,11 @@ pub const STALL_LIMIT_SHORT: Duration = REQUEST_TIMEOUT_DEFAULT;
 pub const ENDING_LIMIT: Duration = Duration::from_secs(1);
 /// The same when the node stops, which waits for it.
 pub const ENDING_LIMIT_AT_STOP: Duration = Duration::from_millis(250);
-/// Keys of the keyspace at which `KEYS` and `DBSIZE` look. They belong to the operator's tools, and take the time of other requests.
+/// Maximum number of keys that `KEYS` and `DBSIZE` examine. These commands are for operators' tools, and take time from
+/// other requests.
 pub const REDIS_LIST_KEYS_MAX: usize = 100_000;
-/// How long they do so: the default timeout of a request. Pages are short while nodes are busy, or if most keys are of other keyspaces.
+/// Time limit of `KEYS` and `DBSIZE`: the default timeout of a request. Pages are short while nodes are busy, or if
+/// most keys are of other keyspaces.
 pub const REDIS_LIST_WITHIN: Duration = REQUEST_TIMEOUT_DEFAULT;
 /// How long `FLUSHDB` deletes keys before it tells the client to send it again: the longest timeout of a request.
 pub const REDIS_FLUSH_WITHIN: Duration = REQUEST_TIMEOUT_MAX;
@@ -65,7 +67,7 @@ pub const LANE_OPERATIONS_MAX: usize = CONNECTION_IN_FLIGHT_MAX;
 pub const LANE_BYTES_MAX: usize = 128 * 1024;
 /// Operations on one key that are sent as one request: those of one turn.
 pub const JOINED_OPERATIONS_MAX: usize = TURN_REQUESTS_MAX;
-/// Bytes of their replies, but for the first. Operations that do not fit are left to the next request.
+/// Bytes of their replies, except the first. Operations that do not fit are left to the next request.
 pub const JOINED_REPLY_BYTES_MAX: usize = 32 * 1024;
 /// Bytes of the values that they find, added up: a few milliseconds of a core.
 pub const JOINED_WORK_BYTES_MAX: usize = 4 * VALUE_BYTES_MAX;

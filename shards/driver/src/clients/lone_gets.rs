@@ -17,7 +17,7 @@ use super::{Connections, LocalReads};
 #[derive(Debug, Default)]
 pub(super) struct LoneGets {
     clients: VecDeque<Ticket>,
-    /// Of the keys that are not fetched ahead yet.
+    /// The tokens of the keys that are not prefetched yet.
     tokens: Vec<Token>,
 }
 
@@ -53,7 +53,7 @@ impl Connections {
         }
         if let Some(connection) = self.all.get_mut(client) {
             connection.in_flight -= 1;
-            // Its task waits for input, and must learn if the connection has to wait for room, or has ended.
+            // Its task waits for input, and must learn if the connection has to wait for space, or has ended.
             self.list(client);
             self.room(client);
             self.take_received(client, now);

@@ -1,4 +1,4 @@
-//! Decides how many gets of a connection are decoded and fetched ahead together.
+//! Decides how many gets of a connection are decoded and prefetched together.
 //!
 //! A batch ends at the first get that the core has to serve, because its answer may be large. The gets behind it are decoded again. So
 //! batches are large while most gets are answered from memory, and small while most are not.

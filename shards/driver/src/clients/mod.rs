@@ -5,9 +5,9 @@
 //! stops the client. A client that asks for a gigabyte gets it a megabyte at a time, and other connections have their turns in between.
 //!
 //! ```text
-//! receive ─► next_request … next_request ─► next: read, continue later, or wait for room
+//! receive ─► next_request … next_request ─► next: read, continue later, or wait for capacity
 //!                 │ request         ▲
-//!                 ▼                 │ continues when there is room
+//!                 ▼                 │ continues when there is capacity
 //!               answer ─► outgoing ─► sent
 //! ```
 //! The caller has the sockets. It reads, sends and wakes tasks as [`Clients::next`] and [`Clients::next_listed`] say.
@@ -127,7 +127,7 @@ impl Clients {
         self.connections.refuse(now, |out| out.extend_from_slice(message))
     }
 
-    /// What `client` waits for.
+    /// The event that `client` waits for.
     pub fn next(&self, client: Ticket) -> Next {
         let Connections { all, .. } = &self.connections;
         all.get(client).map_or(Next::Nothing, |connection| connection.next(self.connections.is_under_pressure()))
@@ -190,7 +190,7 @@ impl Clients {
         asked
     }
 
-    /// Has the processor fetch what [`Clients::answer`] needs for this origin.
+    /// Prefetches the state that [`Clients::answer`] needs for this origin.
     #[inline]
     pub fn prefetch_call(&self, origin: Origin) {
         self.connections.calls.prefetch(Destination::from_origin(origin).call);
@@ -297,9 +297,10 @@ impl Clients {
     }
 }
 
-/// Calls that come with time.
+/// Periodic work.
 impl Clients {
-    /// Has all held replies sent. Call it every few milliseconds, so that a slow shard does not delay the replies of this one.
+    /// Releases all held replies for sending. Call it every few milliseconds, so that a slow shard does not delay the
+    /// replies of this one.
     pub fn release_replies(&mut self) {
         self.connections.release_replies();
     }
@@ -340,19 +341,20 @@ impl Clients {
     }
 }
 
-/// What the node and the cluster are like.
+/// The state of the node and the cluster.
 impl Clients {
     /// Notes how the node divides the ring between its shards, so that all of them are asked for keys.
     pub fn set_layout(&mut self, bits: VNodeBits, shards: NonZeroU16) {
         self.connections.layout = (bits, shards);
     }
 
-    /// What Redis clients are told of the node.
+    /// The facts about the node that are reported to Redis clients.
     pub fn node_facts(&mut self) -> &mut NodeFacts {
         self.redis.node_facts()
     }
 
-    /// Has the commands of Redis clients wait that name keyspaces which are not among the `former`, because other shards may not know them.
+    /// Holds the Redis commands that name keyspaces which are not among the `former`, because other shards may not know
+    /// them yet.
     pub fn await_keyspaces(&mut self, keyspaces: &[Keyspace], former: &[Keyspace]) {
         let is_new = |keyspace: &&Keyspace| former.iter().all(|known| known.name != keyspace.name);
         self.redis.await_keyspaces(keyspaces.iter().filter(is_new));
@@ -388,7 +390,7 @@ impl Clients {
     }
 }
 
-/// Counts.
+/// Counters and gauges.
 impl Clients {
     pub fn len(&self) -> usize {
         self.connections.all.len()

@@ -1,4 +1,4 @@
-//! From decoded commands to requests for the cores, and from their answers to replies.
+//! Turns decoded commands into requests for the cores, and their answers into replies.
 
 use rondo_protocol::ClientRequest;
 use rondo_protocol::effect::RequestTimings;
@@ -104,7 +104,7 @@ impl Connections {
         }
     }
 
-    /// Registers a frame with requests, or refuses it with `Busy` if there is no room.
+    /// Registers a frame with requests, or refuses it with `Busy` if there is no space.
     pub(super) fn register(&mut self, call: Call) -> Option<Ticket> {
         let has_room = self.has_request_room(call.asked, call.bytes);
         let connection = self.all.get_mut(call.client)?;
@@ -119,7 +119,7 @@ impl Connections {
         Some(self.calls.insert(call))
     }
 
-    /// True if there is room for requests of this kind that keep so many bytes in memory.
+    /// True if there is space for requests of this kind that keep so many bytes in memory.
     pub(super) fn has_request_room(&self, asked: RequestKind, bytes: usize) -> bool {
         let bytes_max = if asked == RequestKind::Get { REQUESTS_BYTES_MAX } else { WRITES_BYTES_MAX };
         self.request_bytes + bytes <= bytes_max
@@ -166,7 +166,7 @@ impl Connections {
         let bytes = found_bytes(&reply);
         // A get has no effects, so it can still be refused. An edit was made, whatever the size of its answer.
         let has_room = matches!(reply, DataReply::Edited { .. }) || bytes <= self.answer_room(ticket);
-        // There is room for a small answer as soon as the client has read the earlier ones.
+        // There is space for a small answer as soon as the client has read the earlier ones.
         if !has_room && bytes <= ANSWER_BYTES_SMALL && self.repeat_later(ticket, item, None, now) {
             return None;
         }
@@ -205,7 +205,7 @@ impl Connections {
                 None => self.finish(ticket, &Reply::Batch(&batch), now),
             }
         } else if is_behind {
-            self.list(client); // There is nothing to send yet, but the next items may find room.
+            self.list(client); // There is nothing to send yet, but the next items may fit.
         }
         None
     }
@@ -257,7 +257,7 @@ impl Connections {
     }
 }
 
-/// The reply to a request for which there is no room at present.
+/// The reply to a request for which there is no space at present.
 pub fn busy() -> DataReply {
     DataReply::Refused { refusal: Refusal::Busy, retry_after: Some(BUSY_RETRY_AFTER) }
 }

@@ -1,8 +1,8 @@
-//! Repeats requests of Redis clients while their core is busy, or other nodes do not know the present epoch yet.
+//! Repeats requests of Redis clients while their core is busy, or other nodes do not know the current epoch yet.
 //!
-//! Nothing has happened for a request that is refused. Clients of the binary protocol repeat it themselves; those of a Redis know no such
-//! answer. So it is told only when the time for the command is over.
-//! No later command on the same key can overtake it, because a [lane](super::redis) has one request in progress.
+//! Nothing has happened for a request that is refused. Clients of the binary protocol repeat it themselves; Redis
+//! clients expect no such answer, so they receive it only when the command times out. No later command on the same key
+//! can overtake it, because a [lane](super::redis) has one request in progress.
 
 use core::time::Duration;
 
@@ -43,7 +43,7 @@ impl Connections {
         let Some(request) = self.calls.get(call).and_then(|call| call.kept.get(usize::from(item))) else {
             return false;
         };
-        // Many requests that are repeated often would take the time of those that have found room.
+        // Many requests that are repeated often would take the time of those that have been admitted.
         let waited = (now - request.arrived).min(2 * REDIS_REPEAT_AFTER_MAX);
         let at = now + after.unwrap_or(BUSY_RETRY_AFTER).max(waited / 2);
         if request.arrived + REQUEST_TIMEOUT_DEFAULT <= at {

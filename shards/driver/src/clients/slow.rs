@@ -1,4 +1,4 @@
-//! The slowest requests since the last report, with the time that each of them waited for what.
+//! The slowest requests since the last report, with a breakdown of their wait times.
 //!
 //! Requests are slow in bursts, when there is the least time to log them. So only a few are kept, and the others are counted.
 
@@ -15,7 +15,7 @@ use super::limits::SLOW_REQUESTS_KEPT;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct SlowRequest {
     pub kind: RequestKind,
-    /// Of its first key.
+    /// The token of its first key.
     pub token: Token,
     /// From reading the request to encoding the reply. The other times of a batch are those of the item that was answered last.
     pub took: Duration,

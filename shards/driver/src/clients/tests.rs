@@ -113,7 +113,7 @@ impl Harness {
         self.clients.answer(origin, reply, RequestTimings::at_once(self.now), self.now);
     }
 
-    /// Has `client` read at most `bytes_max` of the bytes for it.
+    /// Reads at most `bytes_max` of the bytes for `client`.
     fn read(&mut self, client: Ticket, bytes_max: usize) -> Vec<u8> {
         let outgoing = self.clients.outgoing(client);
         let taken = outgoing[..outgoing.len().min(bytes_max)].to_vec();
@@ -330,7 +330,8 @@ fn no_reply_is_lost_or_repeated_by_backpressure() {
         let (mut asked, mut taken) = (&asked[..], BytesMut::new());
         let mut is_asleep = false;
         while !expected.is_empty() {
-            // Like the task of a socket: it sleeps while it waits for room, until the client is listed or has read something.
+            // Like the task of a socket: it sleeps while it waits for space, until the client is listed or has read
+            // something.
             let next = if is_asleep { Next::Room } else { shard.clients.next(client) };
             match next {
                 Next::Read => {

@@ -13,7 +13,7 @@ use crate::clients::{ClientWork, LocalReads};
 /// The outcome of an attempt to begin the next command.
 #[derive(Debug)]
 pub(super) enum Progress {
-    /// With what the caller has to answer for it.
+    /// The command has begun. Holds the work for the caller, if any.
     Begun(Option<ClientWork>),
     /// It is incomplete, or held.
     Stopped,
@@ -22,7 +22,7 @@ pub(super) enum Progress {
 #[derive(Debug)]
 enum NextCommand {
     Arguments(Arguments),
-    /// Input was taken that is not for the session.
+    /// Input was consumed without reaching the session.
     Handled,
     Incomplete,
 }
@@ -143,7 +143,7 @@ impl RedisClient<'_> {
         self.state.session.handle(arguments, (&moment, &self.shared.node), is_allowed, reply)
     }
 
-    /// Does what the session leaves to its caller.
+    /// Performs the step that the session has returned.
     fn take_step(&mut self, step: Step, now: Now, view: &ClusterView) -> Progress {
         if self.must_wait(&step) {
             return self.hold(Held::Step(step));
@@ -176,7 +176,8 @@ impl RedisClient<'_> {
                 self.connection().principal = Principal::Anonymous;
                 self.state.input.parser.restrict(self.state.session.needs_login());
             }
-            // Only the socket tells whether a password may be taken. The later commands are meant for that user.
+            // Only the socket shows whether a password may be accepted. The later commands are meant to run as that
+            // user.
             (Step::Login(..), _) if self.connection().is_detached() => self.drop_input(),
             (Step::Login(login, hello), _) => {
                 return Progress::Begun(Some(ClientWork::RedisLogin(Box::new((login, hello)))));

@@ -41,7 +41,7 @@ pub(super) struct TransactionEdit {
     pub(super) protocol: Protocol,
 }
 
-/// Replaces what a register holds, if that is as expected.
+/// Replaces the content of a register if it matches the expected content (compare-and-set).
 #[derive(Debug)]
 pub(super) struct ReplaceEdit {
     pub(super) before: KeyState,
@@ -50,7 +50,7 @@ pub(super) struct ReplaceEdit {
     pub(super) watched: Option<[u64; 2]>,
 }
 
-/// What [`apply_joined`] has done.
+/// The result of [`apply_joined`].
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Applied {
     pub(super) count: usize,

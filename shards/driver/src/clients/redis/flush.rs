@@ -31,9 +31,9 @@ pub(super) struct Flush {
     flushed: Flushed,
     /// The first one is being emptied.
     keyspaces: Vec<(Bytes, ConflictPolicy)>,
-    /// The present page.
+    /// The cursor of the current page.
     cursor: KeyCursor,
-    /// The page behind it.
+    /// The cursor of the next page.
     next: KeyCursor,
     /// Keys that are being deleted; none while a page is being listed.
     deleting: u64,
@@ -68,7 +68,7 @@ impl RedisClient<'_> {
 }
 
 impl Flush {
-    /// Takes the answers to all present requests.
+    /// Takes the answers to all current requests.
     pub(super) fn take(
         &mut self,
         answers: &[&DataReply],
@@ -123,7 +123,7 @@ impl Flush {
         TaskProgress::More(query.requests(bits, shards))
     }
 
-    /// Asks for the present page. `None`: all keyspaces are empty.
+    /// The query for the current page. `None`: all keyspaces are empty.
     fn query(&self) -> Option<KeyQuery> {
         let (keyspace, _) = self.keyspaces.first()?;
         let (options, prefix) = (RequestOptions::default(), Bytes::new());

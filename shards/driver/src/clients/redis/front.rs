@@ -1,4 +1,4 @@
-//! The Redis connections of a shard: their states, what they share, and who gives them their next turn.
+//! The Redis connections of a shard: their states, their shared state, and their scheduling.
 
 use std::collections::VecDeque;
 
@@ -25,10 +25,10 @@ pub(in crate::clients) struct RedisFront {
     pub(super) shared: SharedState,
 }
 
-/// What the Redis connections of a shard have in common.
+/// The state that the Redis connections of a shard share.
 #[derive(Debug, Default)]
 pub(super) struct SharedState {
-    /// What clients are told of the node.
+    /// The facts about the node that are reported to clients.
     pub(super) node: NodeFacts,
     /// The node drains, and begins no commands of cluster clients.
     pub(super) is_leaving: bool,
@@ -39,9 +39,9 @@ pub(super) struct SharedState {
     pub(super) without_room: Vec<Ticket>,
     /// Connections that have work and no client. Each gets a turn with every tick, and with every answer.
     detached: Vec<Ticket>,
-    /// Those of them that may go on.
+    /// The detached connections that can continue.
     woken: VecDeque<Ticket>,
-    /// Counts the commands, so that each draws other random numbers.
+    /// Counts the commands, so that each gets different random numbers.
     pub(super) draws: u64,
     /// The reply of the session to the current command, for reuse of the memory.
     pub(super) reply: Vec<u8>,
@@ -78,8 +78,8 @@ impl RedisFront {
         Some(RedisClient { state: self.states.get_mut(state)?, shared: &mut self.shared, connections, now })
     }
 
-    /// Calls `work` outside the turns of a connection, and has its commands looked at, which may have waited for that. False if `client` is
-    /// not a Redis connection.
+    /// Calls `work` outside the turns of a connection, and schedules its commands, which may have waited for that.
+    /// False if `client` is not a Redis connection.
     pub(in crate::clients) fn wake(
         &mut self,
         connections: &mut Connections,
@@ -210,7 +210,7 @@ impl RedisClient<'_> {
         }
     }
 
-    /// Tells the connection what its commands need.
+    /// Updates the connection's copy of what its commands need.
     fn publish(&mut self) {
         let Some(connection) = self.connections.all.get_mut(self.state.client) else { return };
         let current = self.state.demand(connection);

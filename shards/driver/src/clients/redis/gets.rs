@@ -53,7 +53,7 @@ impl GetCodec for RedisGets<'_> {
     #[inline]
     fn decode<'a>(&self, input: &'a [u8], keys: &'a mut Vec<u8>, gets: &mut [Option<GetFrame<'a>>]) -> usize {
         let name = self.state.session.keyspace().as_bytes();
-        // Of each get the bytes of its routed key, and its own.
+        // For each get, the length of its routed key and of the command.
         let (mut lengths, mut count, mut end) = ([(0, 0); FETCHED_TOGETHER_MAX], 0, 0);
         while count < gets.len()
             && let Some((key, length)) = read_get(&input[end..])

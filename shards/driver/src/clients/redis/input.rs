@@ -37,11 +37,11 @@ pub(super) struct Input {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Flow {
     Flowing,
-    /// Until the backlog has so many bytes.
+    /// Input is read ahead until the backlog reaches its limit.
     ReadingAhead {
         bytes_max: usize,
     },
-    /// So many commands were dropped and are not answered.
+    /// The pipeline is refused. Holds the number of dropped commands that are not answered yet.
     Refused {
         unanswered: u64,
     },
@@ -61,7 +61,7 @@ impl Input {
         Ok(length.map(|length| self.parser.take(incoming.split_to(length).freeze())))
     }
 
-    /// No command is taken from the bytes that have arrived.
+    /// Stops parsing commands from the bytes that have arrived.
     pub(super) fn ignore(&mut self) {
         self.is_incomplete = true;
     }
@@ -131,7 +131,7 @@ impl RedisClient<'_> {
         }
     }
 
-    /// Looks whether the client reads its replies.
+    /// Checks whether the client reads its replies.
     pub(super) fn check_progress(&mut self) {
         let (now, is_under_pressure) = (self.now, self.connections.is_under_pressure());
         let Some(connection) = self.connections.all.get(self.state.client) else { return };
@@ -154,7 +154,7 @@ impl RedisClient<'_> {
         };
     }
 
-    /// Stops reading ahead when the shard has come under pressure, without waiting for the next look at the client.
+    /// Stops reading ahead when the shard has come under pressure, without waiting for the next check of the client.
     pub(super) fn limit_read_ahead(&mut self) {
         if let Flow::ReadingAhead { bytes_max } = &mut self.state.input.flow
             && self.connections.is_under_pressure()

@@ -1,4 +1,4 @@
-//! The operations at the front of a lane become one request, and its answer becomes their replies.
+//! Combines the operations at the front of a lane into one request, and splits its answer into their replies.
 //!
 //! | First operation | Joined by | Request |
 //! |---|---|---|
@@ -29,7 +29,7 @@ use crate::clients::calls::{Call, CallAnswers, Finished, RequestKind};
 use crate::clients::limits::{JOINED_OPERATIONS_MAX, JOINED_REPLY_BYTES_MAX, JOINED_WORK_BYTES_MAX};
 use crate::clients::{ClientWork, busy};
 
-/// Operations that an answer has ended, by whether they write.
+/// The numbers of reads and writes that an answer has completed.
 #[derive(Clone, Copy, Debug, Default)]
 struct Ended {
     reads: u32,
@@ -83,7 +83,8 @@ impl RedisClient<'_> {
         }
     }
 
-    /// True if the next lane is to wait for the memory that requests in progress take. It is looked at again with the next tick.
+    /// True if the next lane is to wait for the memory that requests in progress take. It is checked again at the next
+    /// tick.
     fn waits_for_room(&mut self) -> bool {
         if *self.state.room_until.get_or_insert(self.now + REQUEST_TIMEOUT_DEFAULT) <= self.now {
             return false;

@@ -1,4 +1,4 @@
-//! Commands on keys become operations, one for each key, and enter their lanes.
+//! Splits commands into one operation for each key, and adds these to their lanes.
 
 use std::sync::Arc;
 use std::vec::IntoIter;
@@ -22,11 +22,11 @@ use crate::clients::limits::TURN_REQUESTS_MAX;
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Sequence {
     number: u32,
-    /// The cluster has not carried out one of its commands, or perhaps not. So the later ones are refused.
+    /// One of its commands has failed or has an unknown outcome, so the later ones are refused.
     has_failed: bool,
 }
 
-/// What an operation takes from its keyspace and connection when its command is parsed.
+/// The keyspace and connection settings that an operation captures when its command is parsed.
 #[derive(Clone, Copy, Debug)]
 struct Binding {
     is_register: bool,
@@ -40,7 +40,7 @@ struct Binding {
 pub(super) struct PendingItems {
     keyspace: Arc<str>,
     binding: Binding,
-    /// Of the next one.
+    /// The reply address of the next key.
     address: ReplyAddress,
     items: IntoIter<(Bytes, KeyCommand)>,
     /// Each key takes effect before the next. Otherwise only the first waits for the earlier commands of its sequence.
@@ -113,7 +113,7 @@ impl RedisClient<'_> {
         }
     }
 
-    /// Has the keys of a command enter their lanes, as far as their order and the limits allow.
+    /// Adds the keys of a command to their lanes, as far as their order and the limits allow.
     pub(super) fn begin_items(&mut self, mut pending: Box<PendingItems>) -> Progress {
         while let Some((name, _)) = pending.items.as_slice().first() {
             if TURN_REQUESTS_MAX <= self.connections.turn.begun {
@@ -162,7 +162,8 @@ impl RedisClient<'_> {
         self.state.transaction.is_some() && self.state.sequence.has_failed
     }
 
-    /// The current command was not carried out, or perhaps not. If it is part of a transaction, the rest is refused.
+    /// Notes that the current command has failed or has an unknown outcome. If it is part of a transaction, the rest is
+    /// refused.
     pub(super) fn fail_running_transaction(&mut self) {
         self.state.sequence.has_failed |= self.state.transaction.is_some();
     }

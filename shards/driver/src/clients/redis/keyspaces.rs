@@ -24,7 +24,7 @@ pub(super) enum Resolved<'a> {
     Keyspace(Option<&'a Keyspace>),
     /// The command is answered with an error.
     Refused,
-    /// The command has to wait. The caller has this keyspace created, the first time.
+    /// The command has to wait. The first time, this holds the keyspace that the caller must create.
     Missing(Option<Box<Keyspace>>),
 }
 

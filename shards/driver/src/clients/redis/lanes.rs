@@ -19,7 +19,7 @@ use super::edit::TransactionEdit;
 use super::replies::ReplyAddress;
 use crate::clients::limits::{LANE_BYTES_MAX, LANE_OPERATIONS_MAX};
 
-/// What a command does to one of its keys.
+/// The operation of a command on one of its keys.
 #[derive(Debug)]
 pub(super) struct KeyOperation {
     pub(super) address: ReplyAddress,
@@ -59,7 +59,7 @@ pub(super) struct Lane {
     pub(super) operations: VecDeque<KeyOperation>,
     /// The request in progress. `None` while the lane is ready, or occupied.
     pub(super) sent: Option<Sent>,
-    /// Of all its operations.
+    /// Bytes of all its operations.
     bytes: usize,
     /// The operations and their bytes that the totals of [`Lanes`] include, while the lane is taken out.
     counted: (usize, usize),
@@ -69,11 +69,11 @@ pub(super) struct Lane {
 #[derive(Debug)]
 pub(super) struct Sent {
     pub(super) operations: usize,
-    /// Of those operations.
+    /// Bytes of those operations.
     pub(super) bytes: usize,
     /// When it began, in milliseconds of Unix time.
     pub(super) begun: u64,
-    /// Their replies if the write succeeds, where the last write wins and they are several.
+    /// The replies to send if the write succeeds. Only used for several operations in a last-write-wins keyspace.
     pub(super) replies: Vec<u8>,
 }
 
@@ -84,7 +84,7 @@ pub(super) struct Lanes {
     /// The lanes that have operations and no request in progress.
     ready: VecDeque<Token>,
     operations: usize,
-    /// Of the operations that are in no request.
+    /// Bytes of the operations that are not part of a request yet.
     unsent_bytes: usize,
 }
 
@@ -169,13 +169,13 @@ impl Lanes {
         lane.operations.push_back(operation);
     }
 
-    /// Has later operations on a key without a lane wait, until [`Lanes::take`] and [`Lanes::restore`] are called.
+    /// Blocks later operations on a key that has no lane, until [`Lanes::take`] and [`Lanes::restore`] are called.
     pub(super) fn occupy(&mut self, token: Token) {
         let former = self.lanes.insert(token, Lane::default());
         debug_assert!(former.is_none(), "a script waits for the lane of its key");
     }
 
-    /// Has the ready lane with the oldest command sent next.
+    /// Moves the ready lane with the oldest command to the front.
     pub(super) fn prefer_oldest(&mut self, first_number: u32) {
         let age = |token: &Token| {
             let first = self.lanes.get(token).and_then(|lane| lane.operations.front());
@@ -192,7 +192,7 @@ impl Lanes {
         Some((token, self.lanes.get(&token)?))
     }
 
-    /// The lane of [`Lanes::next_ready`] has a request in progress.
+    /// Marks the lane of [`Lanes::next_ready`] as having a request in progress.
     pub(super) fn mark_sent(&mut self, sent: Sent) {
         let Some(lane) = self.ready.pop_front().and_then(|token| self.lanes.get_mut(&token)) else { return };
         debug_assert!(lane.sent.is_none(), "a lane has one request in progress");

@@ -6,7 +6,7 @@
 //! listing a page ───┴─┬─► reply
 //!                     ╰─► reading its keys, for SCAN with TYPE ─┬─► reply
 //!                               ▲                               │
-//!                               ╰────those that had no room─────╯
+//!                               ╰────those that had no space────╯
 //! ```
 
 use core::num::NonZeroU16;
@@ -46,14 +46,14 @@ pub(super) struct Listing {
     seen: usize,
     /// No page is begun after this.
     until: Instant,
-    /// The list began at the beginning, or has come back there.
+    /// The listing started at the beginning of the ring, or has wrapped around to it.
     has_turned: bool,
 }
 
 impl RedisClient<'_> {
     pub(super) fn begin_listing(&mut self, list: KeyList, keyspace: &Keyspace, now: Now) {
         let cursor = match list.reply {
-            // The position of a key that names the time.
+            // Starts at a pseudo-random position: that of a key built from the time.
             ListReply::Any => ObjectKey::new(keyspace.name.as_bytes(), &now.wall.0.to_le_bytes())
                 .map(|key| KeyCursor::at(key.token())),
             ListReply::Page | ListReply::All | ListReply::First(_) | ListReply::Count => {
@@ -146,7 +146,7 @@ impl Listing {
                 reply.error("ERR the list would take more than 100000 keys or 5 s; use SCAN");
             }
             ListReply::Count if is_over => reply.integer(self.count as i64),
-            // Keys lie evenly on the ring, so the listed part tells the whole.
+            // Keys are spread evenly over the ring, so the total can be extrapolated from the listed part.
             ListReply::Count if is_full => {
                 let (count, part) = (u128::from(self.count), u128::from(next.number().max(1)));
                 reply.integer(((count << 63) / part) as i64);

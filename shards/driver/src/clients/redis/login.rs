@@ -51,7 +51,7 @@ impl RedisClient<'_> {
         let is_local = is_same_machine(redis.session.facts().to.ip(), redis.session.facts().from.ip());
         let entrance = Entrance { is_local, is_encrypted, is_open: false };
         let admitted = match access.admit(entrance, Some((&login.user, &login.password))) {
-            // As a Redis without a password, which takes any for its only user.
+            // Like a Redis server without a password, which accepts any password for its only user.
             Err(LoginError::Wrong)
                 if access.users.is_empty() && !redis.session.needs_login() && login.user == "default" =>
             {

@@ -82,7 +82,7 @@ struct RedisConnection {
     replies: ReplyQueue,
     /// No command is parsed until all earlier ones are answered.
     is_exclusive: bool,
-    /// The session before the `EXEC` of this number. It returns if the transaction is not made.
+    /// The session before the `EXEC` of this number. It is restored if the transaction is not applied.
     rollback: Option<(u32, Box<Session>)>,
     /// The epoch in which the watched key was read.
     watch_epoch: u64,
@@ -96,16 +96,16 @@ struct RedisConnection {
     is_woken: bool,
     /// The commands of the turn are parsed, and their lanes are being sent.
     is_sending: bool,
-    /// Other replicas that have the last write.
+    /// The number of other replicas that have the last write.
     replicas: i64,
 }
 
 /// A command that waits.
 #[derive(Debug)]
 enum Held {
-    /// For all earlier ones.
+    /// Waits for all earlier commands.
     Arguments(Arguments),
-    /// For its keyspace, or for earlier commands that it must follow.
+    /// Waits for its keyspace, or for earlier commands that it must follow.
     Step(Step),
     /// The keys of a command that have not entered their lanes.
     Items(Box<PendingItems>),

@@ -20,7 +20,7 @@ pub(super) struct ReplyQueue {
     bytes: usize,
 }
 
-/// Where a reply belongs.
+/// The position of a reply in the queue.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct ReplyAddress {
     /// Counts the commands of the connection.
@@ -102,7 +102,7 @@ impl ReplyQueue {
         self.push_slot(Slot::Complete(encoded(encode)));
     }
 
-    /// Takes a reply, and appends those to `out` that have become the first. Returns its length.
+    /// Stores a reply, and appends to `out` all replies that are then at the front of the queue. Returns its length.
     #[inline]
     pub(super) fn complete(
         &mut self,
@@ -201,7 +201,7 @@ fn encoded(encode: impl FnOnce(&mut Vec<u8>)) -> Vec<u8> {
     reply
 }
 
-/// Appends the reply of a command that reads to what a get has found, which began at `now`.
+/// Appends the reply of a read command, given the answer of a get that began at `now`.
 pub(super) fn append_read(command: &KeyCommand, answer: &DataReply, now: u64, reply: &mut Reply<'_>) {
     if let (KeyCommand::Get, DataReply::Found { object, .. }) = (command, answer) {
         return append_text(object, reply);
@@ -220,7 +220,7 @@ fn append_text(object: &EncodedObject, reply: &mut Reply<'_>) {
     }
 }
 
-/// What a get has found.
+/// The state of a key, from the answer of a get.
 pub(super) fn state_of(answer: &DataReply) -> KeyState {
     let DataReply::Found { object, .. } = answer else { return KeyState::default() };
     let newest = object.siblings().filter(|sibling| sibling.kind.value().is_some()).last();

@@ -1,4 +1,5 @@
-//! `EVAL` and its kin. A script runs on a thread of its own, on what its key holds, and its change is made if the key still holds that.
+//! `EVAL` and related commands. A script runs on a separate thread against the value of its key, and its change is
+//! applied only if the key still has that value.
 //!
 //! ```text
 //! EVAL ─► turn ─► get ─► interpreter ─┬─► edit ─┬─► made: reply
@@ -49,11 +50,11 @@ pub struct ScriptCall {
     /// The shard that has the connection.
     pub home: ShardIndex,
     pub task: Arc<ScriptTask>,
-    /// The interpreter changes what it holds.
+    /// The key and its content, which the interpreter modifies.
     pub key: ScriptKey,
     pub protocol: Protocol,
     client: Ticket,
-    /// What the key holds when the script begins.
+    /// The content of the key when the script begins.
     before: KeyState,
     /// Bytes that are counted for it.
     bytes: usize,
@@ -71,25 +72,25 @@ pub(super) struct RunningScript {
     place: ScriptPlace,
     /// It runs on the result of another script, which may not be what the key holds.
     is_on_result: bool,
-    /// What it has run on without a change. The reply is sent if the key holds that.
+    /// The content on which it has run without changing it. The reply is sent if the key holds that content.
     unconfirmed: Option<KeyState>,
-    /// Of the last run.
+    /// The reply of the last run.
     reply: Vec<u8>,
 }
 
-/// What is next for a script.
+/// The next step of a script.
 #[derive(Debug)]
 pub(super) enum ScriptStep {
     /// Read its key.
     Read,
-    /// Run on this.
+    /// Run it on this content.
     Run(KeyState),
     /// Make its change.
     Change { before: KeyState, after: KeyState },
 }
 
 impl RunningScript {
-    /// Of the key whose lane it occupies.
+    /// The token of the key whose lane it occupies.
     pub(super) fn token(&self) -> Option<Token> {
         self.key.as_ref().map(ObjectKey::token)
     }
@@ -161,7 +162,7 @@ impl RedisClient<'_> {
         self.connections.dispatch_kept(self.state.client, (call, 0), request, begun)
     }
 
-    /// Has the interpreter run the script on `before`, which its key holds.
+    /// Asks the interpreter to run the script on `before`, which its key holds.
     fn interpret(&mut self, before: KeyState, now: Now) -> Option<ClientWork> {
         let (client, protocol) = (self.state.client, self.state.session.protocol());
         let script = self.state.script()?;
@@ -251,7 +252,7 @@ impl RedisClient<'_> {
         self.end_task(&reply);
     }
 
-    /// Has the script run in its turn.
+    /// Queues the script for its turn on the key.
     fn join_turns(&mut self) {
         let client = self.state.client;
         let Some(script) = self.state.script() else { return };
@@ -268,7 +269,7 @@ impl RedisClient<'_> {
         }
     }
 
-    /// `is_made`: the edit of the script has not failed.
+    /// Removes the script from the queue of its key. `is_made`: its edit has not failed.
     pub(super) fn leave_turns(&mut self, is_made: bool) {
         let client = self.state.client;
         let Some(script) = self.state.script() else { return };
@@ -333,10 +334,10 @@ impl RedisConnection {
         }
     }
 
-    /// Its script has the turn.
+    /// Gives the turn to this connection's script.
     fn take_turn(&mut self, turn: ScriptTurn) {
         let Some(script) = self.script() else { return };
-        // Watched keys must be read: only that tells the version.
+        // Watched keys must be read: only a read returns the version.
         let base = turn.base.filter(|_| script.task.watched().is_none());
         (script.place, script.is_on_result) = (turn.place, base.is_some());
         self.take_next(base.map_or(ScriptStep::Read, ScriptStep::Run));

@@ -15,7 +15,7 @@ use crate::clients::{ClientWork, busy};
 
 #[derive(Debug)]
 pub(super) struct Task {
-    /// Of its command.
+    /// The number of its command.
     pub(super) number: u32,
     pub(super) kind: TaskKind,
     /// `None` while it waits for answers, for the interpreter or for its turn.
@@ -118,7 +118,7 @@ impl RedisClient<'_> {
         self.send(|state, out| _ = state.complete(address, out, |out| out.extend_from_slice(reply)));
     }
 
-    /// The task was not carried out, or perhaps not.
+    /// Ends a task that has failed or has an unknown outcome.
     pub(super) fn fail_task(&mut self, error: &str) {
         let mut reply = Vec::new();
         append_error(error, &mut reply);

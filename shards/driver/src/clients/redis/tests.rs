@@ -40,7 +40,7 @@ use crate::clients::{ClientWork, Clients, ClusterNodes, LocalReads, Next, NodeFa
 
 const HERE: SocketAddr = SocketAddr::new(core::net::IpAddr::V4(core::net::Ipv4Addr::LOCALHOST), 6379);
 
-/// What the clients see of the node: its view, and the keys that the shard can answer at once.
+/// The node as the clients see it: its view, and the keys that the shard can answer at once.
 struct Copies {
     view: ClusterView,
     at_once: BTreeMap<Vec<u8>, EncodedObject>,
@@ -109,7 +109,7 @@ impl World {
         self.client
     }
 
-    /// Has the client send these lines, and begins what can begin.
+    /// Sends these lines as the client, and begins all commands that can begin.
     fn send(&mut self, lines: &str) {
         self.turn(lines.replace('\n', "\r\n").as_bytes());
         self.turns();

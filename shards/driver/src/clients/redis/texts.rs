@@ -6,7 +6,7 @@ use rondo_redis::{CommandError, Protocol, Reply};
 pub(super) const NO_PASSWORD: &str = "ERR AUTH <password> called without any password configured for the default user. Are you sure your \
                                       configuration is correct?";
 
-/// The reply to the commands of a sequence behind one that the cluster has not carried out, or perhaps not.
+/// The reply to the commands of a sequence after one that has failed or has an unknown outcome.
 pub(super) const SEQUENCE_FAILED: &str =
     "TRYAGAIN not carried out, because an earlier command of the transaction has failed";
 
@@ -30,7 +30,7 @@ pub(super) fn needs_register(command: &str, keyspace: &str) -> String {
     )
 }
 
-/// The error for a request that was not carried out, or perhaps not. `None`: it was.
+/// The error for a request that has failed or has an unknown outcome. `None` if it has succeeded.
 pub(super) fn error_of(reply: &DataReply, is_read: bool) -> Option<String> {
     let (refusal, retry_after) = match reply {
         DataReply::Refused { refusal, retry_after } => (*refusal, *retry_after),

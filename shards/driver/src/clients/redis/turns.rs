@@ -37,7 +37,7 @@ struct KeyTurns {
     is_read: bool,
     /// Edits without an answer.
     changing: usize,
-    /// What the key holds when the edits are made. `None`: it has to be read. Its bytes are counted with the edit.
+    /// The content of the key after the pending edits. `None`: it has to be read. Its bytes are counted with the edit.
     result: Option<KeyState>,
     /// Edits that build on each other have the same number.
     series: u32,
@@ -52,7 +52,7 @@ pub(super) struct WaitingScript {
     pub(super) bytes: usize,
 }
 
-/// How far a script has come.
+/// The state of a script in the queue of its key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) enum ScriptPlace {
     /// No other script waits for it.

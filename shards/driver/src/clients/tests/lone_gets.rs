@@ -6,7 +6,7 @@ use rondo_storage::FETCHED_TOGETHER_MAX;
 
 use super::*;
 
-/// Notes the batches that are fetched ahead.
+/// Notes the batches that are prefetched.
 #[derive(Default)]
 struct Batches(RefCell<Vec<usize>>);
 

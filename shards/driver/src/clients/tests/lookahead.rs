@@ -4,7 +4,7 @@ use core::cell::Cell;
 
 use super::*;
 
-/// Has all keys in memory but that of [`get`], and counts those that are fetched ahead.
+/// Has all keys in memory but that of [`get`], and counts those that are prefetched.
 struct AllButOne {
     object: EncodedObject,
     fetched: Cell<usize>,
@@ -27,7 +27,7 @@ impl LocalReads for AllButOne {
 
 const GETS: usize = 200;
 
-/// The keys that are fetched ahead for [`GETS`] gets in one read, of which each `period`th needs the core.
+/// The keys that are prefetched for [`GETS`] gets in one read, of which each `period`th needs the core.
 fn fetched_ahead(period: usize) -> usize {
     let mut shard = Harness::new(10);
     let client = shard.connect();

@@ -1,4 +1,4 @@
-//! Commands that find no room at first.
+//! Commands that are refused at first for lack of capacity.
 
 use core::time::Duration;
 

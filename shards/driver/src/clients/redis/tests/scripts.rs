@@ -1,4 +1,4 @@
-//! Scripts: how their changes are made, and what waits for what.
+//! Scripts: how their changes are applied, and their order among other commands.
 
 use super::*;
 use crate::clients::limits::SCRIPTS_TOGETHER_MAX;
