@@ -1,7 +1,7 @@
 //! The configuration of a node.
 //!
-//! The values are checked for syntax by the code that reads them (flags, a file, a test). What depends on the machine, such as a free port,
-//! is checked by [`preflight`](crate::preflight()).
+//! The values are checked for syntax by the code that reads them (flags, a file, a test). Conditions that depend on the
+//! machine, such as a free port, are checked by [`preflight`](crate::preflight()).
 
 use core::num::NonZeroU16;
 use core::time::Duration;
@@ -39,7 +39,7 @@ pub struct NodeConfig {
     pub peer_addr: Option<String>,
     /// The address advertised to clients, HOST:PORT; `None` for the one bound at `listen`. Clients resolve a name themselves.
     pub advertise: Option<String>,
-    /// The address of the admin port, if there is one; clients are told.
+    /// The address of the admin port, if there is one; it is advertised to clients.
     pub admin_listen: Option<SocketAddr>,
     /// The cluster's name; nodes of other clusters are refused.
     pub cluster: String,

@@ -12,22 +12,23 @@ pub const PEER_UNSENT_BYTES_MAX: usize = 64 * 1024;
 /// Bytes received in one turn from all sockets together, and requests begun in it. Both take about a millisecond.
 pub const TURN_BYTES_MAX: usize = 64 * 1024;
 pub const TURN_REQUESTS_MAX: usize = 1024;
-/// Sealed bytes read from a TLS connection at once.
+/// Encrypted bytes read from a TLS connection at once.
 pub const SEALED_READ_BYTES_MAX: usize = 47 * 1024;
-/// The same where there is little room for what they open to.
+/// The same when there is little space for the decrypted bytes.
 pub const SEALED_READ_BYTES_MIN: usize = 512;
-/// The longest TLS record, with its head.
+/// The longest TLS record, with its header.
 pub const RECORD_BYTES_MAX: usize = 17 * 1024;
-/// Sealed bytes of one connection that the kernel has not taken: the default limit of rustls, and the heads of the records.
+/// Encrypted bytes of one connection that the kernel has not taken: the default limit of rustls, and the headers of the
+/// records.
 pub const SEALED_BYTES_MAX: usize = 65 * 1024;
 /// Batches that may wait in a shard's inbox; beyond it the sender answers `Busy`.
 pub const INBOX_BATCHES_MAX: usize = 256;
 /// Batches of replies that may wait for a shard. Beyond it they stay with the sender, which retries each turn; their number is bounded by
 /// the requests in progress.
 pub const REPLY_BATCHES_MAX: usize = 256;
-/// How long a thread outside the executors waits for room in an inbox.
+/// How long a thread outside the executors waits for space in an inbox.
 pub const TELL_LIMIT: Duration = Duration::from_secs(1);
-/// Requests or replies for which a batch to another core has room at first: those of some reads.
+/// The initial capacity of a batch of requests or replies to another core: enough for a few reads.
 pub const MESH_BATCH_ITEMS_FIRST: usize = 64;
 /// Messages taken from an inbox before other tasks run.
 pub const INBOX_BATCHES_A_TURN: usize = 64;
@@ -105,14 +106,14 @@ pub const KEEPALIVE_AFTER: Duration = Duration::from_secs(15);
 pub const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(5);
 /// Unanswered probes after which the connection ends.
 pub const KEEPALIVE_PROBES: u32 = 5;
-/// The same for connections with unsent data: bytes unacknowledged for this time end the connection, even if the other side is alive but
-/// has no room for them.
+/// The same for connections with unsent data: bytes unacknowledged for this time end the connection, even if the other
+/// side is alive but has no space for them.
 pub const UNACKNOWLEDGED_MAX: Duration = Duration::from_secs(40);
 /// How long a starting node waits for a port that is taken: a killed node holds its ports until its memory is released.
 pub const PORT_FREE_WITHIN: Duration = Duration::from_secs(3);
 /// Time between two attempts to bind it.
 pub const PORT_LOOK_INTERVAL: Duration = Duration::from_millis(25);
-/// Nodes that a node without a place in the cluster asks in parallel, each on a thread.
+/// Nodes that a node that is not a member yet asks in parallel, each on a thread.
 pub const ASKED_AT_ONCE: usize = 64;
 /// Time between two attempts to become a member.
 pub const JOIN_AGAIN_AFTER: Duration = Duration::from_millis(100);
@@ -134,7 +135,8 @@ pub const ANONYMOUS_NAME_CHARACTERS_MAX: usize = 64;
 pub const CERTIFICATE_HOSTS_MAX: usize = 256;
 pub const CERTIFICATE_VALID_FOR: Duration = Duration::from_hours(90 * 24);
 pub const CERTIFICATE_RENEWED_AFTER: Duration = Duration::from_hours(30 * 24);
-/// From how long before its end an operator's certificate is warned of: two weekends, and less than certificates of 90 days are renewed.
+/// How long before its expiry an operator's certificate causes a warning. That covers two weekends, and begins after
+/// certificates of 90 days are usually renewed.
 pub const CERTIFICATE_WARNED_BEFORE: Duration = Duration::from_secs(14 * 24 * 3600);
 /// How far a client's clock may be behind that of the node when a certificate is new.
 pub const CLOCKS_APART: Duration = Duration::from_hours(7 * 24);

@@ -35,14 +35,15 @@ use crate::security::tls::NodeTls;
 pub(crate) use new_disk::rejoin_with_new_disk;
 use newcomer::{JoinAnswer, Newcomer};
 
-/// An operator's order to a waiting node to found a cluster with the nodes of `join`. The sender gets the topology, or the reason why not.
+/// An operator's command to a waiting node to found a cluster with the nodes of `join`. The sender gets the topology,
+/// or the reason why not.
 pub type FoundingOrder = Sender<Result<Topology, String>>;
 
 /// A node that has become a member.
 pub(crate) struct Entered {
     pub(crate) disk: u64,
     pub(crate) topology: Topology,
-    /// The order that founded the cluster. Its sender is told when the topology is durable.
+    /// The command that founded the cluster. Its sender is notified when the topology is durable.
     pub(crate) order: Option<FoundingOrder>,
 }
 
@@ -112,7 +113,7 @@ pub(crate) fn draw() -> u64 {
     RandomState::new().build_hasher().finish().max(1)
 }
 
-/// Asks the nodes of `join` until one admits this node, or an order founds a cluster.
+/// Asks the nodes of `join` until one admits this node, or a command founds a cluster.
 fn wait(
     newcomer: &Newcomer<'_>,
     config: &NodeConfig,
@@ -145,7 +146,7 @@ fn wait(
                     return Ok((topology, None));
                 }
                 JoinAnswer::Waits(_) | JoinAnswer::Rejected(PeerReject { reason: RejectReason::NotYet, .. }) => {}
-                // The members take a node that has just lost its disk for running until they notice its silence.
+                // The members consider a node that has just lost its disk to be running until they notice its silence.
                 JoinAnswer::Rejected(PeerReject { reason: RejectReason::NameTaken, message })
                     if began.elapsed() < NAME_FREE_WITHIN =>
                 {

@@ -21,7 +21,7 @@ use crate::security::tls::{FIRST_BYTE, NodeTls, peer_key};
 pub(super) enum JoinAnswer {
     /// This node is a member of the topology.
     Admitted(Topology),
-    /// The other node waits for admission, too. This node itself answers so if its own address is named.
+    /// The other node waits for admission, too. This node gives itself this answer if its own address is named.
     Waits(PeerJoin),
     Rejected(PeerReject),
     Failed(io::Error),
@@ -52,7 +52,7 @@ impl Newcomer<'_> {
         })
     }
 
-    /// Answers other nodes that ask for admission that this one waits, too.
+    /// Answers admission requests of other nodes with the reply that this node waits for admission, too.
     pub(super) fn answer_others(&self, listener: &TcpListener) {
         loop {
             match listener.accept() {
@@ -165,7 +165,7 @@ impl Newcomer<'_> {
     }
 }
 
-/// The other node may not be one of ours.
+/// The other node may not belong to this cluster.
 fn lacks_cluster_key(remedy: &str) -> JoinAnswer {
     let message = format!("it has not proved that it knows the cluster key; {remedy}");
     JoinAnswer::Rejected(PeerReject { reason: RejectReason::NoClusterKey, message })

@@ -1,7 +1,7 @@
 //! The layer between a connection's bytes and its socket: none, or TLS.
 //!
 //! rustls does no input or output itself. Received bytes are passed to it, and the kernel takes the records that it has
-//! sealed. An idle connection holds no buffer: the one for reading is shared by all connections of one kind.
+//! encrypted. An idle connection holds no buffer: the one for reading is shared by all connections of one kind.
 
 use core::cell::RefCell;
 use core::task::{Context, Poll, ready};
@@ -35,7 +35,7 @@ pub(crate) struct TlsChannel {
 /// Memory that all connections of one kind share.
 #[derive(Debug, Default)]
 pub(crate) struct TlsBuffers {
-    /// Sealed bytes that were just received.
+    /// Encrypted bytes that were just received.
     received: RefCell<Vec<u8>>,
 }
 
@@ -95,7 +95,8 @@ impl Channel {
         }
     }
 
-    /// Appends received bytes to `buffer` as far as it has room, or registers for a wake-up. 0 means that the other side has closed.
+    /// Appends received bytes to `buffer` as far as there is space, or registers for a wake-up. 0 means that the other
+    /// side has closed.
     pub(crate) fn poll_read(
         &mut self,
         stream: &Stream,
@@ -117,7 +118,8 @@ impl Channel {
                     opened => return Poll::Ready(opened),
                 }
             }
-            // Opened bytes are no more than sealed ones, but the beginning of the first record may have come before.
+            // Decrypted bytes never exceed the encrypted ones, but the start of the first record may have arrived
+            // earlier.
             let room = received.len().min(room_of(buffer).saturating_sub(RECORD_BYTES_MAX).max(SEALED_READ_BYTES_MIN));
             let count = ready!(stream.poll_read(cx, &mut received[..room]))?;
             let sealed = &received[..count];
@@ -141,7 +143,7 @@ impl Channel {
                         Ok(0) => {}
                         Ok(opened) => return Poll::Ready(Ok(opened)),
                         Err(error) => {
-                            // The other side is told why.
+                            // Sends the TLS alert with the reason.
                             let _ = tls.poll_send(stream, cx);
                             return Poll::Ready(Err(error));
                         }
@@ -178,7 +180,8 @@ impl Channel {
         ready!(tls.poll_send(stream, cx))?;
         let taken = tls.seal(bytes)?;
         let _ = tls.poll_send(stream, cx)?;
-        // Until the handshake is complete there is room for some bytes only. The task is woken by the next ones that come.
+        // Until the handshake is complete there is space for some bytes only. The task is woken by the next ones that
+        // come.
         if taken == 0 { Poll::Pending } else { Poll::Ready(Ok(taken)) }
     }
 
@@ -195,7 +198,7 @@ impl Channel {
         matches!(self, Channel::Tls(tls) if tls.connection.wants_write())
     }
 
-    /// Says that nothing more is sent, as far as the kernel takes it.
+    /// Sends the TLS close notification, as far as the kernel accepts it.
     pub(crate) fn close(&mut self, stream: &Stream) {
         if let Channel::Tls(tls) = self {
             tls.connection.send_close_notify();
@@ -206,7 +209,7 @@ impl Channel {
 }
 
 impl TlsChannel {
-    /// Opens `sealed` into `buffer`. Returns the number of opened bytes.
+    /// Decrypts `sealed` into `buffer`. Returns the number of decrypted bytes.
     fn open(&mut self, mut sealed: &[u8], buffer: &mut BytesMut) -> io::Result<usize> {
         let mut opened = 0;
         while !sealed.is_empty() {
@@ -223,7 +226,7 @@ impl TlsChannel {
         Ok(opened)
     }
 
-    /// Appends opened bytes to `buffer` as far as it has room. 0 means that the other side has said that nothing more comes.
+    /// Appends decrypted bytes to `buffer` up to its capacity. 0 means that the other side has closed the TLS session.
     fn take_opened(&mut self, buffer: &mut BytesMut) -> io::Result<usize> {
         let (mut reader, mut taken) = (self.connection.reader(), 0);
         while room_of(buffer) != 0 {
@@ -242,12 +245,12 @@ impl TlsChannel {
         Ok(taken)
     }
 
-    /// Seals `bytes` as far as there is room: some records beyond those that the kernel has taken.
+    /// Encrypts as much of `bytes` as the send buffer holds: a few records beyond those that the kernel has accepted.
     fn seal(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.connection.writer().write_vectored(&pieces_of(bytes))
     }
 
-    /// Sends the sealed records that the kernel takes now.
+    /// Sends the encrypted records that the kernel takes now.
     fn try_send(&mut self, stream: &Stream) -> io::Result<()> {
         while self.connection.wants_write() {
             match self.connection.write_tls(&mut Records(stream)) {
@@ -259,7 +262,7 @@ impl TlsChannel {
         Ok(())
     }
 
-    /// Ready when the kernel has taken all sealed records.
+    /// Ready when the kernel has taken all encrypted records.
     fn poll_send(&mut self, stream: &Stream, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         while self.connection.wants_write() {
             ready!(stream.poll_writable(cx));
@@ -293,7 +296,7 @@ impl Write for Records<'_> {
     }
 }
 
-/// Says what a TLS error means between nodes.
+/// Converts a TLS error between nodes into an error that explains it.
 fn explain(error: rustls::Error) -> io::Error {
     match error {
         rustls::Error::InvalidMessage(InvalidMessage::InvalidContentType) => {

@@ -44,7 +44,7 @@ pub(crate) struct Arrivals {
     refused_logins: RefusedLogins,
 }
 
-/// Refused logins of the present second.
+/// Refused logins of the current second.
 #[derive(Clone, Copy, Debug, Default)]
 struct RefusedLogins {
     second: u64,
@@ -82,7 +82,7 @@ struct PendingSocket {
     from: SocketAddr,
     /// From this machine.
     is_local: bool,
-    /// The node has proved it.
+    /// The node has proved that it knows the cluster key.
     knows_cluster_key: bool,
 }
 
@@ -293,7 +293,8 @@ impl Reactor {
             Ok((descriptor, channel)) => {
                 match self.mesh.hand_over(shard, HandedConnection { descriptor, channel, first, rest }) {
                     Ok(()) => self.counters.connections_handed_over += 1,
-                    // Closed without a reply: the requested shard has no room, and on another one each request would need a hop.
+                    // Closed without a reply: the requested shard has no space, and on another one each request would
+                    // need a hop.
                     Err(_closed) => self.counters.connections_refused += 1,
                 }
             }

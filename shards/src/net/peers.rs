@@ -32,13 +32,14 @@ pub(crate) struct Peers {
     /// Shards to dial; `dial_notify` wakes the task that does it.
     pub(super) dials: Vec<Dial>,
     pub(super) dial_notify: Rc<Notify>,
-    /// Why a shard is unreachable, by the dialled address. The reason for which a link was broken stands under an empty address.
+    /// Why a shard is unreachable, by the dialled address. The reason for which a link was broken is stored under an
+    /// empty address.
     pub(super) troubles: AHashMap<PeerShard, BTreeMap<Arc<str>, String>>,
     /// Dials of a shard that have failed for the cluster key. The next one tries the next key.
     pub(super) failed_proofs: AHashMap<PeerShard, usize>,
 }
 
-/// An order to dial a shard. `at` is the time in the stamp of the first message.
+/// A request to dial a shard. `at` is the time in the stamp of the first message.
 #[derive(Debug)]
 pub(super) struct Dial {
     pub(super) to: PeerShard,

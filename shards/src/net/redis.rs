@@ -36,7 +36,7 @@ impl Reactor {
         None
     }
 
-    /// Has the members create a keyspace. Its outcome is the next view.
+    /// Asks the members to create a keyspace. The result arrives with the next view.
     pub(super) fn create_keyspace(&self, keyspace: Keyspace) {
         tracing::info!(
             keyspace = keyspace.name,

@@ -67,14 +67,14 @@ impl Socket {
         *self.connected.borrow_mut() = connected;
     }
 
-    /// Appends what is available to `buffer`, as far as it has room, or has the task woken.
+    /// Appends the available bytes to `buffer` up to its capacity, or registers the task's waker.
     pub(crate) fn poll_read(&self, cx: &mut Context<'_>, buffer: &mut BytesMut) -> Poll<io::Result<usize>> {
         let polled = self.channel.borrow_mut().poll_read(&self.stream, &self.traffic.buffers, cx, buffer);
         add(&self.traffic.bytes_in, &polled);
         polled
     }
 
-    /// Sends as much of `bytes` as the kernel takes, or has the task woken when it takes some.
+    /// Sends as much of `bytes` as the kernel takes, or registers the task's waker until it accepts some.
     pub(crate) fn poll_send(&self, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         let polled = self.channel.borrow_mut().poll_send(&self.stream, cx, bytes);
         add(&self.traffic.bytes_out, &polled);
@@ -121,7 +121,7 @@ impl Socket {
         self.unsent() < OUTBOX_BYTES_MAX && self.traffic.waiting.get() < OUTBOXES_BYTES_MAX
     }
 
-    /// Appends to the send buffer. Returns true if the caller must have [`Socket::flush`] called.
+    /// Appends to the send buffer. Returns true if the caller must schedule [`Socket::flush`].
     pub(crate) fn push(&self, append: impl FnOnce(&mut Vec<u8>)) -> bool {
         append(self.outgoing.borrow_mut().end());
         self.count();
@@ -150,7 +150,7 @@ impl Socket {
         self.is_congested.get() || self.ends_when_sent.get()
     }
 
-    /// Like [`Socket::flush`], but has the present task woken for the rest. Ready when everything is sent.
+    /// Like [`Socket::flush`], but registers the current task's waker for the rest. Ready when everything is sent.
     pub(crate) fn poll_flush(&self, cx: &mut Context<'_>) -> Poll<()> {
         self.listen(cx);
         let mut outgoing = self.outgoing.borrow_mut();
@@ -183,12 +183,12 @@ impl Socket {
         self.traffic.waiting.set(self.traffic.waiting.get() + waiting - self.waiting.replace(waiting));
     }
 
-    /// Has the task polled again.
+    /// Wakes the socket's task.
     pub(crate) fn wake(&self) {
         self.stream.wake();
     }
 
-    /// Has the present task woken by [`Socket::wake`].
+    /// Registers the current task's waker for [`Socket::wake`].
     pub(crate) fn listen(&self, cx: &Context<'_>) {
         self.stream.listen(cx);
     }

@@ -7,7 +7,8 @@ use rustix::net::sockopt;
 
 use crate::limits::{KEEPALIVE_AFTER, KEEPALIVE_INTERVAL, KEEPALIVE_PROBES, UNACKNOWLEDGED_MAX};
 
-/// Has the kernel end a connection whose other side does not answer. Accepted connections inherit this from their listener.
+/// Makes the kernel end a connection whose other side does not answer. Accepted connections inherit this from their
+/// listener.
 ///
 /// # Errors
 /// The kernel does not support an option. The socket can still be used.

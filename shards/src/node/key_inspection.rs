@@ -11,11 +11,11 @@ use crate::limits::TELL_LIMIT;
 use crate::node::Node;
 use crate::shard::mesh::WaitForRoom;
 
-/// What each replica holds, or why no replica was asked.
+/// The content of each replica, or why no replica was asked.
 pub type KeyInspected = Result<Vec<Holding>, Refusal>;
 
 impl Node {
-    /// What each replica of `key` holds at present. `None` if the core that owns the key does not answer.
+    /// Returns the current content of each replica of `key`. `None` if the core that owns the key does not answer.
     pub fn key_inspection(&self, key: ObjectKey) -> Option<KeyInspected> {
         let owner = shard_of(self.view().ring.vnode(key.token()), self.local.shards);
         let (sender, outcome) = flume::bounded(1);

@@ -42,7 +42,7 @@ pub(crate) struct LocalNode {
     pub(crate) redis_addr: Option<Arc<str>>,
     pub(crate) redis_rules: RedisRules,
     redis_master_names: Vec<String>,
-    /// The operator has set the address that clients are told.
+    /// The operator has set the address advertised to clients.
     has_advertise: bool,
     /// The configured address for peers, and those where other members may be.
     pub(crate) addresses: KnownAddresses,

@@ -53,7 +53,7 @@ pub struct MemoryBound {
     pub peers: u64,
     /// Data in transit between replicas that compare and repair.
     pub repair: u64,
-    /// What does not depend on the settings.
+    /// Memory that does not depend on the settings.
     pub fixed: u64,
 }
 

@@ -255,7 +255,8 @@ impl Node {
         self.directory.keyring()
     }
 
-    /// Gives each shard a job for its store thread. A shard drops it if it has no room within [`crate::limits::TELL_LIMIT`] or ends first.
+    /// Gives each shard a job for its store thread. A shard drops it if it has no space within
+    /// [`crate::limits::TELL_LIMIT`] or ends first.
     pub fn run_on_shards(&self, make: impl Fn(ShardIndex) -> ShardJob) {
         for shard in self.mesh.shards() {
             let job = make(shard);

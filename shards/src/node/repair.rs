@@ -20,8 +20,8 @@ pub struct RepairView {
 }
 
 impl Node {
-    /// Has each shard carry out `order`, if there is one, and returns the state of its repair afterwards, in shard order. `None` if a shard
-    /// does not answer in time; it may still carry out the order later.
+    /// Runs the command `order` on each shard, if there is one, and returns the state of its repair afterwards, in
+    /// shard order. `None` if a shard does not answer in time; it may still run the command later.
     pub fn repair(&self, order: Option<RepairCommand>) -> Option<Vec<RepairView>> {
         self.ask_each(move |reactor| reactor.command_repair(order.clone()))
     }

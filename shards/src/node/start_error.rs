@@ -80,7 +80,7 @@ pub(crate) fn contradiction(reason: String) -> StartError {
     StartError::Config { reason }
 }
 
-/// An executor ended without an order to stop. The node cannot continue; the process should end soon.
+/// An executor ended without a command to stop. The node cannot continue; the process should end soon.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("shard {} ended unexpectedly: {reason}", shard.0)]
 pub struct ShardFailure {

@@ -9,7 +9,8 @@ use crate::shard::mesh::WaitForRoom;
 use crate::shard::reactor::Reactor;
 
 impl Node {
-    /// Runs `call` on a shard. The receiver yields its result, or nothing if the shard has no room within [`TELL_LIMIT`] or ends.
+    /// Runs `call` on a shard. The receiver yields its result, or nothing if the shard has no space within
+    /// [`TELL_LIMIT`] or ends.
     pub(crate) fn ask<T: Send + 'static>(
         &self,
         shard: ShardIndex,

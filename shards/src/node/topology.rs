@@ -65,13 +65,13 @@ pub(crate) struct StartTopology {
     pub(crate) durable_state: DurableState,
     /// The node founds the cluster with this start, so no data can exist elsewhere.
     pub(crate) is_founding: bool,
-    /// The order to found the cluster. Its sender is told when the topology is durable.
+    /// The command to found the cluster. Its sender is notified when the topology is durable.
     pub(crate) order: Option<FoundingOrder>,
     pub(crate) tls: Arc<NodeTls>,
 }
 
-/// Determines the topology from the data directory, a cluster to join, or an order to found one. Sets the cluster's keyspaces and virtual
-/// nodes in `config`.
+/// Determines the topology from the data directory, a cluster to join, or a command to found one. Sets the cluster's
+/// keyspaces and virtual nodes in `config`.
 pub(crate) fn find(
     config: &mut NodeConfig,
     on_step: OnStep<'_>,

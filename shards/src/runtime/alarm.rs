@@ -17,7 +17,7 @@ use super::poller::{Polled, Poller};
 #[derive(Debug)]
 pub(super) struct Alarm {
     timer: Polled<OwnedFd>,
-    /// When it goes off.
+    /// When it fires.
     at: Cell<Option<Instant>>,
 }
 
@@ -27,7 +27,7 @@ impl Alarm {
         Ok(Alarm { timer: Polled::new(poller, timer)?, at: Cell::new(None) })
     }
 
-    /// Goes off at `at` or earlier.
+    /// Arms the timer to fire at `at` or earlier.
     pub(super) fn set(&self, at: Instant) {
         if self.at.get().is_some_and(|earlier| earlier <= at) {
             return;
@@ -43,7 +43,7 @@ impl Alarm {
         self.at.set(Some(at));
     }
 
-    /// True once after it went off.
+    /// True once after the timer has fired.
     pub(super) fn has_gone_off(&self) -> bool {
         let has_gone_off = self.timer.readiness.is_readable();
         if has_gone_off {

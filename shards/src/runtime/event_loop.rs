@@ -1,4 +1,4 @@
-//! Where an executor waits for all its sockets, its timers, its reads and other threads: one `epoll_wait`.
+//! The event loop, in which an executor waits for its sockets, timers, reads and other threads with one `epoll_wait`.
 //!
 //! A [`Scheduler`] polls the tasks. Left alone, glommio would also wait for them, with six system calls and a memory barrier each time. So one task is
 //! always ready, the *idle task*. It runs after all tasks that were woken before it, and waits when there are none.
@@ -6,8 +6,9 @@
 //! ```text
 //! woken tasks ─► idle task: epoll_wait ─► sockets, timers, reads, wakes by other threads ─► woken tasks
 //! ```
-//! The idle task must hear of every wake. So tasks get wakers of their own (see [`Task`]), and no waker of glommio leaves its thread.
-//! glommio's files, sockets, timers and channels must not be used: it looks at them once in [`PREEMPT_AFTER`](super::scheduler).
+//! The idle task must observe every wake. So tasks get wakers of their own (see [`Task`]), and no waker of glommio
+//! leaves its thread. glommio's files, sockets, timers and channels must not be used: it looks at them once in
+//! [`PREEMPT_AFTER`](super::scheduler).
 
 use core::cell::{Cell, RefCell};
 use core::future::{Future, poll_fn};
@@ -54,7 +55,7 @@ pub(super) struct EventLoop {
     remotely_woken: RefCell<Vec<Ticket>>,
     /// Turns of the idle task since it has last taken events.
     turns: Cell<u32>,
-    /// What the present task has left of [`STEPS_PER_TURN`].
+    /// The steps that the current task has left of [`STEPS_PER_TURN`].
     steps_left: Cell<u32>,
     has_ended: Cell<bool>,
 }
@@ -91,7 +92,7 @@ pub(crate) fn spawn(future: impl Future<Output = ()> + 'static) {
     scheduler::spawn(Task::new(EventLoop::current(), future));
 }
 
-/// Has the present executor wait for the descriptor.
+/// Registers the descriptor with the current executor.
 ///
 /// # Errors
 /// See [`Polled::new`].
@@ -99,7 +100,7 @@ pub(super) fn polled<T: AsFd>(io: T) -> io::Result<Polled<T>> {
     Polled::new(&EventLoop::current().poller, io)
 }
 
-/// Lets other tasks run if the present one has done some steps since they did.
+/// Lets other tasks run if the current one has done some steps since they did.
 pub(crate) async fn yield_if_needed() {
     let steps_left = EventLoop::with_current(|event_loop| {
         let left = event_loop.steps_left.get();
@@ -181,7 +182,7 @@ impl EventLoop {
         self.rings.borrow_mut().retain(|ring| ring.upgrade().inspect(|ring| ring.announce_completed()).is_some());
     }
 
-    /// Has each task polled once more, which drops it.
+    /// Wakes each task for a last poll, which drops it.
     fn end(&self) {
         self.has_ended.set(true);
         self.tasks.wake_all();

@@ -1,7 +1,7 @@
 //! Page-aligned buffers for direct I/O.
 //!
-//! Large buffers lie in huge pages where the kernel grants them. The kernel then pins one page for a write instead of hundreds, and the
-//! disk gets one request: scattered pages exceed what many disks take at once.
+//! Large buffers use huge pages where the kernel grants them. The kernel then pins one page for a write instead of
+//! hundreds, and the disk gets one request: scattered pages exceed what many disks take at once.
 //!
 //! The memory of the last buffer is kept for the next one. Otherwise it would be faulted in again with each batch.
 

@@ -1,6 +1,6 @@
 //! The crate's `unsafe` code: some system calls, and the submission of reads to io_uring.
 //!
-//! Each function is safe to call; the reason stands beside each `unsafe` block.
+//! Each function is safe to call; the reason is stated at each `unsafe` block.
 
 #![expect(unsafe_code, reason = "the only module of the crate that may; see the argument beside each block")]
 
@@ -17,8 +17,8 @@ use rustix::net::RecvFlags;
 
 use super::device_reader::Transfer;
 
-/// Asks the scheduler to run the present thread sooner than others of its priority, but for at most `slice` at a time. Linux supports this
-/// since 6.12.
+/// Asks the scheduler to run the current thread sooner than others of its priority, but for at most `slice` at a time.
+/// Linux supports this since 6.12.
 ///
 /// # Errors
 /// The kernel is older, or forbids it. Nothing has changed then.
@@ -26,8 +26,8 @@ pub(super) fn run_in_slices(slice: Duration) -> io::Result<()> {
     const SIZE: u32 = size_of::<libc::sched_attr>() as u32;
     // SAFETY: `struct sched_attr` consists of integers only, all of which may be zero.
     let mut attributes: libc::sched_attr = unsafe { core::mem::zeroed() };
-    // SAFETY: sched_getattr(pid_t, struct sched_attr *, unsigned size, unsigned flags) writes at most `size` bytes behind its second
-    // argument, which `attributes` has. Thread 0 is the present one.
+    // SAFETY: sched_getattr(pid_t, struct sched_attr *, unsigned size, unsigned flags) writes at most `size` bytes
+    // behind its second argument, which `attributes` has. Thread 0 is the current one.
     if unsafe { libc::syscall(libc::SYS_sched_getattr, 0, &raw mut attributes, SIZE, 0) } < 0 {
         return Err(io::Error::last_os_error());
     }
@@ -40,12 +40,13 @@ pub(super) fn run_in_slices(slice: Duration) -> io::Result<()> {
     Ok(())
 }
 
-/// Appends what a socket has received to `buffer`, as far as there is room. Returns the number of bytes, and does not wait.
+/// Appends what a socket has received to `buffer`, as far as there is space. Returns the number of bytes, and does not
+/// wait.
 pub(super) fn receive_behind(socket: impl AsFd, buffer: &mut BytesMut) -> Result<usize, Errno> {
     let ((received, _), _) = rustix::net::recv(socket, buffer.spare_capacity_mut(), RecvFlags::DONTWAIT)?;
     let count = received.len();
     let length = buffer.len() + count;
-    // SAFETY: the kernel has just written the `count` bytes behind the present length, inside the capacity.
+    // SAFETY: the kernel has just written the `count` bytes behind the current length, inside the capacity.
     unsafe { buffer.set_len(length) };
     Ok(count)
 }

@@ -1,4 +1,4 @@
-//! What an executor knows about a descriptor, from the events of its epoll.
+//! The readiness of a descriptor, as known from the executor's epoll events.
 //!
 //! The kernel reports each change once. So a descriptor counts as readable until a read has found it empty, and as writable until a write
 //! has found it full. At first it counts as neither: the kernel reports its state after it was registered.
@@ -18,7 +18,7 @@ pub(super) struct Readiness {
 }
 
 impl Readiness {
-    /// Has changes wake the present task, in place of any earlier one.
+    /// Registers the waker of the current task, replacing the previous one.
     pub(super) fn listen(&self, cx: &Context<'_>) {
         let mut task = self.task.borrow_mut();
         if !task.as_ref().is_some_and(|task| task.will_wake(cx.waker())) {
@@ -31,12 +31,12 @@ impl Readiness {
         self.task.borrow().iter().for_each(Waker::wake_by_ref);
     }
 
-    /// Ready if a read may find something. Otherwise the present task is woken when it may.
+    /// Ready if a read may find something. Otherwise the current task is woken when it may.
     pub(super) fn poll_readable(&self, cx: &Context<'_>) -> Poll<()> {
         self.poll(&self.is_readable, cx)
     }
 
-    /// Ready if a write may find room. Otherwise the present task is woken when it may.
+    /// Ready if a write may succeed. Otherwise the current task is woken when it may.
     pub(super) fn poll_writable(&self, cx: &Context<'_>) -> Poll<()> {
         self.poll(&self.is_writable, cx)
     }
@@ -53,12 +53,12 @@ impl Readiness {
         Poll::Pending
     }
 
-    /// A read has found everything that there was.
+    /// Notes that a read has drained the descriptor.
     pub(super) fn note_empty(&self) {
         self.is_readable.set(self.has_ended.get());
     }
 
-    /// A write has found no room.
+    /// Notes that a write has found the buffer full.
     pub(super) fn note_full(&self) {
         self.is_writable.set(false);
     }

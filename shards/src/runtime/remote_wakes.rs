@@ -32,7 +32,7 @@ impl RemoteWakes {
         Ok(RemoteWakes { state: AtomicU8::new(WORKING), tasks: Mutex::default(), eventfd })
     }
 
-    /// Has the executor run `task`. For all threads.
+    /// Schedules `task` on its executor. May be called from any thread.
     pub(super) fn wake(&self, task: Ticket) {
         self.tasks.lock().unwrap_or_else(PoisonError::into_inner).push(task);
         if self.state.swap(CALLED, Ordering::AcqRel) == SLEEPING {

@@ -1,4 +1,4 @@
-//! A wait for a time that another task can end early.
+//! A sleep that another task can end early.
 
 use core::cell::{Cell, RefCell};
 use core::future::poll_fn;
@@ -16,7 +16,7 @@ pub(crate) struct Rest {
 }
 
 impl Rest {
-    /// Waits for `duration`. Returns true if the rest was ended before.
+    /// Waits for `duration`. Returns true if the sleep was ended early.
     pub(crate) async fn take(&self, duration: Duration) -> bool {
         self.lasts.set(true);
         let is_ended = poll_fn(|cx| {
@@ -35,7 +35,7 @@ impl Rest {
         is_ended
     }
 
-    /// Ends the present rest, if there is one. Has no effect on later ones.
+    /// Ends the current sleep, if there is one. Has no effect on later ones.
     pub(crate) fn end(&self) {
         if self.lasts.replace(false) {
             self.waiter.borrow().iter().for_each(Waker::wake_by_ref);

@@ -1,4 +1,4 @@
-//! A wait for a time.
+//! A future that sleeps for a duration.
 
 use core::future::Future;
 use core::pin::Pin;
@@ -10,7 +10,7 @@ use std::time::Instant;
 use super::event_loop::EventLoop;
 use super::timers::Timer;
 
-/// Ready at a time. Must be created inside an executor.
+/// A future that is ready at a given time. Must be created inside an executor.
 #[derive(Debug)]
 pub(crate) struct Sleep {
     until: Instant,

@@ -85,7 +85,7 @@ impl Stream {
         Ok(rustix::net::getsockname(&self.socket)?.try_into()?)
     }
 
-    /// Has the present task woken by [`Stream::wake`] and by changes of the socket.
+    /// Registers the current task's waker for [`Stream::wake`] and for changes of the socket.
     pub(crate) fn listen(&self, cx: &Context<'_>) {
         self.socket.readiness.listen(cx);
     }
@@ -95,7 +95,7 @@ impl Stream {
         self.socket.readiness.wake();
     }
 
-    /// Tells the other side at once that all bytes so far have arrived.
+    /// Acknowledges the received bytes at once (`TCP_QUICKACK`).
     pub(crate) fn confirm(&self) {
         // A socket that is already closed reports that on read.
         let _ = sockopt::set_tcp_quickack(&self.socket, true);
@@ -108,7 +108,7 @@ impl Stream {
         })
     }
 
-    /// The same, but appends the bytes to `buffer` as far as it has room.
+    /// The same, but appends the bytes to `buffer` as far as there is space.
     pub(crate) fn poll_receive(&self, cx: &mut Context<'_>, buffer: &mut BytesMut) -> Poll<io::Result<usize>> {
         let room = buffer.capacity() - buffer.len();
         self.poll_received(cx, room, || receive_behind(&self.socket, buffer))
@@ -154,7 +154,7 @@ impl Stream {
         }
     }
 
-    /// The same for bytes that stand in several places.
+    /// The same for several slices (a vectored write).
     pub(crate) fn try_send_slices(&self, bytes: &[IoSlice<'_>]) -> io::Result<usize> {
         let flags = SendFlags::DONTWAIT | SendFlags::NOSIGNAL;
         match rustix::net::sendmsg(&self.socket, bytes, &mut SendAncillaryBuffer::default(), flags) {

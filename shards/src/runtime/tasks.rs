@@ -31,7 +31,7 @@ impl Tasks {
         let _removed = self.all.borrow_mut().remove(task);
     }
 
-    /// Has the executor poll `task`, unless the task has ended.
+    /// Schedules `task` to be polled, unless it has ended.
     pub(super) fn wake(&self, task: Ticket) {
         if let Some(entry) = self.all.borrow().get(task)
             && !entry.is_woken.replace(true)

@@ -17,7 +17,7 @@ use super::scheduler::Scheduler;
 use super::task_queue;
 use super::{Executor, Listener, Notify, Rest, Stream, sleep, spawn_detached, yield_if_needed};
 
-/// Far above what anything here takes, so that it bites only when something hangs.
+/// Far above what anything here takes, so that it expires only when something hangs.
 const LONG: Duration = Duration::from_secs(60);
 
 /// Runs `main` on each scheduler, and returns the results.

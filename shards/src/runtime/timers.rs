@@ -19,7 +19,7 @@ pub(super) struct Timer {
 }
 
 impl Timers {
-    /// Has `waker` returned by [`Timers::take_expired`] at `at`.
+    /// Adds a timer. From `at` on, [`Timers::take_expired`] returns its `waker`.
     pub(super) fn insert(&mut self, at: Instant, waker: Waker) -> Timer {
         self.count += 1;
         let timer = Timer { at, number: self.count };

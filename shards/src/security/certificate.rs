@@ -52,7 +52,7 @@ struct Current {
     key: KeyPair,
     authority: Option<Authority>,
     hosts: BTreeSet<String>,
-    /// Take the place of what would be issued.
+    /// If set, these files replace the certificate that the node would issue.
     files: Option<CertificateFiles>,
     certificate: Arc<CertifiedKey>,
     since: SystemTime,
@@ -158,13 +158,13 @@ impl ServerCertificate {
         certificate.map(|certificate| warnings_of(&certificate.cert, host, unix_seconds())).unwrap_or_default()
     }
 
-    /// Reads the files again, if there are any. After an error the present certificate stays in use.
+    /// Reads the files again, if there are any. After an error the current certificate stays in use.
     pub fn reload(&self) -> Result<bool, CertificateError> {
         let files = self.issued.lock().files.clone();
         files.map_or(Ok(false), |files| self.use_files(files).map(|()| true))
     }
 
-    /// Has the certificate signed by this authority from now on.
+    /// Signs the certificate with this authority from now on.
     pub fn set_authority(&self, authority: Option<&Authority>) {
         let mut current = self.issued.lock();
         if current.authority.as_ref() != authority {
@@ -193,7 +193,7 @@ impl Issued {
 }
 
 impl Current {
-    /// An error leaves the present certificate in use.
+    /// An error leaves the current certificate in use.
     fn renew(&mut self) {
         if self.files.is_some() {
             return;

@@ -1,7 +1,7 @@
 //! How two nodes prove to each other that they know the cluster key.
 //!
-//! Each side sends a MAC of a value that only the two ends of one TLS connection share (RFC 9266). So a proof holds for no other
-//! connection, and nobody between the two can pass it on.
+//! Each side sends a MAC of a value that only the two ends of one TLS connection share (RFC 9266). So a proof holds for
+//! no other connection, and a man in the middle cannot relay it.
 
 use aws_lc_rs::hmac::{self, HMAC_SHA256, Key};
 use rondo_protocol::wire::PeerProof;

@@ -41,7 +41,7 @@ pub(crate) struct ExecutorParts {
     pub(crate) ready: Sender<ShardIndex>,
 }
 
-/// Runs a shard until it is told to stop. Returns true if everything appended is durable.
+/// Runs a shard until it receives the stop command. Returns true if everything appended is durable.
 pub(crate) async fn run_shard(parts: ExecutorParts) -> bool {
     let ExecutorParts { reactor: reactor_parts, open, inbox, listeners, ready, .. } = parts;
     let (index, local) = (reactor_parts.index, &reactor_parts.local);
@@ -138,7 +138,7 @@ fn close_sockets(reactor: &SharedReactor) {
 }
 
 impl Reactor {
-    /// Takes answers of another core, until the turn has much to send. The processor fetches what several of them need at the same time.
+    /// Handles answers of another core, until the turn has much to send. Their data is prefetched in batches.
     fn take_replies(&mut self, replies: &mut IntoIter<MeshReply>) {
         for (origin, reply, _) in replies.as_slice().iter().take(FETCHED_TOGETHER_MAX) {
             self.clients.prefetch_remote_call(*origin, reply);

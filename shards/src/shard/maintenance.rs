@@ -20,7 +20,8 @@ impl Maintenance {
 }
 
 impl Reactor {
-    /// Has the store thread measure the files. If it has no room for the job, the channel closes, and the shard asks again.
+    /// Asks the store thread to measure the files. If it has no space for the job, the channel closes, and the shard
+    /// asks again.
     pub(crate) fn measure_files(&mut self) {
         let (answer, sizes) = flume::bounded(1);
         self.maintenance.sizes = Some(sizes);

@@ -89,7 +89,7 @@ pub(crate) struct Inbox {
     pub(crate) replies: Receiver<Vec<MeshReply>>,
 }
 
-/// The sending ends to all cores, and the batches of the present turn.
+/// The sending ends to all cores, and the batches of the current turn.
 #[derive(Debug)]
 pub(crate) struct Mesh {
     routes: Vec<Route>,
@@ -156,7 +156,7 @@ impl Mesh {
         (0..).zip(&self.routes).map(|(index, _)| ShardIndex(index))
     }
 
-    /// Has a core run `task`.
+    /// Sends `task` to a core, which runs it.
     pub(crate) fn run(&self, shard: ShardIndex, wait: WaitForRoom, task: impl FnOnce(&mut Reactor) + Send + 'static) {
         let (inbox, task) = (&self.routes[usize::from(shard.0)].work, Inbound::Task(ShardTask(Box::new(task))));
         match wait {
@@ -175,7 +175,7 @@ impl Mesh {
     }
 }
 
-/// Appends to the batch of the present turn. Its memory leaves with it, so a route that is not used has none.
+/// Appends to the batch of the current turn. Its memory leaves with it, so a route that is not used has none.
 fn push<T>(batch: &mut Vec<T>, item: T) {
     if batch.capacity() == 0 {
         batch.reserve(MESH_BATCH_ITEMS_FIRST);
@@ -193,7 +193,7 @@ impl Route {
             && let Inbound::Requests(mut batch) = error.into_inner()
         {
             refused.append(&mut batch);
-            self.requests = batch; // Its room is used again.
+            self.requests = batch; // Its allocation is reused.
         }
     }
 

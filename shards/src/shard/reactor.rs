@@ -62,15 +62,15 @@ pub(crate) struct Reactor {
     pub(crate) client_sockets: ClientSockets,
     pub(crate) peers: Peers,
     pub(crate) counters: Counters,
-    /// The time at the start of the present turn.
+    /// The time at the start of the current turn.
     pub(crate) now: Now,
     pub(crate) ticks: Ticks,
     is_in_turn: bool,
     /// Wakes the task that ends the turn.
     turn_notify: Rc<Notify>,
-    /// Bytes received in the present turn.
+    /// Bytes received in the current turn.
     pub(crate) received: usize,
-    /// Requests of clients begun in the present turn.
+    /// Requests of clients begun in the current turn.
     pub(crate) begun: usize,
     pub(crate) space: Arc<FreeSpace>,
     pub(crate) cache_limit: CacheLimit,
@@ -124,7 +124,7 @@ impl SharedReactor {
         call(&mut self.0.borrow_mut())
     }
 
-    /// Handles an input with `call`, as part of the present turn or of a new one.
+    /// Handles an input with `call`, as part of the current turn or of a new one.
     pub(crate) fn turn<R>(&self, call: impl FnOnce(&mut Reactor) -> R) -> R {
         self.with(|shard| {
             shard.begin_turn();
@@ -288,7 +288,7 @@ impl Reactor {
         }
     }
 
-    /// Handles the gathered requests. The processor fetches what all of them need at the same time.
+    /// Handles the gathered requests. Their data is prefetched as one batch.
     pub(crate) fn admit_gathered(&mut self) {
         let mut requests = core::mem::take(&mut self.gathered);
         self.driver.prefetch_requests(&requests);
@@ -307,7 +307,7 @@ impl Reactor {
         }
     }
 
-    /// Has `socket` flushed with the others that have messages for peers.
+    /// Queues `socket` to be flushed with the others that have messages for peers.
     pub(crate) fn list(&mut self, socket: &Rc<Socket>) {
         self.listed.push(Rc::clone(socket));
     }

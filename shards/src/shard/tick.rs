@@ -1,7 +1,8 @@
 //! The shard's coarse clock.
 //!
-//! One check every few milliseconds, a *tick*, replaces a timer per request. It covers request deadlines, link liveness, slow connections,
-//! orders to drain or stop, and the periodic reports. An idle shard skips ticks until the next one has something to do.
+//! One check every few milliseconds, a *tick*, replaces a timer per request. It covers request deadlines, link
+//! liveness, slow connections, commands to drain or stop, and the periodic reports. An idle shard skips ticks until the
+//! next one has something to do.
 
 use core::time::Duration;
 use std::rc::Rc;
@@ -125,7 +126,8 @@ impl Reactor {
         (self.driver.next_tick(self.now) - self.now.instant).min(longest)
     }
 
-    /// Follows an order to drain or stop. Orders come through shared state, not as messages, so none is lost in a full inbox.
+    /// Follows a command to drain or stop. Commands arrive through shared state, not as messages, so none is lost in a
+    /// full inbox.
     fn obey(&mut self, ordered: Phase) {
         if ordered <= self.driver.phase() {
             return;

@@ -11,7 +11,7 @@ pub struct Counters {
     pub client_bytes_out: u64,
     pub peer_bytes_in: u64,
     pub peer_bytes_out: u64,
-    /// Connections closed without a reply: too many arrived at once, or the requested core had no room.
+    /// Connections closed without a reply: too many arrived at once, or the requested core had no space.
     pub connections_refused: u64,
     /// Connections moved to another shard of this node.
     pub connections_handed_over: u64,

@@ -212,7 +212,7 @@ pub struct MemberSaid {
     pub pairs_behind: u32,
     /// Hints that it keeps for other nodes.
     pub hint_bytes: u64,
-    /// What is wrong with it; `None` if its version does not report that.
+    /// Its troubles; `None` if its version does not report them.
     #[serde(serialize_with = "as_words")]
     pub troubles: Option<Troubles>,
     /// Clients that have come to it without a login in the last hour; `None` if its version does not report that.

@@ -1,4 +1,4 @@
-//! The state of the node as Redis clients are told it. The first shard gathers it, and the others read its report.
+//! The state of the node as reported to Redis clients. The first shard gathers it, and the others read its report.
 
 use std::sync::Arc;
 
@@ -10,7 +10,8 @@ use crate::shard::mesh::FIRST_SHARD;
 use crate::shard::reactor::Reactor;
 
 impl Reactor {
-    /// Updates what the Redis clients of this shard are told, and returns it for the report. `troubles` are those of all shards.
+    /// Updates the facts that this shard reports to Redis clients, and returns them for the report. `troubles` are
+    /// those of all shards.
     pub(crate) fn update_redis_facts(&mut self, troubles: Troubles) -> (Arc<ClusterNodes>, Arc<NodeState>) {
         let current = match self.index {
             FIRST_SHARD if self.local.redis_port == 0 => None,
@@ -58,7 +59,8 @@ impl Reactor {
     }
 }
 
-/// Of the process; 0 if the system does not say. The kernel reads it from counters, without waiting for a disk or a lock.
+/// The resident memory of the process; 0 if the system does not say. The kernel reads it from counters, without waiting
+/// for a disk or a lock.
 fn resident_bytes() -> u64 {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));

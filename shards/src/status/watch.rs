@@ -72,9 +72,9 @@ pub struct ShardReport {
     pub checkpoint_at: Instant,
     pub files: MaintenanceReport,
     pub catalogue: Arc<CatalogueReport>,
-    /// The nodes that cluster clients of the Redis protocol are told; none if there are no such clients.
+    /// The nodes that are reported to Redis cluster clients; empty if there are no such clients.
     pub redis_nodes: Arc<ClusterNodes>,
-    /// What `INFO` and `SENTINEL` tell of the whole node.
+    /// The state of the whole node, as `INFO` and `SENTINEL` report it.
     pub redis_state: Arc<NodeState>,
 }
 
@@ -113,7 +113,8 @@ impl ShardWatch {
         Instant(self.ticked_at.load(Ordering::Relaxed))
     }
 
-    /// Orders the shard to drain or to stop. The shard polls this at each tick, so that a full inbox cannot lose the order.
+    /// Orders the shard to drain or to stop. The shard polls this at each tick, so that a full inbox cannot lose the
+    /// command.
     pub(crate) fn order(&self, phase: Phase) {
         self.ordered.fetch_max(phase as u8, Ordering::Release);
     }

@@ -82,7 +82,7 @@ impl Completions {
         self.announced.recv_async().await.expect("this value holds a sender");
     }
 
-    /// For all threads.
+    /// Wakes the waiting task. May be called from any thread.
     fn announce(&self) {
         // If the channel is full, the task is woken already.
         let _ = self.announce.try_send(());
