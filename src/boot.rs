@@ -3,8 +3,8 @@
 //! settings ──► log ──► admin answers "starting" ──► pre-flight ──► shards recover ──► ready
 //! ──signal──► not ready ──► drain ──► shards end ──► process ends
 //!
-//! Each arrow is one step here; other modules implement the steps. The admin port opens first, so that probes see a live node during
-//! recovery.
+//! Each arrow is one step here; other modules implement the steps. The admin port opens first, so that probes see a
+//! live node during recovery.
 
 use std::fmt::Display;
 use std::io::Write;
@@ -57,10 +57,10 @@ pub(crate) fn serve(flags: &ServeFlags) -> Outcome {
     warn_if_exposed(&settings, &entrance);
     let rest_totals = Arc::new(RestTotals::default());
     let admin = bind(&settings.admin, "--admin-listen")?;
-    // Where it really listens: port 0 takes any free one.
+    // The bound address, which differs from the configured one for port 0.
     let admin_listen = admin.first().and_then(|listener| listener.local_addr().ok());
     let node = NodeConfig { admin_listen, ..settings.node.clone() };
-    // Its file is removed when this function returns.
+    // The socket file is removed when this function returns.
     let (socket, _socket_file) = AdminSocket::open(&settings.node.data, &settings.node.keyring()).unzip();
     let keys = Arc::<KeyWatch>::default();
     let (at_admin, totals) = (Arc::clone(&entrance), Arc::clone(&rest_totals));
@@ -82,7 +82,7 @@ pub(crate) fn serve(flags: &ServeFlags) -> Outcome {
     let is_told = AtomicBool::new(false);
     let on_step = |step| {
         lifecycle.enter(LifecycleStage::Starting(step));
-        // Others may have to be started before it can go on.
+        // In these steps the node may depend on other nodes that are not started yet.
         let waits_for_others = matches!(step, StartStep::Joining | StartStep::Unfounded);
         if waits_for_others && !is_told.load(Ordering::Relaxed) {
             let state = "READY=1\nSTATUS=waiting to join a cluster; to create one: rondo cluster init";
@@ -122,7 +122,7 @@ fn end(lifecycle: &Lifecycle, rest: Option<RestPort>, limit: Duration) -> Exit {
     let until = Instant::now() + limit;
     let rest = rest.map(RestPort::close);
     let left = lifecycle.with_node(|node| node.drain(limit)).unwrap_or(0);
-    // Disconnected is what is waited for: those who asked over HTTP have their answers too.
+    // The channel disconnects when all REST requests have been answered.
     if rest.is_some_and(|rest| rest.recv_deadline(until) == Err(RecvTimeoutError::Timeout)) {
         tracing::warn!("the drain timeout expired with REST requests unanswered");
     }
@@ -140,7 +140,8 @@ fn end(lifecycle: &Lifecycle, rest: Option<RestPort>, limit: Duration) -> Exit {
             shards = stopped.left,
             "stopped without waiting for all shards; the next start uses a new incarnation"
         );
-        // Their threads are still at work: a library that tidies up at the end of a process would wait for them, or trip over them.
+        // Shard threads are still running, so skip exit handlers: a library's cleanup could block on those threads or
+        // race with them.
         logging::flush();
         signal_hook::low_level::exit(Exit::CutShort as i32);
     }
@@ -182,7 +183,7 @@ fn bind(ListenAt { first, beside }: &ListenAt, flag: &str) -> Result<Vec<TcpList
     Ok(listeners)
 }
 
-/// A second node on a machine goes on without REST, unless it was given a port of its own.
+/// Binds the REST port. If the default port is taken, as for a second node on a machine, the node runs without REST.
 fn bind_rest(place: &ListenAt) -> Result<Option<Vec<TcpListener>>, Failure> {
     match bind(place, "--http-listen") {
         Err(failure) if place.first == SocketAddr::from((Ipv4Addr::LOCALHOST, REST_PORT)) => {
@@ -236,11 +237,11 @@ fn announce(settings: &Settings, lifecycle: &Lifecycle) {
     );
 }
 
-/// Asks the kernel for a SIGTERM when the process that started us ends, however it ends.
+/// Asks the kernel for a SIGTERM when the parent process exits for any reason.
 fn stop_with_parent(parent: u32) -> Result<(), Failure> {
     use rustix::process::{Pid, Signal, getppid, set_parent_process_death_signal};
     set_parent_process_death_signal(Some(Signal::TERM)).map_err(failed("cannot monitor the parent process"))?;
-    // It may have ended before we asked.
+    // The parent may have exited before the signal was set up.
     if getppid().map(Pid::as_raw_nonzero).map(|pid| pid.get() as u32) == Some(parent) {
         return Ok(());
     }

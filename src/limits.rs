@@ -6,119 +6,123 @@ use rondo_protocol::cluster::pending_connections::PendingLimits;
 use rondo_shards::HTTP_BYTES_MAX;
 pub(crate) use rondo_shards::limits::AUDIT_REFUSALS_PER_SECOND;
 
-/// Where clients connect unless told otherwise.
+/// Default port for clients.
 pub(crate) const CLIENT_PORT: u16 = 7600;
 pub(crate) const PEER_PORT: u16 = 7601;
-/// Where HTTP is served to operators and probes.
+/// Default HTTP port for operators and probes.
 pub(crate) const ADMIN_PORT: u16 = 7602;
-/// Where keys and values are served over HTTP.
+/// Default port of the REST API.
 pub(crate) const REST_PORT: u16 = 7603;
 /// Default port for Redis clients: the one that they try by default.
 pub(crate) const REDIS_PORT: u16 = 6379;
-/// Longest settings file, in bytes: a thousand keyspaces, and then some.
+/// Longest settings file, in bytes: enough for over a thousand keyspaces.
 pub(crate) const SETTINGS_BYTES_MAX: usize = 1024 * 1024;
-/// Nodes that a new one asks to be let in, all at once.
+/// Maximum number of nodes that a joining node contacts, all concurrently.
 pub(crate) const JOIN_MAX: usize = 64;
-/// How long whoever wants a cluster founded waits for the answer: all those nodes are asked once more.
+/// Timeout of a request to found a cluster, which contacts all those nodes once more.
 pub(crate) const FOUND_WITHIN: Duration = Duration::from_millis(4500);
-/// How long an order waits for a node whose shards recover.
+/// How long an admin command waits for the node's shards to recover.
 pub(crate) const RECOVERY_AWAITED: Duration = Duration::from_secs(3);
-/// A shard silent for so long makes the node unready.
+/// The node becomes unready when a shard has been unresponsive for this long.
 pub(crate) const TICK_AGE_UNREADY: Duration = Duration::from_secs(1);
-/// A shard silent for so long ends the process: nothing but a restart brings it back.
+/// The process aborts when a shard has been unresponsive for this long: only a restart recovers it.
 pub(crate) const TICK_AGE_ABORT: Duration = Duration::from_secs(10);
-/// From the failure of a shard to the end of the process: time for the log line to be written.
+/// Delay between the failure of a shard and the exit of the process, so that the log line is written.
 pub(crate) const FAILURE_GRACE: Duration = Duration::from_millis(500);
-/// Bytes of the log that may wait for whoever reads it; beyond it lines are dropped and counted. Minutes of an ordinary log, or a second at
-/// the level `trace`.
+/// Bytes of log output that may be queued; further lines are dropped and counted. Holds minutes of an ordinary log, or
+/// a second at the level `trace`.
 pub(crate) const LOG_BYTES_WAITING_MAX: usize = 4 * 1024 * 1024;
 pub(crate) const LOG_LINES_WAITING_MAX: usize = 32 * 1024;
-/// Lines that are written with one call.
+/// Log lines per write call.
 pub(crate) const LOG_LINES_AT_ONCE: usize = 64;
-/// How long a process that ends waits until its last lines are taken.
+/// How long an exiting process waits for its last log lines to be written.
 pub(crate) const LOG_TAKEN_WITHIN: Duration = Duration::from_secs(1);
-/// How often the supervisor looks.
+/// Time between two checks by the supervisor.
 pub(crate) const SUPERVISOR_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Arrivals that the kernel keeps for an HTTP port while its thread is busy.
+/// Listen backlog of an HTTP port: connections that the kernel queues while the port's thread is busy.
 pub(crate) const HTTP_BACKLOG: i32 = 1024;
-/// Wait after an HTTP port could not take a connection.
+/// Delay after an HTTP port failed to accept a connection.
 pub(crate) const HTTP_ACCEPT_RETRY_AFTER: Duration = Duration::from_millis(50);
-/// A client that takes nothing of its answer for so long is gone.
+/// A client that reads none of its response for this long is disconnected.
 pub(crate) const HTTP_ANSWER_TAKEN_WITHIN: Duration = Duration::from_secs(30);
-/// How long a node that does not serve yet goes by the users that it has read from its data directory.
+/// How long a node that is not serving yet caches the users that it has read from its data directory.
 pub(crate) const STORED_ACCESS_AGE_MAX: Duration = Duration::from_secs(1);
-/// Characters of an order that stand in the log.
+/// Maximum characters of an admin command in the audit log.
 pub(crate) const AUDIT_ORDER_CHARACTERS_MAX: usize = 1024;
 
-/// From accepting an admin connection, or from its last answer, to the end of the next request's head; and from there to the
-/// end of its body. Both come at once, as a rule.
+/// Timeout for the head of an admin request, from the accept or the previous response, and again for its body. Both
+/// usually arrive together.
 pub(crate) const ADMIN_REQUEST_WITHIN: Duration = Duration::from_secs(5);
-/// Connections to the admin port, idle ones too: some scrapers, probes and people, and then some. As many arrivals in a second
-/// as the other ports take.
+/// Connections to the admin port, including idle ones: ample for scrapers, probes and operators. The accept rate per
+/// second is that of the other ports.
 pub(crate) const ADMIN_PENDING: PendingLimits = PendingLimits { room: 256, stay: ADMIN_REQUEST_WITHIN, rate: 2000 };
 /// Longest head of a request to the admin port, in bytes: browsers send some kilobytes.
 pub(crate) const ADMIN_HEAD_BYTES_MAX: usize = 32 * 1024;
-/// Requests that the admin port works on at once, probes not counted; beyond it they are told to come back.
+/// Concurrent requests on the admin port, excluding probes. Further requests are told to retry.
 pub(crate) const ADMIN_REQUESTS_MAX: usize = 64;
 
-/// How often a node looks at itself for its history. The page shows a moment as a pixel or two.
+/// Time between two samples of a node's history. The page draws a sample as a pixel or two.
 pub(crate) const HISTORY_INTERVAL: Duration = Duration::from_secs(2);
-/// Looks that it remembers: five minutes.
+/// Samples in the history: five minutes.
 pub(crate) const HISTORY_SAMPLES_MAX: usize = 150;
 pub(crate) const EVENTS_KEPT: usize = 50;
-/// How often `rondo top` looks.
+/// Refresh interval of `rondo top`.
 pub(crate) const TOP_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How long a REST connection may be idle, and how long the head of a request may take: programs keep connections for a minute.
+/// How long a REST connection may be idle, and how long the head of a request may take: programs keep connections for a
+/// minute.
 pub(crate) const REST_IDLE_MAX: Duration = Duration::from_secs(75);
-/// Users for whom the REST port has a client with connections to the node.
+/// Maximum number of users for which the REST port keeps a client connected to the node.
 pub(crate) const REST_CLIENTS_MAX: usize = 64;
-/// Connections to the REST port, idle ones too, each with one request at a time. As many arrivals in a second as the other
-/// ports take.
+/// Connections to the REST port, including idle ones, each with one request at a time. The accept rate per second is
+/// that of the other ports.
 pub(crate) const REST_PENDING: PendingLimits = PendingLimits { room: 1024, stay: REST_IDLE_MAX, rate: 2000 };
-/// Longest head of a REST request, in bytes: the longest key with each byte as `%XX`, a context, and what browsers send.
+/// Longest head of a REST request, in bytes: the longest key with each byte as `%XX`, a context, and what browsers
+/// send.
 pub(crate) const REST_HEAD_BYTES_MAX: usize = 20 * 1024;
-/// Longest context that stands in a header of an answer, as text in bytes: many programs take no more than 8 KiB of headers.
+/// Longest context in a response header, in bytes of text: many programs accept at most 8 KiB of headers.
 pub(crate) const REST_CONTEXT_HEADER_BYTES_MAX: usize = 4 * 1024;
-/// From the head of a REST request to the end of its body: 1 MiB over a slow line.
+/// Timeout for the body of a REST request, from the end of its head: allows 1 MiB over a slow link.
 pub(crate) const REST_BODY_WITHIN: Duration = Duration::from_secs(30);
-/// A client that sends its body or takes its answer for so long already has to go if others need the room.
+/// A client that has been sending its body or reading its response for this long is evicted if others need the
+/// capacity.
 pub(crate) const REST_SLOW_AFTER: Duration = Duration::from_secs(1);
-/// Bytes that are still taken from a client that was refused, so that it comes to hear that, and how long that may take.
+/// Bytes that are still read from a refused client, so that it receives the error, and the time limit for that.
 pub(crate) const REST_LEFTOVER_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// See [`REST_LEFTOVER_BYTES_MAX`].
 pub(crate) const REST_LEFTOVER_WITHIN: Duration = Duration::from_secs(2);
 
-/// How often a write under conditions is tried while others change its register in between.
+/// Attempts of a conditional write while other clients change its register concurrently.
 pub(crate) const REST_CONDITION_ATTEMPTS_MAX: usize = 16;
 
 /// Longest message over gRPC, in bytes: a batch, as over REST.
 pub(crate) const GRPC_MESSAGE_BYTES_MAX: usize = REST_BATCH_BYTES_MAX;
 /// Longest message for the health service or for reflection, in bytes: they carry one name.
 pub(crate) const GRPC_NAME_MESSAGE_BYTES_MAX: usize = 1000;
-/// Memory of a call of reflection for its questions, in bytes: some hundred of them.
+/// Memory for the requests of one reflection call, in bytes: a few hundred requests.
 pub(crate) const GRPC_REFLECTION_BYTES_MAX: usize = 64 * 1024;
 /// Memory of an open call of health or reflection for the buffers of `tonic`, in bytes.
 pub(crate) const GRPC_STREAM_BYTES: usize = 16 * 1024;
-/// How often the health service looks for those who watch it.
+/// Time between two status checks for watchers of the health service.
 pub(crate) const GRPC_HEALTH_INTERVAL: Duration = Duration::from_secs(1);
-/// Requests at once on one connection of HTTP/2.
+/// Concurrent requests on one HTTP/2 connection.
 pub(crate) const HTTP2_STREAMS_MAX: u32 = 128;
 /// Cancelled requests that may arrive together before the connection counts as an attack: as many as fit into one turn.
 pub(crate) const HTTP2_CANCELLED_MAX: usize = 2048;
-/// Bytes of an answer that a stream of HTTP/2 holds for its client before it asks for the next piece.
+/// Bytes of a response that an HTTP/2 stream buffers before it requests the next piece.
 pub(crate) const HTTP2_SEND_BYTES: usize = 64 * 1024;
 /// The HTTP/2 window of the admin port, in bytes: its bodies are small, and may stay unread.
 pub(crate) const ADMIN_WINDOW_BYTES: u32 = 64 * 1024;
-/// The HTTP/2 window of REST and gRPC, in bytes: the largest value needs no round trip of its own, and a connection carries 40 MiB a
-/// second at 50 ms. It takes no memory, because this port reads or drops each body at once.
+/// The HTTP/2 window of REST and gRPC, in bytes: the largest value needs no round trip of its own, and a connection
+/// carries 40 MiB a second at 50 ms. It takes no memory, because this port reads or drops each body at once.
 pub(crate) const API_WINDOW_BYTES: u32 = 4 * 1024 * 1024;
 /// Bytes after which a connection stops reading until its requests have had their turn.
 pub(crate) const HTTP_TURN_BYTES: usize = 32 * 1024;
-/// How long a stopping port waits for a client that sends a body, or that takes less than [`HTTP_STOP_PROGRESS_BYTES`] of its answers.
+/// How long a stopping port waits for a client that sends a body, or that reads less than [`HTTP_STOP_PROGRESS_BYTES`]
+/// of its responses.
 pub(crate) const HTTP_STOP_GRACE: Duration = Duration::from_secs(1);
-/// More than the pings of a connection.
+/// Bytes that a client must read to count as making progress: more than the pings of a connection.
 pub(crate) const HTTP_STOP_PROGRESS_BYTES: u64 = 4096;
 
 /// Memory for the heads and tasks of REST and gRPC requests, in bytes: 1,500 or more at once.
@@ -141,7 +145,7 @@ pub(crate) const API_WRITE_BYTES: usize = 26 * 1024;
 pub(crate) const API_DETAIL_BYTES_MAX: usize = 1024;
 /// Small results are gathered into pieces of this many bytes.
 pub(crate) const API_PIECE_BYTES: usize = 64 * 1024;
-/// How often the first request that waits for memory looks whether some is free.
+/// How often the first request that waits for memory checks whether some is free.
 pub(crate) const API_SPACE_LOOK_INTERVAL: Duration = Duration::from_millis(5);
 /// How long a request waits for the memory of the connections that were closed for it.
 pub(crate) const API_EVICTED_WITHIN: Duration = Duration::from_secs(1);
@@ -150,40 +154,41 @@ pub(crate) const API_EVICTED_WITHIN: Duration = Duration::from_secs(1);
 pub(crate) const REST_BATCH_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// Operations of a REST batch.
 pub(crate) const REST_BATCH_OPERATIONS_MAX: usize = 1024;
-/// Reads of a REST batch that are done at once: what they find comes on top of the next bound.
+/// Concurrent reads of a REST batch. Their results may exceed the next limit.
 pub(crate) const REST_BATCH_READS_AT_ONCE: usize = 16;
-/// When the answer to a REST batch has so many bytes, no further reads are done for it.
+/// Size of the response to a REST batch, in bytes, at which no further reads are started.
 pub(crate) const REST_BATCH_ANSWER_BYTES: usize = 8 * 1024 * 1024;
 
 /// Nodes that `rondo dev` starts at most: ports are 10 apart, and one machine carries them all.
 pub(crate) const DEV_NODES_MAX: u16 = 16;
 /// How long `rondo dev` waits until all nodes are ready.
 pub(crate) const DEV_READY_WITHIN: Duration = Duration::from_secs(60);
-/// How long `rondo dev` waits for nodes to stop: their drain limit and then some.
+/// How long `rondo dev` waits for nodes to stop: their drain limit plus a margin.
 pub(crate) const DEV_STOP_WITHIN: Duration = Duration::from_secs(30);
 /// Longest answer read from an admin port, in bytes.
 pub(crate) const HTTP_ANSWER_BYTES_MAX: usize = 16 * 1024 * 1024;
-/// How long each address of a name is tried, to find the one that somebody listens on.
+/// Connect timeout for each address of a host name, when searching for the one with a listener.
 pub(crate) const ADDRESS_TRIED_FOR: Duration = Duration::from_secs(1);
 /// How long the command line waits for an admin port.
 pub(crate) const HTTP_WITHIN: Duration = Duration::from_secs(5);
-/// How long a command waits for each step when it asks a node for its admin port: then it tries the usual one.
+/// Timeout for each step of asking a node for its admin port. After it, the command tries the default port.
 pub(crate) const GREETING_WITHIN: Duration = Duration::from_secs(2);
-/// How long a command waits for what came of its order: the members take up to five seconds to agree, or not, and three to hear of it.
+/// How long the command line waits for the result of an admin command: the members take up to five seconds to agree or
+/// fail, and three to learn the result.
 pub(crate) const ORDER_WITHIN: Duration = Duration::from_secs(12);
 
-/// Of a longer key the command line shows the beginning.
+/// Characters of a key that the command line shows; longer keys are truncated.
 pub(crate) const KEY_CHARACTERS_SHOWN: usize = 60;
 
-/// Longest order given to the admin port, in bytes: some paths and names.
+/// Longest command to the admin port, in bytes: a few paths and names.
 pub(crate) const ORDER_BYTES_MAX: usize = 16 * 1024;
-/// Jobs that a node remembers, those that run counted.
+/// Jobs that a node remembers, including running ones.
 pub(crate) const JOBS_REMEMBERED: usize = 32;
-/// How often a backup looks at the stores anew because the cluster has changed during the look, which takes a moment.
+/// Attempts of a backup to snapshot the stores while the cluster keeps changing. A snapshot is quick.
 pub(crate) const BACKUP_LOOKS_MAX: u32 = 20;
-/// How often a backup of the cluster begins anew with the members whose backups are of an older epoch.
+/// Rounds in which a cluster backup is repeated for the members whose backups are of an older epoch.
 pub(crate) const BACKUP_ROUNDS_MAX: u32 = 20;
-/// Time between two looks at the backup schedule.
+/// Time between two checks of the backup schedule.
 pub(crate) const BACKUP_SCHEDULE_LOOK_INTERVAL: Duration = Duration::from_millis(500);
 /// How much longer each member waits for a due backup than the one before it.
 pub(crate) const BACKUP_TURN: Duration = Duration::from_secs(10);
@@ -205,43 +210,45 @@ pub(crate) const S3_REQUEST_WITHIN: Duration = Duration::from_secs(45);
 pub(crate) const S3_OUTAGE_MAX: Duration = Duration::from_secs(120);
 /// Time between two attempts of a request to object storage.
 pub(crate) const S3_RETRY_PAUSE: Duration = Duration::from_millis(500);
-/// How long a node waits for what another one says of a job.
+/// Timeout of a job's call to another node.
 pub(crate) const CALL_WITHIN: Duration = Duration::from_secs(30);
-/// How often the command line looks at a job that it follows; also how soon Ctrl-C is noticed.
+/// How often the command line polls a job; also how soon Ctrl-C is noticed.
 pub(crate) const JOB_LOOK_INTERVAL: Duration = Duration::from_millis(200);
-/// How long a node that was given a job may not answer before the command line gives up following.
+/// How long a node that runs a job may be unresponsive before the caller stops polling it.
 pub(crate) const JOB_SILENCE_MAX: Duration = Duration::from_secs(30);
-/// How often a node looks whether it has to compare its cluster keys with those of another member.
+/// How often a node checks whether it has to compare its cluster keys with those of another member.
 pub(crate) const KEYS_COMPARED_EVERY: Duration = Duration::from_secs(2);
-/// How often it is looked whether a scrub is due.
+/// How often a node checks whether a scrub is due.
 pub(crate) const SCRUB_LOOK_INTERVAL: Duration = Duration::from_secs(5);
-/// How much of the time of a thread for each shard a scrub takes that does not say, in percent.
+/// Default percentage of time that each shard's scrub thread may work.
 pub(crate) const SCRUB_SHARE_PERCENT: u8 = 10;
-/// Tables name a node that has blocked the removal of tombstones for this many seconds. A full comparison takes as long.
+/// Tables name a node that has blocked the removal of tombstones for this many seconds. A full comparison takes as
+/// long.
 pub(crate) const SWEEP_WAITS_SECONDS: u64 = 60;
 
-/// How long a node watches its cores before it says whether another node is needed.
+/// How long a node measures the load of its cores before it advises whether another node is needed.
 pub(crate) const ADVICE_LOOK_TIME: Duration = Duration::from_secs(1);
 
-/// Keys of a restore that are looked at and put together.
+/// Keys that a restore gets and puts as one group.
 pub(crate) const RESTORE_GROUP_KEYS: usize = 128;
-/// Bytes of values at which such a group is closed (one largest object may pass it): with the next bound, what a restore
-/// holds in memory.
+/// Bytes of values at which a group is closed; it may exceed this by one object. With the next limit, this bounds the
+/// memory of a restore.
 pub(crate) const RESTORE_GROUP_BYTES: usize = 2 * 1024 * 1024;
-/// Groups that are under way at once.
+/// Groups that a restore processes concurrently.
 pub(crate) const RESTORE_GROUPS_AT_ONCE: usize = 8;
-/// How often a key that got no good answer is tried: with the pauses between, for about half a minute.
+/// Attempts for a key whose requests fail: about half a minute, including the pauses.
 pub(crate) const RESTORE_ROUNDS_MAX: u32 = 12;
-/// The first pause between two tries; it doubles six times.
+/// The first pause between two attempts; it doubles six times.
 pub(crate) const RESTORE_PAUSE: Duration = Duration::from_millis(50);
-/// Two ends of a value that differ by no more are the same: clocks of good nodes agree within half a second, and a put takes a moment.
+/// Expiry times that differ by at most this much count as equal: clocks of healthy nodes agree within half a second,
+/// and a put adds some latency.
 pub(crate) const RESTORE_END_TOLERANCE: Duration = Duration::from_secs(2);
-/// Keys of a restore that are named when they could not be put; all are counted.
+/// Failed keys that a restore lists by name; all are counted.
 pub(crate) const RESTORE_TROUBLES_NAMED: usize = 20;
 
 /// Operations of a batch that are sent at once.
 pub(crate) const BATCH_OPERATIONS_AT_ONCE: usize = 256;
-/// How long the first of them waits for further ones from a pipe: as long as a fast writer needs to fill it again.
+/// How long the first operation of a batch waits for more from a pipe: the time that a fast writer needs to refill it.
 pub(crate) const BATCH_WAITS_FOR_MORE: Duration = Duration::from_millis(2);
-/// Longest line of a `rondo batch` input, in bytes: a key and a value at their largest, in base64, and then some.
+/// Longest line of a `rondo batch` input, in bytes: the largest key and value in base64, plus a margin.
 pub(crate) const BATCH_LINE_BYTES_MAX: usize = 2 * 1024 * 1024;

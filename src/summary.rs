@@ -1,6 +1,7 @@
 //! Summarises the state of the cluster in one sentence, with a remedy.
 //!
-//! The sentence names the worst trouble and the number of others. `rondo status`, `/status` and the page show the same one.
+//! The sentence names the worst trouble and the number of others. `rondo status`, `/status` and the page show the same
+//! one.
 //!
 //! Pure: the caller provides what the nodes have reported.
 
@@ -12,7 +13,7 @@ use rondo_protocol::trouble::Trouble;
 use rondo_protocol::verdict::{MemberReport, Verdict};
 use serde::{Deserialize, Serialize};
 
-/// Names in the sentence; where there are more, the first stands for all.
+/// Maximum number of names in the sentence. With more, it shows only the first.
 const NAMES_MAX: usize = 4;
 
 const PARTITION_REMEDY: &str =
@@ -20,11 +21,11 @@ const PARTITION_REMEDY: &str =
 
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Summary {
-    /// Is there nothing to do and nothing to wait for?
+    /// True if no action is needed and nothing is pending.
     pub(crate) is_well: bool,
-    /// The worst that is wrong, and how much else is.
+    /// The worst trouble, and the number of others.
     pub(crate) text: String,
-    /// What to do about the worst; `None` if all is well.
+    /// The remedy for the worst trouble; `None` if the cluster is healthy.
     pub(crate) remedy: Option<String>,
 }
 
@@ -46,7 +47,7 @@ pub(crate) struct RingFacts<'a> {
 }
 
 impl Summary {
-    /// Judges all `members` of a cluster.
+    /// Summarises the reports of all `members` of a cluster.
     pub(crate) fn of(members: &[Member<'_>], ring: RingFacts<'_>) -> Summary {
         let reports: Vec<_> = members.iter().map(|member| (member.id, member.report.clone())).collect();
         let Verdict { mut troubles, partitions, keeps_quorum } = Verdict::of(&reports);
@@ -68,7 +69,7 @@ impl Summary {
             };
             let is_counted = 0 < ring.vnodes_below_quorum;
             said.push(no_quorum(&what, is_counted, &absent, partition.take()));
-            // The sentence has named them as the cause.
+            // The sentence already names the unreachable nodes as the cause.
             troubles.remove(&Trouble::OutOfReach);
         }
         let facts = Facts { absent: &absent, time_left: time_left.unwrap_or_default(), keeps_quorum };
@@ -102,7 +103,7 @@ struct Facts<'a> {
 fn all_is_well(nodes: usize, keyless: Vec<&str>) -> String {
     let note = match keyless.len() {
         0 => String::new(),
-        // Which may be meant so.
+        // This may be intentional.
         _ => format!(" No keys are stored on {}: run `rondo cluster add` to rebalance.", Names(keyless).list()),
     };
     match nodes {
@@ -111,7 +112,7 @@ fn all_is_well(nodes: usize, keyless: Vec<&str>) -> String {
     }
 }
 
-/// `is_counted`: the current ring explains the lack.
+/// The sentence and remedy for a lost quorum. `is_counted`: the current ring explains the loss.
 fn no_quorum(what: &str, is_counted: bool, absent: &Names<'_>, partition: Option<String>) -> (String, String) {
     let what = format!("{what}, and requests for {} are refused", if is_counted { "their keys" } else { "them" });
     let start = format!("Start {} again.", absent.list());
@@ -276,7 +277,7 @@ mod tests {
         assert!(to_do.starts_with(remedy), "{to_do}");
     }
 
-    /// Two nodes that are well beside one that has this trouble.
+    /// Checks the summary for two healthy nodes and one with this trouble.
     fn check_one(trouble: Trouble, text: &str, remedy: &str) {
         check([(WELL, IN_SYNC), (&[trouble], IN_SYNC), (WELL, IN_SYNC)], 0, text, remedy);
     }

@@ -1,4 +1,4 @@
-//! `/admin/backup/schedule`: shows the backup schedule of the cluster, sets it, and ends it.
+//! `/admin/backup/schedule`: shows, sets and removes the backup schedule of the cluster.
 
 use axum::Json;
 use axum::extract::State;
@@ -53,7 +53,8 @@ pub(super) async fn change(State(admin): State<Admin>, Order(order): Order<Sched
     admin.ask_shards(move |node| set(node).map(Json)).await
 }
 
-/// The schedule of an order, if its times make sense and the members can write to its target.
+/// Validates a request and returns its schedule. The times must be consistent, and the members must be able to write to
+/// the target.
 fn checked(lifecycle: &Lifecycle, order: ScheduleOrder) -> Result<Option<BackupSchedule>, Refusal> {
     let ScheduleOrder::Set { to, every_seconds, keep_seconds, at_seconds, full_every_seconds } = order else {
         return Ok(None);
@@ -77,7 +78,7 @@ fn checked(lifecycle: &Lifecycle, order: ScheduleOrder) -> Result<Option<BackupS
 
 /// Version 0.1.0 cannot read a topology with a schedule, so all members have to answer before the first one is set.
 fn check_members(lifecycle: &Lifecycle, to: &Location) -> Result<(), Refusal> {
-    // One member alone marks a new repository.
+    // This node checks first, so that only one member initialises a new repository.
     check_target(lifecycle, to.clone()).map_err(|why| refusal(why.status(), why))?;
     let seen = lifecycle.with_node(|node| Some((node.topology()?, node.status())));
     let (topology, status) = seen.flatten().ok_or_else(silent)?;

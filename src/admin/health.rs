@@ -1,7 +1,8 @@
-//! The health of a node: whether it is ready for requests, whether it is in sync with the other replicas, and a summary of the cluster.
+//! The health of a node: whether it is ready for requests, whether it is in sync with the other replicas, and a summary
+//! of the cluster.
 //!
-//! A node that lacks data is ready, because it forwards the requests that it cannot answer. To restart nodes one by one, wait until the
-//! others are in sync.
+//! A node that lacks data is ready, because it forwards the requests that it cannot answer. To restart nodes one by
+//! one, wait until the others are in sync.
 
 use axum::http::StatusCode;
 use rondo_protocol::limits::CLOCK_SKEW_MAX;
@@ -17,7 +18,7 @@ use crate::quorums::keyless;
 use crate::summary::{Member, RingFacts, Summary};
 use crate::supervisor::LifecycleStage;
 
-/// What a probe is told.
+/// The response to a readiness probe.
 pub(super) fn readiness(stage: &LifecycleStage) -> (StatusCode, String) {
     let reason = match stage {
         LifecycleStage::Starting(StartStep::Joining) => "starting: waiting to join the cluster".to_owned(),
@@ -47,7 +48,7 @@ pub(crate) fn is_ready(stage: &LifecycleStage) -> bool {
     readiness(stage).0 == StatusCode::OK
 }
 
-/// What somebody is told who waits until nothing is missing here.
+/// The response to a caller that waits until this node is in sync.
 pub(super) fn in_sync(stage: &LifecycleStage) -> (StatusCode, String) {
     let LifecycleStage::Serving(node) = stage else { return readiness(stage) };
     let status = node.status();
@@ -75,7 +76,8 @@ fn disk_trouble(shard: &ShardStatus) -> Option<String> {
     }
 }
 
-/// Why a node that runs should get no requests. Its peers are no reason: it takes requests for every key without them too.
+/// The reason why a running node is not ready. Unreachable peers do not count: the node accepts requests for every key
+/// without them.
 pub(crate) fn reason_of(status: &NodeStatus) -> Option<String> {
     match status.phase {
         Phase::Draining => return Some("draining".to_owned()),
@@ -92,7 +94,7 @@ pub(crate) fn reason_of(status: &NodeStatus) -> Option<String> {
     told.or_else(|| is_ahead.then(|| clock.to_owned()))
 }
 
-/// What is wrong though the node should get requests.
+/// Warnings that do not make the node unready.
 fn remarks(status: &NodeStatus) -> Option<String> {
     let ahead = status.clock_ahead_millis;
     let side = if ahead < 0 { "behind" } else { "ahead of" };
@@ -102,7 +104,7 @@ fn remarks(status: &NodeStatus) -> Option<String> {
     (!said.is_empty()).then(|| said.join("; "))
 }
 
-/// How the cluster is, as this node sees it.
+/// Summarises the state of the cluster as this node sees it.
 pub(crate) fn summary<'a>(status: &'a NodeStatus) -> Summary {
     let missing = MissingReplicas::of(status);
     let own = MemberReport { troubles: own_troubles(status, &missing), sync: status.sync, unreachable: Vec::new() };
@@ -120,7 +122,7 @@ pub(crate) fn summary<'a>(status: &'a NodeStatus) -> Summary {
     summary
 }
 
-/// Do keys that are to move to or from a node with this trouble wait for its end?
+/// True if this trouble blocks the transfer of keys to or from the node.
 fn holds_up_moves(trouble: Trouble) -> bool {
     match trouble {
         Trouble::ShardSilent
@@ -155,7 +157,7 @@ fn own_troubles(status: &NodeStatus, missing: &MissingReplicas<'_>) -> Troubles 
     status.troubles.and(beside.collect())
 }
 
-/// The report of another member, as gossip has brought it. `None` if the member is unreachable.
+/// The report of another member, from gossip. `None` if the member is unreachable.
 fn peer_report(peer: &PeerStatus, missing: &MissingReplicas<'_>) -> Option<MemberReport> {
     if missing.nodes.contains(&peer.name.as_str()) {
         return None;

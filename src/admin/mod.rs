@@ -65,7 +65,7 @@ struct Admin {
     rest: Arc<RestTotals>,
     keys: Arc<KeyWatch>,
     entrance: Arc<HttpEntrance>,
-    /// Connections closed to make room for others.
+    /// The number of connections closed to admit new ones.
     evicted: Arc<AtomicU64>,
     memory: Arc<Mutex<Memory>>,
     /// The start of the process, approximately.
@@ -112,14 +112,14 @@ pub(crate) fn start(
 fn router(admin: Admin, guard: Guard) -> Router {
     let guard = Arc::new(guard);
     let guarded = |route| from_fn_with_state(RouteGuard { guard: Arc::clone(&guard), route }, guard::pass);
-    // A layer covers what is there before it, so this one has the fallback alone.
+    // A layer applies only to routes added before it, so this one wraps only the fallback.
     let nothing = Router::new().fallback(async || (StatusCode::NOT_FOUND, INDEX)).layer(guarded(None));
     let routes = routes().into_iter();
     let router = routes.fold(nothing, |router, (path, methods)| router.route(path, methods.layer(guarded(Some(path)))));
     router.with_state(admin)
 }
 
-/// [`rights`] says what each of them needs.
+/// All routes. [`rights`] lists the right that each one needs.
 fn routes() -> Vec<(&'static str, MethodRouter<Admin>)> {
     vec![
         ("/", get(async || page())),
@@ -188,7 +188,7 @@ fn conflict(why: impl Display) -> Refusal {
     refusal(StatusCode::CONFLICT, why)
 }
 
-/// A shard has not answered in time.
+/// The error for a shard that has not answered in time.
 pub(crate) fn silent() -> Refusal {
     refusal(StatusCode::SERVICE_UNAVAILABLE, "a shard is not responding; try again")
 }
@@ -204,7 +204,7 @@ impl<S: Send + Sync, T: DeserializeOwned + Serialize> FromRequest<S> for Order<T
         let bad = |error: JsonRejection| refusal(StatusCode::BAD_REQUEST, error.body_text());
         let Json(order) = Json::<T>::from_request(request, state).await.map_err(bad)?;
         if let (Some(UnderstoodOrder(understood)), Ok(text)) = (understood, serde_json::to_string(&order)) {
-            // It is empty: a request has one order.
+            // Cannot fail: a request has only one command.
             let _ = understood.set(text);
         }
         Ok(Order(order))
@@ -212,7 +212,7 @@ impl<S: Send + Sync, T: DeserializeOwned + Serialize> FromRequest<S> for Order<T
 }
 
 impl Admin {
-    /// Without a node.
+    /// Handler state without a running node.
     #[cfg(test)]
     fn for_tests(entrance: &Arc<HttpEntrance>) -> Admin {
         let lifecycle = Arc::new(Lifecycle::starting());
@@ -249,8 +249,8 @@ impl Admin {
         })
     }
 
-    /// The same for an `answer` that waits for shards, on a thread of its own: probes and scrapes must not wait for that. Shards that recover
-    /// are awaited, so that a script can found or restart a node and then give orders.
+    /// Calls an `answer` that blocks on shards. It runs on its own thread, so that probes and scrapes are not delayed.
+    /// Waits for shard recovery, so that a script can send commands right after it founds or restarts a node.
     async fn ask_shards<T: IntoResponse>(self, answer: impl FnOnce(&Node) -> T + Send + 'static) -> Response {
         self.lifecycle.recovered().await;
         let answered = tokio::task::spawn_blocking(move || self.ask_node(answer)).await;

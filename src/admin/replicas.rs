@@ -46,7 +46,7 @@ impl<'a> Answering<'a> {
         }
     }
 
-    /// Does `node` answer for the keys of `vnode`?
+    /// True if `node` is an available replica of `vnode`.
     pub(crate) fn has(&self, vnode: VNode, node: NodeId) -> bool {
         match node == self.own {
             true => !self.wounded.contains(&vnode),

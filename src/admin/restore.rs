@@ -1,6 +1,7 @@
-//! `/admin/restore`: puts back the keyspaces, users and authorities of a backup.
+//! `/admin/restore`: restores the keyspaces, users and certificate authorities of a backup.
 //!
-//! The settings of a cluster may be larger than an order, so `rondo backup restore` sends them in parts. Each order can be repeated.
+//! The settings of a cluster may exceed the size limit of a request, so `rondo backup restore` sends them in parts.
+//! Each request is idempotent.
 
 use axum::Json;
 use axum::extract::State;
@@ -20,7 +21,7 @@ use super::{Admin, Order, Refusal, conflict, refusal, silent};
 use crate::config::keyspaces::is_keyspace_name;
 
 pub(crate) const RESTORE_PATH: &str = "/admin/restore";
-/// The user as which a restore puts keys into a closed cluster. The last order removes it.
+/// The temporary user with which a restore writes to a cluster that requires a login. The last request removes it.
 pub(crate) const RESTORE_USER: &str = "rondo-restore";
 
 #[derive(Serialize, Deserialize, Clone, Debug)]
@@ -32,7 +33,7 @@ pub(super) struct RestoreOrder {
     /// Existing keyspaces and authorities are replaced. Existing users never are.
     #[serde(default)]
     replaces: bool,
-    /// The last part: it says whether clients need a login.
+    /// True for the last part, which determines whether clients need a login.
     #[serde(default)]
     is_last: bool,
 }
@@ -67,7 +68,8 @@ fn obey(node: &Node, order: &RestoreOrder) -> Result<Value, Refusal> {
     Ok(answer)
 }
 
-/// Returns true if the keyspace was created or altered. One with another policy stays: the restore checks whether its keys fit.
+/// Returns true if the keyspace was created or altered. A keyspace with another conflict policy is left unchanged: the
+/// restore checks whether its keys fit.
 fn restore_keyspace(node: &Node, wanted: Keyspace, replaces: bool) -> Result<bool, Refusal> {
     if !is_keyspace_name(&wanted.name) {
         let why = format!("{:?} is not a valid keyspace name; use the characters a-z 0-9 _ -", wanted.name);
@@ -91,7 +93,7 @@ fn merged(known: &Access, restored: &Access, order: &RestoreOrder) -> Access {
     }
     if order.is_last {
         access.remove(RESTORE_USER);
-        // A restore never opens a closed cluster.
+        // A restore never enables anonymous access.
         access.allows_anonymous &= restored.allows_anonymous;
     }
     access

@@ -8,7 +8,7 @@ use rondo_protocol::access::Action;
 pub(super) enum Needed {
     /// Nothing: the answer is public.
     Nothing,
-    /// Nothing, but only those who may see how the cluster is get more than the status and one word.
+    /// No right, but callers without the right to monitor the cluster get only the HTTP status and one word.
     Probe,
     Right(Action<'static>),
 }
@@ -26,7 +26,7 @@ const TABLE: &[(Method, &str, Needed)] = &[
     (Method::GET, "/status", MONITOR),
     (Method::GET, "/ring", MONITOR),
     (Method::GET, "/overview", MONITOR),
-    // These two show keys.
+    // These two routes reveal keys.
     (Method::GET, "/key", ADMINISTER),
     (Method::GET, "/hotkeys", ADMINISTER),
     (Method::GET, "/admin/jobs", MONITOR),
@@ -49,7 +49,8 @@ const TABLE: &[(Method, &str, Needed)] = &[
     (Method::GET, "/admin/ca", Needed::Nothing),
 ];
 
-/// The right that a request needs: all rights if it is not in the table. `route` is the pattern that its path matches, if any does.
+/// The right that a request needs: all rights if it is not in the table. `route` is the pattern that its path matches,
+/// if any does.
 pub(super) fn needed(method: &Method, route: Option<&str>) -> Needed {
     listed(method, route).unwrap_or(ADMINISTER)
 }
@@ -100,7 +101,7 @@ mod tests {
         closed(&[("admin", rights(true, false)), ("monitor", rights(false, true)), ("shop", rights(false, false))])
     }
 
-    /// 200 also stands for everything that a handler answers.
+    /// Returns the HTTP status, or 200 if the request reaches a handler.
     async fn admitted(router: &Router, method: &Method, route: &str, caller: (Arrival, Option<&str>)) -> u16 {
         match ask(router, method, route, caller).await.status() {
             refused @ (StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN) => refused.as_u16(),
@@ -124,7 +125,8 @@ mod tests {
                     continue;
                 }
                 let needed = listed(&method, Some(route));
-                // Of nobody, shop, monitor, and of admin over the socket, over TLS, and in plain from elsewhere.
+                // For the callers: anonymous, shop, monitor, and admin over the socket, over TLS, and over remote plain
+                // HTTP.
                 let statuses = match needed.unwrap_or_else(|| panic!("{method} {route} is not in the table")) {
                     Needed::Nothing | Needed::Probe => [200, 200, 200, 200, 200, 200],
                     Needed::Right(Action::Monitor) => [401, 403, 200, 200, 200, 403],

@@ -49,7 +49,7 @@ pub(super) fn status_json(status: &NodeStatus, data: &Path, keyring: &Keyring, j
     })
 }
 
-/// How far a node has caught up.
+/// The node's progress in catching up, as JSON.
 pub(crate) fn sync_json(sync: SyncState) -> Value {
     json!({
         "is_in_sync": sync.is_in_sync(),
@@ -61,7 +61,7 @@ pub(crate) fn sync_json(sync: SyncState) -> Value {
     })
 }
 
-/// What is still to be removed of what was deleted, and for whom that waits.
+/// The progress of tombstone removal and the nodes that block it, as JSON.
 pub(super) fn sweeps_json(status: &NodeStatus) -> Value {
     let waits_for = |(name, time): &(String, Duration)| json!({ "name": name, "seconds": time.as_secs() });
     json!({

@@ -1,4 +1,4 @@
-//! Groups the backups that the members of a cluster made for one order, under their common name.
+//! Groups the members' backups into cluster backups by their common name.
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
@@ -8,29 +8,29 @@ use serde_json::{Value, json};
 
 use crate::jobs::cover::{Coverage, judge};
 
-/// Stands for the newest backup of all keyspaces that holds every key.
+/// Alias for the newest backup of all keyspaces that holds every key.
 const LATEST: &str = "latest";
 
 /// A backup of a whole cluster, or the parts of it that one repository has.
 pub(crate) struct CommonBackup {
-    /// When it was ordered.
+    /// The common name: the time at which the backup was requested.
     pub(crate) name: String,
-    /// Its only keyspace, if it has not all.
+    /// The keyspace, if the backup is limited to one.
     pub(crate) keyspace: Option<String>,
     pub(crate) ids: Vec<String>,
     /// Those of `ids` that cannot be restored in full.
     broken: Vec<String>,
-    /// What the other parts hold.
+    /// The keys that the intact parts cover.
     pub(crate) coverage: Coverage,
 }
 
 impl CommonBackup {
-    /// All that these belong to, the oldest first.
+    /// The cluster backups that `backups` belong to, oldest first.
     pub(crate) fn among(backups: &[Listed]) -> Vec<CommonBackup> {
         let mut named: BTreeMap<&str, BTreeMap<&str, (&Listed, &BackupManifest)>> = BTreeMap::new();
         for (listed, manifest) in backups.iter().filter_map(|listed| Some((listed, listed.manifest.as_ref().ok()?))) {
             if let Some(name) = manifest.cover.as_ref().and_then(|cover| cover.common.as_deref()) {
-                // A member adds an increment if the cluster was changed meanwhile, so its newest part counts.
+                // A member adds an increment if the topology changed during the backup, so its newest part counts.
                 named.entry(name).or_default().insert(&manifest.node, (listed, manifest));
             }
         }
@@ -47,7 +47,7 @@ impl CommonBackup {
         named.into_iter().map(common).collect()
     }
 
-    /// The one with this name, unless the backup of a single node has it.
+    /// Finds the cluster backup with this name. `None` if the name is that of a single node's backup.
     pub(crate) fn find(repository: &Repository, name: &str) -> Result<Option<CommonBackup>, BackupError> {
         if repository.has(name)? {
             return Ok(None);
@@ -64,7 +64,7 @@ impl CommonBackup {
         latest.map(Some).ok_or_else(none)
     }
 
-    /// True if no part is broken, and every key is in them.
+    /// True if no part is broken and the parts hold every key.
     pub(crate) fn is_whole(&self) -> bool {
         self.broken.is_empty() && self.holds_all_keys()
     }

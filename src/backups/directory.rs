@@ -1,5 +1,5 @@
-//! Checks the target directory of a backup: it must lie outside the data directory, whatever links or mounts the path contains,
-//! and must not vanish with the process.
+//! Checks the target directory of a backup: it must be outside the data directory, whatever links or mounts the path
+//! contains, and must not vanish with the process.
 
 use std::fs;
 use std::io;
@@ -7,19 +7,19 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-/// The directory that `to` names, with its links resolved, or why backups cannot go there. Makes nothing.
+/// Resolves the links in `to`, or returns why it is not a valid backup target. Creates nothing.
 pub(super) fn resolve(to: &Path, data: &Path) -> Result<PathBuf, String> {
     let is_dot = |part: &[u8]| part == b"." || part == b"..";
     if !to.is_absolute() || to.as_os_str().as_bytes().split(|&byte| byte == b'/').any(is_dot) {
         return Err(format!("{} must be an absolute path without . or ..", to.display()));
     }
     let failed = |error: io::Error| format!("cannot access {}: {error}", to.display());
-    // What does not exist yet is made by us, and holds no links.
+    // The node creates the missing part of the path itself, so that part has no links.
     let (existing, part) = to
         .ancestors()
         .find_map(|part| Some((part.canonicalize().ok()?, part)))
         .ok_or_else(|| format!("no part of {} exists", to.display()))?;
-    // A directory may have several paths, as where it is mounted a second time, but one number.
+    // Compare device and inode numbers: a directory that is mounted twice has several paths.
     let number = |path: &Path| fs::metadata(path).map(|found| (found.dev(), found.ino()));
     let own = number(data).map_err(failed)?;
     for parent in existing.ancestors() {
@@ -40,7 +40,8 @@ pub(super) fn resolve(to: &Path, data: &Path) -> Result<PathBuf, String> {
     Ok(existing.join(to.strip_prefix(part).unwrap_or(Path::new(""))))
 }
 
-/// True if systemd has made the mount of `path` for this service alone. With `PrivateTmp=disconnected` that is a plain tmpfs.
+/// True if systemd has made the mount of `path` for this service alone. With `PrivateTmp=disconnected` that is a plain
+/// tmpfs.
 fn is_private(path: &Path, mountinfo: &str, is_service: bool) -> bool {
     let mounts = mountinfo.lines().filter_map(|line| {
         let (mount, source) = line.split_once(" - ")?;

@@ -1,4 +1,4 @@
-//! The place of backups as users name it: a directory, or an `s3://` URL.
+//! The location of backups as users specify it: a directory, or an `s3://` URL.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -43,7 +43,7 @@ impl Location {
         })
     }
 
-    /// The same place with an absolute path, as nodes need it.
+    /// The same location with an absolute path, which nodes require.
     pub(crate) fn absolute(self) -> Result<Location, String> {
         let Location::Directory(path) = self else { return Ok(self) };
         let absolute = std::path::absolute(&path).map_err(|error| format!("{}: {error}", path.display()))?;

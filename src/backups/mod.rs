@@ -1,4 +1,4 @@
-//! Backups of the whole cluster: where they go, when they are made, and how long they are kept.
+//! Backups of the whole cluster: their location, schedule and retention.
 //!
 //! `rondo_storage::backup` has the format, and [`crate::jobs`] makes the backups.
 

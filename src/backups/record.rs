@@ -1,5 +1,5 @@
-//! What the members know of the cluster's last backups. They exchange and merge their records, and each keeps its own in a file, so the
-//! age of the last good backup survives restarts and the loss of any node.
+//! The record of the cluster's last backups. Members exchange and merge their records, and each stores its own in a
+//! file, so the age of the last good backup survives restarts and the loss of any node.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
@@ -20,13 +20,13 @@ const FILE: &str = "last-backup";
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
 #[serde(default)]
 pub(crate) struct BackupRecord {
-    /// When the last backup that holds every key was begun.
+    /// The start time of the last backup that holds every key.
     pub(crate) good_at: u64,
     /// The same for scheduled backups.
     pub(crate) scheduled_at: u64,
-    /// When the last scheduled backup that was not good has ended.
+    /// The end time of the last failed scheduled backup.
     pub(crate) failed_at: u64,
-    /// The member that had begun that one.
+    /// The member that started that failed backup.
     pub(crate) failed_on: String,
     pub(crate) failure: String,
 }
@@ -39,7 +39,8 @@ pub(crate) struct RecordFile {
 }
 
 impl BackupRecord {
-    /// Takes the later of each time. One far in the future, from a wrong clock, is dropped: it would suspend the schedule.
+    /// Keeps the later value of each time. Ignores a time far in the future: it comes from a wrong clock, and would
+    /// suspend the schedule.
     fn merge(&mut self, other: &BackupRecord, now: u64) {
         let valid = |time: u64| if time <= now + BACKUP_CLOCK_AHEAD_MAX.as_millis() as u64 { time } else { 0 };
         self.good_at = valid(self.good_at).max(valid(other.good_at));

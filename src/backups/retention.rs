@@ -1,7 +1,8 @@
 //! Decides which backups have expired, and removes them.
 //!
-//! Beside all backups since the cutoff, these stay however old they are: the newest backup of the cluster that holds every key, the newest
-//! ones of each member, and the parents of all that stay. Backups that this process cannot judge stay, too.
+//! All backups since the cutoff are kept. These are kept regardless of age: the newest cluster backup that holds every
+//! key, the newest backups of each member, and the parents of all kept backups. Backups that this process cannot read
+//! are kept too.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,11 +18,11 @@ pub(crate) struct Pruned {
     pub(crate) removed: Vec<String>,
     pub(crate) bytes: u64,
     pub(crate) kept: usize,
-    /// Backups that stay because they cannot be read, each with the reason.
+    /// Backups that are kept because they cannot be read, each with the reason.
     pub(crate) unjudged: Vec<String>,
 }
 
-/// Removes the backups from before `cutoff_millis` that nothing needs. An interruption leaves all remaining chains whole.
+/// Removes the unneeded backups from before `cutoff_millis`. An interruption leaves all remaining chains intact.
 pub(crate) fn prune(repository: &Repository, cutoff_millis: u64, is_dry_run: bool) -> Result<Pruned, BackupError> {
     let pruned = select(&repository.list()?, &common_name(cutoff_millis));
     if !is_dry_run {
@@ -35,7 +36,7 @@ fn select(listing: &Listing, cutoff: &str) -> Pruned {
     let kept = with_parents(backups, needed(backups, cutoff));
     let by_id: BTreeMap<&str, &BackupManifest> = readable(backups).map(|manifest| (&*manifest.id, manifest)).collect();
     let mut expired: Vec<&str> = backups.iter().map(|listed| &*listed.id).filter(|id| !kept.contains(id)).collect();
-    // Names do not tell the order if a clock was set back.
+    // Sort by depth in the chain: names are out of order if a clock was set back.
     let depth = |id: &&str| {
         std::iter::successors(by_id.get(*id), |child| by_id.get(child.parent.as_deref()?)).take(backups.len()).count()
     };
@@ -57,7 +58,7 @@ fn select(listing: &Listing, cutoff: &str) -> Pruned {
     }
 }
 
-/// The backups that stay for their own sake.
+/// The backups that must be kept, not including their parents.
 fn needed<'a>(backups: &'a [Listed], cutoff: &str) -> Vec<&'a str> {
     let commons = CommonBackup::among(backups);
     let is_recent = |name: &String| cutoff <= name.as_str();
@@ -72,7 +73,8 @@ fn needed<'a>(backups: &'a [Listed], cutoff: &str) -> Vec<&'a str> {
     backups.iter().filter(stays).map(|listed| &*listed.id).chain(newest_of_members(backups)).collect()
 }
 
-/// For each member and choice of keyspaces: its newest backup, its newest usable one, and its newest one without losses.
+/// For each member and choice of keyspaces: its newest backup, its newest usable one, and its newest one without
+/// losses.
 fn newest_of_members(backups: &[Listed]) -> Vec<&str> {
     let cover = readable(backups).last().and_then(|manifest| manifest.cover.as_ref());
     let is_member = |node: &str| cover.is_none_or(|cover| cover.members.iter().any(|member| member.name == node));
@@ -109,7 +111,8 @@ fn readable(backups: &[Listed]) -> impl Iterator<Item = &BackupManifest> {
     backups.iter().filter_map(|listed| listed.manifest.as_ref().ok())
 }
 
-/// True for a backup under another key, of another cluster or version, or that the medium does not give at present.
+/// True for a backup under another key, of another cluster or version, or that cannot currently be read from the
+/// medium.
 fn is_unjudged(listed: &Listed) -> bool {
     listed.manifest.as_ref().is_err_and(|error| !matches!(error, BackupError::Damaged { .. }))
 }

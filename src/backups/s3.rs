@@ -1,7 +1,7 @@
 //! S3-compatible object storage as a [`Bucket`].
 //!
-//! Credentials come only from the environment of the process, so they are in no order, topology or log. Messages carry the server's error
-//! code, not its text, which may repeat the key.
+//! Credentials come only from the environment of the process, so they appear in no request, topology or log. Messages
+//! carry the server's error code, not its text, which may repeat the key.
 
 use std::error::Error;
 use std::fmt;
@@ -39,9 +39,9 @@ pub(super) struct S3Bucket {
     prefix: ObjectPath,
     store: AmazonS3,
     runtime: Runtime,
-    /// Removed from all messages.
+    /// Strings that are redacted from all messages.
     secrets: Vec<String>,
-    /// Only a server that has answered before is waited for: a wrong address fails at once.
+    /// Requests are retried only after the server has answered once, so that a wrong address fails immediately.
     has_answered: AtomicBool,
     stop: Arc<AtomicBool>,
 }
@@ -97,7 +97,7 @@ impl fmt::Display for S3Address {
 }
 
 impl S3Bucket {
-    /// Sends no request yet.
+    /// Builds the client without sending a request.
     pub(super) fn connect(address: &S3Address, stop: Arc<AtomicBool>) -> Result<S3Bucket, String> {
         let time = |time: std::time::Duration| format!("{}s", time.as_secs());
         let mut builder = AmazonS3Builder::from_env()
@@ -157,7 +157,7 @@ impl S3Bucket {
         }
     }
 
-    /// The error for users, and whether the same request may succeed later.
+    /// Returns the error to show to users, and whether a retry may succeed.
     fn explain(&self, error: &object_store::Error) -> (io::Error, bool) {
         let text = error.to_string();
         let between = |start, end| Some(text.split_once(start)?.1.split_once(end)?.0);
@@ -211,7 +211,7 @@ impl Bucket for S3Bucket {
             Ok((object.bytes().await?, length))
         });
         match read {
-            // No range fits an empty object.
+            // An empty object has no valid byte range.
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof && range.start == 0 => Ok((Bytes::new(), 0)),
             read => read,
         }

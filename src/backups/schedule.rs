@@ -1,8 +1,9 @@
 //! Makes the scheduled backups of the cluster, and prunes after each good one.
 //!
-//! Every member watches the schedule. The reachable members take turns by name: the first begins a backup when it is due, and each later one
-//! waits [`BACKUP_TURN`] longer. Before a member begins, it merges the others' records, and waits if any of them is making a backup. Two
-//! members that cannot reach each other may both begin one, which does no harm.
+//! Every member watches the schedule. The reachable members take turns by name: the first begins a backup when it is
+//! due, and each later one waits [`BACKUP_TURN`] longer. Before a member begins, it merges the others' records, and
+//! waits if any of them is making a backup. Two members that cannot reach each other may both begin one, which does no
+//! harm.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -28,7 +29,7 @@ struct Scheduler {
     schedule: (Option<u64>, Option<BackupSchedule>),
     /// The members that were reachable at the last exchange of records.
     reachable: BTreeSet<NodeId>,
-    /// The job that this member has begun, and when.
+    /// The ID and start time of the job that this member has started.
     running: Option<(u64, u64)>,
     /// When another backup was last found in progress.
     found_busy: Option<Instant>,
@@ -146,7 +147,8 @@ impl Scheduler {
         exchange(&self.lifecycle, self.jobs.backup_record(), &self.reachable);
     }
 
-    /// Each member prunes its own directory; one prunes a bucket. The backup of `began_at` is good, and stays with all that are later.
+    /// Prunes after the good backup that started at `began_at`; it and all later ones are kept. Each member prunes its
+    /// own directory, but only one prunes a bucket.
     fn prune(&self, schedule: &BackupSchedule, began_at: u64, status: &NodeStatus) {
         let Ok(to) = location_of(schedule) else { return };
         let others = self.reachable.iter().copied().filter(|_| matches!(to, Location::Directory(_)));
@@ -163,7 +165,7 @@ fn location_of(schedule: &BackupSchedule) -> Result<Location, String> {
     Location::try_from(PathBuf::from(&schedule.to))
 }
 
-/// True if `member` should begin a backup at `now`. After a failure, the member that had tried comes last.
+/// True if `member` should start a backup at `now`. After a failure, the member that failed comes last.
 fn is_turn_of(member: &str, others: &[&str], schedule: &BackupSchedule, record: &BackupRecord, now: u64) -> bool {
     let has_failed = record.scheduled_at.max(schedule.since_millis) < record.failed_at;
     let place = |name: &str| (has_failed && name <= record.failed_on.as_str(), name.to_owned());
@@ -180,7 +182,7 @@ mod tests {
 
     const MINUTE: u64 = 60_000;
 
-    /// Plays three hours of an hourly schedule. Returns the minute and the member of each attempt.
+    /// Simulates three hours of an hourly schedule. Returns the minute and the member of each attempt.
     fn attempts(reachable: &[&'static str], acts: impl Fn(&str) -> Option<bool>) -> Vec<(u64, &'static str)> {
         let (to, since_millis) = (String::new(), 30 * MINUTE);
         let schedule = BackupSchedule {

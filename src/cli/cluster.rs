@@ -29,7 +29,7 @@ use crate::summary::Summary;
 /// `rondo status`.
 #[derive(clap::Args, Debug)]
 pub(crate) struct StatusArguments {
-    /// Show one node in detail, asked over its admin port, instead of the cluster
+    /// Show the details of one node, read from its admin port, instead of the cluster
     #[arg(long, visible_alias = "admin-port", value_name = "ADDR", env = "RONDO_ADMIN", value_parser = parse_address)]
     admin: Option<AdminAddress>,
     #[command(flatten)]
@@ -40,10 +40,10 @@ pub(crate) struct StatusArguments {
 const OPEN: &str = "Anyone who can reach these nodes has full access. To require a login: `rondo user create` for \
     each program, then `rondo user remove anonymous`.";
 
-/// Copies that `ring` counts: N of the default keyspace in a cluster of three and more.
+/// The number of replicas that `ring` assumes: N of the default keyspace in a cluster of three or more nodes.
 const COPIES: usize = 3;
 
-/// Asks every node whether it is there, and how far it has caught up with the others; or one node all it knows.
+/// Prints the reachability and sync state of every node, or the details of one node.
 pub(crate) fn status(arguments: &StatusArguments) -> Outcome {
     let target = &arguments.target;
     if let Some(admin) = &arguments.admin {
@@ -57,7 +57,7 @@ pub(crate) fn status(arguments: &StatusArguments) -> Outcome {
     let login = http_client::login()?;
     let is_exposed = routing.nodes().iter().filter_map(|node| node.client_addr.as_deref()).any(is_beyond_loopback);
     let anonymous = match login.user() {
-        // It has just been let in.
+        // This command has just connected without a login.
         None => Some(true),
         Some(_) if is_exposed => find(None, &target.addr).ok().and_then(|admin| lets_anonymous_in(&admin)),
         Some(_) => None,
@@ -126,7 +126,7 @@ fn status_of_node(admin: &AdminAddress, is_json: bool) -> Outcome {
     Ok(if status["summary"]["is_well"] == true { Exit::Done } else { Exit::Unwell })
 }
 
-/// The status that the installed node tells over its socket, if no other node was named and no login was given.
+/// Reads the status from the installed node's admin socket, if no other node was named and no login was given.
 fn status_without_login(target: &Target, failure: Failure) -> Outcome {
     let is_named = node_addresses(&target.addr)? != node_addresses(&[])?;
     if is_named || http_client::login()?.user().is_some() {
@@ -135,7 +135,7 @@ fn status_without_login(target: &Target, failure: Failure) -> Outcome {
     status_of_node(&socket_instead(failure)?, target.json)
 }
 
-/// May other machines reach this address of a node, HOST:PORT?
+/// True if other machines may be able to reach this node address (HOST:PORT).
 fn is_beyond_loopback(address: &str) -> bool {
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
     match host.parse::<IpAddr>() {
@@ -144,7 +144,7 @@ fn is_beyond_loopback(address: &str) -> bool {
     }
 }
 
-/// Why there is no cluster yet at the first of these nodes that has an admin port and serves no clients.
+/// Explains why there is no cluster yet, by asking the first target node that has an admin port but serves no clients.
 fn starting(target: &Target) -> Option<Failure> {
     let ports = find_all(&[], &target.addr).ok()?;
     let not_ready = |admin: AdminAddress| {
@@ -154,13 +154,13 @@ fn starting(target: &Target) -> Option<Failure> {
     ports.into_iter().flatten().find_map(not_ready)
 }
 
-/// The sentence that stands above everything else.
+/// Prints the summary at the top of the output.
 fn print(out: &mut dyn Write, summary: &Summary) -> std::io::Result<()> {
     writeln!(out, "{}", summary.text)?;
     summary.remedy.iter().try_for_each(|remedy| writeln!(out, "{remedy}"))
 }
 
-/// Shows who owns how much.
+/// Prints each node's share of the ring.
 pub(crate) fn ring(target: &Target) -> Outcome {
     let routing = target.connect()?.routing();
     let (vnodes, shares) = (routing.ring().bits().count(), routing.ring().shares(COPIES));
@@ -174,7 +174,7 @@ pub(crate) fn ring(target: &Target) -> Outcome {
             "owned_share": share.owned as f64 / vnodes as f64, "imbalance": off(share.owned),
         })
     };
-    // Both are in the order of the nodes' names.
+    // Both lists are sorted by node name.
     let nodes: Vec<Value> = routing.nodes().iter().zip(&shares).map(node_json).collect();
     let epoch = routing.epoch();
     let object = json!({ "epoch": epoch, "vnodes": vnodes, "imbalance": imbalance, "nodes": &nodes });
@@ -255,8 +255,8 @@ pub(super) fn print_sweeps(out: &mut dyn Write, sweeps: &Value) -> std::io::Resu
     Ok(())
 }
 
-/// A line for each of `rows`, JSON objects, and a column for each of the space-separated `fields`, headed by its name or by what stands
-/// behind an equals sign.
+/// Builds a table with a line for each JSON object in `rows` and a column for each of the space-separated `fields`. The
+/// heading is the field's name, or the text after an equals sign.
 pub(super) fn table<'a>(fields: &str, rows: impl IntoIterator<Item = &'a Value>) -> Table {
     let column = |field: &'_ str| match field.split_once('=') {
         Some((place, heading)) => (place.to_owned(), heading.replace('_', " ")),
@@ -271,7 +271,7 @@ pub(super) fn table<'a>(fields: &str, rows: impl IntoIterator<Item = &'a Value>)
     table
 }
 
-/// A field for people; its name tells the unit.
+/// Formats a field for display. Its name determines the unit.
 fn cell(row: &Value, field: &str) -> String {
     let value = row.pointer(&format!("/{field}")).unwrap_or(&Value::Null);
     let is_in = |unit: &str| value.is_number() && field.ends_with(unit);

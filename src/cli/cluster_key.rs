@@ -32,7 +32,7 @@ impl ClusterKeyFlag {
     }
 }
 
-/// Parses the place of backups. Clap does not, because its errors would repeat a secret in a URL.
+/// Parses the location of backups. Clap does not parse it, because its errors would print a secret in the URL.
 pub(super) fn location_of(typed: &Path) -> Result<Location, Failure> {
     Location::try_from(typed.to_owned()).map_err(|why| Failure::new(Exit::BadInput, why))
 }

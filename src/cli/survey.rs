@@ -1,4 +1,4 @@
-//! Asks each member of a cluster for its report, and judges the answers, for `rondo status`.
+//! Asks each member of a cluster for its report, and summarises the answers for `rondo status`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use rondo_protocol::wire::TopologyNode;
 use crate::quorums::{emptied, keyless};
 use crate::summary::{Member, RingFacts, Summary};
 
-/// The version of all programs that do not report theirs.
+/// The version assumed for nodes that do not report theirs.
 const FIRST_VERSION: &str = "0.1.0";
 
 /// The answers of all members, in the order of `routing`.
@@ -51,7 +51,7 @@ impl Survey {
         self.routing.nodes().iter().zip(&self.answers)
     }
 
-    /// The sentence, and the availability as the member with the fewest links sees it.
+    /// The summary, and the availability as the member with the fewest links sees it.
     pub(super) fn judge(&self) -> (Summary, Availability) {
         let (ring, keyspaces) = (self.routing.ring(), self.routing.keyspaces());
         let reports = || self.members().filter_map(|(node, answer)| Some((node.id, answer.report()?)));
@@ -103,7 +103,7 @@ fn ask(login: &Login, entry: &Routing, node: &TopologyNode) -> Answer {
             report: MemberReport::new(own.troubles(), own.sync(), own.nodes()),
         },
         Err(error) if node.up && is_for_another_name(&error) => {
-            // Gossip does not say which of the members has a trouble, so each of them may.
+            // Gossip does not say which member has a trouble, so assume that any of them may.
             let of_others = entry.extras().map(|extras| extras.troubles_of_others).unwrap_or_default();
             let report = MemberReport::new(entry.troubles().and(of_others), entry.sync(), entry.nodes());
             Answer::ByGossip { reason: error.to_string(), report }

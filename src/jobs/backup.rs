@@ -1,4 +1,5 @@
-//! Backs up this node. The plan is checked first, then one thread per shard copies its files, and the manifest completes the backup.
+//! Backs up this node. The plan is checked first, then one thread per shard copies its files, and the manifest
+//! completes the backup.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -26,51 +27,52 @@ use crate::config::keyspaces::policy_word;
 use crate::limits::BACKUP_LOOKS_MAX;
 use crate::supervisor::Lifecycle;
 
-/// What an operator asks for.
+/// The parameters of a backup request.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct BackupOrder {
     /// An absolute path on the node's machine, or a bucket.
     to: Location,
-    /// Only this keyspace.
+    /// Back up only this keyspace.
     pub(super) keyspace: Option<String>,
-    /// The backup that it is an increment of. By default the newest one, if that fits.
+    /// The parent of the incremental backup. By default the newest backup, if it is suitable.
     pub(super) parent: Option<String>,
-    /// A full one in any case.
+    /// Force a full backup.
     #[serde(default)]
     pub(super) full: bool,
-    /// A full one if the last full one is at least this old. Version 0.1.0 refuses the field.
+    /// Make a full backup if the last full one is at least this old. Version 0.1.0 refuses the field.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) full_after_seconds: Option<u64>,
-    /// Of all members, each into this directory on its own machine.
+    /// Back up all members, each into this directory on its own machine.
     #[serde(default)]
     pub(super) cluster: bool,
 }
 
-/// An order that was checked against the node.
+/// A backup request that was validated against the node.
 pub(super) struct Plan {
     order: BackupOrder,
-    /// The backup to be, without its files.
+    /// The manifest of the new backup, without its files.
     pub(super) manifest: BackupManifest,
     lineages: Vec<u64>,
     data: PathBuf,
     keyring: Keyring,
-    /// The backup of the whole cluster that this one is a part of.
+    /// The name of the cluster backup that this backup is part of.
     common: Option<String>,
 }
 
-/// A shard's store at one moment.
+/// A snapshot of a shard's store.
 type Store = (JobStart, ShardSnapshot);
 
 impl BackupOrder {
-    /// An order for the whole cluster.
+    /// The request for a scheduled backup of the whole cluster.
     pub(crate) fn scheduled(to: Location, full_after_seconds: u64) -> BackupOrder {
         let full_after_seconds = Some(full_after_seconds);
         BackupOrder { to, keyspace: None, parent: None, full: false, full_after_seconds, cluster: true }
     }
 }
 
-/// Checks the order against the node, and against a directory. A bucket may be slow to answer, so the job checks that.
+/// Validates the request against the node and a target directory. A bucket may be slow to answer, so the job checks it
+/// later.
 pub(super) fn plan(lifecycle: &Lifecycle, order: BackupOrder, common: Option<String>) -> Result<Plan, NotBegun> {
     let seen = |node: &Node| (node.status(), node.lineages().to_vec(), node.data().to_owned(), node.keyring().clone());
     let (status, lineages, data, keyring) = lifecycle.with_node(seen).ok_or(NotBegun::NotServing)?;
@@ -107,7 +109,7 @@ pub(super) fn plan(lifecycle: &Lifecycle, order: BackupOrder, common: Option<Str
 /// Checks that this node can write backups to `to`.
 pub(crate) fn check_target(lifecycle: &Lifecycle, to: Location) -> Result<(), NotBegun> {
     let plan = plan(lifecycle, BackupOrder::scheduled(to, 0), None)?;
-    // The flag is set, so that no outage is waited out.
+    // Set the stop flag, so that an outage fails immediately.
     let repository = plan.open(Arc::new(AtomicBool::new(true)));
     repository.and_then(|repository| repository.check_writable()).map_err(NotBegun::bad)
 }
@@ -200,8 +202,8 @@ fn describe(manifest: &BackupManifest, base: &Base, path: &Path) -> Ended {
     Ended { state, message, result }
 }
 
-/// Takes a snapshot of all stores after a checkpoint, and notes the state of the cluster in `manifest`. Repeats both if the ring has changed
-/// meanwhile, because keys may have come or gone.
+/// Takes a snapshot of all stores after a checkpoint, and records the topology in `manifest`. Repeats both if the ring
+/// has changed meanwhile, because keys may have moved.
 fn look(
     lifecycle: &Lifecycle,
     plan: &Plan,
@@ -234,7 +236,8 @@ fn look(
     ))
 }
 
-/// A backup of one keyspace may be handed to others, so it has no users and no authority.
+/// The settings to save. A backup of one keyspace may be shared with others, so it omits users and certificate
+/// authorities.
 fn settings_of(topology: Topology, order: &BackupOrder) -> ClusterSettings {
     let Topology { keyspaces, access, backups, .. } = topology;
     let (access, schedule) = if order.keyspace.is_none() { (access, backups) } else { (Access::default(), None) };
@@ -248,7 +251,7 @@ fn empty_part(start: &JobStart, parents: Option<&Chain>) -> ShardPart {
     ShardPart { shard: shard.0, lineage, upto: upto.0, after, hlc_bound, runs: Vec::new(), wounds }
 }
 
-/// Copies every shard; the first error ends them all.
+/// Copies every shard. The first error cancels the other copies.
 fn copy(
     manifest: &BackupManifest,
     parents: Option<&Chain>,
@@ -262,12 +265,12 @@ fn copy(
         let copied = copy_shard(&snapshot, part, &prefix, parents, partial, progress, &job.stop);
         copied.inspect_err(|_| job.stop.store(true, Ordering::Release))
     });
-    // An error that came first may have cut the others short: it is the one to tell.
+    // Report the original error, not the cancellations that it caused.
     let (cut, others): (Vec<_>, Vec<_>) = parts.into_iter().partition(|part| matches!(part, Err(BackupError::Cut)));
     others.into_iter().chain(cut).collect()
 }
 
-/// How the routed keys of a keyspace begin.
+/// The common prefix of the routed keys of a keyspace.
 fn prefix_of(keyspace: Option<&str>) -> Vec<u8> {
     let Some(name) = keyspace else { return Vec::new() };
     let length = u16::try_from(name.len()).expect("the name of a keyspace that exists is short");

@@ -1,17 +1,17 @@
-//! Chooses the backup that the next one is an increment of.
+//! Chooses the parent of the next incremental backup.
 
 use rondo_storage::backup::{BackupError, BackupManifest, Chain, Repository};
 
 use super::BackupOrder;
 
-/// What the next backup rests on.
+/// The base of the next backup: a parent chain, or none.
 pub(super) enum Base {
     Increment(Box<Chain>),
-    /// With the reason, unless a full backup was asked for, is due, or is the first.
+    /// A full backup, with the reason unless it was requested, is due, or is the first.
     Full(Option<String>),
 }
 
-/// The next backup of a node, as far as the choice depends on it.
+/// The properties of a node's next backup that determine its parent.
 pub(super) struct NextBackup<'a> {
     pub(super) repository: &'a Repository,
     pub(super) order: &'a BackupOrder,
@@ -20,7 +20,7 @@ pub(super) struct NextBackup<'a> {
 }
 
 impl NextBackup<'_> {
-    /// Refuses a parent that the order names, if its manifest shows that it does not fit. Reads no other file.
+    /// Refuses an explicitly requested parent if its manifest shows that it is unsuitable. Reads no other file.
     pub(super) fn check_named_parent(&self) -> Result<(), BackupError> {
         let Some(id) = &self.order.parent else { return Ok(()) };
         self.why_unfit(&self.repository.manifest(id)?).map_or(Ok(()), |why| Err(refusal(id, &why)))
@@ -47,14 +47,14 @@ impl NextBackup<'_> {
         self.examine(&newest.id)?.map_or_else(|why| full(&why), |chain| Ok(Base::Increment(Box::new(chain))))
     }
 
-    /// A full backup that was interrupted is resumed, not begun again.
+    /// True if a full backup should follow `chain`. An interrupted full backup is resumed, not restarted.
     fn wants_full_after(&self, chain: &Chain) -> bool {
         let age = self.manifest.created_unix.saturating_sub(chain.links()[0].created_unix);
         let is_wanted = self.order.full || self.order.full_after_seconds.is_some_and(|most| most <= age);
         is_wanted && !chain.links().iter().all(BackupManifest::is_unfinished)
     }
 
-    /// The chain of `id`, or why no increment can rest on it.
+    /// The chain of `id`, or the reason why it cannot be a parent.
     fn examine(&self, id: &str) -> Result<Result<Chain, String>, BackupError> {
         let chain = match Chain::resolve(self.repository, id) {
             Ok(chain) => chain,

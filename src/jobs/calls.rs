@@ -1,4 +1,5 @@
-//! Calls from the jobs of one node to other nodes. They travel on the links between nodes, so an operator needs to reach one node only.
+//! Calls from the jobs of one node to other nodes. They travel on the links between nodes, so an operator needs to
+//! reach one node only.
 //!
 //! A node answers its calls one by one. Long work runs as a job, and the caller polls it.
 
@@ -17,33 +18,33 @@ use crate::key_watch::KeyReport;
 use crate::limits::CALL_WITHIN;
 use crate::supervisor::Lifecycle;
 
-/// What can be asked for. The numbers are the wire's.
+/// The kinds of call. The numbers are part of the wire format.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[repr(u16)]
 pub(crate) enum CallKind {
-    /// To begin a backup, `{"order", "common"}`: `{"job"}`.
+    /// Starts a backup. Takes `{"order", "common"}`, returns `{"job"}`.
     Backup = 1,
-    /// How a job is, `{"job"}`: the job as `/admin/jobs` has it.
+    /// Takes `{"job"}`, returns the job's state as in `/admin/jobs`.
     ShowJob = 2,
-    /// To cancel a job, `{"job"}`.
+    /// Cancels a job. Takes `{"job"}`.
     CancelJob = 3,
-    /// How a node encrypts, `{}`: a [`KeyReport`].
+    /// Takes `{}`, returns the node's encryption state as a [`KeyReport`].
     Keys = 4,
-    /// Whether a node can write backups to a place, `{"to"}`: `{}`.
+    /// Checks that the node can write backups to a location. Takes `{"to"}`, returns `{}`.
     CheckTarget = 5,
-    /// To merge a `BackupRecord`: `{"record", "is_busy"}`.
+    /// Merges a `BackupRecord`. Returns `{"record", "is_busy"}`.
     BackupRecord = 6,
-    /// To begin to prune, a `PruneOrder`: `{"job"}`.
+    /// Starts pruning. Takes a `PruneOrder`, returns `{"job"}`.
     Prune = 7,
 }
 
-/// Why a call did not bring what it asked for.
+/// The error of a failed call.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub(crate) enum CallError {
-    /// There is no answer.
+    /// The node did not answer.
     #[error("{0}")]
     Unanswered(CallFailure),
-    /// The node says no, or has failed.
+    /// The node refused the call, or failed.
     #[error("{0}")]
     Refused(String),
 }
@@ -92,7 +93,7 @@ fn parse<T: DeserializeOwned>(question: &Value) -> Result<T, (StatusCode, String
     T::deserialize(question).map_err(|error| (StatusCode::BAD_REQUEST, error.to_string()))
 }
 
-/// Asks all these members at once, this node included, and gives the answers in the same order.
+/// Calls the given members concurrently, which may include this node, and returns the answers in the same order.
 pub(crate) fn ask(
     lifecycle: &Lifecycle,
     kind: CallKind,
@@ -103,7 +104,7 @@ pub(crate) fn ask(
     };
     let calls: Vec<_> = questions.into_iter().map(call).collect();
     let answer = |call: Option<flume::Receiver<_>>| {
-        // The node ends every call in time, unless it stops.
+        // The node completes every call by its deadline, unless it is stopping.
         let outcome = call.and_then(|call| call.recv_timeout(CALL_WITHIN + Duration::from_secs(2)).ok());
         read(outcome.unwrap_or(Err(CallFailure::NoAnswer)).map_err(CallError::Unanswered)?)
     };

@@ -1,7 +1,7 @@
 //! Backs up the whole cluster: every member makes its own backup under a common name.
 //!
-//! Keys move between nodes only when the epoch changes, so backups of one epoch hold all keys together. If the epoch changes meanwhile, the
-//! members whose backups are older make an additional increment.
+//! Keys move between nodes only when the epoch changes, so backups of one epoch hold all keys together. If the epoch
+//! changes meanwhile, the members whose backups are older make an additional increment.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -21,18 +21,18 @@ use super::{BackupOrder, Ended, Job, JobState, NotBegun, backup, unix_millis};
 use crate::limits::{BACKUP_ROUNDS_MAX, JOB_LOOK_INTERVAL, JOB_SILENCE_MAX};
 use crate::supervisor::Lifecycle;
 
-/// What is to be done, checked as far as one node can.
+/// A cluster backup request, validated as far as one node can.
 pub(super) struct Plan {
     order: BackupOrder,
     common: String,
-    /// What the manifests of all members have in common.
+    /// The manifest fields that all members share.
     pattern: BackupManifest,
 }
 
 /// The result of a member's job, or why there is no backup of that member.
 type Part = Result<Value, CallError>;
 
-/// Checks the order against this node.
+/// Validates the request against this node.
 pub(super) fn plan(lifecycle: &Lifecycle, mut order: BackupOrder) -> Result<Plan, NotBegun> {
     if order.parent.is_some() {
         return Err(NotBegun::Bad("a cluster backup cannot take a parent: each member chooses its own".to_owned()));
@@ -43,7 +43,7 @@ pub(super) fn plan(lifecycle: &Lifecycle, mut order: BackupOrder) -> Result<Plan
     Ok(Plan { order, common, pattern })
 }
 
-/// Has all members make their backups.
+/// Runs the backups of all members.
 pub(super) fn run(lifecycle: &Lifecycle, plan: &Plan, job: &Job) -> Ended {
     let mut parts: BTreeMap<NodeId, Part> = BTreeMap::new();
     for _ in 0..BACKUP_ROUNDS_MAX {
@@ -58,7 +58,7 @@ pub(super) fn run(lifecycle: &Lifecycle, plan: &Plan, job: &Job) -> Ended {
             return conclude(plan, &view, &parts);
         }
         if due.is_empty() {
-            // A member knows an epoch that this node has not heard of yet.
+            // A member is at an epoch that this node has not received yet.
             std::thread::sleep(JOB_LOOK_INTERVAL);
         }
         parts.extend(make(lifecycle, plan, due, job));
@@ -74,7 +74,7 @@ fn members(view: &ClusterView) -> BTreeSet<NodeId> {
     view.ring.nodes().iter().map(|node| node.id).filter(|node| !view.written_off.contains(node)).collect()
 }
 
-/// Has these members make a backup each, and follows them to their ends.
+/// Starts a backup on each of `members`, and polls the jobs until they end.
 fn make(lifecycle: &Lifecycle, plan: &Plan, members: Vec<NodeId>, job: &Job) -> Vec<(NodeId, Part)> {
     let shown = job.follow(members.len());
     let question = json!({ "order": plan.order, "common": plan.common });
@@ -94,7 +94,7 @@ fn make(lifecycle: &Lifecycle, plan: &Plan, members: Vec<NodeId>, job: &Job) -> 
         };
         if job.is_cancelled() && !is_told {
             is_told = true;
-            // One that does not hear it finishes its backup, which does no harm.
+            // A member that misses the cancellation finishes its backup, which does no harm.
             let _ = ask(lifecycle, CallKind::CancelJob, questions(&running));
         }
         let mut answers = ask(lifecycle, CallKind::ShowJob, questions(&running)).into_iter();
@@ -109,7 +109,7 @@ fn make(lifecycle: &Lifecycle, plan: &Plan, members: Vec<NodeId>, job: &Job) -> 
     ended
 }
 
-/// A member that makes its backup.
+/// A member's backup in progress.
 struct Running {
     node: NodeId,
     job: Value,
@@ -118,11 +118,11 @@ struct Running {
 }
 
 impl Running {
-    /// Takes in how the job is; gives its end.
+    /// Processes a poll of the job. Returns its result if it has ended.
     fn look(&mut self, answer: Result<Value, CallError>) -> Option<Part> {
         let job = match answer {
             Ok(job) => job,
-            // The link may be back in a moment.
+            // The link may recover soon.
             Err(CallError::Unanswered(_)) if self.heard_at.elapsed() < JOB_SILENCE_MAX => return None,
             Err(error) => return Some(Err(error)),
         };
@@ -148,20 +148,20 @@ fn epoch_of(part: &Part) -> Option<u64> {
 fn is_well(part: &Part) -> bool {
     match part {
         Ok(result) => result["losses"].as_array().is_none_or(Vec::is_empty),
-        // What the cluster can do without, its backup can do without.
+        // The backup tolerates unreachable members, as the cluster does.
         Err(CallError::Unanswered(_)) => true,
         Err(CallError::Refused(_)) => false,
     }
 }
 
-/// Which keys the backups hold between them, and how the job ends.
+/// Determines which keys the members' backups cover, and the result of the job.
 fn conclude(plan: &Plan, view: &ClusterView, parts: &BTreeMap<NodeId, Part>) -> Ended {
     let name = |node: &NodeId| view.ring.node(*node).map_or_else(|| node.to_string(), |node| node.name.clone());
     let made = parts.iter().filter_map(|(node, part)| Some((name(node), part.as_ref().ok()?)));
     let made: BTreeMap<String, &Value> = made.collect();
     let missing = parts.iter().filter_map(|(node, part)| Some((name(node), part.as_ref().err()?.to_string())));
     let missing: BTreeMap<String, String> = missing.collect();
-    // As a restore will judge them.
+    // Compute the coverage in the same way as a restore.
     let cover = cover_of(view, None);
     let manifest =
         |node: &String| BackupManifest { node: node.clone(), cover: Some(cover.clone()), ..plan.pattern.clone() };

@@ -1,7 +1,8 @@
 //! Determines which keys a set of backups holds, from the rings that were in force when the backups were made.
 //!
-//! The backups of the replicas hold all keys of a virtual node if its replicas were the same during each of them. If the replicas changed
-//! in between, keys may have left one node before its backup and reached another one after its backup.
+//! The backups of the replicas hold all keys of a virtual node if its replicas were the same during each of them. If
+//! the replicas changed in between, keys may have left one node before its backup and reached another one after its
+//! backup.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -14,12 +15,12 @@ use rondo_protocol::wire::request::Level;
 use rondo_storage::backup::{BackupManifest, Cover, CoverKeyspace, CoverMember};
 use serde::Serialize;
 
-/// What a row of backups lacks, by what they say themselves.
+/// The gaps in a set of backups, according to their manifests.
 #[derive(Serialize, Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Coverage {
-    /// Backups that do not say which keys they hold: older versions have made them.
+    /// Backups from older versions, which do not record the keys that they cover.
     pub(crate) unknown: Vec<String>,
-    /// Replicas of which no backup counts.
+    /// Replicas without a usable backup.
     pub(crate) absent: BTreeSet<String>,
     /// Keyspaces of which keys may be missing.
     pub(crate) gaps: Vec<Gap>,
@@ -29,12 +30,12 @@ pub(crate) struct Coverage {
 #[derive(Serialize, Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Gap {
     pub(crate) keyspace: String,
-    /// Of so many virtual nodes.
+    /// The number of affected virtual nodes.
     pub(crate) vnodes: usize,
     pub(crate) of: usize,
 }
 
-/// What the cluster looks like now, for the manifest of a backup.
+/// Describes the current topology for the manifest of a backup.
 pub(super) fn cover_of(view: &ClusterView, common: Option<String>) -> Cover {
     let member = |node: &RingNode| CoverMember {
         name: node.name.clone(),
@@ -61,7 +62,7 @@ pub(super) fn cover_of(view: &ClusterView, common: Option<String>) -> Cover {
     }
 }
 
-/// How many of `copies` a write has waited for that did not say.
+/// The number of replicas, out of `copies`, that a write with the keyspace's default level waits for.
 fn write_of(keyspace: &Keyspace, copies: u8) -> u8 {
     match keyspace.write {
         _ if keyspace.policy == ConflictPolicy::Register => copies / 2 + 1,
@@ -76,7 +77,7 @@ fn write_of(keyspace: &Keyspace, copies: u8) -> u8 {
 struct Source<'a> {
     manifest: &'a BackupManifest,
     cover: &'a Cover,
-    /// One for all backups that were made in it: of a large cluster it is large.
+    /// Shared by all backups made in this ring, because the ring of a large cluster is large.
     ring: Rc<Ring>,
     written_off: BTreeSet<NodeId>,
 }
@@ -97,13 +98,13 @@ impl<'a> Source<'a> {
         Some(Source { manifest, cover, ring, written_off })
     }
 
-    /// Whose copies of a virtual node count, with so many copies of each key.
+    /// The replicas of a virtual node whose copies count, for a replication factor of `copies`.
     fn replicas(&self, vnode: VNode, copies: u8) -> BTreeSet<NodeId> {
         let list = self.ring.preference_list(vnode).iter().take(copies.max(1).into());
         list.filter(|node| !self.written_off.contains(node)).copied().collect()
     }
 
-    /// Had the node lost a stretch of the ring that the virtual node is in?
+    /// True if the node had lost a token range that overlaps the virtual node.
     fn is_wounded(&self, vnode: VNode) -> bool {
         let shift = 128 - u32::from(self.manifest.vnode_bits);
         let vnode = u128::from(vnode.0);
@@ -114,7 +115,7 @@ impl<'a> Source<'a> {
     }
 }
 
-/// Judges a row of backups, each of them the newest of its chain, by the latest ring that one of them knows.
+/// Computes the coverage of a set of backups, each the newest of its chain, against the latest ring that they record.
 pub(crate) fn judge<'a>(manifests: impl IntoIterator<Item = &'a BackupManifest>) -> Coverage {
     let mut coverage = Coverage::default();
     let (mut sources, mut unknown) = (Vec::new(), BTreeSet::new());
@@ -133,7 +134,7 @@ pub(crate) fn judge<'a>(manifests: impl IntoIterator<Item = &'a BackupManifest>)
         by_node.entry(NodeId::of_name(&source.manifest.node)).or_default().push(source);
     }
     let mut absent = BTreeSet::new();
-    // Keyspaces with the same numbers have the same gaps.
+    // Keyspaces with the same replication parameters have the same gaps.
     let mut known: BTreeMap<(u8, u8, Vec<Option<u8>>), usize> = BTreeMap::new();
     for keyspace in &latest.cover.keyspaces {
         let is_in = |source: &Source<'_>| source.manifest.keyspace.as_ref().is_none_or(|only| *only == keyspace.name);
@@ -158,7 +159,7 @@ pub(crate) fn judge<'a>(manifests: impl IntoIterator<Item = &'a BackupManifest>)
                 };
                 let missing: Vec<&NodeId> = replicas.iter().filter(is_absent).collect();
                 absent.extend(missing.iter().map(|node| **node));
-                // What so many have acknowledged is at one of the others.
+                // If fewer than W replicas are missing, another replica has every acknowledged write.
                 usize::from(keyspace.write) <= missing.len()
             };
             vnodes.filter(is_missing).count()
@@ -172,12 +173,12 @@ pub(crate) fn judge<'a>(manifests: impl IntoIterator<Item = &'a BackupManifest>)
 }
 
 impl Coverage {
-    /// Is every key there that the keyspaces' own W promises? `None`: nobody can tell.
+    /// Whether the backups hold every write acknowledged at its keyspace's default W. `None` if unknown.
     pub(crate) fn is_whole(&self) -> Option<bool> {
         if self.gaps.is_empty() && !self.unknown.is_empty() { None } else { Some(self.gaps.is_empty()) }
     }
 
-    /// What there is to say, a line each; nothing if all replicas' backups are there.
+    /// The warnings to print, one per line. Empty if the backups of all replicas are present.
     pub(crate) fn lines(&self) -> Vec<String> {
         let names = |names: &BTreeSet<String>| names.iter().map(String::as_str).collect::<Vec<_>>().join(", ");
         let mut lines: Vec<String> = self

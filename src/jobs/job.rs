@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::unix_millis;
 
-/// What can be asked for.
+/// The kinds of job.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum JobKind {
     /// A copy of the node's objects.
@@ -17,7 +17,7 @@ pub(crate) enum JobKind {
     ClusterBackup,
     /// The removal of expired backups.
     Prune,
-    /// A look at every checksum.
+    /// A verification of every checksum.
     Scrub,
     /// A comparison with the other replicas.
     Repair,
@@ -26,7 +26,7 @@ pub(crate) enum JobKind {
 #[derive(Clone, Debug)]
 pub(crate) struct Ended {
     pub(crate) state: JobState,
-    /// For people; empty if there is nothing to say.
+    /// A human-readable message; may be empty.
     pub(crate) message: String,
     pub(crate) result: Value,
 }
@@ -35,9 +35,9 @@ pub(crate) struct Ended {
 #[serde(rename_all = "lowercase")]
 pub(crate) enum JobState {
     Running,
-    /// Done, and all was well.
+    /// Finished without finding damage.
     Done,
-    /// Done, but damage was met on the way.
+    /// Finished, but found damage.
     Damaged,
     Failed,
     Cancelled,
@@ -48,10 +48,10 @@ pub(crate) struct Job {
     pub(super) id: u64,
     pub(super) kind: JobKind,
     began_unix: u64,
-    /// Set to end the parts of it that run on the shards.
+    /// Set to stop the job's work on the shards.
     pub(crate) stop: Arc<AtomicBool>,
     is_cancelled: AtomicBool,
-    /// One for each shard, once it is known how many there are.
+    /// The progress of each shard; empty until the number of shards is known.
     progress: Mutex<Vec<Arc<JobProgress>>>,
     end: Mutex<Option<(u64, Ended)>>,
 }
@@ -74,12 +74,12 @@ impl Job {
         self.stop.store(true, Ordering::Release);
     }
 
-    /// Was it asked to end?
+    /// True if cancellation was requested.
     pub(crate) fn is_cancelled(&self) -> bool {
         self.is_cancelled.load(Ordering::Acquire)
     }
 
-    /// A window into the work on each of `shards` shards.
+    /// Creates a progress counter for each of `shards` shards.
     pub(crate) fn follow(&self, shards: usize) -> Vec<Arc<JobProgress>> {
         let windows: Vec<Arc<JobProgress>> = (0..shards).map(|_| Arc::default()).collect();
         self.progress.lock().unwrap_or_else(PoisonError::into_inner).clone_from(&windows);
@@ -126,7 +126,7 @@ impl Job {
 }
 
 impl Ended {
-    /// It could not be done.
+    /// The result of a failed job.
     pub(crate) fn failed(message: impl ToString) -> Ended {
         Ended { state: JobState::Failed, message: message.to_string(), result: Value::Null }
     }

@@ -1,5 +1,5 @@
-//! Long-running jobs that operators start, list and cancel over the admin port. Each job has its own thread; at most one job of each kind
-//! runs.
+//! Long-running jobs that operators start, list and cancel over the admin port. Each job has its own thread; at most
+//! one job of each kind runs.
 //!
 //! This module keeps track of the jobs. The modules beside it implement them.
 
@@ -39,16 +39,16 @@ pub(crate) use schedule::{ScrubSchedule, start as start_scrub_schedule};
 pub(crate) use scrub::ScrubOrder;
 pub(crate) use totals::Totals;
 
-/// Why a job was not begun.
+/// The reason why a job was not started.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub(crate) enum NotBegun {
-    /// One of its kind runs already.
+    /// A job of the same kind is already running.
     #[error("a {} is running already (job {id}); wait for it to finish, or cancel it", kind.word())]
     Running { id: u64, kind: JobKind },
-    /// It cannot be right; nothing was touched.
+    /// The request is invalid; nothing was changed.
     #[error("{0}")]
     Bad(String),
-    /// Nothing is wrong with it, but it cannot be done now.
+    /// The request is valid, but cannot run now.
     #[error("{0}")]
     NotNow(String),
     /// The node is starting or stopping.
@@ -70,7 +70,7 @@ impl NotBegun {
     }
 }
 
-/// All jobs of this process that are remembered.
+/// The running and recent jobs of this process.
 #[derive(Debug)]
 pub(crate) struct Jobs {
     lifecycle: Arc<Lifecycle>,
@@ -86,12 +86,12 @@ struct Kept {
 }
 
 impl Jobs {
-    /// None yet.
     pub(crate) fn new(lifecycle: Arc<Lifecycle>) -> Jobs {
         Jobs { lifecycle, kept: Mutex::default(), totals: Arc::default(), backup_record: Arc::default() }
     }
 
-    /// Begins a backup, of this node or of the whole cluster. `common` names the backup of the cluster that this node's is a part of.
+    /// Starts a backup of this node or of the whole cluster. `common` names the cluster backup that this node's backup
+    /// is part of.
     pub(crate) fn backup(&self, order: BackupOrder, common: Option<String>) -> Result<u64, NotBegun> {
         let (record, began_at) = (Arc::clone(&self.backup_record), unix_millis());
         let note = move |lifecycle: &Lifecycle, ended: Ended| {
@@ -123,7 +123,7 @@ impl Jobs {
         &self.backup_record
     }
 
-    /// True if this node makes its own backup, or leads one of the cluster.
+    /// True if this node is making its own backup, or coordinating a cluster backup.
     pub(crate) fn is_backing_up(&self) -> bool {
         let kept = self.kept.lock().unwrap_or_else(PoisonError::into_inner);
         kept.jobs.iter().any(|job| matches!(job.kind, JobKind::Backup | JobKind::ClusterBackup) && job.is_running())
@@ -134,7 +134,7 @@ impl Jobs {
         self.begin(JobKind::Scrub, move |lifecycle, job| scrub::run(lifecycle, plan, job))
     }
 
-    /// Begins to compare with the other replicas.
+    /// Starts a comparison with the other replicas.
     pub(crate) fn repair(&self, order: &RepairOrder) -> Result<u64, NotBegun> {
         let order = repair::plan(&self.lifecycle, order)?;
         self.begin(JobKind::Repair, move |lifecycle, job| repair::run(lifecycle, order, job))
@@ -173,13 +173,13 @@ impl Jobs {
         Ok(id)
     }
 
-    /// The job of that number.
+    /// The job with this ID.
     pub(crate) fn find(&self, id: u64) -> Option<Arc<Job>> {
         let kept = self.kept.lock().unwrap_or_else(PoisonError::into_inner);
         kept.jobs.iter().find(|job| job.id == id).cloned()
     }
 
-    /// Asks a job to end; false if there is none of that number.
+    /// Requests cancellation of a job. Returns false if there is no job with this ID.
     pub(crate) fn cancel(&self, id: u64) -> bool {
         self.find(id).is_some_and(|job| {
             job.cancel();
@@ -187,7 +187,7 @@ impl Jobs {
         })
     }
 
-    /// What they have done so far.
+    /// The cumulative results of all jobs.
     pub(crate) fn totals(&self) -> &Totals {
         &self.totals
     }
@@ -205,16 +205,17 @@ impl Jobs {
     }
 }
 
-/// The nice value of the threads that read all files: whoever wants something goes first.
+/// The nice value of the threads that read all files, so that requests take priority.
 const NICE: i32 = 10;
 
-/// Has every shard make a checkpoint, and gives what each says then, in their order; fewer if the job is cancelled or the node stops.
+/// Runs a checkpoint on every shard, and returns their states after it, in shard order. Returns fewer if the job is
+/// cancelled or the node stops.
 fn after_checkpoint(lifecycle: &Lifecycle, job: &Job) -> Vec<JobStart> {
     let (begun, starts) = flume::unbounded();
     lifecycle.with_node(|node| {
         node.run_on_shards(|_| {
             let begun = begun.clone();
-            // If nobody waits for it any more, nobody needs it.
+            // Ignore a send error: the job has stopped waiting.
             ShardJob::new(Arc::clone(&job.stop), move |start| drop(begun.send(start))).after_checkpoint()
         });
     });
@@ -224,7 +225,7 @@ fn after_checkpoint(lifecycle: &Lifecycle, job: &Job) -> Vec<JobStart> {
     starts
 }
 
-/// Works on all these shards at once, each in a thread that may wait.
+/// Runs `work` for all `shards` concurrently, each on a thread that may block.
 fn on_each_shard<S: Send, T: Send>(job: &Job, shards: Vec<S>, work: impl Fn(S, &JobProgress) -> T + Sync) -> Vec<T> {
     let windows = job.follow(shards.len());
     let work = &work;
@@ -245,7 +246,7 @@ fn on_each_shard<S: Send, T: Send>(job: &Job, shards: Vec<S>, work: impl Fn(S, &
     })
 }
 
-/// The wall clock.
+/// The wall-clock time in milliseconds since 1970.
 pub(crate) fn unix_millis() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as u64
 }

@@ -14,7 +14,7 @@ use crate::supervisor::Lifecycle;
 #[derive(Serialize, Deserialize, Clone, Debug)]
 pub(crate) struct PruneOrder {
     pub(crate) to: Location,
-    /// Backups since this time stay, in milliseconds since 1970.
+    /// Backups since this time are kept, in milliseconds since 1970.
     pub(crate) cutoff_millis: u64,
 }
 

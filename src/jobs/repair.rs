@@ -17,17 +17,17 @@ use super::{Ended, Job, JobState, NotBegun};
 use crate::limits::JOB_LOOK_INTERVAL;
 use crate::supervisor::Lifecycle;
 
-/// What an operator asks for.
+/// The parameters of a repair request.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct RepairOrder {
-    /// Only this keyspace, and those that have as many replicas.
+    /// Repair only this keyspace, and those with the same number of replicas.
     pub(crate) keyspace: Option<String>,
-    /// Only with this node.
+    /// Compare only with this node.
     pub(crate) node: Option<String>,
 }
 
-/// Checks the order: what the cores are to be told.
+/// Validates the request, and returns the command for the shards.
 pub(super) fn plan(lifecycle: &Lifecycle, order: &RepairOrder) -> Result<RepairCommand, NotBegun> {
     lifecycle.with_node(|node| plan_at(node, order)).unwrap_or(Err(NotBegun::NotServing))
 }
@@ -63,7 +63,7 @@ fn plan_at(node: &Node, RepairOrder { keyspace, node: other }: &RepairOrder) -> 
     Ok(RepairCommand::Compare { copies, source: Some(peer.node) })
 }
 
-/// Has the cores compare, and waits until they have.
+/// Starts the comparison on all shards, and waits until it ends.
 pub(super) fn run(lifecycle: &Lifecycle, order: RepairCommand, job: &Job) -> Ended {
     let began = Instant::now();
     let ask = |order| lifecycle.with_node(|node: &Node| node.repair(order)).flatten();
@@ -77,7 +77,7 @@ pub(super) fn run(lifecycle: &Lifecycle, order: RepairCommand, job: &Job) -> End
         match ask(None) {
             Some(views) => now = views,
             None if lifecycle.with_node(|_| ()).is_none() => return Ended::failed("the node is stopping"),
-            // It is busy, and says so later.
+            // The shard is busy, and reports later.
             None => {}
         }
         let of_shards = before.iter().zip(&first).zip(&now);

@@ -1,7 +1,7 @@
 //! Starts a scrub with a small share of a thread's time whenever the configured interval has passed.
 //!
-//! A file in the data directory stores the time of the last scrub, so that frequent restarts do not postpone the next one for ever. If the
-//! file is missing or invalid, the interval begins at the start of the process.
+//! A file in the data directory stores the time of the last scrub, so that frequent restarts do not postpone the next
+//! one for ever. If the file is missing or invalid, the interval begins at the start of the process.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -17,9 +17,9 @@ const LAST: &str = "last-scrub";
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct ScrubSchedule {
-    /// From one scrub to the next; none if zero.
+    /// The time between two scrubs; zero disables them.
     pub(crate) interval: Duration,
-    /// How much of the time of a thread for each shard, 1 to 100.
+    /// The percentage of time that each shard's scrub thread may work, 1 to 100.
     pub(crate) share_percent: u8,
 }
 
@@ -47,13 +47,13 @@ pub(crate) fn start(jobs: Arc<Jobs>, data: PathBuf, schedule: ScrubSchedule) -> 
 fn begin(jobs: &Jobs, schedule: ScrubSchedule) {
     match jobs.scrub(ScrubOrder { share_percent: Some(schedule.share_percent) }) {
         Ok(id) => tracing::info!(job = id, share_percent = schedule.share_percent, "the scheduled scrub has begun"),
-        // The next look tries again.
+        // The next check retries.
         Err(NotBegun::Running { kind: JobKind::Scrub, .. } | NotBegun::NotServing) => {}
         Err(error) => tracing::warn!(?error, "the scheduled scrub could not begin"),
     }
 }
 
-/// A clock that was set back does not make it due.
+/// True if a scrub is due. A clock that was set back does not trigger one.
 fn is_due(now: u64, last: u64, interval: Duration) -> bool {
     !interval.is_zero() && interval.as_secs() <= now.saturating_sub(last)
 }

@@ -13,15 +13,15 @@ use super::{Ended, Job, JobState, NotBegun, after_checkpoint, on_each_shard};
 use crate::limits::SCRUB_SHARE_PERCENT;
 use crate::supervisor::Lifecycle;
 
-/// What an operator asks for.
+/// The parameters of a scrub request.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct ScrubOrder {
-    /// How much of the time of each shard's thread it may work, 1 to 100; not said: the default of the schedule.
+    /// The percentage of time that each shard's scrub thread may work, 1 to 100. Defaults to the schedule's default.
     pub(crate) share_percent: Option<u8>,
 }
 
-/// What is to be done, all of it checked.
+/// A validated scrub request.
 pub(super) struct Plan {
     rest_times: u32,
     shards: usize,
@@ -29,7 +29,7 @@ pub(super) struct Plan {
     keyring: Keyring,
 }
 
-/// Checks the order.
+/// Validates the request.
 pub(super) fn plan(lifecycle: &Lifecycle, order: ScrubOrder) -> Result<Plan, NotBegun> {
     let share = order.share_percent.unwrap_or(SCRUB_SHARE_PERCENT);
     if !(1..=100).contains(&share) {
@@ -40,7 +40,7 @@ pub(super) fn plan(lifecycle: &Lifecycle, order: ScrubOrder) -> Result<Plan, Not
     Ok(Plan { rest_times: rest_times(share), shards, data, keyring })
 }
 
-/// Scrubs. After a checkpoint, so that the log holds little that the stores do not.
+/// Runs the scrub. It checkpoints first, so that the log holds little that the stores lack.
 pub(super) fn run(lifecycle: &Lifecycle, plan: Plan, job: &Job) -> Ended {
     let mut found = Scrubbed::default();
     check_identity(&plan, &mut found);
@@ -53,7 +53,8 @@ pub(super) fn run(lifecycle: &Lifecycle, plan: Plan, job: &Job) -> Ended {
         found.add(check_shard_files(&directory, &plan.keyring));
         let of_log = check_shard_log(&directory, &plan.keyring, plan.rest_times, &job.stop);
         if of_log.damaged > 0 {
-            // Its records are still in memory: a checkpoint carries them into the store, and the segment goes.
+            // The records of a damaged log segment are still in memory: a checkpoint writes them to the store, and
+            // deletes the segment.
             after_checkpoint(lifecycle, job);
         }
         found.add(of_log);

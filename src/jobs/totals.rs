@@ -10,7 +10,7 @@ pub(crate) struct Totals {
     pub(crate) scrub_objects: AtomicU64,
     pub(crate) scrub_bytes: AtomicU64,
     pub(crate) scrub_damaged: AtomicU64,
-    /// When the last whole one ended, in seconds since 1970; 0 if there was none.
+    /// The end time of the last complete scrub, in seconds since 1970; 0 if there was none.
     pub(crate) scrub_ended_at: AtomicU64,
     pub(crate) backups: AtomicU64,
     pub(crate) backup_bytes: AtomicU64,
@@ -36,7 +36,7 @@ impl Totals {
                     self.scrub_ended_at.store(now, Ordering::Relaxed);
                 }
             }
-            // The cores count what they compare, whoever wanted it, and each member counts its own backup.
+            // The shards count all comparisons themselves, and each member counts its own backup.
             JobKind::Repair | JobKind::ClusterBackup | JobKind::Prune => {}
             JobKind::Backup if is_whole => {
                 add(&self.backup_bytes, "bytes");

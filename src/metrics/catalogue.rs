@@ -1,7 +1,8 @@
 //! The catalogue of all metrics: name, meaning and source of each.
 //!
-//! To add a family, add an entry in the fitting area and generate the document again: `cargo run -- metrics > docs/metrics.md`. Names are
-//! `rondo_<area>_<what>_<unit>[_total]` in base units. Label values come from closed lists and from the configuration, never from clients.
+//! To add a family, add an entry in the fitting area and generate the document again: `cargo run -- metrics >
+//! docs/metrics.md`. Names are `rondo_<area>_<what>_<unit>[_total]` in base units. Label values come from closed lists
+//! and from the configuration, never from clients.
 
 use rondo_protocol::repair::scheduler::Urgency;
 use rondo_protocol::trouble::Trouble;
@@ -28,7 +29,7 @@ const fn histogram(name: &'static str, help: &'static str, read: Read) -> Family
     Family { name, kind: Kind::Histogram, help, read }
 }
 
-/// Everything, in the order in which it is read: areas, each with its families.
+/// All metric families, grouped by area, in the order of the documentation.
 pub(super) const AREAS: &[(&str, &[Family])] = &[
     ("Requests of clients", REQUESTS),
     ("Connections", CONNECTIONS),

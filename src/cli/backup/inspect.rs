@@ -68,7 +68,7 @@ pub(super) fn verify(repository: &Repository, id: Option<&str>, is_json: bool) -
         object
     };
     let mut common = CommonBackup::among(&backups);
-    // Of others there may be a few parents only.
+    // Other cluster backups may be listed only in part, as parents.
     common.retain(|common| id.is_none() || wanted.as_ref().is_some_and(|wanted| wanted.name == common.name));
     let object = json!({
         "sound": is_sound, "backups": verified.iter().map(json).collect::<Vec<_>>(), "unverified": retired,
@@ -91,7 +91,7 @@ pub(super) fn verify(repository: &Repository, id: Option<&str>, is_json: bool) -
     Ok(if is_sound && is_whole { Exit::Done } else { Exit::Damaged })
 }
 
-/// Fails if all backups need another key: the user has then forgotten it, or named a wrong one.
+/// Lists the backups. Fails if all of them need another key: the user has then omitted the key or named a wrong one.
 fn readable_listing(repository: &Repository) -> Result<Listing, Failure> {
     let mut listing = repository.list()?;
     if listing.backups.iter().all(is_undecipherable)
@@ -106,13 +106,13 @@ fn is_undecipherable(listed: &Listed) -> bool {
     matches!(listed.manifest, Err(BackupError::Directory(DirectoryError::Encrypted { .. })))
 }
 
-/// The backups that need another key and are older than a readable one. They are no fault: the key was changed since.
+/// The backups that need another key and are older than a readable one. They are not errors: the key was rotated since.
 fn under_former_keys(backups: &[Listed]) -> BTreeSet<&str> {
     let older = backups.iter().rev().skip_while(|listed| listed.manifest.is_err());
     older.filter(|listed| is_undecipherable(listed)).map(|listed| &*listed.id).collect()
 }
 
-/// Marks the backups that are damaged or rest on a damaged one.
+/// Marks the backups that are damaged or depend on a damaged one.
 fn inherit_damage(backups: &mut [Listed], verified: &mut [Verified]) {
     let damaged: BTreeSet<String> = verified.iter().filter(|one| !one.is_sound()).map(|one| one.id.clone()).collect();
     let first_damaged =

@@ -69,7 +69,7 @@ pub(crate) enum BackupCommand {
         #[arg(long)]
         json: bool,
     },
-    /// Put a backup back: through the ring of a running cluster, or as a node's data directory
+    /// Restore a backup into a running cluster, or as a node's data directory
     #[command(after_help = restore::HELP)]
     Restore(RestoreArguments),
 }
@@ -77,26 +77,26 @@ pub(crate) enum BackupCommand {
 /// `rondo backup create`.
 #[derive(clap::Args, Debug)]
 pub(crate) struct CreateArguments {
-    /// The directory of backups, on the node's machine, or s3://BUCKET/PREFIX; created if it is not there
+    /// The directory of backups, on the node's machine, or s3://BUCKET/PREFIX; created if missing
     #[arg(long, value_name = "DIR")]
     to: PathBuf,
-    /// Of all members of the cluster, not of one node
+    /// Back up all members of the cluster instead of one node
     #[arg(long, conflicts_with = "parent")]
     cluster: bool,
-    /// Only this keyspace [default: all]
+    /// Back up only this keyspace [default: all]
     #[arg(long, value_name = "NAME")]
     keyspace: Option<String>,
-    /// The backup that it is to be an increment of [default: the newest that fits]
+    /// The parent of the incremental backup [default: the newest suitable backup]
     #[arg(long, value_name = "ID", conflicts_with = "full")]
     parent: Option<String>,
-    /// A full one in any case
+    /// Force a full backup
     #[arg(long)]
     full: bool,
     #[command(flatten)]
     job: AdminTarget,
 }
 
-/// Does what the command says.
+/// Runs a `rondo backup` subcommand.
 pub(crate) fn run(command: BackupCommand) -> Outcome {
     match command {
         BackupCommand::Create(arguments) => create(&arguments),

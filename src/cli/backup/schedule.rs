@@ -47,7 +47,7 @@ pub(crate) struct ScheduleArguments {
     /// The time between two full backups [default: half of --keep, at most 7d]
     #[arg(long, value_name = "TIME", requires = "to", value_parser = parse_seconds)]
     full_every: Option<u64>,
-    /// End the schedule; the backups stay
+    /// Remove the schedule; existing backups are kept
     #[arg(long, conflicts_with = "to")]
     off: bool,
     #[command(flatten)]
@@ -62,7 +62,7 @@ pub(crate) struct PruneArguments {
     /// How long backups are kept: 14d
     #[arg(long, value_name = "TIME", value_parser = parse_seconds)]
     keep: u64,
-    /// Only say what would be removed
+    /// Only print what would be removed
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]

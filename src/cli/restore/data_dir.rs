@@ -44,7 +44,8 @@ pub(super) fn restore(chain: &Chain, data: &Path, keyring: &Keyring, wanted: &Re
     }
 }
 
-/// With as many shards as were backed up, and then with as many as are wanted. Returns the incarnation, and what was lost.
+/// Builds the directory with the backup's shard count, then converts it to the requested count. Returns the incarnation
+/// and the losses.
 fn build(chain: &Chain, wanted: &RestoreArguments, path: &Path, keyring: &Keyring) -> Result<(u32, Losses), Failure> {
     let manifest = chain.newest();
     let unfit = |error: &dyn core::fmt::Display| Failure::new(Exit::BadInput, error);
@@ -64,7 +65,7 @@ fn build(chain: &Chain, wanted: &RestoreArguments, path: &Path, keyring: &Keyrin
     Ok((incarnation, losses))
 }
 
-/// The next incarnation is above the one of the backup, and never behind the clock.
+/// The next incarnation is greater than that of the backup, and never behind the clock.
 fn open_directory(
     manifest: &BackupManifest,
     engine: Engine,

@@ -1,7 +1,7 @@
 //! Checks before a restore whether the cluster's keyspaces accept the keys of the backup unchanged.
 //!
-//! A keyspace may be missing, may limit the time to live below that of a value, or may keep one version of a key that has several in the
-//! backup. The backups are read for this check only if a keyspace could conflict.
+//! A keyspace may be missing, may limit the time to live below that of a value, or may keep one version of a key that
+//! has several in the backup. The backups are read for this check only if a keyspace could conflict.
 
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
@@ -19,21 +19,21 @@ use crate::limits::RESTORE_END_TOLERANCE;
 /// The keyspaces of the cluster, by name.
 pub(super) type Keyspaces = HashMap<Vec<u8>, Keyspace>;
 
-/// Keys of one keyspace that it does not take as they were.
+/// Counts of the keys that a keyspace cannot accept unchanged.
 #[derive(Default)]
 struct Misfits {
     /// Keys of a keyspace that the cluster does not have.
     homeless: u64,
-    /// Values that would stay longer than the keyspace allows.
+    /// Values whose TTL exceeds the keyspace's maximum.
     too_long: u64,
     /// Keys with several versions in a keyspace that keeps one.
     versions: u64,
 }
 
-/// Reads the backups if there may be keys that do not fit, and says for each keyspace what to do about them.
+/// Reads the backups if some keys may not fit, and prints a remedy for each affected keyspace.
 ///
 /// # Errors
-/// Some do not fit, and `is_fitted` does not say that they may be changed. Nothing was put.
+/// Some keys do not fit, and `is_fitted` does not allow changing them. Nothing was written.
 pub(super) fn check(
     keyspaces: &Keyspaces,
     chains: &[Chain],
@@ -63,7 +63,7 @@ pub(super) fn check(
         bar.set_position(merged.read);
     }
     bar.finish_and_clear();
-    // A keyspace that no backup describes had been dropped when they were made.
+    // A keyspace that no backup describes was dropped before the backups were made.
     let described =
         found.iter().filter_map(|(name, misfits)| Some((rules.get(&name[..])?, keyspaces.get(name), misfits)));
     let lines: Vec<String> =
@@ -100,7 +100,7 @@ impl Misfits {
         self.versions += u64::from(restored.values.len() > 1 && keeps_one(keyspace));
     }
 
-    /// What does not fit, and what to do so that it does.
+    /// Describes the keys that do not fit, and the remedy.
     fn lines(&self, rule: &KeyspaceRule, keyspace: Option<&Keyspace>, chains: &[Chain]) -> Vec<String> {
         let (Misfits { homeless, too_long, versions }, KeyspaceRule { name, policy }) = (self, rule);
         let mut lines = Vec::new();
@@ -127,7 +127,7 @@ impl Misfits {
     }
 }
 
-/// The command that makes a keyspace as it was, as far as the backups say.
+/// The command that recreates a keyspace with the settings that the backups record.
 pub(super) fn creation<'a>(
     name: &str,
     policy: &str,
@@ -150,7 +150,7 @@ fn keeps_one(keyspace: &Keyspace) -> bool {
     keyspace.policy != ConflictPolicy::Siblings
 }
 
-/// How long a value stays that expires then; [`Duration::MAX`] is for ever, as in requests.
+/// The remaining TTL of a value. [`Duration::MAX`] means no expiry, as in requests.
 pub(super) fn left(expiry: Option<Hlc>, now: Hlc) -> Duration {
     expiry.map_or(Duration::MAX, |expiry| Duration::from_millis(expiry.millis().saturating_sub(now.millis())))
 }

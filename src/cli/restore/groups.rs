@@ -7,13 +7,13 @@ use super::tally::Tally;
 use crate::cli::Failure;
 use crate::limits::{RESTORE_GROUP_BYTES, RESTORE_GROUP_KEYS};
 
-/// What is left of the backups.
+/// Splits the remaining keys of the backups into groups.
 pub(super) struct Groups {
     merged: Merged,
-    /// Was read, and belongs to the next group.
+    /// A key that was read ahead and belongs to the next group.
     held: Option<Restored>,
     bar: ProgressBar,
-    /// There are no more groups, whatever is left.
+    /// If set, no more groups are returned, even if keys remain.
     pub(super) is_over: bool,
     pub(super) tally: Tally,
 }
@@ -23,7 +23,7 @@ impl Groups {
         Groups { merged, held: None, bar, is_over: false, tally: Tally::default() }
     }
 
-    /// The next keys, all of one keyspace; none at the end. What needs no put is counted.
+    /// Returns the next group of keys, all of one keyspace; empty at the end. Keys that need no put are only counted.
     pub(super) fn next(&mut self) -> Result<Vec<Restored>, Failure> {
         let (mut keys, mut bytes) = (Vec::from_iter(self.held.take()), 0);
         while !self.is_over && keys.len() < RESTORE_GROUP_KEYS && bytes < RESTORE_GROUP_BYTES {

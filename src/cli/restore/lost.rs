@@ -7,13 +7,13 @@ use serde_json::{Value, json};
 use crate::cli::eprint_line;
 use crate::limits::RESTORE_TROUBLES_NAMED;
 
-/// For programs: all places that are kept.
+/// The losses as JSON, with all recorded token ranges.
 pub(super) fn lost_json(losses: &Losses) -> Value {
     let place = |Wound { from, to, keys, what, .. }: &Wound| json!({ "from": format!("{from:032x}"), "to": format!("{to:032x}"), "records": keys, "what": what });
     losses.wounds.iter().map(place).collect()
 }
 
-/// For people, on standard error: the first places, and the sums.
+/// Prints the first lost ranges and the totals to standard error.
 pub(super) fn print_losses(losses: &Losses) {
     let Losses { wounds, records, withheld } = losses;
     if losses.is_empty() {

@@ -1,7 +1,7 @@
 //! Merges several backups, so that each key appears once.
 //!
-//! Every backup is in ring order, so the first keys of all backups determine the next one. Versions of a key merge by the policy of its
-//! keyspace, as between replicas.
+//! Every backup is in ring order, so the first keys of all backups determine the next one. Versions of a key merge by
+//! the policy of its keyspace, as between replicas.
 
 use std::collections::HashMap;
 use std::time::UNIX_EPOCH;
@@ -17,11 +17,11 @@ use rondo_storage::sorted_store::ScanEntry;
 use crate::cli::{Exit, Failure};
 use crate::config::keyspaces::parse_policy;
 
-/// A key and what is to be put under it.
+/// A key and the values to restore.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Restored {
     pub(super) key: ObjectKey,
-    /// The live values, oldest first, and when they expire; none if the key was deleted, or all have.
+    /// The live values with their expiry times, oldest first. Empty if the key was deleted or all values have expired.
     pub(super) values: Vec<(Bytes, Option<Hlc>)>,
 }
 
@@ -32,7 +32,7 @@ pub(super) enum Selection<'a> {
 }
 
 impl<'a> Selection<'a> {
-    /// The keyspace to which the keys of `keyspace` go, if they are restored.
+    /// The destination keyspace for the keys of `keyspace`; `None` if they are not restored.
     pub(super) fn destination(&self, keyspace: &'a str) -> Option<&'a str> {
         match self {
             Selection::All => Some(keyspace),
@@ -41,20 +41,20 @@ impl<'a> Selection<'a> {
     }
 }
 
-/// Goes through the keys of all backups.
+/// Merging iterator over the keys of all backups.
 pub(super) struct Merged {
     sources: Vec<(ChainReader, Option<ScanEntry>)>,
     policies: HashMap<Vec<u8>, ConflictPolicy>,
     /// The only keyspace that is read, and its new name.
     only: Option<(String, String)>,
-    /// Records in all backups: a bound for the keys to come.
+    /// The number of records in all backups: an upper bound on the number of keys.
     pub(super) records: u64,
     pub(super) read: u64,
     arena: BytesMut,
 }
 
 impl Merged {
-    /// Opens all of them at their first key.
+    /// Opens all chains at their first key.
     pub(super) fn open(chains: &[Chain], selection: &Selection<'_>) -> Result<Merged, Failure> {
         let cluster = chains.first().map(|chain| chain.newest().cluster.clone()).unwrap_or_default();
         if let Some(other) = chains.iter().map(Chain::newest).find(|manifest| manifest.cluster != cluster) {
@@ -81,14 +81,14 @@ impl Merged {
         Ok(merged)
     }
 
-    /// What the backups themselves have lost; all of it at the end.
+    /// The losses found in the backups so far. Complete after the last key.
     pub(super) fn losses(&self) -> Losses {
         let mut all = Losses::default();
         self.sources.iter().for_each(|(reader, _)| all.add(reader.losses()));
         all
     }
 
-    /// The next key, or its name if the backups hold bytes under it that are no object. `None` at the end.
+    /// Returns the next key, or only its name if its object cannot be decoded. `None` at the end.
     pub(super) fn next(&mut self) -> Result<Option<Result<Restored, String>>, Failure> {
         loop {
             let (next, only) = (self.next_of_any_keyspace()?, &self.only);
@@ -115,20 +115,21 @@ impl Merged {
         let name = || format!("token {:032x}, key {}", first.0, first.1.escape_ascii());
         let key = ObjectKey::from_routed(first.1.clone()).filter(|key| key.token().0 == first.0);
         let Some(key) = key else { return Ok(Some(Err(name()))) };
-        // A keyspace that the backups do not describe keeps everything: a value too many can be seen, one too few cannot.
+        // If the backups do not describe the keyspace, keep all siblings: an extra value is visible, a missing one is
+        // not.
         let policy = self.policies.get(key.keyspace()).copied().unwrap_or(ConflictPolicy::Siblings);
         let object = merge(objects, policy, &mut self.arena);
         Ok(Some(object.map(|object| Restored { key, values: live_values(&object, now()) }).ok_or_else(name)))
     }
 }
 
-/// `None` if none of them is an object; those that are not are left out if another replica has one.
+/// Merges the replicas' objects, skipping those that cannot be decoded. `None` if none can be decoded.
 fn merge(objects: Vec<Bytes>, policy: ConflictPolicy, arena: &mut BytesMut) -> Option<EncodedObject> {
     let objects = objects.into_iter().filter_map(|bytes| EncodedObject::decode(bytes).ok());
     objects.reduce(|one, other| one.merge(&other, policy, arena))
 }
 
-/// The rules of the newest backup that names a keyspace.
+/// The conflict policy of each keyspace, from the newest backup that describes it.
 fn policies_of(chains: &[Chain]) -> HashMap<Vec<u8>, ConflictPolicy> {
     let mut manifests: Vec<_> = chains.iter().map(Chain::newest).collect();
     manifests.sort_by_key(|manifest| manifest.created_unix);
@@ -137,14 +138,14 @@ fn policies_of(chains: &[Chain]) -> HashMap<Vec<u8>, ConflictPolicy> {
     rules.map(|rule| (rule.name.clone().into_bytes(), policy(&rule.policy))).collect()
 }
 
-/// In dot order, so that the last put is the latest write.
+/// The live values in dot order, so that the last put is the latest write.
 fn live_values(object: &EncodedObject, now: Hlc) -> Vec<(Bytes, Option<Hlc>)> {
     let kinds = object.siblings().map(|sibling| sibling.kind);
     let alive = kinds.filter(|kind| kind.expires_at().is_none_or(|expiry| now < expiry));
     alive.filter_map(|kind| Some((object.bytes().slice_ref(kind.value()?), kind.expires_at()))).collect()
 }
 
-/// By the wall clock.
+/// The current wall-clock time.
 pub(super) fn now() -> Hlc {
     Hlc::from_unix(UNIX_EPOCH.elapsed().unwrap_or_default())
 }

@@ -48,12 +48,12 @@ or nothing, run rondo backup verify first.
 
 As a data directory (the last): only for the node that made the backup, while it is stopped and its directory lost.";
 
-/// What becomes of a key that the cluster holds already.
+/// How a restore treats a key that already exists in the cluster.
 #[derive(clap::ValueEnum, Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Existing {
-    /// It is left as it is
+    /// Keep the existing value
     Skip,
-    /// The backup's value replaces it
+    /// Replace it with the backup's value
     Overwrite,
 }
 
@@ -64,13 +64,13 @@ pub(crate) struct RestoreArguments {
     dir: PathBuf,
     /// The backup, of the whole cluster or of one node, or latest; its parents are read too
     id: String,
-    /// More backups to be merged in, as those of other nodes
+    /// Further backups to merge in, such as those of other nodes
     #[arg(long, value_name = "DIR:ID")]
     with: Vec<String>,
-    /// What becomes of keys that the cluster holds already
+    /// How to treat keys that already exist in the cluster
     #[arg(long, value_enum, default_value_t = Existing::Skip)]
     existing: Existing,
-    /// Restore as much as the cluster's keyspaces allow where they do not take a value as it was
+    /// If a keyspace does not accept a value unchanged, restore as much as it allows
     #[arg(long)]
     fit: bool,
     /// Restore the keyspaces, the users with their rights, and the CA, too
@@ -82,13 +82,14 @@ pub(crate) struct RestoreArguments {
     /// Give that keyspace another name
     #[arg(long = "as", value_name = "NAME", requires = "keyspace")]
     new_name: Option<String>,
-    /// The admin port or socket, for creating keyspaces and users [env: RONDO_ADMIN] [default: that of the node at --addr]
+    /// The admin port or socket, for creating keyspaces and users [env: RONDO_ADMIN] [default: that of the node at
+    /// --addr]
     #[arg(long, value_name = "ADDR", value_parser = parse_address)]
     admin_port: Option<AdminAddress>,
-    /// Build this data directory instead of putting through the ring
+    /// Build this data directory instead of writing to a running cluster
     #[arg(long, value_name = "DIR", conflicts_with_all = ["with", "existing", "fit", "cluster", "keyspace", "admin_port"])]
     to_data: Option<PathBuf>,
-    /// The node's name, as a check that it is the backup's [default: the backup's]
+    /// The node's name, which must match the backup [default: the backup's]
     #[arg(long, requires = "to_data")]
     name: Option<String>,
     /// Shards of the data directory [default: as many as were backed up]
@@ -103,7 +104,7 @@ pub(crate) struct RestoreArguments {
     target: Target,
 }
 
-/// Restores.
+/// Runs `rondo backup restore`.
 pub(crate) fn restore(arguments: &RestoreArguments) -> Outcome {
     allow_many_files();
     let keyring = arguments.key.keyring()?;
@@ -159,14 +160,15 @@ impl RestoreArguments {
     }
 }
 
-/// All files of all backups are read side by side: there may be thousands.
+/// Raises the limit on open files: all files of all backups are open at once, and there may be thousands.
 fn allow_many_files() {
     let limit = getrlimit(Resource::Nofile);
-    // With fewer it may do, too.
+    // Ignore a failure: the current limit may suffice.
     let _ = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit });
 }
 
-/// One, or all that one order has made. A member's part that cannot be used is left out: its replicas may have the keys.
+/// Resolves `id` to one chain, or to one per member for a cluster backup. Skips a member's part that is unusable,
+/// because other replicas may have its keys.
 fn chains(place: &Path, keyring: &Keyring, id: &str) -> Result<Vec<Chain>, Failure> {
     let repository = Repository::open(location_of(place)?.open()?, keyring)?;
     let common = CommonBackup::find(&repository, id)?;
@@ -189,7 +191,7 @@ fn chains(place: &Path, keyring: &Keyring, id: &str) -> Result<Vec<Chain>, Failu
     Ok(chains)
 }
 
-/// The one for a data directory.
+/// Selects the chain from which a data directory is built.
 fn chain_of_node<'a>(chains: &'a [Chain], name: Option<&str>) -> Result<&'a Chain, Failure> {
     if let [chain] = chains {
         return Ok(chain);

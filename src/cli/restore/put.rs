@@ -3,8 +3,8 @@
 //! ```text
 //! read ──group──► get ──► put what is missing ──► get again what is uncertain
 //! ```
-//! Every round begins with a get, so that a put with an unknown outcome is not repeated if it succeeded, and an interrupted restore can
-//! run again.
+//! Every round begins with a get, so that a put with an unknown outcome is not repeated if it succeeded, and an
+//! interrupted restore can run again.
 
 use std::collections::{HashSet, VecDeque};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -27,7 +27,7 @@ use crate::cli::{Exit, Failure, Outcome, bar_of, eprint_line};
 use crate::jobs::cover::judge;
 use crate::limits::{RESTORE_END_TOLERANCE, RESTORE_GROUPS_AT_ONCE, RESTORE_PAUSE, RESTORE_ROUNDS_MAX};
 
-/// Restores through the ring and reports.
+/// Restores the backups through the ring, and prints the result.
 pub(super) fn restore(
     client: Client,
     chains: &[Chain],
@@ -55,7 +55,7 @@ pub(super) fn restore(
     report(&worker.groups().tally, &coverage, target.json)
 }
 
-/// Puts groups; several threads do the same.
+/// Puts groups of keys. Several workers run concurrently.
 struct Worker {
     client: Client,
     keyspaces: Keyspaces,
@@ -64,34 +64,34 @@ struct Worker {
     timeout: Duration,
 }
 
-/// What is to be done about a key.
+/// The action that a key needs.
 #[derive(Clone, PartialEq, Eq, Debug)]
 enum Action {
-    /// These are to be put, one after the other.
+    /// Run these puts in order.
     Put(Vec<Operation>),
     Nothing,
-    /// Something else is there, and stays.
+    /// The key has another value, which is kept.
     LeaveAlone,
     /// All its values have expired since they were read.
     Expired,
 }
 
-/// What to do about a key of `keyspace` under which `found` was seen. After a put by this restore the ends of the values are not compared:
-/// they may be a little later.
+/// Chooses the action for a key whose get returned `found`. After a put by this restore, expiry times are not compared,
+/// because the stored ones may be slightly later.
 fn action_for(restored: &Restored, found: &Get, keyspace: &Keyspace, existing: Existing, put_before: bool) -> Action {
     let now = now();
     let alive: Vec<_> = restored.values.iter().filter(|(_, expiry)| expiry.is_none_or(|expiry| now < expiry)).collect();
     let Some(latest) = alive.len().checked_sub(1) else { return Action::Expired };
     let wanted = match keyspace.policy {
-        // Of several only the latest would stay.
+        // These policies keep only the latest value.
         ConflictPolicy::Lww | ConflictPolicy::Register => &alive[latest..],
         ConflictPolicy::Siblings => &alive[..],
     };
-    // Without a time the keyspace's default would hold.
+    // Always set a TTL; otherwise the keyspace's default would apply.
     let ttl = |expiry: Option<Hlc>| left(expiry, now).min(keyspace.ttl_max.unwrap_or(Duration::MAX));
     let put = |(value, expiry): &(Bytes, Option<Hlc>)| {
         let put = Operation::put(Bytes::copy_from_slice(restored.key.key()), value.clone()).ttl(ttl(*expiry));
-        // A register that somebody else has changed since the look is not replaced.
+        // The context prevents overwriting a register that another client has changed since the get.
         if keyspace.policy == ConflictPolicy::Register { put.seen(found.context.clone()) } else { put }
     };
     let has_others = found.values.iter().any(|value| !wanted.iter().any(|(known, _)| known == value));
@@ -103,7 +103,7 @@ fn action_for(restored: &Restored, found: &Get, keyspace: &Keyspace, existing: E
         _ if !has_others && !has_other_end => Action::Put(missing.into_iter().map(|value| put(value)).collect()),
         Existing::Skip => Action::LeaveAlone,
         Existing::Overwrite => {
-            // The first replaces everything that was seen, the others stand beside it.
+            // The first put replaces all versions that the get returned; the others become its siblings.
             let mut puts: Vec<Operation> = wanted.iter().map(|value| put(value)).collect();
             puts[0] = puts[0].clone().seen(found.context.clone());
             Action::Put(puts)
@@ -111,7 +111,7 @@ fn action_for(restored: &Restored, found: &Get, keyspace: &Keyspace, existing: E
     }
 }
 
-/// Does a value that is to stay for `left` expire when the cluster says, as far as clocks can tell?
+/// True if the remaining TTL `left` matches `expires_at`, within the tolerance for clock skew.
 fn is_same_end(left: Duration, expires_at: Option<SystemTime>) -> bool {
     let found = expires_at.map_or(Duration::MAX, |at| at.duration_since(SystemTime::now()).unwrap_or_default());
     left.abs_diff(found) <= RESTORE_END_TOLERANCE
@@ -122,7 +122,7 @@ impl Worker {
         self.groups.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Puts groups until there are no more. What one cannot get over ends all.
+    /// Puts groups until none are left. A fatal error in one worker stops all workers.
     fn work(&self) -> Result<(), Failure> {
         loop {
             let keys = self.groups().next();
@@ -139,7 +139,7 @@ impl Worker {
     fn restore(&self, keys: Vec<Restored>) -> Result<Tally, Failure> {
         let name = keys[0].key.keyspace();
         let Some(keyspace) = self.keyspaces.get(name) else {
-            // The check has told of those that backups describe; the others had been dropped.
+            // The earlier check reported missing keyspaces that the backups describe. Any others had been dropped.
             return Ok(Tally { deleted: keys.len() as u64, ..Tally::default() });
         };
         let options = Options::new().keyspace(name).timeout(self.timeout);
@@ -155,7 +155,7 @@ impl Worker {
         Ok(work.tally)
     }
 
-    /// One look at what is left, and one put of what is missing.
+    /// Runs one round: gets the remaining keys, and puts the missing values.
     fn round(&self, work: &mut Work, keyspace: &Keyspace, options: &Options) -> Result<(), Failure> {
         let keys = core::mem::take(&mut work.left);
         let gets = keys.iter().map(|restored| Operation::get(Bytes::copy_from_slice(restored.key.key()))).collect();
@@ -186,7 +186,7 @@ impl Worker {
         self.put(work, puts, options)
     }
 
-    /// The n-th values of all keys at once, then the next ones: two puts of one key never travel together.
+    /// Puts the first value of every key, then the second, and so on, so that two puts of one key are never concurrent.
     fn put(&self, work: &mut Work, mut puts: VecDeque<Puts>, options: &Options) -> Result<(), Failure> {
         while !puts.is_empty() {
             let (mut going, mut operations) = (Vec::new(), Vec::new());
@@ -223,7 +223,7 @@ struct Work {
 }
 
 impl Work {
-    /// A key that got no good answer: once more, or counted, or the end of everything.
+    /// Handles the error of one key: retries it, counts it as failed, or aborts the restore.
     fn fail(&mut self, restored: Restored, error: &Error) -> Result<(), Failure> {
         if let Error::Refused { refusal: Refusal::UnknownKeyspace, .. } = error {
             let name = restored.key.keyspace().escape_ascii();
@@ -246,7 +246,7 @@ mod tests {
     use super::*;
     use rondo_protocol::ring::ObjectKey;
 
-    /// A value and, if it expires, in how many seconds.
+    /// A value and its optional TTL in seconds.
     type Value = (&'static str, Option<u64>);
 
     fn check_ends(keyspace: &Keyspace, wanted: &[Value], found: &[Value], existing: Existing) -> String {

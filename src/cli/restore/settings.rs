@@ -1,5 +1,5 @@
-//! Restores what a cluster has beside its keys: keyspaces before the keys, and users and authorities after them, so that no program logs
-//! in to a cluster that is half restored.
+//! Restores the settings of a cluster. Keyspaces are restored before the keys; users and certificate authorities after
+//! them, so that no program logs in to a half-restored cluster.
 
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ use crate::cli::{Exit, Failure, Fields, Target, eprint_line};
 use crate::config::keyspaces::{parse_policy, with_defaults};
 use crate::http_server::USERS_PATH;
 
-/// Users in one order. Each has at most 5 KiB, and an order 16 KiB in base64.
+/// Users per admin request. A user takes at most 5 KiB, and a request at most 16 KiB in base64.
 const USERS_AT_ONCE: usize = 2;
 
 /// The settings of the newest of several backups.
@@ -32,10 +32,10 @@ pub(super) struct Settings {
     cluster_id: u128,
 }
 
-/// The cluster that is restored.
+/// The cluster to restore into.
 pub(super) struct Destination {
     admin: AdminAddress,
-    /// It is not the cluster of the backup, or has none of its users yet.
+    /// True if this is not the cluster of the backup, or has none of the backup's users yet.
     is_new: bool,
 }
 
@@ -66,7 +66,7 @@ impl Settings {
         })
     }
 
-    /// Says what a restore of keys alone leaves out.
+    /// Prints a note that a restore of only the keys omits the users.
     pub(super) fn mention_users(&self) {
         let users = self.saved.access.users.len();
         if 0 < users {
@@ -97,7 +97,8 @@ impl Destination {
             .try_for_each(|keyspace| restore_keyspace(&self.admin, keyspace.clone(), replaces))
     }
 
-    /// Connects with the login of the environment. If the cluster does not let that in, it gets a user for the restore.
+    /// Connects with the login from the environment. If the cluster rejects it, creates a temporary user for the
+    /// restore.
     pub(super) fn connect(&self, target: &Target) -> Result<Client, Failure> {
         let is_closed =
             || http_client::get_json(&self.admin, USERS_PATH).is_ok_and(|users| users["anonymous"] == false);
@@ -108,11 +109,11 @@ impl Destination {
     }
 
     fn temporary_login(&self) -> Result<Login, Failure> {
-        // An interrupted restore may have left it.
+        // An interrupted restore may have left the user behind.
         http_client::post(&self.admin, USERS_PATH, &json!({ "do": "remove", "name": RESTORE_USER }))?;
         let order = json!({ "do": "create", "name": RESTORE_USER, "write": [ALL_KEYSPACES] });
         let created = http_client::order(&self.admin, USERS_PATH, &order)?;
-        // Nodes with a certificate of their own are known by the file of the environment.
+        // Nodes with their own certificates are verified against the CA file named in the environment.
         let own = std::env::var_os("RONDO_CACERT").and_then(|path| std::fs::read_to_string(path).ok());
         let pem = http_client::get(&self.admin, "/admin/ca")?.body + &own.unwrap_or_default();
         Login::new(RESTORE_USER, created.text("password"))
@@ -120,7 +121,8 @@ impl Destination {
             .map_err(|error| Failure::new(Exit::Failed, error))
     }
 
-    /// Adds the missing users. The authorities come last, because this command may know the nodes by the present ones.
+    /// Adds the missing users. The certificate authorities come last, because this command may need the current ones to
+    /// verify the nodes.
     pub(super) fn restore_access(&self, settings: &Settings) -> Result<(), Failure> {
         let Access { allows_anonymous, users, authorities } = &settings.saved.access;
         let send = |access, is_last| {

@@ -1,7 +1,8 @@
-//! Builds a data directory inside its final place, which may be a mount point whose parent this user cannot write.
+//! Builds a data directory inside its final location, which may be a mount point whose parent this user cannot write.
 //!
-//! The files are made in `DATA/.restoring` and then moved up, the identity last. A node refuses a directory that has files but no identity,
-//! so an interrupted restore leaves nothing that it would start on, and the next restore removes what is left.
+//! The files are made in `DATA/.restoring` and then moved up, the identity last. A node refuses a directory that has
+//! files but no identity, so an interrupted restore leaves nothing that it would start on, and the next restore removes
+//! what is left.
 
 use std::ffi::OsString;
 use std::fs::{self, DirBuilder, File};
@@ -12,7 +13,7 @@ use std::path::{Path, PathBuf};
 use rondo_storage::backup::BackupError;
 
 const STAGING: &str = ".restoring";
-/// Lists the entries that are being moved up.
+/// The file that lists the entries being moved up.
 const MOVED: &str = "moved";
 const IDENTITY: &str = "identity";
 /// Every ext4 file system has it at its root.
@@ -23,7 +24,7 @@ pub(super) struct Staging {
 }
 
 impl Staging {
-    /// Accepts only a directory that is missing or empty, or has what an interrupted restore left.
+    /// Starts staging. The directory must be missing, empty, or contain only the remains of an interrupted restore.
     pub(super) fn begin(data: &Path) -> Result<Staging, BackupError> {
         DirBuilder::new().mode(0o700).recursive(true).create(data).map_err(BackupError::io("create", data))?;
         let staging = Staging { data: data.to_owned() };
@@ -44,7 +45,7 @@ impl Staging {
         Ok(staging)
     }
 
-    /// Where the files are made.
+    /// The staging directory.
     pub(super) fn path(&self) -> PathBuf {
         self.data.join(STAGING)
     }
@@ -72,7 +73,7 @@ impl Staging {
         }
         fs::remove_dir_all(&staging)?;
         let parent = self.data.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
-        // A parent that this user cannot open has not got a new entry.
+        // If this user cannot open the parent, the restore has added no entry to it.
         File::open(parent).map_or(Ok(()), |parent| parent.sync_all())
     }
 }
@@ -85,7 +86,7 @@ fn names_in(directory: &Path) -> io::Result<Vec<OsString>> {
     fs::read_dir(directory)?.map(|entry| Ok(entry?.file_name())).collect()
 }
 
-/// Gives a tree to the node's user.
+/// Changes the owner of a directory tree to the node's user.
 fn give(path: &Path, uid: u32, gid: u32) -> io::Result<()> {
     if fs::symlink_metadata(path)?.is_dir() {
         names_in(path)?.iter().try_for_each(|name| give(&path.join(name), uid, gid))?;

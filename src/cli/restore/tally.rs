@@ -8,36 +8,36 @@ use crate::cli::{Exit, Outcome, eprint_line, show};
 use crate::jobs::cover::Coverage;
 use crate::limits::RESTORE_TROUBLES_NAMED;
 
-/// How many keys came to which end.
+/// The number of keys for each outcome.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct Tally {
-    /// Put, durable as the keyspace asks.
+    /// Written with the durability that the keyspace requires.
     pub(super) restored: u64,
-    /// The cluster held exactly this already.
+    /// The cluster already had the same values.
     pub(super) already: u64,
-    /// The cluster held something else, which stayed.
+    /// The cluster had other values, which were kept.
     pub(super) left_alone: u64,
     /// Deleted when the backup was made, or expired since.
     pub(super) deleted: u64,
-    /// Neither put nor known to be there.
+    /// Not written, and not known to exist.
     pub(super) refused: u64,
-    /// No objects: the backup is as it was written, but not what was written.
+    /// The backup is intact, but the record is not a valid object.
     pub(super) undecodable: u64,
-    /// The first of the last two.
+    /// Descriptions of the first refused or undecodable keys.
     pub(super) troubles: Vec<String>,
-    /// What the backup itself has lost.
+    /// The losses in the backup itself.
     pub(super) lost: Losses,
 }
 
 impl Tally {
-    /// Names a key that could not be restored, if there is room for another.
+    /// Records a key that could not be restored, unless the list is full.
     pub(super) fn name(&mut self, trouble: String) {
         if self.troubles.len() < RESTORE_TROUBLES_NAMED {
             self.troubles.push(trouble);
         }
     }
 
-    /// Adds what became of a group; only the reader of the backup knows what that has lost.
+    /// Adds the counts of a group. Losses are not added: only the reader of the backup knows them.
     pub(super) fn add(&mut self, other: Tally) {
         self.restored += other.restored;
         self.already += other.already;
@@ -49,7 +49,7 @@ impl Tally {
     }
 }
 
-/// Tells it, and how the command ends.
+/// Prints the tally, and returns the exit code.
 pub(super) fn report(tally: &Tally, coverage: &Coverage, is_json: bool) -> Outcome {
     let Tally { restored, already, left_alone, deleted, refused, undecodable, troubles, lost } = tally;
     let object = json!({
