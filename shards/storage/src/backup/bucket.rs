@@ -1,7 +1,7 @@
 //! Object storage, and its objects as files that are read at any offset or written once.
 //!
-//! A run is written from its second page to its end, and then its first page. An upload therefore keeps its first part in memory until
-//! the end, beside the part that is being filled.
+//! A run is written from its second page to its end, and then its first page. An upload therefore keeps its first part
+//! in memory until the end, beside the part that is being filled.
 
 use crate::disk::RawFile;
 use crate::limits::{BUCKET_PART_BYTES, BUCKET_RUN_BYTES_MAX, PAGE_BYTES};
@@ -11,17 +11,18 @@ use core::ops::Range;
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// Bytes that are fetched when an object is opened: the head of an encrypted file, a run's first page, or most manifests.
+/// Bytes that are fetched when an object is opened: the head of an encrypted file, a run's first page, or most
+/// manifests.
 const START_BYTES: u64 = 16 * PAGE_BYTES as u64;
 
-/// The objects below one prefix of a bucket. Names are relative to it, with `/` between their parts. All calls block, and repeat
-/// requests that fail for a short time. A missing object is `NotFound`.
+/// The objects below one prefix of a bucket. Names are relative to it, with `/` between their parts. All calls block,
+/// and repeat requests that fail for a short time. A missing object is `NotFound`.
 pub trait Bucket: Debug + Send + Sync {
     /// The location for messages. It contains no secret.
     fn url(&self) -> &str;
     /// The objects and prefixes directly below `prefix`; `""` is the root.
     fn list(&self, prefix: &str) -> io::Result<Vec<ListedFile>>;
-    /// Those of these bytes that the object has, and its length.
+    /// Returns the part of `range` that exists, and the object's length.
     fn read(&self, name: &str, range: Range<u64>) -> io::Result<(Bytes, u64)>;
     /// Creates or replaces an object atomically.
     fn write(&self, name: &str, bytes: Bytes) -> io::Result<()>;

@@ -1,4 +1,4 @@
-//! A backup with the ones that it is an increment of.
+//! A backup and the chain of its parents.
 
 use super::disk::BackupDisk;
 use super::error::BackupError;
@@ -57,10 +57,11 @@ impl Chain {
         self.links.last().expect("a chain has at least one backup")
     }
 
-    /// Why no increment should rest on this chain. `seed` selects the files that are verified if they are many.
+    /// Returns the reason why this chain should not be the parent of an increment, if any. If there are many files,
+    /// `seed` selects the sample to verify.
     ///
     /// # Errors
-    /// The medium cannot be read at present.
+    /// The medium cannot currently be read.
     pub fn why_no_increment(&self, seed: u64) -> Result<Option<String>, BackupError> {
         let encrypts = self.repository.keyring().encrypts();
         if encrypts && self.keys.contains(&Wrapped::Plain) {
@@ -103,7 +104,7 @@ impl Chain {
         BackupDisk::new(self.repository.medium(), &link.id, self.repository.keyring())
     }
 
-    /// The runs that all its backups have of a shard, the oldest first.
+    /// The runs of a shard in all backups of the chain, oldest first.
     pub(super) fn runs(&self, shard: u16) -> Result<Vec<Source<BackupDisk>>, BackupError> {
         let mut runs = Vec::new();
         for link in &self.links {
@@ -127,7 +128,7 @@ fn unusable(id: &str, what: &str) -> BackupError {
     BackupError::unfit(format!("backup {id} cannot be used: {what}"))
 }
 
-/// Does `child` begin where `parent` ends?
+/// Checks that `child` begins where `parent` ends.
 pub(super) fn check_link(parent: &BackupManifest, child: &BackupManifest) -> Result<(), BackupError> {
     let refuse = |what: String| Err(unusable(&child.id, &what));
     let face = |of: &BackupManifest| (of.cluster.clone(), of.node.clone(), of.vnode_bits, of.shards.len());

@@ -1,7 +1,7 @@
-//! Copies a shard that may be running: what its runs hold now, merged into runs of the backup.
+//! Copies a shard, which may be running, by merging its current runs into the runs of the backup.
 //!
-//! A merge and not a copy of files: an increment then holds what was written since and no more, however much was merged meanwhile, a
-//! keyspace can be had alone, and every object that is copied was read and checked.
+//! Merging has three advantages over copying files: an increment holds only new writes, however much was compacted
+//! meanwhile; a single keyspace can be backed up; and every copied object is verified.
 
 use super::chain::Chain;
 use super::error::BackupError;
@@ -23,11 +23,11 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-/// What the store of a shard holds at one moment. It stays readable whatever the shard writes, merges and removes afterwards.
+/// A snapshot of a shard's store. It stays readable while the shard writes, compacts and removes files.
 pub struct ShardSnapshot(Vec<Source<StdDisk>>);
 
 impl ShardSnapshot {
-    /// That of the shard in `shard_path`, which may be running.
+    /// Takes a snapshot of the shard in `shard_path`, which may be running.
     pub fn take(shard: u16, shard_path: &Path, keyring: &Keyring) -> Result<ShardSnapshot, BackupError> {
         let runs = StdDisk::open(shard_path.join(STORE_DIR), keyring).and_then(|disk| look(&disk));
         runs.map(ShardSnapshot).map_err(|error| BackupError::Store { shard, what: error.to_string() })
@@ -35,8 +35,10 @@ impl ShardSnapshot {
 }
 
 /// Copies a shard into the directory `to`: all records that `parents` lack and whose routed keys begin with `prefix`.
-/// `part` says what is known before; what its wounds cast doubt on is left out. What `parents` have, and the shard has forgotten that it
-/// ever was, is noted as removed. What comes out is durable. Blocks.
+///
+/// `part` holds the metadata known in advance; records that its wounds may have superseded are omitted. Keys that
+/// `parents` have and whose tombstones the shard has purged are recorded as removed. Blocks until the result is
+/// durable.
 pub fn copy_shard(
     snapshot: &ShardSnapshot,
     part: ShardPart,
@@ -67,11 +69,11 @@ pub(crate) struct CopyTarget<'a, D: RunDisk> {
     /// The path of `disk`, for messages.
     pub(crate) path: &'a Path,
     pub(crate) run_bytes_max: u64,
-    /// Gets each file when it is closed.
+    /// Called for each file after it is closed.
     pub(crate) on_file: &'a dyn Fn(&mut RunFile) -> Result<(), BackupError>,
 }
 
-/// The same on any disk. `on_key` gets the token of each key, and the bytes that are copied of it.
+/// Copies the records of a store on any disk. `on_key` receives the token and the copied bytes of each key.
 pub(crate) fn copy_records<S: RunDisk, D: RunDisk>(
     store: Vec<Source<S>>,
     parents: Vec<Source<D>>,
@@ -123,12 +125,13 @@ pub(crate) fn copy_records<S: RunDisk, D: RunDisk>(
 struct Known<D: RunDisk> {
     merged: Merged<D>,
     next: Option<Newest>,
-    /// Their entry of the key that was passed last.
+    /// The parents' entry for the most recently visited key.
     same: Option<Newest>,
 }
 
 impl<D: RunDisk> Known<D> {
-    /// The next one that comes before `key`, which is the next that the shard has: it was deleted, and the delete is forgotten.
+    /// Returns the next key of the parents before `key`, which is the shard's next key. Such a key was deleted, and its
+    /// tombstone purged.
     fn missing_before(&mut self, key: Option<&[u8]>) -> io::Result<Option<Bytes>> {
         while let Some(known) = self.next.take_if(|known| key.is_none_or(|key| &known.key[..] <= key)) {
             self.next = self.merged.next()?;
@@ -140,8 +143,8 @@ impl<D: RunDisk> Known<D> {
         self.merged.none_missing().map(|()| None)
     }
 
-    /// True if the parents have this record. Its number alone cannot tell: all objects of a bulk fill have the number 0, and an
-    /// unfinished parent lacks records of any number.
+    /// True if the parents have this record. Its number alone cannot tell: all objects of a bulk fill have the number
+    /// 0, and an unfinished parent lacks records of any number.
     fn has(&self, record: &Newest) -> bool {
         if record.entry.spot.kind == Kind::Removed {
             return !self
@@ -156,7 +159,7 @@ impl<D: RunDisk> Known<D> {
     }
 }
 
-/// The runs of a shard's part, one after the other on the ring.
+/// The runs of a shard's part, in ring order.
 struct Files<'a, D: RunDisk> {
     to: &'a CopyTarget<'a, D>,
     part: &'a ShardPart,
@@ -165,7 +168,7 @@ struct Files<'a, D: RunDisk> {
 }
 
 impl<D: RunDisk> Files<'_, D> {
-    /// Has `write` append the record of `key`.
+    /// Appends the record of `key` by calling `write`.
     fn append(
         &mut self,
         key: &[u8],
@@ -193,7 +196,7 @@ impl<D: RunDisk> Files<'_, D> {
 
     fn finish(&mut self) -> Result<(), BackupError> {
         let Some((writer, mut file)) = self.writer.take() else { return Ok(()) };
-        // If the run before this one is lost, this tells how far it went.
+        // If the previous run is lost, this value records its extent.
         let since = if self.done.is_empty() { self.part.after } else { self.part.upto };
         writer
             .finish(Lsn(since), Lsn(self.part.upto))

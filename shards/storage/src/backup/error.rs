@@ -1,16 +1,16 @@
-//! Why a backup cannot be made, read or restored, each time with what to do about it.
+//! Errors of making, reading and restoring backups, each with a remedy.
 
 use crate::error::{DirectoryError, StorageError, is_unreadable};
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// Why something cannot be done with a backup. Nothing outside a backup's own unfinished directory was changed.
+/// The error of a backup operation. Nothing outside a backup's own unfinished directory was changed.
 #[derive(Debug, thiserror::Error)]
 pub enum BackupError {
-    /// The system refused, or it is not there, or not the one that was meant.
+    /// An I/O error, or a missing or wrong directory.
     #[error(transparent)]
     Directory(#[from] DirectoryError),
-    /// A file is not what was written.
+    /// A file is corrupt.
     #[error("{path} is damaged: {what}; use another backup, or a copy of the file", path = path.display())]
     Damaged { path: PathBuf, what: String },
     /// The job was cancelled, or the node stops.
@@ -19,7 +19,7 @@ pub enum BackupError {
     /// The store could not be read.
     #[error("the store of shard {shard} cannot be copied: {what}")]
     Store { shard: u16, what: String },
-    /// The backup that an increment goes on from is damaged. A full backup does not need it.
+    /// The parent of an increment is damaged. A full backup does not need it.
     #[error("its parent cannot be read: {0}")]
     Parent(String),
 }
@@ -35,7 +35,7 @@ impl BackupError {
         DirectoryError::Unfit(what).into()
     }
 
-    /// For an error in reading the file at `path`, which belongs to a parent.
+    /// Converts an error from reading `path`, a file of a parent backup.
     pub(super) fn of_parent(path: &Path, error: io::Error) -> BackupError {
         BackupError::io("read", path)(error).damage().map_or_else(|error| error, BackupError::Parent)
     }
@@ -45,10 +45,10 @@ impl BackupError {
         matches!(self, BackupError::Directory(DirectoryError::Io { source, .. }) if source.kind() == io::ErrorKind::NotFound)
     }
 
-    /// What is wrong with a file that is gone, changed, or not given back by its disk.
+    /// Describes the damage if a file is missing, corrupt or unreadable from its disk.
     ///
     /// # Errors
-    /// It is none of these: the system refused something else.
+    /// Returns any other error unchanged.
     pub(super) fn damage(self) -> Result<String, BackupError> {
         let BackupError::Directory(DirectoryError::Io { path, source, .. }) = &self else { return Err(self) };
         match source.kind() {
@@ -59,7 +59,7 @@ impl BackupError {
         }
     }
 
-    /// What a disk said whose paths begin at `directory`.
+    /// Converts the error of a disk whose paths are relative to `directory`.
     pub(super) fn within(directory: &Path) -> impl FnOnce(StorageError) -> BackupError {
         move |error| match error {
             StorageError::Damaged { path, what, .. } => BackupError::damaged(&directory.join(path), what),

@@ -1,4 +1,4 @@
-//! What a backup holds.
+//! The manifest, which describes the content of a backup.
 
 use super::bucket::ListedFile;
 use crate::checked_json::{CheckedJson, Fault};
@@ -9,50 +9,50 @@ use serde::{Deserialize, Serialize};
 pub(super) const MANIFEST: &str = "manifest";
 const FORMAT: CheckedJson = CheckedJson::new("backup", 3);
 
-/// What a backup is and what it holds.
+/// The metadata and the file list of a backup.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct BackupManifest {
-    /// Its name: the time in UTC, then the node. Names sort by time.
+    /// The name of the backup: the time in UTC, then the node. Names sort by time.
     pub id: String,
-    /// The backup that it is an increment of.
+    /// The parent, if this is an incremental backup.
     pub parent: Option<String>,
-    /// When it was begun, in seconds since 1970.
+    /// The start time, in seconds since 1970.
     pub created_unix: u64,
-    /// The cluster, in hexadecimal digits.
+    /// The cluster ID, in hexadecimal.
     pub cluster: String,
     pub node: String,
     /// The node's incarnation.
     pub incarnation: u32,
     /// b: the ring has 2^b virtual nodes.
     pub vnode_bits: u8,
-    /// The only keyspace in it; all of them if none is named.
+    /// The keyspace, if the backup is limited to one.
     pub keyspace: Option<String>,
     /// The keyspaces of the cluster when it was made.
     pub keyspaces: Vec<KeyspaceRule>,
-    /// What it has of each shard.
+    /// The part of each shard.
     pub shards: Vec<ShardPart>,
-    /// What the cluster looked like when it was made; not known of backups of older versions.
+    /// The topology at the time of the backup. Backups of older versions lack it.
     #[serde(skip)]
     pub cover: Option<Cover>,
 }
 
-/// What the cluster looked like when a backup was made: it tells which keys the node was to have.
+/// The topology at the time of a backup. It determines which keys the node should hold.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Cover {
-    /// The backup of the whole cluster that this one is a part of: the time when it was ordered.
+    /// The name of the cluster backup that this backup is part of: the time at which it was requested.
     pub common: Option<String>,
     /// The epoch of the cluster.
     pub epoch: u64,
     /// The members, sorted by name.
     pub members: Vec<CoverMember>,
-    /// For each virtual node the place of its owner among the members: with the racks it tells who its replicas are.
+    /// For each virtual node, the index of its owner in the members. With the racks, this determines its replicas.
     pub owners: Vec<u16>,
     pub keyspaces: Vec<CoverKeyspace>,
     /// The backup includes the objects of bulk fills. Version 0.1.0 left them out.
     #[serde(default)]
     pub has_filled_keys: bool,
-    /// The backup has only the files that were finished when it was interrupted, or so far.
+    /// True if the backup is in progress or was interrupted. It has only the files finished so far.
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     pub is_unfinished: bool,
     /// The keyspaces, users and authorities of the cluster, in base64. Opaque here.
@@ -65,32 +65,32 @@ pub struct Cover {
 pub struct CoverMember {
     pub name: String,
     pub rack: String,
-    /// It was given up for good, so that its copies do not count.
+    /// True if the member was written off, so that its copies do not count.
     #[serde(default)]
     pub is_written_off: bool,
 }
 
-/// What is true of the keys of a keyspace.
+/// The replication and TTL settings of a keyspace.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct CoverKeyspace {
     pub name: String,
     /// How many nodes keep each key.
     pub replicas: u8,
-    /// How many of them a write waits for that does not say.
+    /// The default number of replicas that a write waits for.
     pub write: u8,
-    /// How long a value stays whose writer does not say, in milliseconds; `None`: as long as it may.
+    /// The default TTL in milliseconds; `None` means the maximum.
     #[serde(default)]
     pub ttl_millis: Option<u64>,
-    /// The longest time that a value may stay, in milliseconds; `None`: for ever.
+    /// The maximum TTL in milliseconds; `None` means unlimited.
     #[serde(default)]
     pub ttl_max_millis: Option<u64>,
 }
 
-/// The entry among the keyspaces that holds the [`Cover`], as JSON in place of the policy. No keyspace is called so, and version 3 has no
-/// other field that its first readers would let pass.
+/// The name of the pseudo-keyspace whose policy field holds the [`Cover`] as JSON. No real keyspace has this name.
+/// Version 3 has no other field that its first readers would tolerate.
 const COVER: &str = "";
 
-/// A keyspace and how its concurrent versions meet.
+/// A keyspace and its conflict policy.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct KeyspaceRule {
@@ -105,15 +105,15 @@ pub struct ShardPart {
     pub shard: u16,
     /// The lineage of its record numbers.
     pub lineage: u64,
-    /// All records up to this one are in the backup, its parents counted.
+    /// The backup and its parents hold all records up to this one.
     pub upto: u64,
-    /// It holds records past this one: 0 for all, the parent's `upto` for an increment.
+    /// The backup holds the records after this one: 0 for a full backup, the parent's `upto` for an increment.
     pub after: u64,
-    /// The largest clock bound up to there.
+    /// The largest clock bound up to `upto`.
     pub hlc_bound: u64,
-    /// Its files, one after the other on the ring.
+    /// The files, in ring order.
     pub runs: Vec<RunFile>,
-    /// What the shard had lost before, and what could not be read when it was made.
+    /// The shard's earlier losses, and the ranges that were unreadable during the backup.
     pub wounds: Wounds,
 }
 
@@ -123,17 +123,17 @@ pub struct ShardPart {
 pub struct RunFile {
     pub name: String,
     pub bytes: u64,
-    /// CRC-32C of all of it.
+    /// CRC-32C of the whole file.
     pub crc32c: u32,
     pub records: u64,
-    /// The token of the first one, and that of the last.
+    /// The token of the first record.
     pub from: u128,
-    /// See `from`.
+    /// The token of the last record.
     pub to: u128,
 }
 
 impl RunFile {
-    /// How the file at `place` of a shard's part is called.
+    /// The name of the file with the index `place` in a shard's part.
     pub(super) fn name(shard: u16, place: usize) -> String {
         format!("shard-{shard:03}-{place:04}.run")
     }
@@ -144,7 +144,7 @@ impl BackupManifest {
         u128::from_str_radix(&self.cluster, 16).ok()
     }
 
-    /// All its files of records.
+    /// The run files of all shards.
     pub(super) fn runs(&self) -> impl Iterator<Item = &RunFile> {
         self.shards.iter().flat_map(|part| &part.runs)
     }
@@ -158,7 +158,7 @@ impl BackupManifest {
         self.runs().map(|file| file.bytes).sum()
     }
 
-    /// Is something missing that the node held? Says what.
+    /// Describes the data of the node that is missing from the backup.
     pub fn losses(&self) -> Vec<String> {
         let of_shard = |part: &ShardPart| {
             let is_object = |wound: &&Wound| wound.from == wound.to && wound.cause == WoundCause::StoreRot;
@@ -201,13 +201,13 @@ impl BackupManifest {
     pub(crate) fn decode(bytes: &[u8]) -> Result<BackupManifest, Fault> {
         let mut manifest: BackupManifest = FORMAT.decode(bytes)?;
         let cover = manifest.keyspaces.extract_if(.., |rule| rule.name == COVER).last();
-        // The checksum is right, so one that cannot be read is of a later version: then it is not known.
+        // The checksum is valid, so a cover that does not parse is from a later version. Treat it as unknown.
         manifest.cover = cover.and_then(|cover| serde_json::from_str(&cover.policy).ok());
         manifest.check().map_err(Fault::Bad)?;
         Ok(manifest)
     }
 
-    /// What a checksum cannot know: that names stay inside the directory, and numbers are numbers.
+    /// Validates what a checksum cannot: that file names stay inside the directory, and that numbers are valid.
     fn check(&self) -> Result<(), String> {
         if self.cluster_id().is_none() || !(1..=16).contains(&self.vnode_bits) {
             return Err("its cluster or vnode bits are invalid".to_owned());

@@ -5,7 +5,8 @@
 //! Chain::resolve ─► ChainReader: each key's newest record, in ring order ─► the ring of a cluster
 //!                └► place: the same runs in a data directory
 //! ```
-//! Knows bytes, not objects: what a record means, and how two nodes' records of one key meet, is the restorer's affair.
+//! This module treats records as bytes. The caller decodes them, and merges the records that several nodes have for one
+//! key.
 
 mod bucket;
 mod chain;

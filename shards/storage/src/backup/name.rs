@@ -1,11 +1,11 @@
-//! The names of backups: a time in UTC, which sorts, and a node.
+//! The names of backups: a sortable UTC time and a node name.
 
 /// The name of a backup that a node begins now. Names of one node sort by time.
 pub fn backup_id(unix_millis: u64, node: &str) -> String {
     format!("{}-{node}", common_name(unix_millis))
 }
 
-/// The name of a backup of the whole cluster that is ordered now.
+/// The name of a cluster backup that is requested at this time.
 pub fn common_name(unix_millis: u64) -> String {
     let (seconds, millis) = (unix_millis / 1000, unix_millis % 1000);
     let (days, of_day) = (seconds / 86_400, seconds % 86_400);
@@ -14,7 +14,8 @@ pub fn common_name(unix_millis: u64) -> String {
     format!("{year:04}{month:02}{day:02}T{hour:02}{minute:02}{second:02}.{millis:03}Z")
 }
 
-/// The date of a day since 1970-01-01, in the Gregorian calendar. Years begin in March here, so that the odd day comes last.
+/// Converts days since 1970-01-01 to a Gregorian date. The computation starts years in March, so that the leap day
+/// comes last.
 fn civil(days: u64) -> (u64, u64, u64) {
     let days = days + 719_468;
     let (era, of_era) = (days / 146_097, days % 146_097);
@@ -26,14 +27,14 @@ fn civil(days: u64) -> (u64, u64, u64) {
     (era * 400 + year_of_era + u64::from(month <= 2), month, day)
 }
 
-/// `20261125T195117.123Z-NODE`: nothing that leads out of a directory.
+/// True for a name like `20261125T195117.123Z-NODE`. Such a name cannot escape a directory.
 pub(super) fn is_id(name: &str) -> bool {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
     let (Some(node), Some((time, _))) = (node_of(name), name.split_once("Z-")) else { return false };
     time.len() == 19 && time.as_bytes()[8] == b'T' && !node.is_empty() && name.bytes().all(is_plain)
 }
 
-/// The node that a backup is of, by its name.
+/// Extracts the node from the name of a backup.
 pub fn node_of(id: &str) -> Option<&str> {
     id.split_once("Z-").map(|(_, node)| node)
 }

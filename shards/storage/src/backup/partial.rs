@@ -1,8 +1,8 @@
 //! A backup that is being written.
 //!
-//! In a directory it has the name `ID.partial` until it is whole. A bucket cannot rename, so there the manifest comes last. After each
-//! finished file, a manifest that is marked as unfinished lists the files so far: the next backup can use them as a parent, and copies
-//! only what they lack.
+//! In a directory it has the name `ID.partial` until it is whole. A bucket cannot rename, so there the manifest comes
+//! last. After each finished file, a manifest that is marked as unfinished lists the files so far: the next backup can
+//! use them as a parent, and copies only what they lack.
 
 use super::disk::BackupDisk;
 use super::error::BackupError;
@@ -53,7 +53,7 @@ impl Partial {
         }
     }
 
-    /// Lets a later backup go on from this one if it is interrupted in a bucket. `manifest` has all shards, without files.
+    /// Lets a later backup resume this one if it is interrupted in a bucket. `manifest` has all shards, without files.
     pub fn make_resumable(&self, manifest: &BackupManifest) {
         let mut draft = manifest.clone();
         if let (Medium::Bucket(_), Some(cover)) = (self.repository.medium(), &mut draft.cover) {
@@ -74,7 +74,7 @@ impl Partial {
         self.write_manifest(draft)
     }
 
-    /// Makes it a backup. After an error it is discarded.
+    /// Completes the backup. After an error it is discarded.
     pub fn finish(self, manifest: &BackupManifest) -> Result<PathBuf, BackupError> {
         assert_eq!(manifest.id, self.id, "the manifest of another backup");
         let finished = self.publish(manifest);
@@ -107,7 +107,8 @@ impl Partial {
         written.map_err(BackupError::io("write", &self.path().join(MANIFEST)))
     }
 
-    /// Gives it up. In a directory its files are removed, which may be what a full disk needs. In a bucket they stay for the next backup.
+    /// Abandons the backup. In a directory its files are removed, which frees a full disk. In a bucket they are kept
+    /// for the next backup.
     pub fn discard(self) {
         if let Medium::Directory(_) = self.repository.medium()
             && let Err(error) = self.repository.medium().remove_all(&self.directory)

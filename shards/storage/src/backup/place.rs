@@ -1,4 +1,4 @@
-//! The runs of a chain become those of a data directory: stores that a node opens as its own. It builds their filters and fences.
+//! Installs the runs of a chain as the stores of a data directory. The node builds their filters and fences.
 
 use super::chain::Chain;
 use super::error::BackupError;
@@ -16,10 +16,11 @@ use crate::wounds::Wound;
 use std::fs::{self, File};
 use std::io::Write;
 
-/// Fills the shards of `directory`, which is new and has as many as were backed up. Record numbers go on where the backup ends, under
-/// a `lineage` that no other directory has. `progress` is told how many bytes were copied since the last time. Gives what is damaged.
+/// Fills the shards of `directory`, which must be new and have the backup's shard count. Record numbers continue from
+/// the end of the backup, under a unique `lineage`. `progress` receives the bytes copied since its last call. Returns
+/// the losses.
 ///
-/// What came after the backup has to come from the replicas: each shard knows that it lacks it, and what was damaged.
+/// Later writes must come from the replicas: each shard records that it lacks them, and any damaged ranges.
 pub fn place(
     chain: &Chain,
     directory: &NodeDir,
@@ -59,7 +60,7 @@ pub fn place(
         sync_directory(&store)?;
     }
     let mut reader = chain.read()?;
-    // What exactly it is takes a look at everything.
+    // Finding the exact losses requires a full scan.
     while is_damaged && reader.next_entry()?.is_some() {}
     let hlc_bound = chain.newest().shards.iter().map(|part| part.hlc_bound).max().unwrap_or(0);
     for (part, wounds) in chain.newest().shards.iter().zip(reader.wounds()) {
@@ -67,7 +68,7 @@ pub fn place(
         wounds.add(Wound::of_new_directory(unix_seconds()));
         let manifest = Manifest { hlc_bound, ..Manifest::new(shard, lineage ^ u64::from(shard), Lsn(part.upto)) };
         if is_damaged {
-            // The wounds say what the missing files held.
+            // The wounds already record the ranges of the missing files.
             let runs = open_runs(&directory.shard_path(shard), directory.keyring());
             let filled = runs.and_then(|mut runs| Ok(runs.forget_losses()?));
             filled.map_err(|error| BackupError::Store { shard, what: error.to_string() })?;

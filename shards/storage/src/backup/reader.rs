@@ -1,7 +1,7 @@
-//! A chain of backups read as one: the newest record of each key, in ring order, and what cannot be read on the way.
+//! Reads a chain of backups as one: returns the newest record of each key in ring order, and collects the losses.
 //!
-//! The runs of all backups of a chain stand side by side like those of a store. Where something of an increment is damaged its parents
-//! may hold an old version, or what was deleted since: such a record is withheld.
+//! The runs of all backups are merged like those of a store. Where an increment is damaged, its parents may hold a
+//! stale or since deleted record, so such records are withheld.
 
 use super::chain::Chain;
 use super::disk::BackupDisk;
@@ -18,27 +18,28 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-/// Goes through the records of a chain.
+/// Iterator over the records of a chain.
 pub struct ChainReader {
-    /// Of the newest backup.
+    /// The path of the newest backup.
     path: PathBuf,
     merged: Merged<BackupDisk>,
     /// The file of each run, by its number.
     files: Vec<PathBuf>,
     vnode_bits: u8,
-    /// Of each shard: what it had lost when the newest backup was made, and what is damaged here.
+    /// For each shard: its losses at the time of the newest backup, and the damage found in the chain.
     wounds: Vec<Wounds>,
     losses: Losses,
 }
 
-/// What is not in what was read, because the backup is damaged.
+/// The data that could not be read because the backup is damaged.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Losses {
-    /// Where, and how many records; neighbours become one if there are too many. Some of the keys may have a newer record that was read.
+    /// The lost ranges with their record counts; adjacent ones are merged if there are too many. Some of their keys may
+    /// have a newer record that was read.
     pub wounds: Wounds,
-    /// Records that are known to be lost. A wound that does not say how many comes on top.
+    /// The number of records known to be lost. Excludes wounds without a count.
     pub records: u64,
-    /// Keys that were left out: what could be read of them may be older than what was lost.
+    /// The number of keys omitted because their readable record may be older than a lost one.
     pub withheld: u64,
 }
 
@@ -47,7 +48,7 @@ impl Losses {
         self.wounds.is_empty() && self.withheld == 0
     }
 
-    /// Adds those of another chain.
+    /// Adds the losses of another chain.
     pub fn add(&mut self, other: &Losses) {
         self.wounds.extend(other.wounds.iter().cloned());
         self.records += other.records;
@@ -95,12 +96,12 @@ impl ChainReader {
         Ok(reader)
     }
 
-    /// What could not be read so far; all of it once [`ChainReader::next_entry`] has said `None`.
+    /// The losses found so far. Complete once [`ChainReader::next_entry`] has returned `None`.
     pub fn losses(&self) -> &Losses {
         &self.losses
     }
 
-    /// What is missing in each shard: what the node had lost, and what could not be read so far.
+    /// The wounds of each shard: the node's own losses, and the ranges found unreadable so far.
     pub(super) fn wounds(&self) -> &[Wounds] {
         &self.wounds
     }
@@ -115,10 +116,11 @@ impl ChainReader {
         usize::from(shard_of(token, self.vnode_bits, self.wounds.len() as u16))
     }
 
-    /// The next key's newest record that is not its removal; `None` at the end. Goes on behind what is damaged, and notes it.
+    /// Returns the newest record of the next key that is not removed; `None` at the end. Skips damaged ranges, and
+    /// records them.
     ///
     /// # Errors
-    /// The system refused.
+    /// An I/O error other than damage.
     pub fn next_entry(&mut self) -> Result<Option<ScanEntry>, BackupError> {
         loop {
             let newest = self.merged.next().map_err(BackupError::io("read", &self.path))?;

@@ -24,7 +24,7 @@ use std::fs::{self, DirBuilder};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
-/// Holds the cluster, in hexadecimal digits.
+/// The marker file, which holds the cluster ID in hexadecimal.
 const MARK: MirroredFile = MirroredFile { format: CheckedJson::new("repository", 2), growth_bytes: None };
 pub(super) const PARTIAL: &str = ".partial";
 
@@ -65,7 +65,7 @@ impl Listed {
 }
 
 impl Repository {
-    /// Opens a repository for writing. A place that is missing or empty becomes one.
+    /// Opens a repository for writing. Initialises a location that is missing or empty.
     pub fn create(medium: Medium, keyring: &Keyring, cluster_id: u128) -> Result<Repository, BackupError> {
         if let Medium::Directory(path) = &medium {
             create_dir(path, true)?;
@@ -221,7 +221,7 @@ impl Repository {
         Ok(None)
     }
 
-    /// Begins a backup, and removes what the last one of the same node has left without a manifest.
+    /// Begins a backup, and removes the files that the node's previous backup left without a manifest.
     pub fn begin(&self, id: &str, node: &str) -> Result<Partial, BackupError> {
         assert!(is_id(id), "{id:?} is not the name of a backup");
         let directories = self.directories_of(node)?;
@@ -238,7 +238,8 @@ impl Repository {
         Ok(partial)
     }
 
-    /// Removes a backup, or a partial one. It first stops being a backup, in one step, so an interruption leaves no half of one.
+    /// Removes a complete or partial backup. It is first invalidated atomically, so an interruption never leaves an
+    /// incomplete backup that looks valid.
     pub fn remove(&self, name: &str) -> Result<(), BackupError> {
         let id = name.strip_suffix(PARTIAL).unwrap_or(name);
         assert!(is_id(id), "{name:?} is not the name of a backup");
@@ -265,7 +266,8 @@ impl Repository {
     }
 }
 
-/// The first backup without a problem whose parent is missing or has one, and its own problem.
+/// Finds the first backup without a problem whose parent is missing or broken. Returns its index and the resulting
+/// problem.
 fn next_broken_link(backups: &[Listed]) -> Option<(usize, String)> {
     backups.iter().enumerate().find_map(|(index, listed)| {
         let child = listed.manifest.as_ref().ok().filter(|_| listed.problem.is_none())?;
@@ -280,7 +282,7 @@ fn next_broken_link(backups: &[Listed]) -> Option<(usize, String)> {
     })
 }
 
-/// The mark is plain: nodes with and without cluster keys may share a repository.
+/// Reads the marker file. It is unencrypted, because nodes with and without cluster keys may share a repository.
 fn read_mark(medium: &Medium, files: &[ListedFile]) -> Result<Option<u128>, BackupError> {
     for file in files.iter().filter(|file| MARK.paths().contains(&file.name) && file.bytes != Some(0)) {
         let bytes = match medium.read(&file.name, &Keyring::PLAIN, PAGE_BYTES as u64) {
@@ -309,13 +311,13 @@ fn write_mark(medium: &Medium, cluster_id: u128) -> Result<(), BackupError> {
     }
 }
 
-/// For this user alone: a backup is as secret as the data directory.
+/// Creates a directory that only this user can access: a backup is as secret as the data directory.
 fn create_dir(path: &Path, with_parents: bool) -> Result<(), BackupError> {
     let made = DirBuilder::new().mode(0o700).recursive(with_parents).create(path);
     made.map_err(BackupError::io("create", path))
 }
 
-/// True for the files of the mark, and for the directory that a file system has at its root.
+/// True for the marker files and for `lost+found`.
 fn is_ours(name: &str) -> bool {
     name.split('.').next() == Some(MARK.format.name) || name == "lost+found"
 }

@@ -1,4 +1,4 @@
-//! Looks at every byte of a backup: names, lengths, checksums.
+//! Verifies every byte of a backup: file names, lengths and checksums.
 
 use super::chain::Chain;
 use super::disk::BackupDisk;
@@ -11,21 +11,21 @@ use crate::scrub::{Scrubbed, StretchCheck};
 use serde::Serialize;
 use std::path::Path;
 
-/// What was found out about one backup.
+/// The result of verifying one backup.
 #[derive(Serialize, Clone, PartialEq, Eq, Debug, Default)]
 pub struct Verified {
     pub id: String,
     /// Data bytes that were read.
     pub bytes: u64,
-    /// Records that it has by its manifest.
+    /// The number of records according to the manifest.
     pub records: u64,
-    /// What is wrong with it, file by file; nothing if it is as it was written. At most [`BACKUP_LOSSES_MAX`].
+    /// The problems found, by file; empty if the backup is intact. At most [`BACKUP_LOSSES_MAX`].
     pub problems: Vec<String>,
-    /// What the node itself could not read when the backup was made.
+    /// The data that the node itself could not read when it made the backup.
     pub losses: Vec<String>,
 }
 
-/// Verifies one backup and that its chain can be followed. `progress` is told how many bytes were read since the last time.
+/// Verifies one backup, and that its chain resolves. `progress` receives the bytes read since its last call.
 pub fn verify_backup(repository: &Repository, id: &str, progress: &mut dyn FnMut(u64)) -> Verified {
     let mut verified = Verified { id: id.to_owned(), ..Verified::default() };
     let manifest = match repository.manifest(id) {
@@ -67,7 +67,7 @@ pub fn verify_backup(repository: &Repository, id: &str, progress: &mut dyn FnMut
 }
 
 impl Verified {
-    /// Is it as it was written?
+    /// True if the backup is intact.
     pub fn is_sound(&self) -> bool {
         self.problems.is_empty()
     }
@@ -80,7 +80,7 @@ impl Verified {
         self.problems.extend(names.iter().map(foreign));
     }
 
-    /// Says what of a file that has changed cannot be read any more.
+    /// Reports which parts of a corrupt file are unreadable.
     fn damage(&mut self, directory: &Path, disk: &BackupDisk, file: &RunFile, found: (u64, u32)) {
         let (path, RunFile { bytes, crc32c, .. }) = (directory.join(&file.name), file);
         let what = format!("{} bytes with checksum {:08x}, expected {bytes} with {crc32c:08x}", found.0, found.1);

@@ -1,13 +1,14 @@
-//! A split-block Bloom filter: blocks of 256 bits, in each of which a key sets eight.
+//! A split-block Bloom filter: each key sets eight bits in one block of 256 bits.
 //!
-//! The block, the eight odd numbers and the choice of a bit are those of the Parquet specification ("Parquet Bloom Filter", after Putze,
-//! Sanders and Singler: "Cache-, Hash- and Space-Efficient Bloom Filters"), with another hash: half of the 64 bits select the block, the
-//! other half the bits in it. A lookup touches one block, hence one line of the processor's cache.
+//! The block, the eight odd numbers and the choice of a bit are those of the Parquet specification ("Parquet Bloom
+//! Filter", after Putze, Sanders and Singler: "Cache-, Hash- and Space-Efficient Bloom Filters"), with another hash:
+//! half of the 64 bits select the block, the other half the bits in it. A lookup touches one block, hence one line of
+//! the processor's cache.
 
 use rkyv::{Archive, Serialize};
 
 const BLOCK_BITS: usize = 256;
-/// One for each of a block's eight words.
+/// One multiplier for each of a block's eight words.
 const SALTS: [u32; 8] =
     [0x47b6_137b, 0x4497_4d91, 0x8824_ad5b, 0xa2b7_289d, 0x7054_95c7, 0x2df1_424b, 0x9efc_4947, 0x5c6b_fb31];
 
@@ -15,7 +16,7 @@ const SALTS: [u32; 8] =
 #[rkyv(attr(repr(align(32))))]
 pub(super) struct Block([u32; 8]);
 
-/// A filter for these keys with so many bits for each.
+/// Builds a filter for `hashes` with `bits_each` bits per key.
 pub(super) fn blocks_of(hashes: &[u64], bits_each: usize) -> Vec<Block> {
     let mut blocks = vec![Block([0; 8]); (hashes.len() * bits_each).div_ceil(BLOCK_BITS)];
     for hash in hashes.iter().map(|&hash| Hash::of(hash)) {
@@ -29,7 +30,7 @@ pub(super) fn blocks_of(hashes: &[u64], bits_each: usize) -> Vec<Block> {
 #[derive(Clone, Copy)]
 pub(super) struct Hash {
     upper: u64,
-    /// A bit of each word.
+    /// A mask with one bit for each word of a block.
     bits: [u32; 8],
 }
 
@@ -41,14 +42,14 @@ impl Hash {
     /// False: the key is certainly not in the filter.
     pub(super) fn may_be_in(&self, blocks: &[ArchivedBlock]) -> bool {
         let block = blocks.get(self.place(blocks.len()));
-        // Without a branch for each word, which the processor cannot predict.
+        // Branch-free: the processor cannot predict a branch per word.
         let missing = |block: &ArchivedBlock| {
             block.0.iter().zip(self.bits).fold(0, |missing, (word, bit)| missing | !word.to_native() & bit)
         };
         block.is_some_and(|block| missing(block) == 0)
     }
 
-    /// Has the processor fetch the block that [`Hash::may_be_in`] reads.
+    /// Prefetches the block that [`Hash::may_be_in`] reads.
     pub(super) fn prefetch(&self, blocks: &[ArchivedBlock]) {
         blocks.get(self.place(blocks.len())).into_iter().for_each(rondo_prefetch::for_read);
     }

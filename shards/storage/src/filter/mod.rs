@@ -1,10 +1,11 @@
-//! The runs of a store as an executor sees them: which ones may have a key, and where to read. A *no* is certain, and spares the disk a read.
+//! An executor's view of the runs of a store: which runs may have a key, and where to read it. A negative answer is
+//! certain, and saves a disk read.
 //!
 //! ```text
 //! token ─► the runs of its column, the newest first ─► the filter of each ─► its fences
 //! ```
-//! Each run has an immutable Bloom filter, written with it and read in place ([`run_filter`]). The token is a hash already; its bits are used
-//! as they are. The filters of all runs together let through one or two absent keys in a hundred.
+//! Each run has an immutable Bloom filter, written with it and read in place ([`run_filter`]). The token is already a
+//! hash, so its bits are used directly. The combined false positive rate of all runs is 1 to 2 %.
 
 mod block;
 mod run_filter;
@@ -20,7 +21,7 @@ pub(crate) use run_filter::{HEAD_BYTES as FILTER_HEAD_BYTES, seal};
 use run_filter::{SLICES, hash_of, slice_of};
 use std::sync::{Arc, LazyLock};
 
-/// What memory holds of one run.
+/// The in-memory metadata of one run.
 pub(crate) struct RunView {
     pub(crate) filter: RunFilter,
     /// `None`: only the store thread can read the run.
@@ -36,14 +37,15 @@ impl RunView {
     }
 }
 
-/// The filters and fences of all runs of a store at one moment. Clones share their memory, and keep the files of the runs open.
+/// The filters and fences of all runs of a store at one moment. Clones share their memory, and keep the files of the
+/// runs open.
 #[derive(Clone)]
 pub struct KeyFilter(Arc<Snapshot>);
 
 struct Snapshot {
     layout: Arc<Layout>,
     runs: Box<[RunView]>,
-    /// Grows whenever the store gets other keys or objects. Compaction leaves it as it is.
+    /// Increases whenever the keys or objects of the store change. Compaction does not change it.
     generation: u64,
     /// The store has a newer snapshot.
     is_outdated: AtomicBool,
@@ -65,13 +67,13 @@ impl fmt::Debug for KeyFilter {
 }
 
 impl KeyFilter {
-    /// A filter that knows nothing: any key may be there.
+    /// A filter that matches every key.
     pub fn unknown() -> KeyFilter {
         static UNKNOWN: LazyLock<KeyFilter> = LazyLock::new(|| KeyFilter::of_filters(vec![RunFilter::Missing]));
         UNKNOWN.clone()
     }
 
-    /// The filter of these keys, which ascend. For stores in memory.
+    /// Builds a filter from ascending tokens. For in-memory stores.
     #[cfg(any(test, feature = "testing"))]
     pub(crate) fn of_tokens(tokens: impl IntoIterator<Item = u128>) -> KeyFilter {
         let mut builder = FilterBuilder::default();
@@ -86,7 +88,7 @@ impl KeyFilter {
         KeyFilter::of_runs(Arc::new(Layout::of(&names, &[])), runs.collect(), 0, Arc::default())
     }
 
-    /// `runs`: those that the indexes of `layout` refer to.
+    /// Builds a snapshot. The indexes in `layout` refer to `runs`.
     pub(crate) fn of_runs(
         layout: Arc<Layout>,
         runs: Box<[RunView]>,
@@ -117,7 +119,7 @@ impl KeyFilter {
     /// The indexes of the runs that may have the key, the newest first.
     pub(crate) fn runs_with(&self, token: u128) -> impl Iterator<Item = usize> + '_ {
         let (stack, hash) = (self.stack(token).iter().rev(), Hash::of(hash_of(token)));
-        // Each filter is a cache miss. They overlap if all are requested first.
+        // Each filter costs a cache miss. Prefetching all of them first overlaps the misses.
         stack.clone().for_each(|index| self.0.runs[*index as usize].filter.prefetch(slice_of(token), &hash));
         stack.map(|index| *index as usize).filter(move |index| self.0.runs[*index].may_have(token, &hash))
     }
@@ -145,7 +147,7 @@ impl KeyFilter {
     }
 
     pub(crate) fn note_read(&self) {
-        // A load leaves the cache line shared.
+        // Load before storing, so that the cache line stays shared.
         if !self.0.was_read.load(Ordering::Relaxed) {
             self.0.was_read.store(true, Ordering::Relaxed);
         }
@@ -175,12 +177,12 @@ impl KeyFilter {
         self.0.bytes
     }
 
-    /// Keys in all filters: one that several runs have counts as often.
+    /// The number of keys in all filters. A key counts once for each run that has it.
     pub fn keys(&self) -> u64 {
         self.0.keys
     }
 
-    /// How many of the ring's `2^vnode_bits` virtual nodes lie in slices in which some run has no filter, at least in part.
+    /// The number of the ring's `2^vnode_bits` virtual nodes that overlap a slice in which some run has no filter.
     pub fn vnodes_open(&self, vnode_bits: u8) -> u32 {
         let open = self.0.open;
         match u32::from(vnode_bits).checked_sub(SLICES.ilog2()) {
@@ -213,7 +215,7 @@ mod tests {
         builder.finish(7)
     }
 
-    /// The share of these keys that it lets through.
+    /// The fraction of these keys that the filter matches.
     fn let_through(filter: &KeyFilter, keys: core::ops::Range<u64>) -> f64 {
         let strangers = tokens(keys);
         strangers.iter().filter(|&&token| filter.contains(token)).count() as f64 / strangers.len() as f64

@@ -4,9 +4,9 @@
 //! file: head (32 bytes) │ rkyv archive │ zeros up to the end of the page
 //! ring: │ slice 0 │ slice 1 │ … │ slice 15 │      each slice has blocks of its own
 //! ```
-//! It is written once and never changes, so it is an archive that is read in place: a start checks its checksum and its structure, and
-//! computes nothing. The file is read into an aligned buffer instead of mapped into memory: a lookup on an executor must not wait for a disk,
-//! and an encrypted file cannot be mapped.
+//! It is written once and never changes, so it is an archive that is read in place: a start checks its checksum and its
+//! structure, and computes nothing. The file is read into an aligned buffer instead of mapped into memory: a lookup on
+//! an executor must not wait for a disk, and an encrypted file cannot be mapped.
 
 use super::block::{ArchivedBlock, Block, Hash, blocks_of};
 use crate::bytes_at::{u16_at, u64_at};
@@ -18,17 +18,17 @@ use self_cell::self_cell;
 use std::sync::Arc;
 use xxhash_rust::xxh3::Xxh3;
 
-/// The ring is cut into so many equal slices. A slice whose keys are unknown has no blocks.
+/// The number of equal slices of the ring. A slice whose keys are unknown has no blocks.
 pub(super) const SLICES: usize = 16;
 const SLICE_BITS: u32 = SLICES.ilog2();
-/// Bits for each key: one absent key in 2,400 is let through.
+/// Bits per key, for a false positive rate of 1 in 2,400.
 const BITS_EACH: usize = 20;
 /// A run with fewer keys takes [`BITS_EACH_OF_FEW`]: such runs are many, and take little memory.
 const MANY_KEYS: usize = 1 << 16;
-/// One absent key in 14,000 is let through.
+/// Bits per key of a small run, for a false positive rate of 1 in 14,000.
 const BITS_EACH_OF_FEW: usize = 28;
 
-/// Bits for each key of a run with no older one: one absent key in 180 is let through.
+/// Bits per key of a run with no older one, for a false positive rate of 1 in 180.
 const BITS_EACH_OF_OLDEST: usize = 12;
 
 const MAGIC: [u8; 8] = *b"RONDOFIL";
@@ -38,7 +38,7 @@ pub(crate) const HEAD_BYTES: usize = 32;
 /// The content of a filter file.
 #[derive(Archive, Serialize)]
 struct Content {
-    /// Tells the run from all others, even from one with the same name.
+    /// Identifies the run uniquely, even among runs with the same name.
     run: u64,
     keys: u64,
     /// `None`: any key may be there.
@@ -49,7 +49,7 @@ type Bytes = AlignedVec<{ RunFilter::ALIGNMENT }>;
 type ContentRef<'a> = &'a ArchivedContent;
 
 self_cell!(
-    /// The bytes of a file, and the archive in them, which has been checked.
+    /// The bytes of a file, and the validated archive in them.
     pub(crate) struct Checked {
         owner: Bytes,
         #[covariant]
@@ -60,12 +60,12 @@ self_cell!(
 /// The filter of one run. Clones share their memory.
 #[derive(Clone)]
 pub(crate) enum RunFilter {
-    /// It is not read or built yet, or there is no memory for it: any key may be there.
+    /// The filter is not loaded or built yet, or there is no memory for it. Any key may be in the run.
     Missing,
     Known(Arc<Checked>),
 }
 
-/// The slice of the ring that a token lies in.
+/// The slice of the ring that contains a token.
 pub(super) fn slice_of(token: u128) -> usize {
     (token >> (u128::BITS - SLICE_BITS)) as usize
 }
@@ -100,7 +100,7 @@ impl RunFilter {
         }
     }
 
-    /// Takes the bytes of a file, which may have zeros behind them.
+    /// Decodes the bytes of a file, which may have trailing zeros.
     ///
     /// # Errors
     /// The text describes the damage.
@@ -142,7 +142,7 @@ impl RunFilter {
         self.content()?.slices[slice].as_ref().map(|blocks| &blocks[..])
     }
 
-    /// True if it is the filter of the run that `run` tells from others.
+    /// True if this is the filter of the run with the ID `run`.
     pub(crate) fn is_of(&self, run: u64) -> bool {
         self.content().is_some_and(|content| content.run == run)
     }
@@ -181,7 +181,7 @@ pub(crate) fn seal(bytes: &mut [u8], length: usize) {
     bytes[24..HEAD_BYTES].copy_from_slice(&sum.to_le_bytes());
 }
 
-/// The checksum of a file: over all but the checksum itself.
+/// The checksum of a file, over all bytes except the checksum field.
 fn sum(bytes: &[u8]) -> u64 {
     let mut sum = Xxh3::new();
     sum.update(&bytes[..24]);
@@ -213,7 +213,7 @@ impl FilterBuilder {
         self.hashes.push(hash_of(token));
     }
 
-    /// The keys from `from` to `to` are unknown: the filter lets all of their slices through.
+    /// Marks the keys from `from` to `to` as unknown: the filter matches every key in their slices.
     pub(crate) fn open(&mut self, from: u128, to: u128) {
         for slice in slice_of(from)..=slice_of(to) {
             self.reach(slice);
@@ -224,7 +224,7 @@ impl FilterBuilder {
     /// Finishes all slices before this one.
     fn reach(&mut self, slice: usize) {
         while self.slices.len() < slice {
-            // Sized by the whole run only roughly: the number of its keys is known at the end.
+            // Estimate the size of the run from this slice: its key count is known only at the end.
             let bits_of_many = if self.is_small { BITS_EACH_OF_OLDEST } else { BITS_EACH };
             let bits = if self.hashes.len() < MANY_KEYS / SLICES { BITS_EACH_OF_FEW } else { bits_of_many };
             let blocks = blocks_of(&self.hashes, bits);
@@ -233,14 +233,14 @@ impl FilterBuilder {
         }
     }
 
-    /// `run`: tells the run from all others.
+    /// Completes the filter. `run` is the unique ID of the run.
     pub(crate) fn finish(mut self, run: u64) -> RunFilter {
         self.reach(SLICES);
         RunFilter::of(&Content { run, keys: self.keys, slices: self.slices })
     }
 }
 
-/// The last 64 bits. The first ones are the same for neighbours on the ring, and would lead all of them to one block.
+/// The low 64 bits of the token. Neighbours on the ring share the high bits, which would map them all to one block.
 pub(super) fn hash_of(token: u128) -> u64 {
     token as u64
 }

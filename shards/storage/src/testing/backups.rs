@@ -23,7 +23,7 @@ impl<D: RunDisk> Default for BackupChain<D> {
 }
 
 impl<D: RunDisk> BackupChain<D> {
-    /// Writes the next backup into the empty directory `to`. Returns what the store could not read.
+    /// Writes the next backup into the empty directory `to`. Returns the ranges that were unreadable in the store.
     pub fn back_up(&mut self, store: &RunStore<D>, to: &D) -> io::Result<Wounds> {
         let upto = store.durable_upto().map_err(io::Error::other)?;
         let part = ShardPart { upto: upto.0, after: self.upto.0, ..ShardPart::default() };
@@ -38,7 +38,7 @@ impl<D: RunDisk> BackupChain<D> {
         Ok(part.wounds)
     }
 
-    /// What a restore would find, by token and routed key.
+    /// The objects that a restore would find, by token and routed key.
     pub fn objects(&self) -> io::Result<BTreeMap<(u128, Vec<u8>), Stored>> {
         let (mut merged, mut objects) = (Merged::new(self.runs.clone(), 0), BTreeMap::new());
         while let Some(newest) = merged.next()? {

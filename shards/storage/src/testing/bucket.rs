@@ -25,7 +25,7 @@ struct Upload {
 }
 
 impl MemoryBucket {
-    /// `Some`: all writes fail after so many further ones.
+    /// With `Some(n)`, all writes fail after the next `n`.
     pub fn fail_after_writes(&self, writes: Option<usize>) {
         self.state().writes_left = writes;
     }
