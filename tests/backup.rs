@@ -1,4 +1,4 @@
-//! Backups of real nodes: made under load, verified, put back through the ring of another cluster and as a directory.
+//! Backups of real nodes: made under load, verified, and restored into another cluster and as a data directory.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -19,7 +19,7 @@ fn words(output: &Output) -> String {
     String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr)
 }
 
-/// What a cluster should hold: key, then value; `None` where it was deleted.
+/// The expected value of each key; `None` if it was deleted.
 type Expected = BTreeMap<String, Option<String>>;
 
 fn assert_holds(client: &Client, expected: &Expected) {
@@ -30,7 +30,7 @@ fn assert_holds(client: &Client, expected: &Expected) {
     }
 }
 
-/// Some values, some of them large, some overwritten, some deleted.
+/// Writes values: some large, some overwritten, some deleted.
 fn fill(client: &Client, round: usize) -> Expected {
     let mut expected = Expected::new();
     for number in 0..300 {
@@ -51,7 +51,7 @@ fn fill(client: &Client, round: usize) -> Expected {
     expected
 }
 
-/// A value that expires, and when.
+/// Puts a value with a TTL of one hour, and returns its expiry time.
 fn put_for_an_hour(client: &Client) -> SystemTime {
     client.put("session", "alice", &options("default").ttl(Duration::from_secs(3600))).expect("stored");
     client.get("session", &options("default")).expect("readable").expires_at.expect("it expires")
@@ -131,7 +131,7 @@ fn one_order_backs_up_every_member_and_one_name_restores_all_of_it() {
     );
     assert_eq!(rondo_json(&["backup", "verify", &dir, &name]).0, 0);
 
-    // The cluster can do without one of three nodes, and so can its backup.
+    // The cluster tolerates the loss of one of three nodes, and so does its backup.
     client.put("late", "pears", &options("default")).expect("stored");
     cluster.node(2).kill();
     let without = create(&cluster, 0, &backups, &["--cluster"]);
@@ -286,7 +286,7 @@ fn a_web_page_cannot_give_orders_and_an_unknown_job_is_not_found() {
     assert_eq!((status, jobs.trim()), (200, "{\"jobs\":[]}"));
 }
 
-/// Enough that a job takes its time.
+/// Writes enough data that a job runs for a while.
 fn fill_much(cluster: &TestCluster) {
     let client = cluster.connect();
     for number in 0..150 {
@@ -352,7 +352,7 @@ fn a_node_that_is_killed_amid_a_backup_leaves_none_and_makes_the_next_one() {
     cluster.node(0).kill();
     assert!(half_done().is_some(), "it was done before the node was killed: make it larger");
     let ended = child.wait_with_output().expect("our own child can be waited for");
-    // 4: the node died before it had answered that the backup has begun.
+    // Exit code 4: the node died before it confirmed the start of the backup.
     assert!(matches!(ended.status.code(), Some(3 | 4)), "{ended:?}");
     assert!(ended.status.code() == Some(4) || words(&ended).contains("does not answer"), "{ended:?}");
     let (code, listed) = rondo_json(&["backup", "list", &dir]);

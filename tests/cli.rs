@@ -1,4 +1,4 @@
-//! The command line against real nodes: what it prints, and how it ends.
+//! The command line against real nodes: its output and exit codes.
 
 use std::io::Write;
 use std::process::{Command, Output};
@@ -14,7 +14,7 @@ const REFUSED: i32 = 3;
 const UNWELL: i32 = 6;
 const UNAVAILABLE: i32 = 69;
 
-/// Runs a client command against the cluster, expects this exit code, and gives standard output.
+/// Runs a client command against the cluster, asserts the exit code, and returns standard output.
 fn check(cluster: &TestCluster, arguments: &[&str], exit: i32) -> Vec<u8> {
     let output = cluster.rondo(arguments);
     assert_exit(&output, arguments, exit);
@@ -151,7 +151,7 @@ fn a_batch_means_the_same_as_its_lines_one_after_the_other() {
     assert_eq!(lines[1]["values"][0]["value"], "1");
     assert_eq!(lines[4]["values"][0]["value"], "3");
 
-    // A bad line is answered in its place, and the others are done.
+    // An invalid line gets an error at its position, and the other lines are executed.
     let input = b"{\"op\":\"put\",\"key\":\"a\",\"value\":\"1\"}\nnonsense\n{\"op\":\"get\",\"key\":\"a\"}\n";
     let lines = batch(input, BAD_INPUT);
     assert_eq!(lines.len(), 3);
@@ -184,7 +184,7 @@ fn a_value_goes_when_its_time_is_over_and_a_lock_has_one_owner_at_a_time() {
     assert_eq!(json(&check(&cluster, &["get", "session", "--json"], DONE))["expires_at"], Value::Null);
     check(&cluster, &["put", "session", "alice", "--ttl", "0s"], BAD_INPUT);
 
-    // Each node sees the new keyspace when it has heard of it.
+    // The new keyspace takes a moment to reach each node.
     let take = |owner: &str, more: &[&str]| {
         let lock = ["put", "door", owner, "--if-absent", "--keyspace", "locks", "--timeout", "20s"];
         cluster.rondo(&[&lock, more].concat()).status.code()

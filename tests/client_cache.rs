@@ -1,4 +1,5 @@
-//! What the Rust client's cache promises, seen from outside: real writers, real readers, and the times at which each began and ended.
+//! Black-box test of the staleness bound of the Rust client's cache, from the start and end times of real writes and
+//! reads.
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -12,10 +13,10 @@ use crate::support::{SOON, TestCluster};
 const MAX_STALENESS: Duration = Duration::from_millis(40);
 const WRITES: usize = 200;
 
-/// Value, and when the write was known to be done, or the read began.
+/// A value, and the time at which its write was acknowledged or its read began.
 type Event = (u64, Instant);
 
-/// The first read that missed a write which was done longer than `allowed` before it.
+/// The first read that missed a write acknowledged more than `allowed` earlier.
 fn too_old(writes: &[Event], reads: &[Event], allowed: Duration) -> Option<Event> {
     reads.iter().copied().find(|(value, began)| {
         let done = writes.partition_point(|(_, done)| *done + allowed < *began);
@@ -40,7 +41,7 @@ fn no_get_misses_a_write_that_was_done_longer_ago_than_it_allows() {
         }
     };
     let mut writes = Vec::new();
-    // Until answers were kept for so long that who allows no age would complain: this shows that the check bites.
+    // Run until a cached answer violates a bound of zero, which shows that the check can fail.
     let has_kept =
         |writes: &[Event]| too_old(writes, &reads.lock().expect("no reader panics"), Duration::ZERO).is_some();
     thread::scope(|scope| {

@@ -38,7 +38,7 @@ fn examples_of_the_client_do_what_they_say() {
     // `rondo dev` has this keyspace.
     let mut cluster = TestCluster::start_with(3, 1, REGISTERS);
     let address = cluster.node(0).client.to_string();
-    // A line of each, in the second run too: what the first has left does no harm.
+    // An expected output line of each example. The second run shows that leftover data does no harm.
     let said = [
         ("first_steps", "there is no keyspace of that name: nothing was written"),
         ("blocking", "Some(b\"was here, 3\")"),

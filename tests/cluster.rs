@@ -1,4 +1,4 @@
-//! What real processes say of each other while they start, fall silent and return.
+//! The membership state that real processes report while their peers start, stop responding and return.
 
 use std::net::SocketAddr;
 
@@ -35,7 +35,7 @@ fn nodes_that_are_started_one_after_the_other_do_not_wait_for_the_last_to_be_rea
     assert_eq!(metric(admin, "rondo_vnodes_below_quorum"), 0.0);
 }
 
-/// What a node says that the members think of its first two peers.
+/// The states that a node reports for its first two peers.
 fn standings(admin: SocketAddr) -> Option<[String; 2]> {
     let status = http_json(admin, "/status")?;
     let standing = |peer: usize| status["peers"][peer]["standing"].as_str().map(str::to_owned);
@@ -58,7 +58,7 @@ fn members_hear_of_each_other_and_of_who_falls_silent_and_returns() {
 #[test]
 fn a_hangup_stops_nothing() {
     let mut cluster = TestCluster::lay_out(1, 1);
-    // Whatever runs the tests may ignore the signal, which its children inherit.
+    // The test runner may ignore the signal, and child processes inherit that.
     cluster.node(0).launch_under(&["env", "--default-signal=HUP"]);
     cluster.node(0).wait_until_ready();
     for _ in 0..2 {

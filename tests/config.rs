@@ -1,4 +1,4 @@
-//! Configurations that cannot be right: refused before anything is touched, with the place and the remedy.
+//! Invalid configurations are refused before anything is changed, with the location of the error and a remedy.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -19,7 +19,7 @@ fn config_file(directory: &TempDir, text: &str) -> PathBuf {
     path
 }
 
-/// Runs the binary, expects this exit code, and that standard error names all of `said`.
+/// Runs the binary, and asserts the exit code and that standard error contains all of `said`.
 fn check(arguments: &[&str], exit: i32, said: &[&str]) {
     let output = rondo(arguments);
     let errors = String::from_utf8_lossy(&output.stderr);
@@ -201,7 +201,7 @@ fn the_printed_settings_mean_the_same_again() {
 
 #[test]
 fn nobody_there_is_a_refusal_because_nothing_happened() {
-    // Port 1 of loopback: nobody listens there.
+    // Nothing listens on port 1 of loopback.
     for arguments in [&["put", "key", "value"][..], &["get", "key"], &["delete", "key"], &["status"], &["ring"]] {
         check(&[arguments, &["--addr", "127.0.0.1:1", "--timeout", "200ms"]].concat(), 3, &["127.0.0.1:1"]);
     }

@@ -1,4 +1,4 @@
-//! Clients that take more than their share: the node stays within the memory that it has announced, and serves the others.
+//! Overloading clients: the node stays within its announced memory bound, and serves the other clients.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use rondo_protocol::wire::{BatchKind, ClientReply, DataAnswer, encode_batch};
 use crate::support::raw::{RawClient, frame, get, put};
 use crate::support::{SMALL, TestCluster, TestNode, eventually, metric};
 
-/// A client that knows how to behave puts and gets, again and again; the node's memory stays within its bound meanwhile.
+/// Asserts that a well-behaved client can put and get repeatedly, while the node's memory stays within its bound.
 fn assert_serves_within_bounds(node: &TestNode) {
     let bound = metric(node.admin, "rondo_memory_bound_bytes");
     let (mut client, mut resident) = (RawClient::greeted(node.client), 0.0_f64);
@@ -60,7 +60,7 @@ fn of_fifty_clients_that_stop_amid_a_frame_the_greediest_go() {
         })
         .collect();
     assert!(eventually(|| metric(node.admin, r#"rondo_connections_closed_total{reason="slow"}"#) >= 40.0));
-    // At once: in such a crowd nobody is waited for any longer than a few seconds.
+    // Finish the frame immediately: under this load the node waits only a few seconds for a client.
     let mut last = halves.pop().expect("there are fifty");
     last.send(&frame[frame.len() - 1..]);
     match last.reply() {

@@ -1,4 +1,5 @@
-//! A node that has lost something says what, answers neither "absent" nor old, and waits for an operator.
+//! A node that has lost data reports the loss, never answers "absent" or a stale value for it, and waits for an
+//! operator.
 
 use serde_json::Value;
 
@@ -25,7 +26,7 @@ fn a_loss_is_told_exactly_and_stays_until_it_is_accepted() {
     cluster.rot("value of k17!");
     cluster.node(0).restart();
 
-    // The one key is neither absent nor there; all others are.
+    // The get of the damaged key is refused; all other keys are readable.
     assert_eq!(code_of_get(&cluster, "k17"), Some(REFUSED));
     for key in [0, 16, 18, 39] {
         assert_eq!(code_of_get(&cluster, &format!("k{key}")), Some(DONE), "k{key}");
@@ -34,7 +35,7 @@ fn a_loss_is_told_exactly_and_stays_until_it_is_accepted() {
     let admin = cluster.node(0).admin;
     let is_told = eventually(|| http_json(admin, "/status").is_some_and(|status| status["shards"][0]["wounds"] == 1));
     assert!(is_told, "{:?}", http_get(admin, "/status"));
-    // Nobody else has it, so nobody is waited for.
+    // No other replica has the key, so the node does not wait for one.
     assert_eq!((metric(admin, "rondo_wounds"), metric(admin, "rondo_vnodes_wounded")), (1.0, 0.0));
     assert!(cluster.node(0).log().contains("see rondo damage list"), "{}", cluster.node(0).log());
 

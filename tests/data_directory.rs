@@ -1,4 +1,4 @@
-//! Data directories that a node must not use, or must wonder about: each is named, with what to do.
+//! Unusable or suspicious data directories: the node reports each problem with a remedy.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -15,7 +15,7 @@ const BAD_INPUT: i32 = 2;
 const UNAVAILABLE: i32 = 69;
 const CONFIG: i32 = 78;
 
-/// Starts the node on `data`; it must end at once, and say `words`.
+/// Starts the node on `data`, and asserts that it exits immediately with a message containing `words`.
 fn refused(node: &mut TestNode, data: &Path, words: &[&str]) {
     let before = node.log().len();
     node.set("--data", &data.display().to_string());
@@ -52,7 +52,7 @@ fn a_copy_of_a_running_nodes_directory_starts_as_a_new_incarnation_with_all_that
     for key in 0..50 {
         assert_eq!(copy.rondo(&["get", &format!("k{key}")]).stdout, b"before the copy");
     }
-    // Alone it has the only vote, and knows what it has promised.
+    // A single node has the only vote, and knows its own promises.
     let created = copy.node(0).order(&["keyspace", "create", "more"]);
     assert!(created.status.success(), "{created:?}");
 }
@@ -82,7 +82,7 @@ fn what_a_crash_leaves_behind_is_swept_away_and_hides_nothing() {
         assert_eq!(cluster.rondo(&["get", &format!("k{key}")]).stdout, b"acknowledged");
     }
     cluster.node(0).stop();
-    // What means nothing by its name may stay until its file is written the next time.
+    // A temporary file may remain until its target is next written.
     let is_as_it_was = |path: &&PathBuf| fs::read(path).is_ok_and(|bytes| bytes == b"half of it");
     let stayed: Vec<_> = left.iter().filter(|path| path.extension().is_none()).filter(is_as_it_was).collect();
     assert!(stayed.is_empty(), "{stayed:?}");
@@ -122,7 +122,7 @@ fn a_directory_where_this_user_may_not_write_is_refused() {
         .gid(65534)
         .stdin(Stdio::null())
         .output();
-    // The binary may lie where nobody else may look.
+    // The binary may be in a directory that other users cannot access.
     let Ok(output) = nobody else { return skip("starting a node as another user: it may not run the binary") };
     let said = String::from_utf8_lossy(&output.stderr).into_owned() + &String::from_utf8_lossy(&output.stdout);
     assert_eq!(output.status.code(), Some(CONFIG), "{said}");

@@ -1,4 +1,4 @@
-//! `rondo dev`: starts, says what to type, sees a node die, and stops cleanly, whoever ends it.
+//! `rondo dev`: starts, prints example commands, notices a dead node, and stops cleanly however it is ended.
 
 use std::io::BufReader;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -38,7 +38,7 @@ fn a_cluster_outlives_its_terminal_if_it_was_started_so() {
     let mut dev = Dev::start_after("trap '' HUP");
     dev.signal(Signal::HUP);
     dev.signal(Signal::INT);
-    // If the first one had not been ignored, the second one would end it at once, with 130.
+    // If the first signal had not been ignored, the second one would end the process immediately with 130.
     assert_eq!(dev.wait().code(), Some(0), "{}", dev.rest_of_errors());
 }
 
@@ -61,7 +61,7 @@ fn a_second_cluster_on_the_same_ports_or_in_the_same_directory_is_refused_and_ch
         (&["--nodes", "1"][..], dev.base_port + 20, &elsewhere, "is in use by another process", "--base-port"),
         (&[], free_ports(), data, "is in use", "--data"),
     ] {
-        // One that is not refused would stay.
+        // The timeout ends a process that is wrongly not refused.
         let second = Command::new("timeout")
             .args(["30", env!("CARGO_BIN_EXE_rondo"), "dev", "--data"])
             .arg(data)
@@ -88,7 +88,7 @@ fn a_directory_of_another_size_is_refused() {
     assert!(String::from_utf8_lossy(&output.stderr).contains("--nodes 1"));
 }
 
-/// `rondo dev add` in the directory of `dev`, once it has said `words`.
+/// Runs `rondo dev add` in the directory of `dev`, and waits until it prints `words`.
 fn add(dev: &Dev, words: &str) -> (Child, String) {
     let mut child = Command::new(env!("CARGO_BIN_EXE_rondo"))
         .args(["dev", "add", "--data"])
@@ -99,7 +99,7 @@ fn add(dev: &Dev, words: &str) -> (Child, String) {
         .expect("the rondo binary starts");
     let mut errors = BufReader::new(child.stderr.take().expect("it is piped"));
     let said = read_until(&mut errors, words);
-    // Read on, so that it is never held up.
+    // Keep reading, so that the process never blocks on the pipe.
     std::thread::spawn(move || std::io::copy(&mut errors, &mut std::io::sink()));
     (child, said)
 }
@@ -114,7 +114,7 @@ fn a_node_that_was_added_and_stopped_is_started_again_until_it_leaves() {
 
     let (mut again, said) = add(&dev, "Ctrl-C");
     assert!(said.contains("n4 was stopped, and rejoins"), "{said}");
-    // The advice that was printed, as it stands.
+    // Run the printed advice verbatim.
     let advice = said.lines().find(|line| line.contains("cluster leave")).expect("how it leaves").trim().to_owned();
     let words: Vec<&str> = advice.split(' ').skip(1).collect();
     let left = rondo(&words);

@@ -1,5 +1,5 @@
-//! Encryption at rest, as an operator and a thief meet it: no file shows what is stored, no key means no access and no change, and plain data
-//! becomes encrypted while it is served.
+//! Encryption at rest: no file reveals stored data, a node without the key reads and changes nothing, and plain data is
+//! encrypted while it is served.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -13,7 +13,7 @@ use crate::support::archive::unpack;
 use crate::support::{TestCluster, TestNode, eventually, http_json, json_of, rondo, rondo_json};
 
 const CONFIG: i32 = 78;
-/// Stand in the name of a keyspace, in keys and in values.
+/// Marker strings used in a keyspace name, in keys and in values.
 const MARKERS: [&str; 3] = ["marked-keyspace", "marked-key", "marked-value"];
 
 /// A file with these cluster keys: each is one hexadecimal digit, 64 times.
@@ -49,7 +49,7 @@ fn files_in(directory: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     files
 }
 
-/// The files that have a marker, as it is or in hexadecimal digits.
+/// The files that contain a marker, literally or in hexadecimal.
 fn files_with(markers: &[&str], directory: &Path) -> String {
     let digits = |marker: &str| marker.bytes().map(|byte| format!("{byte:02x}")).collect::<String>();
     let markers = markers.iter().flat_map(|marker| [(*marker).to_owned(), digits(marker)]);
@@ -78,7 +78,7 @@ fn check(cluster: &TestCluster) {
     assert!(answers.iter().all(|answer| answer["values"][0]["value"] == value), "{:?}", answers[0]);
 }
 
-/// Writes, makes checkpoints, an index and a backup, and ends with what a thief finds after `kill -9`.
+/// Writes data, checkpoints, an index and a backup, then kills the node with `kill -9`.
 fn live(cluster: &mut TestCluster) {
     let backups = cluster.directory.path().join("backups").display().to_string();
     cluster.node(0).restart();

@@ -1,4 +1,4 @@
-//! How nodes become a cluster, and everything that must not become one.
+//! Founding a cluster, and the cases in which nodes must not form one.
 
 use std::collections::BTreeSet;
 use std::os::unix::net::UnixDatagram;
@@ -19,7 +19,7 @@ fn init(node: &TestNode) -> Output {
     node.order(&["cluster", "init"])
 }
 
-/// The order is refused, sooner or later for this reason.
+/// Asserts that the command is eventually refused for this reason.
 fn refused(node: &TestNode, why: &str) {
     let mut output = init(node);
     let is_told = eventually(|| {
@@ -29,7 +29,7 @@ fn refused(node: &TestNode, why: &str) {
     assert!(is_told, "no {why:?} in {output:?}");
 }
 
-/// The node, which runs, ends for this reason.
+/// Asserts that the running node exits for this reason.
 fn ends(node: &mut TestNode, why: &str) {
     assert_eq!(node.wait().code(), Some(CONFIG), "{}", node.log());
     assert!(node.log().contains(why), "no {why:?} in {}", node.log());
@@ -98,7 +98,7 @@ fn the_service_manager_hears_that_a_node_runs_before_there_is_a_cluster() {
 #[test]
 fn strangers_are_not_let_in_and_hear_why() {
     let mut cluster = TestCluster::lay_out(3, 1);
-    // One that is told to join nobody but itself is a cluster when somebody says so.
+    // A node that joins only itself becomes a cluster on an operator's command.
     let member = cluster.nodes()[0].peer.to_string();
     (0..3).for_each(|index| cluster.node(index).set("--join", &member));
     cluster.node(0).launch();
@@ -109,7 +109,7 @@ fn strangers_are_not_let_in_and_hear_why() {
     cluster.node(1).set("--cluster", "rondo");
     cluster.node(1).restart();
 
-    // Somebody else has the name, and is there.
+    // Another running node has the same name.
     let admin = cluster.nodes()[0].admin;
     let link = "rondo_peer_link_up{shard=\"0\",peer=\"n1\"} 1";
     let sees_both = || http_get(admin, "/metrics").is_some_and(|(_, said)| said.contains(link));
@@ -117,7 +117,7 @@ fn strangers_are_not_let_in_and_hear_why() {
     cluster.node(2).launch();
     ends(cluster.node(2), "a member called n1 is already running");
 
-    // It stands still so long that the other one is let in: when it wakes up it does not fight for its place.
+    // The node is paused until the other one is admitted. When it resumes, it does not reclaim its membership.
     cluster.node(1).signal(Signal::STOP);
     assert!(eventually(|| !sees_both()));
     cluster.node(2).restart();
@@ -134,7 +134,7 @@ fn copy(from: &Path, to: &Path) {
     assert!(copied.success());
 }
 
-/// What is there is a copy from now on: the same bytes in other files.
+/// Replaces a directory by a copy: the same bytes in other files.
 fn replace_by_copy(data: &Path) {
     let copied = data.with_extension("copied");
     copy(data, &copied);
@@ -153,7 +153,7 @@ fn what_has_a_successor_or_was_removed_does_not_come_back_not_even_as_a_copy() {
     cluster.node(1).stop();
     fs::remove_dir_all(&data).expect("it can be removed");
     fs::rename(&old, &data).expect("it can be moved");
-    // It does not know yet.
+    // At its first start the node does not know yet that its directory is outdated.
     cluster.node(1).launch();
     cluster.node(1).wait();
     for _ in 0..2 {

@@ -1,8 +1,8 @@
-//! Data directories of past versions, as they were left: today's node must open them and find everything.
+//! Data directories of past versions, unmodified: the current node must open them and find all data.
 //!
-//! `cargo test -p rondo --test e2e -- golden_directories:: --ignored` makes those that are not there yet, from real nodes; what is there is never
-//! changed. Each holds: values in the store and in the log, some overwritten, some deleted, siblings, a large value,
-//! and (one of them) a wound.
+//! `cargo test -p rondo --test e2e -- golden_directories:: --ignored` creates missing ones from real nodes, and never
+//! changes existing ones. Each holds values in the store and in the log, some overwritten, some deleted, siblings and a
+//! large value. One also has a wound.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -14,7 +14,7 @@ use crate::support::archive::{pack, unpack};
 
 const VERSION: u16 = 5;
 
-/// What a golden directory is like.
+/// The description of a golden directory.
 struct Golden {
     engine: &'static str,
     shards: usize,
@@ -51,7 +51,7 @@ fn large() -> String {
     "large ".repeat(1000) + &"x".repeat(100_000)
 }
 
-/// What every golden directory is filled with.
+/// Writes the content that all golden directories share.
 fn fill(cluster: &mut TestCluster) {
     cluster.node(0).restart();
     (0..20).for_each(|key| cluster.put(&format!("stored-{key}"), &format!("value {key}")));
@@ -59,7 +59,7 @@ fn fill(cluster: &mut TestCluster) {
     for sibling in ["milk", "bread"] {
         assert!(cluster.rondo(&["put", "cart", sibling, "--keyspace", "carts"]).status.success());
     }
-    // What a clean stop leaves in the log goes into the store; the rest of this life stays in the log.
+    // The restart moves the log's records into the store; later writes stay in the log.
     cluster.node(0).stop();
     cluster.node(0).restart();
     (10..15).for_each(|key| cluster.put(&format!("stored-{key}"), &format!("newer {key}")));
@@ -82,7 +82,7 @@ fn make_the_golden_directories_that_are_missing() {
         cluster.node(0).kill();
         if golden.is_wounded {
             cluster.rot("this will rot");
-            // This life notices, and leaves the wound.
+            // This start detects the damage, and records the wound.
             cluster.node(0).restart();
             cluster.put("after", "the wound");
             cluster.node(0).kill();
@@ -92,7 +92,7 @@ fn make_the_golden_directories_that_are_missing() {
     }
 }
 
-/// What each of `keys` holds, or the word for why that cannot be said.
+/// The value of each of `keys`, or the kind of error.
 fn get(cluster: &TestCluster, keys: &[String]) -> Vec<Result<String, String>> {
     let found = |answer: &Value| {
         let word = answer["result"].as_str().expect("a word").to_owned();
@@ -158,7 +158,7 @@ fn files_of(data: &Path, name: &str) -> Vec<PathBuf> {
         .collect()
 }
 
-/// The same as a later version may write it. The header of a segment stands on two pages, all else on one.
+/// Rewrites a file as a later version may write it. The header of a segment takes two pages, all others one.
 fn of_version_77(mut bytes: Vec<u8>) -> Vec<u8> {
     for page in bytes.chunks_mut(4096).take(2) {
         let text = String::from_utf8(page.to_vec()).expect("text");

@@ -1,4 +1,4 @@
-//! A cluster that grows and shrinks while a client keeps books on it.
+//! A cluster that grows and shrinks while a client tracks and verifies its writes.
 
 use rondo_client::Options;
 use rondo_client::blocking::Client;
@@ -8,7 +8,7 @@ use serde_json::Value;
 use crate::support::account::{Account, Load, patient};
 use crate::support::{TestCluster, TestNode, eventually, http_get, http_json};
 
-/// A client that knows the first two, which are there all the time.
+/// A client seeded with the first two nodes, which always stay up.
 fn connect(cluster: &TestCluster) -> Client {
     Client::connect(&cluster.addresses()[..2]).expect("a node answers")
 }
@@ -17,7 +17,7 @@ fn order(cluster: &TestCluster, words: &[&str]) -> String {
     ask(cluster, &[&["cluster"], words].concat()).expect("it is done")
 }
 
-/// What it says; or why not.
+/// Runs a command, and returns its output or its error.
 fn ask(cluster: &TestCluster, words: &[&str]) -> Result<String, String> {
     ask_at(cluster, 0, words)
 }
@@ -29,13 +29,13 @@ fn ask_at(cluster: &TestCluster, node: usize, words: &[&str]) -> Result<String, 
 }
 
 fn members(cluster: &TestCluster) -> Option<(u64, Vec<(String, u64)>)> {
-    // The last founder is in all stories to their end, unless it is the one who dies.
+    // The last founder stays to the end of every test, unless it is the node that is killed.
     let found = cluster.nodes()[..4].iter().find_map(|node| http_json(node.admin, "/admin/cluster"))?;
     let member = |member: &Value| Some((member["name"].as_str()?.to_owned(), member["kept_vnodes"].as_u64()?));
     Some((found["steps_left"].as_u64()?, found["members"].as_array()?.iter().filter_map(member).collect()))
 }
 
-/// Waits until no keys move, and gives the names of those who have some.
+/// Waits until no keys move, and returns the names of the nodes that own keys.
 fn settled(cluster: &TestCluster) -> Vec<String> {
     let mut found = None;
     let is_over = eventually(|| {
@@ -118,7 +118,7 @@ fn orders_count_who_answers_now_and_say_what_the_cluster_can_lose() {
     assert!(why.contains("rondo keyspace alter default --write quorum"), "{why}");
     ask(&cluster, &["keyspace", "alter", "default", "--write", "quorum"]).expect("it is possible");
 
-    // After this nobody has heard of the third one since the start.
+    // After this restart, no node has had contact with the third one.
     (0..3).for_each(|index| cluster.node(index).stop());
     (0..2).for_each(|index| cluster.node(index).launch());
     let is_ready = |node: &TestNode| http_get(node.admin, "/health/ready").is_some_and(|(status, _)| status == 200);
@@ -185,7 +185,7 @@ fn a_cluster_goes_on_without_most_of_its_keepers() {
     assert_eq!(settled(&cluster), ["n2", "n3", "n4"]);
     kept.check_all(&connect(&cluster), &patient());
 
-    // A keeper that was given up has no vote.
+    // A keeper that was written off has no vote.
     cluster.node(0).launch();
     cluster.node(0).wait();
     assert!(cluster.nodes()[0].log().contains("no longer a member of the cluster"), "{}", cluster.nodes()[0].log());

@@ -26,7 +26,7 @@ fn a_generated_client_reads_writes_and_learns_what_is_wrong() {
     run(python, &[&cluster.nodes()[1].http.to_string()]);
 }
 
-/// The services tell their messages themselves, so a tool without the `.proto` can ask them.
+/// The services support reflection, so a tool can call them without the `.proto`.
 #[test]
 #[ignore = "second tier: needs grpcurl"]
 fn grpcurl_finds_its_way() {

@@ -36,7 +36,7 @@ fn batch(operations: impl IntoIterator<Item = Op>) -> BatchRequest {
     BatchRequest { operations: operations.into_iter().map(|op| Operation { op: Some(op) }).collect() }
 }
 
-/// The most memory that the process has had.
+/// The peak memory of the process.
 fn peak_bytes(node: &TestNode) -> usize {
     let status = std::fs::read_to_string(format!("/proc/{}/status", node.pid())).expect("it runs");
     let kib = status.lines().find_map(|line| line.strip_prefix("VmHWM:")?.trim().strip_suffix(" kB")?.parse().ok());
@@ -158,7 +158,7 @@ async fn no_open_stream_holds_up_a_stop() {
         open.push((response, stream));
     }
     assert_eq!(grpc.call("Put", &put("large", vec![7; MIB])).await.status.code(), Code::Ok);
-    // This client never takes its answers.
+    // This client never reads its responses.
     let mut stalled = Http::connect(node.http);
     assert_eq!(stalled.ask("HEAD /v1/kv/default/large", "", b"").status, 200);
     stalled.send("GET /v1/kv/default/large HTTP/1.1\r\nhost: localhost\r\n\r\n".repeat(30).as_bytes());
@@ -168,6 +168,6 @@ async fn no_open_stream_holds_up_a_stop() {
         assert_eq!(ended.status.code(), [Code::Unavailable, Code::Ok, Code::Unavailable][index], "{ended:?}");
         assert!(index != 0 || ended.messages.ends_with(&framed(&[1 << 3, 2])), "the last status is NOT_SERVING");
     }
-    // The runtime stands still meanwhile, so the connection of gRPC answers no ping.
+    // The runtime is blocked meanwhile, so the gRPC connection answers no ping.
     assert!(node.wait().success() && !node.log().contains("the drain timeout expired"), "{}", node.log());
 }

@@ -1,6 +1,6 @@
-//! Nodes that were away or lost their disks, and how the cluster becomes whole again, held against the books of a client.
+//! Repair after nodes were down or lost their disks, verified against a client's record of its writes.
 //!
-//! With `RONDO_LONG=1` absences and amounts are those that an operator meets: 20 s, and 200 MB on each disk.
+//! With `RONDO_LONG=1` the outages and data sizes are realistic: 20 s, and 200 MB on each disk.
 
 use std::time::{Duration, Instant};
 
@@ -9,7 +9,7 @@ use rondo_client::{Operation, Options};
 use crate::support::account::{Account, Load, patient};
 use crate::support::{TestCluster, TestNode, eventually, http_get, metric};
 
-/// Within this time after its return a node has no old key any more, on a machine that does not test other things meanwhile.
+/// The time after its return within which a node has no stale keys, on an otherwise idle machine.
 const FRESH_WITHIN: Duration = Duration::from_secs(10);
 
 fn is_long() -> bool {
@@ -40,7 +40,7 @@ fn a_node_that_was_dead_while_keys_changed_soon_has_no_old_one() {
     let took = back.elapsed();
     println!("{old} of 3000 keys were old after {away:.1?} of absence, and none {took:.1?} after the return");
     assert!(!is_long() || took < FRESH_WITHIN, "it took {took:?}");
-    // Alone it can tell only what it has itself.
+    // With the others down, the node can return only its own data.
     (0..2).for_each(|index| cluster.node(index).kill());
     assert_eq!(account.ask_one(cluster.node(2)), (Vec::new(), 0));
 }
@@ -100,7 +100,7 @@ fn lost_disks_are_filled_again_and_nobody_answers_from_a_gap() {
         load.wait_for_more(100);
     }
     load.finish_well();
-    // What is left are the two disks that were lost.
+    // After the kill, only the two nodes that lost their disks remain.
     cluster.wait_until_in_sync();
     cluster.node(0).kill();
     kept.check_all(&client, &patient());

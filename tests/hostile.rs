@@ -1,5 +1,5 @@
-//! Silent connections and foreign pages at the admin port, and a client written from the specification. What single frames do is tested in
-//! `shards/tests/nodes/bad_input.rs`.
+//! Silent connections and foreign pages at the admin port, and a client written from the specification. The handling of
+//! single frames is tested in `shards/tests/nodes/bad_input.rs`.
 
 use std::io::Read;
 use std::net::{Ipv4Addr, TcpStream};

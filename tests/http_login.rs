@@ -1,4 +1,4 @@
-//! Logins at the HTTP ports: who gets in, over TLS, in plain and by the admin socket, and what each user may do.
+//! Authentication and authorisation on the HTTP ports: over TLS, in plain HTTP and over the admin socket.
 
 use std::fs::Permissions;
 use std::io::{Read, Write};
@@ -41,7 +41,7 @@ fn user_order(node: &TestNode, order: &Value) -> (u16, Value) {
     (status, serde_json::from_str(&body).unwrap_or(Value::String(body)))
 }
 
-/// Creates a user, and gives the password.
+/// Creates a user, and returns the password.
 fn create(node: &TestNode, order: Value) -> String {
     let (status, created) = user_order(node, &order);
     assert_eq!(status, 200, "{created}");
@@ -58,7 +58,7 @@ fn a_closed_cluster_serves_its_users_alone_and_each_by_the_rights_given() {
     let (status, warning) = close(false);
     assert!(status == 409 && warning["needs"] == "yes" && warning["users"][1]["name"] == "shop", "{warning}");
     assert_eq!(http_get(node.admin, "/status").expect("it answers").0, 200);
-    // A program at the second node has no login yet, and the first one says so.
+    // A program at the second node has no login yet, and the first node reports that.
     let late = &cluster.nodes()[1];
     let got = http(late.http, "GET /v1/kv/default/1", "user-agent: late\r\n", "").expect("it answers");
     assert_eq!(got.0, 404);
@@ -76,7 +76,7 @@ fn a_closed_cluster_serves_its_users_alone_and_each_by_the_rights_given() {
         assert_eq!(http_get(node.http, "/v1/kv/carts/1").expect("it answers").0, 401);
     }
 
-    // Each node answers for all keys, as the user who asks.
+    // Each node serves all keys with the rights of the calling user.
     let ca = http_get(cluster.nodes()[0].admin, "/admin/ca").expect("it is public").1;
     let tls = Login::anonymous().trust_pem(ca).expect("certificates").tls().expect("it has authorities");
     let (as_shop, as_reader) = (header_of("shop", &shop), header_of("reader", &reader));
@@ -99,7 +99,7 @@ fn a_closed_cluster_serves_its_users_alone_and_each_by_the_rights_given() {
     assert_eq!(http(cluster.nodes()[0].admin, "GET /status", &as_reader, "").expect("it answers").0, 200);
     assert_eq!(http(cluster.nodes()[0].admin, "GET /admin/users", &as_reader, "").expect("it answers").0, 403);
 
-    // The socket needs no login, so a user that is lost is no lost cluster.
+    // The socket needs no login, so a lost password does not lock the operator out.
     let data = cluster.directory.path().join("n0");
     cluster.node(0).stop();
     cluster.node(0).restart();
@@ -131,7 +131,7 @@ fn a_new_cluster_with_a_cluster_key_gets_its_first_user_over_the_admin_socket() 
     let order = json!({ "do": "create", "name": "ops", "admin": true });
     let (status, refused) = user_order(node, &order);
     assert_eq!(status, 401, "{refused}");
-    // Nobody is let in without a login, not even from this machine.
+    // A login is required even from this machine.
     assert_eq!(http_get(node.admin, "/status").expect("it answers").0, 401);
     assert_eq!(http_get(node.http, "/v1/kv/default/1").expect("it answers").0, 401);
     let error = Client::connect(&[node.client.to_string()]).expect_err("it has no login").to_string();
@@ -149,7 +149,7 @@ fn nothing_that_clients_send_over_tls_can_be_read_on_the_way() {
     let (mut cluster, heard) = (TestCluster::lay_out(1, 1), Heard::default());
     let node = cluster.node(0);
     let [client_port, http_port] = [node.client, node.http].map(|port| eavesdrop(port, &heard));
-    // Clients are told to come by the eavesdropper.
+    // Advertise the eavesdropper's address to clients.
     node.set("--advertise", &client_port.to_string());
     node.restart();
     let password = create(node, json!({ "do": "create", "name": "shop", "write": ["default"] }));
@@ -192,7 +192,7 @@ fn nothing_that_clients_send_over_tls_can_be_read_on_the_way() {
 fn the_first_http_request_over_tls_need_not_wait_for_a_late_confirmation() {
     let cluster = TestCluster::start(1, 1);
     let node = &cluster.nodes()[0];
-    // The first user brings the certificate authority along.
+    // Creating the first user also creates the certificate authority.
     let password = create(node, json!({ "do": "create", "name": "shop", "write": ["default"] }));
     let (headers, authority) =
         (header_of("shop", &password), http_get(node.admin, "/admin/ca").expect("it is public").1);

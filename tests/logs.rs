@@ -1,4 +1,4 @@
-//! What a node writes into its log: as much as it is asked for, in the form that it is asked for, and nothing of what it stores.
+//! The log of a node has the requested levels and format, and contains no stored data.
 
 use std::io::PipeReader;
 use std::os::unix::process::ExitStatusExt;
@@ -33,7 +33,7 @@ fn levels_change_by_area_while_the_node_runs_and_what_makes_no_sense_changes_not
     assert!(says("rondo_shards"), "{}", node.log());
     assert_eq!(log_level(&[]), (Some(0), "info\n".to_owned()));
 
-    // A scrub ends with a line for those who look for it.
+    // A scrub logs a line at its end, if that level is enabled.
     let scrub = || node.order(&["scrub"]);
     assert!(scrub().status.success() && !says("rondo_storage"), "{}", node.log());
     assert_eq!(log_level(&["info,rondo_storage=debug"]).0, Some(0));
@@ -49,7 +49,8 @@ fn levels_change_by_area_while_the_node_runs_and_what_makes_no_sense_changes_not
     assert!(in_force.contains("rondo_storage=debug"), "{in_force}");
 }
 
-/// A node whose log goes into a pipe, and the end of it that nobody reads yet. As many lines have been written as were kept for a reader.
+/// Starts a node that logs into a pipe, and returns it with the unread end of the pipe. The node's log buffer is
+/// already full.
 fn node_without_reader(cluster: &mut TestCluster) -> (Child, PipeReader) {
     let (reader, log) = std::io::pipe().expect("a pipe");
     let node = cluster.node(0);
@@ -61,7 +62,7 @@ fn node_without_reader(cluster: &mut TestCluster) -> (Child, PipeReader) {
         .spawn()
         .expect("the rondo binary starts");
     node.wait_until_ready();
-    // Each change is told with both lists, of some 15 KB.
+    // Each change logs both lists, of about 15 KB.
     let areas: Vec<_> = (0..700).map(|number| format!("rondo::area{number}=info")).collect();
     let order = format!("{{\"levels\": \"info,{}\"}}", areas.join(","));
     let admin = node.admin;
@@ -112,12 +113,12 @@ fn a_log_that_nobody_reads_does_not_stop_the_watchdog() {
     assert_eq!(status.signal(), Some(Signal::ABORT.as_raw()), "the watchdog aborts the process");
 }
 
-/// Does `text` tell this secret, as it is or in a way in which programs like to show bytes?
+/// True if `text` contains the secret, literally or in a common encoding of bytes.
 fn tells(text: &str, secret: &str) -> bool {
     let each = |show: fn(&u8) -> String| secret.as_bytes().iter().map(show).collect::<Vec<_>>();
     let hex = each(|byte| format!("{byte:02x}")).concat();
     let numbers = each(u8::to_string).join(", ");
-    // Up to the last three bytes, which what follows would change.
+    // Omit the last three bytes, whose encoding depends on the following ones.
     let base64 = BASE64_STANDARD.encode(&secret.as_bytes()[..secret.len() / 3 * 3 - 3]);
     [secret, &hex, &hex.to_uppercase(), &numbers, &base64].iter().any(|form| text.contains(*form))
 }
@@ -134,7 +135,7 @@ fn no_level_tells_keys_or_values_whatever_happens() {
         [Some(0), Some(3)]
     );
 
-    // Frames that make no sense, the wrong protocol at each door, orders that are none.
+    // Malformed frames, the wrong protocol on each port, and invalid commands.
     let mut broken = frame(1, &put(key, value.as_bytes()));
     broken[16] ^= 1;
     let (client, peer, admin) = (cluster.node(0).client, cluster.node(0).peer, cluster.node(0).admin);
@@ -147,7 +148,7 @@ fn no_level_tells_keys_or_values_whatever_happens() {
     let order = format!("{{\"levels\": \"{value}\"}}");
     http(admin, &format!("POST /admin/log-levels?{key}"), "content-type: application/json\r\n", &order);
 
-    // Hints, a recovery, healing, a look at everything that is stored.
+    // Exercise hints, recovery, repair and a scan of all stored data.
     cluster.node(2).kill();
     assert!((0..20).all(|count| cluster.rondo(&["put", &format!("{key}{count}"), value]).status.success()));
     cluster.node(2).restart();
@@ -174,7 +175,7 @@ fn no_level_tells_keys_or_values_whatever_happens() {
 #[test]
 fn a_slow_request_is_logged_with_what_it_waited_for() {
     let mut cluster = TestCluster::start_with(3, 1, "log-format = \"json\"\nslow-request-millis = 100\n");
-    // It takes longer than that until nodes that stand still count as away.
+    // Paused nodes take longer than that to be detected as unreachable.
     (1..3).for_each(|node| cluster.node(node).signal(Signal::STOP));
     let mut client = RawClient::greeted(cluster.node(0).client);
     let answer = client.ask(&put("slow", b"value"));

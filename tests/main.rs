@@ -1,4 +1,4 @@
-//! The program `rondo` as its users meet it: real processes, sockets and files.
+//! End-to-end tests of `rondo` with real processes, sockets and files.
 
 #[macro_use]
 extern crate rondo_time_limit;

@@ -1,5 +1,5 @@
-//! More data than memory: a node with small caches serves ten times as much and stays within its bound, and nodes without
-//! settings share their machine.
+//! More data than memory: a node with small caches serves ten times as much and stays within its bound, and nodes
+//! without settings share their machine.
 
 use std::fs;
 use std::path::PathBuf;
@@ -13,7 +13,7 @@ const KEYS: u64 = 52_000;
 const VALUE_BYTES: usize = 8 * 1024;
 /// Operations sent at once.
 const BATCH: u64 = 100;
-/// What the allocator may hold beyond what the node counts, of the bound.
+/// The factor by which the allocator may exceed the node's memory bound.
 const SLACK: f64 = 1.1;
 
 /// Bytes that cannot be compressed, and that no other key has.
@@ -35,7 +35,7 @@ fn value_in(outcome: Outcome) -> Option<Vec<u8>> {
     }
 }
 
-/// Sends operations in batches; what is refused because the node is busy is sent again, for a while.
+/// Sends operations in batches, and retries for a while those that are refused as busy.
 fn run(client: &Client, keys: impl Iterator<Item = u64>, operation: impl Fn(u64) -> Operation) -> Vec<(u64, Vec<u8>)> {
     let (mut left, mut found): (Vec<u64>, _) = (keys.collect(), Vec::new());
     let all_done = eventually(|| {
@@ -56,11 +56,11 @@ fn run(client: &Client, keys: impl Iterator<Item = u64>, operation: impl Fn(u64)
     found
 }
 
-/// Look-ups that asked no disk because the filter knew better, and those that did.
+/// Lookups that the filter answered without a disk read, and those that read the disk.
 const DENIED: &str = r#"rondo_lookups_total{answered_by="filter"}"#;
 const ASKED: &str = r#"rondo_lookups_total{answered_by="store"}"#;
 
-/// Writes, reads everything back, asks for what was never written, and looks at the memory.
+/// Writes, reads everything back, gets absent keys, and checks the memory use.
 fn check(engine: &str) {
     let mut cluster = TestCluster::lay_out(1, 1);
     cluster.configure(SMALL);

@@ -1,4 +1,4 @@
-//! What Prometheus gets from a real node, whoever else is at the port.
+//! The Prometheus metrics of a real node, also while other clients load the port.
 
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -158,7 +158,7 @@ fn a_scrape_every_tenth_of_a_second_on_one_connection_sees_counters_that_only_gr
         let cpu = metric_in(&String::from_utf8_lossy(&answer.body), "process_cpu_seconds_total");
         assert!(last <= cpu, "{last} and then {cpu}");
         last = cpu;
-        // As often as somebody impatient asks; nothing is waited for.
+        // The interval sets the scrape rate; it does not wait for a condition.
         std::thread::park_timeout(Duration::from_millis(100));
     }
 }

@@ -1,13 +1,14 @@
-//! The OpenAPI document and the nodes agree: schemathesis makes requests of it, good and bad ones, and looks at the answers.
+//! Checks nodes against the OpenAPI document: schemathesis generates valid and invalid requests, and validates the
+//! responses.
 
 use std::process::{Command, Output};
 
 use crate::support::{TestCluster, http_get, skip};
 
-/// Asks the node at `url` as `document` (a file or an address) says; `None` without schemathesis.
+/// Runs schemathesis on the node at `url` with `document` (a file or an address); `None` if it is not installed.
 fn ask_all(document: &str, url: &str, phases: &str) -> Option<Output> {
     let config = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/schemathesis.toml");
-    // It keeps what it has found where it is started, and would begin with that the next time.
+    // Schemathesis stores its findings in the working directory, and would replay them in the next run.
     let place = tempfile::tempdir().expect("a temporary directory");
     let mut command = Command::new("schemathesis");
     command.current_dir(&place);
@@ -29,7 +30,7 @@ fn a_node_keeps_to_its_openapi_document() {
     let (url, document) = (format!("http://{server}"), http_get(server, "/v1/openapi.json").expect("it is served").1);
     let Some(output) = ask_all(&format!("{url}/v1/openapi.json"), &url, "examples,coverage,fuzzing") else { return };
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stdout));
-    // A document that is wrong in one place is found out.
+    // Verify that an error in the document is detected.
     let wrong = tempfile::Builder::new().suffix(".json").tempfile().expect("a file");
     std::fs::write(&wrong, document.replace("\"201\"", "\"202\"")).expect("written");
     let output = ask_all(&wrong.path().display().to_string(), &url, "examples").expect("it was there a moment ago");

@@ -1,4 +1,4 @@
-//! What an operator sees and does while replicas catch up with each other.
+//! The status and the commands for operators while replicas catch up with each other.
 
 use std::process::Output;
 
@@ -38,14 +38,14 @@ fn a_node_that_was_away_is_ready_before_it_is_in_sync_and_everybody_says_so() {
     put(&cluster, 0..300, "news");
     let sentence = "n2 is unreachable; all keys keep their quorum.\nStart n2 again";
     assert_eq!(cluster.rondo(&["status"]).status.code(), Some(UNWELL), "a node is away");
-    // The others first compare with each other what the last writes of the dead one may have left at one of them.
+    // The others first compare their data: the dead node's last writes may have reached only one of them.
     let says_so = || text(&cluster.rondo(&["status"]).stdout).starts_with(sentence);
     assert!(eventually(says_so), "{:?}", cluster.rondo(&["status"]));
     let of_node = || cluster.nodes()[0].order(&["status"]);
     let says_so = || text(&of_node().stdout).starts_with(sentence) && of_node().status.code() == Some(UNWELL);
     assert!(eventually(says_so), "the node itself comes to the same: {:?}", of_node());
 
-    // The others are in sync with whoever is there.
+    // The others are in sync with all reachable nodes.
     let admin = cluster.node(0).admin;
     let said = Some((200, "in sync; unreachable: n2\n".to_owned()));
     assert!(eventually(|| http_get(admin, "/health/in-sync") == said), "{:?}", http_get(admin, "/health/in-sync"));
@@ -165,7 +165,7 @@ fn where_two_disks_were_lost_at_once_it_is_said_that_writes_may_be_gone() {
 
 #[test]
 fn a_repair_ends_at_ctrl_c_and_leaves_nothing_to_do() {
-    // More comparisons than a moment has room for.
+    // More comparisons than can finish immediately.
     let mut cluster = TestCluster::start_with(2, 1, "vnode-bits = 13\n");
     let admin = cluster.node(0).admin;
     let child = spawn(&["repair", "--json", "--admin", &admin.to_string()]);
@@ -194,7 +194,7 @@ fn a_key_that_everybody_asks_for_is_found_whichever_node_they_ask() {
     let shown = text(&ask(&[]).stdout);
     assert!(shown.contains("0x706f70756c617207") && !shown.contains('\u{7}'), "no terminal rings: {shown}");
 
-    // One that is away is named, and the others are shown.
+    // An unreachable node is named, and the others are shown.
     cluster.node(1).kill();
     let output = ask(&[]);
     assert_eq!(output.status.code(), Some(REFUSED));

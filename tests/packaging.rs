@@ -1,4 +1,4 @@
-//! What rondo is shipped in: checked as far as this machine can, each by the program that is made for it.
+//! Checks the packaging files, each with its own tool, as far as this machine allows.
 //!
 //! Container images and manifests are not run here, but their linters, their seccomp profile and the flags in them are.
 
@@ -9,7 +9,7 @@ use std::process::{Command, Output};
 
 use crate::support::{TestCluster, rondo, skip};
 
-/// Runs a checker; `None`, and a loud skip, if it is not installed.
+/// Runs a checker. Prints a skip and returns `None` if it is not installed.
 fn run(program: &str, arguments: &[&str]) -> Option<Output> {
     let output = Command::new(program).args(arguments).output();
     output.inspect_err(|error| skip(&format!("{program}: {error}"))).ok()
@@ -25,7 +25,7 @@ fn read(file: &str) -> String {
     std::fs::read_to_string(file).unwrap_or_else(|error| panic!("{file}: {error}"))
 }
 
-/// The checker must like `file` as it is, and dislike it when `good` in it has become `bad`.
+/// Asserts that the checker accepts `file`, and rejects it after `good` is replaced by `bad`.
 fn check(program: &str, arguments: &[&str], file: &str, (good, bad): (&str, &str)) {
     let directory = tempfile::tempdir().expect("a directory");
     let text = read(file);
@@ -54,7 +54,7 @@ fn the_manifests_fit_the_schemas_of_kubernetes() {
 #[ignore = "second tier: needs a linter"]
 fn the_unit_makes_sense_to_systemd_and_is_hardened() {
     let directory = tempfile::tempdir().expect("a directory");
-    // What it starts must exist.
+    // The program that the unit starts must exist.
     let unit = read("packaging/rondo.service").replace("/usr/bin/rondo", env!("CARGO_BIN_EXE_rondo"));
     let good = write(directory.path(), "rondo.service", &unit);
     let bad = write(directory.path(), "bad.service", &unit.replace("Type=notify", "Type=notified"));

@@ -1,4 +1,4 @@
-//! The page at `/` of the admin port, as somebody sees it who opens it in a browser; and `rondo top`, which shows the same.
+//! The page at `/` of the admin port in a real browser, and `rondo top`, which shows the same data.
 
 use std::io::Write;
 use std::process::{Command, Stdio};
@@ -9,7 +9,7 @@ use crate::support::account::{Account, Load, patient};
 use crate::support::browser::Browser;
 use crate::support::{TestCluster, rondo};
 
-/// How soon a node that went must be shown as gone.
+/// The time within which the page must show a failed node.
 const SHOWN_WITHIN: Duration = Duration::from_secs(5);
 
 /// True while the text of an element matches.
@@ -68,7 +68,7 @@ fn a_page_that_stays_open_meets_its_node_again_and_does_not_grow() {
     browser.wait_for(&reads("sentence", "has not responded since"));
     cluster.node(0).restart();
     browser.wait_for(&reads("sentence", "^All is well"));
-    // All is drawn once there is a history to draw.
+    // The page is fully drawn once it has a history.
     browser.wait_for("document.querySelector('#history svg')");
     let answers = "performance.getEntriesByType('resource').length";
     browser.run(&format!("window.before = {answers}"));

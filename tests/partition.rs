@@ -1,6 +1,6 @@
-//! Five real nodes whose network is cut in two: what either side may promise meanwhile, and that all of it is there afterwards.
+//! A network partition of five real nodes: the guarantees on each side during it, and that no write is lost afterwards.
 //!
-//! Needs root for networks of its own; where that is missing the test says `SKIPPED`.
+//! Needs root for network namespaces; without it the test prints `SKIPPED`.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -16,11 +16,11 @@ use crate::support::{TestCluster, TestNode, eventually, http_get, skip};
 
 /// The nodes that are cut off from the other three.
 const AWAY: [usize; 2] = [0, 3];
-/// One of them, and one of the others.
+/// One node of each side.
 const SIDES: [usize; 2] = [3, 1];
 const KEYS: usize = 300;
 
-/// Five nodes on a switch. They end before their networks go.
+/// Five nodes on a switch. They stop before their networks are removed.
 struct Rack {
     cluster: TestCluster,
     switch: Switch,
@@ -38,7 +38,7 @@ impl Rack {
         Rack { cluster, switch }
     }
 
-    /// Does something beside a node, with a client that knows all of them.
+    /// Runs `work` in a node's network, with a client that knows all nodes.
     fn at<T: Send>(&self, place: usize, work: impl FnOnce(&TestCluster, &Client) -> T + Send) -> T {
         self.switch.at(place, || {
             let addresses = &self.cluster.addresses()[place..=place];
@@ -60,7 +60,8 @@ impl Rack {
         }
     }
 
-    /// Writes keys with strict quorums on one side, and gives those that were acknowledged: those that have two replicas there.
+    /// Writes keys with strict quorums on one side. Returns the acknowledged ones, which have two replicas on that
+    /// side.
     fn write_strictly(&self, side: usize) -> BTreeSet<String> {
         let keys: Vec<String> = (0..KEYS).map(|number| format!("strict-{side}-{number}")).collect();
         let options = patient().quorum(QuorumKind::Strict).timeout(Duration::from_secs(3));

@@ -1,4 +1,4 @@
-//! Redis clients against real nodes: `redis-cli`, redis-py, and a Redis that is asked the same.
+//! Redis clients against real nodes: `redis-cli`, redis-py, and a comparison with a real Redis.
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::SocketAddr;
@@ -12,7 +12,7 @@ use crate::support::python::python_with;
 use crate::support::redis::{Program, replies, start_redis};
 use crate::support::{TestCluster, eventually, http, http_get, skip};
 
-/// What both a Redis and rondo are asked. Their replies must be the same bytes.
+/// The commands sent to both Redis and rondo. Their replies must be the same bytes.
 const DIALOGUE: &str = concat!(include_str!("redis/dialogue.txt"), include_str!("redis/dialogue_scripts.txt"));
 
 fn redis_cli(node: SocketAddr, arguments: &[&str], input: &str) -> Option<Output> {

@@ -10,7 +10,7 @@ use crate::support::python::python_with;
 use crate::support::redis::{Program, replies};
 use crate::support::{SOON, TestCluster, TestNode, eventually, skip};
 
-/// Runs a program of `tests/redis` with the arguments. It ends with an error if something is not as with a Redis.
+/// Runs a program of `tests/redis` with the arguments. The program fails if any behaviour differs from Redis.
 fn run(mut command: Command, program: &str, arguments: &[String]) {
     let path = format!("{}/tests/redis/{program}", env!("CARGO_MANIFEST_DIR"));
     let output = command.arg(path).args(arguments).output().expect("it starts");
@@ -18,7 +18,7 @@ fn run(mut command: Command, program: &str, arguments: &[String]) {
     assert!(output.status.success(), "{program}: {said}{complaints}");
 }
 
-/// `program`, if this machine has it with what `probe` needs.
+/// A command for `program`, if it is installed and `probe` succeeds.
 fn with(program: &str, probe: &[&str], what: &str) -> Option<Command> {
     let modules = concat!(env!("CARGO_MANIFEST_DIR"), "/target/tools/node_modules");
     let command = || {
@@ -51,8 +51,8 @@ fn three_for_cluster_clients() -> (TestCluster, Vec<String>) {
     (cluster, nodes)
 }
 
-/// Kills a node while a cluster client works. The program prints when each round of commands on keys of all nodes has begun, in milliseconds
-/// of Unix time, once the round has succeeded.
+/// Kills a node while a cluster client works. The program prints when each round of commands on keys of all nodes has
+/// begun, in milliseconds of Unix time, once the round has succeeded.
 fn check_that_it_goes_on(command: Option<Command>, program: &str, arguments: &[&str]) {
     let Some(mut command) = command else { return };
     let (mut cluster, nodes) = three_for_cluster_clients();

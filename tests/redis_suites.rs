@@ -1,4 +1,4 @@
-//! The test suites of Redis and of redis-py, which judge a node. `.ci/run` fetches them.
+//! Runs the test suites of Redis and of redis-py against a node. `.ci/run` fetches them.
 
 use std::ffi::OsStr;
 use std::fs;
@@ -13,10 +13,10 @@ use crate::support::{TestCluster, skip};
 const SETTINGS: &str = "redis-flush = true\n";
 /// Longer than a suite takes on a busy machine, in seconds.
 const SUITE_WITHIN: &str = "900";
-/// Tests that pass at least, so that a suite that runs nothing is noticed.
+/// The minimum number of passed tests, so that a suite that runs nothing is noticed.
 const REDIS_PASSED_MIN: usize = 230;
 const REDIS_PY_PASSED_MIN: usize = 380;
-/// The parts of Redis' suite that use what rondo has.
+/// The units of the Redis suite that use features of rondo.
 const UNITS: &[&str] = &[
     "unit/protocol",
     "unit/keyspace",
@@ -29,7 +29,7 @@ const UNITS: &[&str] = &[
     "unit/quit",
     "unit/other",
 ];
-/// The same of redis-py's. The others need a cluster, modules, or no server.
+/// The modules of the redis-py suite that run. The others need a cluster, Redis modules, or no server.
 const MODULES: &[&str] = &["commands", "connection_pool", "encoding", "lock", "pipeline"];
 
 /// A file beside this one.
@@ -37,7 +37,7 @@ fn own_file(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/redis").join(name)
 }
 
-/// Where `.ci/run` has unpacked a suite. `None`, and a loud skip, if it has not.
+/// The directory where `.ci/run` has unpacked a suite. Prints a skip and returns `None` if it is missing.
 fn suite(name: &str) -> Option<PathBuf> {
     let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("target/tools/suites").join(name);
     if directory.join("tests").exists() {

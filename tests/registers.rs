@@ -1,4 +1,4 @@
-//! Registers on real processes: what is counted there is counted once, whoever dies meanwhile.
+//! Registers on real processes: each increment is applied exactly once, whichever nodes die meanwhile.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -13,7 +13,7 @@ const CLIENTS: usize = 20;
 /// Each node is killed twice.
 const KILLS: usize = 6;
 
-/// What came of all additions of 1.
+/// The outcomes of all increments.
 #[derive(Default)]
 struct Count {
     acknowledged: AtomicU64,
@@ -28,7 +28,7 @@ impl Count {
         assert!(is_reached, "nothing is counted any more: {target} were to be");
     }
 
-    /// Clients beside each of the nodes count until it is over.
+    /// Increments the counter from clients at each node until the test ends.
     #[tokio::main(flavor = "current_thread")]
     async fn count(self: Arc<Count>, addresses: Vec<String>) {
         let routing = Client::connect(&addresses).await.expect("a node answers").routing();

@@ -1,4 +1,4 @@
-//! Keys and values over HTTP, as any program that speaks it would ask for them, of real nodes.
+//! The REST API of real nodes, used by a plain HTTP client.
 
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, Shutdown};
@@ -35,7 +35,7 @@ fn any_value_goes_there_and_back_under_any_key() {
         assert_eq!(gone.problem(), (404, "not_found".to_owned(), "no".to_owned()));
         assert!(gone.header("rondo-context").is_some(), "who writes it again has seen that it was deleted");
     }
-    // What came by HTTP is there for everybody else.
+    // A value written over HTTP is visible to other clients.
     http.ask("PUT /v1/kv/default/%c3%a9", "", b"x");
     assert_eq!(cluster.rondo(&["get", "\u{e9}"]).stdout, b"x");
 }
@@ -77,7 +77,7 @@ fn registers_are_counted_and_written_under_conditions() {
     let got = http.ask("GET /v1/kv/registers/leader", "", b"");
     assert_eq!(got.body, b"n2");
 
-    // The bytes and their JSON are two things with two tags. Either stands for the same state in a condition.
+    // The raw and the JSON representation have different ETags. In a condition, both match the same state.
     let raw = got.header("etag").expect("a tag").to_owned();
     let json = http.ask("GET /v1/kv/registers/leader", "accept: application/json\r\n", b"");
     let tag = json.header("etag").expect("a tag").to_owned();
@@ -96,7 +96,7 @@ fn registers_are_counted_and_written_under_conditions() {
     }
     assert_eq!(http.ask("PUT /v1/kv/registers/nobody", "if-match: *\r\n", b"n3").problem(), conflict);
     assert_eq!(http.ask("PUT /v1/kv/registers/nobody", &format!("if-match: {raw}\r\n"), b"n3").problem(), conflict);
-    // What axios sends takes anything, and gets the value.
+    // The `Accept` header of axios allows any type, so it gets the raw value.
     let axios = http.ask("GET /v1/kv/registers/leader", "accept: application/json, text/plain, */*\r\n", b"");
     assert_eq!(axios.body, b"n2");
 }
@@ -117,7 +117,7 @@ fn a_batch_means_the_same_as_its_operations_one_after_the_other() {
     assert_eq!(statuses, [201, 201, 200, 201, 404, 204, 404], "{results}");
     assert_eq!((&results[2]["values"][0]["text"], &results[4]["changed"]), (&"2".into(), &"no".into()));
     assert_eq!(http.ask("GET /v1/kv/carts/%ff", "", b"").body, b"\xff");
-    // One that makes no sense, and none is done.
+    // If one operation is invalid, none is executed.
     for (headers, body, status) in [
         (json, r#"{"operations": [{"op": "put", "key": "b", "value": "1"}, {"op": "put", "key": "b"}]}"#, 400),
         (json, "{", 400),
@@ -127,7 +127,7 @@ fn a_batch_means_the_same_as_its_operations_one_after_the_other() {
         assert_eq!(http.ask("POST /v1/batch", headers, body.as_bytes()).problem().0, status, "{body}");
     }
     assert_eq!(http.ask("GET /v1/kv/default/b", "", b"").status, 404);
-    // More than an answer holds: what has no room is said, and can be asked for again.
+    // The results exceed the response limit: those that do not fit are reported, and can be requested again.
     let large = vec![b'x'; 1 << 20];
     (0..40).for_each(|number| assert_eq!(http.ask(&format!("PUT /v1/kv/default/l{number}"), "", &large).status, 201));
     let gets: Vec<String> = (0..40).map(|number| format!(r#"{{"op": "get", "key": "l{number}"}}"#)).collect();
@@ -214,7 +214,7 @@ fn what_cannot_be_done_is_said_and_changes_nothing() {
         let mut http = Http::connect(server);
         http.send(rubbish.as_bytes());
         let mut answer = Vec::new();
-        // It may hang up before it has read all.
+        // The server may close the connection before it has read everything.
         let _ = http.0.read_to_end(&mut answer);
         assert!(!answer.starts_with(b"HTTP/1.1 2"), "{rubbish:?}: {}", String::from_utf8_lossy(&answer));
     }
@@ -259,7 +259,7 @@ fn nodes_that_are_away_are_told_apart_from_writes_that_nobody_knows_of() {
         assert_eq!(http.ask(&format!("PUT {path}"), "", b"v").status, 201);
         assert_eq!(http.ask(&format!("GET {path}"), "", b"").body, b"v");
     }
-    // It stands still: the write reaches it, and nobody hears of it.
+    // The node is paused: the write reaches it, but is never acknowledged.
     cluster.node(2).signal(Signal::STOP);
     let unknown = http.ask("PUT /v1/kv/default/k?w=2&quorum=strict&timeout_ms=300", "", b"w");
     assert_eq!(unknown.problem(), (504, "unknown".to_owned(), "perhaps".to_owned()));
@@ -281,7 +281,7 @@ fn a_stop_amid_a_request_is_no_silence() {
     assert_eq!(idle.0.read(&mut [0]).expect("closed in good order"), 0);
     assert!(eventually(|| http_get(cluster.nodes()[0].admin, "/health/ready").is_none_or(|(status, _)| status == 503)));
     busy.send(b"ab");
-    // It was in time, or is told that nothing has happened.
+    // The request either completed in time, or is refused without effect.
     let answer = busy.answer(false);
     assert!(answer.status == 201 || answer.problem() == (503, "stopping".to_owned(), "no".to_owned()), "{answer:?}");
     busy.0.get_ref().shutdown(Shutdown::Both).expect("we go");
@@ -294,7 +294,7 @@ fn clients_that_ask_and_take_nothing_keep_nobody_from_his_answer() {
     let (server, admin) = (cluster.node(0).http, cluster.node(0).admin);
     let value = vec![7; 1 << 20];
     assert_eq!(Http::connect(server).ask("PUT /v1/kv/default/large", "", &value).status, 201);
-    // The system's buffers take some of it; the rest is more than there is room for.
+    // The kernel's buffers take a part; the rest exceeds the node's memory limit.
     let asked = b"GET /v1/kv/default/large HTTP/1.1\r\nhost: localhost\r\n\r\n".repeat(16);
     let _deaf: Vec<Http> = (0..64)
         .map(|_| {
@@ -314,11 +314,11 @@ fn floods_half_requests_and_endless_heads_keep_nobody_from_his_answer() {
     let (server, admin) = (cluster.node(0).http, cluster.node(0).admin);
     let (mut flood, before) = (Vec::new(), metric(admin, "process_resident_memory_bytes"));
     let half = format!("PUT /v1/kv/default/k HTTP/1.1\r\nhost: localhost\r\na: {}", "b".repeat(19_000));
-    // Until all places are taken, and then some: so many come in within a second or two.
+    // Open connections until the port is over its limit, which takes a second or two.
     let is_full = eventually(|| {
         for _ in 0..100 {
             let mut stream = connect_from(Ipv4Addr::new(127, 0, 0, 2), server);
-            // It may be sent away at once.
+            // The server may close the connection immediately.
             let _ = stream.write_all(half.as_bytes());
             flood.push(stream);
         }
@@ -327,11 +327,11 @@ fn floods_half_requests_and_endless_heads_keep_nobody_from_his_answer() {
     });
     assert!(is_full);
     let grown = metric(admin, "process_resident_memory_bytes") - before;
-    // 32 MiB for what is under way, and as much again for what the allocator keeps.
+    // 32 MiB for requests in progress, and as much again for allocator overhead.
     assert!(grown < f64::from(64 << 20), "half requests take {grown} bytes");
     for head in ["a: b\r\n".repeat(1 << 16), format!("a: {}", "b".repeat(1 << 20))] {
         let mut bomb = Http::connect(server);
-        // It may hang up before it has read all.
+        // The server may close the connection before it has read everything.
         let _ = bomb.0.get_mut().write_all(format!("GET /v1/kv/default/k HTTP/1.1\r\n{head}").as_bytes());
         let mut answer = Vec::new();
         let _ = bomb.0.read_to_end(&mut answer);

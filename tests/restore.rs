@@ -1,4 +1,4 @@
-//! What a restore through the ring brings back: everything as it was, or the command says what is missing.
+//! A restore through the ring restores all data unchanged, or reports the missing keys.
 
 use std::path::Path;
 use std::time::{Duration, SystemTime};
@@ -10,14 +10,14 @@ use crate::support::archive::unpack;
 use crate::support::backup::{create, name_of, options, restore};
 use crate::support::{TestCluster, eventually, http_json, rondo, rondo_json};
 
-/// Has a node of the cluster do something, and gives what it says.
+/// Runs an admin command on a node, and returns its output.
 fn order(cluster: &TestCluster, node: usize, words: &[&str]) -> String {
     let output = cluster.nodes()[node].order(words);
     assert!(output.status.success(), "{words:?}: {output:?}");
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
-/// A backup of one node; gives its name.
+/// Backs up one node, and returns the name of the backup.
 fn back_up(cluster: &TestCluster, node: usize, to: &Path) -> String {
     name_of(&create(cluster, node, to, &[]))
 }
@@ -27,7 +27,7 @@ fn text(client: &Client, keyspace: &str, key: &str) -> Option<String> {
     got.value().map(|value| String::from_utf8_lossy(value).into_owned())
 }
 
-/// When a value expires, in whole seconds from now; `None` if it stays.
+/// The remaining TTL of a value in whole seconds; `None` if it does not expire.
 fn seconds_left(client: &Client, key: &str) -> Option<u64> {
     let got = client.get(key, &options("sessions")).expect("readable");
     assert!(got.is_found(), "{key} is gone");
@@ -60,7 +60,7 @@ fn values_keep_their_ends_whatever_the_new_keyspace_gives_to_others() {
     let left = seconds_left(&restored, "day").expect("it expires");
     assert!((80_000..=86_401).contains(&left), "{left}");
 
-    // As an earlier version has restored it.
+    // Simulate the result of a restore by an earlier version.
     restored.put("stays", "for ever", &sessions.clone().ttl(Duration::from_secs(3600))).expect("stored");
     let (_, skipped) = restore(&fresh, &backups, &id, &[]);
     assert_eq!((&skipped["left_alone"], &skipped["already"]), (&json!(1), &json!(1)), "{skipped}");

@@ -1,4 +1,4 @@
-//! A replica that is told what a key holds merges a write at once, with the same result as after a load.
+//! A replica that is given the stored object of a key merges a write immediately, with the same result as after a load.
 
 use bytes::{Bytes, BytesMut};
 use rondo_protocol::causality::{ActorId, Dot, Hlc, Incarnation, VersionVector};
@@ -76,7 +76,7 @@ fn a_write_waits_for_the_load_of_an_earlier_one_whatever_is_known() {
     let from = (support::peer(NodeId::of_name("n2")), Stamp::new(1, NOW));
     let (mut replica, mut effects) = (replica(), Vec::new());
     replica.on_message(NOW, from, write(1, &object("n2", 2)), None, &mut effects);
-    // The caller has looked before the first write was merged.
+    // The caller read the stored object before the first write was merged.
     replica.on_message(NOW, from, write(2, &object("n3", 3)), Some(LoadResult::Nothing), &mut effects);
     let (appended, loads) = outcome(core::mem::take(&mut effects));
     assert!(appended.is_empty());

@@ -1,4 +1,4 @@
-//! A replica that has missed a change of a register is told of a node that has it, however the coordinator notices.
+//! A replica that has missed a change of a register is notified of a node that has it, however the coordinator notices.
 
 use core::time::Duration;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! A coordinator makes the changes that wait for one register together, and each of them once, whatever becomes of its
+//! A coordinator batches the queued changes of one register, and applies each exactly once, whatever the outcome of its
 //! attempts.
 
 use core::time::Duration;
@@ -103,14 +103,14 @@ impl Coordinator {
         self.handle(Event::Message { from: support::peer(from), stamp, message });
     }
 
-    /// All that were asked for a promise give the same vote.
+    /// All replicas that were asked for a promise give the same vote.
     fn promise(&mut self, vote: &Vote) {
         for (from, ticket) in core::mem::take(&mut self.outside.prepares) {
             self.vote(from, ticket, vote.clone());
         }
     }
 
-    /// All that were asked to accept a record give the same vote. Returns the record.
+    /// All replicas that were asked to accept a record give the same vote. Returns the record.
     fn accept(&mut self, vote: &Vote) -> RegisterRecord {
         let asked = core::mem::take(&mut self.outside.accepts);
         let record = asked.first().and_then(|(_, _, record)| RegisterRecord::of(record)).expect("they were asked");

@@ -1,4 +1,4 @@
-//! Room that deletes make on a full disk, without a restart, whoever has filled it.
+//! Deletes free space on a full disk without a restart, whichever process has filled it.
 
 use rondo_client::Refusal;
 

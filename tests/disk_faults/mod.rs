@@ -1,7 +1,7 @@
-//! Real disks that get full, fail, hang and slow down under a real node, which says so, goes on with what it can, and is
-//! well again by itself when they are.
+//! Real disks that fill up, fail, hang and slow down under a real node. The node reports the fault, keeps serving what
+//! it can, and recovers by itself when the disk does.
 //!
-//! Needs root and loop devices; where they are not to be had each test says `SKIPPED`.
+//! Needs root and loop devices; without them each test prints `SKIPPED`.
 
 mod full;
 mod volume;
@@ -18,16 +18,16 @@ use volume::{Volume, run, why_not};
 
 use crate::support::{TestCluster, TestNode, eventually, http_get, skip};
 
-/// Within this time of its cause's end a state is over: what operations.md promises.
+/// The recovery time after the end of a fault that operations.md promises.
 const BACK_WITHIN: Duration = Duration::from_secs(10);
 
-/// One node on disks of the test's choice, and what it has acknowledged.
+/// One node on disks of the test's choice, and its acknowledged writes.
 struct Patient {
     cluster: TestCluster,
     client: Client,
     written: BTreeMap<String, usize>,
     deleted: BTreeSet<String>,
-    /// Writes whose outcome nobody knows: they may be there or not.
+    /// Writes with an unknown outcome: they may or may not be stored.
     unknown: BTreeSet<String>,
 }
 
@@ -95,7 +95,7 @@ impl Patient {
         assert!(is_refused, "not refused with {wanted:?} but {last:?}; the node's log:\n{}", self.node().log());
     }
 
-    /// Waits until puts are taken again; how long that took.
+    /// Waits until puts are accepted again, and returns how long that took.
     fn put_until_taken(&mut self, prefix: &str) -> Duration {
         let began = Instant::now();
         let mut number = 0;
@@ -123,7 +123,7 @@ impl Patient {
     fn check_all(&self) {
         for (key, bytes) in &self.written {
             let found = match self.client.get(key, &options()) {
-                // Its newest version waits for the disk, and is not told before it is durable.
+                // The key's newest version waits for the disk, and is not returned before it is durable.
                 Err(Error::Refused { refusal: Refusal::DiskFailed, .. }) if self.unknown.contains(key) => continue,
                 found => found.unwrap_or_else(|error| panic!("get {key}: {error}")),
             };
@@ -136,13 +136,13 @@ impl Patient {
         }
     }
 
-    /// `kill -9`, whatever `between` does, and a start; then everything acknowledged must be there.
+    /// Kills the node with `kill -9`, runs `between`, restarts it, and checks all acknowledged writes.
     fn survive(&mut self, between: impl FnOnce()) {
         self.node().kill();
         between();
         self.node().launch();
         let admin = self.node().admin;
-        // A node with a full disk serves all reads, and says that it takes only deletes.
+        // A node with a full disk serves all reads, and reports that it accepts only deletes.
         let is_serving = |(status, said): (u16, String)| status == 200 || said.contains("is full");
         let starts = eventually(|| http_get(admin, "/health/ready").is_some_and(is_serving));
         assert!(starts, "it does not start; its log:\n{}", self.node().log());
@@ -164,7 +164,7 @@ fn came_back(what: &str, after: Duration) {
     assert!(after < BACK_WITHIN, "{what}: it took {after:?}");
 }
 
-/// The volume of a test; `None`, and said, where no file system can be made.
+/// Creates the volume of a test. Prints a skip and returns `None` if no file system can be created.
 fn made(volume: impl FnOnce() -> Result<Volume, String>) -> Option<Volume> {
     if let Some(why) = why_not() {
         let test = std::thread::current();
@@ -194,11 +194,11 @@ fn a_disk_with_little_room_takes_deletes_until_there_is_room() {
 #[ignore = "second tier: needs root and loop devices"]
 fn a_disk_without_any_room_takes_deletes_from_the_reserve() {
     let Some(volume) = made(|| Volume::create(512, &[])) else { return };
-    // Nothing is watched, so that the log itself meets the end.
+    // Disable the free-space threshold, so that the log itself runs out of space.
     let mut patient = patient_on(&volume, "disk-free-min-mib = 0\n");
     patient.put_many("before", 300, 1000);
     let filler = volume.fill(0);
-    // The open segment goes on until it is full, and then no other can be made.
+    // Writes succeed until the open segment is full; then no new one can be created.
     patient.put_until_refused("filling", 500_000, &[Refusal::DiskFull]);
     (0..200).for_each(|number| patient.delete(&format!("before-{number}")));
     patient.check_all();
@@ -233,9 +233,9 @@ fn a_disk_whose_writes_fail_is_written_again_elsewhere_and_nothing_acknowledged_
     let mut patient = patient_on(&volume, "disk-free-min-mib = 0\n");
     patient.put_many("before", 200, 1000);
     let filler = volume.starve(0);
-    // The kernel says ENOSPC or EIO, as it likes: the file system believes that it has room in either case. A page each: of a
-    // write across the end of what the image can hold, a loop device says that it was done (Linux 6.18, tried by hand:
-    // 64 KiB "written", 16 KiB there). No log can make up for a disk that lies.
+    // The kernel returns ENOSPC or EIO: the file system believes that it has space in either case. Write one page at a
+    // time, because a loop device reports success for a write that crosses the capacity of the image (observed on Linux
+    // 6.18: 64 KiB "written", 16 KiB stored). No log can compensate for that.
     patient.put_until_refused("refused", 3_000, &[Refusal::DiskFailed, Refusal::DiskFull]);
     println!("failing writes: {}", patient.unready("the disk of shard 0 ").trim());
     patient.check_all();
@@ -251,7 +251,8 @@ fn a_file_system_that_turned_read_only_gives_reads_and_all_of_it_after_it_was_mo
     let Some(mut volume) = made(|| Volume::create(512, &["-e", "remount-ro"])) else { return };
     let mut patient = patient_on(&volume, "");
     patient.put_many("before", 200, 1000);
-    // The kernel refuses to remount while a file is open for writing; an error it finds turns the file system read-only.
+    // The kernel refuses to remount while a file is open for writing; an error it finds turns the file system
+    // read-only.
     let trigger = Path::new("/sys/fs/ext4").join(volume.device()).join("trigger_fs_error");
     if let Err(error) = std::fs::write(&trigger, "1") {
         return skip(&format!("a file system that turned read-only: {}: {error}", trigger.display()));
@@ -276,7 +277,7 @@ impl Patient {
     }
 }
 
-/// The shard that a key lives in, in a cluster of the one node.
+/// The shard that owns a key, in a cluster of one node.
 fn shard_of_key(key: &str) -> u16 {
     let ring = Ring::lay_out(VNodeBits::DEFAULT, vec![RingNode::new("n0", "r0")]).expect("a ring");
     let key = ObjectKey::new(b"default", key.as_bytes()).expect("a good key");
@@ -289,7 +290,7 @@ fn a_disk_that_hangs_is_its_shards_trouble_alone_and_over_when_it_answers() {
     if std::thread::available_parallelism().is_ok_and(|cores| cores.get() < 2) {
         return skip("a disk that hangs: one core is too few for two shards");
     }
-    // In this order, so that what is mounted in the node's directory goes before the directory does.
+    // Declared in this order, so that the volume is unmounted before the node's directory is removed.
     let mut patient = Patient::of(TestCluster::start(1, 2));
     let Some(mut volume) = made(|| Volume::create(512, &[])) else { return };
     patient.move_second_shard_to(&mut volume);
@@ -359,7 +360,7 @@ fn a_node_that_is_to_stop_while_its_disk_hangs_says_so_within_its_limit_and_lose
     let is_said = eventually(|| patient.node().log().contains(said));
     println!("hung and stopping: {waits}; {:.1} s after the freeze it is given up", frozen.elapsed().as_secs_f64());
     assert!(is_said, "{}", patient.node().log());
-    // A process whose thread waits for a frozen disk inside the kernel is gone only when that answers.
+    // A process with a thread blocked on a frozen disk exits only after the disk thaws.
     volume.thaw();
     let code = patient.node().wait().code();
     assert_eq!(code, Some(75), "{}", patient.node().log());

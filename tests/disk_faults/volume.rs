@@ -1,6 +1,6 @@
 //! Real file systems that can be filled, starved, frozen and throttled: ext4 on a sparse image behind a loop device.
 //!
-//! All of it lies in a directory of its own, and goes, thawed and unmounted, when the value is dropped, also in a panic.
+//! Each volume has its own directory. It is thawed, unmounted and removed on drop, also during a panic.
 
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
@@ -11,7 +11,7 @@ use tempfile::TempDir;
 
 use crate::support::Mount;
 
-/// How often taking a mount apart is tried: a process that was just ended may still hold it for a moment.
+/// Attempts to unmount: a process that has just ended may still hold the mount for a moment.
 const UNMOUNT_TRIES: u32 = 100;
 
 /// A mounted ext4.
@@ -20,19 +20,19 @@ pub struct Volume {
     device: String,
     is_mounted: bool,
     image: PathBuf,
-    /// A tmpfs that the image lies on, if it is to run out of room below the file system.
+    /// The tmpfs that holds the image, if the device is to run out of space below the file system.
     below: Option<Mount>,
     thaw: Option<Child>,
     _directory: TempDir,
 }
 
-/// Where images lie: in memory if there is such a place.
+/// The directory for images: in memory if possible.
 fn parent() -> PathBuf {
     let memory = Path::new("/dev/shm");
     if memory.is_dir() { memory.to_owned() } else { std::env::temp_dir() }
 }
 
-/// Why such file systems cannot be made here, or `None` if they can: tried, not guessed.
+/// Tries to create a file system. Returns the reason if that is impossible on this machine.
 pub fn why_not() -> Option<String> {
     if !rustix::process::geteuid().is_root() {
         return Some("not root".to_owned());
@@ -46,7 +46,8 @@ impl Volume {
         Volume::create_on(mib, options, None)
     }
 
-    /// The same, on an image for which only `below_mib` MiB of memory are left: what goes beyond fails as a broken disk does.
+    /// Like `create`, on an image backed by only `below_mib` MiB of memory. Writes beyond that fail as on a broken
+    /// disk.
     pub fn create_starved(mib: u64, below_mib: u64, options: &[&str]) -> Result<Volume, String> {
         Volume::create_on(mib, options, Some(below_mib))
     }
@@ -77,7 +78,7 @@ impl Volume {
         Ok(volume)
     }
 
-    /// Mounts it at `place`, which exists, instead of where it is.
+    /// Moves the mount to the existing directory `place`.
     pub fn move_to(&mut self, place: &Path) -> Result<(), String> {
         self.unmount()?;
         self.mount_at(place)
@@ -90,7 +91,7 @@ impl Volume {
         Ok(())
     }
 
-    /// Unmounts and mounts it, as a machine that starts anew does: what only the page cache held is gone.
+    /// Unmounts and mounts the volume, which drops its page cache as a reboot does.
     pub fn remount(&mut self) -> Result<(), String> {
         self.move_to(&self.mount.clone())
     }
@@ -117,18 +118,18 @@ impl Volume {
         self.device.trim_start_matches("/dev/")
     }
 
-    /// Takes all room but about `left_mib` MiB, with a file that is given back.
+    /// Fills all but about `left_mib` MiB with a file, and returns its path.
     pub fn fill(&self, left_mib: u64) -> PathBuf {
         fill(&self.mount, left_mib)
     }
 
-    /// Takes the memory below the image, all but about `left_mib` MiB: what is written then fails as on a broken disk.
+    /// Fills all but about `left_mib` MiB of the memory that backs the image, so that writes fail as on a broken disk.
     pub fn starve(&self, left_mib: u64) -> PathBuf {
         fill(self.image.parent().expect("it lies in a directory"), left_mib)
     }
 
-    /// Freezes it until [`Volume::thaw`]. A process of its own thaws it, whatever becomes of the test: it waits for the end of its
-    /// input.
+    /// Freezes the volume until [`Volume::thaw`]. A separate process thaws it when its input closes, even if the test
+    /// dies.
     pub fn freeze(&mut self) {
         let script = "read -r _; fsfreeze -u \"$1\"";
         let thaw = Command::new("sh").args(["-c", script, "thaw", path(&self.mount)]).stdin(Stdio::piped()).spawn();
@@ -136,7 +137,7 @@ impl Volume {
         run("fsfreeze", &["-f", path(&self.mount)]).expect("it freezes");
     }
 
-    /// Whatever has waited for the disk goes on.
+    /// Thaws the volume, so that blocked I/O continues.
     pub fn thaw(&mut self) {
         if let Some(mut thaw) = self.thaw.take() {
             // This closes its input first.
@@ -149,7 +150,7 @@ impl Drop for Volume {
     fn drop(&mut self) {
         self.thaw();
         if self.is_mounted && self.unmount().is_err() {
-            // Lazily, so that it goes when its last user does.
+            // Unmount lazily, so that the mount disappears with its last user.
             let _ = run("umount", &["-l", path(&self.mount)]);
         }
         if !self.device.is_empty() {
@@ -176,7 +177,7 @@ fn fill(place: &Path, left_mib: u64) -> PathBuf {
     filler
 }
 
-/// Runs a program to its end and gives what it printed.
+/// Runs a program to completion, and returns its output.
 pub fn run<S: AsRef<OsStr>>(program: &str, arguments: &[S]) -> Result<String, String> {
     let output = Command::new(program).args(arguments).stdin(Stdio::null()).output();
     let output = output.map_err(|error| format!("cannot run {program}: {error}"))?;

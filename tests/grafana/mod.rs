@@ -1,7 +1,7 @@
-//! What `grafana/` ships, against the real thing: every question of every dashboard and every alert is put to a real Prometheus
-//! that watches a real cluster, at work and with a node missing.
+//! Runs every dashboard query and alert in `grafana/` on a real Prometheus that scrapes a real cluster, under load and
+//! with a node missing.
 //!
-//! Needs `prometheus` and `promtool` (Debian: `apt-get install prometheus`); where they are missing a test says `SKIPPED`.
+//! Needs `prometheus` and `promtool` (Debian: `apt-get install prometheus`); without them a test prints `SKIPPED`.
 
 mod question;
 
@@ -23,7 +23,7 @@ use crate::support::{TestCluster, eventually, skip};
 #[ignore = "second tier: needs Prometheus"]
 fn every_panel_variable_and_alert_finds_what_it_asks_for_while_a_node_is_missing() {
     let mut cluster = TestCluster::lay_out(3, 2);
-    // So that somebody is missed who holds sweeps up.
+    // Frequent sweeps, so that a missing node soon blocks one.
     cluster.configure("sweep-interval-seconds = 1\n");
     cluster.found();
     let Some(prometheus) = Prometheus::watch(&cluster) else {
@@ -45,14 +45,14 @@ fn work(client: &Client, is_over: &AtomicBool) {
     let options = Options::new().timeout(Duration::from_secs(1));
     for number in (0..100).cycle().take_while(|_| !is_over.load(Ordering::Relaxed)) {
         let key = format!("key-{number}");
-        // What fails is what the dashboards show.
+        // Ignore errors: the dashboards are meant to show them.
         let _ = client.put(&key, "value", &options);
         let _ = client.get(&key, &options);
         let _ = client.delete(&key, &options);
     }
 }
 
-/// Ends the work, also when a check fails.
+/// Stops the workload, also when a check fails.
 struct SetWhenDropped<'a>(&'a AtomicBool);
 
 impl Drop for SetWhenDropped<'_> {
@@ -61,7 +61,7 @@ impl Drop for SetWhenDropped<'_> {
     }
 }
 
-/// All but the one that asks the load generator, which tests that itself.
+/// All dashboards except that of the load generator, which has its own test.
 fn node_dashboards() -> Vec<PathBuf> {
     let folder = std::fs::read_dir(Path::new(GRAFANA).join("dashboards")).expect("it is there");
     let paths = folder.map(|entry| entry.expect("it can be read").path());
@@ -81,7 +81,7 @@ fn dashboards_are_answered(prometheus: &Prometheus) {
     });
     assert!(all_are_answered, "{}", troubles.join("\n"));
 
-    // The check bites.
+    // Verify that the check detects bad queries.
     for (query, legend, expected) in [
         ("rondo_in_synk", "", "no series is called"),
         ("rondo_in_sync or rondo_in_synk", "", "no series is called"),
@@ -127,7 +127,7 @@ fn read(path: &str) -> String {
     std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(path)).expect("it is there")
 }
 
-/// What follows `word` on its line, wherever there is such a line.
+/// The rest of each line after `word`, for all lines that have it.
 fn all_after<'a>(text: &'a str, word: &'a str) -> impl Iterator<Item = &'a str> {
     text.lines().filter_map(move |line| line.trim().strip_prefix(word))
 }
@@ -141,7 +141,7 @@ fn every_alert_is_tested_both_ways_and_leads_to_a_paragraph_that_says_what_to_do
     for name in &names {
         assert!(tests.contains(&format!("alertname=\"{name}\"")), "no story has {name} fire");
     }
-    // The first story has all series that alerts look at, and none fires.
+    // The first test case has all series that the alerts use, and no alert fires.
     let healthy = tests.split("- name: ").nth(1).expect("there are stories");
     let series =
         |text| selectors(text).into_iter().filter_map(|found| found.split('{').next()).collect::<BTreeSet<_>>();

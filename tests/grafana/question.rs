@@ -1,4 +1,4 @@
-//! What a dashboard asks, as Prometheus gets to hear it, and whether the answer is worth drawing.
+//! Expands the queries of a dashboard for Prometheus, and checks that their results can be drawn.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -12,13 +12,13 @@ use crate::support::prometheus::{Prometheus, numbers_of};
 pub struct Question {
     pub panel: String,
     pub query: String,
-    /// How its lines are called.
+    /// The legend format of its series.
     pub legend: String,
-    /// The panel says what it means if there is nothing.
+    /// True if the panel has a text for an empty result.
     pub may_be_empty: bool,
 }
 
-/// All questions of these dashboards. A variable that finds nothing is an error, too.
+/// All queries of these dashboards. A variable without values is an error.
 pub fn of_dashboards(paths: &[PathBuf], prometheus: &Prometheus) -> Result<Vec<Question>, String> {
     let mut questions = Vec::new();
     for path in paths {
@@ -31,7 +31,7 @@ pub fn of_dashboards(paths: &[PathBuf], prometheus: &Prometheus) -> Result<Vec<Q
 
 fn of_dashboard(dashboard: &Value, prometheus: &Prometheus) -> Result<Vec<Question>, String> {
     let title = text(&dashboard["title"]);
-    // What Grafana fills in by itself; four scrapes are its least.
+    // Grafana's built-in variable, at its minimum of four scrape intervals.
     let mut variables = BTreeMap::from([("__rate_interval".to_owned(), "2s".to_owned())]);
     for variable in list(&dashboard["templating"]["list"]).iter().filter(|variable| variable["type"] == "query") {
         let name = text(&variable["name"]);
@@ -39,7 +39,7 @@ fn of_dashboard(dashboard: &Value, prometheus: &Prometheus) -> Result<Vec<Questi
         let Some(first) = found.first() else {
             return Err(format!("{title}: there is nothing to choose for ${name}"));
         };
-        // What Grafana makes of several choices, or of the first.
+        // Expand the variable as Grafana does: all choices if it is multi-valued, otherwise the first.
         let escaped: Vec<String> = found.iter().map(|choice| choice.replace('.', "\\\\.")).collect();
         let value = if variable["multi"] == true { format!("({})", escaped.join("|")) } else { first.clone() };
         variables.insert(name.to_owned(), value);
@@ -68,7 +68,7 @@ fn filled(query: &str, variables: &BTreeMap<String, String>) -> String {
 }
 
 impl Question {
-    /// Can its answer be drawn? If not, why.
+    /// Checks that the result of the query can be drawn.
     pub fn check(&self, prometheus: &Prometheus) -> Result<(), String> {
         self.find_trouble(prometheus).map_err(|trouble| format!("{}: {trouble}\n    {}", self.panel, self.query))
     }
@@ -87,7 +87,7 @@ impl Question {
     }
 }
 
-/// Does each series that a query names exist, with the labels that it asks for? `a or b` hides it if one does not.
+/// Checks that each series in a query exists with the requested labels. `a or b` would hide a missing one.
 pub fn find_all_series(query: &str, prometheus: &Prometheus) -> Result<(), String> {
     for selector in selectors(query) {
         let found = prometheus.ask("series", &[("match[]", selector)])?;
@@ -98,7 +98,7 @@ pub fn find_all_series(query: &str, prometheus: &Prometheus) -> Result<(), Strin
     Ok(())
 }
 
-/// The series of nodes that a query names, each with its braces.
+/// The selectors of node series in a query, each with its braces.
 pub fn selectors(query: &str) -> Vec<&str> {
     let is_of_name = |letter: char| letter.is_ascii_alphanumeric() || letter == '_' || letter == ':';
     let mut found = Vec::new();
@@ -119,12 +119,12 @@ pub fn selectors(query: &str) -> Vec<&str> {
     found
 }
 
-/// The items of a list that must be there.
+/// The items of a required JSON array.
 pub fn list(value: &Value) -> &[Value] {
     value.as_array().unwrap_or_else(|| panic!("a list was expected, not {value}"))
 }
 
-/// A text that must be there.
+/// A required JSON string.
 pub fn text(value: &Value) -> &str {
     value.as_str().unwrap_or_else(|| panic!("a text was expected, not {value}"))
 }

@@ -1,8 +1,8 @@
-//! What users of a released version rely on: their data opens whole, their nodes are upgraded one by one under load, and then get users and
-//! TLS, and their command lines go on working.
+//! Compatibility with released versions: their data opens intact, their nodes can be upgraded one by one under load and
+//! then get users and TLS, and their command lines keep working.
 //!
-//! The released programs and data lie beside the repository, in `../shared/released`, or where `RONDO_RELEASED` says. Without
-//! them these tests are skipped.
+//! The released programs and data are stored beside the repository, in `../shared/released`, or in `RONDO_RELEASED`.
+//! Without them these tests are skipped.
 
 mod closed;
 mod store;
@@ -23,12 +23,13 @@ use crate::support::{TestCluster, eventually, skip};
 /// The released commits.
 const FIRST: &str = "6621e0e";
 const SECOND: &str = "3fa44d23";
-/// The ports that their data was made with. Members whose directories *and* addresses have all changed need `rondo cluster recover`.
+/// The ports that their data was made with. Members whose directories *and* addresses have all changed need `rondo
+/// cluster recover`.
 const BASE_PORT: u16 = 9400;
 /// Held by the test that uses these ports.
 static PORTS: Mutex<()> = Mutex::new(());
 
-/// Where the files of the release lie; `None`, and said aloud, if they are not here.
+/// The directory of the release. Prints a skip and returns `None` if it is missing.
 fn released(commit: &str) -> Option<PathBuf> {
     let beside = || Path::new(env!("CARGO_MANIFEST_DIR")).join("../shared/released");
     let folder = std::env::var_os("RONDO_RELEASED").map_or_else(beside, PathBuf::from).join(commit);
@@ -56,7 +57,7 @@ fn run(program: &Path, arguments: &[&str]) -> Output {
     Command::new(program).args(arguments).stdin(Stdio::null()).output().expect("the program starts")
 }
 
-/// What a command prints; it must succeed.
+/// Runs a command that must succeed, and returns its output.
 fn said(program: &Path, arguments: &[&str]) -> String {
     let output = run(program, arguments);
     assert!(output.status.success(), "{arguments:?}: {}", String::from_utf8_lossy(&output.stderr));
@@ -130,7 +131,7 @@ fn upgrade_under_load(commit: &str) {
     busy.check_all(&connect_as_shop(), &patient());
 }
 
-/// What `rondo batch` answers to a get of each key: its values, none if it holds nothing.
+/// Gets each key with `rondo batch`, and returns its values; none if it is absent.
 fn get(dev: &Dev, keyspace: &str, keys: &[String]) -> Vec<Vec<String>> {
     let directory = TempDir::new().expect("a temporary directory");
     let file = directory.path().join("gets");
@@ -160,7 +161,7 @@ fn check(dev: &Dev, keyspace: &str, expected: &[(String, Vec<&str>)]) {
     }
 }
 
-/// What `released/README.md` says that the directories hold, in the keyspace `default`.
+/// The expected content of the keyspace `default`, according to `released/README.md`.
 fn stored_keys(was_killed: bool) -> Vec<(String, Option<String>)> {
     let last = if was_killed { 600 } else { 400 };
     let value = |number: u32| match number {

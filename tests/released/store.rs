@@ -1,4 +1,5 @@
-//! Stores that the second release has written: converted while the node serves, and filled between nodes of both versions.
+//! Stores that the second release has written: converted while the node serves, and filled between nodes of both
+//! versions.
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -60,7 +60,7 @@ fn fill_slowly(settings: &str) {
     let began = Instant::now();
     cluster.node(2).restart();
     cluster.wait_until_in_sync();
-    // 8 MiB, of which the last answers are paid afterwards. A slow machine only adds to the time.
+    // 8 MiB, but the rate limiter charges the last answers only afterwards. A slow machine only adds to the time.
     assert!(Duration::from_secs(4) < began.elapsed(), "{:?}", began.elapsed());
 }
 

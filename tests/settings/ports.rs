@@ -1,4 +1,4 @@
-//! Settings of the ports, and of whom they serve.
+//! Settings of the ports, and of access to them.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};

@@ -147,7 +147,7 @@ fn compared(ticket: Ticket, summaries: Vec<NodeDigest>) -> Vec<PeerMessage> {
     vec![PeerMessage::Compared { ticket, source_state: SourceState::default(), summaries }]
 }
 
-/// The guest has so many objects in each part, and none of them is known here.
+/// The guest reports `objects` objects in each part, none of which the node has.
 fn differs(ticket: Ticket, parts: usize, objects: u32) -> Vec<PeerMessage> {
     compared(ticket, vec![NodeDigest { objects, parts: [9; 8] }; parts])
 }

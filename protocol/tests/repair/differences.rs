@@ -142,7 +142,7 @@ fn a_newer_replica_does_not_pull_the_same_old_versions_again_and_again() {
         world.nodes[0].keep(&key("lww", number), &version(2, -1000, large));
         world.nodes[1].keep(&key("lww", number), &version(1, -2000, large));
     }
-    // The other node has no room for the new versions.
+    // The other node has no space for the new versions.
     world.make_room(1, 0);
     world.open_links(&[]);
     world.pass(Duration::from_secs(10));

@@ -281,7 +281,7 @@ impl World {
         self.open_links(&[]);
     }
 
-    /// Changes the room on a disk.
+    /// Sets the capacity of a node's disk.
     pub(crate) fn make_room(&mut self, node: usize, room: usize) {
         self.nodes[node].room = room;
         let state = self.nodes[node].fill();

@@ -1,4 +1,4 @@
-//! The language of the stories, and the stage on which they play: one core, its cluster, and the time.
+//! The scenario language and its interpreter, which runs one core with a cluster view and a clock.
 //!
 //! ```text
 //! nodes n1 n2 n3                    the members (own racks); the core is of n1
@@ -545,7 +545,7 @@ fn refusal(word: &str) -> Played<Refusal> {
     named.ok_or_else(|| format!("no refusal {word}"))
 }
 
-/// Comparisons between replicas go on all the time, and scenarios are about requests.
+/// True for repair traffic. Scenarios ignore it: it is continuous, and they test requests.
 fn is_healing(effect: &Effect) -> bool {
     match effect {
         Effect::Scan { .. } | Effect::Healed { .. } => true,

@@ -113,12 +113,12 @@ impl SmallShard {
         self.perform(outside);
     }
 
-    /// All that was appended becomes durable.
+    /// Makes all appended records durable.
     pub(crate) fn sync(&mut self, outside: impl FnMut(Effect) -> Option<Event>) {
         self.handle(Event::Durable { upto: self.appended }, outside);
     }
 
-    /// Time passes, and the core's deadline with it.
+    /// Advances the time, and fires the core's deadline.
     pub(crate) fn pass(&mut self, time: Duration, outside: impl FnMut(Effect) -> Option<Event>) {
         pass(&mut self.now, time);
         self.core.handle_deadline(self.now, &mut self.effects);
@@ -135,7 +135,7 @@ impl SmallShard {
                         match record {
                             Record::Object { object, .. } => self.held = LoadResult::Object { object, lsn },
                             Record::Removed { .. } => self.held = LoadResult::Nothing,
-                            // Writes wait for it, so it is durable at once.
+                            // Writes wait for the clock bound, so make it durable immediately.
                             Record::HlcBound(_) => self.events.push(Event::Durable { upto: lsn }),
                         }
                         None

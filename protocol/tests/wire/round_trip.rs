@@ -260,7 +260,7 @@ proptest! {
         let stamp = Stamp { epoch, wall: Hlc(wall), clock: Instant(clock) };
         encode_envelope(PeerVersion::One, stamp, &RemoteClock::default(), &message, &mut out);
         if let PeerMessage::Forward { request, .. } = &mut message {
-            // No message has told the receiver's clock.
+            // The sender does not know the receiver's clock yet.
             request.options_mut().deadline = Deadline::UNSAID;
         }
         let frame = frame_of(&out);

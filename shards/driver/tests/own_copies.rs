@@ -1,4 +1,4 @@
-//! Gets that are answered from memory at once, beside the same gets as operations.
+//! Compares gets that are answered directly from memory with the same gets run as operations.
 
 use core::time::Duration;
 
@@ -37,7 +37,7 @@ fn begin_clock(shard: &mut Shard, log: &mut ShardLog<StdDisk>, out: &mut Outputs
     }
 }
 
-/// The answer from memory at once.
+/// The direct answer from memory.
 fn at_once(shard: &mut Shard, key: &ObjectKey, options: RequestOptions) -> Option<DataReply> {
     shard.answer_get(NOW, Principal::Anonymous, key.borrowed(), options).map(|answer| answer.reply)
 }

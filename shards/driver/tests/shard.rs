@@ -1,4 +1,4 @@
-//! What a shard does at the end of its log and of its store thread.
+//! The behaviour of a shard after its log is sealed, and when its store thread is busy or has ended.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Scripts against the interpreter alone, good ones and bad ones.
+//! Runs valid and invalid scripts on the interpreter alone.
 
 #[macro_use]
 extern crate rondo_time_limit;

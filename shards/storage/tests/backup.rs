@@ -1,4 +1,4 @@
-//! Backups: what comes out is what went in, and whatever is wrong with the files is said.
+//! Backups return exactly the data that was written, and report any damage to their files.
 
 use crate::keyring;
 use bytes::Bytes;
@@ -73,7 +73,7 @@ impl Node {
         self.home.path().join(format!("shard-{shard}"))
     }
 
-    /// A checkpoint of these writes, and the merges that are due then. An empty object stands for a removal.
+    /// Checkpoints these writes, and runs the merges that are then due. An empty object stands for a removal.
     fn write(&mut self, writes: impl IntoIterator<Item = (u64, Vec<u8>)>) {
         let mut newest = BTreeMap::new();
         for (n, object) in writes {
@@ -97,7 +97,7 @@ impl Node {
         }
     }
 
-    /// Fills in these objects past the log, as a new replica does.
+    /// Ingests these objects without the log, as a new replica does.
     fn fill(&mut self, keys: core::ops::Range<u64>) {
         for n in keys {
             let ((token, routed), object) = (key(n), Bytes::from(format!("filled {n}")));
@@ -109,7 +109,7 @@ impl Node {
         }
     }
 
-    /// A backup of shards that have these wounds: an increment, if there is one already.
+    /// Backs up shards that have these wounds. Incremental if a backup exists already.
     fn back_up(&mut self, wounds: &[Wound]) -> BackupManifest {
         self.try_backup(wounds).expect("copied")
     }
@@ -148,7 +148,7 @@ impl Node {
         Ok(manifest)
     }
 
-    /// What can be read of a backup, and what cannot.
+    /// The readable contents of a backup, and its losses.
     fn read(&self, id: &str) -> (Contents, Losses) {
         let mut reader = Chain::resolve(&self.repository, id).and_then(|chain| chain.read()).expect("a chain");
         let (mut contents, mut last) = (Contents::new(), None);
@@ -161,21 +161,21 @@ impl Node {
         (contents, reader.losses().clone())
     }
 
-    /// What verifying `id` complains of.
+    /// The problems that verifying `id` reports.
     fn problems(&self, id: &str) -> String {
         let verified = verify_backup(&self.repository, id, &mut |_| ());
         assert!(!verified.is_sound(), "the fault was not noticed");
         verified.problems.join("\n")
     }
 
-    /// The files of records of a backup.
+    /// The run files of a backup.
     fn files(&self, manifest: &BackupManifest) -> Vec<PathBuf> {
         let runs = manifest.shards.iter().flat_map(|part| &part.runs);
         runs.map(|run| self.repository.backup_path(&manifest.id).join(&run.name)).collect()
     }
 }
 
-/// Nothing was read that is not there, and whatever is not read lies in a place that is told.
+/// Checks that every record read is correct, and that every missing one is in a reported range.
 fn check_what_is_left(expected: &Contents, left: &Contents, losses: &Losses) {
     for (key, value) in left {
         assert_eq!(expected.get(key), Some(value), "{key:x?}");
@@ -203,7 +203,7 @@ fn object() -> impl Strategy<Value = Vec<u8>> {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(32))]
 
-    /// Any writes, cut into a full backup and increments anywhere: the chain holds what the store holds.
+    /// For any writes, split anywhere into a full backup and increments, the chain equals the store.
     #[test]
     fn what_is_read_from_a_chain_is_what_was_in_the_store(
         rounds in proptest::collection::vec(proptest::collection::vec((0..40_u64, object()), 0..60), 1..5)
@@ -220,7 +220,7 @@ proptest! {
         }
     }
 
-    /// Any bytes of any file of a chain, changed, zeroed, swapped, cut off or gone.
+    /// Changes, zeroes, swaps, truncates or deletes arbitrary parts of a chain's files.
     #[test]
     fn whatever_is_damaged_in_a_chain_nothing_false_is_read_and_nothing_is_missing_in_silence(
         faults in proptest::collection::vec((any::<proptest::sample::Index>(), any::<proptest::sample::Index>(), 1..20_000_usize, 0..5), 1..4),
@@ -506,7 +506,7 @@ fn what_was_deleted_since_the_parent_and_is_forgotten_does_not_come_back_with_it
     node.write((0..8).map(|n| (n, vec![1; 100])));
     node.back_up(&[]);
     node.write([(3, Vec::new())]);
-    // Many small runs become one, and nobody needs to know of the removal any more.
+    // Compaction merges the small runs, and drops the removal.
     (0..20).for_each(|round| node.write([(100 + round % 4, vec![2; 100])]));
     let second = node.back_up(&[]);
     assert_eq!(node.read(&second.id), (node.contents.clone(), Losses::default()));

@@ -29,7 +29,7 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
-    /// Starts three new nodes, which wait for each other, and has one of them found a cluster.
+    /// Starts three new nodes, and founds a cluster through one of them.
     fn start(shards: u16) -> Cluster {
         Cluster::start_with(shards, None)
     }
@@ -117,7 +117,8 @@ impl Cluster {
         self.nodes.iter_mut().filter_map(Option::take).for_each(|node| assert!(node.stop(LONG).is_clean));
     }
 
-    /// The same after keys have moved. A node that has handed over keys takes a new incarnation, so its stop is not clean.
+    /// The same after keys have moved. A node that has handed over keys takes a new incarnation, so its stop is not
+    /// clean.
     fn stop_after_moves(mut self) {
         for node in self.nodes.iter_mut().filter_map(Option::take) {
             let Stopped { cut_short, left, .. } = node.stop(LONG);
@@ -181,7 +182,7 @@ fn the_admin_sides_of_nodes_call_each_other() {
     cluster.stop();
 }
 
-/// Has the members agree on another ring, and waits until the keys have moved.
+/// Changes the ring, and waits until the keys have moved.
 fn change_ring(node: &Node, goal: impl Fn(&Topology) -> Goal) {
     let epoch = eventually("the keys begin to move", || {
         let topology = node.topology()?;
@@ -191,7 +192,7 @@ fn change_ring(node: &Node, goal: impl Fn(&Topology) -> Goal) {
     eventually("the keys have moved", is_over);
 }
 
-/// Gives each member keys by these weights.
+/// Distributes the keys to the members by these weights.
 fn deal(cluster: &Cluster, weights: [u16; 4]) {
     change_ring(cluster.nodes[1].as_ref().expect("it runs"), |topology| {
         let goal = Goal { weights: weights.to_vec(), ..topology.standing() };

@@ -1,4 +1,5 @@
-//! Nodes that claim to be members, or pass on what others have proved. They speak TLS as nodes do, so these tests are a part of the crate.
+//! Nodes that impersonate members, or relay the proofs of others. They use the peer TLS code, so these tests are part
+//! of the crate.
 
 #[expect(dead_code, reason = "the tests of nodes use the rest")]
 #[path = "../../../tests/support/raw.rs"]
@@ -128,13 +129,13 @@ fn a_false_member_gets_no_link_and_changes_no_value() {
     let answer = receive(&mut plain, &mut BytesMut::new());
     assert!(matches!(answer, PeerFrame::Reject(PeerReject { reason: RejectReason::Version, .. })), "{answer:?}");
     assert_eq!(value().as_deref(), Some(&b"true"[..]), "in plain");
-    // The same message of a member is obeyed.
+    // The same message from a real member is accepted.
     assert!(matches!(call(&own_key("b"), "b"), PeerFrame::Welcome(_)));
     eventually("the member is believed", || (value().as_deref() == Some(b"false")).then_some(()));
     [first].into_iter().chain(others).for_each(|node| assert_eq!(node.stop(LONG).left, 0));
 }
 
-/// The others let such a member come back with a new key if it knows the cluster key. This one does not.
+/// A lost member may rejoin with a new key if it knows the cluster key. This impostor does not know it.
 #[test]
 fn whoever_takes_the_address_of_a_lost_member_is_told_nothing() {
     let data = tempdir().expect("a temporary directory");

@@ -1,6 +1,6 @@
-//! Whole nodes in one process, spoken to over real sockets on loopback.
+//! Whole nodes in one process, accessed over real sockets on loopback.
 //!
-//! Everything waits for a condition, with a bound far above what it takes; nothing waits for time to pass.
+//! Tests wait for conditions, with generous timeouts; they never sleep for a fixed time.
 
 #[macro_use]
 extern crate rondo_time_limit;

@@ -1,4 +1,4 @@
-//! What each user may do with each message of a client.
+//! The rights that each client message requires.
 
 use std::net::SocketAddr;
 use std::thread;
@@ -51,7 +51,7 @@ fn change() -> DataRequest {
     DataRequest::Change { key: key_of("key"), options: RequestOptions::default(), change: Box::new(change) }
 }
 
-/// True if the node does as a message with this opcode says.
+/// True if the node executes a message with this opcode.
 fn is_obeyed(client: &mut RawClient, opcode: Opcode) -> bool {
     let is_allowed =
         |answer: &DataAnswer| !matches!(answer, DataAnswer::Refused { refusal: Refusal::UnknownKeyspace, .. });
@@ -107,7 +107,7 @@ fn each_message_of_a_client_is_for_those_with_the_right_to_it() {
     for hello in [ClientHello::new("test", None), hello_of("admin", "reader"), hello_of("nobody", "nobody")] {
         assert_eq!(refusal_of(server, &hello), Some(ErrorCode::Authentication), "{hello:?}");
     }
-    // Those of clients; the first one is the login itself.
+    // The client opcodes, except the login itself.
     for opcode in Opcode::ALL.into_iter().filter(|opcode| (*opcode as u8) < 0x40 && *opcode != Opcode::Hello) {
         let obeyed = USERS.map(|user| is_obeyed(&mut RawClient::user(server, user), opcode));
         assert_eq!(obeyed, allowed(opcode), "{opcode:?} of {USERS:?}");

@@ -1,4 +1,4 @@
-//! One node: what is put is got, on any core, also after a restart.
+//! One node: a get returns the value of a put, on any core, and after a restart.
 
 use core::time::Duration;
 use std::sync::mpsc;
@@ -115,7 +115,7 @@ fn more_than_the_memtable_holds_goes_through_checkpoints_and_is_still_found() {
     let mut client = RawClient::greeted(node.status().listen);
     for round in 0..8_u8 {
         let puts: Vec<_> = (0..100).map(|number| put(&format!("key-{round}-{number}"), &[round; 4000])).collect();
-        // The store may say Busy while its checkpoint cannot keep up: that is an answer, and the client comes again.
+        // The store may answer `Busy` while its checkpoint lags, so the client retries.
         eventually("a batch is taken", || {
             let stored = client.ask_batch(BatchKind::Put, &puts);
             stored.iter().all(|answer| matches!(answer, DataAnswer::Stored { .. })).then_some(())

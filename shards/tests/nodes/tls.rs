@@ -1,4 +1,4 @@
-//! What somebody learns and can do who is between two nodes, or pretends to be one.
+//! TLS against an attacker who intercepts the link between two nodes, or impersonates a node.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};

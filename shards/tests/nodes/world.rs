@@ -17,7 +17,7 @@ use rondo_shards::{Node, NodeConfig, ServerCertificate};
 use rondo_storage::ClusterKeys;
 use tempfile::{TempDir, tempdir};
 
-/// Far above what anything here takes, so that it bites only when something hangs.
+/// A timeout far above the duration of any test step, so that only a hang reaches it.
 pub(crate) const LONG: Duration = Duration::from_secs(60);
 
 /// Waits until `condition` returns a value.
@@ -36,14 +36,16 @@ pub(crate) fn any_port() -> SocketAddr {
     SocketAddr::from((Ipv4Addr::LOCALHOST, 0))
 }
 
-/// A free address. Its IP address is that of this process alone, so no connection of another test takes the port before the node does.
+/// A free address. Its IP address is that of this process alone, so no connection of another test takes the port before
+/// the node does.
 pub(crate) fn free_address() -> SocketAddr {
     let own = Ipv4Addr::from_bits(Ipv4Addr::new(127, 128, 0, 0).to_bits() | std::process::id() & 0x7f_ffff);
     let probe = TcpListener::bind((own, 0)).expect("loopback has free ports");
     probe.local_addr().expect("a bound socket has an address")
 }
 
-/// The configuration of node `name`, in a rack of its own and in `data`, where it takes peers at `address` and is to join those at `join`.
+/// The configuration of node `name`: its own rack, the directory `data`, the peer address `address`, and the seed nodes
+/// `join`.
 pub(crate) fn config(name: &str, address: SocketAddr, join: &[SocketAddr], data: &Path, shards: u16) -> NodeConfig {
     let copies = join.len().max(1).try_into().expect("few nodes");
     NodeConfig {
@@ -90,7 +92,7 @@ pub(crate) fn cluster_key(data: &Path, digit: char) -> ClusterKeys {
     ClusterKeys::read(&file).expect("a key")
 }
 
-/// Replaces the users, each of whom has the name as the password, and lets nobody in without a login from then on.
+/// Replaces the users, and disables anonymous access. Each user's password is the user name.
 pub(crate) fn close_to(node: &Node, users: &[(&str, Rights)]) {
     let known = node.topology().expect("it runs").access;
     let mut wanted = Access { allows_anonymous: false, users: Vec::new(), ..known.clone() };

@@ -18,7 +18,8 @@ use rondo_storage::{Engine, Keyring, RecoverOptions, StdDisk, StoreConfig, WalLi
 
 const VNODE_BITS: u8 = 4;
 pub const NOW: Now = Now { instant: Instant(1_000_000_000), wall: Hlc(117_309_440_000_000_000) };
-/// A new shard of the first of these nodes, each of which is a replica of all keys. Only the sorted store can tell which of `stored` it has.
+/// A new shard of the first of these nodes, each of which is a replica of all keys. Only the sorted store can tell
+/// which of `stored` it has.
 pub fn open(directory: &Path, nodes: &[&str], stored: &[&str]) -> (Shard, ShardLog<StdDisk>) {
     let wal = WalLimits::default();
     let options = RecoverOptions::new(VNODE_BITS);
@@ -54,7 +55,8 @@ pub fn key(name: &str) -> ObjectKey {
     ObjectKey::new(b"default", name.as_bytes()).expect("a key")
 }
 
-/// Ends a turn: performs tasks of the log, and takes back requests to the store thread as if it had no room. Returns their number.
+/// Ends a turn: runs the log's tasks, and returns store requests to the shard as if the store thread's queue were full.
+/// Returns their number.
 pub fn end_turn(shard: &mut Shard, log: &mut ShardLog<StdDisk>, out: &mut Outputs) -> usize {
     let mut refused = 0;
     shard.end_turn(NOW, out);
