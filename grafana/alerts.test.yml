@@ -30,6 +30,7 @@ tests:
       - { series: 'rondo_disk_condition{job="rondo", instance="n1", shard="0", condition="writable"}', values: "1x100 0x2 1x500" }
       - { series: 'rondo_disk_condition{job="rondo", instance="n1", shard="0", condition="stalled"}', values: "0x100 1x2 0x500" }
       - { series: 'rondo_clock_ahead_seconds{job="rondo", instance="n1"}', values: "0.02x100 -0.4x4 0.02x500" }
+      - { series: 'rondo_backup_overdue_timestamp_seconds{job="rondo", instance="n1"}', values: "0x100 9000+15x500" }
       - { series: 'rondo_certificate_expiry_timestamp_seconds{job="rondo", instance="n1"}', values: "0x300 2000000x300" }
       - { series: 'rondo_trouble{job="rondo", instance="n1", trouble="behind"}', values: "0x100 1x60 0x440" }
       - { series: 'rondo_trouble{job="rondo", instance="n1", trouble="non-voting"}', values: "0x100 1x20 0x480" }

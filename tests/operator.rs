@@ -144,7 +144,7 @@ fn a_lost_disk_waits_for_a_node_that_is_gone_until_an_operator_accepts_that() {
 #[test]
 fn where_two_disks_were_lost_at_once_it_is_said_that_writes_may_be_gone() {
     let mut cluster = TestCluster::start(3, 1);
-    let said = "two replicas lost data";
+    let said = "possible data loss: two replicas";
     assert!((0..3).all(|node| !cluster.node(node).log().contains(said)), "a new cluster has lost nothing");
     put(&cluster, 0..100, "value");
     for lost in [1, 2] {

@@ -45,16 +45,17 @@ fn refusal(shard: &mut SmallShard) -> Option<Refusal> {
     refused
 }
 
+/// The shard has no link to n2, so it also lacks a quorum. Its puts need only one replica.
 fn check(mut shard: SmallShard, trouble: Trouble, expected: Refusal) {
-    assert_eq!(shard.core.troubles(NOW).iter().collect::<Vec<_>>(), [trouble]);
+    assert_eq!(shard.core.troubles(NOW).iter().collect::<Vec<_>>(), [trouble, Trouble::NoQuorum]);
     assert_eq!(refusal(&mut shard), Some(expected));
     assert!(matches!(expected.cause(), Cause::Node(troubles) if troubles.contains(&trouble)), "{expected:?}");
 }
 
 #[test]
-fn a_shard_without_troubles_takes_a_put() {
+fn a_shard_that_only_lacks_its_peer_takes_a_put_for_one_replica() {
     let mut shard = shard();
-    assert!(shard.core.troubles(NOW).is_empty());
+    assert_eq!(shard.core.troubles(NOW).iter().collect::<Vec<_>>(), [Trouble::NoQuorum]);
     assert_eq!(refusal(&mut shard), None);
 }
 

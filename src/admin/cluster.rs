@@ -132,7 +132,7 @@ fn obey(node: &Node, order: ClusterOrder) -> Result<Value, Refusal> {
         ClusterOrder::Replace(ReplaceOrder { old, new, even_if_alive, commit }) => {
             if !even_if_alive && is_there(node, &old) {
                 let remedy = "use `rondo cluster leave` to move its keys to the other nodes, or pass --even-if-alive";
-                return Err(conflict(format!("{old} answers: {remedy}")));
+                return Err(conflict(format!("{old} is still running: {remedy}")));
             }
             place_of(&topology, &old)?;
             place_of(&topology, &new)?;

@@ -105,16 +105,16 @@ mod tests {
     #[test]
     fn a_url_with_a_secret_is_refused_and_not_repeated() {
         for typed in [
-            "s3://id:SECRET@bucket/p",
-            "s3://id:SECRET/x@bucket",
-            "s3://bucket?secret_access_key=SECRET",
-            "s3://bucket?endpoint=https://id:SECRET@host",
-            "s3://bucket?endpoint=SECRET",
-            "s3:///SECRET",
-            "s3://bucket/../SECRET",
-            "https://id:SECRET@host/bucket",
+            "s3://id:hunter2@bucket/p",
+            "s3://id:hunter2/x@bucket",
+            "s3://bucket?secret_access_key=hunter2",
+            "s3://bucket?endpoint=https://id:hunter2@host",
+            "s3://bucket?endpoint=hunter2",
+            "s3:///hunter2",
+            "s3://bucket/../hunter2",
+            "https://id:hunter2@host/bucket",
         ] {
-            assert!(parse(typed).is_err_and(|error| !error.contains("SECRET")), "{typed}");
+            assert!(parse(typed).is_err_and(|error| !error.contains("hunter2")), "{typed}");
         }
     }
 }

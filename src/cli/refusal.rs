@@ -67,9 +67,9 @@ mod tests {
         let forbidden = told(Refusal::UnknownKeyspace, 3, "default", 1);
         assert!(forbidden.contains("no right") && forbidden.contains("rondo user set"), "{forbidden}");
         let many = told(Refusal::BadQuorum, 5, "default", 5);
-        assert!(many.starts_with("5 replicas") && many.contains("N = 3); say 1 to 3"), "{many}");
+        assert!(many.starts_with("5 replicas") && many.contains("N = 3); use 1 to 3"), "{many}");
         let few = told(Refusal::BadQuorum, 2, "default", 3);
-        assert!(few.contains("there are 2 nodes; say 1 to 2"), "{few}");
+        assert!(few.contains("there are 2 nodes; use 1 to 2"), "{few}");
         assert!(told(Refusal::BadQuorum, 3, "registers", 2).contains("a majority always decides"));
     }
 }
