@@ -188,6 +188,8 @@ pub(crate) const JOBS_REMEMBERED: usize = 32;
 pub(crate) const BACKUP_LOOKS_MAX: u32 = 20;
 /// Rounds in which a cluster backup is repeated for the members whose backups are of an older epoch.
 pub(crate) const BACKUP_ROUNDS_MAX: u32 = 20;
+/// Time without progress after which a cluster backup ends without a member's part. Verifying a parent reports no progress.
+pub(crate) const BACKUP_STALL_MAX: Duration = Duration::from_secs(30 * 60);
 /// Time between two checks of the backup schedule.
 pub(crate) const BACKUP_SCHEDULE_LOOK_INTERVAL: Duration = Duration::from_millis(500);
 /// How much longer each member waits for a due backup than the one before it.

@@ -83,6 +83,7 @@ impl CommonBackup {
         let state = match (self.is_whole(), self.holds_all_keys()) {
             (true, _) => "every key is in it",
             (false, true) => "DAMAGED, but the intact parts are enough for a restore",
+            (false, false) if self.coverage.is_whole().is_none() => "it is UNKNOWN whether keys are missing",
             (false, false) => "NOT EVERY KEY is in it",
         };
         writeln!(out, "{}: the whole cluster, {} nodes: {state}", self.name, self.ids.len())?;

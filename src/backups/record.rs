@@ -15,6 +15,8 @@ use crate::limits::BACKUP_CLOCK_AHEAD_MAX;
 
 /// The file's name in the data directory.
 const FILE: &str = "last-backup";
+/// A failure may name every member, and the record travels in calls.
+const FAILURE_CHARACTERS_MAX: usize = 2000;
 
 /// Times are milliseconds since 1970, and 0 for never.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
@@ -39,6 +41,12 @@ pub(crate) struct RecordFile {
 }
 
 impl BackupRecord {
+    /// The news of a failure on `member` at this moment.
+    pub(crate) fn of_failure(member: &str, failure: &str) -> BackupRecord {
+        let failure = failure.chars().take(FAILURE_CHARACTERS_MAX).collect();
+        BackupRecord { failed_at: unix_millis(), failed_on: member.to_owned(), failure, ..BackupRecord::default() }
+    }
+
     /// Keeps the later value of each time. Ignores a time far in the future: it comes from a wrong clock, and would
     /// suspend the schedule.
     fn merge(&mut self, other: &BackupRecord, now: u64) {

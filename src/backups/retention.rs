@@ -18,6 +18,8 @@ pub(crate) struct Pruned {
     pub(crate) removed: Vec<String>,
     pub(crate) bytes: u64,
     pub(crate) kept: usize,
+    /// True if a cluster backup in this repository holds every key. A directory with the parts of only some members has none.
+    pub(crate) has_good_backup: bool,
     /// Backups that are kept because they cannot be read, each with the reason.
     pub(crate) unjudged: Vec<String>,
 }
@@ -52,6 +54,7 @@ fn select(listing: &Listing, cutoff: &str) -> Pruned {
         bytes: expired.iter().filter_map(|id| by_id.get(id)).map(|manifest| manifest.bytes()).sum(),
         removed: expired.into_iter().map(str::to_owned).chain(abandoned).collect(),
         kept: kept.len(),
+        has_good_backup: CommonBackup::among(backups).iter().any(CommonBackup::holds_all_keys),
         unjudged: unjudged
             .filter_map(|listed| Some(format!("{}: {}", listed.id, listed.manifest.as_ref().err()?)))
             .collect(),

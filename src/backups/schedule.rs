@@ -14,12 +14,14 @@ use std::time::Instant;
 use rondo_protocol::node::NodeId;
 use rondo_protocol::topology::{BackupAge, BackupSchedule};
 use rondo_shards::{Node, NodeStatus};
-use serde_json::json;
+use serde_json::{Value, json};
 
-use super::{BackupRecord, Location};
+use super::{BackupRecord, Location, RecordFile};
 use crate::jobs::calls::{CallKind, ask};
 use crate::jobs::{BackupOrder, Jobs, PruneOrder, unix_millis};
-use crate::limits::{BACKUP_GRACE, BACKUP_RETRY_AFTER, BACKUP_SCHEDULE_LOOK_INTERVAL, BACKUP_TURN};
+use crate::limits::{
+    BACKUP_CLOCK_AHEAD_MAX, BACKUP_GRACE, BACKUP_RETRY_AFTER, BACKUP_SCHEDULE_LOOK_INTERVAL, BACKUP_TURN,
+};
 use crate::supervisor::Lifecycle;
 
 struct Scheduler {
@@ -49,19 +51,31 @@ pub(crate) fn start(lifecycle: Arc<Lifecycle>, jobs: Arc<Jobs>) -> io::Result<()
     std::thread::Builder::new().name("backup-schedule".to_owned()).spawn(watch).map(drop)
 }
 
-/// Merges the records of this member and of `peers`. Returns true if any of them is making a backup.
-pub(crate) fn exchange(lifecycle: &Lifecycle, record: &super::RecordFile, peers: &BTreeSet<NodeId>) -> bool {
-    let question = json!(record.get());
-    let answers = ask(lifecycle, CallKind::BackupRecord, peers.iter().map(|peer| (*peer, question.clone())));
-    let mut is_busy = false;
-    for answer in answers.into_iter().flatten() {
-        record.merge(&serde_json::from_value(answer["record"].clone()).unwrap_or_default());
-        is_busy |= answer["is_busy"] == true;
-    }
-    is_busy
+/// Merges `news` into this member's record, and sends that to the reachable members.
+pub(crate) fn announce(lifecycle: &Lifecycle, record: &RecordFile, news: &BackupRecord) {
+    record.merge(news);
+    exchange(lifecycle, record, &lifecycle.with_node(|node| reachable_peers(&node.status())).unwrap_or_default());
 }
 
-pub(crate) fn reachable_peers(status: &NodeStatus) -> BTreeSet<NodeId> {
+/// Merges the records of this member and of `peers`, and returns their answers.
+fn exchange(lifecycle: &Lifecycle, record: &RecordFile, peers: &BTreeSet<NodeId>) -> Vec<Value> {
+    let question = json!(record.get());
+    let answers = ask(lifecycle, CallKind::BackupRecord, peers.iter().map(|peer| (*peer, question.clone())));
+    let answers: Vec<Value> = answers.into_iter().flatten().collect();
+    answers
+        .iter()
+        .for_each(|answer| record.merge(&serde_json::from_value(answer["record"].clone()).unwrap_or_default()));
+    answers
+}
+
+/// True if a peer coordinates a backup, or if `now` is far ahead of most peers' clocks: pruning by it would remove too much.
+fn must_wait(answers: &[Value], now: u64) -> bool {
+    let earliest = now.saturating_sub(BACKUP_CLOCK_AHEAD_MAX.as_millis() as u64);
+    let behind = answers.iter().filter(|answer| answer["now"].as_u64().is_some_and(|time| time < earliest)).count();
+    answers.iter().any(|answer| answer["is_busy"] == true) || answers.len() < 2 * behind
+}
+
+fn reachable_peers(status: &NodeStatus) -> BTreeSet<NodeId> {
     status.peers.iter().filter(|peer| peer.is_up).map(|peer| peer.node).collect()
 }
 
@@ -99,7 +113,8 @@ impl Scheduler {
         if !knows_others || self.found_busy.is_some_and(|at| at.elapsed() < BACKUP_TURN) || !is_due() {
             return false;
         }
-        let is_busy = exchange(&self.lifecycle, record, &self.reachable) || self.jobs.is_backing_up();
+        let is_busy =
+            must_wait(&exchange(&self.lifecycle, record, &self.reachable), unix_millis()) || self.jobs.is_backing_up();
         self.found_busy = is_busy.then(Instant::now);
         !is_busy && is_due()
     }
@@ -109,7 +124,7 @@ impl Scheduler {
         let order = location_of(schedule).map(|to| BackupOrder::scheduled(to, schedule.full_every_seconds));
         match order.and_then(|order| self.jobs.backup(order, None).map_err(|why| why.to_string())) {
             Ok(job) => self.running = Some((job, began_at)),
-            Err(failure) => self.note_failure(failure, status),
+            Err(failure) => self.note_failure(&failure, status),
         }
     }
 
@@ -123,7 +138,7 @@ impl Scheduler {
             let missing = job["result"]["missing"].as_object().into_iter().flatten();
             let missing = missing.map(|(member, why)| format!("{member}: {}", why.as_str().unwrap_or_default()));
             let reasons: Vec<String> = missing.chain(job["message"].as_str().map(str::to_owned)).collect();
-            return self.note_failure(reasons.join("; "), status);
+            return self.note_failure(&reasons.join("; "), status);
         }
         self.note(&BackupRecord { scheduled_at: began_at, ..BackupRecord::default() });
         if let Some(schedule) = &self.schedule.1 {
@@ -131,20 +146,13 @@ impl Scheduler {
         }
     }
 
-    fn note_failure(&self, failure: String, status: &NodeStatus) {
-        tracing::warn!(failure, "the scheduled backup has failed; it will be retried");
-        let failure = failure.chars().take(2000).collect();
-        self.note(&BackupRecord {
-            failed_at: unix_millis(),
-            failed_on: status.name.clone(),
-            failure,
-            ..BackupRecord::default()
-        });
+    fn note_failure(&self, failure: &str, status: &NodeStatus) {
+        tracing::warn!(failure, "the scheduled backup failed; it will be retried");
+        self.note(&BackupRecord::of_failure(&status.name, failure));
     }
 
     fn note(&self, news: &BackupRecord) {
-        self.jobs.backup_record().merge(news);
-        exchange(&self.lifecycle, self.jobs.backup_record(), &self.reachable);
+        announce(&self.lifecycle, self.jobs.backup_record(), news);
     }
 
     /// Prunes after the good backup that started at `began_at`; it and all later ones are kept. Each member prunes its
@@ -208,6 +216,14 @@ mod tests {
             }
         }
         attempts
+    }
+
+    #[test]
+    fn a_member_whose_clock_is_ahead_begins_no_backup() {
+        let waits = |minutes: &[u64]| {
+            must_wait(&minutes.iter().map(|time| json!({ "now": time * MINUTE })).collect::<Vec<_>>(), 100 * MINUTE)
+        };
+        assert_eq!([&[][..], &[99, 101], &[99, 1], &[1, 1], &[1]].map(waits), [false, false, false, true, true]);
     }
 
     #[test]

@@ -13,7 +13,7 @@ use rondo_shards::{CallAnswer, CallFailure, IncomingCall, Node};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use super::{Jobs, NotBegun, check_target};
+use super::{Jobs, NotBegun, check_target, unix_millis};
 use crate::key_watch::KeyReport;
 use crate::limits::CALL_WITHIN;
 use crate::supervisor::Lifecycle;
@@ -32,7 +32,7 @@ pub(crate) enum CallKind {
     Keys = 4,
     /// Checks that the node can write backups to a location. Takes `{"to"}`, returns `{}`.
     CheckTarget = 5,
-    /// Merges a `BackupRecord`. Returns `{"record", "is_busy"}`.
+    /// Merges a `BackupRecord`. Returns `{"record", "is_busy", "now"}`.
     BackupRecord = 6,
     /// Starts pruning. Takes a `PruneOrder`, returns `{"job"}`.
     Prune = 7,
@@ -76,7 +76,7 @@ impl CallKind {
             }
             CallKind::BackupRecord => {
                 jobs.backup_record.merge(&parse(question)?);
-                Ok(json!({ "record": jobs.backup_record.get(), "is_busy": jobs.is_backing_up() }))
+                Ok(json!({ "record": jobs.backup_record.get(), "is_busy": jobs.is_backing_up(), "now": unix_millis() }))
             }
             CallKind::Prune => Ok(json!({ "job": jobs.prune(parse(question)?).map_err(refused)? })),
             CallKind::ShowJob => jobs.find(id).map(|job| job.to_json()).ok_or_else(no_job),

@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 use super::calls::{CallError, CallKind, ask};
 use super::cover::{cover_of, judge};
 use super::{BackupOrder, Ended, Job, JobState, NotBegun, backup, unix_millis};
-use crate::limits::{BACKUP_ROUNDS_MAX, JOB_LOOK_INTERVAL, JOB_SILENCE_MAX};
+use crate::limits::{BACKUP_ROUNDS_MAX, BACKUP_STALL_MAX, JOB_LOOK_INTERVAL, JOB_SILENCE_MAX};
 use crate::supervisor::Lifecycle;
 
 /// A cluster backup request, validated as far as one node can.
@@ -82,7 +82,10 @@ fn make(lifecycle: &Lifecycle, plan: &Plan, members: Vec<NodeId>, job: &Job) -> 
     let (mut ended, mut running) = (Vec::new(), Vec::new());
     for ((node, answer), shown) in members.into_iter().zip(begun).zip(shown) {
         match answer {
-            Ok(answer) => running.push(Running { node, job: answer["job"].clone(), heard_at: Instant::now(), shown }),
+            Ok(answer) => {
+                let (job, now) = (answer["job"].clone(), Instant::now());
+                running.push(Running { node, job, heard_at: now, progress: (Value::Null, now), shown });
+            }
             Err(error) => ended.push((node, Err(error))),
         }
     }
@@ -114,6 +117,8 @@ struct Running {
     node: NodeId,
     job: Value,
     heard_at: Instant,
+    /// The last reported progress, and when it changed.
+    progress: (Value, Instant),
     shown: Arc<JobProgress>,
 }
 
@@ -128,11 +133,18 @@ impl Running {
         };
         self.heard_at = Instant::now();
         let progress = &job["progress"];
+        if *progress != self.progress.0 {
+            self.progress = (progress.clone(), Instant::now());
+        }
         let share = progress["share"].as_f64().unwrap_or_default();
         self.shown.done.store((share * JobProgress::WHOLE as f64) as u64, Ordering::Relaxed);
         self.shown.keys.store(progress["keys"].as_u64().unwrap_or_default(), Ordering::Relaxed);
         self.shown.bytes.store(progress["bytes"].as_u64().unwrap_or_default(), Ordering::Relaxed);
         match job["state"].as_str() {
+            // A failing disk or a hanging mount must not hold up the backups of the other members.
+            Some("running") if BACKUP_STALL_MAX < self.progress.1.elapsed() => {
+                Some(Err(CallError::Refused(format!("its backup has made no progress for {BACKUP_STALL_MAX:?}"))))
+            }
             Some("running") => None,
             Some("done" | "damaged") => Some(Ok(job["result"].clone())),
             _ => Some(Err(CallError::Refused(job["message"].as_str().unwrap_or_default().to_owned()))),
@@ -166,7 +178,8 @@ fn conclude(plan: &Plan, view: &ClusterView, parts: &BTreeMap<NodeId, Part>) -> 
     let manifest =
         |node: &String| BackupManifest { node: node.clone(), cover: Some(cover.clone()), ..plan.pattern.clone() };
     let coverage = judge(&made.keys().map(manifest).collect::<Vec<_>>());
-    let intact = made.iter().filter(|(_, result)| result["losses"].as_array().is_none_or(Vec::is_empty));
+    // Version 0.1.0 has no field `good`, and may omit keys.
+    let intact = made.iter().filter(|(_, result)| result["good"].is_boolean() && result["losses"] == json!([]));
     let intact: Vec<_> = intact.map(|(node, _)| manifest(node)).collect();
     let is_good = plan.order.keyspace.is_none() && !intact.is_empty() && judge(&intact).is_whole() == Some(true);
     let sum = |field: &str| made.values().map(|result| result[field].as_u64().unwrap_or_default()).sum::<u64>();
@@ -188,4 +201,21 @@ fn conclude(plan: &Plan, view: &ClusterView, parts: &BTreeMap<NodeId, Part>) -> 
     let is_well = parts.values().all(is_well) && coverage.is_whole() == Some(true);
     let state = if is_well { JobState::Done } else { JobState::Damaged };
     Ended { state, message: coverage.lines().join("; "), result }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_member_without_progress_is_given_up() {
+        let Some(long_ago) = Instant::now().checked_sub(BACKUP_STALL_MAX + JOB_SILENCE_MAX) else { return };
+        let look = |keys: u64| {
+            let (job, progress) = (Value::Null, (json!({ "keys": 1 }), long_ago));
+            let mut running =
+                Running { node: NodeId(1), job, heard_at: Instant::now(), progress, shown: Arc::default() };
+            running.look(Ok(json!({ "state": "running", "progress": { "keys": keys } })))
+        };
+        assert!(matches!(look(1), Some(Err(CallError::Refused(_)))) && look(2).is_none());
+    }
 }

@@ -121,7 +121,11 @@ pub(crate) fn judge<'a>(manifests: impl IntoIterator<Item = &'a BackupManifest>)
     let (mut sources, mut unknown) = (Vec::new(), BTreeSet::new());
     for manifest in manifests {
         match Source::new(manifest, &sources) {
-            Some(source) => sources.push(source),
+            Some(source) => {
+                // Version 0.1.0 omits the keys of bulk fills. Its ring still shows gaps, but proves nothing.
+                coverage.unknown.extend((!source.cover.has_filled_keys).then(|| manifest.id.clone()));
+                sources.push(source);
+            }
             None => {
                 coverage.unknown.push(manifest.id.clone());
                 unknown.insert(NodeId::of_name(&manifest.node));
@@ -266,6 +270,8 @@ pub(crate) mod tests {
     #[test]
     fn a_backup_that_does_not_say_what_it_holds_proves_nothing() {
         let mut row = ["a", "b"].map(|node| backup(node, 1, "a b", 1));
+        row[1].cover.as_mut().expect("it has one").has_filled_keys = false;
+        assert_eq!(judge(&row).is_whole(), None, "it may lack the keys of a bulk fill");
         row[1].cover = None;
         assert_eq!(judge(&row).unknown, ["b-1"]);
         assert_eq!(judge(&row).is_whole(), None);

@@ -26,7 +26,7 @@ use rondo_shards::{JobStart, ShardJob};
 use rondo_storage::JobProgress;
 use serde_json::{Value, json};
 
-use crate::backups::schedule::{exchange, reachable_peers};
+use crate::backups::schedule::announce;
 use crate::backups::{BackupRecord, RecordFile};
 use crate::limits::JOBS_REMEMBERED;
 use crate::supervisor::Lifecycle;
@@ -96,12 +96,7 @@ impl Jobs {
         let (record, began_at) = (Arc::clone(&self.backup_record), unix_millis());
         let note = move |lifecycle: &Lifecycle, ended: Ended| {
             if ended.result["good"] == true {
-                record.merge(&BackupRecord { good_at: began_at, ..BackupRecord::default() });
-                exchange(
-                    lifecycle,
-                    &record,
-                    &lifecycle.with_node(|node| reachable_peers(&node.status())).unwrap_or_default(),
-                );
+                announce(lifecycle, &record, &BackupRecord { good_at: began_at, ..BackupRecord::default() });
             }
             ended
         };
@@ -116,17 +111,26 @@ impl Jobs {
     }
 
     fn prune(&self, order: PruneOrder) -> Result<u64, NotBegun> {
-        self.begin(JobKind::Prune, move |lifecycle, job| prune::run(lifecycle, &order, job))
+        let record = Arc::clone(&self.backup_record);
+        self.begin(JobKind::Prune, move |lifecycle, job| {
+            let ended = prune::run(lifecycle, &order, job);
+            if ended.state == JobState::Failed {
+                let name = lifecycle.with_node(|node| node.status().name).unwrap_or_default();
+                let failure = format!("{name} cannot prune: {}", ended.message);
+                announce(lifecycle, &record, &BackupRecord::of_failure(&name, &failure));
+            }
+            ended
+        })
     }
 
     pub(crate) fn backup_record(&self) -> &RecordFile {
         &self.backup_record
     }
 
-    /// True if this node is making its own backup, or coordinating a cluster backup.
+    /// True if this node is coordinating a cluster backup.
     pub(crate) fn is_backing_up(&self) -> bool {
         let kept = self.kept.lock().unwrap_or_else(PoisonError::into_inner);
-        kept.jobs.iter().any(|job| matches!(job.kind, JobKind::Backup | JobKind::ClusterBackup) && job.is_running())
+        kept.jobs.iter().any(|job| job.kind == JobKind::ClusterBackup && job.is_running())
     }
 
     pub(crate) fn scrub(&self, order: ScrubOrder) -> Result<u64, NotBegun> {

@@ -112,6 +112,11 @@ pub(super) fn prune(arguments: &PruneArguments) -> Outcome {
     let cutoff = unix_millis().saturating_sub(arguments.keep.saturating_mul(1000));
     let pruned = retention::prune(&arguments.key.open_backups(&arguments.dir)?, cutoff, arguments.dry_run)?;
     pruned.unjudged.iter().for_each(|backup| eprint_line(format!("rondo: keeping an unreadable backup: {backup}")));
+    if !pruned.has_good_backup && !pruned.removed.is_empty() {
+        eprint_line(
+            "rondo: this place alone cannot show which backup is good; --keep must exceed the age in `rondo status`",
+        );
+    }
     let verb = if arguments.dry_run { "would be removed" } else { "removed" };
     show(arguments.json, &json!(pruned), |out| {
         pruned.removed.iter().try_for_each(|name| writeln!(out, "{name}: {verb}"))?;

@@ -83,8 +83,7 @@ impl Destination {
         let is_same = u128::from_str_radix(cluster.text("cluster_id"), 16) == Ok(settings.cluster_id);
         let users = http_client::get_json(&admin, USERS_PATH)?;
         let is_known = |user: &Value| settings.saved.access.user(user.text("name")).is_some();
-        let is_interrupted = users.list("users").iter().any(|user| user["name"] == RESTORE_USER);
-        Ok(Destination { admin, is_new: !is_same || is_interrupted || !users.list("users").iter().any(is_known) })
+        Ok(Destination { admin, is_new: !is_same || !users.list("users").iter().any(is_known) })
     }
 
     /// Creates the missing keyspaces. In a new cluster the existing ones get their former settings.
@@ -121,26 +120,26 @@ impl Destination {
             .map_err(|error| Failure::new(Exit::Failed, error))
     }
 
-    /// Adds the missing users. The certificate authorities come last, because this command may need the current ones to
-    /// verify the nodes.
+    /// Adds the missing users and the CA. Over TLS the CA comes last, because this command trusts the current one.
     pub(super) fn restore_access(&self, settings: &Settings) -> Result<(), Failure> {
         let Access { allows_anonymous, users, authorities } = &settings.saved.access;
         let send = |access, is_last| {
             send(&self.admin, &ClusterSettings { access, ..ClusterSettings::default() }, self.is_new, is_last)
         };
+        let authorities = Access { authorities: authorities.clone(), ..Access::default() };
+        // A repeated restore leaves the CA alone once it finds users of the backup, so the CA comes first where it can.
+        let is_socket = matches!(self.admin, AdminAddress::Socket(_));
+        let mut has_old_ca = is_socket && send(authorities.clone(), false)?["has_other_authorities"] == true;
         let mut added = 0;
         for users in users.chunks(USERS_AT_ONCE) {
             added += send(Access { users: users.to_vec(), ..Access::default() }, false)?.list("users").len();
         }
-        let last = send(
-            Access { allows_anonymous: *allows_anonymous, users: Vec::new(), authorities: authorities.clone() },
-            true,
-        )?;
+        has_old_ca |=
+            send(Access { allows_anonymous: *allows_anonymous, ..authorities }, true)?["has_other_authorities"] == true;
         if !settings.is_complete {
             eprint_line("rondo: version 0.1.0 made this backup, without users and CA; `rondo user create` makes them");
         } else if !users.is_empty() {
-            let authority =
-                if last["has_other_authorities"] == true { ", and the former CA is valid again" } else { "" };
+            let authority = if has_old_ca { ", and the former CA is valid again" } else { "" };
             eprint_line(format!(
                 "rondo: {added} users restored, {} were there already{authority}",
                 users.len() - added

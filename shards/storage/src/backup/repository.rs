@@ -27,6 +27,8 @@ use std::path::{Path, PathBuf};
 /// The marker file, which holds the cluster ID in hexadecimal.
 const MARK: MirroredFile = MirroredFile { format: CheckedJson::new("repository", 2), growth_bytes: None };
 pub(super) const PARTIAL: &str = ".partial";
+/// Written and deleted to check the rights for a bucket.
+const PROBE: &str = "repository.probe";
 
 #[derive(Clone, Debug)]
 pub struct Repository {
@@ -93,10 +95,12 @@ impl Repository {
 
     /// Checks that this process may write to the repository.
     pub fn check_writable(&self) -> Result<(), BackupError> {
-        match (&self.medium, self.cluster_id) {
-            (Medium::Bucket(_), Some(cluster_id)) => write_mark(&self.medium, cluster_id),
-            (Medium::Bucket(_), None) => Ok(()),
-            (Medium::Directory(path), _) => rustix::fs::access(path, rustix::fs::Access::WRITE_OK)
+        match &self.medium {
+            Medium::Bucket(bucket) => {
+                bucket.write(PROBE, "probe".into()).map_err(BackupError::io("write to", self.path()))?;
+                ignore_missing(bucket.remove(PROBE)).map_err(BackupError::io("delete from", self.path()))
+            }
+            Medium::Directory(path) => rustix::fs::access(path, rustix::fs::Access::WRITE_OK)
                 .map_err(|error| BackupError::io("write to", path)(error.into())),
         }
     }
