@@ -19,7 +19,7 @@ use crate::shard::Shard;
 /// The bulk requests of a shard to its store thread.
 #[derive(Debug, Default)]
 pub(crate) struct BulkRequests {
-    /// Sent at the end of the turn.
+    /// Requests to send to the store thread at the end of the turn.
     unsent: Vec<StoreRequest>,
     /// The change that the store thread has not answered yet.
     pending: Option<PendingChange>,
@@ -32,7 +32,8 @@ enum PendingChange {
     Drop { ranges: Vec<(u128, u128)> },
 }
 
-/// Counted on the flush thread, and read after the answer of the store thread.
+/// The count and latest timestamp of the records that an import has accepted. Updated on the flush thread, and read
+/// after the store thread has answered.
 #[derive(Debug, Default)]
 struct AcceptedRecords {
     count: AtomicU64,
@@ -84,7 +85,7 @@ impl Shard {
         }
     }
 
-    /// The same for the stored records of a peer.
+    /// Validates a peer's stored records and imports them into the sorted store, bypassing the log.
     pub(crate) fn import(&mut self, now: Now, chunks: Vec<RecordChunk>) {
         if !self.may_change_in_bulk() {
             return;
@@ -110,7 +111,7 @@ impl Shard {
         }
     }
 
-    /// The store has made the pending change, or a part of it (`is_whole` is false).
+    /// Handles the end of the pending bulk change. `is_whole` is false if the store has applied only a part of it.
     pub(crate) fn take_ingested(&mut self, now: Now, is_whole: bool, out: &mut Outputs) {
         let mut imported = Default::default();
         match self.bulk.pending.take() {
@@ -125,8 +126,8 @@ impl Shard {
         self.handle(now, Event::Ingested { is_whole, imported }, out);
     }
 
-    /// Tells the core that the change has failed, unless the store can make it. Until a loss is recorded, the gap in the store is its only
-    /// sign, and must not be filled.
+    /// True if the store can make a bulk change; otherwise reports the change to the core as failed. Until a data loss
+    /// is recorded, the gap in the store is its only sign, and must not be filled.
     fn may_change_in_bulk(&mut self) -> bool {
         let may_change = !self.cold_reads.has_ended && !self.log.has_unrecorded_loss;
         if !may_change {

@@ -1,5 +1,5 @@
-//! Calls between the admin sides of two nodes, as for a backup of the whole cluster. The first shard of each node transports them without
-//! interpreting them.
+//! Remote calls between the admin services of two nodes, such as for a cluster-wide backup. The first shard of each
+//! node transports the calls without interpreting them.
 //!
 //! ```text
 //! admin side ──call──► first shard ──CALL──► first shard there ──Output::Call──► admin side there
@@ -23,7 +23,7 @@ use crate::limits::{CALL_WITHIN_MAX, CALLS_MAX};
 use crate::output::{Output, Outputs};
 use crate::shard::Shard;
 
-/// A call to the admin side of a node.
+/// A remote call to the admin service of a node.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Call {
     /// The called node; may be this one.
@@ -50,19 +50,19 @@ pub struct CallAnswer {
 /// Why a call has no answer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum CallFailure {
-    /// Nothing was sent.
+    /// The called node's peer protocol version has no calls. Nothing was sent.
     #[error("it runs an older version of rondo that does not support this call: upgrade it first")]
     TooOld,
-    /// Nothing was sent.
+    /// The called node is unreachable or not a member. Nothing was sent.
     #[error("it is unreachable")]
     OutOfReach,
-    /// Nothing was sent.
+    /// Too many calls already wait for answers. Nothing was sent.
     #[error("too many calls are in progress: try again later")]
     Busy,
-    /// Nothing was sent.
+    /// The body exceeds the size limit. Nothing was sent.
     #[error("the request has more than {CALL_BODY_BYTES_MAX} bytes")]
     TooLong,
-    /// The call may have been carried out.
+    /// The call timed out, and may have been executed.
     #[error("the call timed out; it may still have taken effect")]
     NoAnswer,
 }
@@ -70,8 +70,8 @@ pub enum CallFailure {
 /// The calls of this node that wait for their answers.
 #[derive(Debug, Default)]
 pub(crate) struct Calls {
-    /// Tickets count up from [`Introduction::life`](crate::Introduction::life), so that answers to an earlier run of the process match no
-    /// call.
+    /// The last ticket issued. Tickets count up from [`Introduction::life`](crate::Introduction::life), so that answers
+    /// to an earlier run of the process match no call.
     last: u64,
     waiting: BTreeMap<u64, Waiting>,
 }
@@ -151,7 +151,7 @@ impl Shard {
         }
     }
 
-    /// At each check of the links: ends calls whose timeout has passed.
+    /// Fails the calls that have timed out. Called at each check of the links.
     pub(crate) fn end_late_calls(&mut self, now: Now, out: &mut Outputs) {
         let late = self.calls.waiting.extract_if(.., |_, waiting| waiting.until <= now.instant);
         out.extend(late.map(|(_, Waiting { id, .. })| Output::CallEnded { id, outcome: Err(CallFailure::NoAnswer) }));
@@ -159,7 +159,7 @@ impl Shard {
 }
 
 impl CallAnswer {
-    /// The answer of a node whose admin side has too many calls waiting.
+    /// The answer of a node whose admin service has too many calls queued.
     pub const BUSY: CallAnswer = CallAnswer {
         status: 503,
         body: Bytes::from_static(br#"{"error":"too many calls wait there: try again later"}"#),

@@ -18,7 +18,7 @@ use crate::shard::{Phase, Shard};
 #[derive(Debug, Default)]
 pub(crate) struct CatalogueJobs {
     report: Arc<CatalogueReport>,
-    /// The channel of the job under way. It closes if the job is cancelled.
+    /// Receives the report of the running job. The channel closes if the job is cancelled.
     answer: Option<Receiver<CatalogueReport>>,
     asked_at: Option<Instant>,
     /// An unfinished sample of the memtable.
@@ -67,7 +67,8 @@ impl Shard {
         }));
     }
 
-    /// Continues the sample of the memtable, or begins one if that has changed. Returns it when it is finished.
+    /// Continues sampling the memtable's keys, or starts a new sample if the memtable has changed. Returns the sample
+    /// once it is complete.
     fn sample_memtable(&mut self, now: Instant) -> Option<RecentKeys> {
         let jobs = &mut self.catalogue;
         if jobs.recent.is_none() && jobs.next_sample <= now {

@@ -22,9 +22,9 @@ use crate::shard::{Phase, Shard};
 /// The state of the current checkpoint, and measurements of the last one.
 #[derive(Debug, Default)]
 pub(crate) struct Checkpoint {
-    /// Not yet taken by the store thread.
+    /// The frozen memtable that the store thread has not taken yet.
     pub(crate) wanted: Option<Arc<FrozenTable>>,
-    /// Durable in the sorted store, not yet named by the manifest.
+    /// The frozen memtable that is durable in the sorted store but not yet recorded in the manifest.
     pub(crate) applied: Option<Arc<FrozenTable>>,
     /// When the last checkpoint was finished, initially the start of the shard.
     pub(crate) finished_at: Instant,
@@ -96,7 +96,7 @@ impl Shard {
         }
     }
 
-    /// True if records that only memory holds would free disk space once they are in the sorted store.
+    /// True if flushing the in-memory records to the sorted store would free disk space.
     pub(crate) fn would_free_room(&self) -> bool {
         self.store.would_free_room(self.deletes_written())
     }

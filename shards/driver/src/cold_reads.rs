@@ -18,12 +18,12 @@ use crate::shard::{Phase, Shard};
 /// Requests that wait for the store thread, and the thread's state.
 #[derive(Debug, Default)]
 pub(crate) struct ColdReads {
-    /// Not sent yet.
+    /// Reads not yet sent to the store thread.
     waiting: Vec<ColdRead>,
     /// The tags of all reads without an answer, sent or not.
     unanswered: BTreeSet<u64>,
     scans: Vec<Scan>,
-    /// The current filter was requested, and has not come yet.
+    /// True if the store thread was asked for the current filter and has not answered yet.
     awaits_filter: bool,
     /// The store thread has ended: only memory can be read.
     pub(crate) has_ended: bool,
@@ -32,7 +32,7 @@ pub(crate) struct ColdReads {
 }
 
 impl ColdReads {
-    /// Requests a page at the end of the turn.
+    /// Queues a scan for one page, to be sent at the end of the turn.
     pub(crate) fn scan(&mut self, scan: Scan) {
         self.scans.push(scan);
     }
@@ -165,7 +165,7 @@ impl Shard {
         keyspace.is_none_or(|keyspace| self.view().copies_of(keyspace) == 1)
     }
 
-    /// The wound of one damaged object.
+    /// Builds the record of data loss (wound) for one damaged object.
     fn lost_object(&self, token: u128) -> Wound {
         let what = "a stored object is damaged".to_owned();
         let (upto, cause) = (self.store.committed_lsn(), WoundCause::StoreRot);
@@ -177,7 +177,8 @@ impl Shard {
         LoadResult::Unreadable
     }
 
-    /// Answers everything that the core still expects from the store thread, except scans: without them this shard takes no part in repair.
+    /// Handles the end of the store thread by failing all reads and bulk changes that the core still awaits. Scans stay
+    /// unanswered, so this shard takes no part in repair.
     fn lose_store_thread(&mut self, now: Now, reason: String, out: &mut Outputs) {
         let shard = self.index.0;
         tracing::error!(shard, reason, "the store thread has ended; keys outside memory are unreadable");

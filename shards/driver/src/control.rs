@@ -1,10 +1,10 @@
-//! The control part of a node: tasks of its first shard on behalf of all shards.
+//! The node's control plane, which its first shard runs on behalf of all shards.
 //!
 //! Each shard reports its state and the peers that it finds silent to the first shard at intervals. The first shard
 //! combines these reports and gossips them. Gossip is informational: it is displayed and determines which peer is asked
 //! first, but never what a shard may do.
 //!
-//! The control part also takes part in the agreement on the topology. Decided topologies go to all shards.
+//! The control plane also takes part in the agreement on the topology. Decided topologies go to all shards.
 
 use core::time::Duration;
 use std::collections::VecDeque;
@@ -31,7 +31,7 @@ use crate::peers::Introduction;
 use crate::readmission::Readmission;
 use crate::shard::Shard;
 
-/// The shard with the control part, on every node.
+/// The shard that runs the control plane on every node.
 pub(crate) const CONTROL: ShardIndex = ShardIndex(0);
 /// A shard's report expires after this time, so that a stalled shard does not keep accusing peers of silence.
 const PART_COUNTS_FOR: Duration = Duration::from_secs(2);
@@ -46,12 +46,12 @@ pub(crate) struct Control {
     pub(crate) agreement: Agreement,
     /// When this node adopted its current view.
     adopted: Instant,
-    /// When the change of the ring was last checked, and since when it can be concluded.
+    /// When the pending ring change was last checked for completion.
     looked: Instant,
     ready_since: Option<Instant>,
     pub(crate) readmission: Readmission,
     sweep_interval: Duration,
-    /// Since when a sweep is due. It happens once all members are settled.
+    /// Since when a sweep is due. The sweep starts once all members are settled.
     pub(crate) sweep_due_since: Option<Instant>,
     anonymous_clients: u32,
 }
@@ -74,7 +74,7 @@ impl Rate {
 }
 
 impl Control {
-    /// Returns the control part if this is the first shard.
+    /// Creates the control plane state if `index` is the node's first shard; otherwise returns `None`.
     pub(crate) fn of(
         index: ShardIndex,
         introduction: &Introduction,
@@ -151,14 +151,15 @@ impl Shard {
         }
     }
 
-    /// Sets the number of clients that have come to this node without a login. For the node's first shard.
+    /// Sets the number of clients that have connected to this node without a login. Only has an effect on the first
+    /// shard.
     pub fn set_anonymous_clients(&mut self, count: u32) {
         if let Some(control) = &mut self.control {
             control.anonymous_clients = count;
         }
     }
 
-    /// Takes the state of another shard of this node.
+    /// Stores the state that another shard of this node has reported.
     pub fn on_shard_state(&mut self, now: Now, from: ShardIndex, part: NodeState) {
         if let Some(place) = self.control.as_mut().and_then(|control| control.parts.get_mut(usize::from(from.0))) {
             *place = Some((now.instant, part));
@@ -205,7 +206,7 @@ impl Shard {
         self.agree(now, out, |agreement, now, actions| agreement.on_message(from, word, now, actions));
     }
 
-    /// Handles the epoch of a received message. If it is later than the own epoch, the sender is asked for the topology.
+    /// Asks the sender of a message for the topology if the message's epoch is later than this shard's.
     #[inline]
     pub(crate) fn notice_epoch(&mut self, now: Now, from: NodeId, epoch: u64, out: &mut Outputs) {
         if self.core.epoch() < epoch {
@@ -247,8 +248,7 @@ impl Shard {
     /// Handles a node that asks to become a member, or a member that returns with a new data directory. Returns the topology that contains
     /// it.
     ///
-    /// # Errors
-    /// Why the node is refused, or that it must ask again later.
+    /// The reason why the node is refused, or must ask again later.
     pub fn admit(
         &mut self,
         now: Now,

@@ -19,13 +19,14 @@ const NAME: &str = "cursors";
 #[derive(Debug)]
 pub(crate) struct CursorSaver {
     lineage: u64,
-    /// As in the durable manifest.
+    /// The count of recorded wounds (data losses), as in the durable manifest.
     pub(crate) wounds_noted: u64,
     looked_at: Instant,
     saved_at: Instant,
-    /// Epoch, count of wounds, and whether the shard was in sync. After a change of these the saved value is of little use.
+    /// The epoch, wound count and in-sync state at the last save. If one of them changes, the saved cursors are of
+    /// little use.
     saved_in: Option<(u64, u64, bool)>,
-    /// Kept so that an idle shard writes nothing.
+    /// The last value saved, kept so that an idle shard writes nothing.
     saved: Bytes,
 }
 

@@ -23,18 +23,18 @@ pub struct ReadId(usize);
 
 #[derive(Debug, Default)]
 pub(crate) struct DeviceReads {
-    /// Gets that have not begun. Those of operations that have ended are dropped when the queue grows long, so it is bounded by the
-    /// operations that the core takes.
+    /// Gets that have not started. Gets of finished operations are pruned when the queue grows long, so its length is
+    /// bounded by the core's limit on operations.
     queued: VecDeque<ColdRead>,
     /// The length of the queue after it was last pruned.
     awaited: usize,
-    /// The gets that wait for a read, by its id.
+    /// The gets that wait for a device read, indexed by read id.
     slots: Vec<Option<ColdGet>>,
     free: Vec<usize>,
 }
 
 impl DeviceReads {
-    /// Gets a key at the end of the turn.
+    /// Queues a get of `key` from disk, to be started at the end of the turn.
     pub(crate) fn ask(&mut self, ticket: Ticket, key: &ObjectKey) {
         // Copied: on a slow disk the read must not keep the buffer in which the request came.
         let routed = Bytes::copy_from_slice(key.routed());
@@ -63,7 +63,8 @@ impl Shard {
         }
     }
 
-    /// Takes the result of an [`Output::Read`]: the pages as they are stored, which it may change. Call [`Shard::end_turn`] after it.
+    /// Handles the result of an [`Output::Read`]: the raw pages, which may be modified in place. Call
+    /// [`Shard::end_turn`] after it.
     pub fn read_done(&mut self, now: Now, id: ReadId, pages: io::Result<&mut [u8]>, out: &mut Outputs) {
         let mut get = self.device_reads.slots[id.0].take().expect("each read ends once");
         self.device_reads.free.push(id.0);

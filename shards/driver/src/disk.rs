@@ -1,4 +1,4 @@
-//! Tracks the condition of the disk, and tells the core which writes it takes.
+//! Tracks the condition of the disk, and tells the core which writes the disk accepts.
 
 use core::time::Duration;
 
@@ -21,7 +21,7 @@ pub struct DiskLook {
 }
 
 impl Shard {
-    /// Takes the observed state of the file system.
+    /// Records the observed state of the file system and reassesses the disk.
     pub(crate) fn take_look(&mut self, now: Now, look: DiskLook, out: &mut Outputs) {
         self.room = look.room;
         self.disk.probing(look.looking_for.map(|age| since_start(now).saturating_sub(age)));

@@ -19,7 +19,7 @@ use crate::limits::JOBS_MAX;
 use crate::output::{Output, Outputs};
 use crate::shard::{Phase, Shard};
 
-/// Passed to a job when it begins.
+/// The shard state that is passed to a background job when it begins.
 #[derive(Clone, Debug)]
 pub struct JobStart {
     pub shard: ShardIndex,
@@ -28,7 +28,7 @@ pub struct JobStart {
     pub lineage: u64,
     /// The sorted store durably holds all records up to this one.
     pub upto: Lsn,
-    /// The largest clock bound among those records.
+    /// The largest hybrid logical clock bound among the records up to `upto`.
     pub hlc_bound: u64,
     /// The data that the shard has lost and not recovered.
     pub wounds: Wounds,
@@ -65,10 +65,10 @@ impl fmt::Debug for ShardJob {
 /// The waiting jobs, and the state passed to them.
 #[derive(Debug)]
 pub(crate) struct Jobs {
-    /// Each with the record that the sorted store must hold first.
+    /// The waiting jobs, each with the LSN that the sorted store must reach first.
     waiting: VecDeque<(Lsn, ShardJob)>,
     refused: VecDeque<StoreJob>,
-    /// `wounds` are filled in when a job begins.
+    /// The state to pass to the next job. Its `wounds` are filled in when the job begins.
     start: JobStart,
 }
 
@@ -84,7 +84,7 @@ impl Jobs {
         self.waiting.iter().any(|(upto, _)| self.start.upto < *upto)
     }
 
-    /// A checkpoint is in the sorted store and in the manifest.
+    /// Records that the checkpoint of `table` is in the sorted store and in the manifest.
     pub(crate) fn checkpointed(&mut self, table: &FrozenTable) {
         self.start.upto = table.last_lsn();
         self.start.hlc_bound = self.start.hlc_bound.max(table.hlc_bound());
@@ -113,8 +113,8 @@ impl Jobs {
 }
 
 impl Shard {
-    /// Takes a job, which begins at the end of a turn. If [`JOBS_MAX`] jobs wait or the shard is stopping, the job is dropped, which its
-    /// owner notices.
+    /// Queues a job, which begins at the end of a turn. If [`JOBS_MAX`] jobs wait or the shard is stopping, the job is
+    /// dropped, which its owner notices.
     pub fn run(&mut self, job: ShardJob) {
         if JOBS_MAX <= self.jobs.waiting.len() || self.phase == Phase::Stopping {
             return;

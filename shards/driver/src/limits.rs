@@ -4,19 +4,20 @@ use core::time::Duration;
 
 /// Time between two ticks of an idle shard without peers.
 pub const IDLE_TICK_INTERVAL: Duration = Duration::from_millis(100);
-/// Jobs that wait for a shard's store thread: one of each kind, with some margin.
+/// Maximum number of jobs that wait for a shard's store thread: one of each kind, with some margin.
 pub const JOBS_MAX: usize = 16;
 /// How long a stopping shard retries writes that the disk refuses.
 pub const STOP_TRIES_FOR: Duration = Duration::from_secs(3);
-/// Delay before wounds that could not be recorded are tried again.
+/// Delay before retrying a failed write of the wounds (records of data loss) to the manifest.
 pub const NOTE_AGAIN_AFTER: Duration = Duration::from_millis(50);
 /// Time between two measurements of a shard's files, unless a checkpoint triggers one. Each inspects a few hundred files.
 pub const SIZES_INTERVAL: Duration = Duration::from_secs(10);
-/// Time between two steps of a catalogue that has work. A step takes about a tenth of it.
+/// Time between two steps of the catalogue's background work. A step takes about a tenth of this time.
 pub const CATALOGUE_STEP_INTERVAL: Duration = Duration::from_millis(100);
 /// Time between two counts of a shard's keyspaces.
 pub const CATALOGUE_REPORT_INTERVAL: Duration = Duration::from_secs(1);
-/// Pause until the next sample of the memtable, for each key in the last one: 200 times what its look-up in the catalogue takes.
+/// Pause before the next sample of the memtable, per key in the last sample: 200 times the cost of one catalogue
+/// lookup.
 pub const RECENT_KEY_PAUSE: Duration = Duration::from_millis(1);
 /// Time between two attempts to free space on a full disk. Each may write some small files.
 pub const RELIEF_INTERVAL: Duration = Duration::from_secs(1);
@@ -27,32 +28,38 @@ pub const SWEEP_INTERVAL_FULL: Duration = Duration::from_secs(60);
 pub const FILL_FREE: f64 = 0.125;
 /// How long a log batch is delayed at most while writes are ahead of a checkpoint. Beyond that, a full memtable refuses writes.
 pub const WRITES_WAIT_MAX: Duration = Duration::from_millis(25);
-/// Time between two checks whether a change of the ring can be concluded. Each inspects all virtual nodes.
+/// Time between two checks whether a ring change is complete. Each check inspects all virtual nodes.
 pub const CONCLUDE_LOOK_INTERVAL: Duration = Duration::from_millis(250);
-/// How long after a new view a member without gossip counts as just started, so that no other node gets its name.
+/// Grace period after a new view in which a member that has sent no gossip counts as just started, so that no other
+/// node can take its name.
 pub const HEARD_WITHIN: Duration = Duration::from_secs(5);
-/// Calls of a node that wait for their answers.
+/// Maximum number of a node's admin calls that wait for answers.
 pub const CALLS_MAX: usize = 4096;
-/// The longest timeout of a call. Long work is begun as a job, whose progress further calls query.
+/// The longest timeout of an admin call. Longer work is started as a job and polled with further calls.
 pub const CALL_WITHIN_MAX: Duration = Duration::from_secs(30);
-/// Each keeper waits this much longer than the one before it to conclude a change.
+/// Delay per keeper rank before a keeper proposes to complete a topology change, so that keepers do not propose at
+/// once.
 pub const CONCLUDE_AFTER: Duration = Duration::from_millis(1000);
-/// How long the same members must be seen on copied data directories before a change that returns their votes is proposed. A second node
-/// with the same name is noticed in this time.
+/// How long the set of members on copied data directories must be stable before restoring their votes is proposed. Long
+/// enough to detect a second node with the same name.
 pub const READMIT_AFTER: Duration = Duration::from_secs(5);
-/// Share of its time, in percent, from which a shard that has work lets copies for peers wait for the next batch of its log.
+/// Shard utilisation, in percent, from which a busy shard delays replication messages until its next log batch.
 pub const SEND_DELAY_BUSY_PERCENT_MIN: u8 = 50;
-/// Unsent bytes of one link that end this wait. A little less than TLS encrypts for one send.
+/// Unsent bytes on one link at which delayed replication messages are sent at once. A little less than TLS encrypts for
+/// one send.
 pub const SEND_DELAY_BYTES_MAX: usize = 56 * 1024;
-/// Gets that wait for a read of the device. Twice the number of reads in flight, so that it never idles.
+/// Maximum gets that wait for a device read: twice the number of reads in flight, so that the device never idles.
 pub const DEVICE_READS_MAX: usize = 128;
-/// With more gets behind these, those whose operations have ended are dropped.
+/// Length of the queue of unstarted gets above which the gets of finished operations are pruned.
 pub const DEVICE_READS_QUEUED: usize = 1024;
-/// With more runs than this that may hold one key, compaction has a backlog. Without one there are at most some forty.
+/// Number of runs that may hold one key above which compaction counts as backlogged. Without a backlog there are at
+/// most about forty.
 pub const BACKLOG_RUNS_PER_KEY: u64 = 48;
-/// A backlog that lasts this long is a trouble. A burst of writes causes a shorter one.
+/// How long a compaction backlog must last to be reported as a trouble. A burst of writes causes a shorter backlog.
 pub const BACKLOG_TROUBLE_AFTER: Duration = Duration::from_secs(300);
-/// Time between two saves of the cursors of repair. After a crash the other replicas list the keys of this time once more.
+/// Time between two saves of the repair cursors. After a crash, the other replicas list again the keys written since
+/// the last save.
 pub const CURSORS_SAVE_INTERVAL: Duration = Duration::from_secs(5);
-/// The same after an event that outdates the saved cursors. Each save syncs a file.
+/// Time between two checks for an event that outdates the saved repair cursors, and thus the minimum time between
+/// saves. Each save syncs a file.
 pub const CURSORS_LOOK_INTERVAL: Duration = Duration::from_millis(250);

@@ -1,7 +1,7 @@
 //! The only writer of a shard's log and manifest. It performs one task at a time.
 //!
-//! It makes no decisions. A batch that the disk refuses goes back to the shard, which retries it in a new segment until the disk takes it.
-//! Until then the batch counts neither as durable nor as lost.
+//! The writer makes no decisions. A batch that the disk refuses goes back to the shard, which retries it in a new
+//! segment until the disk takes it. Until then the batch counts neither as durable nor as lost.
 
 use std::sync::Arc;
 
@@ -26,12 +26,12 @@ pub enum LogTask {
     },
     /// Free disk space of the log on a full disk.
     GiveRoom {
-        /// Whether the reserve may be given up, too.
+        /// Whether the log's reserved disk space may be released, too.
         lends_reserve: bool,
     },
     /// Record the wounds durably.
     NoteWounds(Wounds),
-    /// Allocate the log's reserve, initially or again.
+    /// Allocate the disk space that the log reserves for a full disk, initially or after it was used.
     RefillReserve,
     /// Record the end of the log, as the last task. Without this record the next start recovers as after a crash, which loses nothing.
     Seal,
@@ -46,17 +46,17 @@ pub enum LogDone {
         bytes: usize,
         attempt: Attempt,
     },
-    /// The disk refused the batch, which the failure contains.
+    /// The disk refused the batch. The failure holds the batch for a retry.
     Refused(WriteFailure, Attempt),
-    /// The manifest names the checkpoint.
+    /// The checkpoint is recorded in the manifest.
     CheckpointFinished(Arc<FrozenTable>),
-    /// The disk refused the manifest.
+    /// The manifest could not be written, so the checkpoint is not finished.
     CheckpointRefused { table: Arc<FrozenTable>, error: StorageError },
     /// The recorded wounds and [`Manifest::wounds_noted`], or why they could not be recorded.
     WoundsNoted(Result<(Wounds, u64), StorageError>),
-    /// True if the reserve gave up some of its space.
+    /// The result of freeing log space: true if some of the reserved space was released.
     RoomGiven(Result<bool, StorageError>),
-    /// True if the reserve exists, false if there is no space for it.
+    /// The result of allocating the log's reserve: true if it exists, false if the disk has no space for it.
     Refilled(Result<bool, StorageError>),
     /// Whether the end of the log was recorded.
     Sealed(Result<(), StorageError>),

@@ -22,7 +22,7 @@ use crate::shard::{Phase, Shard};
 #[derive(Debug, Default)]
 pub(crate) struct LogState {
     is_busy: bool,
-    /// The last task was a batch.
+    /// True if the last task was a batch write.
     has_just_written: bool,
     /// When the last batch became durable.
     pub(crate) written_at: Instant,
@@ -30,15 +30,16 @@ pub(crate) struct LogState {
     held: Option<Batch>,
     /// False until the first attempt to allocate the reserve. A shard serves without it; only a full disk needs it.
     has_looked_for_reserve: bool,
-    /// On a full disk: the log must free space for deletes.
+    /// True if the disk is full and the log must free space for deletes.
     pub(crate) gives_room: bool,
-    /// There are wounds that are not recorded durably.
+    /// True if the wounds have changes that are not recorded durably.
     pub(crate) owes_wounds: bool,
-    /// Some of them are new. A crash would forget these, so nothing may replace a damaged object: it is the only sign of the loss.
+    /// True if a new data loss is not recorded durably. A crash would forget the loss, so nothing may replace a damaged
+    /// object: it is the only evidence.
     pub(crate) has_unrecorded_loss: bool,
     note_not_before: Instant,
     stopping_since: Option<Instant>,
-    /// The end of the log is being or has been recorded: the core gets no event that could make it append.
+    /// True once the log is being sealed. From then on the core gets no event that could make it append.
     pub(crate) is_sealing: bool,
     end: End,
 }
@@ -97,7 +98,8 @@ impl Shard {
         Some(LogTask::NoteWounds(self.store.wounds().clone()))
     }
 
-    /// The applied checkpoint that the manifest can name. The wounds of the store are recorded before.
+    /// The task that records an applied checkpoint in the manifest, if one is ready. Pending wounds must be recorded
+    /// first.
     fn next_finish(&mut self, now: Now) -> Option<LogTask> {
         let is_ready = !self.log.owes_wounds && self.disk.may_try(since_start(now));
         let table = self.checkpoint.applied.take_if(|_| is_ready)?;

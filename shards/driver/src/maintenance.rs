@@ -9,7 +9,7 @@ use crate::shard::{Phase, Shard};
 
 #[derive(Clone, Copy, Debug, Default)]
 pub struct MaintenanceReport {
-    /// As of the last measurement.
+    /// The sizes of the shard's files at the last measurement.
     pub sizes: ShardSizes,
     /// Bytes that the sorted store has written since the start.
     pub store_written_total: u64,
@@ -22,9 +22,9 @@ pub(crate) struct Maintenance {
     written_before: u64,
     is_measuring: bool,
     measured_at: Option<Instant>,
-    /// Since when each measurement has found a backlog of compaction.
+    /// Since when compaction has been backlogged at every measurement.
     backlog_since: Option<Instant>,
-    /// A checkpoint was finished after the last measurement.
+    /// True if a checkpoint has finished since the last measurement.
     pub(crate) is_stale: bool,
 }
 
@@ -58,7 +58,7 @@ impl Shard {
         report.store_written_total = maintenance.written_before + sizes.store.written_bytes_total;
     }
 
-    /// True if compaction has been far behind for long.
+    /// True if compaction has been backlogged long enough to report a trouble.
     pub(crate) fn has_lasting_backlog(&self, now: Now) -> bool {
         self.maintenance.backlog_since.is_some_and(|since| BACKLOG_TROUBLE_AFTER <= now.instant - since)
     }

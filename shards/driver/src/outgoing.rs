@@ -3,7 +3,7 @@
 /// An empty buffer up to this size, in bytes, is kept for reuse; the excess is freed.
 pub(crate) const KEPT_BYTES_MAX: usize = 256 * 1024;
 
-/// Frames are encoded directly into the buffer.
+/// A connection's send buffer, into which frames are encoded directly.
 #[derive(Debug, Default)]
 pub struct Outgoing {
     bytes: Vec<u8>,
@@ -48,7 +48,7 @@ impl Outgoing {
         }
     }
 
-    /// Gives the buffer away for reuse, if it is empty.
+    /// Takes the allocation out of an empty buffer, for reuse.
     pub fn take_spare(&mut self) -> Option<Vec<u8>> {
         (self.bytes.is_empty() && self.bytes.capacity() != 0).then(|| core::mem::take(&mut self.bytes))
     }

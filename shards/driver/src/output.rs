@@ -23,13 +23,14 @@ pub enum Output {
     KeyInspected { origin: Origin, outcome: Result<Vec<Holding>, Refusal> },
     /// Perform an action on the links to other nodes. Never [`LinkAction::Changed`], which goes to the core.
     Link(LinkAction),
-    /// Perform this with [`ShardLog::perform`](crate::ShardLog::perform) and pass the result to
+    /// Perform this log task with [`ShardLog::perform`](crate::ShardLog::perform) and pass the result to
     /// [`Shard::log_done`](crate::Shard::log_done). At most one task is in progress.
     Log(LogTask),
     /// Read these pages, and pass them to [`Shard::read_done`](crate::Shard::read_done). Reads may end in any order.
     Read { id: ReadId, pages: PageRead },
-    /// Send this to the store thread. Its answers go to [`Shard::store_answered`](crate::Shard::store_answered), and a
-    /// request that it has no space for to [`Shard::take_back`](crate::Shard::take_back).
+    /// Send this request to the store thread. Its answers go to
+    /// [`Shard::store_answered`](crate::Shard::store_answered), and a request that it has no space for to
+    /// [`Shard::take_back`](crate::Shard::take_back).
     Store(StoreRequest),
     /// Durably replace the node's saved agreement state, then call [`Shard::kept`](crate::Shard::kept). Only the first shard emits this,
     /// and not again before that call.
@@ -39,7 +40,8 @@ pub enum Output {
     Adopt(Box<Topology>),
     /// The result of [`Shard::request`](crate::Shard::request): the epoch that contains the change, or why it was not made.
     Decided { id: u64, outcome: Result<u64, Undecided> },
-    /// A call from another node or this one to the admin side, which answers with [`Shard::answer_call`](crate::Shard::answer_call).
+    /// A call from another node or this one to the admin service, which answers with
+    /// [`Shard::answer_call`](crate::Shard::answer_call).
     Call { caller: CallerTicket, kind: u16, body: Bytes },
     /// The result of [`Shard::call`](crate::Shard::call).
     CallEnded { id: u64, outcome: Result<CallAnswer, CallFailure> },

@@ -19,7 +19,7 @@ use rondo_storage::{Delivery, FETCHED_TOGETHER_MAX, Kept, Present, Purpose, Shar
 use crate::clients::{LocalReads, OwnAnswer};
 use crate::shard::Shard;
 
-/// Up to [`FETCHED_TOGETHER_MAX`] keys whose objects are needed soon.
+/// A prefetch batch: the tokens of up to [`FETCHED_TOGETHER_MAX`] keys whose objects are needed soon.
 #[derive(Debug)]
 pub(crate) struct Expected {
     purpose: Purpose,
@@ -94,7 +94,8 @@ impl Shard {
         }
     }
 
-    /// Answers a get from memory that another shard has received, or that is an item of a batch. `None`: the core has to serve the request.
+    /// Answers from memory a get that another shard has forwarded or that is part of a batch. Returns `None` if the
+    /// core has to serve the request.
     #[inline]
     pub(crate) fn answer_request(&mut self, now: Now, request: &ClientRequest) -> Option<DataReply> {
         let DataRequest::Get { key, options } = &request.request else { return None };

@@ -39,17 +39,17 @@ pub struct Introduction {
     /// Identifies this run of the process: the wall-clock time of its start.
     pub life: u64,
     pub client_addr: Option<Arc<str>>,
-    /// The address for peers, and further addresses where members may be found. If the former changes, the members are
-    /// notified.
+    /// This node's peer address, and further addresses where members may be found. If the peer address changes, the
+    /// members are notified.
     pub addresses: KnownAddresses,
     pub admin: Option<AdminPort>,
     /// The address of the port for Redis clients, if other machines can reach it.
     pub redis_addr: Option<Arc<str>>,
-    /// The key of the data directory, if the node can prove it.
+    /// The key that identifies the data directory, if the node can authenticate with it.
     pub key: Option<NodeKey>,
-    /// The node has a cluster key. Members with unknown data directories have to prove that they know it.
+    /// True if the node has a cluster key, which members with unknown data directories must then prove they know.
     pub has_cluster_key: bool,
-    /// See [`Entrance::is_open`].
+    /// True if the node is configured as open; see [`Entrance::is_open`].
     pub is_open: bool,
 }
 
@@ -71,7 +71,7 @@ impl Introduction {
     }
 }
 
-/// The key that a dialled node must prove to have.
+/// The key with which a dialled node must authenticate.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ExpectedKey {
     /// The members have agreed on no keys, and links use no TLS.
@@ -96,7 +96,7 @@ impl Introduction {
     }
 }
 
-/// True if `HOST:PORT` leads to this machine wherever it is used.
+/// True if `address`, given as `HOST:PORT`, is a loopback address or `localhost`.
 pub(crate) fn is_loopback(address: &str) -> bool {
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
     host == "localhost" || host.trim_matches(['[', ']']).parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
@@ -109,17 +109,18 @@ impl Shard {
         self.links.accept(caller, now.instant, &mut self.link_actions)
     }
 
-    /// Registers a link to shard `to` that was dialled. If the node has fewer shards than assumed, another shard has answered.
+    /// Registers an established outgoing link to shard `to`. If the peer has fewer shards than assumed, `answer` is
+    /// from another shard.
     pub fn dial_succeeded(&mut self, now: Now, to: PeerShard, answer: Caller) -> Ticket {
         self.links.dial_succeeded(to, answer, now.instant, &mut self.link_actions)
     }
 
-    /// Dialling shard `to` has failed.
+    /// Handles a failed connection attempt to shard `to`.
     pub fn dial_failed(&mut self, now: Now, to: PeerShard, failure: DialFailure) {
         self.links.dial_failed(to, failure, now.instant, &mut self.link_actions);
     }
 
-    /// The peer has closed its sending side. Pending messages are still sent, then the caller calls [`Shard::link_closed`].
+    /// Handles a half-close by the peer. Pending messages are still sent, then the caller calls [`Shard::link_closed`].
     pub fn link_ended(&mut self, now: Now, link: Ticket) {
         self.links.ended(link, now.instant, &mut self.link_actions);
     }
@@ -142,7 +143,7 @@ impl Shard {
         self.look_for_old_copy(now, before, out);
     }
 
-    /// A message was dropped because its link had no space.
+    /// Records that a message was dropped because its link's send buffer was full.
     pub fn message_lost(&mut self, now: Now, link: Ticket, message: &PeerMessage) {
         self.links.lost(link, message, now.instant);
     }
@@ -169,9 +170,10 @@ impl Shard {
         handshake::hello(self.greeting(Now { instant: at, ..now }), to, self.view(), &self.introduction.cluster)
     }
 
-    /// The key that shard `to` must prove when it is dialled: the one on which the members have agreed. But a node that
-    /// does not answer for some seconds may have come back with a new data directory, which the members may be too few
-    /// to agree on. Then it has to know the cluster key, unless the cluster is open to any node.
+    /// The key with which shard `to` must authenticate when dialled: normally the one that the members have agreed on.
+    /// A node that has been unreachable for some seconds may have returned with a new data directory, and too few
+    /// members may be up to agree on its key. Such a node must know the cluster key instead, unless the cluster is open
+    /// to any node.
     pub fn expected_key(&self, to: PeerShard) -> ExpectedKey {
         let Introduction { has_cluster_key, is_open, .. } = self.introduction;
         // Nodes that use loopback addresses alone need no setting to be open.
@@ -191,7 +193,7 @@ impl Shard {
         }
     }
 
-    /// Returns the protocol version of a link that a peer opens to this node.
+    /// Decides whether to accept an incoming peer link, and returns the link's protocol version.
     ///
     /// # Errors
     /// Why the peer is refused.

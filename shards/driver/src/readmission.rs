@@ -1,4 +1,4 @@
-//! Detects members that run on copied data directories, and proposes to return their votes.
+//! Detects members that run on copied data directories, and proposes to restore their votes.
 
 use rondo_protocol::node::NodeId;
 use rondo_protocol::now::{Instant, Now};
@@ -8,18 +8,19 @@ use crate::limits::{CONCLUDE_AFTER, CONCLUDE_LOOK_INTERVAL, READMIT_AFTER};
 use crate::output::Outputs;
 use crate::shard::Shard;
 
-/// The copied data directories without votes that this node sees.
+/// Tracks the members that run on copied data directories and have lost their votes.
 #[derive(Debug, Default)]
 pub(crate) struct Readmission {
     looked: Instant,
-    /// Since when `copies` is unchanged. If two nodes run under one name, on the original and on its copy, it changes again and again, and
-    /// neither gets a vote.
+    /// When `copies` last changed. If two nodes run under one name, on the original directory and on its copy, the list
+    /// keeps changing and neither node gets a vote.
     since: Instant,
     copies: Vec<(u64, u64)>,
 }
 
 impl Shard {
-    /// To be called a few times a second.
+    /// Proposes to restore the votes of members on copied data directories, once that set is stable. Call it a few
+    /// times a second.
     pub(crate) fn readmit_copies(&mut self, now: Now, out: &mut Outputs) {
         let Some(control) = &mut self.control else { return };
         if now.instant - control.readmission.looked < CONCLUDE_LOOK_INTERVAL {

@@ -1,18 +1,20 @@
 //! The receive buffer that all connections of one kind share, so that an idle connection owns none.
 //!
-//! Messages are slices of it. While some of them are in use, the next bytes come behind them: so a few long requests keep little memory.
+//! Messages are slices of the buffer. While some are in use, new bytes are appended behind them, so a few long-running
+//! requests pin little memory.
 
 use bytes::BytesMut;
 
-/// Bytes received at once, at most.
+/// Maximum bytes received in one read.
 const RECEIVED_BYTES_MAX: usize = 64 * 1024;
-/// The beginning of an incomplete message is copied to the front of the buffer up to this size. Longer ones grow in a buffer of their own.
+/// Maximum size of an incomplete message that is copied to the front of the shared buffer. Longer ones grow in their
+/// own buffer.
 const REST_BYTES_MAX: usize = 16 * 1024;
 
 #[derive(Debug, Default)]
 pub struct ReceiveBuffer {
     shared: BytesMut,
-    /// The connection whose turn it is processes `shared`.
+    /// True while `shared` is lent to the connection whose turn it is.
     is_lent: bool,
 }
 
@@ -31,8 +33,8 @@ impl ReceiveBuffer {
         &mut self.shared
     }
 
-    /// Appends to `rest` what has come since the last call of [`ReceiveBuffer::room`], which had the same one. The connection may process it
-    /// until [`ReceiveBuffer::take_back`].
+    /// Appends to `rest` the bytes received since [`ReceiveBuffer::room`] was called with the same `rest`. The
+    /// connection may process them until [`ReceiveBuffer::take_back`].
     pub fn lend(&mut self, rest: &mut BytesMut) {
         self.is_lent = rest.len() <= REST_BYTES_MAX;
         if self.is_lent {

@@ -19,7 +19,7 @@ use crate::shard::Shard;
 /// The addresses of a node, from which the external address of its Redis port is derived.
 #[derive(Clone, Copy, Debug)]
 pub struct RedisReach<'a> {
-    /// Where the node listens for Redis clients, and for those of the binary protocol.
+    /// The listen address of the Redis port; `listen` is that of the binary protocol.
     pub redis: SocketAddr,
     pub listen: SocketAddr,
     /// The address advertised to clients of the binary protocol, HOST:PORT.
@@ -29,8 +29,9 @@ pub struct RedisReach<'a> {
 }
 
 impl RedisReach<'_> {
-    /// Returns HOST:PORT. If both ports for clients listen on the same host, it is the host advertised to clients.
-    /// `None`: the port listens on loopback only, and other nodes are elsewhere.
+    /// Returns the external address of the Redis port as HOST:PORT. If both client ports listen on the same host, the
+    /// host is the one advertised to clients. `None` if the port listens on loopback only and other nodes are on other
+    /// machines.
     pub fn address(self) -> Option<Arc<str>> {
         let RedisReach { redis, listen, advertised, peer } = self;
         let is_elsewhere = |address: &str| is_loopback(address) && !peer.is_some_and(is_loopback);
@@ -62,12 +63,13 @@ impl Shard {
         ClusterNodes { me: me.0, epoch, nodes: without_troubled(nodes.collect()) }
     }
 
-    /// True if a node with these troubles of all its shards fails the writes of Redis clients.
+    /// True if this node refuses Redis writes, given the combined `troubles` of its shards.
     pub fn refuses_redis_writes(&self, troubles: Troubles) -> bool {
         troubles.iter().any(refuses_requests) || !self.reaches_replicas()
     }
 
-    /// How many keys of a keyspace the cluster has if this node has `own`. Keys are spread evenly over the ring.
+    /// Estimates the cluster-wide key count of a keyspace from this node's count `own`, assuming that keys are spread
+    /// evenly over the ring.
     pub fn keys_in_cluster(&self, keyspace: &Keyspace, own: u64) -> u64 {
         let (view, copies) = (self.view(), usize::from(self.view().copies_of(keyspace)));
         if own == 0 || view.ring.nodes().len() <= copies {
@@ -82,8 +84,8 @@ impl Shard {
     }
 }
 
-/// True if the reachable nodes suffice for writes of at least half the keys of some database. If all keys were asked for, no node would be
-/// offered as soon as two nodes of a large cluster fail.
+/// True if the reachable nodes suffice for writes of at least half the keys of some database. Requiring all keys would
+/// leave no node to offer to clients as soon as two nodes of a large cluster fail.
 fn writes_most_keys(view: &ClusterView, is_reachable: impl Fn(NodeId) -> bool) -> bool {
     let reachable = view.ring.nodes().iter().filter(|node| is_reachable(node.id)).count();
     if reachable == view.ring.nodes().len() {
@@ -112,7 +114,7 @@ fn vnodes(view: &ClusterView) -> impl ExactSizeIterator<Item = VNode> {
     (0..view.ring.bits().count()).map(|vnode| VNode(vnode as u16))
 }
 
-/// Nodes that refuse requests get none, as long as there are others.
+/// Marks the nodes whose troubles make them refuse requests as unavailable, unless no available node would remain.
 fn without_troubled(mut nodes: Vec<(ClusterNode, Troubles)>) -> Vec<ClusterNode> {
     let is_well = |troubles: Troubles| !troubles.iter().any(refuses_requests);
     if nodes.iter().any(|(node, troubles)| node.takes_requests && is_well(*troubles)) {
@@ -121,7 +123,7 @@ fn without_troubled(mut nodes: Vec<(ClusterNode, Troubles)>) -> Vec<ClusterNode>
     nodes.into_iter().map(|(node, _)| node).collect()
 }
 
-/// Does a node with this trouble refuse writes, or all requests?
+/// True if a node with this trouble refuses writes or all requests.
 fn refuses_requests(trouble: Trouble) -> bool {
     match trouble {
         Trouble::ShardSilent

@@ -18,16 +18,16 @@ use crate::histogram::Histogram;
 pub enum Outcome {
     /// Found, not found, or stored.
     Done,
-    /// No effect, and the request itself must change: a key that is too long, an unknown keyspace.
+    /// The request had no effect and is invalid: for example, its key is too long or its keyspace unknown.
     Invalid,
-    /// No effect, for a reason in the cluster. Trying again may help.
+    /// The request had no effect because of the cluster's state. A retry may succeed.
     Refused,
     /// The request may have taken effect.
     Unknown,
 }
 
 impl Outcome {
-    /// In the order of their discriminants.
+    /// All outcomes, in the order of their discriminants.
     pub const ALL: [Outcome; 4] = [Outcome::Done, Outcome::Invalid, Outcome::Refused, Outcome::Unknown];
 
     fn of(reply: &DataReply) -> Outcome {
@@ -53,11 +53,11 @@ pub struct KeyspacePlace(u8);
 
 const _: () = assert!(KEYSPACES_COUNTED_MAX < u8::MAX as usize);
 
-/// Counts since the start of the shard.
+/// The reply counters of a shard since its start, by keyspace.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ReplyCounters {
     keyspaces: Vec<KeyspaceAnswers>,
-    /// Indexes by name.
+    /// The index of each keyspace's counters, by keyspace name.
     places: AHashMap<Box<[u8]>, KeyspacePlace>,
     /// Refused and invalid requests, by the refusal's index in [`Refusal::ALL`].
     pub refusals: [u64; Refusal::ALL.len()],
@@ -65,7 +65,8 @@ pub struct ReplyCounters {
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct KeyspaceAnswers {
-    /// The entry of all keyspaces without counters of their own is called `(other)`, which is no valid name.
+    /// The keyspace name, or `(other)` (not a valid name) for the entry shared by all keyspaces without their own
+    /// counters.
     pub name: Arc<str>,
     /// Requests for single keys, by [`RequestKind`] and [`Outcome`].
     pub requests: [[u64; Outcome::ALL.len()]; RequestKind::ALL.len()],
@@ -99,8 +100,8 @@ impl ReplyCounters {
         &self.keyspaces
     }
 
-    /// Gives these keyspaces counters of their own, as far as there is space. Counters are never removed, so that none
-    /// falls.
+    /// Gives each named keyspace its own counters, up to the limit. Counters are never removed, so that no metric
+    /// decreases.
     pub fn add_keyspaces<'a>(&mut self, names: impl Iterator<Item = &'a str>) {
         for name in names {
             let place = self.keyspaces.len();

@@ -21,7 +21,7 @@ impl Connections {
         self.all.get(client).map_or(&[], |connection| connection.outgoing.rest())
     }
 
-    /// The kernel has taken the first `bytes` of [`Connections::outgoing`].
+    /// Records that the first `bytes` of [`Connections::outgoing`] were written to the socket.
     pub(super) fn sent(&mut self, client: Ticket, bytes: usize, now: Instant) {
         let Some(connection) = self.all.get_mut(client) else { return };
         connection.outgoing.take(bytes);
@@ -35,8 +35,8 @@ impl Connections {
         self.count(client, now);
     }
 
-    /// Returns a connection that has new bytes to send, or capacity for further requests. Each is returned once until
-    /// that happens again.
+    /// Pops a connection that has new bytes to send, or capacity for further requests. A connection is queued at most
+    /// once at a time.
     pub(super) fn next_listed(&mut self) -> Option<Ticket> {
         self.unflushed = 0;
         let client = self.listed.pop()?;
@@ -65,7 +65,8 @@ impl Connections {
         overdue
     }
 
-    /// If the buffers exceed their limit, returns the connection that has held the most for the longest time.
+    /// If the buffers exceed their limit, returns the connection to evict: the one with the largest product of buffered
+    /// bytes and time.
     pub(super) fn largest(&mut self, now: Instant) -> Option<Ticket> {
         if self.buffered <= BUFFERED_BYTES_MAX {
             return None;
@@ -116,7 +117,8 @@ impl Connections {
         }
     }
 
-    /// True if a detached connection can continue with its commands. It has no socket task that would schedule it.
+    /// True if `client` is detached (it gets no more replies) and can continue with its commands. Such a connection has
+    /// no socket task to schedule it.
     pub(super) fn wants_detached_turn(&self, client: Ticket) -> bool {
         let wants_turn = |connection: &Connection| connection.next_work(self.is_under_pressure()) == Next::Turn;
         self.all.get(client).is_some_and(|connection| connection.is_detached() && wants_turn(connection))
@@ -143,7 +145,7 @@ impl Connections {
         self.list(client);
     }
 
-    /// Notifies the idle clients for which `is_meant` returns true that the node stops.
+    /// Sends a shutdown notice to the idle clients for which `is_meant` returns true.
     pub(super) fn end_all(&mut self, now: Instant, is_meant: impl Fn(&Connection) -> bool) {
         let is_idle = |connection: &Connection| {
             connection.in_flight == 0 && connection.stage == ConnectionStage::Serving && !connection.has_work()

@@ -18,7 +18,7 @@ use super::gets::{GetCodec, OwnAnswer};
 /// A decoded command.
 #[derive(Debug)]
 pub(super) struct Received {
-    /// The client's number for the command; the reply repeats it.
+    /// The client's id for the command, echoed in the reply.
     pub(super) request_id: u32,
     /// Bytes that the command keeps in memory until it is answered.
     pub(super) bytes: usize,
@@ -34,9 +34,9 @@ pub(super) enum Command {
         echo: Bytes,
     },
     Topology,
-    /// Well-formed, but not allowed: an empty key, a value that is too long.
+    /// A well-formed command that is not allowed, such as one with an empty key or an oversized value.
     Refused(Refusal),
-    /// Malformed. The next command can still be read.
+    /// A malformed command, after which the next one can still be read.
     Invalid(ErrorReply),
 }
 
@@ -92,7 +92,7 @@ impl Reply<'_> {
     }
 }
 
-/// The gets of the binary protocol.
+/// Decodes gets and encodes their replies in the binary protocol.
 #[derive(Debug)]
 pub(super) struct BinaryGets;
 

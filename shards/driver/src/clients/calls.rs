@@ -28,7 +28,7 @@ pub enum RequestKind {
 }
 
 impl RequestKind {
-    /// In the order of their discriminants.
+    /// All request kinds, in the order of their discriminants.
     pub const ALL: [RequestKind; 4] = [RequestKind::Get, RequestKind::Put, RequestKind::Delete, RequestKind::Batch];
 
     /// The name in logs and metrics.
@@ -60,31 +60,31 @@ impl From<BatchKind> for RequestKind {
     }
 }
 
-/// A frame with one request or a batch.
+/// A client's frame, with one request or a batch, that awaits its reply.
 #[derive(Debug)]
 pub(super) struct Call {
-    /// Its connection.
+    /// The connection on which the frame arrived.
     pub(super) client: Ticket,
     pub(super) request_id: u32,
     pub(super) arrived: Instant,
     pub(super) kind: RequestKind,
-    /// The kind of the single requests in it.
+    /// The kind of the call's individual requests; for a batch, that of its items.
     pub(super) asked: RequestKind,
     pub(super) keyspace: KeyspacePlace,
-    /// The token of its first key.
+    /// The token of the call's first key.
     pub(super) token: Token,
-    /// The stages of the request that was answered last.
+    /// The stage timings of the call's most recently answered request.
     pub(super) timings: RequestTimings,
-    /// Bytes that it keeps in memory until it is answered.
+    /// Bytes that the call keeps in memory until it is answered.
     pub(super) bytes: usize,
     pub(super) batch: Option<Box<Batch>>,
     /// The key query that the items of the batch belong to.
     pub(super) query: Option<Box<KeyQuery>>,
-    /// The requests that have begun, by their items, if they are [repeated](super::retry) while a core is busy.
+    /// Copies of the started requests, by item index, if they are to be [repeated](super::retry) while a core is busy.
     pub(super) kept: Vec<ClientRequest>,
 }
 
-/// The answers to a call of a Redis client, from which its front makes replies.
+/// The answers to a completed call of a Redis client, from which the Redis front end builds replies.
 #[derive(Debug)]
 pub(super) struct Finished {
     pub(super) client: Ticket,
@@ -129,8 +129,8 @@ impl Batch {
         Batch { replies: (0..items).map(|_| None).collect(), missing: items, found_bytes: 0 }
     }
 
-    /// Stores the answer of one item. Returns the bytes that it keeps in memory. An answer that does not fit the reply's frame is refused at
-    /// once; otherwise a batch could hold a thousand of the largest objects.
+    /// Stores the answer of one item. Returns the bytes that the answer keeps in memory. An answer that does not fit
+    /// the reply's frame is refused at once; otherwise a batch could hold a thousand of the largest objects.
     pub(super) fn record(&mut self, item: u16, reply: DataReply) -> usize {
         let bytes = found_bytes(&reply);
         let fits = self.found_bytes + bytes <= FRAME_BODY_BYTES_MAX;
@@ -175,10 +175,10 @@ pub(super) fn refused(refusal: Refusal) -> DataReply {
 /// The destination of an answer. The core returns it with the answer, as an [`Origin`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Destination {
-    /// The shard that has the connection.
+    /// The shard that owns the client's connection.
     pub home: ShardIndex,
     pub(super) call: Ticket,
-    /// The index in its batch; 0 for a single request.
+    /// The request's index in its batch; 0 for a single request.
     pub(super) item: u16,
 }
 

@@ -25,15 +25,16 @@ use crate::outgoing::Outgoing;
 /// The event that a connection waits for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Next {
-    /// Bytes from the client.
+    /// The connection waits for bytes from the client.
     Read,
-    /// Its next turn: received requests are left.
+    /// The connection has unprocessed requests and waits for its next turn.
     Turn,
-    /// Capacity for further requests: earlier ones must be answered, or replies read by the client.
+    /// The connection waits for capacity: earlier requests must be answered, or the client must read its replies.
     Room,
-    /// The client to close the connection. Nothing more is sent, so the caller can shut down the sending side. Input is discarded.
+    /// The connection waits for the client to close it. Nothing more is sent, so the caller can shut down the sending
+    /// side. Input is discarded.
     Farewell,
-    /// Nothing: the caller must close it.
+    /// The connection is finished, and the caller must close it.
     Nothing,
 }
 
@@ -45,32 +46,32 @@ pub(super) struct Connection {
     /// Received bytes that are not processed yet.
     pub(super) incoming: BytesMut,
     pub(super) outgoing: Outgoing,
-    /// The batch of which some items are not begun.
+    /// The remaining items of a partly started batch.
     pub(super) rest: Option<Box<RestOfBatch>>,
     /// Requests in progress.
     pub(super) in_flight: usize,
-    /// Gets among them.
+    /// The number of gets in progress.
     pub(super) gets: usize,
-    /// Bytes of its requests in progress and of incomplete batch replies.
+    /// Bytes of the connection's requests in progress and incomplete batch replies.
     pub(super) request_bytes: usize,
     /// Expected size of a get's reply, in bytes.
     answer_bytes: usize,
-    /// Bytes in its buffers, as included in the total of the shard.
+    /// Bytes in the connection's buffers, as included in the shard's total.
     pub(super) buffered: usize,
-    /// Since when they are not empty, or when a request was last begun.
+    /// When the buffers became non-empty, or when a request was last started.
     pub(super) buffered_since: Instant,
-    /// When the client last took some of its replies.
+    /// When reply bytes were last written to the client's socket.
     pub(super) sent_at: Instant,
-    /// The last turn ended with requests left.
+    /// True if the last turn ended with requests left unprocessed.
     pub(super) is_behind: bool,
-    /// [`Clients::next_listed`](super::Clients::next_listed) will return it.
+    /// True if the connection is queued for [`Clients::next_listed`](super::Clients::next_listed).
     pub(super) is_listed: bool,
-    /// [`Clients::release_replies`](super::Clients::release_replies) will look at it.
+    /// True if the connection is queued for [`Clients::release_replies`](super::Clients::release_replies).
     pub(super) is_held: bool,
     pub(super) stage: ConnectionStage,
 }
 
-/// The items of a batch that are not begun.
+/// The items of a batch that have not been started yet.
 #[derive(Debug)]
 pub(super) struct RestOfBatch {
     pub(super) call: Ticket,
@@ -144,7 +145,7 @@ impl Connection {
         }
     }
 
-    /// The event that its requests wait for, regardless of the connection's stage.
+    /// The event that the connection's requests wait for, regardless of the connection's stage.
     pub(super) fn next_work(&self, is_under_pressure: bool) -> Next {
         let wish = match self.codec.demand() {
             Some(demand) if self.rest.is_none() || demand.wish == Wish::UrgentTurn => demand.wish,
@@ -167,7 +168,7 @@ impl Connection {
         waits_for_client && now - self.buffered_since > limit
     }
 
-    /// A get has found `found` bytes. The expected size rises at once and falls slowly.
+    /// Records that a get has returned `found` bytes. The expected reply size rises at once and decays slowly.
     pub(super) fn note_found(&mut self, found: usize) {
         self.gets -= 1;
         self.answer_bytes = (found + HEADER_BYTES).max(self.answer_bytes - self.answer_bytes / 8);

@@ -30,7 +30,7 @@ use crate::receive_buffer::ReceiveBuffer;
 #[derive(Debug)]
 pub(super) struct Connections {
     pub(super) shard: ShardIndex,
-    /// The virtual nodes of the ring, and the shards of this node that own them.
+    /// The ring's virtual node bits and this node's shard count, which together map a token to its shard.
     pub(super) layout: (VNodeBits, NonZeroU16),
     connections_max: usize,
     pub(super) all: Slab<Connection>,
@@ -38,7 +38,7 @@ pub(super) struct Connections {
     pub(super) repeated: Vec<Repeated>,
     received: ReceiveBuffer,
     pub(super) lone_gets: LoneGets,
-    /// Keys of the current batch of gets, for reuse of the memory.
+    /// Reusable buffer for the keys of the current batch of gets.
     pub(super) routed_keys: Vec<u8>,
     /// Empty send buffers for reuse.
     pub(super) spare: Vec<Vec<u8>>,
@@ -71,7 +71,7 @@ pub(super) struct TurnProgress {
     pub(super) lookahead: Lookahead,
 }
 
-/// Replies to frames of one kind that arrived at the same time.
+/// A group of answered frames with the same keyspace, kind and arrival time, for latency recording.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Answered {
     pub(super) keyspace: KeyspacePlace,
@@ -108,7 +108,7 @@ impl Connections {
         }
     }
 
-    /// Counts a new connection. False if the shard has its maximum.
+    /// Counts a new connection as opened or refused. Returns false if the shard is at its connection limit.
     pub(super) fn admit(&mut self) -> bool {
         let is_admitted = self.all.len() < self.connections_max;
         *if is_admitted { &mut self.counters.opened } else { &mut self.counters.refused } += 1;
@@ -140,7 +140,7 @@ impl Connections {
         self.received.room(self.all.get(client).map_or(&[], |connection| &connection.incoming))
     }
 
-    /// Begins a turn with the bytes that were appended to [`Connections::room`]. Returns their number.
+    /// Begins a turn with the bytes that were appended to [`Connections::room`]. Returns the byte count.
     pub(super) fn take_received(&mut self, client: Ticket, now: Instant) -> usize {
         self.turn = TurnProgress::default();
         let Some(connection) = self.all.get_mut(client) else { return 0 };
@@ -198,7 +198,7 @@ impl Connections {
         self.count(client, now);
     }
 
-    /// Forgets a connection. Answers that still come for it are dropped.
+    /// Removes a connection. Answers that arrive for it later are dropped.
     pub(super) fn remove(&mut self, client: Ticket) {
         let Some(connection) = self.all.remove(client) else { return };
         self.buffered -= connection.buffered;

@@ -27,10 +27,10 @@ pub trait LocalReads {
     /// The cluster as this shard sees it.
     fn view(&self) -> &ClusterView;
 
-    /// These keys are read next.
+    /// Prefetches the objects with these tokens into the CPU cache.
     fn prefetch(&self, tokens: &[Token]);
 
-    /// Answers a get that needs no other copy. `None`: it has to be begun as a request.
+    /// Answers a get that needs no other replica. Returns `None` if the get must be submitted as a regular request.
     fn answer_get(
         &mut self,
         now: Now,
@@ -53,7 +53,8 @@ pub(super) trait GetCodec {
     /// True if a get that needs the core becomes a request at once. Otherwise it stays in the receive buffer, and ends the batch.
     const BEGINS_REQUESTS: bool;
 
-    /// Fills `gets` with those at the front of `input`, and returns their number. Keys that are not routed in `input` are built in `keys`.
+    /// Decodes the gets at the front of `input` into `gets`, and returns their count. `keys` is scratch space for keys
+    /// that `input` does not hold in routed form (with their keyspace).
     fn decode<'a>(&self, input: &'a [u8], keys: &'a mut Vec<u8>, gets: &mut [Option<GetFrame<'a>>]) -> usize;
 
     /// False if the get has to wait for earlier commands.

@@ -8,7 +8,7 @@ use rondo_protocol::wire::{ClientHello, ClientMessage, Decoded, ErrorCode, Error
 /// A client's `HELLO` that was accepted.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ClientGreeting {
-    /// The reply repeats it.
+    /// The request id of the `HELLO`, echoed in the reply.
     pub request_id: u32,
     /// The protocol version of the connection.
     pub version: u8,
@@ -19,10 +19,9 @@ pub struct ClientGreeting {
     pub client_name: String,
 }
 
-/// Decodes and checks the first frame of a client that has come by `entrance`.
+/// Decodes and checks a client's first frame. `entrance` describes how the client has connected.
 ///
-/// # Errors
-/// The client is refused: it gets this error under this request id, and the connection is closed.
+/// The request id and error to send to a refused client before its connection is closed.
 pub fn greet(
     Frame { header, body }: Frame,
     access: &Access,

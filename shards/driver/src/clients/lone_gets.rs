@@ -22,7 +22,7 @@ pub(super) struct LoneGets {
 }
 
 impl Connections {
-    /// Ends the turn of `client` if it has received a single get and nothing else. Then true is returned, and
+    /// Postpones `client` and ends its turn if it has received exactly one get. If this returns true,
     /// [`Connections::next_postponed`] must be called before replies are sent.
     pub(super) fn postpone(&mut self, client: Ticket, now: Instant) -> bool {
         let Some(connection) = self.all.get_mut(client) else { return false };

@@ -5,7 +5,8 @@
 
 use rondo_storage::FETCHED_TOGETHER_MAX;
 
-/// The size of the next batch, from 1 to [`FETCHED_TOGETHER_MAX`]. Each turn begins with the largest.
+/// The number of gets to decode and prefetch in the next batch, from 1 to [`FETCHED_TOGETHER_MAX`]. Each turn starts at
+/// the maximum.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Lookahead(usize);
 
@@ -20,7 +21,8 @@ impl Lookahead {
         self.0
     }
 
-    /// Notes a batch of which `answered` gets needed no core. `is_cut`: the next one did.
+    /// Adapts the batch size after a batch in which `answered` gets were served from memory. `is_cut` is true if the
+    /// batch ended at a get that needed the core.
     #[inline]
     pub(super) fn note_batch(&mut self, answered: usize, is_cut: bool) {
         let wanted = if is_cut { 2 * answered } else { self.0 + answered };

@@ -76,26 +76,26 @@ pub struct Clients {
 /// A request that the caller has to answer.
 #[derive(Debug)]
 pub enum ClientWork {
-    /// For the core that owns the key. Answered with [`Clients::answer`].
+    /// A request for the core that owns the key. Answered with [`Clients::answer`].
     Request(ClientRequest),
-    /// Answered with [`Clients::send_topology`].
+    /// A request for the topology. Answered with [`Clients::send_topology`].
     Topology { request_id: u32 },
     /// Create this keyspace. The command that needs it waits until the cluster has it.
     Keyspace(Box<Keyspace>),
-    /// Answered with [`Clients::log_in_redis`].
+    /// A Redis client's login. Answered with [`Clients::log_in_redis`].
     RedisLogin(Box<RedisLogin>),
-    /// For the interpreter. Answered with [`Clients::answer_script`].
+    /// A script for the interpreter to run. Answered with [`Clients::answer_script`].
     Script(Box<ScriptCall>),
 }
 
 /// The name and password of a Redis client, and the rest of its `HELLO`.
 pub type RedisLogin = (Login, Option<Hello>);
 
-/// Counts since the start of the shard.
+/// Counters of client connections and Redis commands since the start of the shard.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct ClientCounters {
     pub opened: u64,
-    /// Connections refused because the shard had its maximum.
+    /// Connections refused because the shard was at its connection limit.
     pub refused: u64,
     /// Connections closed because of malformed frames.
     pub malformed: u64,
@@ -105,9 +105,10 @@ pub struct ClientCounters {
     pub redis_commands: u64,
 }
 
-/// Connections and their turns, in the order of the calls.
+/// The life cycle of connections and their turns, in calling order.
 impl Clients {
-    /// `shard` becomes part of the origin of each request, which routes the answer back.
+    /// Creates an empty set of connections. `shard` becomes part of the origin of each request, which routes the answer
+    /// back.
     pub fn new(shard: ShardIndex, connections_max: usize) -> Clients {
         Clients { connections: Connections::new(shard, connections_max), redis: RedisFront::default() }
     }
@@ -117,7 +118,7 @@ impl Clients {
         self.connections.open_binary(greeting, hello, now)
     }
 
-    /// Registers a client of the port for Redis.
+    /// Registers a connection on the Redis port.
     pub fn open_redis(&mut self, greeting: &RedisGreeting, now: Now) -> Ticket {
         self.redis.open(&mut self.connections, greeting, now)
     }
@@ -144,7 +145,7 @@ impl Clients {
         self.take_received(client, now);
     }
 
-    /// The same for the bytes that were appended to [`Clients::room`].
+    /// Begins a turn of `client` with the bytes that were appended to [`Clients::room`].
     pub fn take_received(&mut self, client: Ticket, now: Instant) {
         let fresh = self.connections.take_received(client, now);
         if let Some(mut redis) = self.redis.client(&mut self.connections, client, now) {
@@ -152,7 +153,7 @@ impl Clients {
         }
     }
 
-    /// Ends the turn of `client` if it has received a single get and nothing else. Then true is returned, and
+    /// Postpones `client` and ends its turn if it has received exactly one get. If this returns true,
     /// [`Clients::next_postponed`] must be called before replies are sent.
     pub fn postpone(&mut self, client: Ticket, now: Instant) -> bool {
         self.connections.postpone(client, now)
@@ -196,7 +197,8 @@ impl Clients {
         self.connections.calls.prefetch(Destination::from_origin(origin).call);
     }
 
-    /// The same for an answer of another shard, whose object is in the cache of another core.
+    /// Prefetches the call state and the found object for an answer from another shard, because the object is in
+    /// another CPU core's cache.
     #[inline]
     pub fn prefetch_remote_call(&self, origin: Origin, reply: &DataReply) {
         self.prefetch_call(origin);
@@ -212,7 +214,7 @@ impl Clients {
         }
     }
 
-    /// Handles the reply of the interpreter. `None`: it had no space for the task.
+    /// Handles the script interpreter's reply. `reply` is `None` if the interpreter had no capacity for the script.
     pub fn answer_script(&mut self, call: ScriptCall, reply: Option<Vec<u8>>, now: Instant) {
         self.redis.answer_script(&mut self.connections, call, reply, now);
     }
@@ -222,7 +224,8 @@ impl Clients {
         self.connections.reply(client, request_id, &Reply::Topology(topology), now);
     }
 
-    /// Answers a login. Returns on whose behalf the client acts from now on. `is_encrypted`: the connection uses TLS.
+    /// Answers a Redis client's login, and returns the connection's new principal. `is_encrypted` is true if the
+    /// connection uses TLS.
     ///
     /// # Errors
     /// The login is refused.
@@ -243,7 +246,8 @@ impl Clients {
         self.connections.has_much_to_send()
     }
 
-    /// Returns a connection that has new bytes to send, or space for further requests. Each is returned once until that happens again.
+    /// Pops a connection that has new bytes to send, or capacity for further requests. A connection is queued at most
+    /// once at a time.
     pub fn next_listed(&mut self, now: Instant) -> Option<Ticket> {
         self.redis.give_turns(&mut self.connections, now);
         self.connections.next_listed()
@@ -254,7 +258,7 @@ impl Clients {
         self.connections.outgoing(client)
     }
 
-    /// The kernel has taken the first `bytes` of [`Clients::outgoing`].
+    /// Records that the first `bytes` of [`Clients::outgoing`] were written to the socket.
     pub fn sent(&mut self, client: Ticket, bytes: usize, now: Instant) {
         self.connections.sent(client, bytes, now);
     }
@@ -272,7 +276,7 @@ impl Clients {
         self.connections.measure(now);
     }
 
-    /// The client has closed its sending side. It still gets the replies to its requests.
+    /// Handles a half-close by the client, which still gets the replies to its requests.
     pub fn end_of_stream(&mut self, client: Ticket, now: Instant) {
         let Some(connection) = self.connections.all.get_mut(client) else { return };
         match connection.stage {
@@ -283,14 +287,15 @@ impl Clients {
         }
     }
 
-    /// The socket of `client` is closed. The commands that a Redis client has sent are still carried out.
+    /// Handles the closing of the socket of `client`. The commands that a Redis client has sent are still carried out.
     pub fn close(&mut self, client: Ticket, now: Instant) {
         if !self.redis.wake(&mut self.connections, client, now, |redis| redis.detach()) {
             self.connections.remove(client);
         }
     }
 
-    /// Closes a connection to free its memory. Of a Redis client only the commands and the transaction that have begun are finished.
+    /// Closes a connection to free its memory. For a Redis client, only the commands and the transaction already
+    /// started are finished.
     fn evict(&mut self, client: Ticket, now: Instant) {
         self.redis.wake(&mut self.connections, client, now, |redis| redis.drop_input());
         self.close(client, now);
@@ -310,7 +315,8 @@ impl Clients {
         !self.connections.repeated.is_empty() || self.redis.needs_ticks()
     }
 
-    /// Returns the requests that are due again, for the cores that own their keys. Call it every few milliseconds.
+    /// Returns the requests that are due for a retry, to be passed to the cores that own their keys. Call it every few
+    /// milliseconds.
     pub fn take_repeated(&mut self, now: Instant) -> Vec<ClientRequest> {
         self.redis.tick(&mut self.connections, now);
         self.connections.take_repeated(now)
@@ -325,17 +331,19 @@ impl Clients {
         stalled
     }
 
-    /// Begins no further commands of cluster clients, and ends the connections that wait for no reply. Call it while the node drains.
+    /// Stops starting commands of Redis Cluster clients, and closes their idle connections. Call it while the node
+    /// drains.
     ///
-    /// Such clients take an error for the result of their command, but a closed connection for a node that is gone: they look for the others,
-    /// and send the command again.
+    /// Such clients treat an error as the result of their command. They treat a closed connection as a failed node, and
+    /// retry the command on another one.
     pub fn send_cluster_clients_away(&mut self, now: Instant) {
         if self.redis.begin_leaving() {
             self.connections.end_all(now, |connection| connection.codec.is_redis());
         }
     }
 
-    /// Tells clients without requests in progress that the node stops. Their later requests are not begun, so they can ask another node.
+    /// Sends a shutdown notice to the clients without requests in progress. Their later requests are not begun, so they
+    /// can ask another node.
     pub fn end_idle(&mut self, now: Instant) {
         self.connections.end_all(now, |_| true);
     }
@@ -343,7 +351,7 @@ impl Clients {
 
 /// The state of the node and the cluster.
 impl Clients {
-    /// Notes how the node divides the ring between its shards, so that all of them are asked for keys.
+    /// Sets how the node divides the ring between its shards, so that key listings query all shards.
     pub fn set_layout(&mut self, bits: VNodeBits, shards: NonZeroU16) {
         self.connections.layout = (bits, shards);
     }
@@ -353,14 +361,15 @@ impl Clients {
         self.redis.node_facts()
     }
 
-    /// Holds the Redis commands that name keyspaces which are not among the `former`, because other shards may not know
-    /// them yet.
+    /// Marks the `keyspaces` that are not in `former` as new. Redis commands on them are held, because other shards may
+    /// not know them yet.
     pub fn await_keyspaces(&mut self, keyspaces: &[Keyspace], former: &[Keyspace]) {
         let is_new = |keyspace: &&Keyspace| former.iter().all(|known| known.name != keyspace.name);
         self.redis.await_keyspaces(keyspaces.iter().filter(is_new));
     }
 
-    /// All shards of the node know these keyspaces before a request can reach them. The requests for each are counted separately.
+    /// Sets the keyspaces that all shards of the node know before a request can reach them, and gives each its own
+    /// request counters.
     pub fn set_keyspaces(&mut self, keyspaces: &[Keyspace], now: Instant) {
         self.connections.answers.add_keyspaces(keyspaces.iter().map(|keyspace| keyspace.name.as_str()));
         let databases = &mut self.redis.node_facts().databases;
@@ -369,7 +378,7 @@ impl Clients {
         self.redis.keyspaces_arrived(&mut self.connections, now);
     }
 
-    /// Ends the connections of users that are gone.
+    /// Ends the connections whose principal is no longer valid in `access`.
     pub fn set_users(&mut self, access: &Access, now: Instant) {
         let is_gone = |connection: &Connection| {
             !connection.codec.demand().is_some_and(|demand| demand.needs_login) && !access.knows(connection.principal)

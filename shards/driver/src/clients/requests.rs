@@ -18,7 +18,7 @@ use super::limits::{ANSWER_BYTES_SMALL, BUFFERED_BYTES_MAX, REQUESTS_BYTES_MAX, 
 use super::{Answered, ClientWork, Connections, SlowRequest};
 
 impl Connections {
-    /// Handles a command. Returns what the caller has to answer.
+    /// Handles a command. Returns the work for the caller, if any.
     pub(super) fn handle(&mut self, client: Ticket, received: Received, now: Instant) -> Option<ClientWork> {
         let Received { request_id, bytes, command } = received;
         match command {
@@ -119,7 +119,7 @@ impl Connections {
         Some(self.calls.insert(call))
     }
 
-    /// True if there is space for requests of this kind that keep so many bytes in memory.
+    /// True if the shard's request memory limit allows another `bytes` for a request of this kind.
     pub(super) fn has_request_room(&self, asked: RequestKind, bytes: usize) -> bool {
         let bytes_max = if asked == RequestKind::Get { REQUESTS_BYTES_MAX } else { WRITES_BYTES_MAX };
         self.request_bytes + bytes <= bytes_max
@@ -210,7 +210,7 @@ impl Connections {
         None
     }
 
-    /// Bytes that an answer for `call` may have.
+    /// The maximum bytes that the memory limits allow for an answer to `call`.
     fn answer_room(&self, call: Ticket) -> usize {
         let Some(call) = self.calls.get(call) else { return 0 };
         let room = match call.batch {
@@ -231,7 +231,7 @@ impl Connections {
         }
     }
 
-    /// Removes an answered call of a Redis client.
+    /// Removes an answered call of a Redis client, and returns its answers for the Redis front end.
     fn hand_over(&mut self, call: Ticket, answers: CallAnswers, now: Instant) -> Option<Finished> {
         let Call { client, request_id, keyspace, token, .. } = self.end_call(call, now)?;
         Some(Finished { client, request_id, keyspace, token, answers })
@@ -257,7 +257,7 @@ impl Connections {
     }
 }
 
-/// The reply to a request for which there is no space at present.
+/// The `Busy` refusal for a request that exceeds the current capacity.
 pub fn busy() -> DataReply {
     DataReply::Refused { refusal: Refusal::Busy, retry_after: Some(BUSY_RETRY_AFTER) }
 }

@@ -15,7 +15,7 @@ use rondo_protocol::wire::request::DataRequest;
 use super::limits::REDIS_REPEAT_AFTER_MAX;
 use super::{ClientWork, Connections};
 
-/// A request that is to be repeated.
+/// A refused request, and the time at which to retry it.
 #[derive(Debug)]
 pub(super) struct Repeated {
     at: Instant,
@@ -23,7 +23,7 @@ pub(super) struct Repeated {
 }
 
 impl Connections {
-    /// Makes the request for the core that owns the key, and keeps it in case that it is refused.
+    /// Builds the request for the core that owns the key, and keeps a copy for retries.
     pub(super) fn dispatch_kept(
         &mut self,
         client: Ticket,
@@ -38,7 +38,8 @@ impl Connections {
         Some(ClientWork::Request(request))
     }
 
-    /// True if the request for this item of `call` will be repeated, so its answer does not count.
+    /// Schedules a retry of this item of `call`, in which case the caller discards the answer. Returns false if no copy
+    /// of the request was kept or it would time out.
     pub(super) fn repeat_later(&mut self, call: Ticket, item: u16, after: Option<Duration>, now: Instant) -> bool {
         let Some(request) = self.calls.get(call).and_then(|call| call.kept.get(usize::from(item))) else {
             return false;

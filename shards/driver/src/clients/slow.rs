@@ -15,17 +15,18 @@ use super::limits::SLOW_REQUESTS_KEPT;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct SlowRequest {
     pub kind: RequestKind,
-    /// The token of its first key.
+    /// The token of the request's first key.
     pub token: Token,
-    /// From reading the request to encoding the reply. The other times of a batch are those of the item that was answered last.
+    /// Total time from reading the request to encoding the reply. The other times of a batch are those of the item that
+    /// was answered last.
     pub took: Duration,
-    /// Wait for its core, for other writers of the key, or for the stored object.
+    /// Time spent waiting for the owning core, for other writers of the key, or for the stored object.
     pub queue: Duration,
-    /// Wait for this node's disk: for the log by a write, for the store by a read.
+    /// Time spent waiting for this node's disk: the log for a write, the store for a read.
     pub disk: Duration,
-    /// Wait for other replicas after that.
+    /// Time spent waiting for other replicas after the local disk was done.
     pub replicas: Duration,
-    /// Wait for the core that has the connection.
+    /// Time spent waiting for the core that owns the connection.
     pub reply: Duration,
 }
 
@@ -33,7 +34,7 @@ pub struct SlowRequest {
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct SlowRequests {
     pub slowest: Vec<SlowRequest>,
-    /// All of them, including the slowest.
+    /// The number of slow requests, including those in `slowest`.
     pub count: u64,
 }
 

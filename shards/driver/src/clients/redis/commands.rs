@@ -15,7 +15,7 @@ use crate::clients::{ClientWork, LocalReads};
 pub(super) enum Progress {
     /// The command has begun. Holds the work for the caller, if any.
     Begun(Option<ClientWork>),
-    /// It is incomplete, or held.
+    /// The command is incomplete, or has to wait.
     Stopped,
 }
 
@@ -30,7 +30,7 @@ enum NextCommand {
 pub(super) const BEGUN: Progress = Progress::Begun(None);
 
 impl RedisClient<'_> {
-    /// Returns the next request of the turn. `None` ends it.
+    /// Returns the next request of the turn, or `None` to end the turn.
     pub(in crate::clients) fn next_request(&mut self, now: Now, own: &mut impl LocalReads) -> Option<ClientWork> {
         if self.state.input.is_unusual() {
             self.limit_read_ahead();
@@ -143,7 +143,7 @@ impl RedisClient<'_> {
         self.state.session.handle(arguments, (&moment, &self.shared.node), is_allowed, reply)
     }
 
-    /// Performs the step that the session has returned.
+    /// Performs the action that the Redis session has returned for a command.
     fn take_step(&mut self, step: Step, now: Now, view: &ClusterView) -> Progress {
         if self.must_wait(&step) {
             return self.hold(Held::Step(step));

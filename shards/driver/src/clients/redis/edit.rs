@@ -1,4 +1,4 @@
-//! Commands that read and write a register, as the core applies them.
+//! Read-modify-write Redis commands on a register, as edits that the core applies.
 
 use bytes::Bytes;
 use rondo_protocol::causality::Hlc;
@@ -9,7 +9,7 @@ use rondo_redis::{KeyCommand, KeyState, Lifetimes, Moment, Protocol, Queued, Rep
 
 use crate::clients::limits::{JOINED_REPLY_BYTES_MAX, JOINED_WORK_BYTES_MAX, TRANSACTION_WORK_BYTES_MAX};
 
-/// The answer of a [`ReplaceEdit`] that was made. Otherwise it is empty.
+/// The answer of a [`ReplaceEdit`] that was applied. One that was not applied has an empty answer.
 pub(super) const MADE: &[u8] = b"made";
 
 const TRANSACTION_TOO_LARGE: &str = "EXECABORT Transaction discarded because of: on one key its reply has at most 8 MiB, and its commands \
@@ -23,7 +23,7 @@ pub(super) struct KeyEdit {
     pub(super) protocol: Protocol,
 }
 
-/// Commands of one connection on a register. The answer is that of [`apply_joined`].
+/// Several commands of one connection on a register, combined into one edit. The answer is that of [`apply_joined`].
 #[derive(Debug)]
 pub(super) struct JoinedEdit {
     pub(super) commands: Vec<KeyCommand>,
@@ -35,7 +35,7 @@ pub(super) struct JoinedEdit {
 #[derive(Debug)]
 pub(super) struct TransactionEdit {
     pub(super) queued: Vec<Queued>,
-    /// The version that the register must have; `None`: any.
+    /// The version that `WATCH` requires the register to have; `None` if any version will do.
     pub(super) watched: Option<[u64; 2]>,
     pub(super) lifetimes: Lifetimes,
     pub(super) protocol: Protocol,
@@ -46,7 +46,7 @@ pub(super) struct TransactionEdit {
 pub(super) struct ReplaceEdit {
     pub(super) before: KeyState,
     pub(super) after: KeyState,
-    /// The version that the register must have; `None`: any.
+    /// The version that `WATCH` requires the register to have; `None` if any version will do.
     pub(super) watched: Option<[u64; 2]>,
 }
 
@@ -140,8 +140,8 @@ impl Edit for ReplaceEdit {
     }
 }
 
-/// Applies the first command, and further ones as long as their replies and the values that they find stay small. Appends each reply behind
-/// its length, for [`split_replies`].
+/// Applies the first command, then further ones until the limit on reply bytes or processed value bytes is reached.
+/// Appends each reply with a length prefix, for [`split_replies`].
 pub(super) fn apply_joined<'a>(
     commands: impl Iterator<Item = &'a KeyCommand>,
     (moment, protocol): (&Moment, Protocol),
@@ -179,7 +179,8 @@ pub(super) fn split_replies(mut replies: &[u8]) -> impl Iterator<Item = &[u8]> {
     })
 }
 
-/// The version of what a get has found, as `WATCH` keeps it: the dot of a value, or else the trace of the writes and 0.
+/// The key's version for `WATCH`, from the answer to a get: the dot of its value, or the register's write trace and 0
+/// if it has no value.
 pub(super) fn version_in(answer: &DataReply) -> [u64; 2] {
     match answer {
         DataReply::Found { object, .. } => [object.newest().hlc.0, object.newest().actor.to_u64()],
@@ -212,8 +213,8 @@ fn state_of(held: &Held) -> KeyState {
     KeyState { value: held.value.clone(), expires_at: held.expires_at.map(Hlc::millis) }
 }
 
-/// The core takes a value in the same buffer as unchanged. New values are copied: the core remembers them for long, and they would keep the
-/// receive buffer of the connection in memory.
+/// Converts a key's Redis state to register content. An unchanged value keeps its buffer, which is how the core
+/// recognises it. A new value is copied: the core keeps it for long, and it would pin the connection's receive buffer.
 fn held_of(state: KeyState, is_written: bool, before: Held) -> Held {
     let is_same = |value: &Bytes| {
         before.value.as_ref().is_some_and(|known| (known.as_ptr(), known.len()) == (value.as_ptr(), value.len()))

@@ -25,25 +25,25 @@ use super::tasks::{FollowUp, TaskKind, TaskProgress};
 use super::texts::error_of;
 use crate::clients::limits::{REDIS_FLUSH_KEYS, REDIS_FLUSH_WITHIN};
 
-/// Keyspaces that are being emptied.
+/// The state of a running `FLUSHDB` or `FLUSHALL`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Flush {
     flushed: Flushed,
-    /// The first one is being emptied.
+    /// The remaining keyspaces; the first is being emptied.
     keyspaces: Vec<(Bytes, ConflictPolicy)>,
     /// The cursor of the current page.
     cursor: KeyCursor,
     /// The cursor of the next page.
     next: KeyCursor,
-    /// Keys that are being deleted; none while a page is being listed.
+    /// The number of keys being deleted; 0 while a page is being listed.
     deleting: u64,
     deleted: u64,
-    /// No page is begun after this.
+    /// The deadline for starting another page.
     until: Instant,
 }
 
 impl RedisClient<'_> {
-    /// `selected` is the keyspace for `FLUSHDB`.
+    /// Starts a `FLUSHDB` of the `selected` keyspace, or a `FLUSHALL` if that is `None`.
     pub(super) fn begin_flush(&mut self, flushed: Flushed, selected: Option<&Keyspace>, view: &ClusterView) {
         let is_flushed = |keyspace: &&Keyspace| match selected {
             Some(selected) => selected.name == keyspace.name,
@@ -68,7 +68,7 @@ impl RedisClient<'_> {
 }
 
 impl Flush {
-    /// Takes the answers to all current requests.
+    /// Handles the answers to the current listing or deletes, and returns the next step of the flush.
     pub(super) fn take(
         &mut self,
         answers: &[&DataReply],

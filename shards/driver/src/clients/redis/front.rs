@@ -30,20 +30,21 @@ pub(in crate::clients) struct RedisFront {
 pub(super) struct SharedState {
     /// The facts about the node that are reported to clients.
     pub(super) node: NodeFacts,
-    /// The node drains, and begins no commands of cluster clients.
+    /// True if the node is draining and starts no commands of Redis Cluster clients.
     pub(super) is_leaving: bool,
     pub(super) turns: ScriptTurns,
     /// Keyspaces that some shards of the node may not know yet.
     pub(super) awaited: Vec<String>,
-    /// Connections that are woken with the next tick: they wait for space for requests.
+    /// Connections that wait for request capacity, to be woken at the next tick.
     pub(super) without_room: Vec<Ticket>,
-    /// Connections that have work and no client. Each gets a turn with every tick, and with every answer.
+    /// Connections whose client has disconnected but whose commands are unfinished. Each gets a turn with every tick,
+    /// and with every answer.
     detached: Vec<Ticket>,
     /// The detached connections that can continue.
     woken: VecDeque<Ticket>,
     /// Counts the commands, so that each gets different random numbers.
     pub(super) draws: u64,
-    /// The reply of the session to the current command, for reuse of the memory.
+    /// Reusable buffer for the session's reply to the current command.
     pub(super) reply: Vec<u8>,
 }
 
@@ -66,7 +67,7 @@ impl RedisFront {
         client
     }
 
-    /// `None` if the connection is closed, or speaks another protocol.
+    /// Borrows the Redis connection `client`; `None` if it is closed or speaks another protocol.
     #[inline]
     pub(in crate::clients) fn client<'a>(
         &'a mut self,
@@ -78,8 +79,8 @@ impl RedisFront {
         Some(RedisClient { state: self.states.get_mut(state)?, shared: &mut self.shared, connections, now })
     }
 
-    /// Calls `work` outside the turns of a connection, and schedules its commands, which may have waited for that.
-    /// False if `client` is not a Redis connection.
+    /// Runs `work` on a connection outside its turn, then schedules the connection so that waiting commands can
+    /// continue. False if `client` is not a Redis connection.
     pub(in crate::clients) fn wake(
         &mut self,
         connections: &mut Connections,
@@ -101,7 +102,7 @@ impl RedisFront {
         true
     }
 
-    /// The next connection without a client that can go on.
+    /// Pops the next detached connection (one whose client has disconnected) that can continue.
     pub(in crate::clients) fn next_detached(&mut self, connections: &Connections) -> Option<Ticket> {
         core::iter::from_fn(|| self.shared.woken.pop_front()).find(|client| connections.wants_detached_turn(*client))
     }
@@ -110,7 +111,7 @@ impl RedisFront {
         !self.shared.without_room.is_empty() || !self.shared.detached.is_empty()
     }
 
-    /// Wakes the connections that nothing else wakes.
+    /// Wakes the connections that are detached or wait for request capacity, since no other event wakes them.
     pub(in crate::clients) fn tick(&mut self, connections: &mut Connections, now: Instant) {
         for client in core::mem::take(&mut self.shared.without_room) {
             self.wake(connections, client, now, |redis| redis.state.awaits_tick = false);
@@ -137,13 +138,13 @@ impl RedisFront {
         self.shared.awaited.extend(keyspaces.map(|keyspace| keyspace.name.clone()));
     }
 
-    /// All shards of the node know the awaited keyspaces.
+    /// Wakes the connections that wait for a keyspace. Called once all shards of the node know the new keyspaces.
     pub(in crate::clients) fn keyspaces_arrived(&mut self, connections: &mut Connections, now: Instant) {
         self.shared.awaited.clear();
         self.wake_all(connections, now, |state, _| state.keyspace_until.is_some());
     }
 
-    /// Begins no further commands if the clients are those of a cluster. Returns whether they are.
+    /// In Redis Cluster mode, stops starting commands and returns true. Otherwise returns false.
     pub(in crate::clients) fn begin_leaving(&mut self) -> bool {
         self.shared.is_leaving = self.shared.node.rules.is_cluster;
         self.shared.is_leaving
@@ -153,7 +154,7 @@ impl RedisFront {
         &mut self.shared.node
     }
 
-    /// Commands that have begun and are not answered. The rest of a transaction counts as one.
+    /// The number of started commands without a reply. The rest of a transaction counts as one.
     pub(in crate::clients) fn unanswered(&self) -> usize {
         self.states
             .iter()
@@ -193,7 +194,7 @@ impl RedisClient<'_> {
         self.publish();
     }
 
-    /// The socket is closed. The commands go on without it.
+    /// Detaches the connection from its closed socket. Commands already received keep running.
     pub(in crate::clients) fn detach(&mut self) {
         let connection = self.connection();
         let was_gone = core::mem::replace(&mut connection.stage, ConnectionStage::Gone) == ConnectionStage::Gone;
@@ -210,7 +211,7 @@ impl RedisClient<'_> {
         }
     }
 
-    /// Updates the connection's copy of what its commands need.
+    /// Publishes the current `Demand` of the Redis state to the connection, for scheduling and backpressure.
     fn publish(&mut self) {
         let Some(connection) = self.connections.all.get_mut(self.state.client) else { return };
         let current = self.state.demand(connection);

@@ -24,7 +24,7 @@ struct RedisGets<'a> {
 }
 
 impl RedisClient<'_> {
-    /// Takes gets from the front of the receive buffer that need nothing but this shard's memory. Returns their number.
+    /// Answers the gets at the front of the receive buffer that this shard can serve from memory. Returns their count.
     pub(super) fn take_gets(&mut self, now: Now, own: &mut impl LocalReads) -> usize {
         if read_get(&self.connection().incoming).is_none() || !self.state.session.takes_plain_reads() {
             return 0;

@@ -1,4 +1,4 @@
-//! The bytes that a Redis client has sent, and pipelines that are longer than all buffers.
+//! Input buffering for a Redis client, including pipelines that exceed all buffers.
 //!
 //! Many clients write a whole pipeline before they read a reply. If the node waited for them to read, both would wait for ever.
 //!
@@ -26,9 +26,10 @@ const PIPELINE_TOO_LONG: &str = "ERR not carried out: the pipeline is too long; 
 #[derive(Debug)]
 pub(super) struct Input {
     pub(super) parser: Parser,
-    /// The receive buffer of the connection has no whole command.
+    /// True if the connection's receive buffer holds no complete command.
     is_incomplete: bool,
-    /// Bytes that were read ahead. They enter the receive buffer a piece at a time, because that is copied after each turn.
+    /// Chunks of input that were read ahead. They enter the receive buffer one at a time, because that buffer is copied
+    /// after each turn.
     backlog: VecDeque<Vec<u8>>,
     backlog_bytes: usize,
     flow: Flow,
@@ -197,7 +198,7 @@ impl RedisClient<'_> {
         self.state.session.abandon_transaction();
     }
 
-    /// Closes the connection when its replies are sent. `error` is the last one.
+    /// Closes the connection once its replies are sent, with `error`, if any, as the last reply.
     pub(super) fn end(&mut self, error: Option<&str>) {
         let encode = |out: &mut Vec<u8>| error.into_iter().for_each(|error| super::texts::append_error(error, out));
         self.connections.send_last(self.state.client, self.now, encode);

@@ -83,8 +83,8 @@ impl RedisClient<'_> {
         }
     }
 
-    /// True if the next lane is to wait for the memory that requests in progress take. It is checked again at the next
-    /// tick.
+    /// True if the next lane should wait for requests in progress to free memory; the connection is then woken at the
+    /// next tick. False once the wait has timed out.
     fn waits_for_room(&mut self) -> bool {
         if *self.state.room_until.get_or_insert(self.now + REQUEST_TIMEOUT_DEFAULT) <= self.now {
             return false;
@@ -97,7 +97,7 @@ impl RedisClient<'_> {
     }
 }
 
-/// The request for the first operations of a lane. `now` is in milliseconds of Unix time.
+/// Combines the operations at the front of a lane into one request. `now` is in milliseconds of Unix time.
 fn join(lane: &Lane, now: u64, protocol: Protocol) -> Option<(DataRequest, Sent)> {
     let first = lane.operations.front()?;
     let joins = |other: &&KeyOperation| other.key == first.key && first.action.is_joined_by(&other.action);
@@ -134,7 +134,7 @@ fn join(lane: &Lane, now: u64, protocol: Protocol) -> Option<(DataRequest, Sent)
     Some((request, Sent { operations: count, bytes, begun: now, replies }))
 }
 
-/// The request that leaves `state` in a key where the last write wins.
+/// Builds the put or delete that sets a key of a last-write-wins keyspace to `state`.
 fn write_of(key: ObjectKey, state: KeyState, now: u64) -> DataRequest {
     let (options, context) = (RequestOptions::default(), Bytes::new());
     let Some(value) = state.value else { return DataRequest::Delete { key, options, context } };
@@ -176,7 +176,7 @@ impl RedisConnection {
         }
     }
 
-    /// Replies to the operations that `answer` ends.
+    /// Replies to the operations that `answer` completes in the lane of `token`.
     fn settle(&mut self, token: Token, answer: &DataReply, out: &mut Vec<u8>) -> Ended {
         let mut ended = Ended::default();
         let Some(mut lane) = self.lanes.take(token) else { return ended };
@@ -213,7 +213,7 @@ impl RedisConnection {
         self.complete(operation.address, out, |out| out.extend_from_slice(reply));
     }
 
-    /// Answers reads from what one get has found. Returns their number.
+    /// Replies to a lane's reads from the answer to one get. Returns the number of reads answered.
     fn answer_reads(&mut self, lane: &mut Lane, sent: &Sent, answer: &DataReply, out: &mut Vec<u8>) -> u32 {
         let (protocol, value_bytes) = (self.session.protocol(), crate::clients::calls::found_bytes(answer));
         let (mut count, mut reply_bytes) = (0, 0);
@@ -234,7 +234,8 @@ impl RedisConnection {
         count as u32
     }
 
-    /// The request for the first `count` operations was refused, or its outcome is unknown.
+    /// Replies with `error` to the first `count` operations of a lane, whose request was refused or has an unknown
+    /// outcome.
     fn fail_request(&mut self, lane: &mut Lane, count: usize, (answer, error): (&DataReply, &str), out: &mut Vec<u8>) {
         let is_write = lane.operations.front().is_some_and(|first| !first.is_read());
         let is_unknown = matches!(answer, DataReply::Unknown { .. });
@@ -263,7 +264,7 @@ impl RedisConnection {
         }
     }
 
-    /// Gives a command, or one of its keys, the reply that `encode` appends. Returns its length.
+    /// Completes the command or key at `address` with the reply that `encode` appends. Returns the reply's length.
     pub(super) fn complete(
         &mut self,
         address: ReplyAddress,

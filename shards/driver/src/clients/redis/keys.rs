@@ -18,11 +18,12 @@ use super::texts::{SEQUENCE_FAILED, append_error, needs_register};
 use super::{Held, RedisClient};
 use crate::clients::limits::TURN_REQUESTS_MAX;
 
-/// The last transaction on several keys, or `MSET` outside one. Each of its commands takes effect before the next.
+/// The connection's latest ordered group of commands: a multi-key transaction, or an `MSET` outside one. Each command
+/// takes effect before the next.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Sequence {
     number: u32,
-    /// One of its commands has failed or has an unknown outcome, so the later ones are refused.
+    /// True if a command of the sequence has failed or has an unknown outcome, so that the later ones are refused.
     has_failed: bool,
 }
 
@@ -35,7 +36,7 @@ struct Binding {
     sequence: Option<u32>,
 }
 
-/// The keys of a command that have not entered their lanes.
+/// The keys of a multi-key command that are not yet queued in their lanes.
 #[derive(Debug)]
 pub(super) struct PendingItems {
     keyspace: Arc<str>,
@@ -43,7 +44,8 @@ pub(super) struct PendingItems {
     /// The reply address of the next key.
     address: ReplyAddress,
     items: IntoIter<(Bytes, KeyCommand)>,
-    /// Each key takes effect before the next. Otherwise only the first waits for the earlier commands of its sequence.
+    /// True if each key's operation must take effect before the next. Otherwise only the first waits for the earlier
+    /// commands of its sequence.
     is_ordered: bool,
     bytes: usize,
 }
@@ -53,7 +55,7 @@ impl Sequence {
         *self = Sequence { number: self.number.wrapping_add(1), has_failed: false };
     }
 
-    /// An operation of the sequence with this number has failed.
+    /// Marks the sequence as failed if it has this `number`.
     pub(super) fn fail(&mut self, number: u32) {
         self.has_failed |= self.number == number;
     }
@@ -186,13 +188,14 @@ impl Binding {
     }
 }
 
-/// The options of a read. After `WATCH` a majority answers, because `EXEC` vouches for what was read.
+/// The options of a read. After `WATCH` a read needs a majority, because `EXEC` guarantees that the values read are
+/// current.
 pub(super) fn read_options(session: &Session, keyspace: &Keyspace) -> RequestOptions {
     let takes_any_copy = (session.reads_own_copy() || keyspace.read == Level::One) && !session.is_watching();
     RequestOptions { takes_any_copy, ..RequestOptions::default() }
 }
 
-/// The key in its keyspace.
+/// Builds the object key from a keyspace name and a validated Redis key.
 pub(super) fn object_key(keyspace: &str, key: &[u8]) -> ObjectKey {
     ObjectKey::new(keyspace.as_bytes(), key).expect("the command has checked the key")
 }

@@ -1,4 +1,4 @@
-//! The keyspaces of databases, which their first command creates.
+//! Maps Redis databases to keyspaces, which are created on first use.
 
 use std::sync::Arc;
 
@@ -14,22 +14,24 @@ use super::RedisClient;
 use super::texts::{NO_RIGHT_FOR_SCRIPTS, SEQUENCE_FAILED};
 use crate::clients::limits::KEYSPACE_CREATED_WITHIN;
 
-/// N of a database that is created by its first command: as `rondo keyspace create`.
+/// The replication factor N of a database created on first use; the same default as in `rondo keyspace create`.
 const DATABASE_REPLICAS: u8 = 3;
 
-/// The keyspace for a step.
+/// The result of looking up the keyspace that a command uses.
 #[derive(Debug)]
 pub(super) enum Resolved<'a> {
-    /// `None`: the step uses none.
+    /// The command's keyspace; `None` if it uses none.
     Keyspace(Option<&'a Keyspace>),
     /// The command is answered with an error.
     Refused,
-    /// The command has to wait. The first time, this holds the keyspace that the caller must create.
+    /// The keyspace is not available yet, so the command waits. On the first lookup, holds the keyspace that the caller
+    /// must create.
     Missing(Option<Box<Keyspace>>),
 }
 
 impl RedisClient<'_> {
-    /// Finds the keyspace that a step uses, and checks the user's right for it. So a command that is refused creates no keyspace.
+    /// Finds the keyspace that a command uses, after checking the user's permission, so that a refused command creates
+    /// no keyspace.
     pub(super) fn resolve_keyspace<'a>(&mut self, step: &Step, view: &'a ClusterView) -> Resolved<'a> {
         let Some(connection) = self.connections.all.get(self.state.client) else { return Resolved::Refused };
         let selected = self.state.session.keyspace();
@@ -109,7 +111,7 @@ pub(super) fn is_allowed(view: &ClusterView, principal: Principal, keyspace: &st
     view.access.allows(principal, action)
 }
 
-/// The keyspace of a database for which no operator has created one.
+/// The default definition of the keyspace for a Redis database that no operator has created.
 pub(crate) fn database_keyspace(name: &str) -> Keyspace {
     Keyspace::new(name, DATABASE_REPLICAS, ConflictPolicy::Register)
 }
@@ -127,7 +129,7 @@ pub(super) fn lifetimes_of(keyspace: &Keyspace) -> Lifetimes {
     Lifetimes { default: millis(keyspace.ttl), longest: millis(keyspace.ttl_max) }
 }
 
-/// Why the keyspace cannot be selected.
+/// The error for a `SELECT` of this keyspace; `None` if it can be selected.
 fn refuse_keyspace(name: &str, keyspace: Option<&Keyspace>) -> Option<String> {
     match keyspace {
         Some(keyspace) if keyspace.policy == ConflictPolicy::Siblings => {

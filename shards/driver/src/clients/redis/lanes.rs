@@ -1,4 +1,4 @@
-//! The operations of one connection by their keys: a queue for each key, of which only the front is in progress.
+//! Lanes: the per-key operation queues of one Redis connection. Only the front of each queue is in progress.
 //!
 //! ```text
 //! (none) ──push──► ready ──next_ready, mark_sent──► sent ──take, restore──► ready, or (none) if it is empty
@@ -25,7 +25,7 @@ pub(super) struct KeyOperation {
     pub(super) address: ReplyAddress,
     pub(super) key: ObjectKey,
     pub(super) action: KeyAction,
-    /// The number of the sequence of which it is a part.
+    /// The number of the sequence (multi-key transaction or `MSET`) that the operation belongs to.
     pub(super) sequence: Option<u32>,
     bytes: usize,
 }
@@ -45,9 +45,10 @@ pub(super) enum KeyAction {
     },
     /// A whole transaction on a register.
     Transaction(Arc<TransactionEdit>),
-    /// A plain `SET` where the last write wins.
+    /// A plain `SET` in a last-write-wins keyspace.
     Overwrite(KeyCommand),
-    /// `DEL` where the last write wins. Its reply needs a read before the write; `None`: that is still to be done.
+    /// A `DEL` in a last-write-wins keyspace. Its reply needs a read before the write; `existed` is `None` until that
+    /// read is done.
     Delete {
         existed: Option<bool>,
     },
@@ -57,27 +58,28 @@ pub(super) enum KeyAction {
 #[derive(Debug, Default)]
 pub(super) struct Lane {
     pub(super) operations: VecDeque<KeyOperation>,
-    /// The request in progress. `None` while the lane is ready, or occupied.
+    /// The request in progress; `None` while the lane is ready to send or occupied by a script.
     pub(super) sent: Option<Sent>,
-    /// Bytes of all its operations.
+    /// Total bytes of the lane's operations.
     bytes: usize,
-    /// The operations and their bytes that the totals of [`Lanes`] include, while the lane is taken out.
+    /// The lane's share of the operation and byte totals of [`Lanes`], saved while the lane is taken out.
     counted: (usize, usize),
 }
 
-/// The request for the first operations of a lane.
+/// The in-flight request for the operations at the front of a lane.
 #[derive(Debug)]
 pub(super) struct Sent {
     pub(super) operations: usize,
-    /// Bytes of those operations.
+    /// Bytes of the operations in the request.
     pub(super) bytes: usize,
-    /// When it began, in milliseconds of Unix time.
+    /// When the request began, in milliseconds of Unix time.
     pub(super) begun: u64,
     /// The replies to send if the write succeeds. Only used for several operations in a last-write-wins keyspace.
     pub(super) replies: Vec<u8>,
 }
 
-/// Two keys with the same token share a lane. They only wait for each other.
+/// The per-key operation queues of one connection, by token. Keys with the same token share a lane, which only makes
+/// them wait for each other.
 #[derive(Debug, Default)]
 pub(super) struct Lanes {
     lanes: AHashMap<Token, Lane>,
@@ -142,7 +144,7 @@ impl Lanes {
         !self.lanes.is_empty() && self.lanes.contains_key(&token)
     }
 
-    /// True if no other key has a lane.
+    /// True if there is no lane other than that of `token`.
     pub(super) fn has_only(&self, token: Token) -> bool {
         self.lanes.len() == usize::from(self.has(token))
     }
@@ -207,7 +209,8 @@ impl Lanes {
         Some(lane)
     }
 
-    /// Takes back the operations of a lane that are not answered. They are older than those of most other lanes, so they are sent first.
+    /// Puts a lane back with its unanswered operations. The lane is sent first, because its operations are older than
+    /// those of most other lanes.
     pub(super) fn restore(&mut self, token: Token, mut lane: Lane) {
         self.operations = self.operations - lane.counted.0 + lane.operations.len();
         self.unsent_bytes = self.unsent_bytes - lane.counted.1 + lane.bytes;

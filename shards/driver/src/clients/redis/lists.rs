@@ -28,11 +28,12 @@ use super::tasks::{FollowUp, TaskKind, TaskProgress};
 use super::texts::error_of;
 use crate::clients::limits::{REDIS_LIST_KEYS_MAX, REDIS_LIST_WITHIN};
 
-/// `SCAN` returns only cursors that are multiples of this. They have at most 15 significant digits and 53 significant bits, so a client that
-/// keeps one in a floating-point number sends it back unchanged, however it prints it. Each cursor of 63 bits is still a position.
+/// `SCAN` cursors are multiples of this step. They then have at most 15 significant digits and 53 significant bits, so
+/// a client that stores one as a float sends it back unchanged, however it prints it. Any 63-bit cursor is still a
+/// valid position.
 const CURSOR_STEP: u64 = 640_000;
 
-/// A list of keys that is being made.
+/// The state of a running `SCAN`, `KEYS` or `DBSIZE`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Listing {
     query: KeyQuery,
@@ -42,9 +43,9 @@ pub(super) struct Listing {
     /// Keys of the page that are being read, to find out the types of their values.
     unchecked: Vec<Bytes>,
     count: u64,
-    /// Keys of the keyspace on the pages so far.
+    /// The number of keys on the pages listed so far.
     seen: usize,
-    /// No page is begun after this.
+    /// The deadline for starting another page.
     until: Instant,
     /// The listing started at the beginning of the ring, or has wrapped around to it.
     has_turned: bool,
@@ -86,7 +87,7 @@ impl RedisClient<'_> {
 }
 
 impl Listing {
-    /// Takes the answers to all current requests.
+    /// Handles the answers to the current requests, and returns the next step of the listing.
     pub(super) fn take(
         &mut self,
         answers: &[&DataReply],
@@ -107,7 +108,7 @@ impl Listing {
         }
     }
 
-    /// Appends the reply, unless further requests are needed.
+    /// Handles a page of keys, and appends the reply unless further requests are needed.
     fn take_page(&mut self, KeyPage { mut next, mut keys, .. }: KeyPage, reply: &mut Reply<'_>, now: Instant) {
         if self.list.reply == ListReply::Page && !next.is_end() {
             // The keys behind the last cursor that a client can keep are left to the next page.
@@ -166,7 +167,8 @@ impl Listing {
         }
     }
 
-    /// Takes the values of the unchecked keys, and appends the reply if none is left. Returns the answer for one that could not be read.
+    /// Filters the unchecked keys by the type of their values, and appends the reply if none is left. Fails with the
+    /// answer for a key that could not be read.
     fn take_types(&mut self, answers: &[&DataReply], reply: &mut Reply<'_>) -> Result<(), DataReply> {
         for (key, answer) in core::mem::take(&mut self.unchecked).into_iter().zip(answers) {
             match answer {

@@ -12,14 +12,15 @@ use crate::clients::RedisLogin;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct RedisGreeting {
     pub from: SocketAddr,
-    /// The address that it has reached.
+    /// The local address that the client has connected to.
     pub to: SocketAddr,
-    /// It has to log in before anything else.
+    /// True if the client must log in before any other command.
     pub needs_login: bool,
 }
 
 impl RedisGreeting {
-    /// `is_open`: see [`Entrance::is_open`].
+    /// Describes a new Redis connection and determines whether it needs a login. For `is_open`, see
+    /// [`Entrance::is_open`].
     pub fn new(from: SocketAddr, to: SocketAddr, access: &Access, is_open: bool) -> RedisGreeting {
         let entrance = Entrance { is_local: is_same_machine(to.ip(), from.ip()), is_encrypted: false, is_open };
         RedisGreeting { from, to, needs_login: access.admit(entrance, None).is_err() }
@@ -29,7 +30,7 @@ impl RedisGreeting {
 /// A login that was refused, for the log.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RefusedLogin {
-    /// `None`: the client has gone.
+    /// The client's address; `None` if it has disconnected.
     pub from: Option<SocketAddr>,
     pub why: String,
 }
@@ -39,7 +40,7 @@ impl RefusedLogin {
 }
 
 impl RedisClient<'_> {
-    /// Answers a login. All earlier commands are answered.
+    /// Checks a login and replies to it. All earlier commands must have been answered.
     pub(in crate::clients) fn log_in(
         &mut self,
         (login, hello): RedisLogin,

@@ -80,40 +80,41 @@ struct RedisConnection {
     lanes: Lanes,
     task: Option<Task>,
     replies: ReplyQueue,
-    /// No command is parsed until all earlier ones are answered.
+    /// True if no further command is parsed until all earlier ones are answered.
     is_exclusive: bool,
-    /// The session before the `EXEC` of this number. It is restored if the transaction is not applied.
+    /// The command number of a pending `EXEC` and the session state before it, which is restored if the transaction is
+    /// not applied.
     rollback: Option<(u32, Box<Session>)>,
     /// The epoch in which the watched key was read.
     watch_epoch: u64,
-    /// Until when the keyspace of `held` must exist.
+    /// The deadline until which the held command waits for its keyspace to exist.
     keyspace_until: Option<Instant>,
-    /// Until when the next lane waits for the memory that requests in progress take.
+    /// The deadline until which the next lane waits for request memory.
     room_until: Option<Instant>,
-    /// It is among those that the next tick wakes.
+    /// True if the connection is queued to be woken at the next tick.
     awaits_tick: bool,
-    /// Something has happened for which `held` or the next lane may have waited.
+    /// True if an event has occurred that may unblock the held command or the next lane.
     is_woken: bool,
-    /// The commands of the turn are parsed, and their lanes are being sent.
+    /// True if the turn's commands are parsed and their lanes are being sent.
     is_sending: bool,
     /// The number of other replicas that have the last write.
     replicas: i64,
 }
 
-/// A command that waits.
+/// A command that cannot start yet.
 #[derive(Debug)]
 enum Held {
-    /// Waits for all earlier commands.
+    /// A parsed command that waits for all earlier commands.
     Arguments(Arguments),
-    /// Waits for its keyspace, or for earlier commands that it must follow.
+    /// A command that waits for its keyspace, or for earlier commands that it must follow.
     Step(Step),
-    /// The keys of a command that have not entered their lanes.
+    /// The keys of a multi-key command that are not yet queued in their lanes.
     Items(Box<PendingItems>),
-    /// Malformed bytes. The error is the last reply, if there is any.
+    /// Malformed input, with the error, if any, to send as the last reply.
     Malformed(Option<String>),
 }
 
-/// One Redis connection, with all that its commands use.
+/// A borrowed view of one Redis connection, with the shard state that its commands need.
 #[derive(Debug)]
 pub(super) struct RedisClient<'a> {
     state: &'a mut RedisConnection,
@@ -157,7 +158,7 @@ impl RedisConnection {
         self.lanes.has_space() && self.room_until.is_none() && (self.replies.is_empty() || !is_behind_replies)
     }
 
-    /// True if so many replies wait for an earlier one that only its lane may be sent.
+    /// True if so many reply bytes are queued behind the oldest command that only that command's lane may be sent.
     fn is_congested(&self) -> bool {
         CONNECTION_BYTES_MAX <= self.replies.bytes_behind_first()
     }

@@ -10,10 +10,10 @@ use rondo_redis::{Joined, KeyCommand, KeyState, Moment, Protocol, Reply};
 
 use super::texts::{REPLY_TOO_LONG, append_error};
 
-/// Commands without a sent reply.
+/// Reorder buffer for replies, with one slot for each command whose reply is not sent yet.
 #[derive(Debug, Default)]
 pub(super) struct ReplyQueue {
-    /// The number of the first one.
+    /// The number of the oldest command in the queue.
     first: u32,
     slots: VecDeque<Slot>,
     /// Bytes of the replies that came early, and of the parts of incomplete ones.
@@ -23,9 +23,9 @@ pub(super) struct ReplyQueue {
 /// The position of a reply in the queue.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct ReplyAddress {
-    /// Counts the commands of the connection.
+    /// The command's sequence number on its connection.
     pub(super) number: u32,
-    /// The index of the key in a command on several.
+    /// The index of the key within a multi-key command.
     pub(super) item: u32,
 }
 
@@ -33,7 +33,7 @@ pub(super) struct ReplyAddress {
 enum Slot {
     Awaited,
     Parts(Box<Parts>),
-    /// It waits for earlier ones.
+    /// An encoded reply that waits for earlier replies.
     Complete(Vec<u8>),
 }
 
@@ -41,7 +41,7 @@ enum Slot {
 #[derive(Debug)]
 struct Parts {
     joined: Joined,
-    /// Empty while a reply is missing.
+    /// The encoded reply for each key; empty until it arrives.
     replies: Vec<Vec<u8>>,
     missing: usize,
     reply_bytes: usize,
@@ -56,12 +56,12 @@ impl ReplyQueue {
         self.bytes
     }
 
-    /// Bytes that wait for the first command.
+    /// Bytes of the replies queued behind the oldest command.
     pub(super) fn bytes_behind_first(&self) -> usize {
         self.bytes - self.slots.front().map_or(0, Slot::bytes)
     }
 
-    /// True if it holds memory that no command uses.
+    /// True if the queue is empty but still holds allocated memory.
     pub(super) fn is_spare(&self) -> bool {
         self.is_empty() && self.slots.capacity() != 0
     }
@@ -93,7 +93,7 @@ impl ReplyQueue {
         })))
     }
 
-    /// Registers a command whose reply is known. It is appended to `out` if no earlier one is missing.
+    /// Registers a command whose reply is known. The reply is appended to `out` if no earlier reply is missing.
     #[inline]
     pub(super) fn push_complete(&mut self, out: &mut Vec<u8>, encode: impl FnOnce(&mut Vec<u8>)) {
         if self.is_empty() {
@@ -102,7 +102,8 @@ impl ReplyQueue {
         self.push_slot(Slot::Complete(encoded(encode)));
     }
 
-    /// Stores a reply, and appends to `out` all replies that are then at the front of the queue. Returns its length.
+    /// Stores a reply, and appends to `out` all replies that are then at the front of the queue. Returns the stored
+    /// reply's length.
     #[inline]
     pub(super) fn complete(
         &mut self,
@@ -175,7 +176,8 @@ impl Slot {
 }
 
 impl Parts {
-    /// Keeps the reply for one key, or an error in its place if the whole would be too large. Returns its length.
+    /// Stores the reply for one key, or an error if the combined reply would be too large. Returns the original reply's
+    /// length.
     fn add(&mut self, item: u32, mut reply: Vec<u8>) -> usize {
         let length = reply.len();
         if FRAME_BODY_BYTES_MAX < self.reply_bytes + length {

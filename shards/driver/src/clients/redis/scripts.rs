@@ -41,13 +41,13 @@ use crate::clients::{ClientWork, Connections};
 /// The reply to a script whose key always changes while it runs.
 const CONTENDED: &str = "TRYAGAIN other clients have changed the key each time while the script ran";
 
-/// The reply to a script that has waited too long.
+/// The error for a script that has waited too long for its turn on the key.
 const LATE: &str = "TRYAGAIN the script has not begun: others on its key took too long";
 
 /// A task for the interpreter, which returns it with [`Clients::answer_script`](crate::clients::Clients::answer_script).
 #[derive(Debug)]
 pub struct ScriptCall {
-    /// The shard that has the connection.
+    /// The shard that owns the client's connection.
     pub home: ShardIndex,
     pub task: Arc<ScriptTask>,
     /// The key and its content, which the interpreter modifies.
@@ -56,7 +56,7 @@ pub struct ScriptCall {
     client: Ticket,
     /// The content of the key when the script begins.
     before: KeyState,
-    /// Bytes that are counted for it.
+    /// Bytes charged to the request memory limit for this call.
     bytes: usize,
 }
 
@@ -64,15 +64,16 @@ pub struct ScriptCall {
 #[derive(Clone, PartialEq, Debug)]
 pub(super) struct RunningScript {
     task: Arc<ScriptTask>,
-    /// In its keyspace. `None`: the task uses none.
+    /// The script's key, including the keyspace; `None` if it uses no key.
     key: Option<ObjectKey>,
     lifetimes: Lifetimes,
     write_error: Option<CommandError>,
     begun: Instant,
     place: ScriptPlace,
-    /// It runs on the result of another script, which may not be what the key holds.
+    /// True if the script runs speculatively on the previous script's result, which may differ from the stored value.
     is_on_result: bool,
-    /// The content on which it has run without changing it. The reply is sent if the key holds that content.
+    /// The content on which the script has run without changing it. The reply is sent once a read confirms that the key
+    /// holds this content.
     unconfirmed: Option<KeyState>,
     /// The reply of the last run.
     reply: Vec<u8>,
@@ -81,28 +82,29 @@ pub(super) struct RunningScript {
 /// The next step of a script.
 #[derive(Debug)]
 pub(super) enum ScriptStep {
-    /// Read its key.
+    /// Read the script's key.
     Read,
-    /// Run it on this content.
+    /// Run the script on this content.
     Run(KeyState),
-    /// Make its change.
+    /// Write the script's result with a compare-and-set.
     Change { before: KeyState, after: KeyState },
 }
 
 impl RunningScript {
-    /// The token of the key whose lane it occupies.
+    /// The token of the script's key, whose lane the script occupies.
     pub(super) fn token(&self) -> Option<Token> {
         self.key.as_ref().map(ObjectKey::token)
     }
 
-    /// Until when it may run again.
+    /// The deadline for rerunning the script.
     fn until(&self) -> Instant {
         self.begun + REQUEST_TIMEOUT_DEFAULT
     }
 }
 
 impl RedisClient<'_> {
-    /// Begins a script, or holds it until the earlier commands on its key are answered. `keyspace` is that of its key.
+    /// Begins a script, or holds it until the earlier commands on its key are answered. `keyspace` is the keyspace of
+    /// the script's key.
     pub(super) fn begin_script(&mut self, task: Arc<ScriptTask>, keyspace: Option<&Keyspace>) -> Progress {
         let key = keyspace.zip(task.key()).map(|(keyspace, name)| object_key(&keyspace.name, name));
         if let Some(key) = &key {
@@ -162,7 +164,7 @@ impl RedisClient<'_> {
         self.connections.dispatch_kept(self.state.client, (call, 0), request, begun)
     }
 
-    /// Asks the interpreter to run the script on `before`, which its key holds.
+    /// Asks the interpreter to run the script with `before` as the content of its key.
     fn interpret(&mut self, before: KeyState, now: Now) -> Option<ClientWork> {
         let (client, protocol) = (self.state.client, self.state.session.protocol());
         let script = self.state.script()?;
@@ -269,7 +271,7 @@ impl RedisClient<'_> {
         }
     }
 
-    /// Removes the script from the queue of its key. `is_made`: its edit has not failed.
+    /// Removes the script from the queue of its key. `is_made` is true if the script's edit has not failed.
     pub(super) fn leave_turns(&mut self, is_made: bool) {
         let client = self.state.client;
         let Some(script) = self.state.script() else { return };
@@ -318,7 +320,7 @@ impl RedisFront {
         }
     }
 
-    /// Answers the scripts that have waited too long for their turn.
+    /// Replies with an error to the scripts that have waited too long for their turn.
     pub(super) fn refuse_late_scripts(&mut self, connections: &mut Connections, now: Instant) {
         for WaitingScript { client, .. } in self.shared.turns.late(now) {
             self.wake(connections, client, now, |redis| redis.fail_task(LATE));

@@ -15,10 +15,10 @@ use crate::clients::{ClientWork, busy};
 
 #[derive(Debug)]
 pub(super) struct Task {
-    /// The number of its command.
+    /// The sequence number of the task's command on its connection.
     pub(super) number: u32,
     pub(super) kind: TaskKind,
-    /// `None` while it waits for answers, for the interpreter or for its turn.
+    /// The next step; `None` while the task waits for answers, for the interpreter or for its turn.
     pub(super) next: Option<FollowUp>,
 }
 
@@ -37,7 +37,7 @@ pub(super) enum FollowUp {
     Script(ScriptStep),
 }
 
-/// How a list or a flush continues.
+/// The next step of a key listing or a flush.
 #[derive(Debug)]
 pub(super) enum TaskProgress {
     More(Vec<DataRequest>),
@@ -70,7 +70,7 @@ impl RedisClient<'_> {
         has_item.then(|| self.connections.next_item(self.state.client, self.now))?
     }
 
-    /// The call for requests of the task. `None`: there is no space for them, and the task has failed.
+    /// Builds the call for the task's requests. If there is no memory for them, fails the task and returns `None`.
     pub(super) fn call_for(&mut self, requests: &[DataRequest]) -> Option<Call> {
         let (first, number) = (requests.first()?, self.state.task.as_ref()?.number);
         let (kind, bytes) = (RequestKind::of(first), requests.iter().map(DataRequest::payload_bytes).sum());

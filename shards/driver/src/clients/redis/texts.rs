@@ -10,7 +10,8 @@ pub(super) const NO_PASSWORD: &str = "ERR AUTH <password> called without any pas
 pub(super) const SEQUENCE_FAILED: &str =
     "TRYAGAIN not carried out, because an earlier command of the transaction has failed";
 
-/// The reply to a read that was part of a change with an unknown outcome. Another attempt could show what later commands have written.
+/// The error for a read that was combined with a write whose outcome is unknown. Retrying the read could expose the
+/// writes of later commands.
 pub(super) const READ_IN_DOUBT: &str = "TRYAGAIN too few replicas have answered in time";
 
 pub(super) const NO_RIGHT_FOR_SCRIPTS: &str =
@@ -23,7 +24,7 @@ pub(super) fn append_error(text: &str, out: &mut Vec<u8>) {
     Reply::new(out, Protocol::Resp2).error(text);
 }
 
-/// Why a command cannot be carried out in a keyspace where the last write wins.
+/// The error for a read-modify-write command in a last-write-wins keyspace.
 pub(super) fn needs_register(command: &str, keyspace: &str) -> String {
     format!(
         "ERR '{command}' reads before it writes, and keyspace {keyspace} keeps the last write; use a database of a register keyspace"

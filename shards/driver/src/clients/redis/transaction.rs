@@ -18,7 +18,7 @@ use super::{Held, RedisClient};
 use crate::clients::limits::{SCRIPT_TRANSACTION_COMMANDS_MAX, SCRIPTS_TOGETHER_MAX};
 
 impl RedisClient<'_> {
-    /// Begins a transaction, or holds it. `keyspace` is that of its only key.
+    /// Begins a transaction, or holds it. `keyspace` is set for a single-key transaction.
     pub(super) fn begin_transaction(
         &mut self,
         transaction: Box<Transaction>,

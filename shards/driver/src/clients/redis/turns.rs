@@ -1,4 +1,4 @@
-//! Lets the scripts on one key that come through this shard run one after the other, each on the result of the one before.
+//! Serialises this shard's scripts on each key, so that each script runs on the result of the previous one.
 //!
 //! ```text
 //!              ╭────────── the key holds another value ─────────╮
@@ -20,7 +20,7 @@ use rondo_redis::KeyState;
 
 use crate::clients::limits::SCRIPT_CHANGES_MAX;
 
-/// The keys on which scripts run that may change them.
+/// The per-key queues of the scripts that may change their key.
 #[derive(Debug, Default)]
 pub(super) struct ScriptTurns {
     keys: BTreeMap<ObjectKey, KeyTurns>,
@@ -30,16 +30,17 @@ pub(super) struct ScriptTurns {
 
 #[derive(Debug, Default)]
 struct KeyTurns {
-    /// In the order in which they began.
+    /// The waiting scripts, oldest first.
     waiting: VecDeque<WaitingScript>,
     is_taken: bool,
-    /// The last script has changed nothing, so those that wait for it run without turns.
+    /// True if the last script has changed nothing, so that the waiting scripts run concurrently.
     is_read: bool,
-    /// Edits without an answer.
+    /// The number of edits sent and not yet answered.
     changing: usize,
-    /// The content of the key after the pending edits. `None`: it has to be read. Its bytes are counted with the edit.
+    /// The content of the key after the pending edits; `None` if the key has to be read. The bytes are charged to the
+    /// edit.
     result: Option<KeyState>,
-    /// Edits that build on each other have the same number.
+    /// Identifies the current chain of edits that build on each other; incremented when one fails.
     series: u32,
 }
 
@@ -48,14 +49,14 @@ struct KeyTurns {
 pub(super) struct WaitingScript {
     pub(super) client: Ticket,
     pub(super) until: Instant,
-    /// Bytes that are counted for it.
+    /// Bytes charged to the request memory limit for the script.
     pub(super) bytes: usize,
 }
 
 /// The state of a script in the queue of its key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) enum ScriptPlace {
-    /// No other script waits for it.
+    /// The script is not in the queue, so no other script waits for it.
     #[default]
     Alone,
     Waiting,
@@ -67,16 +68,16 @@ pub(super) enum ScriptPlace {
     },
 }
 
-/// The turn of a script.
+/// A script's permission to run next on its key.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct ScriptTurn {
     pub(super) place: ScriptPlace,
-    /// The result of the script before. `None`: the key has to be read.
+    /// The previous script's result; `None` if the key has to be read.
     pub(super) base: Option<KeyState>,
 }
 
 impl ScriptTurns {
-    /// Returns the turn of a script. `None`: it waits.
+    /// Gives `script` the turn on `key`, or queues it and returns `None`.
     pub(super) fn join(&mut self, key: &ObjectKey, script: WaitingScript) -> Option<ScriptTurn> {
         let turns = self.keys.entry(key.clone()).or_default();
         turns.is_read = false;
@@ -88,7 +89,8 @@ impl ScriptTurns {
         None
     }
 
-    /// Gives a turn that is free to the script that has waited longest for it. Its place is [`ScriptPlace::Alone`] if it needs none.
+    /// Gives a free turn to the script that has waited longest. The place is [`ScriptPlace::Alone`] if the script may
+    /// run concurrently with others.
     pub(super) fn next(&mut self) -> Option<(WaitingScript, ScriptTurn)> {
         while let Some(key) = self.free.pop() {
             if let Some(turns) = self.keys.get_mut(&key)
@@ -105,7 +107,8 @@ impl ScriptTurns {
         None
     }
 
-    /// The script that has the turn passes it on with its result, and sends its edit. Returns its new place.
+    /// Passes the turn and `result` to the next script when the current script sends its edit. Returns the current
+    /// script's new place.
     pub(super) fn pass(&mut self, key: &ObjectKey, place: ScriptPlace, result: KeyState) -> ScriptPlace {
         let (ScriptPlace::Turn { series }, Some(turns)) = (place, self.keys.get_mut(key)) else { return place };
         turns.is_taken = false;
@@ -117,14 +120,15 @@ impl ScriptTurns {
         ScriptPlace::Changing { series }
     }
 
-    /// The script that has the turn changes nothing, and leaves.
+    /// Releases the turn of a script that has changed nothing.
     pub(super) fn end_read(&mut self, key: &ObjectKey, place: ScriptPlace) {
         let (ScriptPlace::Turn { .. }, Some(turns)) = (place, self.keys.get_mut(key)) else { return };
         (turns.is_taken, turns.is_read) = (false, true);
         self.release(key);
     }
 
-    /// Removes a script. `is_made`: its edit has not failed. Returns its entry if it was waiting.
+    /// Removes a script from the queue of `key`, and returns its entry if it was waiting. `is_made` is true if the
+    /// script's edit has not failed.
     pub(super) fn leave(
         &mut self,
         key: &ObjectKey,
@@ -153,7 +157,7 @@ impl ScriptTurns {
         left
     }
 
-    /// The scripts whose time has passed while they waited.
+    /// The waiting scripts whose deadline has passed.
     pub(super) fn late(&self, now: Instant) -> Vec<WaitingScript> {
         let late = |turns: &'_ KeyTurns| turns.waiting.partition_point(|script| script.until <= now);
         self.keys.values().flat_map(|turns| turns.waiting.range(..late(turns)).copied()).collect()
