@@ -1,4 +1,5 @@
-//! Object storage, and its objects as files that are read at any offset or written once.
+//! The interface to object storage, and an adapter that presents its objects as files: read at any offset, or written
+//! once.
 //!
 //! A run is written from its second page to its end, and then its first page. An upload therefore keeps its first part
 //! in memory until the end, beside the part that is being filled.
@@ -11,24 +12,24 @@ use core::ops::Range;
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// Bytes that are fetched when an object is opened: the head of an encrypted file, a run's first page, or most
-/// manifests.
+/// Bytes that are fetched when an object is opened: enough for the header of an encrypted file, a run's first page, or
+/// most manifests.
 const START_BYTES: u64 = 16 * PAGE_BYTES as u64;
 
-/// The objects below one prefix of a bucket. Names are relative to it, with `/` between their parts. All calls block,
-/// and repeat requests that fail for a short time. A missing object is `NotFound`.
+/// An object storage client for the objects below one prefix of a bucket. Names are relative to the prefix, with `/` as
+/// separator. All calls block, and retry transient failures. A missing object is `NotFound`.
 pub trait Bucket: Debug + Send + Sync {
-    /// The location for messages. It contains no secret.
+    /// The bucket's URL, for messages. It contains no credentials.
     fn url(&self) -> &str;
     /// The objects and prefixes directly below `prefix`; `""` is the root.
     fn list(&self, prefix: &str) -> io::Result<Vec<ListedFile>>;
-    /// Returns the part of `range` that exists, and the object's length.
+    /// Reads the byte range `range` of an object, clamped to the object's end. Also returns the object's length.
     fn read(&self, name: &str, range: Range<u64>) -> io::Result<(Bytes, u64)>;
     /// Creates or replaces an object atomically.
     fn write(&self, name: &str, bytes: Bytes) -> io::Result<()>;
     fn begin_upload(self: Arc<Self>, name: &str) -> io::Result<Box<dyn MultipartUpload>>;
     fn remove(&self, name: &str) -> io::Result<()>;
-    /// The size of each part of an upload but the last, and that of the largest run.
+    /// Returns two sizes in bytes: of each part of a multipart upload except the last, and of the largest run file.
     fn part_and_run_bytes(&self) -> (usize, u64) {
         (BUCKET_PART_BYTES, BUCKET_RUN_BYTES_MAX)
     }
@@ -37,7 +38,7 @@ pub trait Bucket: Debug + Send + Sync {
 /// An object that is uploaded in parts, in any order. Dropping it before its completion aborts it.
 pub trait MultipartUpload: Send {
     fn write_part(&mut self, index: usize, bytes: Bytes) -> io::Result<()>;
-    /// Makes the object visible and durable.
+    /// Completes the upload, which makes the object visible and durable.
     fn complete(&mut self) -> io::Result<()>;
 }
 
@@ -45,11 +46,11 @@ pub trait MultipartUpload: Send {
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct ListedFile {
     pub name: String,
-    /// `None` for a directory or prefix.
+    /// The size of the file in bytes; `None` for a directory or prefix.
     pub bytes: Option<u64>,
 }
 
-/// An open object.
+/// An object in a bucket, opened as a file for reading or for writing.
 pub(super) struct ObjectFile {
     bucket: Arc<dyn Bucket>,
     name: String,
@@ -64,7 +65,7 @@ enum Mode {
 #[derive(Default)]
 struct Parts {
     first: Vec<u8>,
-    /// The part with the index `last_index`, unless that is 0.
+    /// The buffer of the upload part with the index `last_index`; unused while that index is 0.
     last: Vec<u8>,
     last_index: usize,
     upload: Option<Box<dyn MultipartUpload>>,
@@ -78,12 +79,12 @@ impl ObjectFile {
         Ok(ObjectFile { bucket: bucket.clone(), name: name.to_owned(), mode: Mode::Reading { start, length } })
     }
 
-    /// The object exists only after [`ObjectFile::finish`].
+    /// Starts a new object. The object appears in the bucket only after [`ObjectFile::finish`].
     pub(super) fn create(bucket: &Arc<dyn Bucket>, name: &str) -> ObjectFile {
         ObjectFile { bucket: bucket.clone(), name: name.to_owned(), mode: Mode::Writing(Mutex::default()) }
     }
 
-    /// Completes a created object. Returns its length and CRC-32C.
+    /// Completes the upload of a new object. Returns its length and CRC-32C.
     pub(super) fn finish(self) -> io::Result<(u64, u32)> {
         let mut parts = self.parts()?;
         let first = Bytes::from(core::mem::take(&mut parts.first));
@@ -119,7 +120,7 @@ impl ObjectFile {
 }
 
 impl RawFile for ObjectFile {
-    /// An object that is being written reads as empty.
+    /// Reads from the object at `offset`. An object that is being written reads as empty.
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
         let Mode::Reading { start, length } = &self.mode else { return Ok(0) };
         let end = offset.saturating_add(buffer.len() as u64).min(*length);
@@ -171,7 +172,7 @@ impl RawFile for ObjectFile {
         Err(io::ErrorKind::Unsupported.into())
     }
 
-    /// Nothing is durable before [`ObjectFile::finish`].
+    /// Does nothing: an object becomes durable only in [`ObjectFile::finish`].
     fn sync_data(&self) -> io::Result<()> {
         Ok(())
     }

@@ -16,12 +16,12 @@ use std::sync::Arc;
 pub struct Chain {
     pub(super) repository: Repository,
     links: Vec<BackupManifest>,
-    /// The keys under which the links are encrypted.
+    /// For each backup in `links`, which cluster key it is encrypted under.
     keys: Vec<Wrapped>,
 }
 
 impl Chain {
-    /// Follows the parents of backup `id`.
+    /// Builds the chain of backup `id` by following its parent links.
     pub fn resolve(repository: &Repository, id: &str) -> Result<Chain, BackupError> {
         let (mut links, mut keys) = (VecDeque::<BackupManifest>::new(), Vec::new());
         let mut next = Some(id.to_owned());
@@ -57,8 +57,8 @@ impl Chain {
         self.links.last().expect("a chain has at least one backup")
     }
 
-    /// Returns the reason why this chain should not be the parent of an increment, if any. If there are many files,
-    /// `seed` selects the sample to verify.
+    /// Returns the reason why a new incremental backup should not build on this chain, if there is one. If there are
+    /// many files, `seed` selects the sample to verify.
     ///
     /// # Errors
     /// The medium cannot currently be read.
@@ -99,7 +99,7 @@ impl Chain {
         Ok(None)
     }
 
-    /// The directory of one of its backups.
+    /// Opens the directory of the backup `link` as a disk.
     pub(super) fn disk_of(&self, link: &BackupManifest) -> BackupDisk {
         BackupDisk::new(self.repository.medium(), &link.id, self.repository.keyring())
     }
@@ -118,7 +118,7 @@ impl Chain {
         Ok(runs)
     }
 
-    /// All records, each key once, in ring order.
+    /// Opens a reader that returns the newest record of each key in the chain, in ring order.
     pub fn read(&self) -> Result<ChainReader, BackupError> {
         ChainReader::open(self)
     }

@@ -63,7 +63,7 @@ pub fn copy_shard(
     Ok(part)
 }
 
-/// Where the files of a backup are written.
+/// The destination to which the files of a backup are written.
 pub(crate) struct CopyTarget<'a, D: RunDisk> {
     pub(crate) disk: &'a D,
     /// The path of `disk`, for messages.
@@ -121,7 +121,7 @@ pub(crate) fn copy_records<S: RunDisk, D: RunDisk>(
     Ok(ShardPart { runs, wounds, ..part })
 }
 
-/// The keys that the parents of a backup have.
+/// A cursor over the keys in the parent backups, in ring order.
 struct Known<D: RunDisk> {
     merged: Merged<D>,
     next: Option<Newest>,
@@ -130,8 +130,8 @@ struct Known<D: RunDisk> {
 }
 
 impl<D: RunDisk> Known<D> {
-    /// Returns the next key of the parents before `key`, which is the shard's next key. Such a key was deleted, and its
-    /// tombstone purged.
+    /// Returns the next key that the parent backups have before `key`, the shard's next key. The shard lacks the
+    /// returned key because it was deleted and its tombstone purged.
     fn missing_before(&mut self, key: Option<&[u8]>) -> io::Result<Option<Bytes>> {
         while let Some(known) = self.next.take_if(|known| key.is_none_or(|key| &known.key[..] <= key)) {
             self.next = self.merged.next()?;
@@ -143,8 +143,8 @@ impl<D: RunDisk> Known<D> {
         self.merged.none_missing().map(|()| None)
     }
 
-    /// True if the parents have this record. Its number alone cannot tell: all objects of a bulk fill have the number
-    /// 0, and an unfinished parent lacks records of any number.
+    /// True if the parent backups already contain `record`. Comparing LSNs is not enough: all objects of a bulk fill
+    /// have LSN 0, and an unfinished parent may lack records of any LSN.
     fn has(&self, record: &Newest) -> bool {
         if record.entry.spot.kind == Kind::Removed {
             return !self
@@ -159,7 +159,7 @@ impl<D: RunDisk> Known<D> {
     }
 }
 
-/// The runs of a shard's part, in ring order.
+/// Writes the run files of one shard's backup, in ring order.
 struct Files<'a, D: RunDisk> {
     to: &'a CopyTarget<'a, D>,
     part: &'a ShardPart,

@@ -30,12 +30,13 @@ impl BackupDisk {
         BackupDisk { medium, directory: directory.to_owned(), keyring, uploaded: Arc::default() }
     }
 
-    /// Length and CRC-32C of a closed file, if it was uploaded. They spare a download.
+    /// Takes the length and CRC-32C that were computed while the file `name` was uploaded, which saves downloading it.
+    /// `None` if the file was not uploaded.
     pub(super) fn take_checksum(&self, name: &str) -> Option<(u64, u32)> {
         self.uploaded.lock().unwrap_or_else(PoisonError::into_inner).remove(name)
     }
 
-    /// The name of a file on the medium.
+    /// The path of `file` relative to the root of the repository.
     pub(super) fn name_of(&self, file: &str) -> String {
         format!("{}/{file}", self.directory)
     }
@@ -144,7 +145,7 @@ impl DiskFile for BackupFile {
         }
     }
 
-    /// Completes the upload of a created object.
+    /// Closes the file. For a new object in a bucket, this completes the upload.
     async fn close(self) -> io::Result<()> {
         match self {
             BackupFile::Local(file) => file.close().await,

@@ -16,7 +16,7 @@ pub enum BackupError {
     /// The job was cancelled, or the node stops.
     #[error("it did not complete: it was cancelled, the node stopped, or a store failed and was reopened")]
     Cut,
-    /// The store could not be read.
+    /// The shard's sorted store could not be read.
     #[error("the store of shard {shard} cannot be copied: {what}")]
     Store { shard: u16, what: String },
     /// The parent of an increment is damaged. A full backup does not need it.

@@ -28,9 +28,9 @@ pub struct BackupManifest {
     pub vnode_bits: u8,
     /// The keyspace, if the backup is limited to one.
     pub keyspace: Option<String>,
-    /// The keyspaces of the cluster when it was made.
+    /// The keyspaces that the cluster had at the time of the backup.
     pub keyspaces: Vec<KeyspaceRule>,
-    /// The part of each shard.
+    /// The metadata and files of each shard, in shard order.
     pub shards: Vec<ShardPart>,
     /// The topology at the time of the backup. Backups of older versions lack it.
     #[serde(skip)]
@@ -46,16 +46,16 @@ pub struct Cover {
     pub epoch: u64,
     /// The members, sorted by name.
     pub members: Vec<CoverMember>,
-    /// For each virtual node, the index of its owner in the members. With the racks, this determines its replicas.
+    /// For each virtual node, the index of its owner in `members`. The owners and their racks determine the replicas.
     pub owners: Vec<u16>,
     pub keyspaces: Vec<CoverKeyspace>,
-    /// The backup includes the objects of bulk fills. Version 0.1.0 left them out.
+    /// True if the backup includes the objects of bulk fills. Version 0.1.0 left them out.
     #[serde(default)]
     pub has_filled_keys: bool,
     /// True if the backup is in progress or was interrupted. It has only the files finished so far.
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     pub is_unfinished: bool,
-    /// The keyspaces, users and authorities of the cluster, in base64. Opaque here.
+    /// The cluster's keyspaces, users and certificate authorities, base64-encoded. This crate does not parse them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub settings: Option<String>,
 }
@@ -95,7 +95,7 @@ const COVER: &str = "";
 #[serde(deny_unknown_fields)]
 pub struct KeyspaceRule {
     pub name: String,
-    /// `lww` or `siblings`.
+    /// The conflict policy: `lww` or `siblings`.
     pub policy: String,
 }
 
@@ -103,21 +103,21 @@ pub struct KeyspaceRule {
 #[serde(deny_unknown_fields)]
 pub struct ShardPart {
     pub shard: u16,
-    /// The lineage of its record numbers.
+    /// The shard's lineage: a random ID of its log history. LSNs are comparable only within one lineage.
     pub lineage: u64,
-    /// The backup and its parents hold all records up to this one.
+    /// The last LSN that the backup and its parents cover.
     pub upto: u64,
-    /// The backup holds the records after this one: 0 for a full backup, the parent's `upto` for an increment.
+    /// The LSN after which this backup begins: 0 for a full backup, the parent's `upto` for an incremental one.
     pub after: u64,
-    /// The largest clock bound up to `upto`.
+    /// The largest hybrid logical clock bound among the records up to `upto`.
     pub hlc_bound: u64,
-    /// The files, in ring order.
+    /// The shard's run files, in ring order.
     pub runs: Vec<RunFile>,
     /// The shard's earlier losses, and the ranges that were unreadable during the backup.
     pub wounds: Wounds,
 }
 
-/// A file of records: a run, as the sorted store writes them.
+/// The manifest entry of one run file of a backup. The file has the same format as a run of the sorted store.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct RunFile {
@@ -133,7 +133,7 @@ pub struct RunFile {
 }
 
 impl RunFile {
-    /// The name of the file with the index `place` in a shard's part.
+    /// The file name of a shard's backup run with the index `place`.
     pub(super) fn name(shard: u16, place: usize) -> String {
         format!("shard-{shard:03}-{place:04}.run")
     }
@@ -153,7 +153,7 @@ impl BackupManifest {
         self.runs().map(|file| file.records).sum()
     }
 
-    /// Bytes of all files.
+    /// The total size of the backup's run files, in bytes.
     pub fn bytes(&self) -> u64 {
         self.runs().map(|file| file.bytes).sum()
     }
@@ -173,12 +173,12 @@ impl BackupManifest {
         self.shards.iter().flat_map(of_shard).collect()
     }
 
-    /// True if it was interrupted. It then serves only as the parent of the next backup.
+    /// True if the backup was interrupted. Such a backup serves only as the parent of the next one.
     pub fn is_unfinished(&self) -> bool {
         self.cover.as_ref().is_some_and(|cover| cover.is_unfinished)
     }
 
-    /// Describes the first of its files that is not among `found`, or has another length there.
+    /// Describes the first run file of the backup that is missing from the listing `found`, or has the wrong length.
     pub(super) fn missing_file(&self, found: &[ListedFile]) -> Option<String> {
         self.runs().find_map(|RunFile { name, bytes, .. }| {
             match found.iter().find(|file| file.name == *name).and_then(|file| file.bytes) {

@@ -1,4 +1,4 @@
-//! Where backups are stored: in a directory, or in a bucket. Names are relative to that, with `/` between their parts.
+//! The storage medium of backups: a directory or a bucket. File names are relative to its root, with `/` as separator.
 
 use super::bucket::{Bucket, ListedFile, ObjectFile};
 use super::error::BackupError;
@@ -9,7 +9,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// Bytes of one read of a whole file.
+/// The buffer size for reading through a whole file, in bytes.
 const READ_BYTES: usize = 4 << 20;
 
 #[derive(Clone, Debug)]
@@ -52,7 +52,7 @@ impl Medium {
         }
     }
 
-    /// Passes the bytes of a file, as they are stored, to `on_piece`. Returns their length and CRC-32C.
+    /// Streams the raw bytes of a file, without decrypting them, to `on_piece`. Returns the file's length and CRC-32C.
     pub(super) fn scan(
         &self,
         name: &str,
@@ -75,7 +75,8 @@ impl Medium {
         }
     }
 
-    /// Removes a directory or prefix with its files. One that is gone already is no error: several nodes may remove it.
+    /// Removes a directory or prefix with its files. A missing directory is not an error, because several nodes may
+    /// remove it concurrently.
     pub(super) fn remove_all(&self, directory: &str) -> Result<(), BackupError> {
         let path = self.path().join(directory);
         let removed = match self {

@@ -1,11 +1,11 @@
 //! The names of backups: a sortable UTC time and a node name.
 
-/// The name of a backup that a node begins now. Names of one node sort by time.
+/// Builds the ID of a backup that `node` starts at `unix_millis`. The IDs of one node sort by time.
 pub fn backup_id(unix_millis: u64, node: &str) -> String {
     format!("{}-{node}", common_name(unix_millis))
 }
 
-/// The name of a cluster backup that is requested at this time.
+/// Builds the name of a cluster-wide backup requested at `unix_millis`: the time in UTC.
 pub fn common_name(unix_millis: u64) -> String {
     let (seconds, millis) = (unix_millis / 1000, unix_millis % 1000);
     let (days, of_day) = (seconds / 86_400, seconds % 86_400);

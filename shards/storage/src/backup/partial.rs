@@ -37,7 +37,7 @@ impl Partial {
         Partial { repository: repository.clone(), id: id.to_owned(), directory, disk, draft: Mutex::default() }
     }
 
-    /// Where its files are written.
+    /// The directory to which the backup's files are written.
     pub fn path(&self) -> PathBuf {
         self.repository.path().join(&self.directory)
     }
@@ -53,7 +53,8 @@ impl Partial {
         }
     }
 
-    /// Lets a later backup resume this one if it is interrupted in a bucket. `manifest` has all shards, without files.
+    /// Makes an interrupted backup to a bucket resumable by the next backup. `manifest` must list all shards, with no
+    /// files yet.
     pub fn make_resumable(&self, manifest: &BackupManifest) {
         let mut draft = manifest.clone();
         if let (Medium::Bucket(_), Some(cover)) = (self.repository.medium(), &mut draft.cover) {
@@ -74,7 +75,7 @@ impl Partial {
         self.write_manifest(draft)
     }
 
-    /// Completes the backup. After an error it is discarded.
+    /// Writes the manifest and publishes the backup. On an error the backup is discarded.
     pub fn finish(self, manifest: &BackupManifest) -> Result<PathBuf, BackupError> {
         assert_eq!(manifest.id, self.id, "the manifest of another backup");
         let finished = self.publish(manifest);

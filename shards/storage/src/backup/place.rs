@@ -79,7 +79,8 @@ pub fn place(
     Ok(reader.losses().clone())
 }
 
-/// The areas of the files of one backup, which share a position and divide the ring.
+/// Assigns an area to each run file of one backup: all files get the same `position`, and their token ranges partition
+/// the ring.
 fn areas_of(runs: &[RunFile], position: u32) -> impl Iterator<Item = Area> {
     let borders = || runs.iter().skip(1).map(|run| run.from);
     let ranges = [0].into_iter().chain(borders()).zip(borders().map(|next| next - 1).chain([u128::MAX]));

@@ -23,7 +23,7 @@ pub struct ChainReader {
     /// The path of the newest backup.
     path: PathBuf,
     merged: Merged<BackupDisk>,
-    /// The file of each run, by its number.
+    /// The path of each run, indexed by run number.
     files: Vec<PathBuf>,
     vnode_bits: u8,
     /// For each shard: its losses at the time of the newest backup, and the damage found in the chain.
@@ -34,8 +34,8 @@ pub struct ChainReader {
 /// The data that could not be read because the backup is damaged.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Losses {
-    /// The lost ranges with their record counts; adjacent ones are merged if there are too many. Some of their keys may
-    /// have a newer record that was read.
+    /// The lost token ranges with their record counts; adjacent ranges are merged if there are too many. A key in a
+    /// lost range may still have a newer, readable record.
     pub wounds: Wounds,
     /// The number of records known to be lost. Excludes wounds without a count.
     pub records: u64,

@@ -42,9 +42,9 @@ pub struct Repository {
 #[derive(Debug)]
 pub struct Listed {
     pub id: String,
-    /// Its manifest, or why it cannot be read.
+    /// The backup's manifest, or the error from reading it.
     pub manifest: Result<BackupManifest, BackupError>,
-    /// Why it cannot be restored in full, though its manifest is intact: a file or a parent is missing.
+    /// Why the backup cannot be fully restored although its manifest is intact: a file or a parent is missing.
     pub problem: Option<String>,
 }
 
@@ -53,14 +53,14 @@ pub struct Listed {
 pub struct Listing {
     /// The backups, oldest first.
     pub backups: Vec<Listed>,
-    /// Directories of backups that have no manifest yet, or none any more.
+    /// The directories without a manifest: backups that are being written or removed.
     pub partial: Vec<String>,
     /// Entries that rondo did not create.
     pub foreign: Vec<String>,
 }
 
 impl Listed {
-    /// Its manifest, if it is finished and all files of its chain are there.
+    /// Returns the manifest if the backup is finished and no file of its chain is missing.
     pub fn usable(&self) -> Option<&BackupManifest> {
         self.manifest.as_ref().ok().filter(|manifest| self.problem.is_none() && !manifest.is_unfinished())
     }
@@ -151,7 +151,7 @@ impl Repository {
         Ok(listing)
     }
 
-    /// Reads the manifest of a backup, and looks for its own files. `None` if it is partial.
+    /// Reads the manifest of backup `id` and checks that its files exist. `None` if the backup is partial.
     fn examine(&self, id: &str) -> Result<Option<Listed>, BackupError> {
         let files = match self.medium.list(id) {
             Err(error) if error.is_missing() => return Ok(None),
@@ -190,7 +190,7 @@ impl Repository {
         self.manifest_and_key(id).map(|(manifest, _)| manifest)
     }
 
-    /// The same, and under which key the backup is encrypted.
+    /// Reads the manifest of backup `id`, and reports which cluster key the backup is encrypted under.
     pub(super) fn manifest_and_key(&self, id: &str) -> Result<(BackupManifest, Wrapped), BackupError> {
         let (name, path) = (format!("{id}/{MANIFEST}"), self.backup_path(id).join(MANIFEST));
         let read = is_id(id).then(|| self.medium.read(&name, &self.keyring, BACKUP_MANIFEST_BYTES_MAX));
@@ -212,7 +212,8 @@ impl Repository {
         Ok((manifest, wrapped))
     }
 
-    /// The newest backup of a node that has this choice of keyspaces, or that cannot be read and so may have it.
+    /// Finds the newest backup of `node` that covers `keyspace` (`None`: all keyspaces). A backup with an unreadable
+    /// manifest counts as a match.
     pub fn newest(&self, node: &str, keyspace: Option<&str>) -> Result<Option<Listed>, BackupError> {
         for id in self.directories_of(node)?.iter().rev().filter(|name| !name.ends_with(PARTIAL)) {
             let may_fit = |listed: &Listed| {

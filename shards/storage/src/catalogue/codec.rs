@@ -1,4 +1,4 @@
-//! Protects what the engine stores: by a checksum, or under a cluster key by authenticated encryption.
+//! Protects the catalogue's entries: with a checksum, or with authenticated encryption if there is a cluster key.
 //!
 //! Engines write their own files, unencrypted. Their keys therefore contain hashes instead of names. Under a cluster
 //! key the hashes are keyed, so a guessed name cannot be confirmed without that key.

@@ -1,4 +1,4 @@
-//! The header and the named values in the engine.
+//! Stores the catalogue's header and named values (*documents*) in the engine.
 //!
 //! Each is protected as a whole and stored in pieces: sled puts large values into files that it never syncs. A document
 //! of which only some pieces were replaced fails its checksum, and counts as missing.
@@ -16,7 +16,8 @@ use std::io;
 /// The first byte of an engine key, which identifies the kind of entry.
 const HEADER: u8 = 0;
 const VALUE: u8 = 1;
-/// Sixteen pieces (one sled leaf) stay below the size at which sled uses a separate file.
+/// The size of one piece of a document. Sixteen pieces (one sled leaf) stay below the size at which sled uses a
+/// separate file.
 const PIECE_BYTES: usize = 2048;
 pub(super) const VERSION: u32 = 1;
 
@@ -28,13 +29,13 @@ pub type NamedValues = BTreeMap<String, Bytes>;
 pub(super) struct CatalogueHeader {
     pub(super) version: u32,
     pub(super) seal: u64,
-    /// The store's last record.
+    /// The LSN of the sorted store's last record when the header was written.
     pub(super) upto: Lsn,
     pub(super) names: u64,
     /// The wrapping sum of the checksums of all names.
     pub(super) checksum: u64,
     pub(super) stale: TokenRanges,
-    /// The token at which the scan for larger samples continues.
+    /// The token at which the store scan that enlarges the samples continues; `None` if no such scan is running.
     pub(super) entering_from: Option<u128>,
     /// The sampled keyspaces, each with its `level` and `counted_level`.
     pub(super) sampled: Vec<(Vec<u8>, u8, u8)>,

@@ -65,14 +65,15 @@ use writer::CatalogueWriter;
 /// A sorted store with its catalogue. Its methods block; the store thread calls them.
 pub struct CataloguedStore {
     store: Box<dyn SortedStore>,
-    /// Each change of the store in progress holds a clone.
+    /// The catalogue. Each store change in progress holds a clone of this `Arc`, which suspends the catalogue's
+    /// background steps.
     catalogue: Arc<Catalogue>,
 }
 
 struct Catalogue {
     writer: Mutex<CatalogueWriter>,
-    /// Separate from the writer, so that listings do not wait for a checkpoint. The frozen memtable shadows the keys of
-    /// a partly inserted checkpoint.
+    /// The snapshot that key listings read. It is separate from the writer, so that listings do not wait for a
+    /// checkpoint. The frozen memtable shadows the keys of a partly inserted checkpoint.
     listed: Mutex<Option<Arc<Listed>>>,
 }
 
@@ -104,8 +105,8 @@ impl CataloguedStore {
         CataloguedStore { store, catalogue }
     }
 
-    /// One page of the keys of a keyspace, as [`SortedStore::scan`] would give them, but without digests and record
-    /// numbers. `None`: the store has to be scanned.
+    /// Lists one page of a keyspace's keys from the catalogue, like [`SortedStore::scan`] but without digests and LSNs.
+    /// `None` if the catalogue cannot answer, so that the store must be scanned.
     pub fn list(&self, keyspace: &[u8], first: u128, last: u128, limits: PageLimits) -> Option<ScanPage> {
         let listed = lock(&self.catalogue.listed).clone().filter(|listed| !listed.sampled.contains(keyspace))?;
         let fresh_upto = listed.stale.free_upto(first)?.min(last);
@@ -135,7 +136,7 @@ impl CataloguedStore {
         })
     }
 
-    /// The named values. After a start a value may be missing, or be an earlier one.
+    /// The named values saved in the catalogue. After a restart a value may be missing or outdated.
     pub fn values(&self) -> NamedValues {
         lock(&self.catalogue.writer).values().clone()
     }
@@ -154,7 +155,7 @@ impl CataloguedStore {
         }
     }
 
-    /// Must be called before keys in these ranges change other than by a checkpoint.
+    /// Marks `ranges` stale and removes the seal. Call it before keys in the ranges change other than by a checkpoint.
     ///
     /// # Errors
     /// The seal cannot be removed. The change must not be made.

@@ -12,7 +12,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 /// The first byte of the engine's key for a name.
 const NAME: u8 = 2;
-/// Size of such a key: the most that sled stores without an allocation.
+/// The size of the engine key for a name: the most that sled stores inline, without an allocation.
 const KEY_BYTES: usize = 22;
 /// Size of the key's prefix: [`NAME`], the hash of the keyspace, and the first bits of the token (its *bucket*).
 const BUCKET_BYTES: usize = 7;
@@ -70,7 +70,7 @@ impl From<KeyName> for ScanEntry {
     }
 }
 
-/// All names from some token up to `last`, in stored order.
+/// One page of key names, in stored order, complete up to the token `last`.
 pub(super) struct NamePage {
     pub(super) names: Vec<KeyName>,
     pub(super) last: u128,
@@ -114,7 +114,7 @@ impl NameTable {
         self.engine.remove(&self.key(name.token, &name.routed))
     }
 
-    /// All names, in no order. Each is checked against the engine's key for it.
+    /// Iterates over all key names, in no particular order. Checks that each name is stored under the right engine key.
     pub(super) fn all(&self) -> impl Iterator<Item = io::Result<KeyName>> {
         self.engine.range(&[NAME], &[NAME + 1]).map(|pair| {
             let (key, stored) = pair?;

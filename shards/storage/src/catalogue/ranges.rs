@@ -31,7 +31,7 @@ impl TokenRanges {
         self.0 = self.0.iter().flat_map(rest).collect();
     }
 
-    /// False only for ranges that were read from a damaged header.
+    /// True if the ranges are sorted and disjoint. Only a damaged header yields other ranges.
     pub(super) fn is_in_order(&self) -> bool {
         self.0.iter().all(|(first, last)| first <= last) && self.0.is_sorted_by(|one, next| one.1 < next.0)
     }
@@ -44,7 +44,7 @@ impl TokenRanges {
         self.0.iter().any(|range| range.0 <= first && last <= range.1)
     }
 
-    /// The first range, or part of one, from `token` on.
+    /// The first range that ends at or after `token`, clipped so that it does not begin before `token`.
     pub(super) fn next_from(&self, token: u128) -> Option<(u128, u128)> {
         let range = self.0.get(self.0.partition_point(|range| range.1 < token))?;
         Some((range.0.max(token), range.1))

@@ -17,7 +17,7 @@ use std::sync::Arc;
 /// A sample of the memtable's keys, filled by [`crate::ShardStore::sample_recent`].
 #[derive(Debug, Default)]
 pub struct RecentKeys {
-    /// The last record before the memtable.
+    /// The LSN of the last record before the sampled memtable.
     pub(super) after: Lsn,
     /// The number of memtable entries visited so far.
     visited: usize,
@@ -101,7 +101,7 @@ impl RecentKeys {
 }
 
 impl RecentSample {
-    /// Raises the level, which halves the sample. Returns the number of dropped names.
+    /// Raises the sampling level by one, which halves the sample. Returns the number of dropped names.
     fn halve(&mut self) -> usize {
         let before = self.names.len();
         self.level = (self.level + 1).min(LEVEL_MAX);

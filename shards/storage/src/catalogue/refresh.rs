@@ -17,7 +17,7 @@ pub(super) struct OpenCatalogue {
     pub(super) table: NameTable,
     pub(super) samples: Samples,
     limits: CatalogueLimits,
-    /// This field and the next five mirror the [`CatalogueHeader`].
+    /// The number of the catalogue's seal. This field and the next five mirror the [`CatalogueHeader`].
     pub(super) seal: u64,
     pub(super) upto: Lsn,
     pub(super) names: u64,
@@ -27,11 +27,11 @@ pub(super) struct OpenCatalogue {
     /// The token at which refreshing continues. Stale ranges before it (`None`: all of them) could not be read, and are
     /// retried after a pause.
     stale_from: Option<u128>,
-    /// Steps until another scan may begin.
+    /// The number of steps to wait before another store scan may begin.
     rest_steps: u32,
 }
 
-/// The sampled keys of the store from some token up to `last`.
+/// The sampled keys that one scan of the sorted store has found, up to the token `last`.
 struct StoredNames {
     names: Vec<KeyName>,
     last: u128,
@@ -146,8 +146,8 @@ impl OpenCatalogue {
         self.checksum = self.checksum.wrapping_add(name.checksum().wrapping_mul(times.cast_unsigned()));
     }
 
-    /// Schedules the deletion of purged names after the horizon has moved: the store drops older tombstones without
-    /// notifying the catalogue.
+    /// Schedules the deletion of purged names after the purge horizon has advanced: the store drops older tombstones
+    /// without notifying the catalogue.
     pub(super) fn begin_purge(&mut self) {
         for sample in self.samples.keyspaces.values_mut() {
             let sums = sample.tally.sample(0);
@@ -199,8 +199,8 @@ impl OpenCatalogue {
         self.put_header()
     }
 
-    /// Makes the names of the first part of a range equal to the store's keys. Returns the last token of that part, and
-    /// false if some of its keys could not be read.
+    /// Updates the catalogue from the sorted store for a prefix of the token range `first..=last`. Returns the last
+    /// token of that prefix, and false if some of its keys could not be read.
     fn refresh(&mut self, store: &dyn SortedStore, first: u128, last: u128, horizon: u64) -> io::Result<(u128, bool)> {
         let stored = self.scan(store, first, last, horizon);
         if !stored.is_whole {

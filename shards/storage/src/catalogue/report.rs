@@ -9,27 +9,27 @@ use std::collections::BTreeMap;
 pub struct CatalogueReport {
     /// The counts by keyspace name. A keyspace that is missing has no keys.
     pub keyspaces: BTreeMap<Vec<u8>, KeyspaceCount>,
-    /// False while parts of the store are being read again. The counts may be too low or too high then.
+    /// False while parts of the catalogue are being rebuilt from the store; the counts may then be too low or too high.
     pub is_complete: bool,
-    /// Another step should follow soon.
+    /// True if the catalogue has pending work, so that its next step should run soon.
     pub has_work: bool,
-    /// Key names in the engine.
+    /// The number of key names in the catalogue.
     pub names: u64,
     pub disk_bytes: u64,
-    /// Times since the start that the engine has failed or was found damaged.
+    /// How often the catalogue's engine has failed or was found damaged since startup.
     pub failures: u64,
 }
 
 /// Key counts of one keyspace in one shard.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct KeyspaceCount {
-    /// Keys with a value.
+    /// The number of keys that have a value.
     pub keys: u64,
     /// Keys whose values have a TTL; a subset of `keys`.
     pub expiring: u64,
     /// Bytes of the keys and their newest objects, tombstones included.
     pub bytes: u64,
-    /// The numbers come from a sample.
+    /// True if the counts are estimated from a sample.
     pub is_estimate: bool,
 }
 

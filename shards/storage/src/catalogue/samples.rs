@@ -1,4 +1,4 @@
-//! Samples and readers of the entries of a plain catalogue, for [`crate::testing::Format`].
+//! Sample encodings and decoders of unencrypted catalogue entries, for [`crate::testing::Format`].
 
 use super::codec::Codec;
 use super::documents::{CatalogueHeader, VERSION};
@@ -27,7 +27,7 @@ pub(crate) fn read_header(bytes: &[u8]) -> Option<Vec<u8>> {
     Some(protect(&CatalogueHeader::decode(&verify(bytes)?).ok()?.encode()))
 }
 
-/// Replaces the checksum at the end.
+/// Recomputes the checksum at the end of an encoded entry.
 pub(crate) fn seal(bytes: &mut Vec<u8>) {
     *bytes = protect(&bytes[..bytes.len().saturating_sub(size_of::<u32>())]);
 }

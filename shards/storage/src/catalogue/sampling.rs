@@ -13,7 +13,7 @@ use super::tally::{NameSums, Tally};
 use crate::limits::{CATALOGUE_SMALL_BESIDE, CATALOGUE_THIN_SAMPLE_PART, CatalogueLimits};
 use std::collections::BTreeMap;
 
-/// No store has 2^40 keys.
+/// The highest sampling level, which keeps one key in 2^40. No store has that many keys.
 pub(super) const LEVEL_MAX: u8 = 40;
 
 pub(super) fn rank_of(token: u128) -> u8 {
@@ -22,9 +22,10 @@ pub(super) fn rank_of(token: u128) -> u8 {
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct KeyspaceSample {
-    /// Keys of at least this rank are inserted.
+    /// The sampling level: the catalogue keeps keys whose token has at least this many trailing zeros, one in 2^level.
     pub(super) level: u8,
-    /// All keys of at least this rank are present. Higher than `level` until a scan has inserted the missing ones.
+    /// The lowest sampling level at which the sample is complete. Higher than `level` until a scan has inserted the
+    /// missing ones.
     pub(super) counted_level: u8,
     pub(super) tally: Tally,
     /// The token at which the cleanup of names (below the level, or purged) continues; `None` if none is pending.
@@ -43,7 +44,7 @@ impl KeyspaceSample {
 
 #[derive(Debug)]
 pub(super) struct Samples {
-    /// A keyspace that is missing here has no keys.
+    /// The sample of each keyspace, by name. A keyspace without an entry has no keys.
     pub(super) keyspaces: BTreeMap<Vec<u8>, KeyspaceSample>,
     limits: CatalogueLimits,
 }

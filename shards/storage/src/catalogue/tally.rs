@@ -1,4 +1,4 @@
-//! Sums over the names of one keyspace, kept apart by rank so that the sums of any sample are known at once.
+//! Totals over the key names of one keyspace, kept per rank so that the totals of any sampling level need no scan.
 
 use super::names::KeyName;
 use super::sampling::rank_of;
@@ -7,11 +7,11 @@ use std::collections::BTreeMap;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) struct NameSums {
-    /// Stored keys, deleted and expired ones included.
+    /// The number of stored keys, including deleted and expired ones.
     pub(super) names: i64,
-    /// The catalogue's space that they take, in bytes.
+    /// The space that the key names take in the catalogue, in bytes.
     pub(super) space: i64,
-    /// Bytes of their keys and objects.
+    /// The total size of the keys and their objects, in bytes.
     pub(super) bytes: i64,
     /// Keys with a value that does not expire.
     pub(super) lasting: i64,
@@ -33,7 +33,8 @@ impl NameSums {
     }
 }
 
-/// The sums of one keyspace, by rank. They may be negative, because a tally can describe a change.
+/// The key and byte totals of one keyspace, by sampling rank. They may be negative, because a tally can describe a
+/// change.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Tally {
     ranks: Vec<NameSums>,
@@ -80,7 +81,7 @@ impl Tally {
         self.ranks.iter().skip(level.into()).fold(NameSums::default(), |all, rank| all.plus(*rank, 1))
     }
 
-    /// The sums of all keys, as the sample of this level estimates them.
+    /// Estimates the totals of the whole keyspace by scaling up the sample of `level`.
     pub(super) fn estimate(&self, level: u8) -> NameSums {
         NameSums::default().plus(self.sample(level), 1 << level)
     }

@@ -25,12 +25,12 @@ pub(super) struct CatalogueWriter {
     home: Box<dyn CatalogueHome>,
     codec: Codec,
     limits: CatalogueLimits,
-    /// `None` after a failure, until a step has opened a new engine.
+    /// The open catalogue; `None` after a failure, until a step has opened a new engine.
     open: Option<OpenCatalogue>,
-    /// A seal may exist on disk.
+    /// True if a seal file may exist on disk.
     is_sealed: bool,
     unsealed_steps: u32,
-    /// Steps until a new engine is opened.
+    /// The number of steps to wait before opening a new engine after a failure.
     rest_steps: u32,
     failures: u64,
     values: NamedValues,
@@ -38,7 +38,7 @@ pub(super) struct CatalogueWriter {
     unsaved: BTreeSet<String>,
     recent: RecentChanges,
     horizon: u64,
-    /// The disk is full: the log needs the space, so the engine is only read.
+    /// True if the disk is full. The engine is then only read, because the log needs the space.
     is_full: bool,
 }
 
@@ -129,7 +129,7 @@ impl CatalogueWriter {
         Ok(seal)
     }
 
-    /// Makes everything durable, and seals it.
+    /// Writes the header and the unsaved named values, syncs the engine, and writes the seal.
     fn save(&mut self) {
         let Some(open) = self.open.as_mut().filter(|_| !self.is_full) else { return };
         let saved = guarded(|| {

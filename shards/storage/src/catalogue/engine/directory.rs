@@ -7,7 +7,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// The directory of the catalogue inside its shard's.
+/// The name of the catalogue's directory inside the shard's directory.
 pub const CATALOGUE_DIR: &str = "catalogue";
 const SEAL: &str = "seal";
 
@@ -16,7 +16,8 @@ pub struct DirectoryHome {
     path: PathBuf,
     engine: Engine,
     cache_bytes: u64,
-    /// The lowest number for the next engine: the threads of a failed one may still write to its directory.
+    /// The lowest directory number for the next engine. Numbers are not reused, because the threads of a failed engine
+    /// may still write to its directory.
     next: u64,
 }
 

@@ -1,4 +1,4 @@
-//! A catalogue in sorted tables (the crate `lsm-tree`).
+//! A catalogue engine based on the `lsm-tree` crate.
 
 use super::{CatalogueEngine, EnginePairs, damaged};
 use core::sync::atomic::{AtomicU64, Ordering};
@@ -14,7 +14,7 @@ struct LsmEngine {
     tree: AnyTree,
     /// Sequence number of the last change. Of several entries for a key, the highest number wins.
     changes: AtomicU64,
-    /// Changes gather in memory until they have this size, and are then written as a table.
+    /// The memtable size, in bytes, above which the memtable is flushed to a table file.
     memtable_bytes: u64,
 }
 

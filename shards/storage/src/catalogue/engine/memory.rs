@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::{Arc, Mutex};
 
-/// Clones share their content, which outlives the catalogues that are opened in it.
+/// In-memory storage for a catalogue. Clones share the content, which survives closing the catalogue.
 #[derive(Clone, Debug, Default)]
 pub struct MemoryHome(Arc<Mutex<Content>>);
 
@@ -18,12 +18,12 @@ struct Content {
     /// The length of `undo` at each sync.
     syncs: Vec<usize>,
     seal: Option<u64>,
-    /// The engine panics until it is erased.
+    /// True if every call to the engine panics, until the engine is erased.
     is_broken: bool,
 }
 
 impl MemoryHome {
-    /// Another home with the same content.
+    /// Returns an independent deep copy of the stored content.
     pub fn copy(&self) -> MemoryHome {
         MemoryHome(Arc::new(Mutex::new(lock(&self.0).clone())))
     }

@@ -19,10 +19,10 @@ use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
-/// Keys with their values, ascending.
+/// An iterator over key-value pairs, in ascending key order.
 pub type EnginePairs<'a> = Box<dyn Iterator<Item = io::Result<(Vec<u8>, Vec<u8>)>> + 'a>;
 
-/// An open engine. Many threads may read it while one changes it.
+/// The embedded key-value store that holds a catalogue. Many threads may read it while one thread writes.
 pub trait CatalogueEngine: Send + Sync {
     fn get(&self, key: &[u8]) -> io::Result<Option<Vec<u8>>>;
     fn put(&self, key: &[u8], value: &[u8]) -> io::Result<()>;
@@ -31,11 +31,12 @@ pub trait CatalogueEngine: Send + Sync {
     fn range(&self, first: &[u8], last: &[u8]) -> EnginePairs<'_>;
     /// Makes all changes durable.
     fn sync(&self) -> io::Result<()>;
-    /// Size of its files.
+    /// The size of the engine's files, in bytes.
     fn disk_bytes(&self) -> u64;
 }
 
-/// Manages the files of an engine, and the seal. Unlike the engine, the seal never rolls back to an earlier state.
+/// Manages the files of a catalogue engine and the *seal*: a number, stored outside the engine, that marks the
+/// catalogue as up to date. Unlike the engine, the seal never rolls back to an earlier state.
 pub trait CatalogueHome: Send {
     /// Opens the engine, which is empty at first and after [`CatalogueHome::erase`].
     fn open(&mut self) -> io::Result<Arc<dyn CatalogueEngine>>;

@@ -1,4 +1,4 @@
-//! A catalogue in RocksDB, the system's library.
+//! A catalogue engine based on the system's RocksDB library.
 
 use super::{CatalogueEngine, EnginePairs, damaged};
 use rocksdb::{
@@ -9,14 +9,14 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-/// Filter bits for each key and table: one absent key in a hundred costs a read.
+/// Bloom filter bits per key, for a false positive rate of 1 %.
 const FILTER_BITS: f64 = 10.0;
-/// Tables that are open at once.
+/// The most table files that RocksDB keeps open.
 const OPEN_FILES_MAX: i32 = 64;
 
 struct RocksEngine {
     db: DB,
-    /// Writes without a journal: a catalogue may return to an earlier state.
+    /// Write options that disable RocksDB's write-ahead log: a catalogue tolerates losing recent writes.
     unlogged: WriteOptions,
 }
 
@@ -27,7 +27,7 @@ pub(super) fn open(path: &Path, cache_bytes: u64) -> io::Result<Arc<dyn Catalogu
     Ok(Arc::new(RocksEngine { db, unlogged }))
 }
 
-/// Half of the memory is for the cache, and half for two memtables.
+/// Builds the RocksDB options. Half of `memory_bytes` is for the block cache, and half for two memtables.
 fn options(memory_bytes: usize) -> Result<Options, Error> {
     let mut tables = BlockBasedOptions::default();
     tables.set_block_cache(&Cache::new_lru_cache(memory_bytes / 2)?);

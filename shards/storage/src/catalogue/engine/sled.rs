@@ -1,5 +1,4 @@
-//! A catalogue in sled 0.34. It uses no batches or transactions: these take a lock that all instances of the process
-//! share.
+//! A catalogue engine based on sled 0.34. It uses no batches or transactions, because they take a process-wide lock.
 
 use super::{CatalogueEngine, EnginePairs};
 use std::fs::{self, File};
@@ -16,9 +15,9 @@ const CLOSED_WITHIN: Duration = Duration::from_secs(1);
 const LOCK_LOOK_INTERVAL: Duration = Duration::from_millis(5);
 
 struct SledEngine {
-    /// `None` only while it is dropped.
+    /// The sled database; `None` only while the engine is being dropped.
     db: Option<sled::Db>,
-    /// Kept for syncing, because sled's flush does not sync its file.
+    /// sled's data file, kept open for syncing because sled's flush does not sync it.
     file: File,
 }
 
