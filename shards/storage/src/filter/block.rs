@@ -39,7 +39,7 @@ impl Hash {
         Hash { upper: hash >> 32, bits: SALTS.map(|salt| 1 << ((hash as u32).wrapping_mul(salt) >> 27)) }
     }
 
-    /// False: the key is certainly not in the filter.
+    /// Tests the key against the Bloom filter `blocks`. False means that the key is definitely absent.
     pub(super) fn may_be_in(&self, blocks: &[ArchivedBlock]) -> bool {
         let block = blocks.get(self.place(blocks.len()));
         // Branch-free: the processor cannot predict a branch per word.
@@ -54,7 +54,7 @@ impl Hash {
         blocks.get(self.place(blocks.len())).into_iter().for_each(rondo_prefetch::for_read);
     }
 
-    /// The upper half of the hash, scaled to the number of blocks.
+    /// The index of the key's block: the upper half of the hash, scaled to the number of blocks.
     fn place(&self, blocks: usize) -> usize {
         ((self.upper * blocks as u64) >> 32) as usize
     }

@@ -24,9 +24,9 @@ use std::sync::{Arc, LazyLock};
 /// The in-memory metadata of one run.
 pub(crate) struct RunView {
     pub(crate) filter: RunFilter,
-    /// `None`: only the store thread can read the run.
+    /// The run's sparse index (fences) and its file; `None` if only the store thread can read the run.
     pub(crate) records: Option<(Fences, Arc<dyn RunFile>)>,
-    /// Set if only some of its virtual nodes count.
+    /// The virtual nodes of the run that belong to this shard; `None` if all of them do.
     pub(crate) share: Option<Share>,
     pub(crate) directory_bytes: usize,
 }
@@ -37,8 +37,8 @@ impl RunView {
     }
 }
 
-/// The filters and fences of all runs of a store at one moment. Clones share their memory, and keep the files of the
-/// runs open.
+/// A snapshot of the Bloom filters and sparse indexes (fences) of all runs of a store. Clones share their memory, and
+/// keep the files of the runs open.
 #[derive(Clone)]
 pub struct KeyFilter(Arc<Snapshot>);
 
@@ -47,9 +47,9 @@ struct Snapshot {
     runs: Box<[RunView]>,
     /// Increases whenever the keys or objects of the store change. Compaction does not change it.
     generation: u64,
-    /// The store has a newer snapshot.
+    /// True once the store has published a newer snapshot.
     is_outdated: AtomicBool,
-    /// Set by each get from the disk; compaction resets it.
+    /// Set by each get that reads from the disk. Compaction clears the flag, and slows down if it was set.
     was_read: Arc<AtomicBool>,
     /// A bit for each slice of the ring in which some run has no filter.
     open: u16,
@@ -81,7 +81,7 @@ impl KeyFilter {
         KeyFilter::of_filters(vec![builder.finish(0)])
     }
 
-    /// Filters for the whole ring without files behind them, the oldest first.
+    /// Builds a snapshot from whole-ring filters that have no run files. `filters` is ordered oldest first.
     pub(crate) fn of_filters(filters: Vec<RunFilter>) -> KeyFilter {
         let names: Vec<RunName> = (1..=filters.len() as u32).map(RunName::at).collect();
         let runs = filters.into_iter().map(|filter| RunView { filter, records: None, share: None, directory_bytes: 0 });
@@ -106,12 +106,12 @@ impl KeyFilter {
         KeyFilter(Arc::new(Snapshot { layout, runs, generation, is_outdated, was_read, open, bytes, keys }))
     }
 
-    /// False: no run has the key.
+    /// True if some run may have a key with this token; false if definitely none has.
     pub fn contains(&self, token: u128) -> bool {
         self.runs_with(token).next().is_some()
     }
 
-    /// True if a run near this token has no filter in memory.
+    /// True if some run has no filter in memory for the token's slice of the ring.
     pub fn is_open(&self, token: u128) -> bool {
         self.0.open & 1 << slice_of(token) != 0
     }
@@ -124,12 +124,12 @@ impl KeyFilter {
         stack.map(|index| *index as usize).filter(move |index| self.0.runs[*index].may_have(token, &hash))
     }
 
-    /// False: the run with this index lacks the key.
+    /// True if the run at `index` may have a key with this token; false if it definitely has none.
     pub(crate) fn may_have(&self, index: usize, token: u128) -> bool {
         self.0.runs[index].may_have(token, &Hash::of(hash_of(token)))
     }
 
-    /// The indexes of the runs that count for a token, the oldest first.
+    /// The indexes of the runs that are live for `token`, oldest first.
     pub(crate) fn stack(&self, token: u128) -> &[u32] {
         self.0.layout.stack(token)
     }
@@ -153,7 +153,8 @@ impl KeyFilter {
         }
     }
 
-    /// True if the store has a newer snapshot. It frees the space of replaced runs only when this one is dropped.
+    /// True if the store has a newer snapshot. The store frees the space of replaced runs only after this snapshot is
+    /// dropped.
     pub fn is_outdated(&self) -> bool {
         self.0.is_outdated.load(Ordering::Relaxed)
     }
@@ -162,7 +163,7 @@ impl KeyFilter {
         self.0.is_outdated.store(true, Ordering::Relaxed);
     }
 
-    /// True if there is no clone of it.
+    /// True if no other clone of this snapshot exists.
     pub(crate) fn is_unshared(&self) -> bool {
         Arc::strong_count(&self.0) == 1
     }
@@ -172,7 +173,7 @@ impl KeyFilter {
         Arc::ptr_eq(&self.0, &other.0)
     }
 
-    /// Memory of filters, fences and directories.
+    /// The memory used by the runs' filters, fences and directories, in bytes.
     pub fn bytes(&self) -> usize {
         self.0.bytes
     }

@@ -23,12 +23,13 @@ pub(super) const SLICES: usize = 16;
 const SLICE_BITS: u32 = SLICES.ilog2();
 /// Bits per key, for a false positive rate of 1 in 2,400.
 const BITS_EACH: usize = 20;
-/// A run with fewer keys takes [`BITS_EACH_OF_FEW`]: such runs are many, and take little memory.
+/// Runs with fewer keys than this use [`BITS_EACH_OF_FEW`] bits per key: such runs are numerous, and take little
+/// memory.
 const MANY_KEYS: usize = 1 << 16;
 /// Bits per key of a small run, for a false positive rate of 1 in 14,000.
 const BITS_EACH_OF_FEW: usize = 28;
 
-/// Bits per key of a run with no older one, for a false positive rate of 1 in 180.
+/// Filter bits per key of the oldest run of a token range, for a false positive rate of 1 in 180.
 const BITS_EACH_OF_OLDEST: usize = 12;
 
 const MAGIC: [u8; 8] = *b"RONDOFIL";
@@ -41,7 +42,7 @@ struct Content {
     /// Identifies the run uniquely, even among runs with the same name.
     run: u64,
     keys: u64,
-    /// `None`: any key may be there.
+    /// The Bloom filter blocks of each slice of the ring; `None` for a slice that matches every key.
     slices: Vec<Option<Vec<Block>>>,
 }
 
@@ -92,7 +93,7 @@ impl RunFilter {
         RunFilter::decode(bytes).expect("it was just encoded")
     }
 
-    /// The bytes of its file; `None` if there is nothing to write.
+    /// The content of the filter's file; `None` if the filter is missing.
     pub(crate) fn encoded(&self) -> Option<&[u8]> {
         match self {
             RunFilter::Missing => None,
@@ -137,7 +138,7 @@ impl RunFilter {
         }
     }
 
-    /// The blocks of a slice; `None`: any key may be there.
+    /// The Bloom filter blocks of a slice of the ring; `None` if the slice has no filter and matches every key.
     fn blocks(&self, slice: usize) -> Option<&[ArchivedBlock]> {
         self.content()?.slices[slice].as_ref().map(|blocks| &blocks[..])
     }
@@ -151,12 +152,12 @@ impl RunFilter {
         matches!(self, RunFilter::Missing)
     }
 
-    /// True if any key of this slice may be there.
+    /// True if `slice` has no filter and so matches every key.
     pub(super) fn is_open(&self, slice: usize) -> bool {
         self.blocks(slice).is_none()
     }
 
-    /// False: the run certainly lacks the key. `slice`: that of its token.
+    /// True if the run may have the key; false if it definitely does not. `slice` is the ring slice of the key's token.
     pub(super) fn may_have(&self, slice: usize, hash: &Hash) -> bool {
         self.blocks(slice).is_none_or(|blocks| hash.may_be_in(blocks))
     }
@@ -174,7 +175,7 @@ impl RunFilter {
     }
 }
 
-/// Completes the head of a file whose archive has `length` bytes.
+/// Writes the archive's `length` and the checksum into the header of a filter file.
 pub(crate) fn seal(bytes: &mut [u8], length: usize) {
     bytes[16..24].copy_from_slice(&(length as u64).to_le_bytes());
     let sum = sum(bytes);
@@ -189,13 +190,13 @@ fn sum(bytes: &[u8]) -> u64 {
     sum.digest()
 }
 
-/// Builds the filter of a run from its keys. Their slices must ascend.
+/// Builds the Bloom filter of a run. Keys must be added in ascending order of their ring slices.
 #[derive(Default)]
 pub(crate) struct FilterBuilder {
     /// The finished slices.
     slices: Vec<Option<Vec<Block>>>,
     keys: u64,
-    /// The keys of the slice that is being built.
+    /// The hashes of the keys in the slice that is being built.
     hashes: Vec<u64>,
     is_open: bool,
     is_small: bool,
@@ -221,7 +222,7 @@ impl FilterBuilder {
         }
     }
 
-    /// Finishes all slices before this one.
+    /// Finishes the filters of all slices before `slice`.
     fn reach(&mut self, slice: usize) {
         while self.slices.len() < slice {
             // Estimate the size of the run from this slice: its key count is known only at the end.

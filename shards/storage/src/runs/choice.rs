@@ -9,7 +9,7 @@ use super::usage::Weight;
 use crate::limits::RunLimits;
 use std::collections::BTreeSet;
 
-/// The most runs of one column in a merge: each has two read buffers.
+/// The most input runs of a merge that may overlap at one token: each needs two read buffers.
 const INPUTS_MAX: usize = 64;
 /// Bytes that a run must free on a full disk to be worth rewriting.
 const GAIN_MIN_BYTES: u64 = 64 << 10;
@@ -19,30 +19,30 @@ const LIVE_MOVED_MAX: u64 = 256;
 /// A token range in which a run is live.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Segment {
-    /// The positions of the run, and the token range.
+    /// The run's position range (its age), and the token range in which the run is live.
     pub(super) area: Area,
     /// The index of the run, passed to the `weigh` function.
     pub(super) run: usize,
-    /// A merge has taken other tokens of the run.
+    /// True if a merge has already replaced other token ranges of the run.
     pub(super) is_remainder: bool,
-    /// There is no memory for the filter of the run.
+    /// True if the run's filter is not loaded for lack of memory.
     pub(super) lacks_filter: bool,
-    /// The file is plain though new ones are encrypted.
+    /// True if the run's file is unencrypted although new files are encrypted.
     pub(super) awaits_encryption: bool,
 }
 
-/// Why a merge is due, the most urgent first.
+/// The reason why a merge is due. Variants are ordered most urgent first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum Reason {
-    /// The area has no live data.
+    /// The input runs hold no live data in the merged range.
     Spent,
-    /// Many runs of similar size, or much replaced or expired data.
+    /// The range has many runs of similar size, or much superseded or expired data.
     Tier,
     /// The range has too many runs, though not of similar size.
     Crowded,
     /// The disk is full, and the merge frees space.
     FullDisk,
-    /// Runs without a filter cost each get a read.
+    /// Some runs have no filter in memory, which costs every get an extra read.
     Memory,
     Encryption,
 }
@@ -59,14 +59,15 @@ struct Layer {
     first: u32,
     last: u32,
     weight: Weight,
-    /// The most runs of this layer in one column.
+    /// The most runs of this layer that overlap at one token.
     depth: usize,
-    /// The layer's only segment, if that covers exactly the range in question. Only such a layer can be the newest
-    /// input of a merge.
+    /// The layer's only segment, if it covers exactly the token range being examined. Only such a layer can be the
+    /// newest input of a merge.
     own: Option<Segment>,
 }
 
-/// The merges that are due, the most urgent first. `weigh` returns the weight of a run within some tokens.
+/// Returns the merges that are due, most urgent first. `weigh` returns the live and dead bytes of a run in a token
+/// range.
 pub(super) fn due_merges(
     segments: &[Segment],
     weigh: impl Fn(usize, Tokens) -> Weight,
@@ -108,7 +109,7 @@ pub(super) fn due_merges(
     merges
 }
 
-/// Orders merges with the same reason.
+/// The sort key for merges with the same reason: the lowest cost runs first.
 fn cost(Merge { area, weight, reason }: &Merge) -> u64 {
     match reason {
         // The lowest tier first: checkpoints add to it all the time.
@@ -120,7 +121,7 @@ fn cost(Merge { area, weight, reason }: &Merge) -> u64 {
     }
 }
 
-/// The layers of a range, the oldest first.
+/// Groups the runs that overlap `tokens` into layers of overlapping positions, oldest first.
 fn layers_of(segments: &[Segment], tokens: Tokens, weigh: impl Fn(usize, Tokens) -> Weight) -> Vec<Layer> {
     let mut within: Vec<&Segment> =
         segments.iter().filter(|segment| segment.area.tokens.and(tokens).is_some()).collect();
@@ -165,8 +166,8 @@ fn similar<'a>(stack: &'a [Layer], is_remainder: bool, limits: &RunLimits) -> Op
     window
 }
 
-/// The layers at the top of `stack` that are at least a quarter dead, if one of them is half dead or a third of the
-/// whole stack is.
+/// Selects the newest layers of `stack` that are at least 25 % garbage, if one of them is half garbage or about a third
+/// of the whole stack is.
 fn spent(stack: &[Layer], tokens: Tokens) -> Option<&[Layer]> {
     let is_dead = |Weight { live, dead }: Weight, percent: u64| (live + dead) * percent <= dead * 100;
     let mut depth = 0;

@@ -1,4 +1,5 @@
-//! Compaction, one step at a time. A step does the most urgent merge up to the end of one piece; no state outlives it.
+//! Compaction, one step at a time. A step writes one output run (*piece*) of the most urgent merge, and keeps no state
+//! afterwards.
 //!
 //! ```text
 //! free what readers have left ─► filters and fences ─► counts of replaced records ─► choose ─► one piece ─► place it
@@ -18,10 +19,10 @@ use std::io;
 /// The outcome of a step of compaction.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Compacted {
-    /// A piece was written. More may be due.
+    /// One output run was written. More compaction may be due.
     Piece,
     Idle,
-    /// Nothing is due, but readers still use replaced data whose space can be freed when they finish.
+    /// No merge can run now, but readers still use replaced runs whose space can be freed when they finish.
     AwaitsReaders,
     /// A merge is due, and there is no space for it.
     NoRoom,
@@ -99,7 +100,7 @@ fn segments_of<D: RunDisk>(run_set: &RunSet<D>) -> Vec<Segment> {
     segments
 }
 
-/// Estimates the size of the output: its records, and as much summary for each byte of them as the inputs have.
+/// Estimates the output size of a merge: its live records, plus summary bytes in the same proportion as in the inputs.
 fn output_bytes<D: RunDisk>(run_set: &RunSet<D>, merge: &Merge) -> u64 {
     let footers = || run_set.within(merge.area).map(|part| *part.run.footer());
     let (all, records): (u64, u64) =

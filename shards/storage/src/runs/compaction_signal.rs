@@ -10,14 +10,15 @@ use std::time::Instant;
 
 /// How long compaction works between two pauses.
 const WORK_INTERVAL: Duration = Duration::from_millis(2);
-/// Smaller pieces are ignored when measuring the speed of compaction.
+/// The smallest merge output, in bytes, that counts when the speed of compaction is measured.
 const MEASURED_BYTES_MIN: u64 = 8 << 20;
 
 #[derive(Debug)]
 pub(crate) struct CompactionSignal {
     state: Mutex<State>,
     changed: Condvar,
-    /// Set by each get that reads from the disk. `None`: the work has no thread of its own, and never waits.
+    /// A flag set by each get that reads from the disk. `None` if compaction has no thread of its own, and so never
+    /// pauses.
     was_read: Option<Arc<AtomicBool>>,
 }
 
@@ -36,19 +37,19 @@ impl CompactionSignal {
         CompactionSignal { state: Mutex::default(), changed: Condvar::new(), was_read }
     }
 
-    /// Signals that there may be work.
+    /// Wakes the compaction thread to check for work.
     pub(super) fn wake(&self) {
         lock(&self.state).is_due = true;
         self.changed.notify_all();
     }
 
-    /// Ends the background work.
+    /// Tells the compaction thread to exit.
     pub(super) fn stop(&self) {
         lock(&self.state).is_stopping = true;
         self.changed.notify_all();
     }
 
-    /// Waits for work, at most for `timeout`. Returns false once the work has to end.
+    /// Blocks the compaction thread until there is work or `timeout` expires. Returns false if the thread must exit.
     pub(super) fn wait(&self, timeout: Option<Duration>) -> bool {
         let mut state = lock(&self.state);
         (state.is_working, state.pressure) = (false, 0.0);
@@ -64,7 +65,7 @@ impl CompactionSignal {
         !state.is_stopping
     }
 
-    /// Waits until there is no work left.
+    /// Blocks until compaction has no work left.
     pub(super) fn settle(&self) {
         let is_busy = |state: &mut State| state.is_due || state.is_working;
         drop(self.changed.wait_while(lock(&self.state), is_busy).unwrap_or_else(PoisonError::into_inner));
@@ -97,7 +98,7 @@ impl CompactionSignal {
         delay
     }
 
-    /// Call at each small step of compaction. Sleeps when a pause is due.
+    /// Throttles compaction: sleeps if a pause is due. Call it after each small unit of work.
     ///
     /// # Errors
     /// `Interrupted`: the work has to end.

@@ -15,7 +15,8 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-/// The live runs, each with the token ranges in which it is live. Of the runs of one token the older one comes first.
+/// Lists the live runs, each with the token ranges in which it is live. Runs that share a token are ordered oldest
+/// first.
 pub(crate) fn standing<D: RunDisk>(disk: &D) -> io::Result<Vec<(RunName, Vec<Tokens>)>> {
     Ok(counting(run_ready(disk.list(""))?.iter().filter_map(|name| RunName::parse(name)).collect(), &[]))
 }
@@ -26,8 +27,8 @@ fn counting(mut names: Vec<RunName>, lost: &[RunName]) -> Vec<(RunName, Vec<Toke
     names.into_iter().zip(live).filter(|(_, live)| !live.is_empty()).collect()
 }
 
-/// Opens a consistent set of runs while another process or thread changes the directory. While they are open they stay
-/// readable, and no holes are punched into them.
+/// Opens a consistent snapshot of the runs, even while another process or thread changes the directory. The open runs
+/// stay readable, and no holes are punched into them.
 pub(crate) fn look(disk: &StdDisk) -> io::Result<Vec<Source<StdDisk>>> {
     let (mut open, mut names) = (BTreeMap::new(), standing(disk)?);
     loop {

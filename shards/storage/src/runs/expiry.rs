@@ -1,7 +1,8 @@
 //! Histogram of the purgeable bytes of a run by purge time. It keeps a few long-lived values from hiding many expired
 //! ones.
 
-/// Buckets of a histogram. Each has about the same number of bytes, so at most this fraction of them is noticed late.
+/// The most buckets of a histogram. Each holds about the same number of bytes, so at most 1/64 of the purgeable bytes
+/// is noticed late.
 pub(super) const BUCKETS_MAX: usize = 64;
 
 /// Cumulative totals of the objects and bytes that may be purged once the horizon reaches `at`.
@@ -31,7 +32,7 @@ impl Expiry {
         Expiry(buckets)
     }
 
-    /// A lower bound of what may be purged at this horizon.
+    /// A lower bound for the objects and bytes that may be purged at `horizon`.
     pub(super) fn due(&self, horizon: u64) -> Bucket {
         self.0.iter().take_while(|bucket| bucket.at <= horizon).last().copied().unwrap_or_default()
     }

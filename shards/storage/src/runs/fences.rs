@@ -11,30 +11,31 @@ use super::name::Tokens;
 use super::record::Spot;
 
 const PAGE: u64 = PAGE_BYTES as u64;
-/// Size of a fence, in memory and in a file.
+/// The size of a fence (a sparse index entry), in memory and in a file.
 pub(super) const FENCE_BYTES: usize = size_of::<Fence>();
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Fence {
-    /// All records before `offset` have a lower key, and all others have at least this one.
+    /// A 32-bit prefix of a token, relative to the run's range. Records before `offset` have a lower prefix, all others
+    /// at least this one.
     pub(super) key: u32,
     pub(super) offset: u32,
 }
 
-/// The fences of one run. Clones share their memory.
+/// The sparse index of one run; its entries are called fences. Clones share their memory.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Fences {
-    /// The run has no record outside these tokens.
+    /// A token range that contains all records of the run.
     pub(super) tokens: Tokens,
-    /// The offset behind the last record.
+    /// The file offset just after the run's last record.
     pub(super) end: u64,
-    /// Ascending; the first one has the key 0. None if the run is empty.
+    /// The index entries, sorted by key; the first has key 0. Empty if the run is empty.
     pub(super) fences: Arc<[Fence]>,
-    /// How often every second fence was removed.
+    /// The number of times the index was halved, by dropping every second fence, to save memory.
     pub(super) thinning: u8,
 }
 
-/// The 32 bits that tell the tokens of a range apart.
+/// The fence key of `token`: the top 32 significant bits of its offset within the range `tokens`.
 fn key_of(tokens: Tokens, token: u128) -> u32 {
     let shift = (u128::BITS - (tokens.to - tokens.from).leading_zeros()).saturating_sub(u32::BITS);
     ((token - tokens.from) >> shift) as u32
@@ -64,7 +65,8 @@ fn first_above(fences: &[Fence], key: u32) -> usize {
 }
 
 impl Fences {
-    /// The bytes that contain the records with this token, from the start of a record to the end of one. `None`: there is no such record.
+    /// The byte range of the run to read for `token`, aligned to record boundaries. `None` if the run has no record
+    /// with this token.
     pub(crate) fn window(&self, token: u128) -> Option<Range<u64>> {
         let key = self.tokens.contains(token).then(|| key_of(self.tokens, token))?;
         let next = first_above(&self.fences, key);
@@ -76,7 +78,7 @@ impl Fences {
         size_of_val(&*self.fences)
     }
 
-    /// The same fences with a higher `thinning`.
+    /// Returns a copy of the index that is halved `thinning` times in total.
     pub(super) fn thinned(&self, thinning: u8) -> Fences {
         if thinning == self.thinning {
             return self.clone();
@@ -90,12 +92,12 @@ impl Fences {
 pub(super) struct FenceBuilder {
     tokens: Tokens,
     fences: Vec<Fence>,
-    /// The key and the end of the last record; `None` if that record is unknown.
+    /// The fence key and the end offset of the previous record; `None` if that record is unknown.
     previous: Option<(u32, u64)>,
 }
 
 impl FenceBuilder {
-    /// `tokens`: the run has no record outside them.
+    /// Creates a builder for a run whose records are all within `tokens`.
     pub(super) fn new(tokens: Tokens) -> FenceBuilder {
         FenceBuilder { tokens, fences: Vec::new(), previous: None }
     }
@@ -114,7 +116,7 @@ impl FenceBuilder {
         self.previous = Some((key, spot.offset + u64::from(spot.bytes)));
     }
 
-    /// Some records follow whose entries are unknown. They become a part of the current window.
+    /// Skips records whose summary entries are unknown. The previous fence then covers them.
     pub(super) fn skip(&mut self) {
         self.last();
         self.previous = None;
@@ -127,7 +129,7 @@ impl FenceBuilder {
         self.fences[self.fences.len() - 1]
     }
 
-    /// `summary_at`: the offset of the run's summary.
+    /// Completes the sparse index. `summary_at` is the file offset of the run's summary.
     pub(super) fn finish(self, summary_at: u64) -> Fences {
         let end = self.previous.map_or(summary_at, |(_, end)| end);
         Fences { tokens: self.tokens, end, fences: self.fences.into(), thinning: 0 }

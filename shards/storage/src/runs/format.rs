@@ -17,13 +17,13 @@ use xxhash_rust::xxh3::Xxh3;
 const MAGIC: [u8; 8] = *b"RONDORUN";
 const VERSION: u16 = 1;
 pub(super) const FOOTER_BYTES: usize = 80;
-/// Size of a row of the directory.
+/// The size of one row of a run's directory, in bytes.
 const STRETCH_BYTES: usize = 40;
 
-/// The header data of a run, with the offsets of its parts.
+/// The footer of a run file: its metadata and the offsets of its sections.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Footer {
-    /// The store's last record before (`since`) and after (`upto`) this run was added.
+    /// The store's last LSN before (`since`) and after (`upto`) this run was added.
     pub(crate) since: Lsn,
     pub(crate) upto: Lsn,
     /// Offsets of the summary and the directory.
@@ -89,14 +89,15 @@ impl Footer {
     }
 }
 
-/// A row of the directory. All keys with the same token are in one stretch.
+/// A row of a run's directory, which locates one *stretch*: a block of consecutive keys. All keys with the same token
+/// are in one stretch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Stretch {
     pub(crate) token: u128,
-    /// Size and checksum of its entries.
+    /// The size and checksum of the stretch's summary entries.
     pub(super) summary_bytes: u32,
     pub(super) summary_crc: u32,
-    /// Offsets of its records and its entries.
+    /// The file offsets of the stretch's records and of its summary entries.
     pub(super) records_at: u64,
     pub(super) summary_at: u64,
 }
@@ -136,7 +137,7 @@ pub(super) fn encode_directory(stretches: &[Stretch]) -> Vec<u8> {
     stretches.iter().flat_map(Stretch::encode).collect()
 }
 
-/// `None` if the rows do not match `footer`.
+/// Decodes the directory of a run; `None` if its length or checksum does not match `footer`.
 pub(super) fn decode_directory(footer: &Footer, bytes: &[u8]) -> Option<Vec<Stretch>> {
     let is_it = bytes.len() == footer.directory_bytes() && rondo_checksum::crc32c(bytes) == footer.directory_crc;
     is_it.then(|| bytes.chunks(STRETCH_BYTES).map(Stretch::decode).collect())
@@ -149,7 +150,8 @@ pub(super) fn write_entry(summary: &mut Vec<u8>, key: &[u8], entry: &Entry) {
     entry.append_to(summary);
 }
 
-/// The first entry of a summary, and the offset of the next one; `None` at its end.
+/// Decodes the first entry of a summary. Returns its key, the entry and the offset of the next one; `None` at the end
+/// of the summary.
 pub(super) fn read_entry(summary: &[u8]) -> Option<(&[u8], Entry, usize)> {
     let key_end = 2 + usize::from(u16_at(summary.get(..2)?, 0));
     let (entry, bytes) = Entry::decode(summary.get(key_end..)?)?;

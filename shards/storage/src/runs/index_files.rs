@@ -11,7 +11,7 @@ use crate::filter::{FilterBuilder, RunFilter};
 use crate::planted::{Planted, is_planted};
 use rkyv::util::AlignedVec;
 
-/// File name prefixes, which replace that of the run.
+/// The name prefix of filter files. Like that of outline files, it replaces `run-` in the name of the run.
 const FILTER: &str = "filter-";
 const OUTLINE: &str = "outline-";
 
@@ -19,7 +19,7 @@ fn name_of(prefix: &str, run: &RunName) -> String {
     run.to_string().replacen(PREFIX, prefix, 1)
 }
 
-/// The names of both files of a run.
+/// The names of a run's filter file and outline file.
 pub(crate) fn index_files(run: &RunName) -> [String; 2] {
     [FILTER, OUTLINE].map(|prefix| name_of(prefix, run))
 }
@@ -30,7 +30,7 @@ pub(super) fn run_of_index_file(name: &str) -> Option<RunName> {
     RunName::parse(&format!("{PREFIX}{rest}"))
 }
 
-/// Reads the filter of a run; `None` if there is no good one.
+/// Reads the filter file of a run; `None` if it is missing, damaged or belongs to another run.
 pub(super) fn read_filter<D: RunDisk>(disk: &D, run: &Run<D>) -> Option<RunFilter> {
     if run.stretches().is_empty() {
         return Some(FilterBuilder::default().finish(run.identity));
@@ -39,7 +39,8 @@ pub(super) fn read_filter<D: RunDisk>(disk: &D, run: &Run<D>) -> Option<RunFilte
     read(disk, &name_of(FILTER, &run.name), RunFilter::decode, is_its)
 }
 
-/// Reads the outline of a run; `None` if there is no good one.
+/// Reads the outline file (sparse index and purge times) of a run; `None` if it is missing, damaged or belongs to
+/// another run.
 pub(super) fn read_outline<D: RunDisk>(disk: &D, run: &Run<D>) -> Option<Outline> {
     if run.stretches().is_empty() {
         return Some(OutlineBuilder::new(run.name.area.tokens).finish(run.identity, run.footer().summary_at));

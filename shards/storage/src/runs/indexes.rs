@@ -63,7 +63,8 @@ impl<D: RunDisk> StoreState<D> {
         }
     }
 
-    /// Loads the wanted index of a run. The returned flag is true if it had to be rebuilt from the summary.
+    /// Loads the filter and fences of a run as far as `wanted` requires. The returned flag is true if they had to be
+    /// rebuilt from the run's summary.
     fn load_index(&self, part: &Part<D>, wanted: Residency, may_build: bool) -> io::Result<(RunIndex, bool)> {
         let (run, RunIndex { filter, fences, .. }) = (&*part.run, part.index.clone());
         let mut filter = match wanted.has_filter {

@@ -33,14 +33,15 @@ use super::name::{Area, RunName, Tokens};
 
 #[derive(Debug)]
 pub(crate) struct Layout {
-    /// The first token of each column; the first one is 0.
+    /// The first token of each column, starting with 0. A column is a token range in which the same runs are live.
     starts: Box<[u128]>,
-    /// For each column the indexes of its runs, the oldest first.
+    /// For each column (token range), the indexes of its live runs, oldest first.
     stacks: Box<[Vec<u32>]>,
 }
 
 impl Layout {
-    /// Computes the layout. `lost`: runs whose files are missing. They still replace older runs, and leave gaps.
+    /// Computes which runs are live for which tokens. `lost` lists runs whose files are missing; they still supersede
+    /// older runs, and leave gaps.
     pub(crate) fn of(names: &[RunName], lost: &[RunName]) -> Layout {
         let all: Vec<&RunName> = names.iter().chain(lost).collect();
         let borders = all.iter().flat_map(|name| [name.area.tokens.from, name.area.tokens.to.wrapping_add(1)]);

@@ -14,7 +14,7 @@ use std::io;
 
 pub(super) struct Lookup<'a, D: RunDisk> {
     run_set: &'a RunSet<D>,
-    /// The positions in those runs that were read and reach up to the last key.
+    /// A cursor for each run that has been searched and whose token range extends to the last key looked up.
     cursors: Vec<Cursor>,
 }
 
@@ -22,16 +22,16 @@ pub(super) struct Lookup<'a, D: RunDisk> {
 struct Cursor {
     /// The index of the run in its set.
     run: usize,
-    /// The stretch that is loaded; `None` before the first one.
+    /// The index of the loaded block (stretch) of the summary; `None` before the first read.
     stretch: Option<usize>,
     summary: Bytes,
-    /// Where the next entry begins.
+    /// The offset of the next entry in `summary`.
     at: usize,
     buffer: ReadAhead,
 }
 
 impl Cursor {
-    /// The entry of `key`. Leaves the cursor there.
+    /// Advances the cursor to `key`, and returns the key's entry if the run has one.
     fn find<D: RunDisk>(&mut self, run: &Run<D>, key: &[u8]) -> io::Result<Option<Entry>> {
         let Some(stretch) = run.stretch_of(token_at(key)) else { return Ok(None) };
         if self.stretch != Some(stretch) {
@@ -52,7 +52,7 @@ impl<'a, D: RunDisk> Lookup<'a, D> {
         Lookup { run_set, cursors: Vec::new() }
     }
 
-    /// The newest entry of a key among the runs whose areas `is_wanted` accepts, and its run.
+    /// Finds the newest entry of `key` in the runs whose areas `is_wanted` accepts. Returns the entry with its run.
     pub(super) fn find(
         &mut self,
         key: &[u8],

@@ -1,4 +1,4 @@
-//! Writes one piece of a merge: the live records of an area in ring order, up to a cut.
+//! Writes one output run (*piece*) of a merge: the live records of the input runs in ring order, up to a split token.
 
 use super::RunDisk;
 use super::choice::{Merge, Reason};
@@ -17,17 +17,17 @@ use std::io;
 /// Temporary name of the run that a merge writes.
 const NEW_MERGE: &str = "new-merge";
 
-/// Decides where a piece ends. It prefers round tokens, such as the borders of virtual nodes: later merges then cut at
-/// the same places.
+/// Chooses the token at which an output run of a merge ends. Prefers round tokens, such as the borders of virtual
+/// nodes, so that later merges split at the same tokens.
 struct Cut {
     tokens: Tokens,
-    /// A round end was chosen, because the piece is half full.
+    /// True once the end token is planned: a round one is chosen when the output run is half full.
     is_planned: bool,
 }
 
 impl Cut {
-    /// True if the piece ends before `token`. `last`: its last token so far. `fill`: how full it would be with the next
-    /// record.
+    /// True if the output run must end before `token`. `last` is the run's last token so far, and `fill` its fill ratio
+    /// with the next record.
     fn is_before(&mut self, token: u128, last: Option<u128>, fill: f64) -> bool {
         let Some(last) = last.filter(|last| *last < token) else { return false };
         if 1.0 < fill && token <= self.tokens.to {
@@ -112,7 +112,8 @@ pub(super) fn copy_record<D: RunDisk>(
     }
 }
 
-/// The store's last record without and with the runs of an area: `since` and `upto` of the merged run.
+/// The LSN range (`since`, `upto`) for the run that replaces the runs in `area`: the store's last LSN before and after
+/// they were added.
 pub(super) fn records_of<D: RunDisk>(run_set: &RunSet<D>, area: Area) -> (Lsn, Lsn) {
     let oldest = run_set.within(area).filter(|part| part.run.name.area.first == area.first);
     let since = oldest.map(|part| part.run.footer().since).max().unwrap_or_default();

@@ -39,14 +39,14 @@ pub(crate) struct Newest {
     pub(crate) token: u128,
     pub(crate) key: Bytes,
     pub(crate) entry: Entry,
-    /// The index of its source.
+    /// The index of the merge input that the entry comes from.
     source: usize,
 }
 
-/// The buffers of one run: for its summary, and for its records.
+/// The two read-ahead buffers of one run: for its summary and for its records.
 type RunBuffers = (ReadAhead, ReadAhead);
 
-/// The read-ahead buffers of a merge, by the numbers of their runs. The next page of a scan begins with them.
+/// The read-ahead buffers of a merge, keyed by run number. The next page of a scan reuses them.
 #[derive(Debug, Default)]
 pub(super) struct Buffers(BTreeMap<u32, RunBuffers>);
 
@@ -59,7 +59,7 @@ impl Buffers {
 /// The read position in one run.
 struct Reader<D: RunDisk> {
     run: Arc<Run<D>>,
-    /// The ranges that are not finished, the next one last.
+    /// The token ranges still to read, in reverse order.
     ranges: Vec<Tokens>,
     /// The stretches of the next range that are not loaded yet.
     stretches: Range<usize>,
@@ -68,16 +68,17 @@ struct Reader<D: RunDisk> {
     buffers: RunBuffers,
 }
 
-/// The next entry of a reader. The heap returns the lowest key first, and of equal keys the newest.
+/// An element of the merge heap: a reader's next entry. The heap yields the lowest key first, and the newest entry
+/// among equal keys.
 type Head = (Reverse<(u128, Bytes)>, usize, Entry);
 
 pub(crate) struct Merged<D: RunDisk> {
     readers: Vec<Reader<D>>,
-    /// The readers that have not started, with their first tokens, the next one last. Starting them lazily means that
-    /// only the runs of one column take memory.
+    /// The readers that have not started, as first token and index, in reverse order. Starting them lazily means that
+    /// only runs that overlap the current token take memory.
     waiting: Vec<(u128, usize)>,
     heads: BinaryHeap<Head>,
-    /// Readers that have ended. Their buffers are freed when the caller has read its record.
+    /// The indexes of exhausted readers. Their buffers are freed after the caller has read the current record.
     ended: Vec<usize>,
     /// Ranges in which neither entries nor records can be read: some keys are missing.
     pub(crate) gaps: Vec<Wound>,
@@ -132,7 +133,7 @@ impl<D: RunDisk> Merged<D> {
         Ok(Some(Newest { token, key, entry, source }))
     }
 
-    /// Adds the next entry of a reader to the heads.
+    /// Pushes the next entry of reader `index` onto the merge heap.
     fn advance(&mut self, index: usize) -> io::Result<()> {
         let reader = &mut self.readers[index];
         while let Some(&range) = reader.ranges.last() {

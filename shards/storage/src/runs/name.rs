@@ -47,17 +47,17 @@ impl Tokens {
     }
 }
 
-/// A range of positions for a range of tokens.
+/// The extent of a run or merge: a range of positions (checkpoints in order of age) and a range of tokens.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct Area {
-    /// The first position of a store is 1.
+    /// The oldest position covered. Positions order runs by age, and start at 1.
     pub(crate) first: u32,
     pub(crate) last: u32,
     pub(crate) tokens: Tokens,
 }
 
 impl Area {
-    /// One position for the whole ring.
+    /// The area of a checkpoint's run: a single position over the whole ring.
     pub(crate) fn at(position: u32) -> Area {
         Area { first: position, last: position, tokens: Tokens::ALL }
     }
@@ -66,9 +66,11 @@ impl Area {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct RunName {
     pub(crate) area: Area,
-    /// Unique in a store. Where the areas of two runs overlap, the one with the higher number wins.
+    /// The run's sequence number, unique in its store. Where the areas of two runs overlap, the one with the higher
+    /// number wins.
     pub(crate) number: u32,
-    /// Set if only some virtual nodes are valid, because the run was written for another number of shards.
+    /// The part of the run that belongs to this shard, if the run was written for another shard count; otherwise
+    /// `None`.
     pub(crate) shared: Option<Shared>,
 }
 
@@ -76,8 +78,8 @@ pub(crate) struct RunName {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Shared {
     pub(crate) share: Share,
-    /// The store had all records up to this one when it received the run. Replaces the footer's value, which refers to
-    /// the original set of runs.
+    /// The store's last LSN when it received the shared run. Replaces the footer's value, which refers to the original
+    /// set of runs.
     pub(crate) upto: Lsn,
 }
 

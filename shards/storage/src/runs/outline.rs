@@ -18,7 +18,7 @@ const BUCKET_BYTES: usize = 24;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Outline {
-    /// The identity of its run.
+    /// The identity hash of the run that this outline belongs to.
     pub(super) run: u64,
     pub(super) fences: Fences,
     pub(super) expiry: Expiry,

@@ -12,16 +12,16 @@ use super::usage::Weight;
 use crate::limits::RunLimits;
 use core::time::Duration;
 
-/// The pressure at which compaction stops pausing.
+/// The compaction pressure (backlog, from 0 to 2) at which compaction stops pausing.
 pub(super) const FULL_SPEED: f64 = 1.0;
 /// At the highest pressure, compaction writes this many bytes for each byte of a checkpoint: more than it needs to keep
 /// up.
 const MERGED_BYTES_EACH: f64 = 8.0;
-/// The longest wait of one checkpoint.
+/// The longest delay that compaction backpressure imposes on one checkpoint.
 const CHECKPOINT_DELAY_MAX: Duration = Duration::from_secs(5);
 
-/// How far compaction is behind, from 0 to 2. `depth`: the most runs that may hold one key. `weight`: that of the whole
-/// store.
+/// How far compaction is behind, from 0 to 2. `depth` is the most runs that may hold one key; `weight` has the live and
+/// dead bytes of the whole store.
 pub(super) fn pressure(depth: usize, weight: Weight, limits: &RunLimits) -> f64 {
     let by_runs = (depth as f64 / limits.runs_merged as f64 - 1.5) / 1.75;
     // Full speed when half of a large store is dead, the highest pressure at two thirds.

@@ -18,7 +18,7 @@ use std::sync::Mutex;
 pub(super) struct PageBuffers(Mutex<VecDeque<(u128, Buffers)>>);
 
 impl PageBuffers {
-    /// Takes the buffers that end closest before `token`.
+    /// Takes the saved read-ahead buffers of the scan page that ended closest before `token`.
     fn take(&self, token: u128) -> Buffers {
         let mut kept = lock(&self.0);
         let closest = (0..kept.len()).filter(|at| kept[*at].0 <= token).max_by_key(|at| kept[*at].0);
@@ -38,7 +38,7 @@ impl PageBuffers {
 }
 
 impl<D: RunDisk> StoreState<D> {
-    /// Calls `read` with a merge of the runs that may have records after `since`. It returns the token at which the
+    /// Calls `read` with a merge of the runs that may have records after `since`. `read` returns the token at which the
     /// next page begins.
     fn read_page(
         &self,

@@ -4,7 +4,7 @@ use crate::disk::{DiskFile, run_ready};
 use bytes::Bytes;
 use std::io;
 
-/// Size of the first read ahead, in bytes. Each further one doubles it.
+/// The initial read-ahead size, in bytes. It doubles with each further sequential read.
 const AHEAD_BYTES_MIN: usize = 16 << 10;
 /// A reader that skips fewer bytes than this still counts as sequential: a second read would cost more.
 const SKIP_BYTES_MAX: u64 = 32 << 10;
@@ -13,7 +13,7 @@ const SKIP_BYTES_MAX: u64 = 32 << 10;
 pub(crate) struct ReadAhead {
     /// The most bytes to read ahead; 0: exact reads only.
     bytes_max: usize,
-    /// The offset of `bytes`.
+    /// The file offset of the buffered `bytes`.
     at: u64,
     bytes: Bytes,
 }

@@ -11,7 +11,7 @@ use crate::record::Lsn;
 use bytes::Bytes;
 use std::io;
 
-/// Size of a record before its key.
+/// The size of a record's header, which precedes its key.
 const HEAD_BYTES: usize = 20;
 /// Size of the token, with which every stored key begins.
 const TOKEN_BYTES: usize = 16;
@@ -21,10 +21,10 @@ const KEY_BYTES_MAX: usize = TOKEN_BYTES + ROUTED_BYTES_MAX;
 const RECORD_BYTES_MAX: usize = HEAD_BYTES + KEY_BYTES_MAX + OBJECT_BYTES_MAX;
 /// Size of an encoded `Spot`.
 const SPOT_BYTES: usize = 13;
-/// Size of an entry, and of one whose object may be purged.
+/// The size of a summary entry without a purge time. The next constant is the size with one.
 const ENTRY_BYTES: usize = SPOT_BYTES + 16;
 const MORTAL_ENTRY_BYTES: usize = ENTRY_BYTES + 8;
-/// Flag in the kind of an entry whose object may be purged.
+/// The flag in an entry's kind byte that marks an entry with a purge time.
 const MORTAL: u8 = 0x80;
 
 const _: () = assert!(KEY_BYTES_MAX <= u16::MAX as usize);
@@ -53,7 +53,7 @@ pub(crate) struct Spot {
     pub(crate) offset: u64,
 }
 
-/// The description of a record in the summaries.
+/// An entry of a run's summary (key index): the location and metadata of one record.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct Entry {
     pub(crate) spot: Spot,
@@ -185,7 +185,8 @@ pub(crate) fn length_of(bytes: &[u8]) -> io::Result<usize> {
     Err(damaged(format!("a record with a key of {key_bytes} bytes and an object of {object_bytes}")))
 }
 
-/// The stored key of a record that has the length which [`length_of`] returns. It is not verified.
+/// The stored key of a record, without verifying the checksum. `record` must have the length that [`length_of`]
+/// returns.
 pub(crate) fn key_of(record: &[u8]) -> &[u8] {
     &record[HEAD_BYTES..HEAD_BYTES + usize::from(u16_at(record, 18))]
 }

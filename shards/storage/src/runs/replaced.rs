@@ -22,7 +22,7 @@ const SAMPLE_RECORDS: u64 = 512;
 /// The usual size of an entry in a summary, in bytes.
 const ENTRY_BYTES: u64 = 72;
 
-/// The bytes of the replaced records of each run, by its name.
+/// The bytes of superseded records in each run, keyed by run name.
 pub(super) type Replaced = BTreeMap<String, u64>;
 
 /// Reads the saved counts; empty if the file is missing or damaged.
@@ -35,7 +35,7 @@ pub(super) fn read_replaced<D: RunDisk>(disk: &D) -> Replaced {
 }
 
 impl<D: RunDisk> StoreState<D> {
-    /// Brings the usage of all runs of a set up to date.
+    /// Updates the estimates of live and superseded bytes for all runs in `run_set`.
     pub(super) fn count_replaced(&self, run_set: &RunSet<D>) -> io::Result<()> {
         run_set.parts.iter().try_for_each(|part| part.run.measure(&part.live))?;
         for part in run_set.parts.iter().filter(|part| !part.run.usage().is_counted) {
@@ -77,8 +77,8 @@ impl<D: RunDisk> StoreState<D> {
         Ok(())
     }
 
-    /// Writes the counts for the next start. If that fails, the next start counts again. The file keeps the names of
-    /// lost runs until they are replaced.
+    /// Saves each run's count of superseded bytes for the next start. If that fails, the next start counts again. The
+    /// file keeps the names of lost runs until they are replaced.
     pub(super) fn write_replaced(&self) {
         let mut written = lock(&self.replaced);
         let run_set = self.run_set();

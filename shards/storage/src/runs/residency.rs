@@ -17,7 +17,7 @@ const THINNING_MAX: u8 = 4;
 pub(super) struct IndexNeed {
     pub(super) filter: usize,
     pub(super) fences: usize,
-    /// No run is older for its tokens.
+    /// True if the run is the oldest one for its token range.
     pub(super) is_oldest: bool,
 }
 
@@ -36,7 +36,8 @@ impl Residency {
     }
 }
 
-/// Fits the runs, which are ordered by age, into `bytes_max` bytes.
+/// Plans which filters and fences of each run stay in memory, within `bytes_max` bytes. `needs` is ordered by the age
+/// of the runs.
 pub(super) fn fit(needs: &[IndexNeed], bytes_max: usize) -> Vec<Residency> {
     let mut plan = vec![Residency { has_filter: true, thinning: Some(0) }; needs.len()];
     let mut bytes: usize = needs.iter().map(|need| need.filter + need.fences).sum();

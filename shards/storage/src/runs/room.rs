@@ -10,18 +10,21 @@ use crate::limits::{PAGE_BYTES, RunLimits};
 /// Bytes that a merge leaves free while the disk accepts puts, in addition to the size of its output. With less, a node
 /// refuses puts.
 const MERGE_FREE_BYTES: u64 = 256 << 20;
-/// On a small disk that margin is the disk size divided by this, as for the node's own limit.
+/// On a small disk, the free space that a merge leaves is the disk size divided by this number, as for the node's own
+/// limit.
 const FREE_PART: u64 = 8;
-/// On a full disk with fewer free bytes no piece is written, because each piece has an overhead of several pages.
+/// The least free space, in bytes, at which a merge on a full disk writes a partial output run: each run has an
+/// overhead of several pages.
 const CUT_FREE_BYTES_MIN: u64 = 256 << 10;
-/// Bytes of the pages around the records of a run, the head of an encrypted file included.
+/// The fixed overhead of a run file in bytes, including the encryption header.
 const HEAD_BYTES: u64 = 8 * PAGE_BYTES as u64;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Fit {
     /// There is space for the whole output beside the inputs.
     Whole,
-    /// There is space for a piece of this many bytes, if holes can be punched into the inputs.
+    /// There is space only for a partial output of this many bytes; holes must then be punched into the inputs to
+    /// continue.
     Piece(u64),
     None,
 }

@@ -30,7 +30,7 @@ use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 /// The smallest entry of a summary, in bytes.
 const ENTRY_BYTES_MIN: u64 = 48;
 
-/// An open file with its checked footer and directory.
+/// An open run file with its verified footer and directory.
 pub(crate) struct RunContent<D: Disk> {
     pub(super) file: D::File,
     pub(super) footer: Footer,
@@ -40,14 +40,15 @@ pub(crate) struct RunContent<D: Disk> {
 
 pub(crate) struct Run<D: RunDisk> {
     pub(crate) name: RunName,
-    /// The name of its file.
+    /// The name of the run's file.
     label: String,
     file: D::File,
     footer: Footer,
     stretches: Box<[Stretch]>,
     /// See [`identity_of`].
     pub(super) identity: u64,
-    /// Memory for its whole filter and for all of its fences, in bytes: estimates, until they were loaded once.
+    /// The memory that the run's filter (this field) and its fences (the next) need, in bytes. Both are estimates until
+    /// first loaded.
     filter_bytes: AtomicUsize,
     fence_bytes: AtomicUsize,
     expiry: OnceLock<Expiry>,
@@ -119,7 +120,7 @@ impl<D: RunDisk> Run<D> {
         self.usage.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Memory for its whole filter and for all of its fences, in bytes.
+    /// The memory that the run's filter and its fences need when fully loaded, in bytes.
     pub(super) fn index_bytes(&self) -> (usize, usize) {
         (self.filter_bytes.load(Ordering::Relaxed), self.fence_bytes.load(Ordering::Relaxed))
     }
@@ -152,7 +153,7 @@ impl<D: RunDisk> Run<D> {
         }
     }
 
-    /// Reads the record at a spot and checks that it is the key's.
+    /// Reads the record at the location `spot`, and checks that it belongs to `key`.
     ///
     /// # Errors
     /// `InvalidData` if it is not; others are the disk's.
@@ -170,17 +171,17 @@ impl<D: RunDisk> Run<D> {
         Ok(entries(&summary).find(|(found, _)| *found == key).map(|(_, entry)| entry))
     }
 
-    /// The stretch that contains a token, if the run has it; `None` if the token precedes all stretches.
+    /// The index of the summary block (stretch) that may contain `token`; `None` if the token precedes all blocks.
     pub(super) fn stretch_of(&self, token: u128) -> Option<usize> {
         self.stretches.partition_point(|stretch| stretch.token <= token).checked_sub(1)
     }
 
-    /// The stretches that may contain some of these tokens.
+    /// The indexes of the summary blocks (stretches) that overlap `tokens`.
     pub(crate) fn stretches_in(&self, tokens: Tokens) -> Range<usize> {
         self.stretch_of(tokens.from).unwrap_or(0)..self.stretch_of(tokens.to).map_or(0, |last| last + 1)
     }
 
-    /// The tokens that a stretch may contain.
+    /// The token range of the summary block (stretch) with the index `at`.
     pub(crate) fn tokens_of(&self, at: usize) -> Tokens {
         let to = self.stretches.get(at + 1).map_or(self.name.area.tokens.to, |next| next.token - 1);
         Tokens { from: self.stretches[at].token, to }
@@ -206,7 +207,7 @@ impl<D: RunDisk> Run<D> {
         })
     }
 
-    /// All entries of a stretch as written, without an attempt to rebuild them.
+    /// Reads the summary block (stretch) `at` as stored, without rebuilding it if it is damaged.
     pub(crate) fn written_summary(&self, at: usize, buffer: &mut ReadAhead) -> io::Result<Bytes> {
         let stretch = &self.stretches[at];
         let bytes = stretch.summary_bytes as usize;

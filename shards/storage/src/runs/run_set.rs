@@ -1,4 +1,5 @@
-//! The runs that make up a store at one moment. A set never changes: each change makes a new one, and readers keep the one they have.
+//! An immutable snapshot of the runs of a store. Each change creates a new snapshot, and readers keep the one they
+//! have.
 
 use super::RunDisk;
 use super::fences::Fences;
@@ -13,12 +14,12 @@ use crate::record::Lsn;
 use core::sync::atomic::AtomicBool;
 use std::sync::Arc;
 
-/// What finds a key of a run without its summary.
+/// The in-memory index of a run: its Bloom filter and its sparse index (fences).
 #[derive(Clone, Debug)]
 pub(super) struct RunIndex {
     pub(super) filter: RunFilter,
     pub(super) fences: Option<Fences>,
-    /// The filter is missing for lack of memory.
+    /// True if the filter was dropped for lack of memory.
     pub(super) is_filter_dropped: bool,
 }
 
@@ -34,22 +35,22 @@ impl RunIndex {
     }
 }
 
-/// A run as a member of a set.
+/// A run in a snapshot of the store, with its live token ranges and its in-memory index.
 pub(super) struct Part<D: RunDisk> {
     pub(super) run: Arc<Run<D>>,
-    /// The tokens for which it counts, ascending; never empty.
+    /// The token ranges in which the run is live, sorted; never empty.
     pub(super) live: Vec<Tokens>,
     pub(super) index: RunIndex,
 }
 
 impl<D: RunDisk> Part<D> {
-    /// True if the run counts for some of these tokens.
+    /// True if the run is live for any token in `tokens`.
     pub(super) fn counts_in(&self, tokens: Tokens) -> bool {
         let next = self.live.get(self.live.partition_point(|live| live.to < tokens.from));
         next.is_some_and(|live| live.from <= tokens.to)
     }
 
-    /// The part of it that lies in `ranges`, which ascend.
+    /// The run as a merge input, restricted to its live tokens within `ranges`, which must be sorted.
     pub(super) fn source(&self, ranges: &[Tokens]) -> Source<D> {
         let within = |range: &Tokens| self.live.iter().filter_map(|live| live.and(*range)).collect::<Vec<_>>();
         Source { run: self.run.clone(), tokens: ranges.iter().flat_map(within).collect() }
@@ -57,18 +58,19 @@ impl<D: RunDisk> Part<D> {
 }
 
 pub(super) struct RunSet<D: RunDisk> {
-    /// Of the runs that count for one token, the older one comes first.
+    /// The live runs. Runs that share a token are ordered oldest first.
     pub(super) parts: Vec<Part<D>>,
     /// Runs whose files are missing, until empty runs take their place.
     pub(super) lost: Vec<RunName>,
-    /// Its indexes refer to `parts`.
+    /// Maps token ranges to their live runs, as indexes into `parts`.
     pub(super) layout: Arc<Layout>,
-    /// The same set, for the executor.
+    /// The filters and fences of these runs, as the executor uses them for gets.
     pub(super) view: KeyFilter,
 }
 
 impl<D: RunDisk> RunSet<D> {
-    /// The set of those among `runs` that are not replaced entirely. `generation`, `was_read`: see [`KeyFilter`].
+    /// Builds a set from `runs`, dropping runs that are fully superseded. For `generation` and `was_read` see
+    /// [`KeyFilter`].
     pub(super) fn new(
         mut runs: Vec<(Arc<Run<D>>, RunIndex)>,
         mut lost: Vec<RunName>,
@@ -109,14 +111,14 @@ impl<D: RunDisk> RunSet<D> {
         RunSet { parts, lost, layout, view }
     }
 
-    /// The set with one more run. `changes_keys`: gets find something else than in this set.
+    /// Returns a copy of the set with `run` added. `changes_keys` is true if the new run changes the results of gets.
     pub(super) fn with_run(&self, run: Arc<Run<D>>, index: RunIndex, changes_keys: bool) -> RunSet<D> {
         let runs = self.parts.iter().map(|part| (part.run.clone(), part.index.clone())).chain([(run, index)]);
         let generation = self.view.generation() + u64::from(changes_keys);
         RunSet::new(runs.collect(), self.lost.clone(), generation, self.view.was_read().clone())
     }
 
-    /// The set with other indexes for the runs with these numbers.
+    /// Returns a copy of the set with new in-memory indexes for the runs in `changed`, identified by run number.
     pub(super) fn with_indexes(&self, changed: Vec<(u32, RunIndex)>) -> RunSet<D> {
         let mut changed: std::collections::BTreeMap<u32, RunIndex> = changed.into_iter().collect();
         let part = |Part { run, live, index }: &Part<D>| Part {
@@ -128,24 +130,24 @@ impl<D: RunDisk> RunSet<D> {
         RunSet::assemble(parts, self.lost.clone(), self.layout.clone(), view.generation(), view.was_read().clone())
     }
 
-    /// The newest position; 0 if there is no run.
+    /// The position (age rank) of the newest run; 0 if there is no run.
     pub(super) fn last_position(&self) -> u32 {
         self.parts.iter().map(|part| &part.run.name).chain(&self.lost).map(|name| name.area.last).max().unwrap_or(0)
     }
 
-    /// The store durably holds all records up to this one.
+    /// The LSN up to which the runs durably hold all records.
     pub(super) fn upto(&self) -> Lsn {
         self.parts.iter().map(|part| part.run.footer().upto).max().unwrap_or_default()
     }
 
-    /// The areas of lost runs, each with the record up to which the store went there.
+    /// The areas of lost runs, each with the highest LSN that the lost run may have held.
     pub(super) fn gaps(&self) -> Vec<(Area, Lsn)> {
         let run = |index: u32| &self.parts[index as usize].run;
         let gaps = self.layout.gaps(|index| run(index).name.area, self.last_position());
         gaps.into_iter().map(|(area, next)| (area, next.map_or(self.upto(), |next| run(next).footer().since))).collect()
     }
 
-    /// The runs that count somewhere in an area.
+    /// The runs that are live in some part of `area`.
     pub(super) fn within(&self, area: Area) -> impl Iterator<Item = &Part<D>> {
         self.parts.iter().filter(move |part| {
             let own = part.run.name.area;

@@ -1,4 +1,4 @@
-//! Samples and readers of the parts of a run, for [`crate::testing::Format`].
+//! Sample encodings and decoders of the parts of a run file, for [`crate::testing::Format`].
 
 use super::format::{FOOTER_BYTES, Footer};
 use super::name::Tokens;
@@ -38,7 +38,7 @@ pub(crate) fn read_record(bytes: &[u8]) -> Option<Vec<u8>> {
     Some(written)
 }
 
-/// A filter with keys in its first slice, none in most others, and one that is open.
+/// An encoded sample filter: keys in the first slice, one slice that matches every key, and the other slices empty.
 pub(crate) fn filter() -> Vec<u8> {
     let mut filter = FilterBuilder::default();
     (0..40).for_each(|key| filter.add((key << 64) | (key * 0x9E37_79B9_7F4A_7C15)));
@@ -46,7 +46,7 @@ pub(crate) fn filter() -> Vec<u8> {
     filter.finish(7).encoded().expect("it is known").to_vec()
 }
 
-/// Puts the right length and checksum into the head.
+/// Writes the correct length and checksum into the header of an encoded filter.
 pub(crate) fn seal_filter(bytes: &mut [u8]) {
     if let Some(length) = bytes.len().checked_sub(FILTER_HEAD_BYTES) {
         seal(bytes, length);
@@ -80,7 +80,7 @@ pub(crate) fn outline_checksum_at(bytes: &[u8]) -> Option<usize> {
     Outline::checksum_at(bytes)
 }
 
-/// Decodes an outline and encodes it again. Its windows must not be empty.
+/// Decodes an outline and encodes it again. Asserts that its fences yield no empty byte range.
 pub(crate) fn read_outline(bytes: &[u8]) -> Option<Vec<u8>> {
     let outline = Outline::decode(bytes).ok()?;
     let Tokens { from, to } = outline.fences.tokens;

@@ -8,10 +8,11 @@ use crate::limits::PAGE_BYTES;
 use rkyv::util::AlignedVec;
 use std::io;
 
-/// Bytes that are read, or written and synced, at once: few enough that other users of the disk do not wait long.
+/// The chunk size, in bytes, for reading a side file and for writing and syncing it: small enough that other users of
+/// the disk do not wait long.
 const PIECE_BYTES: usize = 512 << 10;
 
-/// Reads a file, with the zeros that may fill its last page. `None` if there is none.
+/// Reads a whole side file, including any zero padding of its last page. `None` if the file does not exist.
 pub(super) fn read_side_file<D: RunDisk>(
     disk: &D,
     name: &str,

@@ -33,7 +33,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 pub(super) struct StoreState<D: RunDisk> {
     pub(super) disk: D,
     pub(super) limits: RunLimits,
-    /// Memory for directories, filters and fences.
+    /// The memory limit for the runs' directories, filters and fences, in bytes.
     pub(super) index_bytes_max: usize,
     run_set: Mutex<Arc<RunSet<D>>>,
     retired: Mutex<Retired<D>>,
@@ -44,9 +44,9 @@ pub(super) struct StoreState<D: RunDisk> {
     pub(super) written_bytes: AtomicU64,
     /// The part of `written_bytes` that compaction has written.
     pub(super) merged_bytes: AtomicU64,
-    /// Objects whose purge time is at most this (and not 0) may be purged.
+    /// The purge horizon: objects with a non-zero purge time up to this value may be purged.
     pub(super) horizon: AtomicU64,
-    /// The disk accepts no puts until there is more space.
+    /// True if the disk is full and accepts no puts.
     pub(super) is_full: AtomicBool,
     /// Ranges in which a merge could read neither entries nor records, and whether the shard has recorded that loss.
     /// Until it has, merges over them fail.
@@ -57,7 +57,7 @@ pub(super) struct StoreState<D: RunDisk> {
 
 /// Replaced sets and runs that readers may still use.
 struct Retired<D: RunDisk> {
-    /// Earlier sets, the oldest first.
+    /// Earlier snapshots of the run set, oldest first.
     sets: Vec<Arc<RunSet<D>>>,
     /// Runs that are not in the current set.
     runs: Vec<Arc<Run<D>>>,
@@ -66,11 +66,11 @@ struct Retired<D: RunDisk> {
 /// How a new run changes the store.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Placement {
-    /// It adds records at the next position.
+    /// The run adds new records, and becomes the newest run.
     Newest,
-    /// It replaces the runs in its area with the same content.
+    /// The run replaces the runs in this area without changing the store's content.
     Merged(Area),
-    /// It replaces the runs in its area with different content.
+    /// The run replaces the runs in this area, and changes the store's content.
     Rewritten(Area),
 }
 
@@ -133,7 +133,7 @@ impl<D: RunDisk> StoreState<D> {
         self.disk.space().is_none_or(|space| bytes <= space.free_bytes)
     }
 
-    /// Reads the record of a key by the summaries; `None` if it is absent or removed.
+    /// Reads the record of a key by searching the summaries of the runs; `None` if the key is absent or removed.
     ///
     /// # Errors
     /// `InvalidData`: the record exists and is damaged.
@@ -162,8 +162,8 @@ impl<D: RunDisk> StoreState<D> {
         self.place(name, written, Placement::Newest, &run_set).map(drop)
     }
 
-    /// Renames the temporary file `name` to the name of a run, which makes it live. Returns `None` and changes nothing
-    /// if the runs in its area differ from those in `base`, the set that it was built from.
+    /// Publishes a written run by renaming the temporary file `name`. Returns `None` and changes nothing if the runs in
+    /// the target area differ from those in `base`, the set that the run was built from.
     pub(super) fn place(
         &self,
         name: &str,
@@ -228,7 +228,7 @@ impl<D: RunDisk> StoreState<D> {
     }
 
     /// Closes replaced runs and punches holes into partly replaced ones, unless a reader still needs them. Returns
-    /// false if one does.
+    /// false if a reader still holds an old run or run set.
     pub(super) fn release(&self) -> bool {
         let (oldest, is_done, unused) = {
             let _changing = self.change();
@@ -248,8 +248,8 @@ impl<D: RunDisk> StoreState<D> {
         is_done
     }
 
-    /// Fails unless the shard has recorded the loss of all these ranges. Unrecorded ones are remembered, to be reported
-    /// to the shard.
+    /// Fails unless the shard has recorded the loss of all unreadable ranges in `gaps`. Unrecorded ones are remembered,
+    /// to be reported to the shard.
     pub(super) fn check_recorded(&self, gaps: &[Wound]) -> io::Result<()> {
         let mut unreadable = lock(&self.unreadable);
         let mut outcome = Ok(());

@@ -41,7 +41,7 @@ const NEW_RUN: &str = "new-run";
 
 /// The sorted store of one shard.
 pub struct RunStore<D: RunDisk = StdDisk> {
-    /// For error messages.
+    /// The path of the store's directory, for error messages.
     path: Arc<str>,
     pub(super) state: Arc<StoreState<D>>,
     buffers: PageBuffers,
@@ -115,7 +115,7 @@ impl<D: RunDisk> RunStore<D> {
         names
     }
 
-    /// The runs as a backup reads them.
+    /// The live runs as merge inputs, for a backup.
     #[cfg(any(test, feature = "testing"))]
     pub(crate) fn sources(&self) -> Vec<super::Source<D>> {
         self.state.run_set().parts.iter().map(|part| part.source(&[Tokens::ALL])).collect()
@@ -141,7 +141,7 @@ impl<D: RunDisk> RunStore<D> {
         SortedStoreError::failed(&self.path, error)
     }
 
-    /// A task that changes the runs, on any thread.
+    /// Wraps `change` in a flush task that may run on any thread and wakes compaction afterwards.
     fn task(&self, change: impl FnOnce(&StoreState<D>) -> io::Result<()> + Send + 'static) -> FlushTask {
         let (state, path) = (self.state.clone(), self.path.clone());
         Box::new(move || {
@@ -270,7 +270,8 @@ impl<D: RunDisk> SortedStore for RunStore<D> {
         }
     }
 
-    /// The keys of a missing run are unknown, so its loss covers all of its tokens.
+    /// Reports missing runs and unreadable ranges as wounds. The keys of a missing run are unknown, so its wound covers
+    /// its whole token range.
     fn losses(&self) -> Vec<Wound> {
         let what = "a file of the sorted store is gone, or its ends are damaged";
         let wound = |tokens: Tokens, upto| Wound::of_store((tokens.from, tokens.to), upto, None, what, unix_seconds());

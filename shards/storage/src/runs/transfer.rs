@@ -114,8 +114,8 @@ impl<D: RunDisk> StoreState<D> {
         groups.into_iter().try_for_each(|(group, _)| self.rewrite(group, &group.without(&ranges), &[]))
     }
 
-    /// Replaces all runs for `tokens` by one with their records in the ranges `kept`, and with those of `imported`
-    /// whose keys have no object.
+    /// Rewrites the token range `tokens` as a single run. The run holds the stored records within `kept`, and the
+    /// `imported` records whose keys have no stored object.
     fn rewrite(&self, tokens: Tokens, kept: &[Tokens], imported: &[Record]) -> io::Result<()> {
         for _ in 0..ATTEMPTS_MAX {
             let run_set = self.run_set();
@@ -168,7 +168,7 @@ fn has_records<D: RunDisk>(run_set: &RunSet<D>, tokens: Tokens) -> bool {
     !matches!(merged.next(), Ok(None)) || !merged.gaps.is_empty()
 }
 
-/// Joins the overlapping ones among ascending ranges.
+/// Merges the overlapping ranges of a sorted list.
 fn disjoint(mut ranges: Vec<Tokens>) -> Vec<Tokens> {
     ranges.dedup_by(|next, last| {
         let overlaps = next.from <= last.to;

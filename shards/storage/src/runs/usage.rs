@@ -17,9 +17,9 @@ const PAGE: u64 = PAGE_BYTES as u64;
 pub(super) struct Usage {
     /// The ranges in which the run is live, each with the offsets of its records.
     extents: Vec<(Tokens, Range<u64>)>,
-    /// Estimated bytes of those records that newer runs have replaced.
+    /// The estimated bytes of this run's records that newer runs have superseded.
     pub(super) dead_bytes: u64,
-    /// The records that this run replaces have been added to the `dead_bytes` of the older runs.
+    /// True once the records that this run supersedes have been added to the `dead_bytes` of older runs.
     pub(super) is_counted: bool,
     /// The ranges that were live when holes were last punched.
     unpunched: Vec<Tokens>,
@@ -81,7 +81,7 @@ impl<D: RunDisk> Run<D> {
         live.iter().map(extent).collect()
     }
 
-    /// The offsets of the records with these tokens; a few more where a summary is damaged.
+    /// The byte range of the records within `tokens`; slightly wider where a summary is damaged.
     fn records_of(&self, tokens: Tokens) -> io::Result<Range<u64>> {
         let stretches = self.stretches_in(tokens);
         if stretches.is_empty() {
@@ -128,19 +128,20 @@ impl<D: RunDisk> Run<D> {
         Weight { live: bytes - dead, dead }
     }
 
-    /// Estimates the objects that wait for a later horizon.
+    /// Estimates the number of objects whose purge time is later than `horizon`.
     pub(super) fn objects_awaiting_purge(&self, horizon: u64) -> u64 {
         let all = self.footer().purgeable.waiting(horizon);
         all.saturating_sub(self.expiry().map_or(0, |expiry| expiry.due(horizon).objects))
     }
 
-    /// True if the file system can punch holes into the file. False while a backup reads it, or if it has a second
-    /// name.
+    /// True if holes can be punched into the run's file. False if the file system lacks support, a backup is reading
+    /// the file, or it has a second hard link.
     pub(super) fn may_punch(&self) -> bool {
         run_ready(self.file().punch(self.file_bytes().next_multiple_of(PAGE) + 2 * PAGE, PAGE)).is_ok()
     }
 
-    /// Frees the records and entries outside the ranges `live`. No reader may need them any more.
+    /// Punches holes over the records and summary entries outside the token ranges `live`. No reader may still need
+    /// that data.
     pub(super) fn punch(&self, live: &[Tokens]) -> io::Result<()> {
         if self.usage().unpunched == live || self.stretches().is_empty() {
             return Ok(());

@@ -19,7 +19,7 @@ use crate::record::Lsn;
 use crate::sorted_store::token_at;
 use std::io;
 
-/// Bytes of one write: a get that queues behind it waits for about a millisecond.
+/// The size of one write, in bytes: a get that queues behind it waits for about a millisecond.
 const WRITE_BYTES: usize = 512 << 10;
 /// Bytes between two syncs: few enough that a sync of the log does not wait long for the cache of the disk.
 const SYNC_BYTES: u64 = 4 << 20;
@@ -32,7 +32,7 @@ pub(crate) struct WrittenRun<D: RunDisk> {
 }
 
 impl<D: RunDisk> WrittenRun<D> {
-    /// Closes its file. In object storage this completes the upload.
+    /// Closes the run's file. In object storage this completes the upload.
     pub(crate) fn close(self) -> io::Result<()> {
         run_ready(self.content.file.close())
     }
@@ -43,7 +43,7 @@ pub(crate) struct RunWriter<D: RunDisk> {
     disk: D,
     file: D::File,
     stretch_bytes: usize,
-    /// The offset of `pending`, and the one at which the next sync is due.
+    /// The file offset at which `pending` will be written. The next field is the offset at which the next sync is due.
     at: u64,
     sync_at: u64,
     pending: Vec<u8>,
@@ -77,8 +77,8 @@ impl<D: RunDisk> RunWriter<D> {
         })
     }
 
-    /// Gives the run a smaller filter. No older run has its tokens, so a false positive costs a read for absent keys
-    /// only.
+    /// Marks the run as the oldest for its tokens, which gives it a smaller filter: a false positive then costs a read
+    /// only for absent keys.
     pub(super) fn set_oldest(&mut self) {
         self.filter = FilterBuilder::small();
     }
@@ -99,7 +99,7 @@ impl<D: RunDisk> RunWriter<D> {
         self.enter(key, &entry)
     }
 
-    /// Appends a record of another run, where it had the entry `entry`.
+    /// Appends a record copied from another run. `entry` is the record's summary entry in that run.
     pub(crate) fn copy(&mut self, record: &Record, entry: &Entry) -> io::Result<()> {
         let spot = Spot { offset: self.at + self.pending.len() as u64, ..entry.spot };
         self.pending.extend_from_slice(record.bytes());
@@ -152,7 +152,7 @@ impl<D: RunDisk> RunWriter<D> {
         run_ready(self.file.write_at(buffer, offset))
     }
 
-    /// Writes a part that begins on a page of its own, and returns its offset.
+    /// Writes a section of the file at the next page boundary, and returns its offset.
     fn write_part(&mut self, part: &[u8]) -> io::Result<u64> {
         self.pending.resize(self.pending.len().next_multiple_of(PAGE_BYTES), 0);
         let offset = self.at + self.pending.len() as u64;
