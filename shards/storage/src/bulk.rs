@@ -16,18 +16,18 @@ use bytes::Bytes;
 use core::fmt;
 use std::sync::Arc;
 
-/// Request for the first page of the records in a token range.
+/// A request to export the first page of the records in a token range.
 #[derive(Clone, Debug)]
 pub struct RangeExport {
-    /// Returned with the page.
+    /// Identifies the request for the caller; returned unchanged with the page.
     pub tag: u64,
-    /// First and last token.
+    /// The first and last token of the range to export.
     pub range: (u128, u128),
     /// The page ends after this many bytes have been read.
     pub bytes_max: usize,
     /// Only routed keys that begin with one of these prefixes are exported.
     pub prefixes: Vec<Vec<u8>>,
-    /// Ascending tokens that are left out: see [`crate::ShardStore::tokens_in_memory`].
+    /// The tokens to skip because the memtable has newer entries, sorted: see [`crate::ShardStore::tokens_in_memory`].
     pub replaced: Vec<u128>,
 }
 
@@ -42,12 +42,12 @@ pub struct ExportedPage {
 
 /// A change of the sorted store that bypasses the log.
 pub enum BulkChange {
-    /// Adds objects. A key that already has an object keeps it.
+    /// Adds the objects of a table. Existing objects are not overwritten.
     Ingest(Arc<FrozenTable>),
     /// Like `Ingest`, for pages of exported records, ascending and disjoint.
     Import { chunks: Vec<Bytes>, accept: Accept },
-    /// Removes all keys of these ranges. It fails if the store has a record after `upto`, which may be the only copy of
-    /// a write.
+    /// Removes all keys in `ranges`. Fails if the store has a record after `upto`, which may be the only copy of a
+    /// write.
     Drop { ranges: Vec<(u128, u128)>, upto: Lsn },
 }
 

@@ -1,4 +1,4 @@
-//! Scan-resistant cache of objects, and of keys that are known to have none.
+//! Scan-resistant cache of objects, which also caches the absence of keys.
 //!
 //! It is bounded in bytes, overhead included, and the bound may change at any time. It knows nothing of versions: its owner removes a key
 //! when that is written.
@@ -15,11 +15,11 @@ use quick_cache::unsync::Cache;
 use quick_cache::{Equivalent, OptionsBuilder, Weighter};
 use std::sync::Arc;
 
-/// What an entry costs beside its key and object, in bytes: itself in a slab that may be half empty, with its links and its place in
-/// the index, and the heads of two allocations.
+/// Memory overhead of a cache entry beyond its key and object, in bytes: the entry in a slab that may be half empty,
+/// its links, its index slot, and the headers of two allocations.
 const ENTRY_OVERHEAD_BYTES: usize = 2 * (size_of::<(Key, Known)>() + 21) + 64;
 
-/// Equal parts of the ring, by which cached absences are noted.
+/// The number of stripes: equal token ranges, each with a flag that tells whether absent keys may be cached in it.
 const STRIPES: usize = 4096;
 
 fn stripe_of(token: u128) -> usize {
@@ -32,7 +32,7 @@ struct Key {
     routed: Arc<[u8]>,
 }
 
-/// The token is a hash of the key already.
+/// Hashes only the token, which is already a hash of the key.
 impl Hash for Key {
     fn hash<H: Hasher>(&self, state: &mut H) {
         self.token.hash(state);
@@ -51,7 +51,7 @@ impl Equivalent<Key> for HashedKey<'_> {
     }
 }
 
-/// Stands for any key with this token.
+/// A lookup key that matches any cached key with the given token.
 struct AnyKeyOf(u128);
 
 impl Hash for AnyKeyOf {
@@ -71,12 +71,12 @@ impl Equivalent<Key> for AnyKeyOf {
     }
 }
 
-/// The object of a key, or the fact that it has none.
+/// A cache entry: the object of a key, or the fact that the key is absent.
 #[derive(Debug)]
 pub(crate) struct Known {
-    /// `None`: it has no object.
+    /// The cached object; `None` if the key is known to be absent.
     pub(crate) object: Option<Bytes>,
-    /// See [`crate::Kept`].
+    /// The cached checksum of the object: see [`crate::Kept`].
     pub(crate) sum: AtomicU32,
     pub(crate) digest: AtomicU64,
 }
@@ -86,7 +86,7 @@ fn charge(routed: &[u8], object: Option<&Bytes>) -> usize {
     ENTRY_OVERHEAD_BYTES + allocated(routed.len()) + allocated(object.map_or(0, Bytes::len))
 }
 
-/// The size of the allocator's block for `bytes`. It has four sizes between two powers of two.
+/// Rounds `bytes` up to the allocator's size class. There are four size classes between two powers of two.
 fn allocated(bytes: usize) -> usize {
     bytes.next_multiple_of((bytes.next_power_of_two() / 8).max(1))
 }
@@ -102,22 +102,23 @@ impl Weighter<Key, Known> for Charge {
 
 type Segment = Cache<Key, Known, Charge, RandomState>;
 
-/// One part in so many of a segment is for entries that were not read again. Capacities are multiples of it, because `quick_cache` derives
-/// the share anew at each change of the capacity, and rounding errors would add up.
+/// The probation queue, for entries not read since their insertion, gets a segment's capacity divided by this number.
+/// Capacities are multiples of it, because `quick_cache` derives the share anew at each change of the capacity, and
+/// rounding errors would add up.
 const PROBATION_PARTS: u64 = 32;
 
 /// The cache of one shard.
 #[derive(Debug)]
 pub(crate) struct ObjectCache {
-    /// A power of two of them, selected by the low bits of the token.
+    /// The segments of the cache. Their count is a power of two, and the low bits of a token select one.
     segments: Box<[Segment]>,
-    /// The capacity that each segment has, or approaches by [`ObjectCache::trim`].
+    /// The target capacity of each segment, in bytes. [`ObjectCache::trim`] shrinks larger segments to it.
     segment_bytes_max: u64,
     /// Cleared segments, whose memory is not freed yet.
     discarded: Vec<Segment>,
-    /// Entries that were inserted and not removed.
+    /// The number of entries inserted minus those explicitly removed; used to count evictions.
     admitted: u64,
-    /// The stripes of the ring in which absences may be cached.
+    /// For each stripe (token range), true if absent keys may be cached in it.
     absences: Box<[bool; STRIPES]>,
 }
 
@@ -139,13 +140,13 @@ impl ObjectCache {
         self.segments[self.index_of(key.token)].get(key)
     }
 
-    /// Like [`ObjectCache::get`], but that does not count as a read.
+    /// Like [`ObjectCache::get`], but does not mark the entry as recently used.
     #[cfg(any(test, feature = "testing"))]
     pub(crate) fn peek(&self, key: &HashedKey<'_>) -> Option<&Known> {
         self.segments[self.index_of(key.token)].peek(key)
     }
 
-    /// The object that a key with this token has, if it is here. That does not count as a read.
+    /// Returns the cached object of any key with this token, for prefetching. Does not mark the entry as recently used.
     #[inline]
     pub(crate) fn guess(&self, token: u128) -> Option<&Bytes> {
         self.segments[self.index_of(token)].peek(&AnyKeyOf(token))?.object.as_ref()
@@ -164,7 +165,7 @@ impl ObjectCache {
         }
     }
 
-    /// Removes a key, because it is written or replaced.
+    /// Invalidates the entry of a key that is being written or replaced.
     pub(crate) fn remove(&mut self, key: &HashedKey<'_>) {
         self.admitted -= u64::from(self.segments[self.index_of(key.token)].remove(key).is_some());
     }
@@ -179,12 +180,13 @@ impl ObjectCache {
         self.discarded.pop();
     }
 
-    /// Changes the bound. It takes effect by [`ObjectCache::trim`].
+    /// Sets the size limit of the cache. The limit takes effect in [`ObjectCache::trim`].
     pub(crate) fn set_limit(&mut self, bytes_max: usize) {
         self.segment_bytes_max = whole_parts((bytes_max / self.segments.len()) as u64);
     }
 
-    /// Frees one cleared segment, or about [`CACHE_TRIM_BYTES`] above the bound. Returns true if more remains to be freed.
+    /// Frees one cleared segment, or evicts about [`CACHE_TRIM_BYTES`] if the cache exceeds its size limit. Returns
+    /// true if more remains to be freed.
     pub(crate) fn trim(&mut self) -> bool {
         if self.discarded.pop().is_some() {
             return true;
@@ -198,7 +200,8 @@ impl ObjectCache {
         is_above
     }
 
-    /// Removes the keys without an object in these ascending ranges. That walks the whole cache, but only if there may be such keys.
+    /// Removes the cached absences in `ranges`, which must be sorted. Walks the whole cache, but only if the ranges may
+    /// contain such entries.
     pub(crate) fn forget_absences(&mut self, ranges: &[(u128, u128)]) {
         let stripes = |&(first, last): &(u128, u128)| stripe_of(first)..=stripe_of(last);
         if ranges.iter().any(|range| self.absences[stripes(range)].contains(&true)) {

@@ -41,7 +41,7 @@ impl Keyring {
         Keyring(keys.map(Arc::new))
     }
 
-    /// Two fixed keys.
+    /// A keyring with two fixed keys, for tests.
     #[cfg(any(test, feature = "testing"))]
     pub fn of_test() -> Keyring {
         Keyring::of_test_keys(&[0, 100])
@@ -126,7 +126,7 @@ impl ClusterKeys {
         if keys.is_empty() { Err(KeyFileError::Empty { path }) } else { Ok(ClusterKeys { path, keys }) }
     }
 
-    /// The file that they were read from.
+    /// The path of the file that the keys were read from.
     pub fn path(&self) -> &Path {
         &self.path
     }
@@ -156,7 +156,7 @@ fn parse_key(digits: &[u8]) -> Result<ClusterKey, String> {
 }
 
 impl ClusterKey {
-    /// A key of the bytes `from`, `from + 1`, ….
+    /// A test key that consists of the bytes `from`, `from + 1`, ….
     #[cfg(any(test, feature = "testing"))]
     pub(crate) fn of_test(from: u8) -> ClusterKey {
         ClusterKey(core::array::from_fn(|at| from + at as u8))
@@ -170,8 +170,8 @@ impl ClusterKey {
         derived
     }
 
-    /// Encrypts a few kilobytes for one purpose, with a checksum (AES key wrap with padding, RFC 5649). The same bytes
-    /// give the same result.
+    /// Encrypts and authenticates up to a few kilobytes under the key derived for `purpose` (AES key wrap with padding,
+    /// RFC 5649). The encryption is deterministic.
     pub(crate) fn seal(&self, purpose: &str, bytes: &[u8]) -> Vec<u8> {
         if bytes.is_empty() {
             return Vec::new();

@@ -38,7 +38,7 @@ pub(crate) trait RunFile: Send + Sync {
 #[derive(Clone)]
 pub struct PageRead {
     file: Arc<dyn RunFile>,
-    /// The offset in the file as it is stored.
+    /// The physical offset in the file, including any encryption header.
     pub offset: u64,
     pub bytes: usize,
 }
@@ -64,22 +64,23 @@ impl fmt::Debug for PageRead {
     }
 }
 
-/// What a get needs next.
+/// The next step of a get that reads from disk.
 #[derive(Debug)]
 pub enum ColdStep {
     Read(PageRead),
-    /// The stored object, if there is one.
+    /// The get is finished, with the stored object if the key has one.
     Done(Option<Stored>),
-    /// Only the store thread can tell.
+    /// The get must be repeated on the store thread (the slow path).
     Slow,
 }
 
 #[derive(Debug)]
 pub struct ColdGet {
     pub read: ColdRead,
-    /// The runs at its beginning.
+    /// The snapshot of the store's runs, taken when the get began.
     pub(crate) view: KeyFilter,
-    /// The runs of the token's stack below this height were not asked yet; the one at it is being read.
+    /// The index of the run being read, among the token's runs from oldest to newest. Runs with lower indexes are still
+    /// to be searched.
     height: usize,
     window: Range<u64>,
 }
@@ -90,7 +91,7 @@ impl ColdGet {
         ColdGet { height: view.stack(read.token).len(), read, view, window: 0..0 }
     }
 
-    /// Goes on with the next older run.
+    /// Continues the search in the next older run that may have the key.
     pub(crate) fn next_run(&mut self) -> ColdStep {
         let token = self.read.token;
         while let Some(height) = self.height.checked_sub(1) {
@@ -112,7 +113,7 @@ impl ColdGet {
         ColdStep::Done(None)
     }
 
-    /// Takes the result of the read that it has asked for.
+    /// Handles the result of the page read that this get requested, and returns the next step.
     pub(crate) fn on_pages(&mut self, pages: io::Result<&mut [u8]>) -> ColdStep {
         let run = self.view.run(self.view.stack(self.read.token)[self.height] as usize);
         let (Ok(pages), Some((_, file))) = (pages, &run.records) else { return ColdStep::Slow };

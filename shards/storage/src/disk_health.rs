@@ -21,7 +21,7 @@ use core::time::Duration;
 pub enum DiskCondition {
     #[default]
     Writable,
-    /// Accepts only deletes, as long as the log's reserve lasts.
+    /// The disk is full: only deletes are accepted, as long as the log's reserved space lasts.
     Full,
     /// Accepts no writes: writes or syncs fail.
     Failing,
@@ -60,7 +60,7 @@ pub enum Room {
         /// Bytes that may still be written.
         free_bytes: u64,
     },
-    /// Less than the required minimum is free.
+    /// The free space is below the required minimum.
     Little {
         /// Bytes that may still be written.
         free_bytes: u64,
@@ -115,7 +115,7 @@ pub struct DiskHealth {
     room: Room,
     /// The error of the last write, sync or checkpoint, if it failed and none has succeeded since.
     refusal: Option<(DiskTrouble, String)>,
-    /// The reserve may have been used, and has not been refilled since.
+    /// True if the log's reserved space may have been used, and has not been refilled since.
     owes_reserve: bool,
     reserve_is_used_up: bool,
     /// When the write or sync in progress began.
@@ -212,7 +212,7 @@ impl DiskHealth {
         self.retry_at = now + self.retry_after;
     }
 
-    /// Records the end of a refill of the reserve; `is_there` is true if it succeeded.
+    /// Records the end of an attempt to refill the log's reserved space; `is_there` is true if the attempt succeeded.
     pub fn refilled(&mut self, is_there: bool, now: Moment) {
         self.busy_since = None;
         if !is_there {
@@ -224,7 +224,8 @@ impl DiskHealth {
         }
     }
 
-    /// Records that the log has freed disk space. `has_lent`: the reserve may have shrunk, and must be refilled.
+    /// Records that the log has freed disk space. `has_lent` is true if the log's reserve may have shrunk and must be
+    /// refilled.
     pub fn gave_room(&mut self, has_lent: bool) {
         self.busy_since = None;
         self.owes_reserve |= has_lent;

@@ -79,7 +79,7 @@ pub enum StorageError {
     Foreign {
         /// The file, relative to the shard's directory.
         path: String,
-        /// Expected, found, and the remedy.
+        /// A message with the expected value, the found value and the remedy.
         what: String,
     },
     /// The sorted store failed.

@@ -23,7 +23,7 @@ pub(crate) fn gone(object: &[u8]) -> u64 {
 pub(crate) struct Purgeable {
     pub(crate) count: u32,
     pub(crate) bytes: u64,
-    /// The latest of their purge times.
+    /// The latest purge time among the counted objects.
     pub(crate) latest: u64,
 }
 
@@ -36,7 +36,8 @@ impl Purgeable {
         }
     }
 
-    /// The number of objects that wait for a later horizon. All or none, because only the latest purge time is kept.
+    /// The number of objects that cannot be purged yet at `horizon`. This is all of them or none, because only the
+    /// latest purge time is kept.
     pub(crate) fn waiting(&self, horizon: u64) -> u64 {
         if horizon < self.latest { self.count.into() } else { 0 }
     }

@@ -26,7 +26,7 @@ pub const AHEAD_BATCH_BYTES_MAX: u64 = AHEAD_BYTES / 8;
 pub const TABLE_BYTES_EACH: usize = 1024;
 /// Bytes of one segment of the object cache. Its table grows in some milliseconds, and it is freed in about ten.
 pub const CACHE_SEGMENT_BYTES: usize = 128 << 20;
-/// Segments of one object cache. Those of a larger cache exceed [`CACHE_SEGMENT_BYTES`].
+/// The most segments of one object cache. In a cache that would need more, segments exceed [`CACHE_SEGMENT_BYTES`].
 pub const CACHE_SEGMENTS_MAX: usize = 256;
 /// Bytes that a shrinking object cache evicts in one step, which takes about a millisecond.
 pub const CACHE_TRIM_BYTES: usize = 2 << 20;
@@ -38,7 +38,7 @@ pub const SETTLE_ENTRIES: usize = 8;
 /// An object with a purge time and at most this many bytes counts as a delete: enough for a tombstone with a version
 /// vector of a few dozen writers.
 pub const TOMBSTONE_BYTES_MAX: usize = 1024;
-/// Cold reads in one request to the store thread.
+/// The most reads of uncached keys in one request to the store thread.
 pub const COLD_READS_MAX: usize = 1024;
 /// Bytes of objects after which the store thread sends a partial answer, so that the shard can forward them while the
 /// remaining reads proceed.
@@ -54,16 +54,16 @@ pub const BACKUP_RUN_BYTES_MAX: u64 = 1 << 30;
 pub const MERGE_AHEAD_BYTES: usize = 256 << 10;
 /// Bytes that a scan reads ahead in each run.
 pub const SCAN_AHEAD_BYTES: usize = 256 << 10;
-/// Scans whose read-ahead buffers are kept for their next page.
+/// The number of scans whose read-ahead buffers are kept for their next page.
 pub const SCANS_REMEMBERED: usize = 8;
-/// Memory for these buffers, in bytes.
+/// The memory limit for the read-ahead buffers kept between scan pages, in bytes.
 pub const SCAN_BUFFERS_BYTES_MAX: usize = 8 << 20;
 /// The most keys that one page of a scan reads from the sorted store. This delays other reads by about a millisecond.
 pub const SCAN_ENTRIES_MAX: usize = 512;
 /// Cost of seeking to the start of a range in each of a dozen runs, as the number of keys that take as long to read.
 pub const SCAN_RANGE_ENTRIES: usize = 32;
-/// A scan for recent records counts 16 skipped older entries as one entry of its page. This is their cost, as a number
-/// of listed keys.
+/// The cost of skipping 16 old entries in a scan for recent records, as a number of listed keys. The scan counts 16
+/// skipped entries as one entry of its page.
 pub const SCAN_OLD_ENTRIES_COST: usize = 4;
 /// The most bytes of keys and objects in a scan page (its last object may exceed this): each object is a separate read.
 pub const SCAN_BYTES_MAX: usize = 128 * 1024;
@@ -78,7 +78,8 @@ pub const REFILL_FREE_BYTES: u64 = SEGMENT_BYTES + RESERVE_BYTES;
 /// If a full disk has fewer free bytes than this, the log's reserve shrinks to make space for the small files of a
 /// checkpoint.
 pub const RELIEF_FREE_BYTES: u64 = 4 << 20;
-/// The reserve never shrinks below its size divided by this: space for a few hundred batches of deletes.
+/// The log's reserve never shrinks below its full size divided by this number, which leaves space for a few hundred
+/// batches of deletes.
 pub const RESERVE_KEPT_PART: u64 = 16;
 /// Bytes that a checkpoint on a full disk needs in addition to its own size: for summary, index and manifest.
 pub const CHECKPOINT_ROOM_BYTES: u64 = 1 << 20;
@@ -87,7 +88,7 @@ pub const CHECKPOINT_ROOM_BYTES: u64 = 1 << 20;
 pub const DISK_STALLED_AFTER: Duration = Duration::from_secs(1);
 /// Initial delay before a failed checkpoint is retried; it doubles with each further failure.
 pub const CHECKPOINT_AGAIN_MIN: Duration = Duration::from_millis(200);
-/// Longest retry delay: the checkpoint should succeed soon after the disk recovers.
+/// Longest delay before a failed checkpoint is retried: it should succeed soon after the disk recovers.
 pub const CHECKPOINT_AGAIN_MAX: Duration = Duration::from_secs(2);
 /// The most wounds per shard. Beyond that, neighbours are merged, so that their file stays small.
 pub const WOUNDS_MAX: usize = 1024;
@@ -102,7 +103,7 @@ pub const READ_ERRORS_MAX: usize = 64;
 pub const LOST_RECORDS_MAX: usize = 1 << 16;
 /// Record numbers that are skipped when an unknown number of records is lost: more than any log can hold.
 pub const LSN_GAP: u64 = 1 << 32;
-/// Names tried for a file that is set aside several times in one second.
+/// The most file names to try when the same damaged file is set aside several times in one second.
 pub const SET_ASIDE_NAMES_MAX: u32 = 100;
 /// Default size of the log's reserve, in bytes: space for some ten thousand deletes on a full disk.
 pub const RESERVE_BYTES: u64 = 16 * 1024 * 1024;
@@ -114,9 +115,10 @@ pub const BUCKET_RUN_BYTES_MAX: u64 = 256 << 20;
 pub const BUCKET_PART_BYTES: usize = 5 << 20;
 /// Bytes that a restore reads ahead in all runs of one chain in object storage, where each read is a request.
 pub const BUCKET_AHEAD_BYTES: usize = 64 << 20;
-/// Manifests that a listing reads at the same time.
+/// The number of threads that read backup manifests in parallel for a listing.
 pub const BACKUP_READERS: usize = 8;
-/// Bytes of its parents that are verified before an increment. Larger chains are sampled, with other files each time.
+/// The most bytes of parent backups that are verified before an incremental backup. Larger chains are sampled, with
+/// different files each time.
 pub const BACKUP_SAMPLE_BYTES: u64 = 512 << 20;
 /// Longest manifest of a backup, in bytes: 2^16 vnodes with several runs each, plus a margin.
 pub const BACKUP_MANIFEST_BYTES_MAX: u64 = 256 * 1024 * 1024;
@@ -134,8 +136,8 @@ pub const KEY_FILE_BYTES_MAX: u64 = 64 * 1024;
 /// Measured memory overhead of one name in sled, in bytes, in addition to its key. sled's cache accounts for only a
 /// fifth of that, so memory is bounded by limiting the number of names.
 pub const CATALOGUE_NAME_BYTES: u64 = 512;
-/// A keyspace counts as small if the other keyspaces have this many times its keys. A scan for a larger one reads at
-/// most nine times its size.
+/// A keyspace counts as small if the other keyspaces together have this many times as many keys. Listing a larger
+/// keyspace by a scan reads at most nine times its size.
 pub const CATALOGUE_SMALL_BESIDE: i64 = 4;
 /// A sample is retaken when it has shrunk to its limit divided by this: with 128 names the error is 10 %.
 pub const CATALOGUE_THIN_SAMPLE_PART: u32 = 16;
@@ -149,9 +151,10 @@ pub const CATALOGUE_REST_STEPS_MAX: u32 = 600;
 pub const CATALOGUE_UNSEALED_STEPS_MAX: u32 = 10;
 /// The most named values in a catalogue.
 pub const CATALOGUE_VALUES_MAX: usize = 16;
-/// Bytes of all named values together. They stay in memory.
+/// The size limit of all named values of a catalogue together, in bytes. The values stay in memory.
 pub const CATALOGUE_VALUE_BYTES_MAX: usize = 5 << 20;
-/// Entries of the memtable that the executor visits at once for the counts of keyspaces: some hundred microseconds.
+/// The number of memtable entries that the executor samples in one step for the keyspace counts. A step takes a few
+/// hundred microseconds.
 pub const RECENT_KEYS_STEP: usize = 2048;
 /// The most memtable keys that are compared with the catalogue, per keyspace and in total. Each takes a few
 /// microseconds.
@@ -190,16 +193,18 @@ impl Default for StoreLimits {
 /// Size limits of the runs of a store.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct RunLimits {
-    /// The largest piece that a merge writes, in bytes: a few seconds of work, during which other merges wait.
+    /// The largest output run (*piece*) that a merge writes in one step, in bytes: a few seconds of work, during which
+    /// other merges wait.
     pub piece_bytes: u64,
     /// The number of runs of similar size that triggers a merge.
     pub runs_merged: usize,
-    /// Bytes of entries in one stretch of a summary, which is what a search without fences reads.
+    /// The size of one block (*stretch*) of a run's summary, in bytes. A key search without fences reads one such
+    /// block.
     pub stretch_bytes: usize,
 }
 
 impl RunLimits {
-    /// Runs smaller than this all count as equal in size: merging them costs next to nothing.
+    /// The size below which compaction treats all runs as equally large, because merging them is very cheap.
     pub(crate) fn small_run_bytes(&self) -> u64 {
         (self.piece_bytes / 512).max(1)
     }
@@ -229,16 +234,16 @@ impl Default for WalLimits {
 /// Limits of one shard's catalogue.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct CatalogueLimits {
-    /// All names together, in bytes: each counts with its key and [`CATALOGUE_NAME_BYTES`].
+    /// The space limit for all key names, in bytes. Each name counts as its length plus [`CATALOGUE_NAME_BYTES`].
     pub space_bytes: u64,
     /// A keyspace with at most this many keys is kept complete, whatever the size of the others.
     pub tiny_keys_max: u32,
     /// The most names in the sample of a larger keyspace. Half as many, the usual minimum, give a standard error of 3
     /// %.
     pub sample_max: u32,
-    /// Keys of the store that one step reads.
+    /// The most keys that one catalogue step reads from the sorted store.
     pub step_keys: usize,
-    /// Names that one step inserts. It deletes at most four times as many.
+    /// The most names that one catalogue step inserts. A step deletes at most four times as many.
     pub step_names: usize,
 }
 

@@ -20,7 +20,7 @@ const REMEDY: &str = "Start the node: it rebuilds what can be rebuilt and report
 #[serde(deny_unknown_fields)]
 pub struct Manifest {
     pub shard: u16,
-    /// The sorted store durably holds all records up to this one.
+    /// The LSN up to which the sorted store durably holds all records.
     pub upto: Lsn,
     /// The largest HLC bound among the records up to `upto`.
     pub hlc_bound: u64,
@@ -29,14 +29,14 @@ pub struct Manifest {
     /// Random ID, chosen when the shard's directory is created and again when records are lost. Record numbers are
     /// comparable only within one lineage.
     pub lineage: u64,
-    /// The log was durable at least up to this record; a log that ends earlier has lost its tail.
+    /// A lower bound for the log's last durable LSN; a log that ends earlier has lost its tail.
     pub end: Lsn,
-    /// The shard stopped cleanly: `end` is its last record, unless a later segment exists.
+    /// True if the shard stopped cleanly: `end` is then its last record, unless a later segment exists.
     pub is_sealed: bool,
-    /// The wounds file must exist.
+    /// True if the shard has recorded data losses, so that the wounds file must exist.
     pub is_wounded: bool,
-    /// Incremented before the wounds file changes. State that is derived from the store, and was saved with another
-    /// count, may predate a loss.
+    /// A counter that is incremented before each change of the wounds file. State that is derived from the store, and
+    /// was saved with another count, may predate a loss.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub wounds_noted: u64,
 }

@@ -40,9 +40,9 @@ pub(crate) struct Choice<T> {
     sequence: u64,
     /// The damaged files, each with the reason.
     pub(crate) bad: Vec<(String, String)>,
-    /// Exactly one of the two files is missing.
+    /// True if exactly one of the two files is missing.
     pub(crate) is_one_missing: bool,
-    /// The files must be rewritten: they differ, or one is missing, damaged or awaits encryption.
+    /// True if the files must be rewritten: they differ, or one is missing, damaged or awaits encryption.
     pub(crate) is_uneven: bool,
 }
 
@@ -70,17 +70,17 @@ impl<T> Choice<T> {
 }
 
 impl MirroredFile {
-    /// Both files, in the order in which they are written.
+    /// The paths of the main file and its copy, in the order in which they are written.
     pub(crate) fn paths(self) -> [String; 2] {
         ["", ".copy"].map(|ending| format!("{}{ending}", self.format.name))
     }
 
-    /// The bytes of a first file, for a medium that is not a [`Disk`].
+    /// Encodes `content` as the first version of the file, for a medium that is not a [`Disk`].
     pub(crate) fn encode(self, content: &impl Serialize) -> Vec<u8> {
         self.format.encode(&Numbered { sequence: 1, content })
     }
 
-    /// The value in one of the files, if it is valid.
+    /// Decodes the value from the bytes of either copy; `None` if they are invalid.
     pub(crate) fn decode<T: DeserializeOwned>(self, bytes: &[u8]) -> Option<T> {
         self.format.decode::<Numbered<T>>(bytes).ok().map(|found| found.content)
     }

@@ -28,7 +28,7 @@ pub enum Planted {
     ForeignFilterCounts,
     /// A shard keeps its initial filter, and reports keys that were stored later as absent.
     OutdatedFilterKept,
-    /// A bulk fill gets stored records that the memtable of the source has replaced.
+    /// An export for a bulk fill includes stored records that the source's memtable has superseded.
     ReplacedIsExported,
     /// After a change of the shard count, each shard treats all keys in the old files as its own.
     ForeignVnodesCount,
@@ -40,7 +40,7 @@ pub enum Planted {
     StaleReadCached,
     /// A get does not verify the records before and after its key.
     PassedRecordUnchecked,
-    /// A piece of a merge replaces its inputs beyond its last record.
+    /// An output run of a merge replaces the input runs for tokens beyond its last record.
     CutLeavesGap,
     /// A merge purges a delete though an older run has the key.
     PurgeUncoversOlder,

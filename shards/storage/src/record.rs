@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 pub struct Lsn(pub u64);
 
 impl Lsn {
-    /// The number after this one.
+    /// The next LSN.
     pub fn next(self) -> Lsn {
         Lsn(self.0 + 1)
     }
@@ -29,8 +29,8 @@ pub enum LogRecord<'a> {
         token: u128,
         /// The routed key: `u16 keyspace length | keyspace | key`.
         routed: &'a [u8],
-        /// The canonical bytes. They are kept until the log has them. The memtable takes a copy, because a slice would
-        /// keep its whole buffer.
+        /// The encoded object. The buffer is held until the record is in the log. The memtable takes a copy, because a
+        /// slice would keep the whole buffer alive.
         object: Bytes,
     },
     /// Removes the object of a key.
@@ -39,6 +39,6 @@ pub enum LogRecord<'a> {
         token: u128,
         routed: &'a [u8],
     },
-    /// The hybrid logical clock may issue times up to this bound; after a restart it starts no lower.
+    /// An upper bound for the times that the hybrid logical clock may issue; after a restart the clock starts no lower.
     HlcBound(u64),
 }

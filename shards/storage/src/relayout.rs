@@ -37,7 +37,7 @@ use std::thread;
 pub struct RelayoutOptions {
     /// Shards of the new layout.
     pub shards: u16,
-    /// Any number that differs between calls.
+    /// A salt for the recovery of the shards; any number that differs between calls.
     pub salt: u64,
     /// The time, in seconds since 1970.
     pub unix_seconds: u64,
@@ -52,7 +52,7 @@ pub type OnProgress<'a> = &'a (dyn Fn(u16) -> ControlFlow<()> + Sync);
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RelayoutReport {
-    /// Acknowledged data was found missing: the node needs a new incarnation.
+    /// True if acknowledged data was found missing; the node then needs a new incarnation.
     pub has_lost: bool,
     /// Why the old layout could not be removed; the next start removes it.
     pub leftover: Option<String>,
@@ -65,11 +65,11 @@ pub enum RelayoutError {
     #[error("shard {shard} of the {layout} layout: {error}; the old layout stays in use")]
     Shard {
         shard: u16,
-        /// `old` or `new`.
+        /// The layout that the shard belongs to: `old` or `new`.
         layout: &'static str,
         error: StorageError,
     },
-    /// The caller has cancelled it.
+    /// The caller has cancelled the relayout.
     #[error("interrupted; the old layout stays in use, and the next call begins again")]
     Interrupted,
     /// An error of the data directory as a whole.

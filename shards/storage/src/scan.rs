@@ -23,18 +23,18 @@ pub struct Scan {
     pub tag: u64,
     /// First and last token of each range; ascending and disjoint.
     pub ranges: Vec<(u128, u128)>,
-    /// Return the objects too, not only their digests.
+    /// True if the scan returns the objects, and not only their digests.
     pub whole: bool,
-    /// Return only objects written by records after this one. Objects from bulk fills have no log record, and are never
-    /// included.
+    /// If set, the scan returns only objects written after this LSN. Objects from bulk fills have no log record, and
+    /// are never included.
     pub since: Option<Lsn>,
-    /// Return only the key names of this keyspace: the entries may lack digests and record numbers. Not allowed with
-    /// `whole`.
+    /// If set, the scan returns only the key names of this keyspace; the entries may lack digests and LSNs. Not allowed
+    /// with `whole`.
     pub keyspace: Option<Bytes>,
-    /// The page ends with the token at which this many bytes were read: keys, and objects if requested. Capped at
-    /// [`SCAN_BYTES_MAX`]; the memtables may add as much again.
+    /// The page's limit in bytes of keys, and of objects if requested; the page ends with the token that reaches the
+    /// limit. Capped at [`SCAN_BYTES_MAX`]; the memtables may add as much again.
     pub bytes_max: usize,
-    /// The corresponding limit in keys; capped at [`SCAN_ENTRIES_MAX`].
+    /// The page's limit in keys; capped at [`SCAN_ENTRIES_MAX`].
     pub entries_max: usize,
 }
 
@@ -43,17 +43,18 @@ pub struct Scanned {
     pub scan: Scan,
     /// The entries in stored order, without removed keys.
     pub entries: Vec<ScanEntry>,
-    /// The page covers all keys of the ranges up to and including this token; `None`: the scan is complete.
+    /// The last token that the page covers; `None` if the scan is complete.
     pub upto: Option<u128>,
     /// Keys whose objects are damaged. There is a wound for each; the damage lasts until the key is overwritten.
     pub unreadable: Vec<(u128, Bytes)>,
     /// Bytes of keys and objects that were read from the sorted store.
     pub bytes: u64,
-    /// Keys that were read and left out: those of other keyspaces, and an estimate for those before [`Scan::since`].
+    /// The number of keys read but left out: keys of other keyspaces, and an estimate of those older than
+    /// [`Scan::since`].
     pub skipped: usize,
     /// Wounds for the data that could not be read. Their time of discovery is unset: there is no clock here.
     pub wounds: Vec<Wound>,
-    /// The sorted store had all records up to this one.
+    /// The LSN up to which the sorted store held all records when the page was read.
     durable: Lsn,
 }
 
@@ -94,7 +95,8 @@ impl Scanned {
         begun.map(|&(first, last)| (first, last.min(upto))).collect()
     }
 
-    /// Merges memtable entries into the page. `newer` must have all of them within the covered ranges, each key once.
+    /// Merges memtable entries into the page. `newer` must contain all memtable entries within the covered ranges, each
+    /// key once.
     pub(crate) fn with_newer(mut self, mut newer: Vec<&Entry>) -> Scanned {
         // If a memtable entry is too old for the scan, so is the stored one that it replaces. It matters only if that
         // is damaged.

@@ -18,9 +18,9 @@ const MARK: &str = ".damaged-";
 pub struct SetAside {
     /// The original name of the file or directory, without its path.
     pub name: String,
-    /// When it was set aside, in seconds since 1970.
+    /// The time at which the file was set aside, in seconds since 1970.
     pub unix_seconds: u64,
-    /// The reason, as lower-case words joined by hyphens.
+    /// Why the file was set aside, as lower-case words joined by hyphens.
     pub reason: String,
 }
 

@@ -43,14 +43,14 @@ pub struct ShardStore {
     /// An emptied table whose allocations are reused for the next memtable.
     room: Option<Table>,
     cache: ObjectCache,
-    /// The keys that the sorted store may have. Those in the tables may be missing.
+    /// The filter of the keys that the sorted store may have. It does not cover keys that are only in the memtables.
     filter: KeyFilter,
     vnode_bits: u8,
     pending: VecDeque<PendingRecord>,
     pending_bytes: usize,
     last_lsn: Lsn,
     committed: Lsn,
-    /// The last record of the newest frozen table (initially of the last checkpoint, as found by recovery).
+    /// The last LSN of the newest frozen memtable; initially that of the last checkpoint, as found by recovery.
     frozen_upto: Lsn,
     hlc_bound: u64,
     sorted_is_empty: bool,
@@ -178,8 +178,8 @@ impl ShardStore {
         routed
     }
 
-    /// Moves the object cache one bounded step towards `bytes_max`, which is at most the limit that the store was
-    /// created with. Returns true if further steps are needed.
+    /// Resizes the object cache by one bounded step towards `bytes_max`, capped at the limit that the store was created
+    /// with. Returns true if further steps are needed.
     pub fn resize_cache(&mut self, bytes_max: usize) -> bool {
         self.cache.set_limit(bytes_max.min(self.limits.cache_bytes_max));
         self.cache.trim()
@@ -189,8 +189,8 @@ impl ShardStore {
         &self.wounds
     }
 
-    /// Adds newly found wounds. The cache is cleared, as its objects may be outdated. A settling table is dropped, too:
-    /// objects in memory would hide that the sorted store has lost them.
+    /// Adds newly found wounds, and clears the cache because its objects may be outdated. Also drops an already
+    /// checkpointed memtable: objects in memory would hide that the sorted store has lost them.
     pub fn add_wounds(&mut self, wounds: impl IntoIterator<Item = Wound>) {
         let before = self.wounds.clone();
         self.wounds.extend(wounds);
@@ -203,9 +203,9 @@ impl ShardStore {
     }
 
     /// Clears the wounds that the other replicas have repaired. With `has_single_copies`, wounds of lost data stay,
-    /// because some keys have no other copy. Unless the replica `votes` on registers again, `Promises` wounds replace
-    /// the cleared ones. Returns true if anything has changed; the change must then be saved ([`Wounds::note`]), or the
-    /// next start finds the old wounds.
+    /// because some keys have no other copy. If `votes` is false (the replica may not vote on registers yet),
+    /// `Promises` wounds replace the cleared ones. Returns true if anything has changed; the change must then be saved
+    /// ([`Wounds::note`]), or the next start finds the old wounds.
     pub fn clear_wounds(&mut self, has_single_copies: bool, votes: bool) -> bool {
         let left = self.wounds.healed(has_single_copies, votes);
         core::mem::replace(&mut self.wounds, left) != self.wounds
@@ -227,8 +227,8 @@ impl ShardStore {
         table
     }
 
-    /// Ends an ingestion, which may have written only some objects. Removes their cache entries, which record the keys
-    /// as absent.
+    /// Ends an ingestion, which may have written only some objects. Invalidates the cache entries of the ingested keys,
+    /// which may be cached as absent.
     pub fn ingested(&mut self) {
         let given = self.given.take();
         let entries = given.iter().flat_map(|(given, _)| given.table.entries_in(&[(0, u128::MAX)]));
@@ -272,12 +272,13 @@ impl ShardStore {
         self.hlc_bound
     }
 
-    /// Approximate number of objects in memory that can be purged once the horizon has passed them.
+    /// The approximate number of objects in the memtables whose purge time is later than `horizon`.
     pub fn dead_objects(&self, horizon: u64) -> u64 {
         self.tables().map(|table| table.purgeable.waiting(horizon)).sum()
     }
 
-    /// Adds some more keys of the active memtable to a sample. Returns true when it is finished.
+    /// Adds the next chunk of the active memtable's keys to the sample `recent`. Returns true when the whole memtable
+    /// has been visited.
     pub fn sample_recent(&self, recent: &mut RecentKeys) -> bool {
         recent.visit(&self.active, self.frozen_upto)
     }

@@ -22,7 +22,7 @@ pub struct StoreStats {
     pub cache_hits_total: u64,
     /// Counter: lookups that must ask the sorted store.
     pub cold_total: u64,
-    /// Counter: disk reads that the executor has issued for these lookups.
+    /// Counter: disk reads that the executor has issued for lookups in the sorted store.
     pub device_reads_total: u64,
     /// Counter: lookups that the store thread has repeated on the slow path, through the summaries.
     pub slow_gets_total: u64,
@@ -42,6 +42,6 @@ pub struct StoreStats {
     /// Counter: objects that the sorted store could not read.
     pub unreadable_total: u64,
     pub checkpoints_total: u64,
-    /// Counter: checkpoints that failed and stay frozen.
+    /// Counter: failed checkpoint attempts; the memtable stays frozen after each.
     pub checkpoints_failed_total: u64,
 }

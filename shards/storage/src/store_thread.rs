@@ -44,7 +44,8 @@ impl StoreThread {
         Ok(StoreThread { requests: request_sender, answers })
     }
 
-    /// Sends a request without blocking. Returns it if the queue is full or the store thread has exited.
+    /// Sends a request without blocking. Returns the request as `Err` if the queue is full or the store thread has
+    /// exited.
     pub fn ask(&self, request: StoreRequest) -> Result<(), StoreRequest> {
         self.requests.try_send(request).map_err(flume::TrySendError::into_inner)
     }
@@ -95,7 +96,7 @@ struct Turns {
     answers: Sender<StoreAnswer>,
     tasks: Sender<FlushTask>,
     done: Receiver<Flushed>,
-    /// The shard has dropped its handle.
+    /// True once the shard has dropped its handle on the store thread.
     is_alone: bool,
 }
 

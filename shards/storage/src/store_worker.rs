@@ -37,7 +37,7 @@ pub struct ColdRead {
     pub routed: Bytes,
 }
 
-/// The outcome of one cold read.
+/// The result of reading one key from the sorted store.
 pub type ColdFound = Result<Option<Stored>, SortedStoreError>;
 
 /// A request to the store worker.
@@ -45,15 +45,15 @@ pub type ColdFound = Result<Option<Stored>, SortedStoreError>;
 pub enum StoreRequest {
     /// Read these keys (at most [`crate::limits::COLD_READS_MAX`]).
     Get(Vec<ColdRead>),
-    /// Send the current filter.
+    /// Requests the sorted store's current key filter.
     Filter,
     /// Scan one page of these token ranges.
     Scan(Scan),
-    /// Write this table and make it durable. One at a time.
+    /// Writes this frozen memtable durably to the sorted store. Only one checkpoint may be in progress.
     Checkpoint(Arc<FrozenTable>),
     /// Read one page of records for another replica.
     Export(RangeExport),
-    /// Apply this change, bypassing the log. One at a time.
+    /// Applies this bulk change, bypassing the log. Only one may be in progress.
     Ingest(BulkChange),
     /// Run this job when there is nothing more urgent.
     Run(StoreJob),
@@ -65,18 +65,18 @@ pub enum StoreRequest {
 /// An answer of the store worker. Answers are in the order in which the store was read and changed.
 #[derive(Debug)]
 pub enum StoreAnswer {
-    /// The outcomes of one `Get`, in its order, each for [`crate::ShardStore::loaded`]. Large objects come in several
-    /// such answers.
+    /// The results of one `Get`, in request order; pass each to [`crate::ShardStore::loaded`]. Large results are split
+    /// over several answers.
     Got(Vec<(ColdRead, ColdFound)>),
-    /// The filter of the store has changed: for [`crate::ShardStore::take_filter`].
+    /// The store's new key filter; pass it to [`crate::ShardStore::take_filter`].
     Filter(KeyFilter),
-    /// A page, for [`crate::ShardStore::scanned`].
+    /// One page of a scan; pass it to [`crate::ShardStore::scanned`].
     Scanned(Scanned),
     Exported(ExportedPage),
     /// The table is durable in the sorted store. The shard must write the manifest, then call
     /// [`crate::ShardStore::checkpointed`].
     Applied(Arc<FrozenTable>),
-    /// The [`BulkChange`] has ended. If `is_whole`, all of it is durable; otherwise a part may be.
+    /// The [`BulkChange`] has ended. If `is_whole`, the whole change is durable; otherwise only a part of it may be.
     Ingested {
         is_whole: bool,
     },
@@ -95,9 +95,9 @@ pub enum StoreAnswer {
 /// The checkpoint in progress.
 struct Checkpoint {
     table: Arc<FrozenTable>,
-    /// When the next attempt is due; `None` while a task is writing it.
+    /// When the next attempt is due; `None` while a task is writing the checkpoint.
     write_at: Option<Duration>,
-    /// The current retry delay; zero if it has not failed.
+    /// The current retry delay; zero if the checkpoint has not failed.
     wait: Duration,
 }
 
@@ -119,14 +119,14 @@ impl Checkpoint {
 /// ```
 pub struct StoreWorker {
     store: Box<dyn SortedStore>,
-    /// The store durably holds all records up to this one.
+    /// The LSN up to which the sorted store durably holds all records.
     upto: Lsn,
     requests: VecDeque<StoreRequest>,
     scans: VecDeque<Scan>,
-    /// The last step read a scan page, so the checkpoint and the jobs have priority in the next.
+    /// True if the last step read a scan page; the checkpoint and the jobs then have priority in the next step.
     has_just_scanned: bool,
     checkpoint: Option<Checkpoint>,
-    /// Waits until no checkpoint is being written.
+    /// A pending bulk change, which starts when no checkpoint is in progress.
     bulk_change: Option<BulkChange>,
     is_ingesting: bool,
     jobs: VecDeque<StoreJob>,
@@ -276,7 +276,7 @@ impl StoreWorker {
         }
     }
 
-    /// The next piece of background work.
+    /// Performs the next unit of background work: a scan page, a checkpoint, a bulk change or a job.
     fn proceed(&mut self, now: Duration) {
         let is_their_turn = core::mem::take(&mut self.has_just_scanned) && self.next_piece(now) == Some(Duration::ZERO);
         if !is_their_turn && let Some(scan) = self.scans.pop_front() {

@@ -85,9 +85,9 @@ pub(crate) struct Entry {
     pub(crate) lsn: Lsn,
     /// Link to the previously inserted entry of the same stripe.
     next: u32,
-    /// The entry was read after it was written. Only such entries move into the cache after the checkpoint.
+    /// True if the entry was read after it was written. Only such entries move into the cache after the checkpoint.
     was_read: AtomicBool,
-    /// The object is known to be well-formed.
+    /// True if the object has been validated as well-formed.
     is_checked: AtomicBool,
     sum: AtomicU32,
     digest: AtomicU64,
@@ -160,7 +160,7 @@ pub(crate) struct Table {
     bytes: usize,
     /// Totals over all objects with a purge time that were put into this table.
     pub(crate) purgeable: Purgeable,
-    /// The last record that removed a key or wrote an object with a purge time; `Lsn(0)` if there is none.
+    /// The LSN of the last record that removed a key or wrote an object with a purge time; `Lsn(0)` if there is none.
     pub(crate) last_delete: Lsn,
 }
 
@@ -207,14 +207,15 @@ impl Table {
         self.index.find(key.hash.for_index(), is_same).map(|slot| slot.place)
     }
 
-    /// The entry that very likely has this hash, if any. The entry itself is not loaded.
+    /// Finds an entry by its hash alone, for prefetching. Does not compare keys or load the entry.
     #[inline]
     pub(crate) fn guess(&self, hash: TokenHash) -> Option<&Entry> {
         let slot = self.index.find(hash.for_index(), |slot| slot.hash == hash)?;
         Some(&self.entries[slot.place as usize])
     }
 
-    /// Stores a copy of the object of a key, or its removal. Returns the key to share, and true if the key is new here.
+    /// Stores a copy of a key's object, or a removal. Returns a shared handle on the routed key, and true if the key is
+    /// new in this table.
     pub(crate) fn put(&mut self, key: &HashedKey<'_>, object: Option<&[u8]>, lsn: Lsn) -> (Arc<[u8]>, bool) {
         let gone = object.map_or(0, gone);
         self.purgeable.add(gone, 0);
@@ -276,7 +277,7 @@ impl Table {
         order
     }
 
-    /// The entries with tokens in these ranges, which ascend and are disjoint; in no order.
+    /// The entries with tokens in `ranges`, in no particular order. `ranges` must be sorted and disjoint.
     pub(crate) fn entries_in(&self, ranges: &[(u128, u128)]) -> impl Iterator<Item = &Entry> {
         self.entries_for(ranges, None)
     }
@@ -319,7 +320,7 @@ impl Table {
         self.entries.len()
     }
 
-    /// Bytes of keys, objects and overhead.
+    /// The memory used by the table's keys, objects and overhead, in bytes.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }
@@ -331,8 +332,8 @@ pub struct FrozenTable {
     pub(crate) table: Table,
     pub(crate) last_lsn: Lsn,
     pub(crate) hlc_bound: u64,
-    /// The remainder of the previous table. It may hold tens of thousands of objects, so it is dropped off the shard's
-    /// thread.
+    /// The previous frozen memtable, if some of its entries had not moved into the cache. It may hold tens of thousands
+    /// of objects, so it is dropped off the shard's thread.
     leftover: Mutex<Option<Arc<FrozenTable>>>,
 }
 
@@ -356,7 +357,7 @@ impl FrozenTable {
         })
     }
 
-    /// The last record that the checkpoint covers; all of them are durable in the log.
+    /// The last LSN that the checkpoint covers. All records up to it are durable in the log.
     pub fn last_lsn(&self) -> Lsn {
         self.last_lsn
     }
@@ -366,7 +367,7 @@ impl FrozenTable {
         self.hlc_bound
     }
 
-    /// Bytes of keys, objects and overhead.
+    /// The memory used by the table's keys, objects and overhead, in bytes.
     pub(crate) fn bytes(&self) -> u64 {
         self.table.bytes() as u64
     }

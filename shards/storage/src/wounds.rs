@@ -48,7 +48,7 @@ impl WoundCause {
         WoundCause::Promises,
     ];
 
-    /// Its name, for reports and labels.
+    /// The name of the cause, for reports and metric labels.
     pub fn name(self) -> &'static str {
         match self {
             WoundCause::LogRot => "log-rot",
@@ -80,14 +80,14 @@ impl fmt::Display for WoundCause {
 pub struct Wound {
     pub from: u128,
     pub to: u128,
-    /// Writes up to this record may be missing.
+    /// The highest LSN whose write may be missing.
     pub upto: Lsn,
     /// The number of missing objects, if it is known exactly.
     pub keys: Option<u64>,
     pub cause: WoundCause,
     /// A description for the operator: the location, and what was expected and found.
     pub what: String,
-    /// When it was found, in seconds since 1970.
+    /// The time at which the loss was found, in seconds since 1970.
     pub found_at_unix: u64,
 }
 
@@ -171,8 +171,8 @@ impl Wounds {
         self.wounds[closest].merge(later);
     }
 
-    /// Of the wounds that cover `token`, the one with the highest `upto`; `None` if there is none. Fast if there are no
-    /// wounds.
+    /// Returns the wound with the highest `upto` among those that cover `token`; `None` if there is none. Fast if there
+    /// are no wounds.
     pub fn covers(&self, token: u128) -> Option<&Wound> {
         self.around(token).max_by_key(|wound| wound.upto)
     }
@@ -196,7 +196,8 @@ impl Wounds {
     }
 
     /// The wounds that remain after a repair from the other replicas. The losses remain if some keys have no other copy
-    /// (`has_single_copies`). Unless the replica `votes` on registers, each range also keeps a `Promises` wound.
+    /// (`has_single_copies`). If `votes` is false (the replica may not vote on registers yet), each range also keeps a
+    /// `Promises` wound.
     pub(crate) fn healed(&self, has_single_copies: bool, votes: bool) -> Wounds {
         let mut left = if has_single_copies { self.losses() } else { Wounds::default() };
         if !votes {

@@ -25,29 +25,29 @@ const BLOCKS_A_PAGE: usize = PAGE_BYTES / BLOCK_BYTES;
 /// Size of the keys of a file: one for the data, one for the tweaks.
 const FILE_KEY_BYTES: usize = 64;
 const WRAPPED_AT: usize = 16;
-/// Size of one copy of the head.
+/// The size of one copy of the encryption header (head), in bytes.
 const COPY_BYTES: usize = WRAPPED_AT + FILE_KEY_BYTES + aes_kw::IV_LEN;
-/// Size of the head: each of its two copies begins a page.
+/// The size of the encryption header (head): two copies, one page each.
 pub(super) const HEAD_BYTES: usize = 2 * PAGE_BYTES;
 /// Magic prefixes of unencrypted files. Anything may follow them, even a copy of a head stored as a client's value.
 const PLAIN: [&[u8]; 2] = [b"RONDO ", b"RONDORUN"];
 
-/// The result of parsing the head of a file.
+/// The result of parsing the encryption header of a file.
 pub(super) enum Head {
     /// The file is not encrypted.
     Plain,
-    /// None of the keys opens the file.
+    /// The file is encrypted, but under none of the known cluster keys.
     Foreign,
     Encrypted {
         cipher: Box<PageCipher>,
-        /// At least one copy of the head is damaged or not wrapped under the first key.
+        /// True if a copy of the header is damaged or not wrapped under the first cluster key.
         is_outdated: bool,
     },
 }
 
 /// Encrypts and decrypts the pages of one file.
 pub(crate) struct PageCipher {
-    /// Kept so that they can be wrapped again.
+    /// The file's raw AES keys, kept so that they can be rewrapped under another cluster key.
     keys: [u8; FILE_KEY_BYTES],
     data: Aes256,
     tweak: Aes256,
@@ -120,7 +120,7 @@ impl PageCipher {
         })
     }
 
-    /// One copy of the head, with the file's keys wrapped under `key`.
+    /// Encodes one copy of the encryption header, with the file's keys wrapped under `key`.
     pub(super) fn head(&self, key: &ClusterKey) -> [u8; COPY_BYTES] {
         let mut head = [0; COPY_BYTES];
         let wrapped = wrapper(key).wrap_key(&self.keys, &mut head[WRAPPED_AT..]);
@@ -132,7 +132,7 @@ impl PageCipher {
         head
     }
 
-    /// The byte ranges of the two copies within the head.
+    /// The byte ranges of the two copies of the encryption header in a file.
     pub(super) const fn copies() -> [Range<usize>; 2] {
         [0..COPY_BYTES, PAGE_BYTES..PAGE_BYTES + COPY_BYTES]
     }
@@ -182,7 +182,7 @@ impl Head {
     }
 }
 
-/// True if magic and checksum of a copy are right.
+/// True if a copy of the encryption header has the right magic number and checksum.
 fn is_intact(copy: &[u8]) -> bool {
     copy[..8] == MAGIC && u32_at(copy, 12) == rondo_checksum::crc32c(&copy[WRAPPED_AT..])
 }

@@ -18,7 +18,7 @@ use std::path::Path;
 
 const PAGE: u64 = PAGE_BYTES as u64;
 
-/// None of the cluster keys opens an encrypted file.
+/// The error for an encrypted file that none of the cluster keys can decrypt.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum MissingKey {
     #[error("it is encrypted, and no cluster key was given")]
@@ -39,7 +39,7 @@ impl MissingKey {
     }
 }
 
-/// An open file. Offsets and lengths are those of its content.
+/// An open file that is transparently encrypted, or plain. Offsets and lengths exclude the encryption header.
 #[derive(Debug)]
 pub struct DataFile<F = File> {
     file: F,
@@ -47,7 +47,7 @@ pub struct DataFile<F = File> {
     awaits_encryption: bool,
 }
 
-/// A buffer for the head, aligned for direct I/O.
+/// A buffer for the encryption header, aligned for direct I/O.
 #[repr(align(4096))]
 struct AlignedHead([u8; HEAD_BYTES]);
 
@@ -113,7 +113,7 @@ impl<F: RawFile> DataFile<F> {
         Ok(self.file.length()?.saturating_sub(self.head_bytes()))
     }
 
-    /// Bytes that are stored before the content.
+    /// The size of the encryption header before the content; 0 for a plain file.
     pub fn head_bytes(&self) -> u64 {
         if self.is_encrypted() { HEAD_BYTES as u64 } else { 0 }
     }
@@ -200,7 +200,7 @@ pub(crate) fn read_file(path: &Path, keyring: &Keyring, bytes_max: u64) -> io::R
     file.read(0, usize::try_from(bytes).map_err(io::Error::other)?)
 }
 
-/// Reads and parses the head of a file. An unreadable page counts as damaged.
+/// Reads and parses the encryption header of a file. An unreadable page counts as damaged.
 fn read_head(file: &impl RawFile, keys: &[ClusterKey]) -> io::Result<Head> {
     let mut head = AlignedHead::zeros();
     for (page, offset) in head.0.chunks_exact_mut(PAGE_BYTES).zip((0..).step_by(PAGE_BYTES)) {
@@ -220,11 +220,11 @@ fn read_head(file: &impl RawFile, keys: &[ClusterKey]) -> io::Result<Head> {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Wrapped {
     Plain,
-    /// Under the first cluster key.
+    /// The file is encrypted under the first (current) cluster key.
     Current,
-    /// Under another one of the cluster keys, or one copy of the head is damaged.
+    /// The file is encrypted under an older cluster key, or one copy of its header is damaged.
     Outdated,
-    /// Under a key that the keyring does not have.
+    /// The file is encrypted under a key that the keyring does not have.
     Foreign,
 }
 
@@ -233,7 +233,7 @@ pub(crate) fn wrapped(path: &Path, keyring: &Keyring) -> io::Result<Wrapped> {
     wrapped_file(&File::open(path)?, keyring)
 }
 
-/// The same for an open file.
+/// Reports which cluster key an open file is encrypted under.
 pub(crate) fn wrapped_file(file: &impl RawFile, keyring: &Keyring) -> io::Result<Wrapped> {
     Ok(match read_head(file, keyring.all())? {
         Head::Plain => Wrapped::Plain,

@@ -101,11 +101,11 @@ pub trait DiskFile: 'static {
     fn descriptor(&self) -> Option<BorrowedFd<'_>> {
         None
     }
-    /// Bytes that are stored before the content.
+    /// The size of the encryption header before the content; 0 for a plain file.
     fn head_bytes(&self) -> u64 {
         0
     }
-    /// Reads whole pages without decrypting them; `offset` includes the head.
+    /// Reads whole pages without decrypting them. `offset` is physical: it includes the encryption header.
     async fn read_stored(&self, offset: u64, bytes: usize) -> io::Result<Vec<u8>> {
         self.read_at(offset, bytes).await
     }

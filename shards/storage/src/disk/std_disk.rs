@@ -14,14 +14,14 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// Larger reads are clamped to the file size before their buffer is allocated.
+/// Reads of more than this many bytes are clamped to the file size before their buffer is allocated.
 const MANY_BYTES: usize = 1024 * 1024;
 
 /// A shard's directory, accessed by blocking system calls. Its futures are ready at the first poll ([`run_ready`]).
 #[derive(Clone, Debug)]
 pub struct StdDisk {
     root: Arc<Path>,
-    /// `None`: no file is encrypted, and none is checked for an encryption header.
+    /// The cluster keys. With `None`, no file is encrypted or checked for an encryption header.
     keyring: Option<Keyring>,
 }
 

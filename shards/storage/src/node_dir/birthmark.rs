@@ -48,7 +48,7 @@ impl Birthmark {
         Ok(Birthmark { device, inode: metadata.ino(), born, disk })
     }
 
-    /// True if this mark belongs to the same file as `written`, and not to a copy.
+    /// True if this birthmark and `written` identify the same file, and not a file and its copy.
     pub(super) fn is_of(&self, written: &Birthmark) -> bool {
         let is_on_its_disk = self.device == written.device || (self.disk.is_some() && self.disk == written.disk);
         (self.inode, self.born) == (written.inode, written.born) && is_on_its_disk

@@ -16,7 +16,7 @@ use std::path::{Path, PathBuf};
 
 /// The unit of `st_blocks`, in bytes.
 const BLOCK_BYTES: u64 = 512;
-/// Directories of a node that have files to encrypt.
+/// Name prefixes of the subdirectories of a data directory whose files are encrypted.
 const PARTS: [&str; 2] = ["layout-", "set-aside"];
 /// Names in a shard's directory that are never encrypted: the engines' directories, and the file that tests the disk.
 const PLAIN: [&str; 3] = [CATALOGUE_DIR, "index-", "probe"];

@@ -28,7 +28,7 @@ pub struct Identity {
     pub cluster_id: u128,
     pub node_name: String,
     pub incarnation: u32,
-    /// The node shut down cleanly, and the directory has not been used since.
+    /// True if the node shut down cleanly, and the directory has not been used since.
     pub is_clean: bool,
     pub shards: u16,
     /// The catalogue engine that was used last.
@@ -40,7 +40,7 @@ pub struct Identity {
     pub layout: u32,
 }
 
-/// The content of each of the two files.
+/// The content of the file `identity` and of its copy.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Written {
     pub(crate) identity: Identity,
@@ -48,10 +48,10 @@ pub(crate) struct Written {
     pub(crate) birthmark: Birthmark,
 }
 
-/// The result of reading both files.
+/// The result of reading the file `identity` and its copy.
 pub(super) struct FoundIdentity {
     pub(super) identity: Identity,
-    /// The files are not the originals: the directory was copied or restored.
+    /// True if the identity files are not the originals: the directory was copied or restored.
     pub(super) is_copy: bool,
     pub(super) files: Choice<Written>,
 }
@@ -78,7 +78,7 @@ impl Identity {
         Ok(Identity::find(path)?.ok_or_else(|| unused(path))?.files.bad)
     }
 
-    /// Reads both files in `directory`; `None` if neither exists.
+    /// Reads the identity file and its copy in `directory`; `None` if neither exists.
     pub(super) fn find(directory: &Path) -> Result<Option<FoundIdentity>, DirectoryError> {
         let mut files = run_ready(FILE.read(&disk(directory)?)).map_err(DirectoryError::within(directory))?;
         let Some(Written { identity, birthmark }) = files.value.take() else {
@@ -95,7 +95,7 @@ impl Identity {
         Ok(Some(FoundIdentity { identity, is_copy: !FILE.paths().into_iter().any(is_its_own), files }))
     }
 
-    /// Replaces both files durably. After an error either the old or the new identity is in effect.
+    /// Durably replaces the identity file and its copy. After an error either the old or the new identity is in effect.
     pub(super) fn write(&self, directory: &Path, keyring: &Keyring) -> Result<(), DirectoryError> {
         let written = |file: &StdFile| {
             // Without a birthmark the directory will be treated as a copy.

@@ -51,7 +51,7 @@ pub struct NodeDir {
     path: PathBuf,
     identity: Identity,
     keyring: Keyring,
-    /// The clean mark was set at opening, so a tool that changes no acknowledged data may restore it.
+    /// True if the last shutdown was clean, so a tool that changes no acknowledged data may restore the clean mark.
     may_stay_clean: bool,
     notices: Vec<String>,
     hold: Arc<Hold>,
@@ -123,7 +123,7 @@ impl NodeDir {
         &self.keyring
     }
 
-    /// The locks, which a running node must check periodically.
+    /// The locks on the data directory, which a running node must check periodically.
     pub fn hold(&self) -> &Arc<Hold> {
         &self.hold
     }

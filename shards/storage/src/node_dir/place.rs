@@ -9,7 +9,7 @@ use std::io;
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
-/// The file that is locked.
+/// The name of the lock file in a data directory.
 pub(super) const LOCK: &str = "LOCK";
 const OTHERS_WRITE: u32 = 0o002;
 const OTHERS_ANY: u32 = 0o007;

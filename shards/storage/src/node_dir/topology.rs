@@ -22,12 +22,12 @@ const FILE: MirroredFile = MirroredFile {
     growth_bytes: Some(GROWTH_BYTES),
 };
 
-/// Stores the number that identifies the data directory until a topology does. The directory thus keeps its number if
-/// the node crashes while it joins.
+/// The file that stores the data directory's ID until the topology contains it. The directory thus keeps its ID if the
+/// node crashes while it joins.
 pub(super) const DISK: MirroredFile = MirroredFile { format: CheckedJson::new("disk", 1), growth_bytes: Some(0) };
 
-/// Returns the number of a data directory that belongs to no cluster yet. If it has none, stores and returns `drawn`.
-/// Creates the directory if necessary.
+/// Returns the ID of a data directory that belongs to no cluster yet. If the directory has no ID, stores and returns
+/// `drawn`. Creates the directory if necessary.
 pub fn disk_number(path: &Path, drawn: u64) -> Result<u64, DirectoryError> {
     let path = place::resolve(path)?.map_or_else(|| place::create(path), Ok)?;
     place::check_permissions(&path)?;

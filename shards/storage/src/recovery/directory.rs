@@ -13,12 +13,12 @@ use crate::wounds::{Wound, WoundCause, Wounds};
 
 pub(super) struct Directory {
     pub(super) manifest: Manifest,
-    /// Both copies of the manifest were missing or damaged; this one was rebuilt from what could be determined.
+    /// True if both copies of the manifest were missing or damaged, so that `manifest` was rebuilt.
     pub(super) is_rebuilt: bool,
-    /// The two copies of the manifest are not both intact and equal.
+    /// True unless both copies of the manifest are intact and equal.
     pub(super) is_uneven: bool,
     pub(super) wounds: Wounds,
-    /// The list of wounds should exist and could not be read.
+    /// True if the wounds file should exist but could not be read.
     pub(super) wounds_are_lost: bool,
 }
 

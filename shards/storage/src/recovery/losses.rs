@@ -1,4 +1,4 @@
-//! Collects what is missing from the log, as exactly as the directories of its batches allow.
+//! Collects the records missing from the log, by key where the record headers of a batch are still readable.
 
 use crate::limits::LOST_RECORDS_MAX;
 use crate::record::{LogRecord, Lsn};
@@ -9,7 +9,7 @@ use std::collections::HashMap;
 /// Identifies a key by the head of a damaged record: token, and length and checksum of the routed key.
 type LostKey = (u128, usize, u32);
 
-/// Unreadable records.
+/// The log records that recovery could not read.
 #[derive(Debug, Default)]
 pub(super) struct Losses {
     keys: HashMap<LostKey, (Lsn, String)>,
@@ -18,7 +18,7 @@ pub(super) struct Losses {
 }
 
 impl Losses {
-    /// Adds a record whose head is known.
+    /// Records the loss of a log record whose header is readable.
     pub(super) fn lose_record(&mut self, lsn: Lsn, head: &RecordHead, what: String) {
         if !head.has_key() {
             self.records += 1; // A clock bound: no key has lost data.
@@ -30,7 +30,7 @@ impl Losses {
         }
     }
 
-    /// Adds records of which only the numbers are known.
+    /// Records the loss of the log records with LSNs `from` to `to`, whose keys are unknown.
     pub(super) fn lose_range(&mut self, from: Lsn, to: Lsn, cause: WoundCause, what: &str) {
         let records = to.0 - from.0 + 1;
         self.records += records;

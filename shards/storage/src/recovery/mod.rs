@@ -30,13 +30,14 @@ use crate::wounds::Wound;
 pub struct RecoverOptions {
     /// The shard that the directory must belong to.
     pub shard: u16,
-    /// Any number that differs between starts (a clock, a random number): see [`WalPosition::salt`].
+    /// A salt for the log's checksums; any number that differs between starts (a clock, a random number). See
+    /// [`WalPosition::salt`].
     pub salt: u64,
     /// The time, in seconds since 1970, for the names of files that are set aside and for wounds.
     pub unix_seconds: u64,
     /// The ring has `2^vnode_bits` virtual nodes.
     pub vnode_bits: u8,
-    /// No other node can hold data for this shard, so a new directory is complete.
+    /// True if no other node can hold data for this shard, so that a new, empty directory is missing no data.
     pub lacks_nothing: bool,
     pub store: StoreLimits,
     pub wal: WalLimits,
@@ -59,7 +60,7 @@ impl RecoverOptions {
 
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct RecoveryReport {
-    /// The directory was empty: a new shard.
+    /// True if the directory was empty, so that the shard is new.
     pub is_fresh: bool,
     pub segments: usize,
     /// Records replayed into the memtable.

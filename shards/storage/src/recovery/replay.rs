@@ -21,22 +21,22 @@ use std::sync::Arc;
 pub(super) struct Replay<'a> {
     pub(super) sorted: &'a mut dyn SortedStore,
     pub(super) store: ShardStore,
-    /// The first record that is not accounted for yet.
+    /// The next LSN that is neither replayed nor counted as lost.
     next: Lsn,
     upto: Lsn,
-    /// The log was durable at least up to this record.
+    /// A lower bound for the log's last durable LSN, from the manifest.
     end: Lsn,
-    /// `end` is exactly the end of the log.
+    /// True if the shard stopped cleanly, so that `end` is exactly the end of the log.
     is_sealed: bool,
     /// The first record numbers of the unusable segment files.
     unusable: Vec<Lsn>,
     /// The last record and the clock bound of the tables that were written to the sorted store.
     pub(super) spilled: Option<(Lsn, u64)>,
     pub(super) losses: Losses,
-    /// The log is damaged, even if no record is missing.
+    /// True if the log is damaged, even if no record is missing.
     pub(super) is_damaged: bool,
     pub(super) report: RecoveryReport,
-    /// The sorted store has failed.
+    /// The first error of the sorted store during the replay.
     pub(super) failure: Option<StorageError>,
 }
 

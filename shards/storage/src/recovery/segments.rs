@@ -11,8 +11,8 @@ use crate::record::Lsn;
 use crate::wal::{DATA_AT, NEW_PATH, SPARE_PATH, SegmentEnd, SegmentHeader, SegmentId, SegmentReader, WAL_DIR};
 use std::io;
 
-/// Replaces bytes that the disk cannot return. No header or batch begins with it, and it does not look like unwritten
-/// space either.
+/// The filler byte for pages that the disk cannot read. No header or batch begins with it, and it does not look like
+/// unwritten space either.
 const HOLE: u8 = 0xFF;
 
 /// Why a file is set aside: a reason for its new name, and a text for the report.
@@ -29,16 +29,16 @@ pub(super) struct Live {
     pub(super) path: String,
     pub(super) header: SegmentHeader,
     pub(super) fault: Option<Fault>,
-    /// It is plain though new files are encrypted.
+    /// True if the segment is unencrypted although new files are encrypted.
     pub(super) awaits_encryption: bool,
-    /// Parts are unreadable, so a bad batch in this segment must not be mistaken for a torn write.
+    /// True if parts of the segment are unreadable, so that a bad batch must not be mistaken for a torn write.
     pub(super) has_holes: bool,
 }
 
 /// The segments found in the log's directory.
 #[derive(Debug, Default)]
 pub(super) struct FoundSegments {
-    /// Ordered by first record, then by attempt.
+    /// The segments to replay, sorted by first LSN, then by attempt.
     pub(super) live: Vec<Live>,
     /// Files that have the name of a segment but no usable header.
     pub(super) unusable: Vec<(SegmentId, Fault)>,
@@ -153,7 +153,7 @@ pub(super) async fn read<D: Disk>(disk: &D, live: &mut Live) -> Result<Vec<u8>, 
 #[derive(Default)]
 struct Head {
     pages: Vec<u8>,
-    /// The fault, if the disk cannot return them.
+    /// The read error, if the disk cannot return the header pages.
     hole: Option<String>,
     awaits_encryption: bool,
 }

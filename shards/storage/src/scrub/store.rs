@@ -66,7 +66,8 @@ pub fn check_shard_store(
     found
 }
 
-/// True if a newer record has replaced this one. Its damage is then harmless, and compaction will drop it.
+/// True if the store has a record of `key` newer than `lsn`. Damage to the older record is then harmless, and
+/// compaction will drop it.
 fn has_newer(disk: &StdDisk, key: &[u8], lsn: Lsn) -> bool {
     let counts = |source: &&Source<StdDisk>| source.tokens.iter().any(|tokens| tokens.contains(token_at(key)));
     let is_newer = |source: &Source<StdDisk>| matches!(source.run.find(key), Ok(Some(entry)) if lsn < entry.lsn);
@@ -87,7 +88,8 @@ impl<'a, D: RunDisk> StretchCheck<'a, D> {
         StretchCheck { run, file, summaries, records }
     }
 
-    /// Reads the summary of a stretch, and its records among `tokens`. Damage counts unless the record `is_replaced`.
+    /// Verifies one summary block (stretch) and its records within `tokens`. Damaged records for which `is_replaced`
+    /// returns true are ignored.
     ///
     /// # Errors
     /// An I/O error other than damage.

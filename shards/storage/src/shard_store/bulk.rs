@@ -3,16 +3,16 @@
 use super::ShardStore;
 use super::checkpoint::Frozen;
 
-/// True if one of these ascending ranges contains the token.
+/// True if one of the sorted `ranges` contains `token`.
 #[inline]
 pub(super) fn covers(ranges: &[(u128, u128)], token: u128) -> bool {
     ranges.get(ranges.partition_point(|(_, last)| *last < token)).is_some_and(|(first, _)| *first <= token)
 }
 
 impl ShardStore {
-    /// The tokens of a range whose newest entries only the memtables have, ascending. The sorted store's objects of
-    /// these keys are outdated, and must not reach another replica: a tombstone that all others have purged may hide
-    /// them.
+    /// The sorted tokens in `range` whose newest entries are only in the memtables. The sorted store's objects for
+    /// these keys are outdated and must not be exported: a tombstone that the other replicas have already purged may
+    /// supersede them.
     pub fn tokens_in_memory(&self, range: (u128, u128)) -> Vec<u128> {
         let ranges = [range];
         let tables = [Some(&self.active), self.frozen.table().filter(|_| self.frozen.is_owed())].into_iter().flatten();
@@ -33,7 +33,7 @@ impl ShardStore {
         self.drop_settling_table();
     }
 
-    /// Evicts the ranges that the sorted store has dropped. They are ascending and disjoint.
+    /// Evicts from memory the token ranges that the sorted store has dropped. `ranges` must be sorted and disjoint.
     pub fn dropped(&mut self, ranges: &[(u128, u128)]) {
         self.cache.forget_ranges(ranges);
         self.drop_settling_table();

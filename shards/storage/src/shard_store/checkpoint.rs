@@ -7,15 +7,15 @@ use crate::record::Lsn;
 use crate::table::{FrozenTable, Table};
 use std::sync::Arc;
 
-/// The state of the frozen table.
+/// The state of the frozen memtable during a checkpoint.
 #[derive(Debug)]
 pub(super) enum Frozen {
     None,
-    /// Some records are not durable in the log yet.
+    /// The memtable waits until all its records are durable in the log.
     Waiting(Arc<FrozenTable>),
-    /// The store thread is writing it.
+    /// The store thread is writing the memtable to the sorted store.
     Writing(Arc<FrozenTable>),
-    /// The sorted store has it; its entries move into the cache.
+    /// The memtable is durable in the sorted store, and its entries are moving into the cache.
     Settling(Arc<FrozenTable>),
 }
 
@@ -27,7 +27,7 @@ impl Frozen {
         }
     }
 
-    /// True if the sorted store still lacks the table.
+    /// True if a frozen memtable is not yet durable in the sorted store.
     pub(super) fn is_owed(&self) -> bool {
         match self {
             Frozen::Waiting(_) | Frozen::Writing(_) => true,
@@ -101,7 +101,7 @@ impl ShardStore {
         self.stats.checkpoints_failed_total += 1;
     }
 
-    /// Moves a few written entries into the cache, if they have been read while they were in the table.
+    /// Moves a few entries of the checkpointed memtable into the cache, skipping those that were never read.
     pub(super) fn settle(&mut self) {
         let Frozen::Settling(frozen) = &mut self.frozen else { return };
         // The store thread may still hold a reference; then the next append tries again.
@@ -126,8 +126,7 @@ impl ShardStore {
         is_behind || is_forgotten || self.pending_bytes >= self.limits.pending_bytes_max
     }
 
-    /// How full the active memtable is, as a fraction, while the one before it is being written to the sorted store;
-    /// otherwise 0.
+    /// The fill ratio of the active memtable while the frozen one awaits or undergoes its checkpoint; otherwise 0.
     pub fn fill_beside_checkpoint(&self) -> f64 {
         if self.frozen.is_owed() { self.active.bytes() as f64 / self.limits.memtable_bytes_max as f64 } else { 0.0 }
     }
@@ -159,7 +158,7 @@ impl ShardStore {
         FrozenTable::new(table, self.last_lsn, self.hlc_bound, None)
     }
 
-    /// Counts the log files that wait for the next checkpoint, in bytes. Each start leaves one behind, full or not,
+    /// Counts `bytes` of existing log files towards the next checkpoint. Each start leaves a log file, full or not,
     /// which the next start must read completely. After several starts in a row this makes a checkpoint due, even with
     /// little data.
     pub(crate) fn count_log_files(&mut self, bytes: u64) {

@@ -33,7 +33,7 @@ impl ShardStore {
         (!deletes.is_empty()).then_some((deletes, self.committed))
     }
 
-    /// The tables that the sorted store lacks, the older one first.
+    /// The memtables that are not yet in the sorted store, the older one first.
     pub(super) fn tables(&self) -> impl Iterator<Item = &Table> {
         self.frozen.table().filter(|_| self.frozen.is_owed()).into_iter().chain([&self.active])
     }

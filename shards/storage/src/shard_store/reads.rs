@@ -22,16 +22,17 @@ use std::sync::Arc;
 pub enum Delivery {
     /// The newest object. It may have been written after the read began.
     Object {
-        /// The canonical bytes.
+        /// The encoded object.
         object: Bytes,
-        /// The log record of the object; `Lsn(0)` if the sorted store has it, hence durable.
+        /// The LSN of the record that wrote the object; `Lsn(0)` if the object comes from the sorted store and is
+        /// therefore durable.
         lsn: Lsn,
-        /// A newer version may have been lost.
+        /// True if a newer version of the object may have been lost.
         is_doubtful: bool,
     },
     /// No object is stored.
     Absent {
-        /// An object may have been stored and lost.
+        /// True if the key may have had an object that was lost.
         is_doubtful: bool,
     },
     /// The stored object is damaged.
@@ -121,14 +122,14 @@ impl ShardStore {
         None
     }
 
-    /// The cache's entry of a key: its object, or `None` if it is known to be absent. For checkers.
+    /// Looks up a key in the cache only, for test checkers. `None`: not cached; `Some(None)`: cached as absent.
     #[cfg(any(test, feature = "testing"))]
     pub fn cached(&self, token: u128, routed: &[u8]) -> Option<Option<Bytes>> {
         self.cache.peek(&HashedKey::new(&self.seeds, token, routed)).map(|known| known.object.clone())
     }
 
-    /// Begins a get from the runs. After [`ColdStep::Done`], or when the store thread has answered a [`ColdStep::Slow`]
-    /// one, call [`ShardStore::loaded`].
+    /// Begins a get that reads from the runs on disk. After [`ColdStep::Done`], or after the store thread has answered
+    /// a get that returned [`ColdStep::Slow`], call [`ShardStore::loaded`].
     pub fn begin_get(&mut self, read: ColdRead) -> (ColdGet, ColdStep) {
         let mut get = ColdGet::new(read, self.filter.clone());
         let step = get.next_run();
@@ -142,7 +143,8 @@ impl ShardStore {
         self.checked(get, step)
     }
 
-    /// Passes a get to the store thread if its runs are outdated, and counts the step.
+    /// Returns `step`, or redirects the get to the store thread if its snapshot of the runs is outdated or its key is
+    /// being ingested. Updates the counters.
     fn checked(&mut self, get: &ColdGet, step: ColdStep) -> ColdStep {
         let is_stale = get.view.generation() != self.filter.generation() && !is_planted(Planted::StaleReadCached);
         let step =
@@ -199,7 +201,7 @@ impl ShardStore {
         page.with_newer(newer)
     }
 
-    /// Answers a scan at once if the sorted store is known to be empty; otherwise returns it.
+    /// Answers a scan from the memtables if the sorted store is known to be empty; otherwise returns the scan as `Err`.
     pub fn scan_in_memory(&self, scan: Scan) -> Result<Scanned, Scan> {
         if self.sorted_is_empty { Ok(self.scanned(Scanned::of_nothing(scan))) } else { Err(scan) }
     }

@@ -7,7 +7,7 @@ pub enum SortedStoreError {
     /// The object is damaged. Other objects are not affected.
     #[error("the stored object is damaged: {what}")]
     Unreadable {
-        /// The expected and the found values.
+        /// A description of the damage, with the expected and the found values.
         what: String,
     },
     /// The whole store has failed. The text names the store, the reason and the remedy.
@@ -28,7 +28,7 @@ impl SortedStoreError {
     }
 }
 
-/// True if the data read differ from those written.
+/// True if the error indicates corrupt or truncated data.
 pub(crate) fn is_damage(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof)
 }

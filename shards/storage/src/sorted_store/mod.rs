@@ -29,8 +29,8 @@ pub trait SortedStore: Send {
     /// Returns up to one page of the entries in this token range, bounds included. A page never ends within a token.
     /// Unless `whole` asks for the objects, damage in them may go unnoticed.
     fn scan(&self, first: u128, last: u128, limits: PageLimits, whole: bool) -> Result<ScanPage, SortedStoreError>;
-    /// Like [`SortedStore::scan`], for the entries that records after `since` have written. Reads only the runs that
-    /// may have some.
+    /// Like [`SortedStore::scan`], but returns only entries written after the LSN `since`. Reads only the runs that may
+    /// have such entries.
     fn scan_since(
         &self,
         first: u128,
@@ -56,29 +56,30 @@ pub trait SortedStore: Send {
     /// Removes all entries in these token ranges, bounds included, without reading them. The task is run like that of a
     /// checkpoint.
     fn drop_ranges(&mut self, ranges: &[(u128, u128)]) -> FlushTask;
-    /// Writes a table, replacing older entries. A removal is kept as an entry without an object. The returned task does
-    /// the slow part and may run on another thread while this store is read; nothing else may be written until it has
-    /// ended. Then the entries are durable, and so is the mark that the store covers all records up to the last one of
-    /// the table. After an error the whole table must be written again.
+    /// Starts writing a frozen memtable, whose entries replace older ones. A removal is kept as an entry without an
+    /// object. The returned task does the slow part and may run on another thread while this store is read; nothing
+    /// else may be written until the task has ended. The entries are then durable, and the store's durable LSN has
+    /// advanced to the table's last record. After an error the whole table must be written again.
     fn checkpoint(&mut self, table: &Arc<FrozenTable>) -> FlushTask;
     /// Like [`SortedStore::checkpoint`], for objects that bypass the log. A key that has an object keeps it, even a
     /// damaged one, because that may be newer, and memory may still hold it.
     fn ingest(&mut self, table: &Arc<FrozenTable>) -> FlushTask;
-    /// Writes deletes ahead of their checkpoint, without moving the mark, so that the deleted objects can leave the
-    /// disk. The deletes stay in memory and in the log, and their checkpoint writes them again. Like a flush, this must
-    /// not run beside another one.
+    /// Writes deletes ahead of their checkpoint, without advancing the store's durable LSN, so that the space of the
+    /// deleted objects can be freed. The deletes stay in memory and in the log, and their checkpoint writes them again.
+    /// This call must not run concurrently with a flush.
     fn write_deletes(&mut self, deletes: &Arc<FrozenTable>) -> Result<(), SortedStoreError>;
     /// The current key filter, which tells which keys the store certainly lacks.
     fn filter(&self) -> KeyFilter {
         KeyFilter::unknown()
     }
-    /// The mark of the last successful checkpoint; `Lsn(0)` if there was none.
+    /// The last LSN of the last successful checkpoint; `Lsn(0)` if there was none.
     fn durable_upto(&self) -> Result<Lsn, SortedStoreError>;
     /// Allows the store to purge the objects whose [`ScanEntry::gone`] is at most the given horizon.
     fn set_horizon(&mut self, _horizon: u64) {}
-    /// Sets whether the disk is full. Then the store does everything that frees space, within the space that is left.
+    /// Tells the store whether the disk is full. While it is, the store frees as much space as the remaining space
+    /// allows.
     fn set_full(&mut self, _is_full: bool) {}
-    /// Losses that are known to the store and not recorded yet.
+    /// The data losses that the store has detected and the shard has not recorded yet.
     fn losses(&self) -> Vec<Wound> {
         Vec::new()
     }
@@ -87,7 +88,7 @@ pub trait SortedStore: Send {
         Ok(())
     }
     fn sizes(&self) -> StoreSizes;
-    /// The store itself, if it has a catalogue.
+    /// Gives access to the store's catalogue; `None` if the store has none.
     fn catalogue(&self) -> Option<&CataloguedStore> {
         None
     }

@@ -8,7 +8,7 @@ use core::str::FromStr;
 use serde::{Deserialize, Serialize};
 use std::path::Path;
 
-/// The directory of the sorted store inside its shard's.
+/// The name of the sorted store's directory inside the shard's directory.
 pub const STORE_DIR: &str = "runs";
 
 /// An engine for the [`crate::catalogue`]. Objects are stored in runs whatever the engine, so another one can rebuild
@@ -21,7 +21,7 @@ pub enum Engine {
     Sled,
     /// The `lsm-tree` crate: an LSM-tree of sorted tables.
     Lsm,
-    /// RocksDB, the system's library: like `Lsm`. Only in builds with the cargo feature `rocksdb`.
+    /// The system's RocksDB library, an LSM-tree. Only in builds with the cargo feature `rocksdb`.
     RocksDb,
 }
 
@@ -32,7 +32,7 @@ impl Engine {
     /// All engines of this build.
     #[cfg(not(feature = "rocksdb"))]
     pub const ALL: [Engine; 2] = [Engine::Sled, Engine::Lsm];
-    /// All engines of any build: a directory may come from another one.
+    /// All engines, including those missing from this build: another build may have written a data directory.
     pub(crate) const KNOWN: [Engine; 3] = [Engine::Sled, Engine::Lsm, Engine::RocksDb];
 
     pub fn name(self) -> &'static str {

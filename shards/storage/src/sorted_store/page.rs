@@ -9,17 +9,17 @@ pub struct SortedEntry<'a> {
     /// The key's position on the ring.
     pub token: u128,
     pub routed: &'a [u8],
-    /// The canonical bytes; `None` if the key was removed.
+    /// The encoded object; `None` if the key was removed.
     pub object: Option<&'a Bytes>,
-    /// The log record that wrote the entry.
+    /// The LSN of the log record that wrote the entry.
     pub lsn: Lsn,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Stored {
-    /// The canonical bytes.
+    /// The encoded object.
     pub object: Bytes,
-    /// The log record that wrote them.
+    /// The LSN of the log record that wrote the object.
     pub lsn: Lsn,
 }
 
@@ -31,11 +31,11 @@ pub struct ScanEntry {
     pub routed: Bytes,
     /// XXH3-64 of the object; `None` if the key was removed.
     pub digest: Option<u64>,
-    /// The canonical bytes, if requested.
+    /// The encoded object, if the scan requested objects.
     pub object: Option<Bytes>,
     /// The length of the object, even if it was not requested.
     pub object_bytes: u32,
-    /// The log record that wrote the entry.
+    /// The LSN of the log record that wrote the entry.
     pub lsn: Lsn,
     /// The purge time of the object ([`crate::set_purge_rule`]); 0: never.
     pub gone: u64,
@@ -51,15 +51,15 @@ impl ScanEntry {
 /// Limits of one scan page. The page ends with the token that reaches either limit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct PageLimits {
-    /// Entries, at least 1.
+    /// The most entries in a page; at least 1.
     pub entries_max: usize,
-    /// Bytes of keys and objects.
+    /// The most bytes of keys and objects in a page.
     pub bytes_max: usize,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct ScanPage {
-    /// In stored order.
+    /// The entries of the page, sorted by token and key.
     pub entries: Vec<ScanEntry>,
     /// Stored keys whose objects are damaged.
     pub unreadable: Vec<Vec<u8>>,
@@ -71,7 +71,7 @@ pub struct ScanPage {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct StoreSizes {
-    /// Bytes of its files.
+    /// The size of the store's files, in bytes.
     pub disk_bytes: u64,
     /// Bytes of `disk_bytes` that no newer record has replaced.
     pub live_bytes: u64,
@@ -80,14 +80,15 @@ pub struct StoreSizes {
     pub runs: u64,
     /// The most runs that may hold one key.
     pub runs_per_key: u64,
-    /// Compaction has work.
+    /// True while compaction has work to do.
     pub is_compacting: bool,
     /// How long checkpoints have waited for compaction since the store was opened.
     pub checkpoints_delayed_micros: u64,
     /// Memory of the filters, fences and directories of the runs.
     pub memory_bytes: u64,
-    /// Approximate number of stored objects that can be purged once the horizon has passed them.
+    /// The approximate number of stored objects whose purge time is later than the current purge horizon.
     pub dead_objects: u64,
-    /// All runs have their fences. Until then gets search the summaries, which takes longer.
+    /// True once the sparse index (fences) of every run has been loaded or built. Until then gets search the
+    /// summaries, which takes longer.
     pub is_indexed: bool,
 }

@@ -17,7 +17,7 @@ pub(crate) enum PendingRecord {
 }
 
 impl PendingRecord {
-    /// Size of key and content.
+    /// The size of the record's body (routed key and object, or clock bound), in bytes.
     pub(crate) fn body_bytes(&self) -> usize {
         match self {
             PendingRecord::Object { routed, object, .. } => routed.len() + object.len(),
@@ -72,7 +72,7 @@ impl Batch {
         self.records.len()
     }
 
-    /// Size in the log, padding included.
+    /// The size of the batch in the log, in bytes, including padding.
     pub fn encoded_bytes(&self) -> usize {
         (BATCH_HEADER_BYTES + self.payload_bytes).next_multiple_of(PAGE_BYTES)
     }

@@ -14,15 +14,15 @@ use crate::record::{LogRecord, Lsn};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-/// The format version of segments with their content.
+/// The format of a segment's header. Its version also covers the batches and records.
 pub(crate) const SEGMENT: CheckedJson = CheckedJson::new("segment", 3);
-/// Offset of the first batch: two pages with a copy of the header each come first.
+/// The offset of the first batch in a segment. The two pages before it each hold a copy of the segment header.
 pub(crate) const DATA_AT: usize = 2 * PAGE_BYTES;
 const BATCH_MAGIC: u32 = u32::from_le_bytes(*b"RBAT");
 pub(crate) const BATCH_HEADER_BYTES: usize = 32;
-/// Size of a record's head in the directory of its batch.
+/// The size of one record header in a batch's directory, in bytes.
 pub(crate) const RECORD_HEAD_BYTES: usize = 32;
-/// The part of a record's head that its own checksum covers.
+/// The number of leading bytes of a record header that the record's checksum covers.
 pub(crate) const HEAD_CHECKED_BYTES: usize = RECORD_HEAD_BYTES - 4;
 const KIND_OBJECT: u8 = 1;
 const KIND_HLC_BOUND: u8 = 2;
@@ -36,11 +36,11 @@ pub(crate) struct SegmentHeader {
     pub(crate) shard: u16,
     pub(crate) first_lsn: Lsn,
     pub(crate) salt: u64,
-    /// The preallocated length; a shorter file is truncated.
+    /// The preallocated length of the segment, in bytes; a shorter file has been truncated.
     pub(crate) bytes: u64,
-    /// The segment's records replace those with the same numbers in earlier segments, which the writer abandoned.
+    /// True if the segment's records replace those with the same LSNs in earlier segments, which the writer abandoned.
     pub(crate) replaces: bool,
-    /// The file is a recycled segment: its old content follows the batches and one page of zeros.
+    /// True if the file is a recycled segment: its old content follows the batches and one page of zeros.
     pub(crate) is_reused: bool,
 }
 
@@ -70,8 +70,8 @@ impl SegmentHeader {
         pages.chunks_exact_mut(PAGE_BYTES).for_each(|page| page[..text.len()].copy_from_slice(&text));
     }
 
-    /// Decodes the header of a segment, or its copy if the first one is damaged. Also returns the fault of the first
-    /// one in that case.
+    /// Decodes the header of a segment. If the first copy is damaged, uses the second, and also returns a description
+    /// of the damage.
     pub(crate) fn decode(segment: &[u8]) -> Result<(SegmentHeader, Option<String>), Fault> {
         let mut pages = segment.chunks(PAGE_BYTES).map(|page| SEGMENT.decode(page));
         match pages.next().unwrap_or_else(|| Err(Fault::Bad("it is empty".to_owned()))) {
@@ -170,7 +170,7 @@ impl BatchHeader {
         self.head_bytes() + self.body_bytes
     }
 
-    /// The number of the first record after the batch.
+    /// The LSN of the first record after the batch.
     pub(crate) fn next_lsn(&self) -> Lsn {
         Lsn(self.first_lsn.0.saturating_add(self.records as u64))
     }
@@ -184,8 +184,8 @@ impl BatchHeader {
         Err(format!("batch checksum {found:08x}, expected {expected:08x}"))
     }
 
-    /// The records of the batch at the start of `bytes`: each with its head, and its content or the fault in it.
-    /// `is_checked` is false only if a test has planted a bug.
+    /// Decodes the records of the batch at the start of `bytes`. Yields each record's LSN, its header, and its content
+    /// or a description of the damage. `is_checked` is false only if a test has planted a bug.
     pub(crate) fn records<'a>(
         &self,
         salt: u64,

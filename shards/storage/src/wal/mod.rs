@@ -22,13 +22,13 @@ pub use writer::{WalPosition, WalWriter, WriteFailure};
 
 use crate::record::Lsn;
 
-/// The directory of the log, relative to the shard's.
+/// The directory of the log, relative to the shard's directory.
 pub const WAL_DIR: &str = "wal";
-/// A segment under construction; it is renamed when its header is durable.
+/// The path of a segment that is being created; the file is renamed when its header is durable.
 pub(crate) const NEW_PATH: &str = "wal/new";
-/// An old segment, kept for reuse.
+/// The path of the spare: an old segment that is kept for reuse.
 pub(crate) const SPARE_PATH: &str = "wal/spare";
-/// The reserve: a segment preallocated for a full disk.
+/// The path of the reserve: a segment preallocated for use on a full disk.
 pub const RESERVE_PATH: &str = "wal/reserve";
 
 /// Identifies a segment by its first record and the number of the attempt to begin a segment with that record. A later
@@ -36,7 +36,7 @@ pub const RESERVE_PATH: &str = "wal/reserve";
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct SegmentId {
     pub first: Lsn,
-    /// 0 for the first attempt.
+    /// The number of earlier attempts to begin a segment at the same LSN.
     pub attempt: u16,
 }
 

@@ -9,13 +9,14 @@ use crate::limits::{PAGE_BYTES, RESERVE_KEPT_PART};
 use crate::record::Lsn;
 
 impl<D: Disk> WalWriter<D> {
-    /// Sets whether one of the segments removed from now on may be kept as the spare. Initially true.
+    /// Sets whether a segment that is removed from now on may be kept for reuse (as the *spare*). Initially true.
     pub fn keep_spare(&mut self, is_kept: bool) {
         self.keeps_spare = is_kept;
     }
 
-    /// Frees the space of the spare segment. If there is none and `lends_reserve`, frees half of the reserve. Returns
-    /// true if the reserve has shrunk.
+    /// Frees disk space by deleting the spare segment, or, if there is none and `lends_reserve` is set, by halving the
+    /// reserve. If there is none and `lends_reserve`, frees half of the reserve. Returns true if the reserve has
+    /// shrunk.
     pub async fn give_room(&mut self, lends_reserve: bool) -> Result<bool, StorageError> {
         if core::mem::take(&mut self.has_spare) {
             self.disk.remove(SPARE_PATH).await.map_err(StorageError::io("remove", SPARE_PATH))?;
@@ -33,9 +34,9 @@ impl<D: Disk> WalWriter<D> {
         Ok(true)
     }
 
-    /// Removes the segments without records from `lsn` on, the oldest first, and returns their number. The open segment
-    /// stays, and one of the others may become the spare. After an error the rest stays until the next call or the next
-    /// start removes it.
+    /// Removes the segments whose records all precede `lsn`, oldest first, and returns their count. The open segment
+    /// stays, and one removed segment may become the spare. After an error, the next call or the next start removes the
+    /// remaining segments.
     pub async fn remove_before(&mut self, lsn: Lsn) -> Result<usize, StorageError> {
         let removable = self.removable_before(lsn);
         let mut is_spared = false;
@@ -70,7 +71,7 @@ impl<D: Disk> WalWriter<D> {
         self.position.segments.get(self.removable_before(lsn)).map(|id| id.first)
     }
 
-    /// The number of leading segments that have no records from `lsn` on.
+    /// The number of leading segments whose records all precede `lsn`.
     fn removable_before(&self, lsn: Lsn) -> usize {
         let segments = &self.position.segments;
         let ended = segments.iter().skip(1).take_while(|next| next.first <= lsn).count();

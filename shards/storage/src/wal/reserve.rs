@@ -1,4 +1,4 @@
-//! Space for a full disk: a preallocated file that becomes a segment when it is renamed.
+//! The log's reserve: a preallocated file that is renamed to a segment when the disk is full.
 
 use super::{RESERVE_PATH, WAL_DIR};
 use crate::disk::{Disk, DiskFile};

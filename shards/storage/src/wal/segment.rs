@@ -17,13 +17,13 @@ pub enum SegmentEnd {
     Clean,
     /// The remaining data is not a valid batch.
     Torn {
-        /// Offset of that data.
+        /// The byte offset of the invalid data in the segment.
         offset: u64,
         what: String,
     },
     /// A valid batch follows a damaged part.
     Damaged {
-        /// Offset of the damage.
+        /// The byte offset of the damage in the segment.
         offset: u64,
         what: String,
     },
@@ -33,7 +33,7 @@ pub enum SegmentEnd {
 pub(crate) struct SegmentReader<'a> {
     bytes: &'a [u8],
     salt: u64,
-    /// The file was reused: old content follows the batches and a page of zeros.
+    /// True if the file is a recycled segment: old content follows the batches and a page of zeros.
     is_reused: bool,
     offset: usize,
     next_lsn: Lsn,
@@ -41,14 +41,14 @@ pub(crate) struct SegmentReader<'a> {
 }
 
 impl<'a> SegmentReader<'a> {
-    /// Starts after the header pages of `bytes`.
+    /// Creates a reader for the segment `bytes`, positioned at the first batch.
     pub(crate) fn new(bytes: &'a [u8], header: &SegmentHeader) -> SegmentReader<'a> {
         let offset = DATA_AT.min(bytes.len());
         let (salt, is_reused) = (header.salt, header.is_reused);
         SegmentReader { bytes, salt, is_reused, offset, next_lsn: header.first_lsn, fault: None }
     }
 
-    /// The number of the next record.
+    /// The LSN of the next record to read.
     pub(crate) fn next_lsn(&self) -> Lsn {
         self.next_lsn
     }

@@ -29,7 +29,7 @@ use crate::record::Lsn;
 pub struct WalPosition {
     /// The shard that the segments belong to.
     pub shard: u16,
-    /// Part of every checksum in future segments, so that old or foreign bytes are never taken for a batch.
+    /// The salt for the checksums of new segments, so that old or foreign bytes are never mistaken for a batch.
     pub salt: u64,
     pub next_lsn: Lsn,
     /// The segments on disk, ascending.
@@ -42,7 +42,7 @@ pub struct WalPosition {
 #[derive(Debug, thiserror::Error)]
 #[error("{error}")]
 pub struct WriteFailure {
-    /// The unchanged batch.
+    /// The batch that failed, unchanged, for the retry.
     pub batch: Batch,
     pub error: StorageError,
 }
@@ -55,7 +55,8 @@ pub(super) struct OpenSegment<F> {
     /// Offset of the next batch.
     offset: u64,
     bytes: u64,
-    /// Blocks up to this offset have been written, by batches, zeros or an earlier use of the file.
+    /// The offset up to which the file's blocks have been written: by batches, by zeros or by an earlier use of the
+    /// file.
     written: u64,
     is_reused: bool,
 }
@@ -85,17 +86,18 @@ pub struct WalWriter<D: Disk> {
     pub(super) open: Option<OpenSegment<D::File>>,
     /// Segments of the standard length that this writer has filled without errors. Only these may become the spare.
     pub(super) filled: Vec<SegmentId>,
-    /// A spare segment exists at [`SPARE_PATH`], and the rename is durable.
+    /// True if a spare segment durably exists at [`SPARE_PATH`].
     pub(super) has_spare: bool,
     pub(super) keeps_spare: bool,
-    /// A segment was abandoned: the next one replaces its tail.
+    /// True if a segment was abandoned after an error, so that the next segment replaces its tail.
     replaces: bool,
-    /// A write is in progress. If this is still set at the next write, the future was dropped, and its batch with it.
+    /// True while a write is in progress. If this is still set at the next write, the future was dropped, and its batch
+    /// with it.
     is_writing: bool,
 }
 
 impl<D: Disk> WalWriter<D> {
-    /// Continues at `position`, in a new segment that the first batch creates.
+    /// Creates a writer that continues the log at `position`. The first batch starts a new segment.
     pub fn resume(disk: D, position: WalPosition, limits: WalLimits) -> WalWriter<D> {
         let (open, filled, has_spare, keeps_spare) = (None, Vec::new(), false, true);
         let (replaces, is_writing) = (false, false);
@@ -112,8 +114,8 @@ impl<D: Disk> WalWriter<D> {
         self.write_with(batch, false).await
     }
 
-    /// Like [`WalWriter::write`], for records that must not wait for disk space (deletes). If there is none for a new
-    /// segment, the reserve becomes one.
+    /// Like [`WalWriter::write`], for records that must not wait for disk space (deletes). If there is no space for a
+    /// new segment, the preallocated reserve becomes the segment.
     pub async fn write_from_reserve(&mut self, batch: Batch) -> Result<Lsn, WriteFailure> {
         self.write_with(batch, true).await
     }
@@ -263,7 +265,7 @@ impl<D: Disk> WalWriter<D> {
         &self.disk
     }
 
-    /// The last durable record.
+    /// The LSN of the last durable record.
     pub fn last_lsn(&self) -> Lsn {
         Lsn(self.position.next_lsn.0.saturating_sub(1))
     }
