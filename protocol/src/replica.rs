@@ -27,7 +27,7 @@ use crate::view::ConflictPolicy;
 use crate::wire::peer::{FetchAnswer, PeerMessage};
 use crate::wire::reply::Refusal;
 
-/// A peer's request: the ticket is the peer's own.
+/// The sender, ticket and epoch of a peer's request. The ticket names the operation on the peer.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct PeerRequest {
     pub(crate) peer: PeerShard,
@@ -56,7 +56,7 @@ impl PeerRequest {
 pub(crate) struct ServeFetch {
     question: PeerRequest,
     digest_only: bool,
-    /// The loaded object while it is not durable.
+    /// The loaded object, held back until its log record is durable.
     found: Option<EncodedObject>,
 }
 
@@ -99,7 +99,7 @@ impl ServeFetch {
         Progress::Settled
     }
 
-    /// Sends the object, which is durable.
+    /// Answers the fetch with the object or its digest, once the object is durable.
     pub(crate) fn durable(&mut self, cx: &mut Context<'_>) -> Progress {
         let answer = match self.found.take() {
             Some(object) if self.digest_only => FetchAnswer::Digest(object.digest()),
@@ -127,9 +127,9 @@ impl ServeFetch {
 enum MergeSource {
     /// The coordinator of a write, which waits for an acknowledgement.
     Peer(PeerRequest),
-    /// A pull of this shard.
+    /// An anti-entropy pull that this shard runs.
     Pull(PulledBy),
-    /// A read that found the object missing here. If the merge fails, the replica group is compared.
+    /// A read repair of the local copy. If the merge fails, the whole replica group is pulled.
     ReadRepair(Option<ReplicaGroup>),
 }
 
@@ -137,7 +137,8 @@ enum MergeSource {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct PulledBy {
     pub(crate) ticket: Ticket,
-    /// A cursor claims that the object was merged before, so the merge must change nothing.
+    /// True if the repair cursor says that the object was merged before. A merge that changes something counts as a
+    /// cursor miss.
     pub(crate) is_covered: bool,
 }
 
@@ -151,7 +152,8 @@ pub(crate) struct Merge {
     group: ReplicaGroup,
 }
 
-/// Merges an object that a coordinator sends with what the key holds, which the caller may know.
+/// Merges an object that a coordinator replicates into the store. The caller may pass the key's stored object along
+/// with it, to save a load.
 pub(crate) fn replicate(
     question: PeerRequest,
     key: ObjectKey,
@@ -227,7 +229,7 @@ fn admit(
 }
 
 impl MergeSource {
-    /// Reports that the object is durable, or why it was not stored.
+    /// Reports the merge's outcome to the object's origin: the object is durable, or was refused.
     fn reply(self, outcome: Result<(), Refusal>, cx: &mut Context<'_>) {
         match self {
             MergeSource::Peer(question) => question.reply(outcome, cx),
@@ -241,7 +243,7 @@ impl MergeSource {
 }
 
 impl Merge {
-    /// Bytes held in memory.
+    /// The bytes of the received object that this merge holds in memory.
     pub(crate) fn bytes(&self) -> usize {
         self.object.bytes().len()
     }
@@ -299,7 +301,8 @@ impl Merge {
         if is_early || cx.await_durable(lsn, ticket) { self.durable(cx) } else { Progress::Waits }
     }
 
-    /// Merges the register with the stored one; `None` if this replica has promised not to accept it.
+    /// Merges the received register record with the stored one, `held`; `None` if that would break this replica's
+    /// promise.
     fn meet(&self, held: &EncodedObject, cx: &Context<'_>) -> Option<EncodedObject> {
         let (Some(own), Some(offered)) = (RegisterRecord::of(held), RegisterRecord::of(&self.object)) else {
             return Some(self.object.clone());
@@ -308,7 +311,8 @@ impl Merge {
         own.meet(&offered, votes).map(|met| if met == own { held.clone() } else { met.encode() })
     }
 
-    /// Starts a new agreement of the replicas on the key. A pull that brought the object is notified afterwards.
+    /// Queues a new Paxos round for a register that could not be merged. The pull that fetched it, if any, is notified
+    /// afterwards.
     fn leave_unsettled(&self, cx: &mut Context<'_>) -> Progress {
         let pull = match self.merge_source {
             MergeSource::Pull(pull) => Some(pull.ticket),
@@ -338,7 +342,7 @@ impl Merge {
         lsn
     }
 
-    /// Acknowledges the merge, which is durable.
+    /// Acknowledges the merge, once its result is durable.
     pub(crate) fn durable(&mut self, cx: &mut Context<'_>) -> Progress {
         self.merge_source.reply(Ok(()), cx);
         Progress::Settled

@@ -13,7 +13,7 @@ use crate::now::{Instant, Now};
 #[derive(Debug)]
 struct PeerClock {
     node: NodeId,
-    /// The greatest offset (theirs minus ours, in milliseconds) of the current window and of the one before.
+    /// The peer's clock minus this node's, in milliseconds: the maximum in the current window and in the previous one.
     offset_millis: i64,
     offset_millis_before: i64,
     window_start: Instant,
@@ -51,7 +51,7 @@ impl PeerClock {
 }
 
 impl ClockSkew {
-    /// Records the `wall` clock in a message of `node`.
+    /// Records the offset of `node`'s clock from the `wall` time in one of its messages.
     pub(crate) fn on_clock(&mut self, node: NodeId, wall: Hlc, now: Now) {
         let offset_millis = wall.millis().wrapping_sub(now.wall.millis()).cast_signed();
         match self.peers.binary_search_by_key(&node, |peer| peer.node) {
@@ -69,7 +69,8 @@ impl ClockSkew {
     }
 
     /// How far this node's clock is ahead of its peers', in milliseconds: the median over the peers heard from
-    /// recently. Of two middle values the smaller offset counts, so that of two peers a single wrong one has no effect.
+    /// recently. Of two middle values the one closer to zero is used, so that one wrong clock among two peers has no
+    /// effect.
     pub(crate) fn ahead_millis(&self, now: Now) -> i64 {
         let heard = self.peers.iter().filter(|peer| now.instant <= peer.heard + CLOCK_HEARD_WITHIN);
         let mut offsets: Vec<i64> = heard.map(|peer| peer.offset_millis.max(peer.offset_millis_before)).collect();
@@ -86,7 +87,7 @@ impl ClockSkew {
         heard.filter(|peer| peer.is_far()).map(|peer| peer.node).collect()
     }
 
-    /// Do most of the peers heard from recently differ too much from this node?
+    /// True if the clocks of most recently heard peers differ too much from this node's clock.
     pub(crate) fn is_ours_off(&self, now: Now) -> bool {
         let mut heard = 0;
         let mut far = 0;

@@ -47,18 +47,19 @@ pub(crate) struct CoreState {
     pub(crate) hedging: Hedging,
     /// Buffer from which new objects are allocated.
     pub(crate) arena: BytesMut,
-    /// Keys that are being loaded for writers. Two keys with the same token only queue behind each other.
+    /// The key loads in progress for writes, by token. If two keys share a token, their writes merely share a queue.
     pub(crate) loading: BTreeMap<Token, Ticket>,
     pub(crate) repair: RepairState,
     pub(crate) sharing: Sharing,
     pub(crate) registers: Registers,
-    /// Answers of this shard to its own key list requests. They are handled at the end of the event.
+    /// This shard's answers to its own key listing requests, queued until the end of the current event.
     pub(crate) key_answers: Vec<(Ticket, KeyAnswer)>,
-    /// The same for the gets of keys on which replicas differ, with their indexes in the list.
+    /// Replies to the gets that a key listing starts where replicas disagree, each with the key's index in the listing.
+    /// Queued until the end of the current event.
     pub(crate) key_gets: Vec<(Ticket, u32, DataReply)>,
     pub(crate) hot_keys: HotKeys,
     pub(crate) stats: Stats,
-    /// The store cannot keep up, so new writes are refused.
+    /// True while the store cannot keep up with writes. New writes are then refused.
     pub(crate) is_overloaded: bool,
     pub(crate) is_stopping: bool,
 }
@@ -93,8 +94,8 @@ pub(crate) struct Context<'a> {
 }
 
 impl Context<'_> {
-    /// Sends to the shard that owns the planned key on the node at `place`. Returns false and sends nothing if that
-    /// shard is unreachable.
+    /// Sends `message` to the node at index `place` of the plan's preference list, addressed to the shard that owns the
+    /// key. Returns false and sends nothing if that shard is unreachable.
     #[inline]
     pub(crate) fn send(&mut self, plan: &Plan, place: usize, message: PeerMessage) -> bool {
         let node = plan.nodes(&self.state.view)[place];
@@ -103,7 +104,7 @@ impl Context<'_> {
         true
     }
 
-    /// Sends to the shard of a peer, in the current epoch.
+    /// Sends `message` to a peer's shard, stamped with the current epoch.
     pub(crate) fn send_back(&mut self, to: PeerShard, message: PeerMessage) {
         self.effects.push(Effect::Send { to, epoch: self.state.view.epoch, message });
     }
@@ -113,18 +114,18 @@ impl Context<'_> {
         self.effects.push(Effect::Load { ticket, key: key.clone() });
     }
 
-    /// Scans these ranges of the store for the operation of `ticket`.
+    /// Requests a scan of `ranges` in the store for the operation of `ticket`.
     pub(crate) fn scan(&mut self, ticket: Ticket, ranges: Vec<TokenRange>, whole: bool) {
         self.effects.push(Effect::Scan { ticket, ranges, whole, keyspace: None });
     }
 
-    /// Scans these ranges for the names of one keyspace's keys.
+    /// Requests a scan of `ranges` that lists only the key names of `keyspace`.
     pub(crate) fn scan_keyspace(&mut self, ticket: Ticket, ranges: Vec<TokenRange>, keyspace: Bytes) {
         self.effects.push(Effect::Scan { ticket, ranges, whole: false, keyspace: Some(keyspace) });
     }
 
-    /// Appends the new object of `key`. A clock bound that it needs is appended first: after a crash the clock must not
-    /// start earlier than a stored object.
+    /// Appends the new object of `key` to the log. If the clock needs a higher bound, the bound is appended first:
+    /// after a crash the clock must not start earlier than a stored object.
     pub(crate) fn append(&mut self, group: ReplicaGroup, key: &ObjectKey, object: &EncodedObject) -> Lsn {
         self.raise_bound();
         self.write(group, key, Record::Object { key: key.clone(), object: object.clone() })
@@ -135,7 +136,7 @@ impl Context<'_> {
         key.copied_to(&mut self.state.arena)
     }
 
-    /// Appends the removal of `key`.
+    /// Appends a log record that removes `key`.
     pub(crate) fn remove(&mut self, group: ReplicaGroup, key: &ObjectKey) {
         self.write(group, key, Record::Removed { key: key.clone() });
     }
@@ -149,7 +150,7 @@ impl Context<'_> {
         lsn
     }
 
-    /// Appends the next clock bound, if one is needed.
+    /// Appends a new upper bound for the hybrid clock to the log, if one is needed.
     pub(crate) fn raise_bound(&mut self) {
         if let Some(bound) = self.state.clock.take_bound_to_append(self.now) {
             let lsn = self.state.durability.count_append();
@@ -158,7 +159,7 @@ impl Context<'_> {
         }
     }
 
-    /// Keeps the clock bound ahead while the disk is slow, also if nothing is written.
+    /// Renews the clock's upper bound while the disk is slow, even if there are no writes.
     pub(crate) fn renew_bound_on_slow_disk(&mut self) {
         let state = &self.state;
         if state.clock.wants_renewal() && !state.is_stopping && state.durability.check_append(false).is_ok() {
@@ -175,13 +176,15 @@ impl Context<'_> {
         is_durable
     }
 
-    /// The same for all records appended so far.
+    /// Returns true if all log records appended so far are durable. Otherwise the operation of `ticket` is resumed once
+    /// they are.
     pub(crate) fn await_all_durable(&mut self, ticket: Ticket) -> bool {
         self.await_durable(self.state.durability.appended(), ticket)
     }
 
-    /// `object` as readers see it at this time: expired values count as deleted. The stored bytes stay unchanged, so
-    /// that replicas with different clocks hold the same. Refused while this node's clock is off.
+    /// Returns `object` as readers see it now: expired values count as deleted. The stored bytes stay unchanged, so
+    /// that replicas with different clocks store identical objects. Fails for an expiring object while this node's
+    /// clock is skewed.
     #[inline]
     pub(crate) fn at_present(&mut self, object: EncodedObject) -> Result<EncodedObject, Refusal> {
         match object.expires_at() {
@@ -192,14 +195,14 @@ impl Context<'_> {
         }
     }
 
-    /// Replies to a request that was not begun.
+    /// Replies to a request that has not become an operation, so it has no timings to report.
     pub(crate) fn answer(&mut self, requester: Requester, reply: DataReply) {
         let now = self.now.instant;
         self.answer_after(now, Some(now), requester, reply);
     }
 
-    /// Replies and counts the outcome. The request was begun at `begun` and has not waited for the local disk since
-    /// `own_at`.
+    /// Replies to a request and counts its outcome. `begun` is when the request started, `own_at` when its wait for the
+    /// local disk ended.
     #[inline]
     pub(crate) fn answer_after(
         &mut self,
@@ -220,7 +223,7 @@ impl Context<'_> {
         }
     }
 
-    /// Replies that nothing happened, and why.
+    /// Replies with a refusal: the request has had no effect.
     pub(crate) fn refuse(&mut self, requester: Requester, refusal: Refusal) {
         self.answer(requester, refused(refusal));
     }
@@ -250,7 +253,7 @@ impl Context<'_> {
 }
 
 impl CoreState {
-    /// Checks disk and clock for a write to any key.
+    /// Checks that the state of the disk and the clock skew allow this shard to write.
     #[inline]
     pub(crate) fn check_write(&self, is_tombstone: bool, now: Now) -> Result<(), Refusal> {
         self.durability.check_append(is_tombstone)?;

@@ -14,13 +14,13 @@ use crate::wire::reply::Refusal;
 /// The waiter for a log record.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Waiter {
-    /// An operation that can answer then.
+    /// An operation that can reply once the record is durable.
     Operation(Ticket),
-    /// The clock, which may run up to this bound then.
+    /// A clock bound. The hybrid clock may advance up to it once the record is durable.
     Bound(Hlc),
 }
 
-/// The end of the log, its durable part, and the waiters for the rest.
+/// Tracks the last appended and the last durable log record, and the waiters for records that are not durable yet.
 #[derive(Debug)]
 pub(crate) struct Durability {
     appended: Lsn,
@@ -43,14 +43,14 @@ impl Durability {
         self.durable
     }
 
-    /// Assigns the number of the next record.
+    /// Assigns the next log sequence number.
     pub(crate) fn count_append(&mut self) -> Lsn {
         assert_ne!(self.disk, DiskState::Failing, "an append while the disk fails");
         self.appended = self.appended.next();
         self.appended
     }
 
-    /// Can answers depend on this record?
+    /// True if log record `lsn` is durable, so that replies may depend on it.
     #[inline]
     pub(crate) fn is_durable(&self, lsn: Lsn) -> bool {
         lsn <= self.durable || is_planted(Planted::AckBeforeDurable)
@@ -74,7 +74,7 @@ impl Durability {
         self.durable = self.durable.max(upto);
     }
 
-    /// The next waiter whose record is durable.
+    /// Removes and returns the next waiter whose log record is durable.
     pub(crate) fn pop_durable(&mut self) -> Option<Waiter> {
         let (lsn, _) = self.parked.front()?;
         if self.durable < *lsn {
@@ -83,7 +83,7 @@ impl Durability {
         self.parked.pop_front().map(|(_, waiter)| waiter)
     }
 
-    /// The waiter that leaves after so many others.
+    /// The queued waiter that has `others` waiters ahead of it.
     #[inline]
     pub(crate) fn waiter_behind(&self, others: usize) -> Option<Waiter> {
         self.parked.get(others).map(|(_, waiter)| *waiter)

@@ -57,7 +57,7 @@ pub(crate) fn start(
     hand_on(ticket, Refusal::NotEnoughReplicas, operations, cx);
 }
 
-/// Forwards to the next node that can coordinate the write. If there is none, the client gets the last `refusal`.
+/// Forwards the write to the next node that can coordinate it. If there is none, the client gets the last `refusal`.
 fn hand_on(ticket: Ticket, refusal: Refusal, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(Operation::Forward(forward)) = operations.get_mut(ticket) else { return };
     match forward.next(ticket, cx) {
@@ -123,7 +123,7 @@ pub(crate) fn answered(
 }
 
 impl Forward {
-    /// Bytes held in memory.
+    /// The bytes of the request's payload that this operation holds in memory.
     pub(super) fn bytes(&self) -> usize {
         self.request.payload_bytes()
     }
@@ -170,7 +170,7 @@ enum ForwardTarget {
     Nobody,
 }
 
-/// Is the refusal specific to that node, so that another one may accept?
+/// True if the refusal is specific to the refusing node, so that another node may accept the write.
 fn is_its_own_trouble(refusal: Refusal) -> bool {
     matches!(
         refusal,

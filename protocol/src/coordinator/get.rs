@@ -34,24 +34,24 @@ use crate::wire::request::DataRequest;
 #[derive(Debug)]
 pub(crate) struct Get {
     requester: Requester,
-    /// Requesters that get the same answer.
+    /// The requesters of other gets that share this get's answer.
     joined: Vec<Requester>,
     key: ObjectKey,
     pub(super) plan: Plan,
-    /// Replicas that were asked at all, and those that were asked for the full object.
+    /// The replicas that were asked for a digest or an object (`asked`), and for the full object (`asked_whole`).
     asked: ReplicaSet,
     asked_whole: ReplicaSet,
-    /// Replicas that have sent their full object, or that they have none.
+    /// The replicas that have sent their full object, or have answered that they lack the key.
     whole: ReplicaSet,
     /// The digest that all answers so far share. The inner `None` means that the key is absent.
     agreed: Option<Option<u64>>,
-    /// The answers differ, so that only full objects count.
+    /// True once the replicas' answers differ. From then on only full objects count towards the quorum.
     is_merging: bool,
-    /// The merge of the full objects so far.
+    /// The merge of the full objects received so far.
     object: Option<EncodedObject>,
-    /// While merging: the object of each replica that has answered in full.
+    /// The object of each replica that has answered in full, by preference list index. Filled only while merging.
     told: Vec<(usize, Option<EncodedObject>)>,
-    /// The own copy while it is not durable.
+    /// The local replica's object, held back until its log record is durable.
     own: Option<EncodedObject>,
     begun: Instant,
     /// When the wait for the local disk ended; `None` while it lasts.
@@ -59,11 +59,11 @@ pub(crate) struct Get {
     has_hedged: bool,
     /// The replicas that had not answered when the get was hedged.
     silent: ReplicaSet,
-    /// The reason of the last refusal.
+    /// The reason that the most recent failed replica gave.
     refusal: Refusal,
 }
 
-/// Starts a planned get, or adds it to one that can share its answer.
+/// Starts a planned get, or attaches it to a get in progress that can share its answer.
 pub(crate) fn start(requester: Requester, key: ObjectKey, plan: Plan, operations: &mut InFlight, cx: &mut Context<'_>) {
     if !plan.is_possible(cx) {
         return cx.refuse(requester, Refusal::NotEnoughReplicas);
@@ -101,13 +101,13 @@ pub(crate) fn start(requester: Requester, key: ObjectKey, plan: Plan, operations
 }
 
 impl Get {
-    /// The request with all its requesters.
+    /// Converts the get back into its requesters and its request, so that it can be restarted.
     pub(super) fn into_request(mut self) -> (Vec<Requester>, DataRequest) {
         self.joined.push(self.requester);
         (self.joined, DataRequest::Get { key: self.key, options: self.plan.options })
     }
 
-    /// Can a get that begins `now` share this one's answer?
+    /// True if a get of `key` that begins `now` can share this get's answer.
     pub(super) fn takes_along(&self, key: &ObjectKey, plan: &Plan, now: Instant) -> bool {
         let (ours, theirs) = (&self.plan.options, &plan.options);
         let is_alike = (ours.level, ours.quorum, self.plan.epoch) == (theirs.level, theirs.quorum, plan.epoch);
@@ -230,7 +230,7 @@ impl Get {
         self.refusal = refusal;
     }
 
-    /// Starts merging if the answer differs from the ones before it.
+    /// Compares a replica's digest with the earlier answers, and switches to merging full objects if it differs.
     fn compare(&mut self, digest: Option<u64>, cx: &mut Context<'_>) {
         if *self.agreed.get_or_insert(digest) == digest {
             return;
@@ -249,7 +249,8 @@ impl Get {
         }
     }
 
-    /// Replies if the quorum is reached, gives up if it cannot be, and else asks as many replicas as are needed.
+    /// Replies if the quorum is reached, gives up if it has become impossible, and otherwise asks more replicas as
+    /// needed.
     fn advance(&mut self, ticket: Ticket, cx: &mut Context<'_>) -> Progress {
         if self.plan.quorum.is_reached() && !self.whole.is_empty() {
             cx.state.hedging.note(cx.now.instant - self.begun, cx.now.instant);

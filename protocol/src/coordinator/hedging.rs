@@ -9,19 +9,19 @@ use core::time::Duration;
 use crate::limits::{READ_HEDGE_AFTER, READ_HEDGE_AFTER_MIN, READ_HEDGES_SAVED_MAX, READ_TIMES_KEPT, READS_PER_HEDGE};
 use crate::now::Instant;
 
-/// One bucket for each power of two of microseconds, up to [`READ_HEDGE_AFTER`].
+/// The size of the latency histogram: one bucket per power of two of microseconds, up to [`READ_HEDGE_AFTER`].
 const BUCKETS: usize = 16;
 
 /// The hedging budget and a histogram of read latencies.
 #[derive(Debug)]
 pub(crate) struct Hedging {
-    /// One hedge costs [`READS_PER_HEDGE`].
+    /// The remaining hedging budget. Each read adds 1, and each hedge costs [`READS_PER_HEDGE`].
     credit: u32,
-    /// Recent reads by latency.
+    /// The latency histogram of recent reads.
     times: [u32; BUCKETS],
     reads: u32,
     after: Duration,
-    /// When the counts were halved last. They are halved after each [`READ_TIMES_KEPT`].
+    /// When the histogram's counts were last halved. They are halved once per [`READ_TIMES_KEPT`].
     halved_at: Instant,
 }
 
@@ -51,14 +51,14 @@ impl Hedging {
         self.after
     }
 
-    /// Pays for one hedge. False if the budget is used up.
+    /// Takes the cost of one hedge from the budget. Returns false if the budget is too low.
     pub(crate) fn spend(&mut self) -> bool {
         let left = self.credit.checked_sub(READS_PER_HEDGE);
         self.credit = left.unwrap_or(self.credit);
         left.is_some()
     }
 
-    /// Returns the cost of a hedge that has brought the answer before a replica that was asked earlier.
+    /// Refunds a hedge to the budget, because the hedged request was answered before an earlier request.
     pub(crate) fn refund(&mut self) {
         self.credit = (self.credit + READS_PER_HEDGE).min(READS_PER_HEDGE * READ_HEDGES_SAVED_MAX);
     }

@@ -41,23 +41,23 @@ pub(crate) enum Operation {
     Merge(Merge),
     /// Loads a key for the writers that queue for it.
     KeyLoad(KeyLoad),
-    /// Fetches what another replica has and this one lacks.
+    /// An anti-entropy pull, which fetches the objects that this replica lacks from another replica.
     Pull(Box<Pull>),
-    /// Scans the own store for repair.
+    /// A scan of the local store for repair.
     StoreScan(Box<StoreScan>),
-    /// Fetches a key that a read found stale.
+    /// A read repair, which fetches a key whose local copy is stale.
     ReadRepair(ReadRepair),
-    /// Collects what each replica holds of a key.
+    /// An operator's query for each replica's copy of a key.
     KeyInspection(KeyInspection),
     /// Lists keys for a client.
     KeyList(Box<KeyList>),
-    /// Lists the own keys for a coordinator.
+    /// Lists this shard's keys for the coordinator of a key listing.
     KeyScan(Box<KeyScan>),
-    /// A client's request for a register, or an agreement that repair needs.
+    /// A client's request for a register, or a Paxos round that repair has started.
     Register(Box<Register>),
     /// A register change that was answered, but that some replicas have not acknowledged.
     Outstanding(Box<Outstanding>),
-    /// A coordinator's request to this replica of a register.
+    /// A Paxos request that this shard serves as an acceptor of a register.
     Voting(Voting),
 }
 
@@ -66,13 +66,14 @@ pub(crate) enum Operation {
 #[must_use]
 pub(crate) enum Progress {
     Waits,
-    /// The requester is answered. The operation goes on while there is capacity for it ([`REPLIED_IN_FLIGHT_MAX`]).
+    /// The requester has its reply. The operation keeps waiting for the remaining replicas, unless
+    /// [`REPLIED_IN_FLIGHT_MAX`] operations already do.
     Replied,
     Settled,
 }
 
 const NEVER: Instant = Instant(u64::MAX);
-/// Wake times are rounded up to a multiple of this, so that they are scanned at most a thousand times a second.
+/// The granularity of wake times. Rounding them up limits scans for due operations to a thousand a second.
 const WAKE_NANOS: u64 = 1_000_000;
 
 /// An operation's share of the in-flight limits.
@@ -90,12 +91,12 @@ pub(crate) struct InFlight {
     earliest: Instant,
     write_bytes: usize,
     replied: usize,
-    /// Operations that ended with their reply for lack of capacity.
+    /// Operations that were ended right after their reply, because too many replied operations were still waiting.
     cut_short: Vec<Operation>,
 }
 
 impl Operation {
-    /// The plan of a client's request.
+    /// The operation's plan, if it coordinates or forwards a request for one key.
     pub(crate) fn plan(&self) -> Option<&Plan> {
         match self {
             Operation::Get(get) => Some(&get.plan),
@@ -116,7 +117,7 @@ impl Operation {
         }
     }
 
-    /// Refuses a request that this shard ends for a reason of its own. Does nothing to operations that cannot be
+    /// Ends the operation with `refusal`, for a cause local to this shard. Does nothing to operations that cannot be
     /// refused.
     pub(crate) fn refuse(&mut self, refusal: Refusal, cx: &mut Context<'_>) -> Progress {
         match self {
@@ -152,7 +153,8 @@ impl Operation {
 }
 
 impl InFlight {
-    /// `salt` must differ between starts: peers may still answer requests of the previous run.
+    /// Creates an empty table. The ticket `salt` must differ between starts, because peers may still answer requests
+    /// from before the restart.
     pub(crate) fn new(salt: u64) -> InFlight {
         let (wake, room) = (Vec::new(), Vec::new());
         InFlight {
@@ -236,7 +238,7 @@ impl InFlight {
         }
     }
 
-    /// The next operation that ended with its reply for lack of capacity.
+    /// Takes an operation that was ended right after its reply, because too many replied operations were still waiting.
     pub(crate) fn take_cut_short(&mut self) -> Option<Operation> {
         self.cut_short.pop()
     }
@@ -246,7 +248,8 @@ impl InFlight {
         self.get_mut(ticket).map(|known| core::mem::replace(known, operation))
     }
 
-    /// With a planted bug: the ticket of whichever operation occupies the slot.
+    /// Returns `ticket` unchanged. With the simulator's planted bug, returns the ticket of whichever operation is in
+    /// its slot.
     #[inline]
     fn named(&self, ticket: Ticket) -> Ticket {
         if is_planted(Planted::StaleTicketAnswered) {
@@ -269,7 +272,7 @@ impl InFlight {
         self.earliest = self.earliest.min(rounded);
     }
 
-    /// No operation is to be woken earlier. The one with this wake time may have ended: then waking does nothing.
+    /// A lower bound on all wake times. It may belong to an operation that has ended, which causes a harmless wake-up.
     pub(crate) fn earliest_wake(&self) -> Option<Instant> {
         (self.earliest != NEVER).then_some(self.earliest)
     }
@@ -278,7 +281,7 @@ impl InFlight {
         self.operations.get(ticket).is_some()
     }
 
-    /// The operations that may hold a version of a key: all but pulls and store scans.
+    /// The tickets of the operations that may hold a version of a key: all except pulls and store scans.
     pub(crate) fn tickets(&self) -> impl Iterator<Item = Ticket> {
         let tickets = (0..self.places()).filter_map(|index| self.ticket_at(index));
         tickets.filter(|ticket| {

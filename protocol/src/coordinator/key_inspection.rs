@@ -26,14 +26,14 @@ use crate::wire::reply::Refusal;
 pub(crate) struct KeyInspection {
     origin: Origin,
     key: ObjectKey,
-    /// In the order of the preference list.
+    /// Each replica's answer, in preference list order.
     holdings: Vec<Holding>,
     awaited: ReplicaSet,
-    /// The own copy while it is not durable.
+    /// The local replica's object, held back until its log record is durable.
     own: Option<EncodedObject>,
 }
 
-/// Asks all replicas for digests.
+/// Starts an inspection of `key` by asking all its replicas for digests.
 pub(crate) fn start(origin: Origin, key: &ObjectKey, operations: &mut InFlight, cx: &mut Context<'_>) {
     let place = cx.state.place(key.borrowed()).map(|(_, group)| group);
     let refusal = match place {
@@ -111,8 +111,8 @@ impl KeyInspection {
         if self.awaited.is_empty() { self.reply(cx) } else { Progress::Waits }
     }
 
-    /// Copies each object to the other replicas with the same digest, and asks one replica for each digest without an
-    /// object.
+    /// Resolves digest answers into objects: reuses a received object with the same digest, or else fetches the object
+    /// from one replica that has the digest.
     fn look_behind_digests(&mut self, ticket: Ticket, cx: &mut Context<'_>) {
         let vnode = cx.state.view.ring.vnode(self.key.token());
         let mut asked = Vec::new();
@@ -134,7 +134,7 @@ impl KeyInspection {
         }
     }
 
-    /// Reports the answers so far.
+    /// Replies to the operator with the answers received so far.
     pub(crate) fn reply(&mut self, cx: &mut Context<'_>) -> Progress {
         let outcome = Ok(core::mem::take(&mut self.holdings));
         cx.effects.push(Effect::KeyInspected { origin: self.origin, outcome });

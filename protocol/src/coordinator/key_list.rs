@@ -40,7 +40,7 @@ pub(crate) struct KeyList {
     keyspace: Bytes,
     prefix: Bytes,
     keys_max: u16,
-    /// All keys before this position are in `keys`.
+    /// The listing's progress: all keys before this position are in `keys`.
     position: KeyCursor,
     keys: Vec<ObjectKey>,
     /// The number of virtual nodes in the next round. It grows with each round, and faster while few keys are found:
@@ -51,9 +51,9 @@ pub(crate) struct KeyList {
     silent: Vec<NodeId>,
     /// Replicas that have refused a virtual node.
     refusing: Vec<(NodeId, VNode)>,
-    /// The reason of the last refusal.
+    /// The reason that the most recent refusing replica gave.
     refusal: Refusal,
-    /// A node whose version cannot list keys.
+    /// A node whose software version is too old to list keys.
     too_old: Option<NodeId>,
 }
 
@@ -62,12 +62,12 @@ pub(crate) struct KeyList {
 struct Round {
     epoch: u64,
     receipt: Receipt,
-    /// Ascending, with the number of replicas that are asked.
+    /// The round's virtual nodes in ascending order, each with the number of replicas that are asked.
     vnodes: Vec<(VNode, u8)>,
     asked: Vec<Asked>,
-    /// All keys before this position are in `found`.
+    /// The end of the round's range: all keys of the round before this position are in `found`.
     end: KeyCursor,
-    /// There may be more keys in the virtual nodes of the round.
+    /// True if the round's result is truncated, so its virtual nodes may have more keys.
     is_cut: bool,
     found: Vec<Found>,
     /// The number of unanswered gets for keys on which the replicas differ.
@@ -87,7 +87,7 @@ struct Found {
     exists: bool,
 }
 
-/// Starts a planned request.
+/// Starts a planned key listing.
 pub(super) fn start(
     requester: Requester,
     (from, prefix, keys_max): (&ObjectKey, Bytes, u16),
@@ -115,7 +115,7 @@ pub(super) fn start(
     ask(Box::new(list), operations, cx);
 }
 
-/// Begins a round. It has a new ticket, so late answers to the last one do not count.
+/// Starts a round of requests to replicas. Each round has a new ticket, so late answers to earlier rounds are ignored.
 fn ask(mut list: Box<KeyList>, operations: &mut InFlight, cx: &mut Context<'_>) {
     if let Err(refusal) = list.plan(cx) {
         return list.refuse(refusal, cx);
@@ -176,7 +176,7 @@ fn ask_again(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
     }
 }
 
-/// Compares the answers, and reads the keys on which they differ.
+/// Compares the replicas' key lists, and starts a get for each key on which they differ.
 fn compare(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(Operation::KeyList(list)) = operations.get_mut(ticket) else { return };
     list.round.compare(list.position, cx);
@@ -233,7 +233,7 @@ fn conclude(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
     cx.answer_after(list.begun, None, list.requester, reply);
 }
 
-/// Asks other replicas than those that have not answered, or gives up at the deadline.
+/// Handles a timeout: repeats the round without the replicas that have not answered, or gives up at the deadline.
 pub(crate) fn woken(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(mut list) = take(ticket, operations) else { return };
     if list.deadline <= cx.now.instant {
@@ -253,7 +253,7 @@ pub(crate) fn link_down(ticket: Ticket, peer: PeerShard, operations: &mut InFlig
     }
 }
 
-/// The node of `peer` has a version that cannot list keys. Another replica is asked.
+/// Repeats the round without the node of `peer`, whose software version is too old to list keys.
 pub(crate) fn peer_too_old(ticket: Ticket, peer: PeerShard, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(mut list) = take(ticket, operations) else { return };
     list.too_old = Some(peer.node);
@@ -270,7 +270,7 @@ pub(crate) fn view_changed(ticket: Ticket, operations: &mut InFlight, cx: &mut C
     }
 }
 
-/// Handles this shard's answers to its own requests. False if there were none.
+/// Handles this shard's queued answers to its own key listings. Returns false if there were none.
 pub(crate) fn finish_event(operations: &mut InFlight, cx: &mut Context<'_>) -> bool {
     if cx.state.key_answers.is_empty() && cx.state.key_gets.is_empty() {
         return false;
@@ -324,7 +324,7 @@ impl KeyList {
         Ok(())
     }
 
-    /// As few replicas as make up the quorum, this node first.
+    /// Selects the fewest available replicas of `vnode` that form a read quorum, this node first.
     fn replicas(&self, vnode: VNode, plan: &Plan, cx: &Context<'_>) -> ReplicaSet {
         let (view, quorum, own) = (&cx.state.view, plan.quorum.anew(), plan.me.map(usize::from));
         let nodes = plan.nodes(view);
@@ -360,7 +360,8 @@ impl KeyList {
 }
 
 impl Round {
-    /// Merges the answers. Keys that not all asked replicas are sure of do not exist until a get has found them.
+    /// Merges the replicas' key lists. A key counts as existing if all asked replicas are sure of it; any other key
+    /// needs a get to decide.
     fn compare(&mut self, position: KeyCursor, cx: &Context<'_>) {
         let bits = cx.state.view.ring.bits();
         let answers = || self.asked.iter().filter_map(|asked| asked.answer.as_ref());

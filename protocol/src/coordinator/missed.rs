@@ -12,7 +12,7 @@ use crate::planted::{Planted, is_planted};
 use crate::repair::read_repair::Finding;
 use crate::ring::ObjectKey;
 
-/// A register change that was answered before all replicas had acknowledged it.
+/// A register change that was reported to the client before all replicas had acknowledged it.
 #[derive(Debug)]
 pub(crate) struct Outstanding {
     key: ObjectKey,
@@ -20,7 +20,7 @@ pub(crate) struct Outstanding {
 }
 
 impl Outstanding {
-    /// `plan` holds the answers so far.
+    /// Starts waiting for the remaining replicas. The quorum in `plan` holds the acknowledgements so far.
     pub(crate) fn new(key: ObjectKey, plan: Plan) -> Outstanding {
         Outstanding { key, plan }
     }
@@ -54,7 +54,8 @@ impl Outstanding {
         self.on_answer((node, self.plan.epoch), false, cx)
     }
 
-    /// Called after the reply: goes on if answers are missing and there is time left.
+    /// Decides after the reply to the client whether to keep waiting: only if replicas have yet to answer and the
+    /// deadline has not passed.
     pub(crate) fn replied(&self, cx: &mut Context<'_>) -> Progress {
         let is_over = self.plan.quorum.is_complete() || self.plan.deadline <= cx.now.instant;
         if is_over { self.end(cx) } else { Progress::Replied }
@@ -69,7 +70,8 @@ impl Outstanding {
     }
 }
 
-/// Tells each replica that lacks a write which node has it. The view must have the epoch of `plan`.
+/// Queues a report to each replica that missed a write, naming a node that has the write. The current view must have
+/// the epoch of `plan`.
 pub(crate) fn notify(plan: &Plan, key: &ObjectKey, cx: &mut Context<'_>) {
     let (quorum, nodes) = (&plan.quorum, plan.nodes(&cx.state.view));
     let own = plan.me.map(usize::from);
@@ -85,8 +87,8 @@ pub(crate) fn notify(plan: &Plan, key: &ObjectKey, cx: &mut Context<'_>) {
     }
 }
 
-/// Ends all answered writes before a view change. Replicas with the new view refuse what they have not stored yet, and
-/// later answers would not count.
+/// Ends all writes that have already replied, before a view change. Replicas with the new view refuse writes of the old
+/// epoch, and later acknowledgements would not count.
 pub(crate) fn epoch_ends(operations: &mut InFlight, cx: &mut Context<'_>) {
     for index in 0..operations.places() {
         let Some(ticket) = operations.ticket_at(index) else { continue };
@@ -96,14 +98,15 @@ pub(crate) fn epoch_ends(operations: &mut InFlight, cx: &mut Context<'_>) {
     }
 }
 
-/// Handles writes that ended with their reply because too many wait for slow replicas.
+/// Repairs the replicas missed by writes that were ended right after their reply, because too many writes were waiting
+/// for slow replicas.
 pub(crate) fn finish_event(operations: &mut InFlight, cx: &mut Context<'_>) {
     while let Some(operation) = operations.take_cut_short() {
         let _ = end_if_replied(&operation, cx);
     }
 }
 
-/// Ends an answered write, and repairs the replicas that lack it. Other operations go on.
+/// Ends `operation` if it is a write that has already replied, and repairs the replicas that missed the write.
 fn end_if_replied(operation: &Operation, cx: &mut Context<'_>) -> Progress {
     match operation {
         Operation::Put(put) => put.end_if_replied(cx),

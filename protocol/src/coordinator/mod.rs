@@ -71,7 +71,7 @@ pub(crate) fn request(request: ClientRequest, operations: &mut InFlight, cx: &mu
     begin(Requester::Client(origin), arrived, request, operations, cx);
 }
 
-/// The right that a request needs.
+/// The permission that a request needs.
 fn action_of(request: &DataRequest) -> Action<'_> {
     let keyspace = request.key().keyspace();
     match request {
@@ -112,7 +112,7 @@ pub(crate) fn forwarded_request(
     }
 }
 
-/// Restarts the request of `ticket` after a view change, if nothing has happened for it yet.
+/// Restarts the request of `ticket` from planning, as after a view change. The request must have had no effect yet.
 pub(crate) fn start_over(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
     let restarted = match operations.remove(ticket) {
         Some(Operation::Get(get)) => Some(get.into_request()),

@@ -83,21 +83,22 @@ impl ShardCore {
         Some(receipt)
     }
 
-    /// The receipt of the same get as an operation.
+    /// The receipt that the get would have on the ordinary path. Used to check the fast path in debug builds.
     fn receipt_as_planned(&self, now: Now, key: KeyRef<'_>, options: RequestOptions) -> Option<Receipt> {
         let mut plan = Plan::new(key, Access::Read, options, now.instant, self.state(), now).ok()?;
         plan.quorum.record_answer(plan.me?.into());
         plan.quorum.is_reached().then(|| plan.receipt())
     }
 
-    /// Can a client see this object as it is stored? It is durable, and it has values that do not expire.
+    /// True if `object` can be returned to a client unchanged: it is durable, within the limits, and has only values
+    /// that never expire.
     #[inline]
     pub fn is_served_as_stored(&self, object: &EncodedObject, lsn: Lsn) -> bool {
         let is_durable = self.state().durability.is_durable(lsn) || is_planted(Planted::CopyServedBeforeDurable);
         is_durable && object.has_only_lasting_values() && object.check_limits().is_ok()
     }
 
-    /// May a fetch of a peer be answered with the copy of this node? The same rules as in [`crate::replica`].
+    /// True if a peer's fetch may be answered from the local copy. Applies the same rules as [`crate::replica`].
     #[inline]
     pub fn may_answer_fetch(&self, epoch: u64, key: KeyRef<'_>) -> bool {
         let state = self.state();
@@ -111,7 +112,7 @@ impl ShardCore {
         self.state_mut().clock_skew.on_clock(from.node, stamp.wall, now);
     }
 
-    /// Counts a get that was answered without an operation.
+    /// Updates the statistics for a get that was answered on the fast path.
     #[inline]
     pub fn count_own_read(&mut self, now: Now, key: KeyRef<'_>) {
         let state = self.state_mut();

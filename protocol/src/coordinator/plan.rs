@@ -21,11 +21,11 @@ use crate::wire::request::{Level, QuorumKind, RequestOptions};
 pub(crate) struct Plan {
     pub(crate) policy: ConflictPolicy,
     pub(crate) group: ReplicaGroup,
-    /// This node's position in the preference list if its own copy counts: it is a replica that lacks nothing for this
-    /// key, or a fallback that was asked. A node that is a replica only in the next ring does not create versions: it
-    /// may not know the ones that they replace.
+    /// This node's index in the preference list, if its copy counts towards the quorum: it is a replica that is not
+    /// recovering this key, or a fallback that was asked. `None` for a write on a node that is a replica only in the
+    /// next ring, because that node may not know the versions that the write replaces.
     pub(crate) me: Option<u8>,
-    /// This node is a replica, but lacks data for this key until repair is done.
+    /// True if this node is a replica, but may lack data for the key until repair is done.
     pub(crate) is_recovering: bool,
     /// Can fallbacks stand in for replicas?
     pub(crate) is_sloppy: bool,
@@ -35,12 +35,12 @@ pub(crate) struct Plan {
     pub(crate) epoch: u64,
     /// The options of the request, with its deadline filled in.
     pub(crate) options: RequestOptions,
-    /// How long a written value lives; `None`: for ever.
+    /// The time to live of a written value; `None` if it never expires.
     pub(crate) lifetime: Option<Duration>,
     pub(crate) coordinator: NodeId,
 }
 
-/// Selects the keyspace's default level for requests that name none.
+/// The kind of request. Selects the keyspace's default consistency level if the request names none.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Access {
     Read,
@@ -48,8 +48,8 @@ pub(crate) enum Access {
 }
 
 impl Plan {
-    /// Plans a request. Without a deadline of its own its timeout runs from `arrived`. Unreachable replicas count as
-    /// failed.
+    /// Plans a request. If the request has no deadline, the default timeout runs from `arrived`. Unreachable replicas
+    /// count as failed.
     pub(crate) fn new(
         key: KeyRef<'_>,
         access: Access,
@@ -115,8 +115,7 @@ impl Plan {
         })
     }
 
-    /// The replicas and then the fallbacks, in the order in which they are asked. `view` must have the epoch of the
-    /// plan.
+    /// The preference list: the replicas, then the fallbacks. `view` must have the epoch of the plan.
     pub(crate) fn nodes<'a>(&self, view: &'a ClusterView) -> &'a [NodeId] {
         view.placement(self.group).nodes
     }
@@ -126,7 +125,8 @@ impl Plan {
         self.nodes(&cx.state.view).iter().position(|known| *known == node)
     }
 
-    /// The same, but only for replicas and for fallbacks that were asked: other answers do not count.
+    /// The index of `node` in the preference list, if it is a replica or a fallback that was asked. Answers of other
+    /// nodes do not count.
     pub(crate) fn place_asked(&self, node: NodeId, cx: &Context<'_>) -> Option<usize> {
         self.place(node, cx).filter(|place| self.is_replica(*place) || self.quorum.fallbacks().has(*place))
     }
@@ -135,7 +135,8 @@ impl Plan {
         self.quorum.replicas().has(place)
     }
 
-    /// Can the node at `place` coordinate a write? Replicas of only the next ring cannot.
+    /// True if the node at index `place` of the preference list can coordinate a write. A node that is a replica only
+    /// in the next ring cannot.
     pub(crate) fn may_coordinate(&self, place: usize, cx: &Context<'_>) -> bool {
         if self.is_replica(place) { cx.state.view.placement(self.group).ring.has(place) } else { self.is_sloppy }
     }
@@ -161,7 +162,7 @@ impl Plan {
         Some(place)
     }
 
-    /// Positions of the reachable fallbacks that were not asked yet. This node may be one of them.
+    /// The preference list indexes of the reachable fallbacks that were not asked yet, possibly including this node.
     fn fallbacks(&self, cx: &Context<'_>) -> impl Iterator<Item = usize> {
         let (state, vnode) = (&*cx.state, self.group.vnode);
         let passed_over = self.quorum.replicas().or(self.quorum.fallbacks());
@@ -190,8 +191,8 @@ impl Plan {
     }
 }
 
-/// When a value written `now` expires if it lives so long; `None`: never. Based on the wall clock, because the hybrid
-/// clock may be far ahead of it after a start.
+/// The expiry time of a value written `now` with the time to live `lifetime`; `None` if it never expires. Based on the
+/// wall clock, because the hybrid clock may be far ahead of it after a start.
 pub(crate) fn expiry(lifetime: Option<Duration>, now: Now) -> Option<Hlc> {
     let shortened = if is_planted(Planted::ExpiresEarly) { 2 } else { 1 };
     now.wall.expiry_after(lifetime? / shortened)
@@ -212,7 +213,7 @@ pub(super) fn level(access: Access, options: &RequestOptions, keyspace: &Keyspac
     }
 }
 
-/// True if a register can serve a request with these options. Only strict majorities answer for registers.
+/// True if the options allow a strict majority quorum, the only kind that registers support.
 pub(super) fn wants_majority(options: &RequestOptions) -> bool {
     matches!(options.level, Level::Default | Level::Quorum) && options.quorum != QuorumKind::Sloppy
 }

@@ -47,12 +47,12 @@ pub(crate) struct Put {
 
 #[derive(Debug)]
 enum PutStage {
-    /// Nothing has happened yet. `seen` is the decoded `context`; a delete has no value.
+    /// The write is not appended yet and has had no effect. `seen` is the decoded `context`; a delete has no value.
     Waiting { context: Bytes, seen: VersionVector, value: Option<Bytes> },
-    /// `object` is appended as record `lsn` and holds all that the key holds with this write. `begun` is the time of
-    /// the append, `own_at` the time at which the own copy became durable.
+    /// The write is appended as log record `lsn` and is being replicated. `object` is the key's full state including
+    /// the write. `begun` is the time of the append, `own_at` the time at which the local copy became durable.
     Storing { object: EncodedObject, lsn: Lsn, begun: Instant, own_at: Option<Instant> },
-    /// The requester is answered; some replicas have not answered yet.
+    /// The requester has its reply, but some replicas have not answered yet.
     Replied,
 }
 
@@ -92,8 +92,8 @@ pub(crate) fn start(
     }
 }
 
-/// Restarts a write that was not appended. An appended one is sent again with a new plan and under a new ticket,
-/// because acknowledgements of the old epoch do not count in the new one.
+/// Handles a view change for an appended write: replicates it again with a new plan and a new ticket, because
+/// acknowledgements of the old epoch do not count in the new one.
 pub(crate) fn view_changed(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(Operation::Put(Put { requester, plan, key, stage })) = operations.remove(ticket) else { return };
     let Ok(plan) = Plan::new(key.borrowed(), Access::Write, plan.options, cx.now.instant, cx.state, cx.now) else {
@@ -109,7 +109,7 @@ pub(crate) fn view_changed(ticket: Ticket, operations: &mut InFlight, cx: &mut C
 }
 
 impl Put {
-    /// Bytes held in memory.
+    /// The bytes of the request or of its object that this write holds in memory.
     pub(super) fn bytes(&self) -> usize {
         match &self.stage {
             PutStage::Waiting { context, value, .. } => context.len() + value.as_ref().map_or(0, Bytes::len),
@@ -122,7 +122,7 @@ impl Put {
         matches!(self.stage, PutStage::Waiting { .. })
     }
 
-    /// The request, if nothing has happened yet.
+    /// Converts the write back into its requester and request, for a restart. `None` once the write is appended.
     pub(super) fn into_request(self) -> Option<(Vec<Requester>, DataRequest)> {
         let Put { requester, plan: Plan { options, .. }, key, stage } = self;
         let PutStage::Waiting { context, value, .. } = stage else { return None };
@@ -139,13 +139,14 @@ impl Put {
         Some((&self.key, self.needs_load(seen)))
     }
 
-    /// A last-write-wins write without a context replaces any stored object: its dot is later than all that this shard
-    /// has stored.
+    /// True if the stored object must be loaded before the write. A last-write-wins write without a context needs no
+    /// load: its dot is later than all that this shard has stored, so it replaces any stored object.
     fn needs_load(&self, seen: &VersionVector) -> bool {
         !seen.is_empty() || self.plan.policy != ConflictPolicy::Lww
     }
 
-    /// Creates and appends the version, or refuses the write. Leaves in `current` what the key holds afterwards.
+    /// Creates the new version and appends it to the log, or refuses the write. Updates `current` to the key's new
+    /// object.
     pub(crate) fn apply(&mut self, ticket: Ticket, current: Option<&mut LoadResult>, cx: &mut Context<'_>) -> Progress {
         let object = match self.make(current.as_deref(), cx) {
             Ok(Some(object)) => object,
@@ -183,7 +184,8 @@ impl Put {
         self.conclude(ticket, cx)
     }
 
-    /// Asks fallbacks until W copies are possible, and then `more` of them.
+    /// Sends the write to fallbacks until W copies are possible, and to at least `more` fallbacks if there are that
+    /// many.
     fn ask_fallbacks(&mut self, ticket: Ticket, mut more: u8, cx: &mut Context<'_>) {
         let PutStage::Storing { object, .. } = &self.stage else { return };
         while !self.plan.quorum.can_still_be_reached() || 0 < more {
@@ -254,7 +256,7 @@ impl Put {
         (progress, self.plan.deadline)
     }
 
-    /// Ends an appended write. If it is not answered yet, its outcome is unknown.
+    /// Ends an appended write. A requester that has no reply yet gets the outcome "unknown".
     pub(super) fn give_up(&mut self, cx: &mut Context<'_>) -> Progress {
         if let PutStage::Storing { begun, own_at, .. } = self.stage {
             cx.answer_after(begun, own_at, self.requester, DataReply::Unknown { receipt: self.plan.receipt() });
@@ -263,7 +265,7 @@ impl Put {
         Progress::Settled
     }
 
-    /// Ends a write that has changed nothing.
+    /// Refuses a write that has had no effect, and ends it.
     pub(crate) fn refuse(&mut self, refusal: Refusal, cx: &mut Context<'_>) -> Progress {
         cx.refuse(self.requester, refusal);
         Progress::Settled
@@ -305,7 +307,7 @@ impl Put {
         missed::notify(&self.plan, &self.key, cx);
     }
 
-    /// Stops waiting for replicas if the requester is answered.
+    /// Ends the write if the requester has its reply, and repairs the replicas that have not acknowledged it.
     pub(super) fn end_if_replied(&self, cx: &mut Context<'_>) -> Progress {
         if !matches!(self.stage, PutStage::Replied) {
             return Progress::Waits;
@@ -315,7 +317,7 @@ impl Put {
     }
 }
 
-/// Sends the write to the node at `place`; false if it is unreachable.
+/// Sends the write to the node at index `place` of the preference list. Returns false if that node is unreachable.
 fn push(
     plan: &Plan,
     place: usize,

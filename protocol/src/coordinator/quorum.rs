@@ -12,14 +12,14 @@ use super::replica_set::ReplicaSet;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Quorum {
     ring: Side,
-    /// Equal to `ring` while the ring does not change.
+    /// The requirement in the next ring. Equal to `ring` unless a ring change is in progress.
     next: Side,
     fallbacks: ReplicaSet,
     answered: ReplicaSet,
     failed: ReplicaSet,
 }
 
-/// The requirement in one ring.
+/// The quorum requirement in one ring: its replicas, and how many of them must answer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Side {
     pub replicas: ReplicaSet,
@@ -28,7 +28,7 @@ pub struct Side {
 }
 
 impl Quorum {
-    /// A quorum without answers.
+    /// Creates a quorum that must be reached in both rings, with no answers yet.
     ///
     /// # Panics
     /// Unless 1 <= `required` <= `replicas` <= 16 in both rings. Requests are checked earlier.
@@ -43,7 +43,7 @@ impl Quorum {
         Quorum { ring, next, fallbacks: nobody, answered: nobody, failed: nobody }
     }
 
-    /// Adds the fallback at `place`, which is asked to stand in.
+    /// Adds the node at index `place` of the preference list as a fallback whose answer counts.
     pub fn add_fallback(&mut self, place: usize) {
         assert!(!self.replicas().has(place), "place {place} is a replica's");
         self.fallbacks.set(place);
@@ -78,7 +78,7 @@ impl Quorum {
         self.missing() == 0
     }
 
-    /// How many more nodes must be asked for that.
+    /// How many more nodes must be asked before the quorum can be reached.
     #[inline]
     pub fn missing(&self) -> u8 {
         self.lacking(self.asked().without(self.failed))
@@ -89,13 +89,13 @@ impl Quorum {
         self.lacking(self.answered)
     }
 
-    /// Do these `answers` make up the quorum?
+    /// True if answers from the nodes in `answers` would form the quorum.
     #[inline]
     pub fn suffice(&self, answers: ReplicaSet) -> bool {
         self.lacking(answers) == 0
     }
 
-    /// The replicas of each ring in which `answers` do not suffice.
+    /// The replicas of those rings in which `answers` is short of a quorum.
     pub fn wanted(&self, answers: ReplicaSet) -> ReplicaSet {
         let wanted = |side: Side| if self.lacks(side, answers) == 0 { ReplicaSet::NONE } else { side.replicas };
         wanted(self.ring).or(wanted(self.next))
@@ -126,7 +126,7 @@ impl Quorum {
         self.replicas().or(self.fallbacks)
     }
 
-    /// The replicas of both rings.
+    /// The union of the replicas in the current ring and in the next ring.
     #[inline]
     pub fn replicas(&self) -> ReplicaSet {
         self.ring.replicas.or(self.next.replicas)
@@ -136,25 +136,25 @@ impl Quorum {
         self.answered.has(place)
     }
 
-    /// Those of `asked` that have neither answered nor failed.
+    /// The nodes in `asked` that have neither answered nor failed.
     pub fn silent(&self, asked: ReplicaSet) -> ReplicaSet {
         let mut silent = asked.without(self.failed());
         asked.places().filter(|place| self.has_answered(*place)).for_each(|place| silent.clear(place));
         silent
     }
 
-    /// The number of answers, for the current ring.
+    /// The number of answers from fallbacks and from replicas of the current ring.
     #[inline]
     pub fn answered(&self) -> u8 {
         self.answered.and(self.ring.replicas.or(self.fallbacks)).count()
     }
 
-    /// R or W as a number, for the current ring.
+    /// The number of answers required in the current ring (R or W).
     pub fn required(&self) -> u8 {
         self.ring.required
     }
 
-    /// N, for the current ring.
+    /// The number of replicas in the current ring (N).
     pub fn copies(&self) -> u8 {
         self.ring.replicas.count()
     }
@@ -173,12 +173,12 @@ impl Quorum {
         self.fallbacks
     }
 
-    /// The same quorum without answers and failures, for another request to the same replicas.
+    /// A copy of this quorum with no answers, failures or fallbacks, for another request to the same replicas.
     pub fn anew(&self) -> Quorum {
         Quorum::joint(self.ring, self.next)
     }
 
-    /// Discards all answers except those of `kept`.
+    /// Discards all answers except those of the nodes in `kept`.
     pub fn recount(&mut self, kept: ReplicaSet) {
         self.answered = self.answered.and(kept);
     }

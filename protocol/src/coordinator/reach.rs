@@ -5,7 +5,7 @@ use core::num::NonZeroU16;
 use crate::node::{NodeId, PeerShard};
 use crate::ring::{VNode, shard_of};
 
-/// All known nodes, sorted by id.
+/// The reachability of the shards of all known nodes, sorted by node id.
 #[derive(Debug, Default)]
 pub(crate) struct Reach {
     nodes: Vec<Node>,
@@ -15,13 +15,13 @@ pub(crate) struct Reach {
 struct Node {
     id: NodeId,
     shards: NonZeroU16,
-    /// One entry for each shard.
+    /// Whether each shard of the node is reachable, by shard index.
     is_up: Vec<bool>,
 }
 
 impl Reach {
-    /// Records that `peer` became reachable or unreachable, and how many shards its node has. False if the event is
-    /// about an earlier run of the node.
+    /// Records that `peer` became reachable or unreachable, and how many shards its node has. Returns false if the
+    /// event is stale, from before the node restarted with another number of shards.
     pub(crate) fn change(&mut self, peer: PeerShard, shards: NonZeroU16, is_up: bool) -> bool {
         let fresh = || Node { id: peer.node, shards, is_up: vec![false; usize::from(shards.get())] };
         let place = self.nodes.binary_search_by_key(&peer.node, |node| node.id).unwrap_or_else(|place| {
@@ -53,7 +53,7 @@ impl Reach {
         place.is_ok_and(|place| self.nodes[place].is_up.iter().all(|is_up| *is_up))
     }
 
-    /// The shard of node `id` that owns `vnode` there, if it is reachable.
+    /// The shard that owns `vnode` on node `id`, if that shard is reachable.
     #[inline]
     pub(crate) fn owner(&self, id: NodeId, vnode: VNode) -> Option<PeerShard> {
         let place = self.nodes.binary_search_by_key(&id, |node| node.id).ok()?;

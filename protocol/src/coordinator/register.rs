@@ -70,37 +70,38 @@ pub(crate) use rounds::{link_down, on_answer};
 
 #[derive(Debug)]
 pub(crate) struct Register {
-    /// The requests that are served together. A get is alone until it queues.
+    /// The requests that this operation serves as one batch. A get is batched only once it has queued for the key.
     requests: Vec<RegisterRequest>,
     key: ObjectKey,
-    /// Its deadline is that of the current attempt. Each request has its own.
+    /// The plan of the current attempt, with the attempt's deadline. Each request also has its own deadline.
     pub(super) plan: Plan,
     stage: RegisterStage,
     /// True if this is the active operation of its key on this shard; later ones queue behind it.
     has_turn: bool,
-    /// The ballot under which changes were sent first. Since then they may take effect.
+    /// The ballot of the first attempt that sent the changes to the replicas. Once it is set, the changes may take
+    /// effect.
     first_sent: Option<Ballot>,
-    /// Outcomes that the record of the current attempt has forgotten.
+    /// The client outcomes that were evicted from the record of the current attempt.
     older: Option<OlderOutcomes>,
-    /// Some replicas may have accepted the last record, and others not.
+    /// True if the last round was an accept round, so some replicas may have the record and others not.
     is_spreading: bool,
-    /// The highest promise for which a replica has refused.
+    /// The highest ballot that a replica has reported as promised when it rejected this attempt.
     outbid: Option<Ballot>,
     /// The replicas that had not answered when a read was hedged.
     silent: ReplicaSet,
     pauses: u32,
     /// When the current ballot was chosen.
     bid_at: Instant,
-    /// The reason of the last refusal.
+    /// The reason that the most recent refusing replica gave.
     refusal: Refusal,
 }
 
 #[derive(Debug)]
 enum RegisterStage {
-    /// Waits for its place in the queue, the end of a pause, or a higher clock bound.
+    /// Waiting in the key's queue, for the end of a backoff, or for a higher clock bound.
     Waiting,
-    /// `newest` is the highest ballot, and `holders` the replicas that have it. If `is_first`, only as many replicas
-    /// are asked as the quorum needs.
+    /// Reading from the replicas. `newest` is the highest accepted ballot so far, and `holders` the replicas that have
+    /// it. If `is_first`, only as many replicas are asked as the quorum needs.
     Reading {
         is_first: bool,
         newest: Ballot,
@@ -111,14 +112,15 @@ enum RegisterStage {
         ballot: Ballot,
         record: RegisterRecord,
     },
-    /// `is_own` is false if the record's ballot was chosen by another coordinator, or for an earlier request.
+    /// The Paxos accept phase. `is_own` is false if the record's ballot was chosen by another coordinator, or for an
+    /// earlier request.
     Accepting {
         record: RegisterRecord,
         is_own: bool,
     },
 }
 
-/// Starts a planned get or change.
+/// Starts a planned get, change or edit of a register.
 pub(crate) fn start(
     requester: Requester,
     request: DataRequest,
@@ -151,7 +153,7 @@ pub(crate) fn start(
     begin(purpose, key, plan, operations, cx);
 }
 
-/// Makes the replicas of `key` agree, and notifies `pull` of the outcome.
+/// Runs a no-op Paxos round so that the replicas of `key` agree, and notifies `pull` of the outcome.
 pub(crate) fn settle(pull: Option<Ticket>, key: ObjectKey, operations: &mut InFlight, cx: &mut Context<'_>) {
     let plan = Plan::new(key.borrowed(), Access::Write, Default::default(), cx.now.instant, cx.state, cx.now);
     match plan.and_then(|plan| if operations.has_room() { Ok(plan) } else { Err(Refusal::Busy) }) {
@@ -189,14 +191,14 @@ fn begin(purpose: Purpose, key: ObjectKey, mut plan: Plan, operations: &mut InFl
     enter(ticket, operations, cx);
 }
 
-/// How long the promises of one attempt count. The limit covers a replica that forgets its promise while others vote
-/// on. A coordinator that is the only replica needs none, so it can wait for a slow disk.
+/// The time limit of one Paxos attempt. It guards against a replica that loses its promise while the others keep
+/// voting. A coordinator that is the only replica has no such risk, so it may wait longer for a slow disk.
 fn attempt_time(plan: &Plan) -> Duration {
     let is_alone = plan.me.is_some() && plan.quorum.replicas().count() == 1;
     if is_alone { REQUEST_TIMEOUT_MAX } else { REGISTER_TRY_MAX }
 }
 
-/// Waits before the next ballot.
+/// Backs off before the operation tries a new ballot.
 fn pause(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(register) = get_mut(ticket, operations) else { return };
     debug_assert!(register.has_turn, "invariant 6: only the active operation of a key waits for another ballot");
@@ -207,7 +209,8 @@ fn pause(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
     operations.wake_at(ticket, wake);
 }
 
-/// Continues after a pause or with a higher clock bound, hedges a slow read, and gives up requests at their deadlines.
+/// Handles a wake-up: retries after a backoff or with a higher clock bound, hedges a slow read, and fails requests that
+/// are past their deadline.
 pub(crate) fn woken(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(register) = get_mut(ticket, operations) else { return };
     let now = cx.now.instant;
@@ -279,7 +282,7 @@ fn take(ticket: Ticket, operations: &mut InFlight) -> Option<Box<Register>> {
 }
 
 impl Register {
-    /// Bytes held in memory.
+    /// The bytes that the batched requests hold in memory.
     pub(super) fn bytes(&self) -> usize {
         self.requests.iter().map(RegisterRequest::bytes).sum()
     }
@@ -288,7 +291,7 @@ impl Register {
         self.first_sent.is_some()
     }
 
-    /// When the current attempt ends or the first request gives up.
+    /// The next wake time: the end of the current attempt or the earliest request deadline, whichever comes first.
     fn wake(&self) -> Instant {
         let attempt_end = match self.stage {
             RegisterStage::Waiting => None,
@@ -298,7 +301,7 @@ impl Register {
         deadlines.chain(attempt_end).min().unwrap_or(self.plan.deadline)
     }
 
-    /// Answers the requests that have `ended`, and removes them.
+    /// Fails and removes the requests for which `ended` returns true.
     fn fail(&mut self, refusal: Refusal, ended: impl Fn(&RegisterRequest) -> bool, cx: &mut Context<'_>) {
         let (failure, receipt) = (Failure { refusal, is_out: self.is_out() }, self.plan.receipt());
         for request in self.requests.extract_if(.., |request| ended(request)) {
@@ -306,9 +309,9 @@ impl Register {
         }
     }
 
-    /// A random pause after a conflict with another coordinator. One of them must finish before the other starts again,
-    /// so the pause grows with the duration of the last attempt. The clock and the node's id replace a random number
-    /// generator.
+    /// A random backoff after a conflict with another coordinator. One coordinator must finish before the other
+    /// retries, so the backoff grows with the duration of the last attempt. A hash of key, time and node id serves as
+    /// the random number.
     fn pause(&self, now: Instant) -> Duration {
         let dice = xxhash_rust::xxh3::xxh3_64_with_seed(self.key.routed(), now.0 ^ u64::from(self.plan.coordinator.0));
         let longest = REGISTER_PAUSE.max(now - self.bid_at) * (1 << self.pauses.min(4));
@@ -316,8 +319,8 @@ impl Register {
     }
 }
 
-/// Handles this shard's answers to its own requests, the keys whose active request has ended, and those that a pull could
-/// not merge.
+/// Runs the register work queued during the current event: counts this shard's own votes, starts the next request of
+/// each freed key, and starts Paxos rounds for keys that a pull could not merge.
 pub(crate) fn finish_event(operations: &mut InFlight, cx: &mut Context<'_>) {
     loop {
         if let Some((ticket, epoch, vote)) = cx.state.registers.votes.pop() {

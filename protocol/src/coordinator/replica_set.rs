@@ -1,6 +1,6 @@
 //! A set of nodes of one preference list.
 
-/// One bit for each position in the list. There is space for the replicas of two rings.
+/// A bit set of preference list indexes, wide enough for the replicas of two rings.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct ReplicaSet(u32);
 
@@ -9,7 +9,7 @@ const _: () = assert!(2 * crate::limits::REPLICAS_MAX <= u32::BITS as usize);
 impl ReplicaSet {
     pub const NONE: ReplicaSet = ReplicaSet(0);
 
-    /// The first `count` positions.
+    /// The set of the first `count` nodes of the preference list.
     pub fn first(count: u8) -> ReplicaSet {
         ReplicaSet(((1u64 << count) - 1) as u32)
     }
@@ -35,7 +35,7 @@ impl ReplicaSet {
         self.0.count_ones() as u8
     }
 
-    /// The positions in the set, ascending.
+    /// The preference list indexes in the set, in ascending order.
     pub fn places(self) -> impl Iterator<Item = usize> {
         let mut rest = self.0;
         core::iter::from_fn(move || {
@@ -51,13 +51,13 @@ impl ReplicaSet {
         self.0 == 0
     }
 
-    /// The intersection.
+    /// The intersection of the two sets.
     #[must_use]
     pub fn and(self, other: ReplicaSet) -> ReplicaSet {
         ReplicaSet(self.0 & other.0)
     }
 
-    /// The union.
+    /// The union of the two sets.
     #[must_use]
     pub fn or(self, other: ReplicaSet) -> ReplicaSet {
         ReplicaSet(self.0 | other.0)

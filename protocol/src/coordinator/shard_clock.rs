@@ -21,27 +21,27 @@ use crate::ticket::Ticket;
 #[derive(Debug)]
 pub(crate) struct ShardClock {
     actor: ActorId,
-    /// The actor differs from the one that the node has persisted.
+    /// True if this shard has switched to an actor id other than the one that the node has persisted.
     is_renamed: bool,
-    /// Hints with dots of this actor were handed over and removed here.
+    /// True if hints with dots of the current actor id were handed off and deleted from this shard.
     has_handed_over: bool,
     clock: HybridClock,
     /// The highest bound appended to the log, durable or not.
     bound_appended: Hlc,
     /// The bound whose lag is being measured, and when it was appended.
     timed: Option<(Hlc, Instant)>,
-    /// How long the last measured bound took to become durable.
+    /// How long the last measured clock bound took to become durable.
     lag: Duration,
-    /// Since when each bound has taken [`DISK_SLOW_LAG`] or longer.
+    /// The start of the current period in which every clock bound took at least [`DISK_SLOW_LAG`] to become durable.
     slow_since: Option<Instant>,
     /// Writes that wait for a bound to become durable.
     waiting: Vec<Ticket>,
-    /// Dots given so far, for the planted bug that restarts the count.
+    /// The number of dots issued. Used only by the simulator's planted bug that reuses dots after a restart.
     given: u64,
 }
 
 impl ShardClock {
-    /// Starts at the durable `bound` of the previous run.
+    /// Creates a clock that starts at `bound`, the last durable clock bound before the restart.
     pub(crate) fn new(actor: ActorId, bound: Hlc) -> ShardClock {
         ShardClock {
             actor,
@@ -61,35 +61,35 @@ impl ShardClock {
         self.actor
     }
 
-    /// Switches later dots to a new actor, because versions of the old one may be lost here. Otherwise later versions
-    /// would appear to have seen the lost ones. The new incarnation is never persisted. No start of the node can choose
-    /// the same one: persisted incarnations count seconds and stay below bit 31, which is set here above the lowest
-    /// bits of the clock.
+    /// Switches to a new actor id, because this shard may have lost versions of the old one. Otherwise later versions
+    /// would appear to have seen the lost ones. The new incarnation is never persisted. It cannot collide with a
+    /// persisted one: those count seconds and stay below bit 31, while this one is the low bits of the clock with bit
+    /// 31 set.
     pub(crate) fn renew_actor(&mut self, now: Now) {
         self.actor.incarnation = Incarnation(1 << 31 | now.wall.0 as u32);
         (self.is_renamed, self.has_handed_over) = (true, false);
     }
 
-    /// Notes that a hint was handed over and removed. This shard then knows nothing of its key, not even that it wrote
-    /// it.
+    /// Records that a hint was handed off and deleted. This shard then has no trace of the key, not even of its own
+    /// writes to it.
     pub(crate) fn hand_over(&mut self) {
         self.has_handed_over = !is_planted(Planted::FallbackForgetsItsDots);
     }
 
-    /// Prepares for a version that this node creates as a fallback. It must not appear to have seen one that was handed
-    /// over.
+    /// Prepares to create a version as a fallback: renews the actor id if hints were handed off, so that the new
+    /// version does not appear to have seen them.
     pub(crate) fn stand_in(&mut self, now: Now) {
         if self.has_handed_over {
             self.renew_actor(now);
         }
     }
 
-    /// Can the next run of the node use the same actor?
+    /// True if the node may keep its actor id after a restart.
     pub(crate) fn may_keep_actor(&self) -> bool {
         !self.is_renamed && !self.has_handed_over
     }
 
-    /// A new dot, later than all that were given or observed.
+    /// Issues a new dot, later than all dots issued or observed so far.
     pub(crate) fn next_dot(&mut self, now: Now) -> Result<Dot, ClockError> {
         if is_planted(Planted::DotReuseAfterRestart) {
             self.given += 1;
@@ -98,29 +98,30 @@ impl ShardClock {
         Ok(Dot { hlc: self.clock.tick(now)?, actor: self.actor })
     }
 
-    /// Reserves `dot`, the successor of a dot that this clock gave. False if a later run of the node might give it
-    /// again.
+    /// Reserves `dot`, the successor of a dot that this clock has issued. Returns false if the node might issue the
+    /// same dot again after a restart.
     pub(crate) fn take_next(&mut self, now: Now, dot: Dot) -> bool {
         dot.actor == self.actor && dot.hlc <= self.clock.bound() && self.clock.observe(now, dot.hlc).is_ok()
     }
 
-    /// Is every dot refused until the wall clock has caught up?
+    /// True if the hybrid clock is so far ahead that it issues no dots until the wall clock catches up.
     pub(crate) fn is_ahead(&self, now: Now) -> bool {
         self.clock.is_ahead(now)
     }
 
-    /// Makes later dots later than `seen`. Refused if `seen` is too far ahead of the wall clock.
+    /// Advances the clock so that future dots are later than `seen`. Fails if `seen` is too far ahead of the wall
+    /// clock.
     pub(crate) fn observe(&mut self, now: Now, seen: Hlc) -> Result<(), ClockError> {
         self.clock.observe(now, seen)
     }
 
-    /// Makes later dots later than `seen`, however far ahead that is.
+    /// Advances the clock so that future dots are later than `seen`, without checking for clock skew.
     pub(crate) fn pass(&mut self, seen: Hlc) {
         self.clock.pass(seen);
     }
 
-    /// The bound to append to the log, if a higher one is needed. It counts as appended from then on. After the call the
-    /// last appended bound is later than all times given or observed.
+    /// Returns a higher clock bound if one is needed; the caller must append it to the log. Afterwards the last
+    /// appended bound is later than all times issued or observed.
     pub(crate) fn take_bound_to_append(&mut self, now: Now) -> Option<Hlc> {
         let wanted = self.clock.bound_wanted(now).unwrap_or_default();
         let reached = self.clock.last().max(now.wall);
@@ -148,7 +149,7 @@ impl ShardClock {
         self.clock.set_lead(lead);
     }
 
-    /// True if the disk is slow and no bound is being measured.
+    /// True if the disk is slow and no clock bound is waiting to become durable, so the next bound is due.
     pub(crate) fn wants_renewal(&self) -> bool {
         self.is_lagging() && self.timed.is_none()
     }
@@ -157,7 +158,7 @@ impl ShardClock {
         HLC_BOUND_LATE_AFTER <= self.lag && !is_planted(Planted::BoundIgnoresSlowDisk)
     }
 
-    /// True if all syncs have been slow for some seconds. A single long one does not count.
+    /// True if all log syncs have been slow for some seconds. A single slow sync does not count.
     pub(crate) fn has_slow_disk(&self, now: Instant) -> bool {
         self.slow_since.is_some_and(|since| DISK_SLOW_FOR + self.lag <= now - since)
     }

@@ -15,11 +15,11 @@ use crate::now::Instant;
 use crate::ring::ObjectKey;
 use crate::ticket::Ticket;
 
-/// Slots for the latest get of a key: more than there are hot keys. Keys in the same slot displace each other, which
-/// only costs the sharing.
+/// The number of slots in the table of latest gets, chosen to exceed the number of hot keys. Keys that collide displace
+/// each other, which only prevents sharing.
 const PLACES: usize = 64;
 
-/// The latest get in each slot. Most have ended.
+/// A hash table from a key to the ticket of its latest get. Most of these gets have already ended.
 #[derive(Debug)]
 pub(crate) struct Sharing(Vec<Option<Ticket>>);
 

@@ -58,8 +58,8 @@ pub(crate) fn release(operations: &mut InFlight, cx: &mut Context<'_>) {
     }
 }
 
-/// Notes which writes the disk accepts. Operations with appended records keep waiting. Writes that wait for a clock
-/// bound have appended nothing, so they are tried again and refused if necessary.
+/// Handles a change of the disk's state. Operations with appended records keep waiting. Writes that wait for a clock
+/// bound have appended nothing, so they are retried, and refused if the disk rejects them.
 pub(crate) fn disk_changed(state: DiskState, operations: &mut InFlight, cx: &mut Context<'_>) {
     cx.state.durability.change_disk(state);
     cx.renew_bound_on_slow_disk();
@@ -68,7 +68,7 @@ pub(crate) fn disk_changed(state: DiskState, operations: &mut InFlight, cx: &mut
     }
 }
 
-/// Notifies the operations that wait for `peer`, whose node has `shards` shards.
+/// Notifies the operations that wait for `peer` that its link is down. `shards` is the shard count of the peer's node.
 pub(crate) fn link_down(peer: PeerShard, shards: NonZeroU16, operations: &mut InFlight, cx: &mut Context<'_>) {
     let is_elsewhere = |plan: &Plan| shard_of(plan.group.vnode, shards) != peer.shard;
     for index in 0..operations.places() {
@@ -99,7 +99,7 @@ pub(crate) fn link_down(peer: PeerShard, shards: NonZeroU16, operations: &mut In
     }
 }
 
-/// Plans operations again after a view change. Forwarded writes stay with the node that has them.
+/// Plans operations again after a view change. Writes that were forwarded to another node are left alone.
 pub(crate) fn view_changed(operations: &mut InFlight, cx: &mut Context<'_>) {
     for index in 0..operations.places() {
         let Some(ticket) = operations.ticket_at(index) else { continue };
@@ -116,7 +116,7 @@ pub(crate) fn view_changed(operations: &mut InFlight, cx: &mut Context<'_>) {
 }
 
 /// Handles the loss of stored data that the operation of `ticket` may depend on. Appended writes end as unknown, and
-/// requests for which nothing has happened are restarted.
+/// gets and writes that have had no effect are restarted.
 pub(crate) fn lost(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
     let progress = match operations.get_mut(ticket) {
         Some(Operation::Put(put)) if !put.is_waiting() => put.give_up(cx),

@@ -11,7 +11,7 @@ use crate::ticket::Ticket;
 use crate::wire::peer::PeerMessage;
 
 impl Get {
-    /// Asks until the quorum can be reached and one full object can arrive.
+    /// Asks more nodes until enough are asked for the quorum, at least one of them for the full object.
     pub(super) fn ask_enough(&mut self, ticket: Ticket, cx: &mut Context<'_>) {
         while !self.plan.quorum.suffice(self.candidates()) {
             let wanted = self.plan.quorum.wanted(self.candidates());
@@ -26,7 +26,7 @@ impl Get {
         }
     }
 
-    /// Replicas whose useful answer has arrived or may still arrive.
+    /// The replicas whose answer counts, or may still count, towards the quorum.
     fn candidates(&self) -> ReplicaSet {
         let asked = if self.is_merging { self.asked_whole } else { self.asked };
         asked.without(self.plan.quorum.failed())
@@ -36,7 +36,7 @@ impl Get {
         !self.whole.is_empty() || !self.asked_whole.without(self.plan.quorum.failed()).is_empty()
     }
 
-    /// The next one of `among` whose answer can add something.
+    /// The next reachable replica in `among` that has not yet been asked for the kind of answer that the get needs.
     pub(super) fn next_to_ask(&self, among: ReplicaSet, cx: &Context<'_>) -> Option<usize> {
         match self.is_merging {
             true => self.next_to_tell_whole(among, cx),
@@ -44,13 +44,13 @@ impl Get {
         }
     }
 
-    /// Prefers replicas that were already asked for a digest.
+    /// The next replica in `among` to ask for the full object. Prefers replicas that were already asked for a digest.
     fn next_to_tell_whole(&self, among: ReplicaSet, cx: &Context<'_>) -> Option<usize> {
         let rest = among.without(self.asked_whole);
         self.first_reachable(rest.and(self.asked), cx).or_else(|| self.first_reachable(rest, cx))
     }
 
-    /// The own copy first, then in the order of the preference list.
+    /// The first reachable replica in `among` that has not failed: this node first, then in preference list order.
     fn first_reachable(&self, among: ReplicaSet, cx: &Context<'_>) -> Option<usize> {
         let among = among.without(self.plan.quorum.failed());
         let mine = self.plan.me.map(usize::from).filter(|me| among.has(*me));

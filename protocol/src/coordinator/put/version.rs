@@ -1,5 +1,4 @@
-//! Turns a write into a version: checks that it is allowed, assigns its dot, and builds the object that the key holds
-//! with it.
+//! Turns a write into a version: checks that the write is allowed, assigns its dot, and builds the key's new object.
 
 use super::{Put, PutStage};
 use crate::causality::{ClockError, Dot, VersionVector};
@@ -11,7 +10,7 @@ use crate::object::{EncodedObject, SiblingKind};
 use crate::view::ConflictPolicy;
 use crate::wire::reply::Refusal;
 
-/// Checks what can change while a write waits: disk, clock, reachable replicas, deadline.
+/// Checks the preconditions of a write that can change while it waits: disk, clock, reachable replicas and deadline.
 pub(super) fn check_possible(plan: &Plan, is_tombstone: bool, cx: &Context<'_>) -> Result<(), Refusal> {
     cx.state.check_write(is_tombstone, cx.now)?;
     if !plan.is_possible(cx) {
@@ -24,7 +23,7 @@ pub(super) fn check_possible(plan: &Plan, is_tombstone: bool, cx: &Context<'_>) 
 }
 
 impl Put {
-    /// The object with this write in it; `None` if the write must wait for a higher clock bound.
+    /// Assigns a dot and builds the key's new object. `None` if the write must wait for a higher clock bound.
     pub(super) fn make(
         &self,
         current: Option<&LoadResult>,
@@ -62,7 +61,8 @@ impl Put {
         }
     }
 
-    /// The object with this write in it; `None` if it would exceed the limits.
+    /// Builds the object that results from applying this write to `before`. `None` if it would exceed the object
+    /// limits.
     fn write(
         &self,
         before: Option<&EncodedObject>,

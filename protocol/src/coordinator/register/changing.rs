@@ -1,4 +1,4 @@
-//! Changes a register: the queue of its key, the choice of a ballot, and the record that all replicas get.
+//! Coordinates a change of a register: queues it per key, chooses a ballot, and builds the record to propose.
 
 use super::ending::give_up;
 use super::requests::{EditsMade, Effect, Failure};
@@ -17,7 +17,7 @@ use crate::ring::ObjectKey;
 use crate::ticket::Ticket;
 use crate::wire::reply::Refusal;
 
-/// Queues a request behind the active one of its key.
+/// Starts the operation if its key is free, or else queues it behind the key's active operation.
 pub(super) fn enter(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(register) = get_mut(ticket, operations) else { return };
     match cx.state.registers.enter(&register.key, ticket) {
@@ -40,7 +40,8 @@ pub(super) fn next_turn(key: &ObjectKey, operations: &mut InFlight, cx: &mut Con
     }
 }
 
-/// Requests that wait for the key join the active one, until its changes are sent. They are served together.
+/// Moves requests from the key's queue into the active operation's batch, unless that operation has already sent
+/// changes.
 fn gather(register: &mut Register, operations: &mut InFlight, cx: &mut Context<'_>) {
     while !register.is_out() && register.requests.len() < REGISTER_CLIENTS_MAX {
         let Some(next) = cx.state.registers.next(&register.key) else { return };
@@ -56,8 +57,8 @@ fn gather(register: &mut Register, operations: &mut InFlight, cx: &mut Context<'
     }
 }
 
-/// Chooses a ballot. The successor of the last ballot chosen here needs no prepare phase, because the replicas that
-/// accepted that one have promised this one.
+/// Starts an attempt by choosing a ballot. The successor of this shard's last ballot for the key needs no prepare
+/// phase, because replicas that accept a ballot also promise its successor.
 pub(super) fn bid(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(mut register) = take(ticket, operations) else { return };
     gather(&mut register, operations, cx);
@@ -113,8 +114,8 @@ pub(super) fn bid(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_
     }
 }
 
-/// Applies the requests to `record` and sends the result to all replicas. A majority holds `record` and nothing newer,
-/// and accepts nothing below `ballot`.
+/// Applies the requests to `record` and proposes the result to all replicas. Requires that a majority has promised
+/// `ballot` and has accepted nothing newer than `record`.
 pub(super) fn write(
     ticket: Ticket,
     ballot: Ballot,
@@ -145,7 +146,7 @@ pub(super) fn write(
 }
 
 impl Register {
-    /// Applies all requests in their order. Those that cannot be made are answered and removed.
+    /// Applies the batched requests to `record` in order. Rejected requests are answered and removed from the batch.
     fn apply(&mut self, ballot: Ballot, record: &mut RegisterRecord, mut older: OlderOutcomes, cx: &mut Context<'_>) {
         let edits_made: EditsMade = self.first_sent.map_or(Ok(None), |first| record.find_edit(EditId(first)));
         // The last request that has written.

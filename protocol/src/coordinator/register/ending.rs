@@ -31,15 +31,15 @@ pub(super) fn agreed(
     succeed(ticket, record, operations, cx);
 }
 
-/// A replica has promised a later ballot, so it refuses the successors of the last one chosen here. The next ballot is a
-/// new one, later than that promise.
+/// Handles a replica's promise of a higher `ballot` to another coordinator. Drops the cached record, so that the next
+/// change runs a prepare phase, and advances the clock, so that the next ballot is higher than `ballot`.
 pub(super) fn give_way(key: &ObjectKey, ballot: Ballot, cx: &mut Context<'_>) {
     cx.state.registers.take_lead(key);
     // If this time is too far ahead, the next ballot is refused there again, and later ones are not.
     let _ = cx.state.clock.observe(cx.now, ballot.dot.hlc);
 }
 
-/// Replies to all requests. A majority has `record`.
+/// Replies to all batched requests once a majority has `record`, and frees the key.
 pub(super) fn succeed(ticket: Ticket, record: &RegisterRecord, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(register) = take_ended(ticket, operations, cx) else { return };
     let receipt = register.plan.receipt();
@@ -47,7 +47,8 @@ pub(super) fn succeed(ticket: Ticket, record: &RegisterRecord, operations: &mut 
     free(register, cx);
 }
 
-/// Replies that the current attempt has failed. Edits that may have been made go on.
+/// Fails the requests of the current attempt. Edits that may already have taken effect are retried until their
+/// deadline.
 pub(super) fn give_up(ticket: Ticket, refusal: Refusal, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(register) = get_mut(ticket, operations) else { return };
     let (now, is_out) = (cx.now.instant, register.is_out());
@@ -60,15 +61,15 @@ pub(super) fn give_up(ticket: Ticket, refusal: Refusal, operations: &mut InFligh
     }
 }
 
-/// Lets the next request of the key begin, if this one had the turn.
+/// Lets the next queued request of the key start, if `register` was the key's active operation.
 fn free(register: Box<Register>, cx: &mut Context<'_>) {
     if register.has_turn {
         cx.state.registers.free.push(register.key);
     }
 }
 
-/// Removes a request that has ended. If some replicas may lack its record, an [`Outstanding`] takes its place and waits
-/// for their answers.
+/// Removes a finished operation. If some replicas may lack its record, an [`Outstanding`] replaces it and waits for
+/// their answers.
 fn take_ended(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) -> Option<Box<Register>> {
     let register = get_mut(ticket, operations)?;
     if !register.is_spreading {

@@ -13,8 +13,8 @@ use crate::register::acceptor::Ask;
 use crate::register::record::RegisterRecord;
 use crate::ticket::Ticket;
 
-/// Reads from as few replicas as make up the quorum, and the full record from one of them. If that is not enough
-/// (`is_first` is false), reads the full record from all replicas.
+/// Starts a read round. The first round (`is_first`) asks only a minimal quorum, and one replica for the full record. A
+/// later round asks all replicas for the full record.
 pub(super) fn read(mut register: Box<Register>, is_first: bool, operations: &mut InFlight, cx: &mut Context<'_>) {
     register.stage =
         RegisterStage::Reading { is_first, newest: Ballot::default(), holders: ReplicaSet::NONE, record: None };
@@ -23,8 +23,8 @@ pub(super) fn read(mut register: Box<Register>, is_first: bool, operations: &mut
     ask(register, asked, |place| Ask::Read { is_whole: is_whole(place) }, operations, cx);
 }
 
-/// As few replicas as make up the quorum, this node first, and the one that returns its full record. If too few are
-/// reachable: all replicas and `None`.
+/// Selects a minimal quorum of reachable replicas, this node first, and the replica that is to return the full record.
+/// Returns all replicas and `None` if too few are reachable.
 fn nearest(register: &Register, cx: &Context<'_>) -> (ReplicaSet, Option<usize>) {
     let (plan, view) = (&register.plan, &cx.state.view);
     let (quorum, own) = (plan.quorum.anew(), plan.me.map(usize::from));
@@ -40,7 +40,7 @@ fn nearest(register: &Register, cx: &Context<'_>) -> (ReplicaSet, Option<usize>)
     if quorum.suffice(nearest) { (nearest, teller) } else { (quorum.replicas(), None) }
 }
 
-/// Reads from all replicas, because the first ones were too few or too slow.
+/// Repeats a read with all replicas, because those asked first have failed or are slow.
 pub(super) fn read_again(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
     if let Some(register) = take(ticket, operations) {
         read(register, false, operations, cx);

@@ -23,10 +23,10 @@ use crate::wire::request::{Action, Change};
 #[derive(Debug)]
 pub(super) struct RegisterRequest {
     purpose: Purpose,
-    /// How long a written value lives; `None`: for ever.
+    /// The time to live of a written value; `None` if it never expires.
     lifetime: Option<Duration>,
     begun: Instant,
-    /// When the request fails, with an unknown outcome or a refusal.
+    /// The time at which the request fails, with an unknown outcome or a refusal.
     pub(super) deadline: Instant,
     outcome: Outcome,
 }
@@ -36,20 +36,21 @@ pub(super) enum Purpose {
     Get(Requester),
     Change(Requester, Box<Change>, Version),
     Edit(Requester, Arc<dyn Edit>, EditAnswers),
-    /// A no-op change that makes replicas agree where a pull cannot. The pull is notified.
+    /// A no-op change that makes the replicas agree on a record that a pull could not merge. Holds the ticket of the
+    /// pull to notify.
     Settle(Option<Ticket>),
 }
 
-/// The answers of an edit, by the ballot under which it was sent. A later attempt may find that any of these ballots
-/// took effect.
+/// The answer that an edit produced in each attempt, by the attempt's ballot. A later attempt may find that any of
+/// these ballots took effect.
 pub(super) type EditAnswers = Vec<(Ballot, Bytes)>;
 
-/// The outcome if a majority accepts the record of the current attempt.
+/// The outcome that a request reports if a majority accepts the record of the current attempt.
 #[derive(Clone, Debug)]
 enum Outcome {
-    /// The current value.
+    /// The request reports the register's current value, or its absence.
     Holds,
-    /// The version that the change created, and the sum if it was an addition.
+    /// The change succeeded. Holds the version that it created, and the sum if it was an addition.
     Changed(Ballot, Option<i64>),
     Conflict,
     Edited(Bytes),
@@ -58,15 +59,16 @@ enum Outcome {
 /// The effect of a request on the record.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Effect {
-    /// Nothing, or an earlier attempt has done it.
+    /// The request left the value unchanged in this attempt: it only reads, its condition failed, or an earlier attempt
+    /// applied it.
     Nothing,
-    /// An edit was made, and has left the value as it was.
+    /// An edit was applied, but left the value unchanged.
     Looked,
     Written,
 }
 
-/// The ballot under which the edits took effect, if any. The edits of an attempt are applied together, so one result
-/// covers all.
+/// The ballot under which an earlier attempt applied the batch's edits, if any. The edits of an attempt are applied
+/// together, so one result covers all.
 pub(super) type EditsMade = Result<Option<Ballot>, Rejection>;
 
 impl RegisterRequest {
@@ -74,7 +76,7 @@ impl RegisterRequest {
         RegisterRequest { purpose, lifetime: plan.lifetime, begun: now, deadline, outcome: Outcome::Holds }
     }
 
-    /// Can it change the value?
+    /// True if the request is a change or an edit, and so may modify the value.
     pub(super) fn is_change(&self) -> bool {
         matches!(self.purpose, Purpose::Change(..) | Purpose::Edit(..))
     }
@@ -83,12 +85,13 @@ impl RegisterRequest {
         matches!(self.purpose, Purpose::Get(_))
     }
 
-    /// Requesters do not retry edits, so the coordinator keeps trying as long as the requester waits.
+    /// True if the request is an edit. Requesters do not retry edits, so the coordinator retries until the deadline.
     pub(super) fn is_edit(&self) -> bool {
         matches!(self.purpose, Purpose::Edit(..))
     }
 
-    /// A record remembers one outcome for each client, so two of its changes are not made together.
+    /// True if both requests are changes from the same client. Such changes cannot share a batch, because a record
+    /// remembers only one outcome per client.
     pub(super) fn is_of_same_client(&self, other: &RegisterRequest) -> bool {
         match (&self.purpose, &other.purpose) {
             (Purpose::Change(_, own, _), Purpose::Change(_, other, _)) => own.client == other.client,
@@ -96,7 +99,7 @@ impl RegisterRequest {
         }
     }
 
-    /// Bytes held in memory.
+    /// The bytes that the request holds in memory.
     pub(super) fn bytes(&self) -> usize {
         match &self.purpose {
             Purpose::Change(_, change, _) => change.payload_bytes(),
@@ -105,7 +108,7 @@ impl RegisterRequest {
         }
     }
 
-    /// Applies the request to `record`, unless it was made before. An error is final.
+    /// Applies the request to `record`, unless an earlier attempt has applied it. A rejected request is not retried.
     pub(super) fn apply(
         &mut self,
         (record, older): (&mut RegisterRecord, &mut OlderOutcomes),
@@ -144,8 +147,8 @@ impl RegisterRequest {
         Ok(effect)
     }
 
-    /// Another request of the same attempt has replaced the value that this one has written under `ballot`. Otherwise
-    /// two clients would know different values by the same version.
+    /// Gives this request's write a version other than `ballot`, because a later request of the same batch has
+    /// overwritten the value. Otherwise two clients would know different values by the same version.
     pub(super) fn lose_version(&mut self, record: &mut RegisterRecord, ballot: Ballot) {
         if let (Purpose::Change(_, change, _), Outcome::Changed(version, _)) = (&self.purpose, &mut self.outcome)
             && *version == ballot
@@ -155,7 +158,7 @@ impl RegisterRequest {
         }
     }
 
-    /// Replies with the outcome. A majority has accepted `record`.
+    /// Replies with the request's outcome, once a majority has accepted `record`.
     pub(super) fn succeed(&self, record: &RegisterRecord, receipt: Receipt, key: &ObjectKey, cx: &mut Context<'_>) {
         let token_low = key.token().low32();
         let reply = match &self.outcome {
@@ -184,7 +187,7 @@ impl RegisterRequest {
         }
     }
 
-    /// Replies that nothing has happened and why, or that the outcome of a change is unknown.
+    /// Replies with a refusal, or with "unknown" for a change that may have taken effect.
     pub(super) fn fail(&self, failure: Failure, receipt: Receipt, key: &ObjectKey, cx: &mut Context<'_>) {
         let Failure { refusal, is_out } = failure;
         let (requester, reply) = match &self.purpose {
@@ -200,16 +203,17 @@ impl RegisterRequest {
     }
 }
 
-/// Why a request has no outcome.
+/// The reason why a register request has failed.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Failure {
     pub(super) refusal: Refusal,
-    /// Changes were sent and may take effect, so they are not refused.
+    /// True if changes were already sent to replicas and may take effect. They are then reported as unknown, not
+    /// refused.
     pub(super) is_out: bool,
 }
 
 impl Failure {
-    /// The failure of a request that `rejection` excludes from an attempt. `is_out`: it was sent in an earlier attempt.
+    /// Converts a `rejection` into a request's failure. `is_out` is true if an earlier attempt has sent the request.
     pub(super) fn of(rejection: Rejection, is_out: bool) -> Failure {
         match rejection {
             // A later change of the client was made, so this one may have been made earlier.
@@ -224,7 +228,8 @@ fn answers_bytes(answers: &EditAnswers) -> usize {
     answers.iter().map(|entry| size_of_val(entry) + entry.1.len()).sum()
 }
 
-/// Notifies the pull that has asked for an agreement. Without one, the replicas compare the key after a failure.
+/// Reports the outcome of a no-op Paxos round to the pull that requested it. If there is no such pull and the round
+/// failed, schedules repair of the key's replica group.
 pub(super) fn settled(pull: Option<Ticket>, key: &ObjectKey, outcome: Result<(), Refusal>, cx: &mut Context<'_>) {
     match pull {
         Some(pull) => cx.state.repair.merged.push((pull, outcome)),

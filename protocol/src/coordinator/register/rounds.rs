@@ -1,4 +1,4 @@
-//! Rounds of messages: a request to the replicas, and their answers until enough of them agree.
+//! Paxos rounds: sends one request to the replicas and counts their votes until a quorum is reached or impossible.
 
 use super::changing::{enter, write};
 use super::ending::{agreed, give_up, give_way};
@@ -31,7 +31,7 @@ pub(super) fn accept(
     ask(register, all, |_| Ask::Accept(object.clone()), operations, cx);
 }
 
-/// Sends a request under a new ticket to the replicas at the positions `asked`. All others count as failed.
+/// Starts a round under a new ticket: sends a request to each replica in `asked`. All other replicas count as failed.
 pub(super) fn ask(
     mut register: Box<Register>,
     asked: ReplicaSet,
@@ -103,7 +103,7 @@ pub(crate) fn on_answer(
     advance(ticket, operations, cx);
 }
 
-/// Takes the next step if the quorum is reached or cannot be reached.
+/// Moves the operation to its next stage once the round's quorum is reached or has become impossible.
 pub(super) fn advance(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(register) = get_mut(ticket, operations) else { return };
     let quorum = register.plan.quorum;
