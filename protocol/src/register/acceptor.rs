@@ -1,4 +1,4 @@
-//! The replica's role in the agreement on a register.
+//! The Paxos acceptor: a replica's role in the consensus on a register.
 //!
 //! A replica makes each promise and each accepted record durable before it answers, and never breaks a promise. A
 //! replica that has lost stored data does not vote until it is repaired.
@@ -20,32 +20,32 @@ use crate::view::ConflictPolicy;
 use crate::wire::peer::PeerMessage;
 use crate::wire::reply::Refusal;
 
-/// A coordinator's request to each replica.
+/// A Paxos request from a register's coordinator to a replica.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Ask {
-    /// Return the record, or only its ballot.
+    /// Asks for the stored record (`is_whole`), or only for its accepted ballot.
     Read { is_whole: bool },
-    /// Promise to accept nothing below this ballot, and return the record.
+    /// Asks for a promise to accept nothing below this ballot, and for the stored record.
     Prepare(Ballot),
-    /// Store this record.
+    /// Asks the replica to accept and store this record.
     Accept(EncodedObject),
 }
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Asker {
     Peer(PeerRequest),
-    /// This shard itself, with the ticket and the epoch of the request.
+    /// The coordinator on this same shard, with the ticket and the epoch of its request.
     Own(Ticket, u64),
 }
 
-/// A coordinator's request in progress.
+/// A Paxos request that this replica is serving.
 #[derive(Debug)]
 pub(crate) struct Voting {
     asker: Asker,
     key: ObjectKey,
     group: ReplicaGroup,
     ask: Ask,
-    /// The answer while it is not durable.
+    /// The vote to send, held back until the record that it depends on is durable.
     vote: Vote,
 }
 
@@ -96,8 +96,8 @@ impl Ask {
 }
 
 impl Asker {
-    /// Promises and acceptances count only in the epoch of the request. So every other epoch is refused, even a newer
-    /// one than ours.
+    /// Refuses a request from any other epoch, even a newer one, because promises and acceptances count only in the
+    /// epoch of the request.
     fn check_epoch(self, cx: &Context<'_>) -> Result<(), Refusal> {
         let (Asker::Peer(PeerRequest { epoch, .. }) | Asker::Own(_, epoch)) = self;
         if epoch == cx.state.view.epoch { Ok(()) } else { Err(Refusal::EpochTooOld) }
@@ -112,7 +112,7 @@ impl Asker {
 }
 
 impl Voting {
-    /// Bytes held in memory.
+    /// The bytes of the proposed record that this operation holds in memory.
     pub(crate) fn bytes(&self) -> usize {
         self.ask.bytes()
     }
@@ -121,7 +121,7 @@ impl Voting {
         &self.key
     }
 
-    /// Decides on the answer, and appends the record if it changes.
+    /// Decides the vote, and appends the register's record to the log if the request changes it.
     pub(crate) fn apply(&mut self, ticket: Ticket, current: Option<&mut LoadResult>, cx: &mut Context<'_>) -> Progress {
         // Epoch and voting rights may have changed while the key was loaded.
         if let Err(refusal) = self.asker.check_epoch(cx) {
@@ -148,7 +148,7 @@ impl Voting {
         if is_early || cx.await_durable(lsn, ticket) { self.durable(cx) } else { Progress::Waits }
     }
 
-    /// Sends the answer, which is durable.
+    /// Sends the vote, once the record that it depends on is durable.
     pub(crate) fn durable(&mut self, cx: &mut Context<'_>) -> Progress {
         let vote = core::mem::replace(&mut self.vote, Vote::Nothing);
         self.asker.reply(vote, cx);
@@ -161,7 +161,7 @@ impl Voting {
     }
 }
 
-/// The stored object and its log record. `None` if it is unreadable or not a register.
+/// The stored object, if any, and its log sequence number. `None` if the object is unreadable or not a register.
 fn held(current: Option<&LoadResult>) -> Option<(Option<EncodedObject>, Lsn)> {
     match current {
         None | Some(LoadResult::Nothing) => Some((None, Lsn(0))),
@@ -173,8 +173,8 @@ fn held(current: Option<&LoadResult>) -> Option<(Option<EncodedObject>, Lsn)> {
 }
 
 impl Ask {
-    /// The answer of a replica with this `record`, whose encoded form is `held`, and the object to store if the record
-    /// changes.
+    /// The acceptor's rules: returns the vote for this request, and the object to store if the record changes. `record`
+    /// is the stored record, and `held` its encoded form.
     fn decide(&self, record: &RegisterRecord, held: Option<EncodedObject>) -> (Vote, Option<EncodedObject>) {
         let told = |held: Option<EncodedObject>| held.map_or(Vote::Nothing, Vote::Record);
         match self {

@@ -1,4 +1,4 @@
-//! Registers as the objects in which replicas store and send them.
+//! Converts between register records and the objects that replicas store and send.
 
 use super::RegisterRecord;
 use crate::object::EncodedObject;

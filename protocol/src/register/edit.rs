@@ -16,14 +16,14 @@ use crate::causality::{Ballot, Hlc};
 use crate::limits::VALUE_BYTES_MAX;
 use crate::planted::{Planted, is_planted};
 
-/// Marks a coordinator's entry if none of its edits has written. Zero is reserved for coordinators that do not record
-/// this.
+/// The value of `sum` in a coordinator's remembered outcome if none of its edits has written. Zero is reserved for
+/// coordinators that do not record write times.
 const NEVER_WRITTEN: i64 = -1;
 
-/// The content of a register.
+/// The content of a register, as an edit receives and returns it.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Held {
-    /// At most [`VALUE_BYTES_MAX`] bytes.
+    /// The register's value, of at most [`VALUE_BYTES_MAX`] bytes; `None` if it has none.
     pub value: Option<Bytes>,
     /// When the value expires, in whole milliseconds; `None`: never.
     pub expires_at: Option<Hlc>,
@@ -31,14 +31,14 @@ pub struct Held {
     /// edit may compare it with a version from a get, but must not put it in its answer, because a value that is
     /// replaced in the same attempt gets another version.
     pub version: Ballot,
-    /// See [`RegisterRecord::write_trace`]. Only set while there is no value; otherwise the version is more precise.
-    /// The field that an edit returns is ignored.
+    /// A number that changes with each write: see [`RegisterRecord::write_trace`]. Set only while there is no value,
+    /// because otherwise the version is more precise. An edit cannot set it.
     pub write_trace: u64,
-    /// Set by an edit that counts as a write even if it leaves the same content, such as one that sets and deletes a value.
+    /// Set by an edit to count as a write even if the content is unchanged, as when it sets and then deletes a value.
     pub is_written: bool,
 }
 
-/// A change that depends on what the register holds.
+/// An atomic read-modify-write operation on a register.
 pub trait Edit: Debug + Send + Sync {
     /// Returns what the register holds afterwards, and the answer for the requester. `now` is the coordinator's wall
     /// clock; `held` has not expired by then.
@@ -54,7 +54,7 @@ pub trait Edit: Debug + Send + Sync {
     fn bytes(&self) -> usize;
 }
 
-/// Edits are equal if they are the same one.
+/// Compares edits by address.
 impl PartialEq for dyn Edit {
     fn eq(&self, other: &dyn Edit) -> bool {
         core::ptr::addr_eq(self, other)
@@ -63,33 +63,33 @@ impl PartialEq for dyn Edit {
 
 impl Eq for dyn Edit {}
 
-/// The effect of an edit.
+/// The result of applying an edit to a record.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Edited {
     pub(crate) answer: Bytes,
-    /// The register has a new version.
+    /// True if the edit counts as a write, which gives the register a new version.
     pub(crate) is_written: bool,
 }
 
-/// Identifies edits that are made together, in all attempts to make them: the ballot of the first one.
+/// Identifies a batch of edits across retries, by the ballot of its first attempt.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct EditId(pub(crate) Ballot);
 
 impl EditId {
-    /// The number under which records remember all edits of the coordinator. Clients choose theirs at random, so it is
-    /// hashed.
+    /// The client id under which records remember this coordinator's edits. It is a hash, because real clients choose
+    /// their ids at random.
     fn editor(self) -> u64 {
         xxh3_64_with_seed(b"edits", self.0.dot.actor.to_u64())
     }
 
-    /// Rises with each edit of the coordinator.
+    /// The sequence number of the batch. It increases with each batch of the same coordinator.
     fn number(self) -> u64 {
         self.0.dot.hlc.0
     }
 }
 
 impl RegisterRecord {
-    /// The ballot under which the edits were made; `None` if they were not.
+    /// The ballot under which the batch of edits `id` was applied; `None` if it was not applied.
     pub(crate) fn find_edit(&self, id: EditId) -> Result<Option<Ballot>, Rejection> {
         let Some(last) = self.remembered.iter().find(|outcome| outcome.client == id.editor()) else {
             // The outcome of an attempt has the ballot of the first one or a later one.
@@ -103,7 +103,7 @@ impl RegisterRecord {
         }
     }
 
-    /// Makes the edit under `ballot`. If its value is too long, nothing changes.
+    /// Applies `edit` to the record under `ballot`. Fails without a change if the new value is too long.
     pub(crate) fn edit(&mut self, ballot: Ballot, now: Hlc, edit: &dyn Edit) -> Result<Edited, Rejection> {
         let held = Held {
             value: self.value.clone(),
@@ -128,8 +128,8 @@ impl RegisterRecord {
         Ok(Edited { answer, is_written })
     }
 
-    /// Notes that edits of `id` were made under `ballot`. Edits have no sum, so that field keeps the time of the last ballot
-    /// under which one of this coordinator has written.
+    /// Records that the batch of edits `id` was applied under `ballot`. Edits have no sum, so the outcome's `sum` field
+    /// stores the time of the last ballot under which an edit of this coordinator wrote.
     pub(crate) fn remember_edits(&mut self, id: EditId, ballot: Ballot, is_written: bool, older: &mut OlderOutcomes) {
         let (client, number) = (id.editor(), id.number());
         let sum = match self.remembered.iter().find(|outcome| outcome.client == client) {

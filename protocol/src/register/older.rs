@@ -9,12 +9,12 @@ use super::record::Remembered;
 use crate::causality::Ballot;
 use crate::limits::REGISTER_OLDER_MAX;
 
-/// The outcomes that were removed from a record while one coordinator wrote it, without another one in between.
+/// The client outcomes evicted from a record during an unbroken series of writes by one coordinator.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct OlderOutcomes {
-    /// Each outcome with a later ballot is here or in the record.
+    /// The set's lower bound: every outcome with a later ballot is in `outcomes` or still in the record.
     since: Ballot,
-    /// By client.
+    /// The evicted outcomes, by client id.
     outcomes: BTreeMap<u64, Remembered>,
 }
 
@@ -24,7 +24,7 @@ impl OlderOutcomes {
         OlderOutcomes { since: forgotten, outcomes: BTreeMap::new() }
     }
 
-    /// True if all outcomes that are later than `seen` are known.
+    /// True if every outcome later than `seen` is still in this set or in the record.
     pub(super) fn reach(&self, seen: Ballot) -> bool {
         self.since <= seen
     }
@@ -33,7 +33,7 @@ impl OlderOutcomes {
         self.outcomes.get(&client).copied()
     }
 
-    /// Adds an outcome that the record has no space for. If there are too many, the older half is dropped.
+    /// Adds an outcome that was evicted from the record. If the set grows too large, its older half is dropped.
     pub(super) fn add(&mut self, outcome: Remembered) {
         self.outcomes.insert(outcome.client, outcome);
         if REGISTER_OLDER_MAX < self.outcomes.len() {
@@ -44,7 +44,7 @@ impl OlderOutcomes {
         }
     }
 
-    /// Bytes held in memory.
+    /// The bytes that the outcomes take in memory.
     pub(super) fn bytes(&self) -> usize {
         self.outcomes.len() * size_of::<(u64, Remembered)>()
     }

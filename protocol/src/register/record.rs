@@ -27,7 +27,7 @@ pub struct RegisterRecord {
     pub promised: Ballot,
     /// The ballot under which this record was accepted.
     pub accepted: Ballot,
-    /// The ballot of the last change of the value: its version. The default if there is no value.
+    /// The value's version: the ballot of its last change. The default ballot if there is no value.
     pub written: Ballot,
     pub value: Option<Bytes>,
     /// When the value expires.
@@ -42,21 +42,22 @@ pub struct RegisterRecord {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Remembered {
     pub client: u64,
-    /// The client's number for the change.
+    /// The sequence number that the client gave the change.
     pub number: u64,
     /// The ballot under which the change took effect or failed.
     pub ballot: Ballot,
     pub verdict: Verdict,
-    /// The sum if an addition took effect, else 0. For edits see [`RegisterRecord::write_trace`].
+    /// The resulting value of a successful addition, otherwise 0. Edits reuse the field: see
+    /// [`RegisterRecord::write_trace`].
     pub sum: i64,
 }
 
 numbered! {
     /// The outcome of a change.
     Verdict: u8 {
-        /// The key holds the requested value, or none after a delete.
+        /// The put or delete succeeded.
         Done = 1,
-        /// The key holds the sum.
+        /// The addition succeeded, and the key holds the sum.
         Added = 2,
         /// The condition does not hold, or the addition fails: the value is no number, or the sum overflows.
         Conflict = 3,
@@ -70,32 +71,33 @@ fields!(Remembered: client, number, ballot, verdict + 7, sum);
 pub struct Version {
     /// The version of the value.
     pub written: Ballot,
-    /// The client's next change is later than this ballot. So a forgotten outcome up to it cannot be of that change.
+    /// A ballot that precedes the client's next change. A forgotten outcome up to this ballot cannot belong to that
+    /// change.
     pub seen: Ballot,
 }
 
 fields!(Version: written, seen);
 
-/// Why a change is not made.
+/// The reason why a change is rejected.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Rejection {
-    /// The client has sent a later change, so it does not wait for this one.
+    /// The client has already sent a later change, so this change is obsolete.
     GoneOn,
-    /// The change may have been made, but its outcome is forgotten.
+    /// The change may have been applied already, but its outcome was evicted from the record.
     NotRemembered,
-    /// Its value is too long.
+    /// The new value exceeds the size limit.
     TooLong,
 }
 
 impl Version {
-    /// Appends the context that the client receives.
+    /// Encodes this version as the context that the client receives, and appends it to `out`.
     pub(crate) fn append_context(&self, token_low: u32, out: &mut Vec<u8>) {
         let mut seen = Vec::with_capacity(48);
         self.append(&mut seen);
         context::append_register(token_low, &seen, out);
     }
 
-    /// Decodes the context of the key with this token.
+    /// Decodes the version in a client's context for the key with this `token`.
     pub fn of_context(bytes: &Bytes, token: Token) -> Result<Version, ContextError> {
         let Some(body) = context::open_register(bytes, token)? else { return Ok(Version::default()) };
         let mut reader = Reader::new(body);
@@ -117,7 +119,7 @@ impl RegisterRecord {
         }
     }
 
-    /// Makes `change` under `ballot` unless it was made before, and returns its outcome. A new value expires at
+    /// Applies `change` under `ballot` unless it was applied before, and returns its outcome. A new value expires at
     /// `expiry`. An addition to a value keeps that value's expiry.
     pub fn make(
         &mut self,
@@ -130,7 +132,7 @@ impl RegisterRecord {
         self.make_knowing(&mut older, (ballot, known), change, expiry)
     }
 
-    /// The same, by a coordinator that knows outcomes which the record has forgotten.
+    /// Like `make`, but also looks for the change's earlier outcome in `older`, the outcomes evicted from the record.
     pub(crate) fn make_knowing(
         &mut self,
         older: &mut OlderOutcomes,
@@ -156,7 +158,8 @@ impl RegisterRecord {
         Ok(outcome)
     }
 
-    /// Replaces the last outcome of the same client. If there is none, the oldest outcome may be evicted.
+    /// Stores `outcome` as the last one of its client. If the client is new and the list is full, the oldest outcome is
+    /// evicted to `older`.
     pub(super) fn remember(&mut self, outcome: Remembered, older: &mut OlderOutcomes) {
         if let Some(place) = self.remembered.iter().position(|known| known.client == outcome.client) {
             self.remembered.remove(place);
@@ -208,8 +211,9 @@ impl RegisterRecord {
         core::str::from_utf8(value).ok()?.parse().ok()
     }
 
-    /// Merges a record of another replica into this one. `None` if this replica has promised not to accept it: the
-    /// replicas must then agree again. A replica that does not vote is not bound by promises.
+    /// Returns the merge of this record with another replica's `offered` record. `None` if that would break this
+    /// replica's promise: the replicas must then run a new Paxos round. A replica that does not vote is not bound by
+    /// promises.
     pub(crate) fn meet(&self, offered: &RegisterRecord, votes: bool) -> Option<RegisterRecord> {
         let promised = self.promised.max(offered.promised);
         let newer = if self.accepted < offered.accepted { offered } else { self };

@@ -11,18 +11,19 @@ use crate::limits::{REGISTER_LEAD_BYTES_MAX, REGISTER_LEADS_BYTES_MAX, REGISTER_
 use crate::ring::{ObjectKey, Token};
 use crate::ticket::Ticket;
 
-/// The registers of one shard. Queues are found by token: two keys with the same token only wait for each other.
+/// The coordinator's state for the registers of one shard. Queues are indexed by token, so two keys with the same token
+/// merely share a queue.
 #[derive(Debug, Default)]
 pub(crate) struct Registers {
-    /// Keys with an active change, and the changes that wait for it.
+    /// The queue of waiting changes for each key that has an active change.
     lines: BTreeMap<Token, VecDeque<Ticket>>,
     leads: Leads,
-    /// Answers of this shard to its own requests, with their ticket and epoch. They are handled at the end of the
+    /// This shard's votes on its own Paxos requests, with their ticket and epoch. Queued until the end of the current
     /// event.
     pub(crate) votes: Vec<(Ticket, u64, Vote)>,
-    /// Keys whose active request has ended.
+    /// The keys whose active request has ended, so that the next queued request can start.
     pub(crate) free: Vec<ObjectKey>,
-    /// Keys that a pull could not merge. The replicas must agree on them again.
+    /// The keys whose records a pull could not merge, each with the pull to notify. They need a new Paxos round.
     pub(crate) unsettled: Vec<(Option<Ticket>, ObjectKey)>,
 }
 
@@ -41,7 +42,7 @@ impl Registers {
         self.lines.get(&key.token())?.front().copied()
     }
 
-    /// Removes the next request from the queue of `key` and returns it. The key is free if there is none.
+    /// Removes and returns the next request in the queue of `key`. If the queue is empty, marks the key as free.
     pub(crate) fn leave(&mut self, key: &ObjectKey) -> Option<Ticket> {
         let next = self.lines.get_mut(&key.token())?.pop_front();
         if next.is_none() {
@@ -50,19 +51,20 @@ impl Registers {
         next
     }
 
-    /// Remembers that a majority has `record` under the last ballot that was chosen here.
+    /// Caches `record`, which a majority has accepted under this shard's last ballot, so that the next change can skip
+    /// the prepare phase.
     pub(crate) fn lead(&mut self, key: &ObjectKey, record: &RegisterRecord, older: OlderOutcomes) {
         self.leads.put(key, record, older);
     }
 
-    /// Removes and returns the remembered record, because another ballot is about to be chosen.
+    /// Removes and returns the cached record of `key`. It is valid for one ballot only.
     pub(crate) fn take_lead(&mut self, key: &ObjectKey) -> Option<(RegisterRecord, OlderOutcomes)> {
         self.leads.take(place(key), |lead| lead.key == *key).map(|lead| (lead.record, lead.older))
     }
 }
 
-/// Records that a majority has under the last ballot chosen here. Keys in the same slot displace each other: the
-/// displaced one needs a prepare phase again.
+/// A direct-mapped cache of the records that a majority has accepted under this shard's last ballot for the key. The
+/// next change of an evicted key needs a prepare phase.
 #[derive(Debug, Default)]
 struct Leads {
     places: Vec<Option<Box<Lead>>>,

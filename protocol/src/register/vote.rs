@@ -5,17 +5,17 @@ use crate::encoding::kinds;
 use crate::object::EncodedObject;
 use crate::wire::reply::Refusal;
 
-/// A replica's answer. Everything in it is durable there.
+/// A replica's answer to a Paxos request. The state that it reports is durable on the replica.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Vote {
     Nothing,
-    /// The ballot of the stored record.
+    /// The accepted ballot of the replica's record, in answer to a read that needs no value.
     Held(Ballot),
-    /// The stored record. In answer to a prepare request it is also the promise.
+    /// The replica's stored record. In answer to a prepare request it also confirms the promise.
     Record(EncodedObject),
-    /// The given record is stored.
+    /// The replica has accepted and stored the proposed record.
     Taken,
-    /// Refused because of this higher promise to another coordinator.
+    /// The replica rejects the ballot, because it has promised this higher one.
     Promised(Ballot),
     /// The replica cannot answer, for example because it lacks data.
     Refused(Refusal),
