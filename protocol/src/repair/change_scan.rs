@@ -1,4 +1,5 @@
-//! Scans the objects of a replica group that were written after a record, for a pull by cursor.
+//! Scans the objects of a replica group that were written after a given log record, for an incremental pull (a pull by
+//! cursor).
 //!
 //! ```text
 //! requester: naming its own recent objects ──hashes──► source: listing its recent objects ──► reading those not named
@@ -15,15 +16,15 @@ use crate::object::KeyedObject;
 use crate::ring::{Token, TokenRange};
 use crate::ticket::Lsn;
 
-/// A scan of recent objects in progress.
+/// A scan in progress of the objects written after log record `since`.
 #[derive(Debug)]
 pub(crate) struct ChangeScan {
     pub(super) since: Lsn,
     pub(super) tokens: TokenRange,
     stage: ChangeStage,
-    /// Hashes that the requester has named.
+    /// The hashes of the objects that the requester already has.
     known: BTreeSet<u64>,
-    /// No further page is begun after this time.
+    /// The scan's time limit: no further page is read after it.
     ends_at: Instant,
     /// The first token that the scan does not cover, if it has ended early.
     next: Option<Token>,
@@ -31,9 +32,9 @@ pub(crate) struct ChangeScan {
 
 #[derive(Debug)]
 enum ChangeStage {
-    /// Collects the tokens and hashes of the own objects.
+    /// On the requester: collects the tokens and hashes of its recently written objects.
     Naming(Vec<(Token, u64)>),
-    /// Finds the ranges of the objects that were not named.
+    /// On the source: finds the token ranges of the recent objects whose hashes the requester did not send.
     Listing {
         lacking: Vec<TokenRange>,
         objects: usize,
@@ -46,13 +47,13 @@ enum ChangeStage {
 }
 
 impl ChangeScan {
-    /// The requester's scan of its own objects.
+    /// Creates the requester's scan, which collects the hashes of its own recently written objects.
     pub(super) fn naming(since: Lsn, tokens: TokenRange, now: Instant) -> ChangeScan {
         let (stage, ends_at) = (ChangeStage::Naming(Vec::new()), now + CHANGE_SCAN_TIME_MAX);
         ChangeScan { since, tokens, stage, known: BTreeSet::new(), ends_at, next: None }
     }
 
-    /// The source's scan for objects other than the `known` ones.
+    /// Creates the source's scan, which collects its recently written objects except those with a `known` hash.
     pub(super) fn answering(since: Lsn, tokens: TokenRange, known: Vec<u64>, now: Instant) -> ChangeScan {
         let stage = match known.is_empty() {
             true => ChangeStage::Reading { objects: Vec::new(), bytes: 0 },
@@ -61,12 +62,13 @@ impl ChangeScan {
         ChangeScan { stage, known: known.into_iter().collect(), ..ChangeScan::naming(since, tokens, now) }
     }
 
-    /// True if the next page has to contain whole objects.
+    /// True if the scan's next page needs full objects rather than digests.
     pub(super) fn reads_objects(&self) -> bool {
         matches!(self.stage, ChangeStage::Reading { .. })
     }
 
-    /// Processes an object with its hash. Returns false if the scan ends before it. `take_room` reserves memory.
+    /// Processes a scanned object whose hash is `mark`. Returns false if the result is full, so the scan ends before
+    /// this object. `take_room` reserves memory for the object.
     pub(super) fn add(&mut self, found: ScannedObject, mark: u64, take_room: impl FnOnce(usize) -> bool) -> bool {
         let (token, is_known) = (found.key.token(), self.known.contains(&mark));
         let goes_on = match &mut self.stage {
@@ -105,7 +107,8 @@ impl ChangeScan {
         goes_on
     }
 
-    /// Decides after a page what is read next. `rest` are the ranges that the current stage has not read.
+    /// Updates `rest`, the ranges still to be read, after a page: ends the scan at its time limit, and moves from
+    /// listing digests to reading objects.
     pub(super) fn after_page(&mut self, rest: &mut VecDeque<TokenRange>, now: Instant) {
         if let Some(unread) = rest.front().filter(|_| self.ends_at <= now) {
             self.next = Some(unread.first);
@@ -119,7 +122,8 @@ impl ChangeScan {
         }
     }
 
-    /// The result of [`ChangeScan::naming`], ascending, and the last token that it covers.
+    /// The tokens and hashes that a [`ChangeScan::naming`] scan has found, sorted by token, and the last token that it
+    /// covers.
     pub(super) fn into_names(self) -> (Vec<(Token, u64)>, Token) {
         let last = self.next.map_or(self.tokens.last, |next| Token(next.0.saturating_sub(1)).max(self.tokens.first));
         match self.stage {
@@ -128,7 +132,7 @@ impl ChangeScan {
         }
     }
 
-    /// The result of [`ChangeScan::answering`], and the first token that it does not cover.
+    /// The objects that a [`ChangeScan::answering`] scan has found, and the first token that it does not cover.
     pub(super) fn into_objects(self) -> (Vec<KeyedObject>, Option<Token>) {
         match self.stage {
             ChangeStage::Reading { objects, .. } => (objects, self.next),

@@ -3,21 +3,22 @@
 use crate::node::NodeId;
 use crate::ring::VNode;
 
-/// A command of an operator.
+/// An operator's repair command.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum RepairCommand {
-    /// Compares everything now.
+    /// Starts a full Merkle tree comparison with the other replicas.
     Compare {
-        /// Only keyspaces with so many replicas.
+        /// If set, only keyspaces with this replication factor are compared.
         copies: Option<u8>,
-        /// Only with this node.
+        /// If set, the only node to compare with.
         source: Option<NodeId>,
     },
-    /// Cancels the comparisons that were asked for.
+    /// Cancels the comparisons that an operator has requested.
     StopComparing,
-    /// Accepts that unreachable replicas are gone for good: these virtual nodes are served with the data of the others.
+    /// Declares the unreachable replicas of these virtual nodes permanently lost, so that the virtual nodes are served
+    /// with the data of the reachable replicas.
     AcceptLoss {
-        /// Those of other shards are ignored.
+        /// The affected virtual nodes. A shard ignores those that it does not own.
         vnodes: Vec<VNode>,
     },
 }

@@ -1,8 +1,8 @@
-//! Tracks whether this shard has the data that the next ring demands of it.
+//! Tracks whether this shard has received the data that it must hold in the next ring.
 //!
 //! The ring may only be replaced when the next one has every acknowledged write. So a replica of the next ring pulls
 //! each group whose replicas change from more than half of its replicas in the current ring, and counts itself if it is
-//! one of them. That includes every write at a quorum. Only sources count that lacked nothing when they answered, and
+//! one of them. That includes every write at a quorum. Only sources that were not wounded when they answered count, and
 //! only pulls of the current epoch: a source that has adopted the epoch takes no writes of older ones.
 
 use super::RepairState;
@@ -10,7 +10,7 @@ use crate::ring::{ReplicaGroup, VNode};
 use crate::view::ClusterView;
 use std::collections::BTreeSet;
 
-/// Replica groups for which this shard does not have the data of the next ring yet.
+/// The replica groups whose data this shard must still pull before the next ring can take over.
 #[derive(Debug, Default)]
 pub(crate) struct Incomplete(BTreeSet<ReplicaGroup>);
 
@@ -25,7 +25,7 @@ impl Incomplete {
 }
 
 impl RepairState {
-    /// Starts over after a change of the cluster view: earlier pulls do not count.
+    /// Recomputes the incomplete replica groups after a view change. Pulls from earlier epochs do not count.
     pub(super) fn begin_to_complete(&mut self, view: &ClusterView) {
         self.incomplete = Incomplete::default();
         if view.next.is_some() {
@@ -34,7 +34,7 @@ impl RepairState {
         }
     }
 
-    /// Checks the groups of a vnode again, after a pull or a loss.
+    /// Recomputes which replica groups of `vnode` are incomplete, after a pull or a loss of data.
     pub(super) fn look_whether_complete(&mut self, view: &ClusterView, vnode: VNode) {
         if view.next.is_none() {
             return;

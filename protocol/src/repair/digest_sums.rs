@@ -1,4 +1,4 @@
-//! Computes the digests of some parts of a replica group, in steps of bounded time and memory.
+//! Computes the digests of some Merkle tree nodes (parts) of a replica group, in steps of bounded time and memory.
 //!
 //! A step adds up known leaves and names the ranges of the unknown ones. The scan reads those and passes their objects
 //! here, and then the next step follows. The leaves may be replaced between steps, so progress is kept as a position in
@@ -15,16 +15,16 @@ use crate::now::Instant;
 use crate::ring::{ReplicaGroup, Token, TokenRange, VNodeBits};
 use crate::view::ClusterView;
 
-/// The digests of parts, while they are computed.
+/// An incremental computation of the digests of some Merkle tree nodes.
 #[derive(Debug)]
 pub(crate) struct DigestSums {
     group: ReplicaGroup,
-    /// Ascending and disjoint.
+    /// The tree nodes to digest, disjoint and in token order.
     parts: Vec<TreeNode>,
     digests: Vec<NodeDigest>,
-    /// The steps so far cover all indexes of the finest level below this one.
+    /// The computation's progress: the first index at the tree's finest level that no step has covered yet.
     covered: u64,
-    /// The leaves that the current step reads, ascending.
+    /// The leaves that the current step reads from the store, in token order.
     readings: VecDeque<Reading>,
     has_read_page: bool,
 }
@@ -44,7 +44,8 @@ impl DigestSums {
         self.parts.last().is_none_or(|part| part.span().1 <= self.covered)
     }
 
-    /// Adds the next known leaves, and returns the ranges to read for the others: ascending, adjacent ones joined.
+    /// Adds the next leaves with cached fingerprints to the digests. Returns the token ranges that must be read for the
+    /// other leaves, sorted and with adjacent ranges joined.
     pub(super) fn step(&mut self, tree: &Tree, view: &ClusterView) -> Vec<TokenRange> {
         let (vnode, bits) = (self.group.vnode, view.ring.bits());
         let leaf_span = TreeNode::at(tree.level, 0).span().1;
@@ -84,8 +85,8 @@ impl DigestSums {
         unread
     }
 
-    /// Fits the leaves of a group that is read from its beginning to the number of objects, which is estimated from its
-    /// first page. Returns true if the computation starts over with new leaves, for which that page is still valid.
+    /// Resizes the group's leaves for its number of objects, which is estimated from the first page of a full scan.
+    /// Returns true if the leaves were replaced. The computation then starts over, and can still use that page.
     pub(super) fn fit_leaves(
         &mut self,
         (page, whole): (&ScannedPage, TokenRange),
@@ -107,7 +108,8 @@ impl DigestSums {
         is_split
     }
 
-    /// Adds an object that was read. `gone`: see [`crate::event::ScannedObject::gone`].
+    /// Adds the hash `mark` of a scanned object to its digest and its leaf. For `gone`, see
+    /// [`crate::event::ScannedObject::gone`].
     pub(super) fn add(&mut self, token: Token, mark: u64, gone: Hlc, bits: VNodeBits) {
         // The page after which the leaves were fitted may reach into the next step, which reads these objects again.
         if self.covered <= place_of(token, bits, PART_LEVEL_MAX) {
@@ -127,7 +129,7 @@ impl DigestSums {
         }
     }
 
-    /// Keeps the fingerprints of the leaves that end before `unread`, the next token to be read.
+    /// Caches the fingerprints of the leaves that end before `unread`, the next token to be read.
     pub(super) fn finish_leaves(&mut self, unread: Option<Token>, fingerprints: &mut Fingerprints) {
         while let Some(reading) = self.readings.front()
             && unread.is_none_or(|unread| reading.tokens.last < unread)

@@ -19,7 +19,7 @@ use crate::ring::{Copies, ObjectKey, ReplicaGroup, TokenRange, VNode};
 use crate::ticket::Ticket;
 use crate::view::ClusterView;
 
-/// Progress of the removal.
+/// The progress of removing the keys of dropped keyspaces.
 #[derive(Debug, Default)]
 pub(crate) struct DroppedKeyspaces {
     owed: BTreeSet<Bytes>,
@@ -32,12 +32,13 @@ fn name_of(name: &str) -> Bytes {
 }
 
 impl DroppedKeyspaces {
-    /// After a start it is unknown how far the removal was, so it begins again.
+    /// Queues all dropped keyspaces for removal. Progress is not persisted, so removal starts over after a restart.
     pub(super) fn new(view: &ClusterView) -> DroppedKeyspaces {
         DroppedKeyspaces { owed: view.dropped.iter().map(|name| name_of(name)).collect(), begun: None }
     }
 
-    /// Notes the keyspaces that were dropped since `before`. A node that skips epochs may see one vanish that is no longer listed as dropped.
+    /// Queues the keyspaces that were dropped since the view `before`. This includes keyspaces that are simply missing
+    /// from `view`: a node that skips epochs may never see them listed as dropped.
     pub(super) fn adopt(&mut self, before: &ClusterView, view: &ClusterView) {
         let dropped = view.dropped.iter().filter(|name| !before.dropped.contains(name));
         let vanished = before.keyspaces.iter().map(|keyspace| &keyspace.name);
@@ -45,18 +46,19 @@ impl DroppedKeyspaces {
         self.owed.extend(dropped.chain(vanished).map(|name| name_of(name)));
     }
 
-    /// True if no such keys are left, as far as is known.
+    /// True if no dropped keyspace is waiting for removal or being removed.
     pub(crate) fn are_gone(&self) -> bool {
         self.owed.is_empty() && self.begun.is_none()
     }
 
-    /// All keys of the keyspace were listed, and the removals are durable.
+    /// Marks the current keyspace as done: all its keys were scanned, and their removals are durable.
     pub(super) fn surveyed(&mut self) {
         self.begun = None;
     }
 }
 
-/// Begins the next removal if one is due. A bulk fill in progress may contain such keys, so it ends first.
+/// Starts removing the next dropped keyspace, if any. Waits for a bulk fill in progress, which may contain keys of that
+/// keyspace.
 pub(super) fn remove_once(operations: &mut InFlight, cx: &mut Context<'_>) {
     let repair = &mut cx.state.repair;
     let dropped = &mut repair.dropped_keyspaces;
@@ -66,7 +68,8 @@ pub(super) fn remove_once(operations: &mut InFlight, cx: &mut Context<'_>) {
     }
 }
 
-/// Requests the next page of keys, unless the memtable is full. On a full disk the removals go on: they free the space that it waits for.
+/// Requests the next page of the dropped keyspace's keys, or pauses while the memtable is full. A full disk causes no
+/// pause, because the removals free the space that the memtable needs.
 pub(super) fn scan(ticket: Ticket, ranges: Vec<TokenRange>, operations: &mut InFlight, cx: &mut Context<'_>) {
     if cx.state.is_overloaded && cx.state.durability.check_append(false).is_ok() {
         return operations.wake_at(ticket, cx.now.instant + INGEST_PAUSE);

@@ -1,4 +1,4 @@
-//! Fingerprints of the own objects in memory, so that a comparison reads each object once.
+//! Caches the Merkle tree leaves of the local objects in memory, so that a comparison reads each object once.
 //!
 //! A leaf is a part of about [`LEAF_OBJECTS`] objects, with their fingerprint. A write marks its leaf as unknown. That
 //! costs one store to memory, and no read of the old object. Reading the objects of the leaf restores the fingerprint,
@@ -18,52 +18,53 @@ use crate::now::Instant;
 use crate::ring::{Copies, ReplicaGroup, Token, TokenRange, VNode, VNodeBits, shard_of};
 use crate::view::ClusterView;
 
-/// A digest covers the children of a part, so there are at least eight leaves.
+/// The minimum depth of a tree. A digest holds the fingerprints of a node's eight children, so a tree needs at least
+/// eight leaves.
 const LEVEL_MIN: u32 = 1;
-/// Marks a leaf that has to be read.
+/// The object count of a leaf whose fingerprint is invalid and must be recomputed from the store.
 const UNKNOWN: u32 = u32::MAX;
 
-/// A part that is not split further in memory.
+/// A Merkle tree leaf: the cached fingerprint of the objects in one token range.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Leaf {
     pub(super) fingerprint: u64,
-    /// Number of objects, or [`UNKNOWN`].
+    /// The number of objects in the leaf, or [`UNKNOWN`].
     pub(super) objects: u32,
-    /// Counts the writes: a result that was read before the last one is discarded.
+    /// The number of writes to the leaf. A recomputed fingerprint is discarded if this number changed during the read.
     pub(super) writes: u32,
-    /// The earliest time at which one of its objects may be removed; 0: never.
+    /// The earliest time at which a sweep may remove one of the leaf's objects; 0 if never.
     pub(super) gone: Hlc,
 }
 
-/// The leaves of one replica group: 8^level of them, or none outside comparisons.
+/// The cached Merkle tree of one replica group: 8^level leaves, or none if no comparison needs them.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Tree {
     pub(super) level: u32,
-    /// Counts how often the leaves were replaced: results that were read for former ones are discarded.
+    /// Incremented whenever the leaves are replaced, so that fingerprints computed for the old leaves are discarded.
     pub(super) generation: u32,
     pub(super) leaves: Vec<Leaf>,
     used_at: Instant,
 }
 
-/// The leaves of all replica groups of a shard.
+/// The cached Merkle tree leaves of all replica groups of a shard.
 #[derive(Debug)]
 pub(crate) struct Fingerprints {
     bits: VNodeBits,
     own: ShardIndex,
     shards: NonZeroU16,
-    /// For each N in use, the trees of the shard's vnodes in their order.
+    /// For each replication factor in use, one tree per vnode of the shard, in vnode order.
     trees: Vec<(Copies, Vec<Tree>)>,
-    /// Memory of all leaves.
+    /// The memory used by all leaves, in bytes.
     bytes: usize,
 }
 
-/// A leaf that is being read.
+/// A leaf whose fingerprint is being recomputed from the store.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Reading {
     pub(super) generation: u32,
     pub(super) place: u32,
     pub(super) tokens: TokenRange,
-    /// The objects so far, and the count of writes at the beginning.
+    /// The new leaf: the fingerprint of the objects read so far, and the write count at the start of the read.
     pub(super) leaf: Leaf,
 }
 
@@ -109,7 +110,7 @@ impl Fingerprints {
         }
     }
 
-    /// Drops all leaves, because keys belong to other replica groups than before.
+    /// Drops all cached leaves. Called when keys move to other replica groups.
     pub(super) fn forget_all(&mut self) {
         self.clear_where(|_| true);
     }
@@ -119,7 +120,8 @@ impl Fingerprints {
         self.bytes -= self.tree(group).filter(|tree| tree.is_unused(now)).map_or(0, Tree::clear);
     }
 
-    /// Adds the next leaves to `sums`, and returns the ranges that have to be read for the unknown ones among them.
+    /// Runs one step of the digest computation `sums`. Returns the token ranges that must be read for leaves without a
+    /// cached fingerprint.
     pub(super) fn sum(&mut self, sums: &mut DigestSums, view: &ClusterView, now: Instant) -> Vec<TokenRange> {
         if self.tree_or_new(sums.group()).leaves.is_empty() {
             self.split(sums.group(), LEVEL_MIN);
@@ -139,8 +141,8 @@ impl Fingerprints {
         }
     }
 
-    /// Splits the group into leaves that match an estimated number of objects, as far as memory allows. Returns true if
-    /// that has changed them: then all are unknown.
+    /// Resizes the group's tree for an estimated number of `objects`, as far as memory allows. Returns true if the
+    /// leaves were replaced, which invalidates all their fingerprints.
     pub(super) fn fit(&mut self, group: ReplicaGroup, objects: u64, now: Instant) -> bool {
         let tree = self.tree_or_new(group);
         tree.used_at = now;
@@ -157,7 +159,7 @@ impl Fingerprints {
         level != before
     }
 
-    /// Memory of the leaves, in bytes.
+    /// The memory used by all leaves, in bytes.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }
@@ -204,14 +206,15 @@ impl Leaf {
         (self.objects, self.writes) = (UNKNOWN, self.writes.wrapping_add(1));
     }
 
-    /// True if the fingerprint holds. It does not if a sweep has removed one of the objects: digests leave those out.
+    /// True if the cached fingerprint is valid: the leaf was not written since, and no sweep has expired one of its
+    /// objects. Digests omit swept objects.
     pub(super) fn is_known(&self, view: &ClusterView) -> bool {
         self.objects != UNKNOWN && !view.is_gone(self.gone)
     }
 }
 
 impl Tree {
-    /// Drops the leaves, and returns their bytes.
+    /// Drops the leaves, and returns the number of bytes freed.
     fn clear(&mut self) -> usize {
         let bytes = self.bytes();
         *self = Tree { generation: self.generation.wrapping_add(1), used_at: self.used_at, ..Tree::default() };

@@ -25,16 +25,16 @@ use crate::view::ClusterView;
 use crate::wire::peer::PeerMessage;
 use crate::wire::reply::Refusal;
 
-/// The hints of one replica group.
+/// The bookkeeping for the hints of one replica group.
 #[derive(Debug, Default)]
 struct Held {
     bytes: u64,
-    /// The number of the latest hint.
+    /// The sequence number of the group's latest hint.
     last: u64,
-    /// The number up to which each replica has them.
+    /// For each replica, the sequence number up to which it has pulled the hints.
     handed: BTreeMap<NodeId, u64>,
     is_going: bool,
-    /// This node was a replica of the group, and the store may still have all its keys.
+    /// True if this node used to be a replica of the group, so the store may still have all the group's keys.
     is_former_copy: bool,
 }
 
@@ -60,9 +60,9 @@ pub(crate) struct Hints {
     bytes: u64,
     bytes_max: u64,
     offer_at: Instant,
-    /// When the former copies that are handed over are dropped, all together.
+    /// When to drop, in one batch, the vnodes that this node no longer replicates and has fully handed off.
     drop_at: Option<Instant>,
-    /// Whether the hints in the store were counted since the start. Until then their number is unknown.
+    /// The state of the startup scan that counts the stored hints. Their number is unknown until it is done.
     count: Count,
 }
 
@@ -93,7 +93,7 @@ impl Hints {
         self.held.is_empty() && self.count == Count::Done
     }
 
-    /// Maximum bytes of all hints.
+    /// The limit on the total size of this shard's hints, in bytes.
     pub(crate) fn bytes_max(&self) -> u64 {
         self.bytes_max
     }
@@ -107,7 +107,7 @@ impl Hints {
         if is_full || self.count != Count::Done { Err(Refusal::HintsFull) } else { Ok(()) }
     }
 
-    /// Counts a stored hint, and the bytes by which its object has grown.
+    /// Accounts for a newly stored hint. `grown` is the number of bytes by which the key's object has grown.
     pub(crate) fn take(&mut self, group: ReplicaGroup, grown: u64) {
         self.mark.taken += 1;
         let held = self.held.entry(group).or_default();
@@ -116,7 +116,7 @@ impl Hints {
         self.bytes += grown;
     }
 
-    /// When the replicas are to be notified of their hints next.
+    /// When to next notify replicas of the hints that this shard holds for them.
     pub(super) fn next_offer(&self) -> Option<Instant> {
         (!self.held.is_empty() || self.count == Count::Owed).then_some(self.offer_at)
     }
@@ -126,7 +126,7 @@ impl Hints {
     }
 
     /// Adapts the hints to a new cluster view. Objects of groups that this node leaves become hints, and hints of
-    /// groups that it joins become ordinary copies. All replicas count as lacking the hints again.
+    /// groups that it joins become ordinary copies. Handoff progress is reset for all replicas.
     pub(super) fn adopt(&mut self, before: &ClusterView, view: &ClusterView, own: ShardIndex, shards: NonZeroU16) {
         let held = core::mem::take(&mut self.held);
         self.bytes = 0;
@@ -153,13 +153,14 @@ impl Hints {
         }
     }
 
-    /// Offers the hints at once, because a node is reachable again.
+    /// Makes the next notification of replicas about their hints due at once. Called when a node is reachable again.
     pub(crate) fn offer_soon(&mut self) {
         self.offer_at = Instant(0);
     }
 }
 
-/// Tells the replicas of their hints, and removes the hints that all of them have.
+/// Notifies replicas of the hints that this shard holds for them, if that is due. Removes hints that all replicas have
+/// pulled.
 pub(super) fn offer(operations: &mut InFlight, cx: &mut Context<'_>) {
     let now = cx.now.instant;
     if cx.state.repair.hints.next_offer().is_none_or(|at| now < at) {
@@ -194,12 +195,12 @@ fn let_go(group: ReplicaGroup, operations: &mut InFlight, cx: &mut Context<'_>) 
     }
 }
 
-/// True if this node is a replica of no key of a vnode.
+/// True if this node replicates no key of `vnode`.
 fn is_foreign(vnode: VNode, view: &ClusterView) -> bool {
     !view.copies().any(|copies| view.is_replica(ReplicaGroup { vnode, copies }))
 }
 
-/// Asks the store to drop the former copies of the vnodes in which all hints are handed over, if that is due.
+/// Asks the store to drop the vnodes that this node no longer replicates and has fully handed off, if that is due.
 pub(super) fn drop_former_copies(cx: &mut Context<'_>) {
     let (view, repair) = (&cx.state.view, &mut cx.state.repair);
     let hints = &mut repair.hints;
@@ -221,7 +222,7 @@ pub(super) fn drop_former_copies(cx: &mut Context<'_>) {
     }
 }
 
-/// The store has dropped these vnodes, or has failed to. Whatever is left of them is removed key by key.
+/// Handles the end of a bulk drop of `vnodes`, successful or not. Any remaining hints are removed key by key.
 pub(super) fn dropped(vnodes: &BTreeSet<VNode>, operations: &mut InFlight, cx: &mut Context<'_>) {
     let held = cx.state.repair.hints.held.iter_mut().filter(|(group, _)| vnodes.contains(&group.vnode));
     let mut groups = Vec::new();
@@ -232,7 +233,7 @@ pub(super) fn dropped(vnodes: &BTreeSet<VNode>, operations: &mut InFlight, cx: &
     groups.into_iter().for_each(|group| let_go(group, operations, cx));
 }
 
-/// A replica has all hints up to `mark`.
+/// Records that the replica `from` has pulled all hints of `group` up to `mark`, and removes them if all replicas have.
 pub(crate) fn handed_over(
     from: NodeId,
     group: ReplicaGroup,
@@ -251,7 +252,8 @@ pub(crate) fn handed_over(
     let_go(group, operations, cx);
 }
 
-/// Removes a hint that every replica has. Returns false if another one came meanwhile, or the disk takes no writes: then the rest stays.
+/// Removes a hint that every replica has. Returns false, which stops the removal of the group's hints, if a new hint
+/// has arrived or the disk takes no writes.
 pub(super) fn forget(group: ReplicaGroup, key: &ObjectKey, cx: &mut Context<'_>) -> bool {
     let can_write = cx.state.durability.check_append(true).is_ok();
     let Some(held) = cx.state.repair.hints.held.get_mut(&group) else { return false };
@@ -265,7 +267,7 @@ pub(super) fn forget(group: ReplicaGroup, key: &ObjectKey, cx: &mut Context<'_>)
     true
 }
 
-/// Handles the end of a scan.
+/// Handles the end of a store scan that counted hints, removed hints or removed a dropped keyspace.
 pub(super) fn surveyed(group: ReplicaGroup, task: &Task, cx: &mut Context<'_>) {
     let hints = &mut cx.state.repair.hints;
     match task {
@@ -306,7 +308,7 @@ pub(super) fn count_once(operations: &mut InFlight, cx: &mut Context<'_>) {
     }
 }
 
-/// Counts an object that is in the store at a start, if it is a hint.
+/// Accounts for an object found by the startup scan, if it is a hint.
 pub(super) fn counted(found: &ScannedObject, cx: &mut Context<'_>) {
     let Some(group) = cx.state.group(&found.key) else { return };
     if !cx.state.view.is_replica(group) && !cx.state.view.is_gone(found.gone) {

@@ -23,7 +23,7 @@ use crate::planted::{Planted, is_planted};
 use crate::ring::VNode;
 use crate::ticket::Lsn;
 
-/// A run of the shard, and the record up to which later runs share its records.
+/// A run of the shard (from one start to the next), and the log record up to which later runs share its log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct FormerRun {
     pub(super) name: u64,
@@ -35,32 +35,33 @@ fields!(FormerRun: name, upto);
 #[derive(Clone, Copy, Debug)]
 struct VNodeHistory {
     lineage: u64,
-    /// No object of the vnode has a later record.
+    /// An upper bound on the log sequence numbers of the vnode's objects.
     written: Lsn,
 }
 
-/// The runs of a shard, and the lineages of its virtual nodes.
+/// The data that validates other replicas' repair cursors: the shard's runs (one per start), and the lineage id of each
+/// vnode.
 #[derive(Debug)]
 pub(crate) struct History {
     run: u64,
-    /// The oldest first.
+    /// The shard's earlier runs, oldest first.
     former: Vec<FormerRun>,
     shards: NonZeroU16,
-    /// In the order of the shard's vnodes.
+    /// The history of each vnode of the shard, in vnode order.
     vnodes: Vec<VNodeHistory>,
-    /// Lineages drawn in this run.
+    /// The number of lineage ids generated since the shard started.
     drawn: u64,
 }
 
 impl History {
-    /// A history that no cursor refers to.
+    /// Creates a fresh history, for which all existing cursors are invalid.
     pub(super) fn new(boot: &Boot) -> History {
         let vnodes = boot.view.ring.bits().count().div_ceil(boot.shards.get().into());
         let vnodes = vec![VNodeHistory { lineage: boot.salt, written: boot.recovered }; vnodes];
         History { run: boot.salt, former: Vec::new(), shards: boot.shards, vnodes, drawn: 0 }
     }
 
-    /// Continues the history of these runs.
+    /// Restores the saved runs and lineage ids, so that cursors from before the restart stay valid.
     pub(super) fn resume(&mut self, runs: Vec<FormerRun>, lineages: impl Iterator<Item = (VNode, u64)>) {
         self.former = runs;
         for (vnode, lineage) in lineages {
@@ -68,7 +69,8 @@ impl History {
         }
     }
 
-    /// The runs that the next one continues. The current one is durable up to `durable`.
+    /// The runs to save for the next start: the most recent earlier runs, and the current run up to log record
+    /// `durable`.
     pub(super) fn runs(&self, durable: Lsn) -> Vec<FormerRun> {
         let former = &self.former[self.former.len().saturating_sub(FORMER_RUNS_MAX - 1)..];
         [former, &[FormerRun { name: self.run, upto: durable }]].concat()
@@ -79,12 +81,12 @@ impl History {
         self.of(vnode).into_iter().for_each(|history| history.written = lsn);
     }
 
-    /// False if the vnode certainly has no object with a record after `lsn`.
+    /// False if `vnode` certainly has no object written after log record `lsn`.
     pub(super) fn has_changed(&self, vnode: VNode, lsn: Lsn) -> bool {
         self.vnodes.get(self.place(vnode)).is_none_or(|history| lsn < history.written)
     }
 
-    /// Voids all cursors for a vnode.
+    /// Gives `vnode` a new lineage id, which invalidates all cursors that other replicas hold for it.
     pub(super) fn draw_lineage(&mut self, vnode: VNode) {
         if is_planted(Planted::CursorOutlivesFill) {
             return;
@@ -98,12 +100,12 @@ impl History {
         self.vnodes.get(self.place(vnode)).map_or(self.run, |history| history.lineage)
     }
 
-    /// The cursor of a replica that has everything of a vnode up to record `upto`.
+    /// The cursor for a replica that has pulled all objects of `vnode` up to log record `upto`.
     pub(super) fn cursor(&self, vnode: VNode, upto: Lsn) -> RepairCursor {
         RepairCursor { run: self.run, lineage: self.lineage(vnode), upto }
     }
 
-    /// The record after which the owner of a cursor may lack objects of a vnode; `None` if the cursor is void.
+    /// The log record after which the holder of `cursor` may lack objects of `vnode`; `None` if the cursor is invalid.
     pub(super) fn since(&self, vnode: VNode, cursor: RepairCursor) -> Option<Lsn> {
         let former = || self.former.iter().find(|former| former.name == cursor.run);
         let shared = if cursor.run == self.run { cursor.upto } else { cursor.upto.min(former()?.upto) };

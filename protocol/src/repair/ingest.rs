@@ -27,11 +27,11 @@ use crate::now::Instant;
 use crate::object::KeyedObject;
 use crate::ring::{ReplicaGroup, TokenRange, VNode};
 
-/// The bulk changes on their way to the sorted store.
+/// The bulk writes to the sorted store: the batch being collected, and the write in progress.
 #[derive(Debug, Default)]
 pub(crate) struct Ingest {
     gathered: Batch,
-    /// When the batch is written, however small it is.
+    /// When the batch is written even if it is not full.
     leaves_at: Option<Instant>,
     under_way: Option<BulkWrite>,
 }
@@ -42,22 +42,22 @@ struct Batch {
     chunks: Vec<RecordChunk>,
     bytes: usize,
     vnodes: BTreeSet<VNode>,
-    /// The one large fill that may add to this batch.
+    /// The only vnode that may add a large bulk fill to this batch.
     large: Option<VNode>,
     /// Pulls to repeat when the batch is in the store.
     tasks: Vec<PullTask>,
 }
 
-/// A change that the store is making.
+/// A bulk fill or a bulk drop that the store is executing.
 #[derive(Debug, Default)]
 struct BulkWrite {
-    /// The parts that follow the current one.
+    /// The remaining store commands of this bulk write, issued one at a time.
     later: VecDeque<Effect>,
     vnodes: BTreeSet<VNode>,
     tasks: Vec<PullTask>,
-    /// The vnodes are dropped, not filled.
+    /// True if the write drops the vnodes rather than fills them.
     is_drop: bool,
-    /// The ring has changed meanwhile.
+    /// True if the ring has changed since the write began.
     is_outdated: bool,
 }
 
@@ -71,7 +71,7 @@ impl Ingest {
         self.leaves_at.get_or_insert(now + INGEST_AFTER);
     }
 
-    /// The same for the records of a range.
+    /// Adds a page of stored records, which covers the range `tokens`, to the batch.
     pub(super) fn gather_records(&mut self, group: ReplicaGroup, tokens: TokenRange, records: Bytes, now: Instant) {
         if records.is_empty() {
             return;
@@ -83,14 +83,15 @@ impl Ingest {
         self.leaves_at.get_or_insert(now + INGEST_AFTER);
     }
 
-    /// A pull has added all its objects: it is repeated after the batch.
+    /// Records that a pull has added all its objects. The pull is repeated once the batch is written.
     pub(super) fn finish(&mut self, task: PullTask, now: Instant) {
         self.gathered.tasks.push(task);
         self.leaves_at.get_or_insert(now + INGEST_AFTER);
     }
 
-    /// True if a pull that has received so many bytes of records may request more. It has to wait while the store cannot keep
-    /// up. Large fills also take turns, so that a batch is one range of tokens, which the store writes as a finished run.
+    /// Backpressure for bulk fills: true if a pull that has `received` this many bytes may request more records. A pull
+    /// waits while the store cannot keep up. Large fills also take turns, so that a batch is one token range, which the
+    /// store writes as a finished run.
     pub(super) fn admit(&mut self, vnode: VNode, received: usize, now: Instant) -> bool {
         if INGEST_BYTES <= self.gathered.bytes && self.under_way.is_some() {
             return false;
@@ -102,7 +103,7 @@ impl Ingest {
         *self.gathered.large.get_or_insert(vnode) == vnode
     }
 
-    /// True if a bulk change of a vnode is on its way.
+    /// True if a bulk write to `vnode` is being collected or executed.
     pub(super) fn has(&self, vnode: VNode) -> bool {
         self.gathered.vnodes.contains(&vnode) || self.under_way.iter().any(|write| write.vnodes.contains(&vnode))
     }
@@ -111,7 +112,8 @@ impl Ingest {
         self.under_way.is_some()
     }
 
-    /// True if the store is dropping vnodes that this node may keep again. A pull would count objects that then vanish.
+    /// True if pulls must wait, because the store is dropping vnodes that this node may replicate again. A pull would
+    /// count objects as present that are about to be dropped.
     pub(super) fn delays_pulls(&self) -> bool {
         self.under_way.as_ref().is_some_and(|write| write.is_drop && write.is_outdated)
     }
@@ -149,8 +151,8 @@ pub(super) fn proceed(cx: &mut Context<'_>) {
     (ingest.leaves_at, ingest.under_way) = (None, Some(BulkWrite { later, vnodes, tasks, ..BulkWrite::default() }));
 }
 
-/// Sorts chunks into few lists, in each of which they ascend and are disjoint. Chunks overlap if a virtual node has several
-/// replica groups, or a pull was repeated.
+/// Partitions chunks into a few lists, each sorted by token and free of overlaps. Chunks overlap if a virtual node has
+/// several replica groups, or a pull was repeated.
 fn disjoint(mut chunks: Vec<RecordChunk>) -> Vec<Vec<RecordChunk>> {
     chunks.sort_by_key(|chunk| chunk.tokens.first);
     let mut lists: Vec<Vec<RecordChunk>> = Vec::new();
@@ -163,7 +165,7 @@ fn disjoint(mut chunks: Vec<RecordChunk>) -> Vec<Vec<RecordChunk>> {
     lists
 }
 
-/// Asks the store to drop all that it holds of these vnodes. No other bulk change may be under way.
+/// Asks the store to drop all its data in `vnodes`. No other bulk write may be in progress.
 pub(super) fn drop_vnodes(vnodes: BTreeSet<VNode>, cx: &mut Context<'_>) {
     let ranges = vnodes.iter().map(|vnode| cx.state.view.ring.bits().tokens(*vnode)).collect();
     cx.effects.push(Effect::DropRanges { ranges, upto: cx.state.durability.appended() });
@@ -171,8 +173,8 @@ pub(super) fn drop_vnodes(vnodes: BTreeSet<VNode>, cx: &mut Context<'_>) {
     debug_assert!(before.is_none(), "one bulk change at a time");
 }
 
-/// The store has made the change, or a part of it (`is_whole` is false).
-/// It has imported so many `records`, whose latest time is `latest`.
+/// Handles the store's completion of a bulk write, which has partly failed if `is_whole` is false. `records` is the
+/// number of imported records, and `latest` their latest timestamp.
 pub(crate) fn ingested(is_whole: bool, (records, latest): (u64, Hlc), operations: &mut InFlight, cx: &mut Context<'_>) {
     cx.state.stats.repair_objects += records;
     cx.state.clock.pass(latest);

@@ -1,4 +1,4 @@
-//! The data in the messages with which replicas compare their objects and fetch what they lack.
+//! The payloads of anti-entropy messages, with which replicas compare their objects and fetch missing ones.
 
 use bytes::Bytes;
 
@@ -9,40 +9,42 @@ use crate::object::KeyedObject;
 use crate::ring::{Token, TokenRange};
 use crate::ticket::Lsn;
 
-/// The state of a source when it began to read.
+/// The state of a pull's source replica when it began to read its store.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct SourceState {
-    /// If it changes during a pull, the source has lost something.
+    /// The source's incarnation. If it changes during a pull, the source has lost data.
     pub incarnation: Incarnation,
     pub is_whole: bool,
-    /// The hints that the source had taken.
+    /// The sequence number of the latest hint that the source had stored.
     pub hints: HintMark,
-    /// The cursor for a requester that merges everything the source had at that time. Only unwounded replicas of the
-    /// current ring provide one, and only on links of version 4, where it is at the end of the message.
+    /// The cursor that the requester may keep once it has merged everything the source had at that time. Only unwounded
+    /// replicas of the current ring provide one, and only on links of protocol version 4, where it ends the message.
     pub cursor: Option<RepairCursor>,
 }
 
 fields!(SourceState: incarnation, is_whole, hints; cursor);
 
-/// A position among the records of a source, for one virtual node. Only that source interprets it.
+/// A position in a source replica's log, for incremental repair of one virtual node. Opaque to all other nodes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct RepairCursor {
-    /// The name of the run of the source's shard.
+    /// Identifies the start of the source's shard during which the cursor was issued.
     pub run: u64,
-    /// Changes when the virtual node may get objects without a new record.
+    /// The virtual node's lineage id. It changes, invalidating the cursor, whenever objects may arrive without a new
+    /// log record.
     pub lineage: u64,
     pub upto: Lsn,
 }
 
 fields!(RepairCursor: run, lineage, upto);
 
-/// Requests the objects in a range whose records follow a cursor, except the known ones.
+/// Requests the objects in a token range that the source wrote after `cursor`, except those that the requester has.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ChangeAsk {
     pub cursor: RepairCursor,
-    /// Within the virtual node.
+    /// The requested token range, within one virtual node.
     pub tokens: TokenRange,
-    /// Hashes of key and object that the requester has, at most [`crate::limits::NAMED_CHANGES`].
+    /// The hashes (of key and object) of objects that the requester already has, at most
+    /// [`crate::limits::NAMED_CHANGES`].
     pub known: Vec<u64>,
 }
 
@@ -51,11 +53,11 @@ fields!(ChangeAsk: cursor, tokens, known);
 /// The answer to a [`ChangeAsk`] whose cursor is valid.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ChangeAnswer {
-    /// The first token of the request.
+    /// The first token of the requested range, which identifies the request.
     pub first: Token,
     /// The first token that the answer does not cover; `None` if it covers the whole range.
     pub next: Option<Token>,
-    /// The source has not pulled from the requester since it may have missed something.
+    /// True if the source may have missed writes, and has not pulled from the requester since.
     pub is_behind: bool,
     pub objects: Vec<KeyedObject>,
 }
@@ -63,35 +65,35 @@ pub struct ChangeAnswer {
 fields!(ChangeAnswer: first, next, is_behind, objects);
 optional!(RepairCursor, ChangeAnswer);
 
-/// Stored records of a range, for a bulk fill.
+/// A page of records in on-disk format, sent for a bulk fill.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RecordPage {
-    /// The first token of the request.
+    /// The first token of the requested range, which identifies the request.
     pub first: Token,
     /// The first token that the page does not cover; `None` if it covers the whole range.
     pub next: Option<Token>,
-    /// Ascending, as in a run (`docs/spec/disk.md`).
+    /// The encoded records, sorted and formatted as in a run file (`docs/spec/disk.md`).
     pub records: Bytes,
 }
 
 fields!(RecordPage: first, next, records);
 
-/// Requests all objects of a part except the known ones.
+/// Requests all objects under a Merkle tree node, except those that the requester has.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Wanted {
     pub part: TreeNode,
-    /// Hashes of key and object that the requester has.
+    /// The hashes (of key and object) of objects that the requester already has.
     pub known: Vec<u64>,
 }
 
 fields!(Wanted: part, known);
 
-/// The number of hints that a shard had taken since one of its starts.
+/// A position in the sequence of hints that a shard has stored since it started.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct HintMark {
-    /// Differs from start to start, so that a mark from an earlier one is recognised.
+    /// Identifies the shard's start, so that a mark from before a restart is recognised.
     pub life: u64,
-    /// Counts the hints since that start.
+    /// The number of hints stored since the shard started.
     pub taken: u64,
 }
 

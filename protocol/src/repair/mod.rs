@@ -1,4 +1,4 @@
-//! Brings replicas together again after delay, absence, damage and loss (anti-entropy).
+//! Anti-entropy repair: makes replicas converge after delays, outages, corruption and data loss.
 //!
 //! ```text
 //! scheduler: next group and source ──► pull: compare, fetch what differs, merge ──► scheduler: ended
@@ -77,21 +77,21 @@ pub(crate) struct RepairState {
     pub(crate) dropped_keyspaces: DroppedKeyspaces,
     /// Results of merges for pulls during the current event.
     pub(crate) merged: Vec<(Ticket, Result<(), Refusal>)>,
-    /// Operations that were in progress at the last change of the cluster view. They may hold objects that a sweep would remove.
+    /// The operations that were in progress at the last view change. They may hold objects that a sweep would remove.
     pub(crate) begun_before: Vec<Ticket>,
-    /// Replicas that reads have found behind during the current event.
+    /// The stale replicas that reads and writes have detected during the current event.
     pub(crate) findings: Vec<Finding>,
     /// Number of pulls in progress.
     pub(crate) pulls: usize,
     /// Store scans for peers in progress.
     pub(crate) surveys: Vec<PeerSurvey>,
     rate_limiter: RepairRateLimiter,
-    /// For the stored records of bulk fills, sent and received.
+    /// The rate limiter for the records that bulk fills send and receive.
     fill_limiter: RepairRateLimiter,
 }
 
 impl RepairState {
-    /// The state of a shard that starts.
+    /// Creates the repair state when a shard starts.
     pub(crate) fn new(boot: &Boot) -> RepairState {
         let Boot { shard, shards, salt, repair: limits, view, wounded, non_voting, .. } = boot;
         let mut repair = RepairState {
@@ -124,9 +124,9 @@ impl RepairState {
         repair
     }
 
-    /// Withdraws this replica's votes on registers of a vnode in which it lost data: it may have forgotten promises. No
-    /// proposer relies on such a promise after [`REGISTER_TRY_MAX`], so pulls that begin later bring everything that
-    /// was agreed.
+    /// Stops this replica from voting on the registers of a vnode in which it lost data, because it may have lost Paxos
+    /// promises. No proposer relies on such a promise after [`REGISTER_TRY_MAX`], so pulls that begin later fetch
+    /// everything that was agreed.
     fn mute(&mut self, vnode: VNode, now: Instant) {
         self.rounds.mute(vnode, now + REGISTER_TRY_MAX);
     }
@@ -166,7 +166,7 @@ pub(crate) fn proceed(operations: &mut InFlight, cx: &mut Context<'_>) {
     hints::offer(operations, cx);
 }
 
-/// Handles what the current event has merged and found.
+/// Passes the current event's merge results to their pulls, and starts the read repairs that the event has queued.
 pub(crate) fn finish_event(operations: &mut InFlight, cx: &mut Context<'_>) {
     if !cx.state.repair.merged.is_empty() {
         pull::merged(operations, cx);
@@ -230,8 +230,8 @@ pub(crate) fn end_all(operations: &mut InFlight, cx: &mut Context<'_>, concerns:
 }
 
 impl RepairState {
-    /// Voids the cursors of other replicas for the vnodes that may get objects without a new record in the new view:
-    /// from a bulk fill, or from a keyspace whose N has changed.
+    /// Invalidates other replicas' cursors for the vnodes that, in the new view, may receive objects without a new log
+    /// record: from a bulk fill, or from a keyspace whose N has changed.
     fn draw_lineages(&mut self, before: &ClusterView, view: &ClusterView) {
         let regrouped = view.regrouped(before);
         let is_joined = |group: ReplicaGroup| regrouped.iter().any(|(was, is)| was != is && *is == group.copies);
@@ -241,7 +241,7 @@ impl RepairState {
         }
     }
 
-    /// See [`RepairRateLimiter::adapt`].
+    /// Adapts both rate limiters to the core's load: see [`RepairRateLimiter::adapt`].
     pub(crate) fn adapt_rate(&mut self, busy_percent: u8) {
         self.rate_limiter.adapt(busy_percent);
         self.fill_limiter.adapt(busy_percent);

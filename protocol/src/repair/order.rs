@@ -1,11 +1,11 @@
-//! Executes the repair commands of operators, beside the repair that runs by itself.
+//! Executes operators' repair commands, which add to the automatic repair.
 
 use crate::coordinator::context::Context;
 use crate::coordinator::in_flight::InFlight;
 
 use super::{RepairCommand, wounds};
 
-/// Executes a command, or begins to.
+/// Executes an operator's repair command. A comparison is only scheduled here and runs in the background.
 pub(crate) fn execute(order: &RepairCommand, operations: &mut InFlight, cx: &mut Context<'_>) {
     match order {
         RepairCommand::Compare { copies, source } => {

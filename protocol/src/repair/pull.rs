@@ -1,4 +1,4 @@
-//! Pulls from another replica what this one lacks.
+//! A pull: fetches from another replica (the source) the objects that this replica lacks.
 //!
 //! ```text
 //! with a cursor: naming own recent objects ──► fetching the source's others ──► merging ──► the next range, or settling
@@ -48,7 +48,7 @@ mod records;
 mod requests;
 
 impl SourceState {
-    /// The current state of this shard.
+    /// This shard's current state as the source of a pull of `group`.
     pub(super) fn of(group: ReplicaGroup, cx: &Context<'_>) -> SourceState {
         let repair = &cx.state.repair;
         let is_whole = !repair.wounds.touch(group.vnode);
@@ -65,37 +65,40 @@ pub(crate) struct Pull {
     task: PullTask,
     source: PeerShard,
     epoch: u64,
-    /// The pull is given up then, because a source may always have more.
+    /// The pull's deadline. It needs one because a source may never run out of objects to send.
     end: Instant,
-    /// From the source's first answer.
+    /// The state that the source reported in its first answer.
     source_state: Option<SourceState>,
-    /// While recent objects are fetched.
+    /// The progress of the incremental phase, which fetches the objects written after the cursor; `None` outside that
+    /// phase.
     changes: Option<ChangePull>,
-    /// The recent objects are all merged, so a comparison should find nothing that the source had at its first answer.
+    /// True once the incremental phase has merged all objects. A comparison should then find nothing missing that the
+    /// source had at its first answer.
     is_caught_up: bool,
-    /// For each object that has arrived since: true if it is one of those.
+    /// For each object in the source's latest answer: true if the incremental phase should already have fetched it.
     covered: Vec<bool>,
-    /// See [`PullPosition::own`](super::scheduler::PullPosition::own), for the next pull.
+    /// The value of [`PullPosition::own`](super::scheduler::PullPosition::own) to save for the next pull.
     own: Lsn,
-    /// Parts to compare.
+    /// The Merkle tree nodes that are still to be compared.
     parts: Vec<TreeNode>,
-    /// Parts to fetch, the next one last.
+    /// The stack of Merkle tree nodes whose objects are still to be fetched.
     wanted_nodes: Vec<WantedNode>,
-    /// Parts with damaged objects, which are fetched at the end. No comparison finds them: the digest of an object is
-    /// stored apart from its record, and stays right when the record is corrupted.
+    /// The Merkle tree nodes with locally damaged objects, which are fetched last. No comparison finds them: an
+    /// object's digest is stored apart from its record, and stays correct when the record is corrupted.
     damaged: Vec<WantedNode>,
-    /// Parts to fill in bulk, the next one last.
+    /// The stack of Merkle tree nodes that are still to be filled in bulk.
     fills: Vec<WantedNode>,
-    /// The rest of the range whose records are being fetched.
+    /// The remaining token range of the current bulk fill.
     filling: Option<TokenRange>,
-    /// Bytes of the records that have arrived.
+    /// The bytes of bulk fill records received so far.
     record_bytes: usize,
     has_filled: bool,
-    /// The part that has arrived incompletely, and hashes of its objects that have arrived.
+    /// The Merkle tree node whose objects have arrived only in part, and the hashes of the objects received.
     begun: Option<(TreeNode, BTreeSet<u64>)>,
     stage: PullStage,
     has_objects: bool,
-    /// An object was refused here: the pull fails in the end, whatever else is merged.
+    /// Set if this shard has refused to store an object. The pull then ends as failed, even if all other merges
+    /// succeed.
     refusal: Option<Refusal>,
 }
 
@@ -118,7 +121,8 @@ enum PullStage {
         fills: bool,
     },
     FetchingRecords,
-    /// Removes objects that have come back here after their removal elsewhere, before `objects` are merged.
+    /// Deleting local objects that were resurrected here after other replicas removed them. `objects` are merged
+    /// afterwards.
     Doubting {
         objects: Vec<KeyedObject>,
     },
@@ -241,7 +245,8 @@ pub(crate) fn end(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_
     }
 }
 
-/// Continues after a pause, or fails after a timeout. If the source has not answered, other sources are pulled from first.
+/// Continues a pull after a pause, or fails it after a timeout. If the source has not answered, its other pulls are
+/// delayed so that other sources come first.
 pub(crate) fn woken(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(Operation::Pull(pull)) = operations.get_mut(ticket) else { return };
     match pull.stage {
@@ -263,14 +268,14 @@ pub(crate) fn woken(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<
     fail(ticket, operations, cx);
 }
 
-/// The source has refused the request.
+/// Fails a pull whose source has refused a request.
 pub(crate) fn refused(ticket: Ticket, from: PeerShard, operations: &mut InFlight, cx: &mut Context<'_>) {
     if pull_from(from, ticket, operations).is_some() {
         fail(ticket, operations, cx);
     }
 }
 
-/// The source runs an older version than when it gave its cursor.
+/// Fails a pull and drops its cursor, because the source was downgraded to a version that does not support cursors.
 pub(crate) fn peer_too_old(ticket: Ticket, from: PeerShard, operations: &mut InFlight, cx: &mut Context<'_>) {
     if let Some(pull) = pull_from(from, ticket, operations) {
         pull.give_up_cursor(cx);
@@ -306,7 +311,7 @@ impl Pull {
         self.source
     }
 
-    /// The timeout for an answer. It doubles with each failure in a row.
+    /// The timeout for the source's answer. It doubles with each consecutive failure.
     fn patience(&self) -> Duration {
         PULL_ANSWER_MIN * (1 << self.task.patience)
     }

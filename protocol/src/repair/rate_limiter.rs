@@ -38,21 +38,21 @@ impl RepairRateLimiter {
         self.most.get()
     }
 
-    /// The size of a page of records in bytes. It is small enough that the pauses for many pages stay below a pull's
-    /// timeout.
+    /// The size in bytes of one page of bulk fill records. It is small enough that the rate limiter's pauses for many
+    /// pages stay below a pull's timeout.
     pub(super) fn page_bytes(&self) -> usize {
         (self.bytes_a_second.get() / 32).clamp(4096, OBJECTS_ANSWER_BYTES as u64) as usize
     }
 
-    /// Charges the limiter for objects that were read or merged: `bytes` for all together, and `bytes_each` more for
-    /// each.
+    /// Charges the limiter for reading or merging `objects` objects: their total size `bytes`, plus an overhead of
+    /// `bytes_each` per object.
     pub(super) fn spend(&mut self, objects: usize, bytes_each: u64, bytes: u64, now: Instant) {
         let bytes = bytes.saturating_add(objects as u64 * bytes_each);
         let nanos = bytes.saturating_mul(1_000_000_000) / self.bytes_a_second;
         self.paid_until = self.paid_until.max(now) + Duration::from_nanos(nanos);
     }
 
-    /// Until when work has to pause, if more was done than is paid for.
+    /// The time until which repair must pause; `None` if it is within its rate.
     pub(super) fn rests_until(&self, now: Instant) -> Option<Instant> {
         (now + PACE_AHEAD < self.paid_until).then_some(self.paid_until)
     }

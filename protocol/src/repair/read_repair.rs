@@ -14,19 +14,20 @@ use crate::ticket::Ticket;
 use crate::wire::peer::{FetchAnswer, PeerMessage};
 use std::collections::BTreeMap;
 
-/// A key that is being fetched.
+/// A read repair in progress: the fetch of `key` from `holder`, a replica with a newer version.
 #[derive(Debug)]
 pub(crate) struct ReadRepair {
     key: ObjectKey,
     holder: NodeId,
 }
 
-/// The fetches in progress, and reports from epochs that this node has not reached.
+/// A shard's read repair state: the fetches in progress, and the staleness reports from future epochs.
 #[derive(Debug, Default)]
 pub(crate) struct Repairs {
-    /// Keys that are being fetched, by token, with the replica that was named meanwhile as having a newer version.
+    /// The keys being fetched, by token. The value is the replica to fetch from next, if another report arrived during
+    /// the fetch.
     under_way: BTreeMap<Token, Option<NodeId>>,
-    /// The latest epoch in which this node was said to lack a key that it does not keep in its own, earlier epoch.
+    /// The latest future epoch in which a peer reported this node as stale for a key that it does not replicate yet.
     early: Option<u64>,
 }
 
@@ -35,7 +36,8 @@ impl Repairs {
         self.early = self.early.max(Some(epoch));
     }
 
-    /// True if a key was reported early. Reports up to `epoch`, which has begun, are dropped.
+    /// Returns true if a staleness report from a future epoch was pending. Clears the reports up to `epoch`, which has
+    /// begun.
     pub(super) fn take_early(&mut self, epoch: u64) -> bool {
         let had_some = self.early.is_some();
         self.early = self.early.filter(|early| epoch < *early);
@@ -43,12 +45,12 @@ impl Repairs {
     }
 }
 
-/// A replica that is behind, as a read has found, or a write that some replica did not take.
+/// A stale replica of a key, detected by a read or by a write that the replica did not acknowledge.
 #[derive(Debug)]
 pub(crate) enum Finding {
-    /// This replica is behind, and lacks `object`.
+    /// The local replica is stale and lacks `object`.
     Here { key: ObjectKey, object: EncodedObject },
-    /// `behind` lacks something that `holder` has.
+    /// The replica `behind` lacks a version of `key` that `holder` has.
     There { key: ObjectKey, behind: NodeId, holder: NodeId },
 }
 
@@ -69,7 +71,7 @@ pub(super) fn repair_key(finding: Finding, operations: &mut InFlight, cx: &mut C
     }
 }
 
-/// Handles a peer's report, from that epoch, that `holder` has a newer version of `key` than this replica.
+/// Handles a peer's report, sent in `epoch`, that `holder` has a newer version of `key` than this replica.
 pub(crate) fn on_stale(
     key: ObjectKey,
     (holder, epoch): (NodeId, u64),
@@ -108,7 +110,7 @@ fn begin(key: ObjectKey, holder: NodeId, operations: &mut InFlight, cx: &mut Con
     }
 }
 
-/// Compares the whole group with `holder`, because the limit of fetches is reached or there is no answer.
+/// Schedules a pull of the key's whole replica group from `holder`, because the key could not be fetched on its own.
 fn compare(key: &ObjectKey, holder: NodeId, cx: &mut Context<'_>) {
     cx.state.stats.read_repairs_dropped += 1;
     if let Some(group) = cx.state.group(key) {
@@ -116,7 +118,8 @@ fn compare(key: &ObjectKey, holder: NodeId, cx: &mut Context<'_>) {
     }
 }
 
-/// Compares the whole group with every replica, because it is unknown which one has what this one lacks.
+/// Schedules pulls of the key's whole replica group from all other replicas, because it is unknown which of them has
+/// the missing version.
 pub(crate) fn compare_with_all(key: &ObjectKey, cx: &mut Context<'_>) {
     cx.state.stats.read_repairs_dropped += 1;
     if let Some(group) = cx.state.group(key) {
@@ -159,7 +162,8 @@ impl ReadRepair {
         Progress::Settled
     }
 
-    /// Ends the fetch. If another replica was named meanwhile, the key is fetched from that one next.
+    /// Ends the fetch. If another staleness report arrived meanwhile, queues a new fetch from the replica that it
+    /// named.
     fn end(&self, cx: &mut Context<'_>) {
         if let Some(Some(holder)) = cx.state.repair.repairs.under_way.remove(&self.key.token()) {
             let (key, behind) = (self.key.clone(), cx.state.view.me);

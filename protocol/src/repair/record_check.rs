@@ -1,4 +1,5 @@
-//! Checks the records that a peer has sent for a bulk fill. The store calls it for each of them, beside the executor.
+//! Validates the records that a peer has sent for a bulk fill. The store runs the check on each record, outside the
+//! executor.
 
 use std::sync::Arc;
 
@@ -11,16 +12,16 @@ use crate::object::EncodedObject;
 use crate::ring::{Copies, KeyRef, Token, TokenRange};
 use crate::view::ClusterView;
 
-/// A page of stored records, with the request that it answers.
+/// A page of bulk fill records, with the replication factor and token range that were requested.
 #[derive(Clone, Debug)]
 pub struct RecordChunk {
     pub copies: Copies,
     pub tokens: TokenRange,
-    /// Not checked yet.
+    /// The encoded records as the peer sent them, not yet validated.
     pub records: Bytes,
 }
 
-/// Accepts the objects that a merge would accept, if they were asked for.
+/// The validator for bulk fill records: accepts an object if it was requested and a merge would accept it.
 #[derive(Clone, Debug)]
 pub struct RecordCheck {
     view: Arc<ClusterView>,
@@ -29,13 +30,14 @@ pub struct RecordCheck {
 }
 
 impl RecordCheck {
-    /// `chunks` are ascending and disjoint.
+    /// Creates the validator for `chunks`, which must be sorted by token and disjoint.
     pub fn new(chunks: &[RecordChunk], view: Arc<ClusterView>, now: Now) -> RecordCheck {
         let requested = chunks.iter().map(|chunk| (chunk.tokens, chunk.copies)).collect();
         RecordCheck { view, requested, time_max: now.wall.plus(CLOCK_SKEW_MAX) }
     }
 
-    /// The latest time in the object, which the clock has to pass; `None` if the record is left out.
+    /// Validates one record. Returns the object's latest timestamp, which the shard's clock must advance past; `None`
+    /// if the record is rejected.
     pub fn check(&self, token: Token, routed: &[u8], object: &Bytes) -> Option<Hlc> {
         let key = KeyRef::from_routed(routed).filter(|key| key.token() == token)?;
         let (tokens, copies) = self.requested.get(self.requested.partition_point(|(tokens, _)| tokens.last < token))?;

@@ -8,11 +8,11 @@ use crate::limits::{HINT_BYTES_SHARD_MAX, NODE_FILL_BYTES_A_SECOND, REPAIR_BYTES
 /// Limits for the resources that repair uses on a shard. An operator may set them.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct RepairLimits {
-    /// Bytes read and merged per second, including a fixed cost for each object.
+    /// The rate limit for repair, in bytes read and merged per second, including a fixed cost for each object.
     pub repair_bytes_a_second: NonZeroU64,
-    /// Bytes of stored records that are sent and received per second for bulk fills.
+    /// The rate limit for bulk fills, in bytes of records sent and received per second.
     pub fill_bytes_a_second: NonZeroU64,
-    /// Maximum bytes of all hints.
+    /// The limit on the total size of the shard's hints, in bytes.
     pub hint_bytes_max: u64,
     /// Minimum time between two sweeps ([`crate::topology::sweeps`]) that this node requests.
     pub sweep_interval: Duration,

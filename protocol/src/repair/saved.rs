@@ -23,7 +23,7 @@ const VERSION: u8 = 1;
 struct SavedCursors {
     version: u8,
     epoch: u64,
-    /// The last one is the run that saved them.
+    /// The shard's recent runs (one per start), ending with the run that saved this state.
     runs: Vec<FormerRun>,
     lineages: Vec<(VNode, u64)>,
     pairs: Vec<SavedPair>,
@@ -40,8 +40,8 @@ fields!(SavedCursors: version, epoch, runs, lineages, pairs);
 fields!(SavedPair: group, source, cursor, own);
 
 impl RepairState {
-    /// The bytes for [`Boot::cursors`] of the next run; empty if this shard shares no keys with others. The merges that
-    /// the cursors stand for are among the records up to `durable`.
+    /// Encodes the cursors and history for [`Boot::cursors`] at the next start; empty if this shard shares no keys with
+    /// other nodes. The merges that the cursors cover must be in the log up to `durable`.
     pub(crate) fn save(&self, epoch: u64, durable: Lsn) -> Vec<u8> {
         let mut vnodes: Vec<VNode> = self.rounds.groups().map(|group| group.vnode).collect();
         vnodes.dedup();
@@ -66,8 +66,8 @@ impl RepairState {
         bytes
     }
 
-    /// Restores the state that the previous run has saved, unless the ring may have changed since or the log ends
-    /// before it.
+    /// Restores the cursors and history saved before the restart, unless the epoch has changed or the recovered log is
+    /// shorter than they assume.
     pub(super) fn resume(&mut self, boot: &Boot) {
         let is_valid = |saved: &SavedCursors| {
             let is_in_log = saved.runs.iter().all(|run| run.upto <= boot.recovered);

@@ -27,12 +27,12 @@ mod pair;
 #[cfg(test)]
 mod tests;
 
-/// The reason for a pull, the most urgent first.
+/// The reason for a pull, which is also its priority. The most urgent comes first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Urgency {
-    /// This replica is wounded, and does not answer before the pull.
+    /// This replica may have lost data, and does not serve the range until it is pulled.
     Wounded,
-    /// This node or the source was unreachable.
+    /// This replica may have missed writes, for example because it or the source was unreachable.
     Returned,
     /// The source keeps hints for this node.
     Hints,
@@ -44,40 +44,41 @@ impl Urgency {
     const ALL: [Urgency; 5] = [Urgency::Wounded, Urgency::Returned, Urgency::Hints, Urgency::Asked, Urgency::Round];
 }
 
-/// A pull to be made.
+/// A scheduled pull of one replica group from one source.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct PullTask {
     pub(crate) group: ReplicaGroup,
     pub(crate) source: NodeId,
     pub(crate) urgency: Urgency,
     begun: Instant,
-    /// Failures in a row.
+    /// The number of consecutive failed pulls from this source. Each one doubles the timeout.
     pub(crate) patience: u8,
-    /// Empty parts may be filled in bulk.
+    /// True if the pull may fill locally empty ranges in bulk.
     pub(crate) may_fill: bool,
-    /// Where the last pull has ended, if the source has given a cursor.
+    /// The position at which the previous pull ended, if the source provided a cursor.
     pub(crate) position: Option<PullPosition>,
-    /// Everything is compared, even with a cursor.
+    /// True if an operator has requested a full comparison, which runs even if there is a cursor.
     pub(crate) is_asked: bool,
 }
 
-/// An entry of the queue. The order decides between entries of equal urgency and time.
+/// A queued pull: of a pair, by its index, or of the hints that a node holds. Its ordering breaks ties between entries
+/// of equal urgency and time.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 enum Duty {
     Pair(u32),
     Hints(ReplicaGroup, NodeId),
 }
 
-/// All pairs of a shard, and the queue of pulls.
+/// A shard's repair scheduler: the state of each (replica group, source) pair, and the queue of pulls.
 #[derive(Debug, Default)]
 pub(crate) struct RepairScheduler {
-    /// Ascending by group.
+    /// The (replica group, source) pairs, sorted by group.
     pairs: Vec<Pair>,
     queue: BTreeSet<(Urgency, Instant, Duty)>,
-    /// The nodes from which hints were taken in this epoch. They may keep them for other replicas, and are asked again if
-    /// this one loses data.
+    /// The nodes whose hints this replica has pulled in this epoch. They may still hold the hints for other replicas,
+    /// so they are asked again if this replica loses data.
     hint_holders: BTreeSet<(ReplicaGroup, NodeId)>,
-    /// Shards of members that have changed registers here of which they keep no copy.
+    /// The peer shards that have coordinated changes of this shard's registers without being replicas of them.
     outside_coordinators: BTreeSet<PeerShard>,
     tally: Tally,
     round_at: Instant,
@@ -87,8 +88,8 @@ pub(crate) struct RepairScheduler {
 }
 
 impl RepairScheduler {
-    /// Rebuilds the pairs for a new cluster view, or at the start, and queues all of them. Pairs whose replicas stay
-    /// and that were pulled before can wait; a change of the ring waits for the others.
+    /// Rebuilds the (replica group, source) pairs at startup or for a new view, and queues a pull for each. A pair that
+    /// was pulled before and keeps its replicas gets the lowest urgency; a ring change waits for the other pairs.
     pub(super) fn adopt(&mut self, view: &ClusterView, own: ShardIndex, shards: NonZeroU16, now: Instant) {
         let mute = self.pairs.iter().filter_map(|pair| Some((pair.group.vnode, pair.mute_until?)));
         let mute: Vec<(VNode, Instant)> = mute.collect();
@@ -126,7 +127,8 @@ impl RepairScheduler {
         positions.into_iter().for_each(|(group, source, position)| self.set_position(group, source, Some(position)));
     }
 
-    /// The next pull that is due: the periodic one, as those are few, else the most urgent.
+    /// Starts the next pull that is due. Periodic pulls come first, because they are rare; then the most urgent queued
+    /// pull.
     pub(super) fn next(&mut self, now: Instant) -> Option<PullTask> {
         if let Some(task) = self.next_of_round(now).or_else(|| self.next_by_cursor(now)) {
             return Some(task);
@@ -150,8 +152,8 @@ impl RepairScheduler {
         None
     }
 
-    /// True if the pair is being pulled, or its group from another source: two sources at a time would send the same
-    /// objects twice. A pull from another source that is a retry delays no other pull.
+    /// True if the pair at index `place` must wait, because its group is already being pulled: two sources would send
+    /// the same objects twice. A retry from another source does not make it wait.
     fn must_wait(&self, place: usize) -> bool {
         let Pair { group, source, .. } = self.pairs[place];
         let first = self.pairs.partition_point(|pair| pair.group < group);
@@ -171,7 +173,8 @@ impl RepairScheduler {
         first.filter(|(found, ..)| *found == wanted).copied()
     }
 
-    /// Spreads the pairs evenly over [`REPAIR_INTERVAL`], however much urgent work there is.
+    /// Starts the next periodic pull, if it is due. These pulls visit all pairs evenly over [`REPAIR_INTERVAL`],
+    /// however much urgent work there is.
     fn next_of_round(&mut self, now: Instant) -> Option<PullTask> {
         if now < self.round_at || self.pairs.is_empty() {
             return None;
@@ -181,7 +184,8 @@ impl RepairScheduler {
         self.start_of_round(self.round_place, now)
     }
 
-    /// Starts the pull of a pair whose turn has come, unless it runs or has to pause.
+    /// Starts the periodic pull of the pair at index `place`, unless that pair is being pulled or is queued for a later
+    /// time.
     fn start_of_round(&mut self, place: usize, now: Instant) -> Option<PullTask> {
         let pair = &mut self.pairs[place];
         if pair.is_running || pair.queued.is_some_and(|(_, at)| now < at) {
@@ -234,7 +238,8 @@ impl RepairScheduler {
         }
     }
 
-    /// Records whether the source of a pull that has ended lacked nothing. Until that was so once, it is pulled again.
+    /// Records whether the source of a finished pull was unwounded (`is_whole`). The pair is queued again until one
+    /// pull has succeeded with an unwounded source.
     pub(super) fn came(&mut self, task: PullTask, is_whole: bool, now: Instant) {
         let Some(place) = self.place(task.group, task.source) else { return };
         self.pairs[place].is_heard_whole |= is_whole;
@@ -251,12 +256,12 @@ impl RepairScheduler {
         }
     }
 
-    /// True if each source was pulled while it lacked nothing, since the last sweep and the last change of replicas.
+    /// True if every pair was pulled from an unwounded source since the last sweep and the last change of replicas.
     pub(crate) fn has_heard_all(&self) -> bool {
         self.pairs.iter().all(|pair| pair.is_heard_whole)
     }
 
-    /// Pulls again after a short pause, because the source lacked something.
+    /// Queues the pull again after a short pause, because its source was wounded.
     pub(super) fn pull_again(&mut self, task: PullTask, now: Instant) {
         if let Some(place) = self.place(task.group, task.source) {
             self.change(place, |pair| pair.is_pulled = false);
@@ -264,19 +269,21 @@ impl RepairScheduler {
         }
     }
 
-    /// The sources that the group was pulled from while they lacked nothing, since the last sweep and the last change of replicas.
+    /// The sources that `group` was pulled from while they were unwounded, since the last sweep and the last change of
+    /// replicas.
     pub(super) fn heard_whole(&self, group: ReplicaGroup) -> impl Iterator<Item = NodeId> {
         let first = self.pairs.partition_point(|pair| pair.group < group);
         let of_group = self.pairs[first..].iter().take_while(move |pair| pair.group == group);
         of_group.filter(|pair| pair.is_heard_whole).map(|pair| pair.source)
     }
 
-    /// The groups that this shard shares with other nodes.
+    /// The replica groups that this shard shares with other nodes.
     pub(super) fn groups(&self) -> impl Iterator<Item = ReplicaGroup> {
         self.pairs.chunk_by(|one, other| one.group == other.group).map(|pairs| pairs[0].group)
     }
 
-    /// The store has taken a bulk fill, or a part of it (`is_whole` is false). The group is pulled again, as nothing was compared yet.
+    /// Handles the end of a pull's bulk fill, which has partly failed if `is_whole` is false. The group is pulled
+    /// again, because a fill compares nothing.
     pub(super) fn filled(&mut self, task: PullTask, is_whole: bool, now: Instant) {
         if !is_whole {
             return self.ended(task, false, now);
@@ -287,7 +294,7 @@ impl RepairScheduler {
         }
     }
 
-    /// Postpones a pull until its source is reachable. Returns true if an operator has waited for it.
+    /// Postpones a pull until its source is reachable. Returns true if an operator had requested the pull.
     pub(super) fn put_off(&mut self, task: PullTask) -> bool {
         let Some(place) = self.place(task.group, task.source) else { return false };
         self.change(place, |pair| {
@@ -309,8 +316,8 @@ impl RepairScheduler {
         }
     }
 
-    /// A peer's shard is reachable again, and either side may have missed something. `shards` is the number of shards
-    /// of that node.
+    /// Queues pulls from a peer's shard that is reachable again, because writes may have been missed meanwhile.
+    /// `shards` is the shard count of the peer's node.
     pub(crate) fn returned(&mut self, peer: PeerShard, shards: NonZeroU16, now: Instant) {
         for place in 0..self.pairs.len() {
             let pair = &self.pairs[place];
@@ -320,7 +327,7 @@ impl RepairScheduler {
         }
     }
 
-    /// `holder` has something of a group that this replica lacks.
+    /// Queues a pull of `group` from `holder`, which has data that this replica lacks.
     pub(super) fn missed(&mut self, group: ReplicaGroup, holder: NodeId, now: Instant) {
         self.place(group, holder).into_iter().for_each(|place| self.fall_behind(place, now));
     }
@@ -330,7 +337,8 @@ impl RepairScheduler {
         self.want(place, Urgency::Returned, now);
     }
 
-    /// Compares everything now, or only groups with so many copies, or only with one node.
+    /// Queues the full comparisons that an operator requests, optionally limited to one replication factor (`copies`)
+    /// or one `source`.
     pub(super) fn ask(&mut self, copies: Option<u8>, source: Option<NodeId>, now: Instant) {
         for place in 0..self.pairs.len() {
             let Pair { group, source: other, .. } = self.pairs[place];
@@ -354,7 +362,7 @@ impl RepairScheduler {
         }
     }
 
-    /// `holder` keeps hints of a group for this node.
+    /// Queues a pull of the hints that `holder` keeps for this node in `group`.
     pub(crate) fn offered(&mut self, group: ReplicaGroup, holder: NodeId) {
         // The time is constant, so that a repeated offer is the same entry.
         if self.queue.len() < self.pairs.len() + HINT_OFFERS_MAX {
@@ -362,7 +370,7 @@ impl RepairScheduler {
         }
     }
 
-    /// Marks a vnode as wounded: it is to be pulled from every other replica. Returns false if there is none.
+    /// Queues urgent pulls of a wounded vnode from all its other replicas. Returns false if it has no other replica.
     pub(super) fn owe(&mut self, vnode: VNode, now: Instant) -> bool {
         let places = self.places_of(vnode);
         for place in places.clone() {
@@ -379,7 +387,7 @@ impl RepairScheduler {
         !places.is_empty()
     }
 
-    /// A wounded vnode stops waiting for the sources for which `is_gone` returns true.
+    /// Stops a wounded vnode from waiting for the sources for which `is_gone` returns true.
     pub(super) fn forgive(&mut self, vnode: VNode, is_gone: impl Fn(NodeId) -> bool) {
         for place in self.places_of(vnode) {
             self.change(place, |pair| {
@@ -390,8 +398,8 @@ impl RepairScheduler {
         }
     }
 
-    /// Withdraws this replica's votes on registers of a vnode until it was pulled from every other replica, beginning
-    /// at `until` or later.
+    /// Stops this replica from voting on the registers of `vnode` until it has pulled the vnode from every other
+    /// replica, in pulls that begin at `until` or later.
     pub(super) fn mute(&mut self, vnode: VNode, until: Instant) {
         for place in self.places_of(vnode) {
             self.change(place, |pair| pair.mute_until = pair.mute_until.max(Some(until)));
@@ -429,7 +437,7 @@ impl RepairScheduler {
         of_group.zip(first..).find(|(pair, _)| pair.source == source).map(|(_, place)| place)
     }
 
-    /// Changes a pair, and keeps the tally up to date.
+    /// Applies `change` to the pair at index `place`, and updates the counts of pairs by state.
     fn change<T>(&mut self, place: usize, change: impl FnOnce(&mut Pair) -> T) -> T {
         let pair = &mut self.pairs[place];
         let before = pair.tally();
@@ -444,7 +452,8 @@ impl RepairScheduler {
         outcome
     }
 
-    /// Queues a pair, or moves it forward in the queue.
+    /// Queues a pull of the pair at index `place`, or moves its queued pull forward if this request is more urgent or
+    /// earlier.
     fn want(&mut self, place: usize, urgency: Urgency, at: Instant) {
         self.change(place, |pair| pair.is_put_off = false);
         let pair = &mut self.pairs[place];

@@ -1,10 +1,10 @@
-//! Scans of the own store: for pulls of this shard and of peers, for hints, and for dropped keyspaces.
+//! Scans of the local store: for pulls of this shard and of peers, for hints, and for dropped keyspaces.
 //!
 //! ```text
 //! begun ──all fingerprints are known────────────┬──► answered, for a peer when everything is durable
 //!   ╰──reads pages, as the rate limiter allows──╯
 //! ```
-//! A pull sends the same request to the source and to the own store, and compares the answers.
+//! A pull sends the same request to the source and to the local store, and compares the answers.
 
 use core::time::Duration;
 use std::collections::{BTreeSet, VecDeque};
@@ -36,7 +36,7 @@ pub(crate) use export::exported;
 
 mod export;
 
-/// The shortest pause that ends the turn.
+/// The shortest possible pause between scan steps. It yields to the event loop, so that client requests can run.
 const PAUSE_BETWEEN_STEPS: Duration = Duration::from_nanos(1);
 
 #[derive(Clone, Copy, Debug)]
@@ -48,7 +48,7 @@ pub(crate) enum ScanRequester {
     Own,
 }
 
-/// A scan for a peer. There is at most one for each shard of a peer and replica group.
+/// A store scan in progress for a peer. There is at most one per peer shard and replica group.
 #[derive(Debug)]
 pub(crate) struct PeerSurvey {
     peer: PeerShard,
@@ -58,14 +58,15 @@ pub(crate) struct PeerSurvey {
     bytes: usize,
 }
 
-/// The purpose of a scan. Parts are of one group, ascending and disjoint.
+/// The purpose of a store scan. The Merkle tree nodes (`parts`) of a task belong to one replica group, and are sorted
+/// and disjoint.
 #[derive(Debug)]
 pub(crate) enum Task {
-    /// Computes the digests of parts.
+    /// Computes the digests of Merkle tree nodes.
     Compare(DigestSums),
-    /// Finds recent objects, for a pull by cursor.
+    /// Finds recently written objects, for an incremental pull.
     Changes(ChangeScan),
-    /// Lists the hashes of all objects in these parts.
+    /// Lists the hashes of all objects under the Merkle tree nodes `parts`.
     List { parts: Vec<TreeNode>, marks: Vec<Vec<u64>> },
     /// Collects objects that the requester lacks.
     Give {
@@ -76,15 +77,16 @@ pub(crate) enum Task {
         bytes: usize,
         left: u16,
     },
-    /// Removes the objects in these parts that have one of these hashes and are unchanged since `until`.
+    /// Deletes resurrected objects: those under the tree nodes `parts` whose hash is in `marks` and that are unchanged
+    /// since `until`.
     Doubt { parts: Vec<TreeNode>, marks: BTreeSet<u64>, until: Hlc },
     /// Reads stored records for the bulk fill of a peer.
     Export(RecordExport),
-    /// Reads nothing, and reports to the requester that its cursor is void.
+    /// Reads nothing, and reports to the requester that its cursor is invalid.
     RefuseCursor,
     /// Removes hints that every replica has.
     Forget,
-    /// Counts the hints that are in the store at a start.
+    /// Counts the stored hints at startup.
     Count,
     /// Removes the keys of a dropped keyspace.
     RemoveDropped,
@@ -98,7 +100,7 @@ pub(crate) struct StoreScan {
     task: Task,
     /// The state of this shard when the scan began.
     source_state: SourceState,
-    /// The ranges still to be read, ascending.
+    /// The token ranges still to be read, in ascending order.
     rest: VecDeque<TokenRange>,
 }
 
@@ -111,7 +113,7 @@ impl Task {
         Task::List { marks: vec![Vec::new(); parts.len()], parts }
     }
 
-    /// True if the next page has to contain whole objects.
+    /// True if the scan's next page needs full objects rather than digests.
     fn reads_objects(&self) -> bool {
         match self {
             Task::Changes(scan) => scan.reads_objects(),
@@ -184,17 +186,18 @@ fn admit(
 
 #[derive(Debug)]
 pub(crate) enum PeerAsk {
-    /// [`PeerMessage::Compare`].
+    /// A request for the digests of Merkle tree nodes, from [`PeerMessage::Compare`].
     Compare(Vec<TreeNode>),
-    /// [`PeerMessage::Want`], with the maximum number of objects.
+    /// A request for objects, from [`PeerMessage::Want`], with the maximum number of objects in the answer.
     Want(Vec<Wanted>, u16),
-    /// [`PeerMessage::WantChanges`].
+    /// A request for the objects written after a cursor, from [`PeerMessage::WantChanges`].
     Changes(ChangeAsk),
-    /// [`PeerMessage::WantRecords`].
+    /// A request for bulk fill records, from [`PeerMessage::WantRecords`].
     Records(TokenRange),
 }
 
-/// Sorts the parts, and drops those that lie within another. A peer that sends such parts gets no valid answer.
+/// Sorts the requested tree nodes by token, and drops any that overlap an earlier one. A peer that sends overlapping
+/// nodes gets no valid answer.
 fn in_order<T>(mut asked: Vec<T>, part: impl Fn(&T) -> TreeNode) -> Vec<T> {
     asked.sort_by_key(|one| part(one).span());
     let mut end = 0;
@@ -225,7 +228,7 @@ pub(crate) fn begin(
     go_on(ticket, operations, cx);
 }
 
-/// Handles a page of the store.
+/// Processes a page of scan results from the store, and charges the rate limiter for it.
 pub(crate) fn scanned(ticket: Ticket, page: ScannedPage, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(Operation::StoreScan(store_scan)) = operations.get_mut(ticket) else { return };
     let cost = match &store_scan.task {
@@ -248,7 +251,7 @@ pub(crate) fn scanned(ticket: Ticket, page: ScannedPage, operations: &mut InFlig
     }
 }
 
-/// Requests the next page, or answers.
+/// Continues a scan: requests the next page from the store, or answers the requester if nothing is left to read.
 pub(crate) fn go_on(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
     if is_in_vain(ticket, operations) {
         operations.remove(ticket);
@@ -284,7 +287,7 @@ pub(crate) fn go_on(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<
     }
 }
 
-/// True if the pull that needs the scan has failed. Its retry finds the fingerprints that were read.
+/// True if the pull that requested this scan has failed. The fingerprints computed so far stay cached for its retry.
 fn is_in_vain(ticket: Ticket, operations: &mut InFlight) -> bool {
     match operations.get_mut(ticket) {
         Some(Operation::StoreScan(store_scan)) => match store_scan.requester {
@@ -295,7 +298,8 @@ fn is_in_vain(ticket: Ticket, operations: &mut InFlight) -> bool {
     }
 }
 
-/// Sends the result to the requester. The result is already durable where that is required.
+/// Ends a scan and sends its result to the requester. The caller has already waited for durability where it is
+/// required.
 pub(crate) fn answer(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(Operation::StoreScan(store_scan)) = operations.remove(ticket) else { return };
     let StoreScan { requester, group, task, source_state, .. } = *store_scan;
@@ -333,12 +337,12 @@ pub(crate) fn answer(ticket: Ticket, operations: &mut InFlight, cx: &mut Context
 }
 
 impl StoreScan {
-    /// True if all planned ranges are read, and digests need further steps.
+    /// True if all planned ranges are read, but the digest computation needs another step.
     fn has_step_left(&self) -> bool {
         self.rest.is_empty() && matches!(&self.task, Task::Compare(sums) if !sums.is_covered())
     }
 
-    /// Sets the ranges to read.
+    /// Sets `rest` to the token ranges that the task reads next.
     fn plan(&mut self, cx: &mut Context<'_>) {
         let (vnode, bits) = (self.group.vnode, cx.state.view.ring.bits());
         self.rest = match &mut self.task {
@@ -358,7 +362,7 @@ impl StoreScan {
         };
     }
 
-    /// Processes a page, and moves `rest` past it.
+    /// Processes a page of scan results, and removes its range from `rest`, the ranges still to be read.
     fn take(&mut self, page: ScannedPage, cx: &mut Context<'_>) {
         let bits = cx.state.view.ring.bits();
         if let Task::Compare(sums) = &mut self.task {
@@ -383,7 +387,7 @@ impl StoreScan {
         }
     }
 
-    /// Moves `rest` past a page that ends at `upto`.
+    /// Removes the tokens of a page that ends at `upto` from `rest`, the ranges still to be read.
     fn skip_read(&mut self, upto: Option<Token>) {
         let Some(upto) = upto else {
             self.rest.drain(..self.rest.len().min(SCAN_RANGES_MAX));
@@ -397,7 +401,7 @@ impl StoreScan {
         }
     }
 
-    /// Processes one object. Returns false if the scan has to stop there.
+    /// Processes one scanned object for the task. Returns false if the scan must stop at this object.
     fn note(&mut self, found: ScannedObject, bits: VNodeBits, cx: &mut Context<'_>) -> bool {
         let gives_nothing =
             matches!(self.requester, ScanRequester::Peer(_)) && is_planted(Planted::WoundedGivesNothing);
@@ -450,7 +454,8 @@ impl StoreScan {
     }
 }
 
-/// Reserves space among the bytes that all scans for peers may hold. If there is none, the peer asks again later.
+/// Reserves `bytes` from the memory budget that all scans for peers share. Returns false if the budget is exhausted;
+/// the peer then asks again later.
 fn take_room(surveys: &mut [PeerSurvey], requester: ScanRequester, group: ReplicaGroup, bytes: usize) -> bool {
     let ScanRequester::Peer(PeerRequest { peer, .. }) = requester else { return true };
     let held: usize = surveys.iter().map(|store_scan| store_scan.bytes).sum();

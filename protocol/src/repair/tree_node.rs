@@ -1,4 +1,5 @@
-//! The parts of a virtual node: it is split into eight, each of these into eight, and so on.
+//! The nodes of a virtual node's Merkle tree, called parts: its token range is split into eight, each of these into
+//! eight, and so on.
 //!
 //! The fingerprint of a part is the XOR over its objects of a hash of key and object. Two replicas hold the same
 //! objects of a part if the fingerprints are equal. The fingerprint of a part is the XOR of those of its eight
@@ -11,23 +12,23 @@ use crate::limits::PART_LEVEL_MAX;
 use crate::ring::{ObjectKey, Token, TokenRange, VNode, VNodeBits};
 
 pub const CHILDREN: usize = 8;
-/// Bits of a token for one level.
+/// The number of token bits that each tree level consumes.
 const LEVEL_BITS: u32 = CHILDREN.ilog2();
 
-/// A part of a virtual node, encoded as a leading 1, then three bits for each level.
+/// A node of a virtual node's Merkle tree (a "part"), encoded as a leading 1 bit, then three bits for each level.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct TreeNode(u64);
 
 impl TreeNode {
-    /// The whole virtual node.
+    /// The root, which covers the whole virtual node.
     pub const WHOLE: TreeNode = TreeNode(1);
 
-    /// The number of splits that lead to it.
+    /// The depth of this tree node; the root has level 0.
     pub fn level(self) -> u32 {
         self.0.ilog2() / LEVEL_BITS
     }
 
-    /// Its index among the parts of its level.
+    /// The index of this tree node among all nodes of its level.
     pub fn place(self) -> u64 {
         self.0 ^ (1 << (self.level() * LEVEL_BITS))
     }
@@ -36,7 +37,7 @@ impl TreeNode {
         TreeNode((1 << (level * LEVEL_BITS)) | place)
     }
 
-    /// One of its eight children.
+    /// The child of this tree node with the given `index`, from 0 to 7.
     #[must_use]
     pub fn child(self, index: usize) -> TreeNode {
         TreeNode((self.0 << LEVEL_BITS) | index as u64)
@@ -49,27 +50,27 @@ impl TreeNode {
         TokenRange { first: Token(first), last: Token(first | (u128::MAX >> cut)) }
     }
 
-    /// The range of indices that it covers at the finest level: the first, and the one past the last.
+    /// The half-open range of indexes that this tree node covers at the tree's finest level.
     pub fn span(self) -> (u64, u64) {
         let finer = (PART_LEVEL_MAX - self.level()) * LEVEL_BITS;
         (self.place() << finer, (self.place() + 1) << finer)
     }
 }
 
-/// The index of the part that contains the token, at a level of its virtual node.
+/// The index of the tree node at `level` that contains `token`, within the token's virtual node.
 pub fn place_of(token: Token, bits: VNodeBits, level: u32) -> u64 {
     let inside = token.0 << bits.get();
     if level == 0 { 0 } else { (inside >> (128 - level * LEVEL_BITS)) as u64 }
 }
 
-/// The index of the part that contains this token; `parts` ascend.
+/// The index of the element of `parts` whose tree node contains `token`, if any. `parts` must be sorted by token.
 pub(super) fn part_of<T>(parts: &[T], part: impl Fn(&T) -> TreeNode, token: Token, bits: VNodeBits) -> Option<usize> {
     let wanted = place_of(token, bits, PART_LEVEL_MAX);
     let place = parts.partition_point(|one| part(one).span().0 <= wanted).checked_sub(1)?;
     (wanted < part(&parts[place]).span().1).then_some(place)
 }
 
-/// The hash of an object for the fingerprint of its part.
+/// The hash of a key and its object's digest. Merkle tree fingerprints are the XOR of these hashes.
 pub fn mark_of(key: &ObjectKey, digest: u64) -> u64 {
     xxhash_rust::xxh3::xxh3_64_with_seed(key.routed(), digest)
 }
@@ -95,7 +96,7 @@ impl Field for TreeNode {
     }
 }
 
-/// A summary of the objects that a replica has in a part.
+/// A replica's digest of one Merkle tree node: its object count and the fingerprints of its children.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct NodeDigest {
     pub objects: u32,

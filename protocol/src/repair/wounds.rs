@@ -1,8 +1,7 @@
 //! Wounds: token ranges in which this replica may have lost data.
 //!
-//! A write that two replicas acknowledged may have one copy left, and it is unknown where. So this replica neither
-//! reads nor writes a wounded range for requests until it has pulled it from every other replica, whatever state those
-//! are in.
+//! A write that two replicas acknowledged may have one copy left, and it is unknown where. So this replica serves no
+//! reads or writes in a wounded range until it has pulled the range from every other replica, even from wounded ones.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,24 +15,25 @@ use crate::node::NodeId;
 use crate::planted::{Planted, is_planted};
 use crate::ring::{ObjectKey, ReplicaGroup, Token, TokenRange, VNode, VNodeBits};
 
-/// The wounded ranges, in vnodes that other nodes have copies of.
+/// The token ranges in which this replica may have lost data. Covers only vnodes that have other replicas.
 #[derive(Debug, Default)]
 pub(crate) struct Wounds {
     ranges: BTreeMap<VNode, Vec<TokenRange>>,
-    /// Results of the pulls since the wound.
+    /// For each wounded vnode, the results of the pulls since it was wounded.
     heard: BTreeMap<VNode, Heard>,
-    /// Ranges that were repaired while a source was wounded too: writes that only these two had may be lost.
+    /// The ranges that were repaired while a source was wounded too. Writes that only that source and this replica had
+    /// may be lost.
     uncertain: BTreeMap<VNode, Vec<TokenRange>>,
-    /// Keys of damaged objects in the store. An object that no other replica has replaced is removed after the repair.
+    /// The keys of damaged objects in the store. If repair brings no replacement for such an object, it is removed.
     damaged: BTreeSet<ObjectKey>,
 }
 
 /// Results of the pulls of a wounded vnode.
 #[derive(Clone, Copy, Debug, Default)]
 struct Heard {
-    /// A source was wounded too.
+    /// True if one of the sources was wounded too.
     is_doubtful: bool,
-    /// Some replica has objects there. A new cluster has none, and has lost nothing.
+    /// True if some replica has objects in the vnode. A new cluster has none, and so has lost nothing.
     has_objects: bool,
 }
 
@@ -41,7 +41,7 @@ struct Heard {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Wounded {
     pub vnode: VNode,
-    /// The replicas that it is still to be pulled from. Until then this replica does not answer for the range.
+    /// The replicas that the vnode must still be pulled from before this replica serves the wounded range again.
     pub waits_for: Vec<NodeId>,
 }
 
@@ -81,7 +81,7 @@ impl Wounds {
         }
     }
 
-    /// Adds a wounded range, within a vnode that others have copies of.
+    /// Marks the range `part` of `vnode` as wounded. The vnode must have other replicas.
     pub(super) fn add(&mut self, vnode: VNode, part: TokenRange) {
         self.ranges.entry(vnode).or_default().push(part);
         // Every replica is pulled from again.
@@ -94,13 +94,13 @@ impl Wounds {
         known.into_iter().any(|known| known.first <= range.first && range.last <= known.last)
     }
 
-    /// The single tokens of a vnode that are wounded: those of damaged objects.
+    /// The tokens of the damaged objects in `vnode`, which are its wounded ranges of a single token.
     pub(super) fn single_tokens(&self, vnode: VNode) -> impl Iterator<Item = Token> {
         let ranges = self.ranges.get(&vnode).into_iter().flatten();
         ranges.filter(|range| range.first == range.last).map(|range| range.first)
     }
 
-    /// A write has replaced the object of a key, damaged or not.
+    /// Removes `key` from the damaged keys, because a write has replaced its object.
     #[inline]
     pub(crate) fn replace(&mut self, key: &ObjectKey) {
         if !self.damaged.is_empty() {
@@ -108,14 +108,14 @@ impl Wounds {
         }
     }
 
-    /// Keeps only the vnodes for which `owe` returns true: those that others have copies of.
+    /// Keeps only the wounds of the vnodes for which `owe` returns true: the vnodes that have other replicas.
     pub(super) fn keep(&mut self, mut owe: impl FnMut(VNode) -> bool) {
         self.ranges.retain(|vnode, _| owe(*vnode));
     }
 }
 
-/// Ends the wounds of a vnode if it was pulled from every other replica. `was_non_voting`: before the pull there were
-/// registers that this replica did not vote on.
+/// Clears the wounds of `vnode` if it has been pulled from every other replica. `was_non_voting` is true if voting on
+/// some registers was suspended before the pull.
 pub(super) fn pulled(vnode: VNode, was_non_voting: bool, cx: &mut Context<'_>) {
     let repair = &mut cx.state.repair;
     let is_whole = repair.rounds.owing(vnode).next().is_none() || is_planted(Planted::HealedAfterOne);
@@ -133,7 +133,8 @@ pub(super) fn pulled(vnode: VNode, was_non_voting: bool, cx: &mut Context<'_>) {
     }
 }
 
-/// Accepts that unreachable replicas are gone for good: the vnode is served when it was pulled from the others.
+/// Treats the unreachable replicas of `vnode` as permanently lost, so that the vnode is served once it is pulled from
+/// the reachable ones.
 pub(super) fn accept(vnode: VNode, cx: &mut Context<'_>) {
     let state = &mut *cx.state;
     let was_non_voting = state.repair.rounds.is_mute();
@@ -141,7 +142,8 @@ pub(super) fn accept(vnode: VNode, cx: &mut Context<'_>) {
     pulled(vnode, was_non_voting, cx);
 }
 
-/// Removes damaged objects outside wounded vnodes. No other replica has them, or they were hints.
+/// Removes the damaged objects that remain outside wounded vnodes. Either no other replica has them, or they were
+/// hints.
 fn clean_up(cx: &mut Context<'_>) {
     if cx.state.durability.check_append(true).is_err() {
         return; // Later reads find them again.
@@ -157,7 +159,7 @@ fn clean_up(cx: &mut Context<'_>) {
     }
 }
 
-/// Reports that no wound is left, so that the record of wounds may be removed.
+/// Emits the `Healed` effect if no wound is left, so that the persisted list of wounds can be removed.
 pub(super) fn conclude(cx: &mut Context<'_>) {
     let RepairState { wounds, rounds, .. } = &cx.state.repair;
     if wounds.is_whole() {
@@ -165,7 +167,8 @@ pub(super) fn conclude(cx: &mut Context<'_>) {
     }
 }
 
-/// Handles damage in the store. Most of it is known already, because pulls read the own objects too.
+/// Handles a report of damaged ranges and keys in the store. Most reports repeat known damage, because pulls read the
+/// local objects too.
 pub(crate) fn met(ranges: &[TokenRange], keys: Vec<ObjectKey>, operations: &mut InFlight, cx: &mut Context<'_>) {
     let bits = cx.state.view.ring.bits();
     let wounds = &mut cx.state.repair.wounds;
@@ -180,8 +183,8 @@ pub(crate) fn met(ranges: &[TokenRange], keys: Vec<ObjectKey>, operations: &mut 
     clean_up(cx);
 }
 
-/// Handles a loss that is found while the shard serves requests. Its promises for these ranges are uncertain, so new
-/// versions get another actor.
+/// Handles a data loss detected at run time: marks `ranges` as wounded, and ends or restarts the affected operations.
+/// The shard may have lost its own versions and promises, so it switches to a new actor id.
 pub(crate) fn found(ranges: &[TokenRange], operations: &mut InFlight, cx: &mut Context<'_>) {
     cx.state.clock.renew_actor(cx.now);
     let state = &mut *cx.state;

@@ -1,7 +1,8 @@
-//! A pull by cursor: fetches the objects that the source has written since the last pull, range by range.
+//! An incremental pull (pull by cursor): fetches the objects that the source has written since the last pull, range by
+//! range.
 //!
-//! Most of them have arrived here too, as copies of the same writes. So each request names the hashes of the own recent
-//! objects in its range. Any choice of them is correct; an object that is not named is only sent needlessly.
+//! Most of these objects have already arrived through ordinary replication. So each request lists the hashes of the
+//! recent local objects in its range. The list need not be complete: an omitted object is only sent needlessly.
 
 use super::{Pull, PullStage, fail, go_on, merging, pull_from};
 use crate::coordinator::context::Context;
@@ -15,13 +16,14 @@ use crate::repair::tree_node::TreeNode;
 use crate::ring::{Token, TokenRange};
 use crate::ticket::Ticket;
 
-/// The progress of a pull by cursor through its virtual node.
+/// The progress of an incremental pull through its virtual node.
 #[derive(Debug)]
 pub(super) struct ChangePull {
     position: PullPosition,
-    /// The tokens that are still to be fetched.
+    /// The token range that is still to be fetched.
     rest: TokenRange,
-    /// The own recent objects at the beginning of `rest`, and the last token that this list covers.
+    /// The tokens and hashes of the recent local objects at the start of `rest`, and the last token that this list
+    /// covers.
     named: Option<(Vec<(Token, u64)>, Token)>,
 }
 
@@ -30,14 +32,14 @@ impl ChangePull {
         ChangePull { position, rest: tokens, named: None }
     }
 
-    /// The next request; `None` if the own objects have to be listed for it first.
+    /// The next request to the source; `None` if the recent local objects must be listed first.
     pub(super) fn ask(&self) -> Option<ChangeAsk> {
         let (marks, last) = self.named.as_ref()?;
         let known = marks.iter().filter(|(token, _)| self.rest.first <= *token).map(|(_, mark)| *mark).collect();
         Some(ChangeAsk { cursor: self.position.cursor, tokens: TokenRange { last: *last, ..self.rest }, known })
     }
 
-    /// The scan of the own objects for the next requests.
+    /// Creates the scan that lists the hashes of recent local objects for the next requests.
     pub(super) fn naming(&self, cx: &Context<'_>) -> ChangeScan {
         ChangeScan::naming(self.position.own, self.rest, cx.now.instant)
     }
@@ -46,8 +48,8 @@ impl ChangePull {
         self.named = Some(scan.into_names());
     }
 
-    /// Moves past an answer that ends before `next`, or with the requested range. Returns whether tokens are left; `None`
-    /// if the answer makes no progress.
+    /// Advances past an answer that ends before `next`, or that covers the whole request if `next` is `None`. Returns
+    /// whether tokens are left; `None` if the answer makes no progress.
     fn advance(&mut self, next: Option<Token>) -> Option<bool> {
         let (_, last) = *self.named.as_ref()?;
         match next {
@@ -60,7 +62,8 @@ impl ChangePull {
     }
 }
 
-/// Handles the source's recent objects. `None`: the cursor is void, and the pull compares instead.
+/// Handles the source's answer with its recent objects. If `answer` is `None`, the cursor is invalid and the pull falls
+/// back to a Merkle tree comparison.
 pub(crate) fn on_changes(
     ticket: Ticket,
     (from, epoch): (PeerShard, u64),
@@ -100,7 +103,7 @@ pub(crate) fn on_changes(
 }
 
 impl Pull {
-    /// Forgets the cursor, and compares instead.
+    /// Drops the cursor and falls back to a full Merkle tree comparison.
     pub(super) fn give_up_cursor(&mut self, cx: &mut Context<'_>) {
         if self.changes.take().is_some() {
             self.parts = vec![TreeNode::WHOLE];

@@ -1,5 +1,5 @@
-//! Compares digests of the own store with the source's, and descends where they differ, so that only differing parts are
-//! listed and fetched.
+//! The Merkle tree comparison of a pull: compares local digests with the source's and descends where they differ, so
+//! that only differing ranges are listed and fetched.
 
 use super::requests::WantedNode;
 use super::{Pull, PullStage, fail, go_on, merging, pull_from};
@@ -14,11 +14,11 @@ use crate::repair::tree_node::{CHILDREN, NodeDigest, TreeNode};
 use crate::ticket::Ticket;
 use crate::wire::peer::PeerMessage;
 
-/// A part is filled in bulk if the source has at least so many objects for each one here. A new replica takes writes
-/// before it gets older objects, so its parts are seldom empty.
+/// A tree node is filled in bulk if the source has at least this many times as many objects in it as this replica. A
+/// new replica takes writes before it gets older objects, so its ranges are seldom empty.
 const FILL_OVER: u32 = 3;
 
-/// Continues with the result of a scan of the own store.
+/// Continues a pull with the result of its scan of the local store.
 pub(in crate::repair) fn surveyed(ticket: Ticket, task: Task, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(Operation::Pull(pull)) = operations.get_mut(ticket) else { return };
     match (&mut pull.stage, task) {
@@ -88,9 +88,9 @@ fn compare(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
 }
 
 impl Pull {
-    /// True if old objects that the source does not know are to be removed here. Old means unchanged since the last but
-    /// one sweep. A replica that lacks nothing had all objects of that time, so an object unknown to it was replaced or
-    /// removed since, and has come back here through a loss.
+    /// True if the pull should delete old local objects that the source does not have. Old means unchanged since the
+    /// second-last sweep. An unwounded source had all objects of that time, so an object that it lacks was replaced or
+    /// removed since, and a data loss has resurrected it on this replica.
     pub(super) fn has_doubts(&self, cx: &Context<'_>) -> bool {
         let placement = cx.state.view.placement(self.task.group);
         let is_wounded = cx.state.repair.wounds.touch(self.task.group.vnode);
@@ -99,9 +99,9 @@ impl Pull {
         is_wounded && is_judge && is_whole && !is_planted(Planted::DoubtIgnored)
     }
 
-    /// Sorts the children of a part that differ: small ones are fetched, large ones are compared further. Those that
-    /// are empty here, or almost, are filled in bulk if `may_fill`: duplicates cost less than finding out what is
-    /// missing.
+    /// Queues the differing children of the tree node `part`: small ones for fetching, large ones for further
+    /// comparison. If `may_fill`, children that are nearly empty locally are filled in bulk, because duplicates cost
+    /// less than finding the missing objects.
     fn compare_digests(
         &mut self,
         part: TreeNode,

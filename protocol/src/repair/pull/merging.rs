@@ -1,5 +1,5 @@
-//! Merges the objects that the source sends, or adds them to the bulk fill. The source may have lost something itself,
-//! so its old objects are accepted only if no other replica is a more reliable source.
+//! Merges the objects that a pull receives, or adds them to the bulk fill. A source that has lost data may hold
+//! resurrected objects, so its old objects are accepted only if there is no more reliable source.
 
 use super::{Pull, PullStage, fail, go_on, pull_from};
 use crate::coordinator::context::Context;
@@ -17,9 +17,9 @@ use crate::replica::{self, PulledBy};
 use crate::ticket::{Lsn, Ticket};
 use crate::wire::reply::Refusal;
 
-/// Handles objects of the source. `unknown` are hashes that this side has sent and the source does not know. The last
-/// `left` of the requested parts may have more objects. `lsns` are the records of the objects at the source, if it
-/// sends them.
+/// Handles the objects that the source sends. `unknown` are the hashes from the request that the source does not have.
+/// The last `left` of the requested tree nodes may have more objects. `lsns` are the objects' log sequence numbers at
+/// the source, if it sends them.
 pub(crate) fn on_objects(
     ticket: Ticket,
     (from, epoch): (PeerShard, u64),
@@ -86,7 +86,7 @@ pub(super) fn take_in(
     }
 }
 
-/// Adds objects to the bulk fill. Those that a merge would refuse are left to the next pull, which merges.
+/// Adds objects to the bulk fill. Objects that a merge would refuse are skipped and left to the follow-up pull.
 fn fill(ticket: Ticket, mut objects: Vec<KeyedObject>, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(Operation::Pull(pull)) = operations.get_mut(ticket) else { return };
     pull.has_filled = true;
@@ -109,7 +109,7 @@ fn fill(ticket: Ticket, mut objects: Vec<KeyedObject>, operations: &mut InFlight
     ingest::proceed(cx);
 }
 
-/// Handles the results of merges.
+/// Passes the queued merge results to their pulls, and continues each pull whose merges are all done.
 pub(crate) fn merged(operations: &mut InFlight, cx: &mut Context<'_>) {
     while let Some((ticket, outcome)) = cx.state.repair.merged.pop() {
         let Some(Operation::Pull(pull)) = operations.get_mut(ticket) else { continue };
@@ -131,13 +131,14 @@ pub(crate) fn merged(operations: &mut InFlight, cx: &mut Context<'_>) {
     }
 }
 
-/// True if the refusal concerns a single object. Then all others are merged before the pull fails.
+/// True if the refusal concerns only one object. The pull then merges the other objects before it fails.
 fn is_of_one(refusal: Refusal) -> bool {
     matches!(refusal, Refusal::ClockSkew | Refusal::TooManySiblings)
 }
 
 impl Pull {
-    /// The source's record up to which the pull by cursor before this comparison claims to have brought everything.
+    /// The source's log sequence number up to which this pull's incremental phase should have fetched every object, if
+    /// known.
     fn covered_upto(&self, current: SourceState) -> Option<Lsn> {
         let (first, current) = (self.source_state?.cursor?, current.cursor?);
         // After a refusal the pull fails and keeps no cursor, so it claims nothing.
@@ -145,8 +146,8 @@ impl Pull {
         (claims && (first.run, first.lineage) == (current.run, current.lineage)).then_some(first.upto)
     }
 
-    /// True if the source's old objects are accepted. They are not if they may have come back there through a loss, and
-    /// other replicas are more reliable sources.
+    /// True if the pull accepts objects from its source that are unchanged since the second-last sweep. It rejects them
+    /// if a data loss may have resurrected them on the source and other replicas are more reliable.
     fn takes_old(&self, cx: &Context<'_>) -> bool {
         let RepairState { wounds, rounds, .. } = &cx.state.repair;
         let group = self.task.group;

@@ -14,8 +14,9 @@ use crate::ring::{Token, TokenRange, VNodeBits};
 use crate::ticket::Ticket;
 
 impl Pull {
-    /// The range whose records are requested next; `None` if there is none, or if the source has to send objects. Only a
-    /// source that gives a cursor knows the request, and has no objects that must be refused for their age.
+    /// The next token range to request as raw records; `None` if none is left, or if the source must send objects
+    /// instead. Only a source that provides a cursor supports the request and has no objects that must be rejected for
+    /// their age.
     pub(super) fn next_records(&mut self, bits: VNodeBits) -> Option<TokenRange> {
         self.source_state?.cursor?;
         if self.filling.is_none() {

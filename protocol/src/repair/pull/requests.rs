@@ -1,4 +1,4 @@
-//! The order of a pull's requests: the parts that are compared, listed, fetched or filled next.
+//! Chooses a pull's next request: which Merkle tree nodes to compare, list, fetch or fill in bulk.
 
 use std::collections::BTreeSet;
 
@@ -14,31 +14,31 @@ use crate::repair::messages::{ChangeAsk, Wanted};
 use crate::repair::tree_node::{CHILDREN, TreeNode, mark_of, place_of};
 use crate::ring::{TokenRange, VNode, VNodeBits};
 
-/// A part to fetch.
+/// A Merkle tree node whose objects are to be fetched.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct WantedNode {
     pub(super) part: TreeNode,
-    /// An estimate.
+    /// The estimated number of objects under the tree node.
     pub(super) objects: u32,
-    /// The request names the objects that are here already.
+    /// True if the request lists the hashes of the local objects, so that the source can skip them.
     pub(super) names_own: bool,
 }
 
 pub(super) enum Step {
-    /// Lists the own recent objects.
+    /// Lists the hashes of the recently written local objects.
     Name(ChangeScan),
     FetchChanges(ChangeAsk),
     Compare(Vec<TreeNode>),
     List(Vec<TreeNode>),
-    /// With the maximum number of objects in the answer.
+    /// Fetches the objects of these tree nodes, with the maximum number of objects in the answer.
     Fetch(Vec<Wanted>, u16),
     FetchRecords(TokenRange),
     Settle,
-    /// The bulk fill is complete.
+    /// Ends the pull after its bulk fill. It is repeated once the store has written the batch.
     Leave,
 }
 
-/// The smallest parts around the damaged objects of a vnode.
+/// The finest-level Merkle tree nodes that contain the damaged objects of `vnode`.
 pub(super) fn damaged_parts(vnode: VNode, cx: &Context<'_>) -> Vec<WantedNode> {
     let place = |token| place_of(token, cx.state.view.ring.bits(), PART_LEVEL_MAX);
     let places: BTreeSet<u64> = cx.state.repair.wounds.single_tokens(vnode).map(place).collect();
@@ -101,7 +101,8 @@ impl Pull {
         Step::List(named)
     }
 
-    /// The next parts to fill in bulk. Large ones are split by an estimate, because only their total size is known.
+    /// Builds the request for the next tree nodes to fill in bulk. A large node is split into children of equal
+    /// estimated size, because only its total is known.
     fn next_fills(&mut self) -> Step {
         let (mut wanted_nodes, mut objects) = (Vec::new(), 0);
         while objects < FILL_OBJECTS
@@ -123,7 +124,8 @@ impl Pull {
         Step::Fetch(wanted, OBJECTS_ANSWER_MAX as u16)
     }
 
-    /// Requests all objects of a part, except `known` ones and those that have arrived earlier.
+    /// Builds the request for all objects of the tree node `part`, except those with a `known` hash and those already
+    /// received.
     pub(super) fn want(&self, part: TreeNode, mut known: Vec<u64>) -> Wanted {
         if let Some((_, had)) = self.begun.as_ref().filter(|(begun, _)| *begun == part) {
             known.extend(had);
@@ -131,8 +133,8 @@ impl Pull {
         Wanted { part, known }
     }
 
-    /// Puts the last `left` of the ascending `wanted_nodes` back, as they may have more objects. Returns false if there is no
-    /// progress: the source announces more again and again, and sends nothing new.
+    /// Requeues the last `left` of the sorted `wanted_nodes`, which may have more objects. Returns false if the pull
+    /// makes no progress: the source keeps announcing more objects but sends no new ones.
     pub(super) fn put_back(
         &mut self,
         mut wanted_nodes: Vec<WantedNode>,

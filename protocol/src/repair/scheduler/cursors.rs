@@ -1,4 +1,4 @@
-//! The cursors of the pairs, and the frequent round of pulls by cursor.
+//! The scheduler's repair cursors, and the frequent incremental pulls that use them.
 
 use super::{PullTask, RepairScheduler};
 use crate::limits::CURSOR_INTERVAL;
@@ -8,12 +8,13 @@ use crate::repair::messages::RepairCursor;
 use crate::ring::ReplicaGroup;
 use crate::ticket::Lsn;
 
-/// How far a pair was pulled.
+/// The position up to which a replica group was pulled from one source.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct PullPosition {
-    /// Everything that the source had up to there is merged here, durably.
+    /// The position in the source's log up to which all its objects are durably merged into this replica.
     pub(crate) cursor: RepairCursor,
-    /// The own objects after this record are named to the source, which probably has them after the cursor.
+    /// A position in the local log. The next pull sends the hashes of local objects written after it, because the
+    /// source probably has the same objects after `cursor`.
     pub(crate) own: Lsn,
 }
 
@@ -24,12 +25,13 @@ impl RepairScheduler {
         }
     }
 
-    /// The pairs that have a cursor.
+    /// The group, source and position of each pair that has a cursor.
     pub(crate) fn positions(&self) -> impl Iterator<Item = (ReplicaGroup, NodeId, PullPosition)> {
         self.pairs.iter().filter_map(|pair| Some((pair.group, pair.source, pair.position?)))
     }
 
-    /// True if no source of the group needs regular comparisons.
+    /// True if this replica has a cursor for every source of `group`, so the group needs no periodic Merkle tree
+    /// comparison.
     pub(crate) fn has_all_cursors(&self, group: ReplicaGroup) -> bool {
         self.pairs[self.places_of(group.vnode)].iter().all(|pair| pair.group != group || pair.position.is_some())
     }
@@ -39,7 +41,8 @@ impl RepairScheduler {
         self.place(group, source).is_some_and(|place| !self.pairs[place].is_pulled)
     }
 
-    /// Spreads the pairs that have a cursor evenly over [`CURSOR_INTERVAL`].
+    /// Starts the next periodic incremental pull, if it is due. These pulls visit all pairs with a cursor evenly over
+    /// [`CURSOR_INTERVAL`].
     pub(super) fn next_by_cursor(&mut self, now: Instant) -> Option<PullTask> {
         if self.next_cursor_round().is_none_or(|at| now < at) {
             return None;

@@ -11,7 +11,8 @@ use crate::now::Instant;
 use crate::ring::{ReplicaGroup, shard_of};
 
 impl RepairScheduler {
-    /// Notes that this replica has missed a write of a group, which any other replica may have.
+    /// Queues pulls of `group` from all other replicas, because any of them may have a write that this replica has
+    /// missed.
     pub(crate) fn missed_of_any(&mut self, group: ReplicaGroup, now: Instant) {
         for place in self.places_of(group.vnode) {
             if self.pairs[place].group == group {
@@ -20,9 +21,9 @@ impl RepairScheduler {
         }
     }
 
-    /// Notes that a peer's shard could not report which writes this one has missed. That shard coordinates all keys of
-    /// its virtual nodes, even those that it keeps no copy of, so any other replica may have what is missing. `shards`
-    /// is the number of shards of that node.
+    /// Queues pulls because a peer's shard could not report which writes this replica has missed. That shard
+    /// coordinates all keys of its virtual nodes, even keys that it does not replicate, so those virtual nodes are
+    /// pulled from all other replicas. `shards` is the shard count of the peer's node.
     pub(crate) fn missed_from(&mut self, peer: PeerShard, shards: NonZeroU16, now: Instant) {
         for place in 0..self.pairs.len() {
             if shard_of(self.pairs[place].group.vnode, shards) == peer.shard {
@@ -31,19 +32,20 @@ impl RepairScheduler {
         }
     }
 
-    /// Notes that this replica has missed a write of an unknown group.
+    /// Queues pulls of all pairs, because this replica has missed a write in an unknown replica group.
     pub(crate) fn missed_something(&mut self, now: Instant) {
         (0..self.pairs.len()).for_each(|place| self.fall_behind(place, now));
     }
 
-    /// A peer's shard changes a register of which it keeps no copy. It may do so in all groups of its virtual nodes.
+    /// Records that `peer` coordinates a change of a register that it does not replicate. It may do so in any replica
+    /// group of its virtual nodes.
     pub(crate) fn note_outside_coordinator(&mut self, peer: PeerShard) {
         self.outside_coordinators.insert(peer);
     }
 
-    /// Handles a peer's shard becoming unreachable. Its last writes may have reached other replicas and not this one,
-    /// and it may never report that. So the groups that it has coordinated are compared with the other replicas after
-    /// [`COMPARE_AFTER_LOSS`], when those writes have arrived.
+    /// Handles a peer's shard becoming unreachable. The peer's last writes may have reached only other replicas, and it
+    /// may never report that. So the groups that it coordinated are pulled from the other replicas after
+    /// [`COMPARE_AFTER_LOSS`], when those writes have arrived there.
     pub(crate) fn lost(&mut self, peer: PeerShard, shards: NonZeroU16, now: Instant) {
         let is_outside = self.outside_coordinators.remove(&peer);
         let is_coordinated =

@@ -1,4 +1,4 @@
-//! The state of one pair: a replica group of this shard, and another replica of it.
+//! The repair state of one pair: a replica group of this shard, and another replica (the source) to pull it from.
 
 use super::{PullPosition, PullTask, Urgency};
 use crate::node::NodeId;
@@ -9,42 +9,43 @@ use crate::ring::ReplicaGroup;
 pub(super) struct Pair {
     pub(super) group: ReplicaGroup,
     pub(super) source: NodeId,
-    /// Pulled since the start, and since either side may have missed something.
+    /// True if a pull has succeeded since startup and since this replica last may have missed writes.
     pub(super) is_pulled: bool,
-    /// Since the last sweep and the last change of replicas, the source was pulled while it lacked nothing.
+    /// True if the group was pulled while the source was unwounded, since the last sweep and the last change of
+    /// replicas.
     pub(super) is_heard_whole: bool,
-    /// The group is wounded until it was pulled from this source.
+    /// True if the group is wounded and must still be pulled from this source.
     pub(super) is_owed: bool,
     /// This replica does not vote on registers of the group until a pull that began at this time or later has ended.
     pub(super) mute_until: Option<Instant>,
-    /// An operator waits for the comparison.
+    /// True if an operator has requested a full comparison that is still pending.
     pub(super) is_asked: bool,
-    /// The source was unreachable when the pull was due.
+    /// True if the pull is postponed because the source was unreachable.
     pub(super) is_put_off: bool,
     pub(super) is_running: bool,
-    /// The pull was due while the group was being pulled from another source.
+    /// True if the pull is delayed because the group was being pulled from another source.
     pub(super) is_waiting: bool,
-    /// Empty parts were filled in bulk, so the next pull merges.
+    /// True if the last pull filled empty ranges in bulk, so the next pull must merge.
     pub(super) is_filled: bool,
     pub(super) patience: u8,
     pub(super) position: Option<PullPosition>,
-    /// Its entry in the queue.
+    /// The urgency and due time of the pair's queued pull, if any.
     pub(super) queued: Option<(Urgency, Instant)>,
 }
 
-/// Numbers of pairs, by state.
+/// Counts of (replica group, source) pairs by repair state.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Tally {
     pub(crate) pairs: usize,
-    /// Not pulled since something may have been missed, or without votes on registers.
+    /// The number of pairs that need a pull, because writes may have been missed or voting on registers is suspended.
     pub(crate) behind: usize,
-    /// Without votes on registers.
+    /// The number of pairs that must be pulled before this replica votes on their registers again.
     pub(crate) mute: usize,
-    /// Those of `behind` whose source is unreachable.
+    /// The number of pairs counted in `behind` whose source is unreachable.
     pub(crate) put_off: usize,
-    /// An operator waits for their comparison.
+    /// The number of pairs with a pending comparison that an operator has requested.
     pub(crate) asked: usize,
-    /// With a cursor.
+    /// The number of pairs that have a cursor.
     pub(crate) cursors: usize,
 }
 

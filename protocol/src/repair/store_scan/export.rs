@@ -1,4 +1,4 @@
-//! The source's side of a bulk fill: passes a page of stored records from the store to the peer without looking at them.
+//! The source's side of a bulk fill: passes pages of stored records from the store to the peer without decoding them.
 
 use bytes::Bytes;
 
@@ -11,11 +11,11 @@ use crate::repair::messages::RecordPage;
 use crate::ring::{Token, TokenRange};
 use crate::ticket::Ticket;
 
-/// A request for records in progress.
+/// A peer's request for a page of bulk fill records, while it is being served.
 #[derive(Debug)]
 pub(crate) struct RecordExport {
     tokens: TokenRange,
-    /// Memory that is reserved for the records.
+    /// The bytes of memory reserved for the page.
     reserved: usize,
     pub(super) page: Option<RecordPage>,
 }
@@ -25,14 +25,15 @@ impl RecordExport {
         RecordExport { tokens, reserved: 0, page: None }
     }
 
-    /// The answer when there is no memory for records. The peer tries again later.
+    /// An empty page, sent when there is no memory for records. The peer tries again later.
     fn no_progress(&self) -> RecordPage {
         RecordPage { first: self.tokens.first, next: Some(self.tokens.first), records: Bytes::new() }
     }
 }
 
 impl StoreScan {
-    /// Asks the store for the records, if this is an export that has none yet. Returns true if it has.
+    /// Asks the store for a page of records, if this scan is an export without one. Returns true if the store was
+    /// asked.
     pub(super) fn begin_export(&mut self, ticket: Ticket, cx: &mut Context<'_>) -> bool {
         let Task::Export(export @ RecordExport { page: None, .. }) = &mut self.task else { return false };
         let bytes_max = cx.state.repair.fill_limiter.page_bytes();
