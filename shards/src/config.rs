@@ -29,10 +29,11 @@ pub struct NodeConfig {
     /// Address for clients. Port 0 takes any free one (see [`crate::NodeStatus::listen`]).
     pub listen: SocketAddr,
     pub peer_listen: SocketAddr,
-    /// Further addresses for clients, with the same port: a name may resolve to several. Those that this machine lacks are skipped.
+    /// Additional listen addresses for clients, with the same port, since a host name may resolve to several. Addresses
+    /// that this machine lacks are skipped.
     pub listen_beside: Vec<SocketAddr>,
     pub peer_listen_beside: Vec<SocketAddr>,
-    /// Where clients connect that speak the Redis protocol. `None`: nowhere.
+    /// The port for Redis clients; `None` disables it.
     pub redis: Option<RedisPort>,
     /// The address advertised to peers, HOST:PORT; `None` for the one bound at `peer_listen`. Peers resolve a name at each connection, so
     /// it need not have an address yet.
@@ -43,28 +44,29 @@ pub struct NodeConfig {
     pub admin_listen: Option<SocketAddr>,
     /// The cluster's name; nodes of other clusters are refused.
     pub cluster: String,
-    /// Peer addresses, HOST:PORT, of nodes that a node with a new directory asks for admission; its own address may be among them. Empty:
-    /// the node forms a cluster of its own. They also serve to find members that moved from their known addresses.
+    /// Seed nodes (peer addresses, HOST:PORT) that a node with a new data directory asks for admission; the list may
+    /// include the node itself. If empty, the node founds its own cluster. Seeds also serve to find members whose
+    /// address has changed.
     pub join: Vec<String>,
-    /// b: the ring has 2^b virtual nodes. Used when a cluster is founded.
+    /// The number of virtual nodes in the ring, as the exponent b of 2^b. Used when a cluster is founded.
     pub vnode_bits: VNodeBits,
-    /// A new cluster may get more virtual nodes than `vnode_bits` says, so that its shards are even.
+    /// True if a new cluster may get more virtual nodes than `vnode_bits` specifies, to balance its shards.
     pub may_raise_vnode_bits: bool,
     /// The keyspaces of a newly founded cluster.
     pub keyspaces: Vec<Keyspace>,
-    /// Executors, each with its own virtual nodes, log and store.
+    /// The number of shards. Each has its own executor, virtual nodes, log and store.
     pub shards: NonZeroU16,
     /// The cores to pin the shards to: the i-th shard to the i-th core, starting over if there are fewer cores than shards. Empty: not
     /// pinned.
     pub cores: Vec<usize>,
     /// Memtable size at which a checkpoint starts, in bytes per shard.
     pub memtable_bytes: usize,
-    /// Object cache, in bytes per shard. It may get more or less: see `cache_sizing`.
+    /// Base size of the object cache, in bytes per shard. `cache_sizing` may raise or lower it.
     pub cache_bytes: usize,
     pub cache_sizing: CacheSizing,
     /// Cache of the sorted store, in bytes per shard.
     pub store_cache_bytes: usize,
-    /// Filters, fences and directories of the sorted store, in bytes per shard.
+    /// Memory for the sorted store's filters, fences and directories, in bytes per shard.
     pub filter_bytes: usize,
     /// The engine that stores the index of the objects.
     pub engine: Engine,
@@ -72,22 +74,23 @@ pub struct NodeConfig {
     pub disk_free_min_bytes: u64,
     /// Limits on the resources of a shard that repair may use.
     pub repair: RepairLimits,
-    /// Client connections per shard; further ones are refused.
+    /// Maximum client connections per shard; further ones are refused.
     pub connections_max: usize,
-    /// Clients without a login are let in from other machines, too, if the cluster lets any in.
+    /// True if anonymous clients may also connect from other machines, provided that the cluster accepts anonymous
+    /// clients.
     pub is_open: bool,
-    /// The clients that have come without a login, by any port.
+    /// The record of clients that have connected to any port without a login.
     pub anonymous_clients: Arc<AnonymousClients>,
-    /// Shown to clients that connect with TLS.
+    /// The server certificate presented to TLS clients.
     pub certificate: Arc<ServerCertificate>,
-    /// The keys of the cluster, with which its files are encrypted, and which a new member has to know. `None`: there is none.
+    /// The cluster keys, which encrypt the files and which a new member must know; `None` if no key is configured.
     pub cluster_keys: Option<ClusterKeys>,
-    /// Client requests that take this long are logged, the slowest ones of each second.
+    /// Latency threshold of the slow request log, which lists the slowest requests of each second.
     pub slow_after: Duration,
 }
 
 impl NodeConfig {
-    /// The keys for the files of this node.
+    /// The encryption keys for this node's files.
     pub fn keyring(&self) -> Keyring {
         Keyring::new(self.cluster_keys.clone())
     }
@@ -103,15 +106,15 @@ pub enum CacheSizing {
     Yielding,
 }
 
-/// Where clients connect that speak the Redis protocol.
+/// The configuration of the port for Redis clients.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RedisPort {
     pub listen: SocketAddr,
-    /// Further addresses with the same port. Those that this machine lacks are skipped.
+    /// Additional listen addresses with the same port. Addresses that this machine lacks are skipped.
     pub beside: Vec<SocketAddr>,
-    /// If the address is taken, the node goes on without Redis clients.
+    /// True if the node starts without a Redis port when the address is in use.
     pub is_optional: bool,
     pub rules: RedisRules,
-    /// The names under which clients of a Sentinel find the node, beside that of the cluster.
+    /// The master names under which Redis Sentinel clients find the node, in addition to the cluster name.
     pub master_names: Vec<String>,
 }

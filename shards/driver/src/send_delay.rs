@@ -1,7 +1,8 @@
-//! Decides whether messages to peers leave at the end of a turn, or wait for more of them.
+//! Decides whether messages to peers are sent at the end of a turn, or delayed to be batched with later ones.
 //!
-//! A send costs the kernel as much as ten replicated objects do. A write whose record waits for the next batch of the local log is not
-//! durable here before that batch begins. So a busy shard sends its copies when it begins, together with those of later turns.
+//! A send costs the kernel as much as ten replicated objects do. A write whose record waits for the next batch of the
+//! local log is not durable here before that batch begins. So a busy shard sends the write's replication messages when
+//! that batch begins, together with those of later turns.
 //!
 //! ```text
 //! copies wait ──the log finishes a task | a tick | any other message | many bytes──► all are sent
@@ -12,11 +13,11 @@ use rondo_protocol::wire::peer::PeerMessage;
 
 use crate::limits::{SEND_DELAY_BUSY_PERCENT_MIN, SEND_DELAY_BYTES_MAX};
 
-/// The state of that decision, for all links of a shard.
+/// Decides when to flush batched replication messages, for all links of a shard.
 #[derive(Debug, Default)]
 pub struct SendDelay {
     is_busy: bool,
-    /// Everything is sent at the end of the current turn.
+    /// True if all messages must be sent at the end of the current turn.
     is_due: bool,
 }
 
@@ -33,7 +34,8 @@ impl SendDelay {
         self.is_due |= !is_copy || SEND_DELAY_BYTES_MAX <= unsent_bytes;
     }
 
-    /// Ends the wait. Must be called when the log has finished a task, and at each tick, so that a disk that hangs holds back no copies.
+    /// Ends the send delay. Must be called when the log has finished a task, and at each tick, so that a hung disk does
+    /// not hold back replication.
     pub fn expire(&mut self) {
         self.is_due = true;
     }

@@ -87,18 +87,18 @@ pub struct Shard {
     pub(crate) catalogue: CatalogueJobs,
     pub(crate) introduction: Introduction,
     pub(crate) sync: SyncState,
-    /// Combined over all shards of the node.
+    /// The troubles of all shards of this node, combined.
     pub(crate) node_troubles: Troubles,
-    /// Combined over all other members.
+    /// The troubles of all other members, combined.
     pub(crate) troubles_of_others: Troubles,
     pub(crate) backup_age: BackupAge,
     pub(crate) links: Links,
-    /// Decoded messages of a peer, for reuse of the memory.
+    /// Reusable buffer for the decoded messages of a peer.
     pub(crate) heard: Vec<(Stamp, PeerMessage)>,
     pub(crate) links_looked: Instant,
     /// Decisions of [`Links`] that are not performed yet.
     pub(crate) link_actions: Vec<LinkAction>,
-    /// On the first shard only.
+    /// The node's control plane (gossip and topology agreement); `None` on all shards but the first.
     pub(crate) control: Option<Control>,
     pub(crate) calls: Calls,
     pub(crate) rate: Rate,
@@ -122,22 +122,22 @@ pub struct ShardParts {
     /// The saved state of the topology agreement, for the first shard of the node.
     pub durable_state: Option<DurableState>,
     pub recovered: Recovered,
-    /// Passed on to background jobs.
+    /// The shard's directory, which is passed to background jobs.
     pub directory: PathBuf,
     pub repair: RepairLimits,
     pub now: Instant,
 }
 
-/// Ordered: a shard only moves to a later phase.
+/// The life-cycle phase of a shard. A shard only moves to a later phase.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Phase {
     Serving,
     Draining,
-    /// Makes the remaining records durable, then ends.
+    /// The shard makes the remaining records durable, then ends.
     Stopping,
 }
 
-/// Counts since the start of the shard.
+/// Counters of a shard's log and store since its start.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Counters {
     /// Batches made durable.
@@ -223,7 +223,7 @@ impl Shard {
         self.perform_all(now, out);
     }
 
-    /// The same for the request of a client.
+    /// Handles a client request: answers it from memory, or passes it to the core and performs the resulting effects.
     pub fn handle_request(&mut self, now: Now, request: ClientRequest, out: &mut Outputs) {
         if let Some(reply) = self.answer_request(now, &request) {
             let timings = RequestTimings::at_once(now.instant);
@@ -233,8 +233,8 @@ impl Shard {
         self.perform_all(now, out);
     }
 
-    /// After the log is sealed, all events except requests are dropped; the core refuses the requests. A later write would be lost, and the
-    /// next start could assign its dot to another version.
+    /// Passes an event to the core. After the log is sealed, all events except requests are dropped; the core refuses
+    /// the requests. A later write would be lost, and the next start could assign its dot to another version.
     fn send_to_core(&mut self, now: Now, event: Event) {
         if !self.log.is_sealing || matches!(event, Event::Request { .. }) {
             self.core.handle(now, event, &mut self.effects);
@@ -321,7 +321,7 @@ impl Shard {
         &self.store
     }
 
-    /// See [`ShardStore::resize_cache`].
+    /// Resizes the object cache; see [`ShardStore::resize_cache`].
     pub fn resize_cache(&mut self, bytes_max: usize) -> bool {
         self.store.resize_cache(bytes_max)
     }
@@ -464,7 +464,7 @@ impl Shard {
     }
 }
 
-/// Checks stored bytes, which the store does once for each object.
+/// True if `bytes` are a valid encoded object. The store calls this once for each object.
 fn is_object(bytes: &Bytes) -> bool {
     let checked = EncodedObject::check(bytes);
     checked.inspect_err(|error| tracing::error!(%error, "the store holds bytes that are no object")).is_ok()

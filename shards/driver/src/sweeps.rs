@@ -57,9 +57,9 @@ impl Shard {
         }
     }
 
-    /// Called after a new view; `before` is the sweep state of the previous one. Every sweep needs all members, so a member that missed the
-    /// last sweep but one runs on an old copy of its data directory. Its objects may have been deleted since, so it fetches everything anew
-    /// from the other replicas.
+    /// Detects an outdated copy of the data directory after a view change; `before` is the previous view's sweep state.
+    /// Every sweep needs all members, so a member that missed the last sweep but one runs on an old copy of its data
+    /// directory. Its objects may have been deleted since, so it fetches everything anew from the other replicas.
     pub(crate) fn look_for_old_copy(&mut self, now: Now, before: Sweeps, out: &mut Outputs) {
         let known = self.view().sweeps;
         if known.horizon != before.horizon {

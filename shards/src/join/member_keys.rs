@@ -1,6 +1,7 @@
-//! Finds out the keys of members on whose keys the cluster has not agreed, because an older version founded it.
+//! Discovers the members' TLS keys in a cluster that has not agreed on any, because an older version founded it.
 //!
-//! Each key is the one that the member proves at the address where its peers reach it. That is as safe as the network was until then.
+//! Each key is the one with which the member authenticates at its peer address. This trusts the network as much as the
+//! cluster has done so far.
 
 use std::thread;
 
@@ -14,10 +15,9 @@ use crate::node::Node;
 use crate::security::tls::{NodeTls, peer_key};
 
 impl Node {
-    /// The data directories and keys of all members that have none in `topology`.
+    /// The data directory number and key of each member that has no key in `topology`.
     ///
-    /// # Errors
-    /// The first member that cannot prove a key, and what to do.
+    /// A message that names the first member that cannot authenticate with a key, and the remedy.
     pub fn member_keys(&self, topology: &Topology) -> Result<Vec<(u64, NodeKey)>, String> {
         let unknown: Vec<&Member> = topology.members.iter().filter(|member| member.key.is_none()).collect();
         let ask = |member: &Member| match member.id() == self.local.node {

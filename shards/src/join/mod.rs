@@ -108,7 +108,7 @@ fn founding_bits(config: &NodeConfig, members: &[Member]) -> VNodeBits {
     })
 }
 
-/// Random, and never 0.
+/// Returns a random non-zero number.
 pub(crate) fn draw() -> u64 {
     RandomState::new().build_hasher().finish().max(1)
 }

@@ -1,7 +1,8 @@
 //! How a member returns with another data directory: the old one was lost, or this one is a copy of it.
 //!
-//! The votes that the old directory recorded in the topology agreement are lost, or may be. So this directory counts as another one, which has
-//! voted for nothing. The node announces it when it serves, and has no vote until the members have agreed on it.
+//! The votes that the old directory recorded in the topology agreement may be lost, so the new directory counts as a
+//! different voter without earlier votes. The node announces the directory once it serves, and has no vote until the
+//! members have agreed on it.
 
 use std::thread;
 use std::time::Instant;

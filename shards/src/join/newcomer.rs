@@ -1,4 +1,4 @@
-//! Messages between nodes of which one is not a member yet. It asks others for admission, and answers those that ask it.
+//! The join protocol of a node that is not a member yet: it asks other nodes for admission, and answers their requests.
 
 use std::fmt::Display;
 use std::io::{self, Read, Write};
@@ -16,10 +16,10 @@ use crate::limits::{ASKED_AT_ONCE, HELLO_HEARD_WITHIN, JOIN_AGAIN_AFTER, JOIN_AN
 use crate::security::cluster_proof::{BINDING_LABEL, ClusterProof};
 use crate::security::tls::{FIRST_BYTE, NodeTls, peer_key};
 
-/// The answer of one of the named nodes.
+/// A seed node's answer to a join request.
 #[expect(clippy::large_enum_variant, reason = "there is one for each attempt to join")]
 pub(super) enum JoinAnswer {
-    /// This node is a member of the topology.
+    /// This node was admitted, and is a member of the returned topology.
     Admitted(Topology),
     /// The other node waits for admission, too. This node gives itself this answer if its own address is named.
     Waits(PeerJoin),
@@ -29,10 +29,11 @@ pub(super) enum JoinAnswer {
 
 /// A node that waits for admission.
 pub(super) struct Newcomer<'a> {
-    /// The nodes to ask, by their addresses for peers.
+    /// The peer addresses of the seed nodes to ask.
     pub(super) join: &'a [String],
     pub(super) tls: &'a NodeTls,
-    /// If this node has a cluster key, it joins no node and founds no cluster with one that does not know it.
+    /// Proves and verifies knowledge of the cluster key. A node with a key only joins or founds a cluster with nodes
+    /// that know the key.
     pub(super) proof: &'a ClusterProof,
     pub(super) request: PeerJoin,
 }
@@ -111,8 +112,8 @@ impl Newcomer<'_> {
         Ok(answer)
     }
 
-    /// Asks over TLS, which shows the key of the other node, and otherwise in plain bytes: versions without TLS close the connection or
-    /// answer in plain bytes.
+    /// Sends the join request over TLS, which reveals the other node's key. Falls back to plaintext for versions
+    /// without TLS, which close the connection or answer in plaintext.
     fn ask_with_key(&self, address: &str, attempt: usize) -> io::Result<JoinAnswer> {
         let connection = self.tls.connect(None).map_err(io::Error::other)?;
         let mut stream = StreamOwned::new(connection, connect(address)?);
@@ -165,7 +166,7 @@ impl Newcomer<'_> {
     }
 }
 
-/// The other node may not belong to this cluster.
+/// The rejection for a node that has not proved knowledge of the cluster key, and so may belong to another cluster.
 fn lacks_cluster_key(remedy: &str) -> JoinAnswer {
     let message = format!("it has not proved that it knows the cluster key; {remedy}");
     JoinAnswer::Rejected(PeerReject { reason: RejectReason::NoClusterKey, message })
@@ -179,7 +180,7 @@ pub(super) fn connect(address: &str) -> io::Result<TcpStream> {
     Ok(stream)
 }
 
-/// The errors of a handshake with a node that takes it for a malformed message.
+/// True if a handshake error suggests that the other node does not support TLS.
 pub(super) fn speaks_no_tls(error: &io::Error) -> bool {
     use io::ErrorKind::{BrokenPipe, ConnectionAborted, ConnectionReset, InvalidData, UnexpectedEof};
     matches!(error.kind(), InvalidData | UnexpectedEof | ConnectionReset | ConnectionAborted | BrokenPipe)

@@ -26,13 +26,13 @@ pub(crate) enum Channel {
     Tls(Box<TlsChannel>),
 }
 
-/// rustls keeps the records that the kernel has not taken.
+/// The TLS state of a connection. rustls buffers the records that are not yet written to the socket.
 #[derive(Debug)]
 pub(crate) struct TlsChannel {
     connection: Connection,
 }
 
-/// Memory that all connections of one kind share.
+/// TLS buffers shared by all connections of one kind (clients or peers).
 #[derive(Debug, Default)]
 pub(crate) struct TlsBuffers {
     /// Encrypted bytes that were just received.
@@ -40,12 +40,12 @@ pub(crate) struct TlsBuffers {
 }
 
 impl Channel {
-    /// A connection that this node has opened.
+    /// Creates the TLS channel for an outgoing connection.
     pub(crate) fn to(connection: ClientConnection) -> Channel {
         Channel::Tls(Box::new(TlsChannel { connection: connection.into() }))
     }
 
-    /// The key that the other side has proved.
+    /// The key with which the peer has authenticated; `None` without TLS.
     pub(crate) fn peer_key(&self) -> Option<NodeKey> {
         match self {
             Channel::Tls(tls) => tls::peer_key(&tls.connection),
@@ -58,7 +58,8 @@ impl Channel {
         matches!(self, Channel::Tls(_))
     }
 
-    /// A secret that only the two ends of this connection know. `None` without TLS, and until the handshake is complete.
+    /// The TLS channel binding: a secret that only the two ends of this connection know. `None` without TLS, and until
+    /// the handshake is complete.
     pub(crate) fn binding(&self) -> Option<Binding> {
         let Channel::Tls(tls) = self else { return None };
         tls.connection.export_keying_material([0; 32], BINDING_LABEL, None).ok()
@@ -87,7 +88,7 @@ impl Channel {
         }
     }
 
-    /// Memory of bytes that the kernel has not taken.
+    /// Upper bound of the memory that unsent TLS records hold, in bytes.
     pub(crate) fn waiting_bytes(&self) -> usize {
         match self {
             Channel::Tls(tls) if tls.connection.wants_write() => SEALED_BYTES_MAX,
@@ -157,8 +158,8 @@ impl Channel {
         }
     }
 
-    /// Sends as much of `bytes` as the kernel takes now. With TLS, some more may be taken over, and [`Channel::poll_rest`]
-    /// sends it.
+    /// Sends as much of `bytes` as the socket accepts without blocking. With TLS, some more may be buffered for
+    /// [`Channel::poll_rest`] to send.
     pub(crate) fn try_send(&mut self, stream: &Stream, bytes: &[u8]) -> io::Result<usize> {
         let Channel::Tls(tls) = self else { return stream.try_send(bytes) };
         let mut taken = 0;
@@ -185,7 +186,7 @@ impl Channel {
         if taken == 0 { Poll::Pending } else { Poll::Ready(Ok(taken)) }
     }
 
-    /// Ready when everything that was taken over is sent.
+    /// Flushes the buffered TLS records; ready when all are sent.
     pub(crate) fn poll_rest(&mut self, stream: &Stream, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         match self {
             Channel::Tls(tls) => tls.poll_send(stream, cx),
@@ -193,7 +194,7 @@ impl Channel {
         }
     }
 
-    /// True if bytes that were taken over are not sent.
+    /// True if buffered TLS records remain to be sent.
     pub(crate) fn has_rest(&self) -> bool {
         matches!(self, Channel::Tls(tls) if tls.connection.wants_write())
     }
@@ -276,7 +277,7 @@ fn room_of(buffer: &BytesMut) -> usize {
     buffer.capacity() - buffer.len()
 }
 
-/// Takes records from rustls straight into the kernel.
+/// A `Write` adapter through which rustls writes records directly to the socket.
 struct Records<'a>(&'a Stream);
 
 impl Write for Records<'_> {

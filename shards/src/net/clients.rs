@@ -46,7 +46,7 @@ impl Reactor {
         Source::Client(client)
     }
 
-    /// Sends what the kernel did not take at the end of a turn, then reads and processes input as far as the client's limits allow.
+    /// Sends a client's remaining output, then reads and processes its input as far as the client's limits allow.
     pub(super) fn poll_client(&mut self, client: Ticket, cx: &mut Context<'_>) -> Poll<Next> {
         let Some(socket) = self.client_sockets.all.get(&client).cloned() else { return Poll::Ready(Next::End) };
         socket.listen(cx);

@@ -44,7 +44,7 @@ pub(crate) struct Arrivals {
     refused_logins: RefusedLogins,
 }
 
-/// Refused logins of the current second.
+/// Rate limiter for logging refused logins, which counts those of the current second.
 #[derive(Clone, Copy, Debug, Default)]
 struct RefusedLogins {
     second: u64,
@@ -80,14 +80,14 @@ struct PendingSocket {
     socket: Rc<Socket>,
     received: BytesMut,
     from: SocketAddr,
-    /// From this machine.
+    /// True if the connection comes from this machine.
     is_local: bool,
-    /// The node has proved that it knows the cluster key.
+    /// True if the connecting node has proved that it knows the cluster key.
     knows_cluster_key: bool,
 }
 
 impl PendingSocket {
-    /// Checks a proof of the cluster key, and answers a right one with this node's own.
+    /// Verifies a peer's proof of the cluster key. If it is valid, replies with this node's proof and returns true.
     fn answer_proof(&self, frame: &Frame, own: &ClusterProof) -> bool {
         let proof = match decode_peer(PeerVersion::LOWEST, frame.header, frame.body.clone()) {
             Ok(PeerFrame::Proof(proof)) => proof,
@@ -175,7 +175,8 @@ impl Arrivals {
 }
 
 impl Reactor {
-    /// Registers an accepted connection. The caller starts the read task. `None` if too many come at once.
+    /// Registers an accepted connection, for which the caller starts the read task. Returns `None` if it is refused
+    /// because too many arrive at once.
     pub(super) fn arrive(&mut self, kind: ListenerKind, stream: Stream) -> Option<Source> {
         // A connection without an address is closed already.
         let (from, own) = (stream.peer_addr().ok()?, stream.local_addr().ok()?.ip());

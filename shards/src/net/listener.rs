@@ -19,9 +19,9 @@ pub(crate) enum ListenerKind {
 /// A port on which a node accepts connections.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Port {
-    /// The first frame of a connection identifies the other side.
+    /// A port for binary protocol clients or for peers, where the first frame identifies the other side.
     Framed(ListenerKind),
-    /// For clients that speak the Redis protocol.
+    /// The port for Redis clients.
     Redis,
 }
 

@@ -35,7 +35,7 @@ pub(crate) struct Peers {
     /// Why a shard is unreachable, by the dialled address. The reason for which a link was broken is stored under an
     /// empty address.
     pub(super) troubles: AHashMap<PeerShard, BTreeMap<Arc<str>, String>>,
-    /// Dials of a shard that have failed for the cluster key. The next one tries the next key.
+    /// The number of dials per peer shard that have failed the cluster key proof. Selects the key for the next dial.
     pub(super) failed_proofs: AHashMap<PeerShard, usize>,
 }
 
@@ -178,7 +178,7 @@ impl Reactor {
         Next::Read
     }
 
-    /// The peer has closed its sending side. Pending messages are still sent.
+    /// Handles a half-close by the peer. Pending messages are still sent.
     pub(super) fn end_link(&mut self, link: Ticket) -> Next {
         let Some(socket) = self.peers.socket(link) else { return Next::End };
         self.driver.link_ended(self.now, link);
@@ -193,7 +193,7 @@ impl Reactor {
     }
 }
 
-/// Joins the troubles, each with its address.
+/// Formats the connection errors of a peer shard as one line, each with its address.
 fn in_one_line(troubles: &BTreeMap<Arc<str>, String>) -> String {
     let one = |(address, trouble): (&Arc<str>, &String)| match &**address {
         "" => trouble.clone(),

@@ -1,4 +1,4 @@
-//! Copies between buffers of TLS, in pieces.
+//! Copies TLS buffers in small chunks.
 //!
 //! For more than 2 KiB the C library (glibc 2.36) uses the instruction `rep movsb`. On AMD's processors it can take several times as long as a
 //! loop, depending on where the two buffers lie.
@@ -9,7 +9,7 @@ use std::io::{self, IoSlice, Read};
 use bytes::BytesMut;
 
 const PIECE_BYTES: usize = 2048;
-/// Pieces that rustls takes at once: as much as it seals before the kernel has taken some of it.
+/// Maximum chunks passed to rustls in one write: as much as it encrypts before its send buffer is full.
 const PIECES_MAX: usize = 32;
 
 /// Copies all of `from` to the beginning of `to`.
@@ -24,13 +24,13 @@ pub(super) fn append(from: &[u8], to: &mut BytesMut) {
     from.chunks(PIECE_BYTES).for_each(|piece| to.extend_from_slice(piece));
 }
 
-/// The beginning of `bytes`, up to 64 KiB. Pieces at the end can be empty.
+/// Splits up to 64 KiB from the start of `bytes` into chunks for a vectored write. Trailing chunks may be empty.
 pub(super) fn pieces_of(bytes: &[u8]) -> [IoSlice<'_>; PIECES_MAX] {
     let mut pieces = bytes.chunks(PIECE_BYTES);
     array::from_fn(|_| IoSlice::new(pieces.next().unwrap_or_default()))
 }
 
-/// Reads from a slice.
+/// A `Read` adapter that copies from a slice in small chunks.
 pub(super) struct Pieces<'a, 'b>(pub(super) &'a mut &'b [u8]);
 
 impl Read for Pieces<'_, '_> {

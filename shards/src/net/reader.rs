@@ -1,4 +1,4 @@
-//! The task of each socket. It reads, and sends what the kernel did not take at the end of a turn.
+//! The task of each socket: reads input, and sends the output that could not be written at the end of a turn.
 //!
 //! The bytes of a read are processed before another task runs, so that connections can share buffers. A panic while a client's bytes are processed closes that connection and is counted. A panic inside the core or the store, which also
 //! process the messages of peers, ends the shard, because their state is unknown afterwards.
@@ -17,10 +17,10 @@ use crate::shard::reactor::{Reactor, SharedReactor};
 /// The connection that a task reads.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Source {
-    /// Not identified yet.
+    /// A connection that has not completed its handshake.
     Arrival(Arrival),
     Client(Ticket),
-    /// From a shard of a peer, or to one.
+    /// A link to a shard of another node, dialled by either side.
     Link(Ticket),
 }
 

@@ -1,6 +1,6 @@
 //! Connections of Redis clients.
 //!
-//! They have no first frame that names a shard, so each shard gets one in turn.
+//! Redis clients cannot ask for a shard, so their connections are assigned round-robin.
 
 use bytes::BytesMut;
 use rondo_driver::clients::{RedisGreeting, RedisLogin, RefusedLogin};
@@ -15,11 +15,12 @@ use crate::runtime::Stream;
 use crate::shard::mesh::{FIRST_SHARD, FirstMessage, WaitForRoom};
 use crate::shard::reactor::Reactor;
 
-/// The name of Redis clients among those without a login.
+/// The name under which Redis clients appear in the list of anonymous clients.
 const CLIENT_NAME: &str = "redis";
 
 impl Reactor {
-    /// Passes an accepted connection to the next shard. If that is this one, the caller starts the read task.
+    /// Assigns an accepted Redis connection to the next shard, round-robin. If that is this shard, the caller starts
+    /// the read task.
     pub(super) fn arrive_redis(&mut self, stream: Stream) -> Option<Source> {
         // A connection without an address is closed already.
         let (from, to) = (stream.peer_addr().ok()?, stream.local_addr().ok()?);

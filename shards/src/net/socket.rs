@@ -34,7 +34,7 @@ pub(crate) struct Socket {
     stream: Stream,
     channel: RefCell<Channel>,
     traffic: Rc<Traffic>,
-    /// Bytes for a peer. Those for clients are in [`rondo_driver::clients::Clients`].
+    /// The send buffer of a peer link. Send buffers of clients are in [`rondo_driver::clients::Clients`].
     outgoing: RefCell<Outgoing>,
     /// Memory of `outgoing`, as included in `traffic`.
     waiting: Cell<usize>,
@@ -42,7 +42,7 @@ pub(crate) struct Socket {
     ends_when_sent: Cell<bool>,
     is_congested: Cell<bool>,
     is_paused: Cell<bool>,
-    /// Counts the client among those without a login while the socket exists.
+    /// Guard that keeps an anonymous client listed as connected while the socket exists.
     connected: RefCell<Option<Connected>>,
 }
 
@@ -62,7 +62,7 @@ impl Socket {
         })
     }
 
-    /// Keeps the note that a client without a login is connected.
+    /// Stores the guard that keeps an anonymous client listed as connected.
     pub(crate) fn keep(&self, connected: Option<Connected>) {
         *self.connected.borrow_mut() = connected;
     }
@@ -93,13 +93,13 @@ impl Socket {
         Ok(sent)
     }
 
-    /// True if the kernel did not take everything. The task must then pass the rest to [`Socket::poll_send`], and call
-    /// [`Socket::poll_sent`] when there is none.
+    /// True if the last send was incomplete because the kernel's buffer was full. The task must then pass the rest to
+    /// [`Socket::poll_send`], and call [`Socket::poll_sent`] when there is none.
     pub(crate) fn is_congested(&self) -> bool {
         self.is_congested.get()
     }
 
-    /// Ready when the kernel has taken everything.
+    /// Ready when all buffered output is written to the socket.
     pub(crate) fn poll_sent(&self, cx: &mut Context<'_>) -> Poll<()> {
         let rest = self.channel.borrow_mut().poll_rest(&self.stream, cx);
         self.is_congested.set(rest.is_pending());
@@ -133,7 +133,7 @@ impl Socket {
         self.outgoing.borrow().len()
     }
 
-    /// Sends what the kernel takes now; the task sends the rest.
+    /// Sends as much of the send buffer as possible without blocking; the socket's task sends the rest.
     pub(crate) fn flush(&self) {
         self.is_listed.set(false);
         let mut outgoing = self.outgoing.borrow_mut();
@@ -211,7 +211,7 @@ impl Socket {
         self.stream.shutdown_write();
     }
 
-    /// The key that the other side has proved by TLS.
+    /// The key with which the peer has authenticated over TLS.
     pub(crate) fn peer_key(&self) -> Option<NodeKey> {
         self.channel.borrow().peer_key()
     }
@@ -221,12 +221,12 @@ impl Socket {
         self.channel.borrow().is_encrypted()
     }
 
-    /// See [`Channel::binding`].
+    /// The TLS channel binding; see [`Channel::binding`].
     pub(crate) fn binding(&self) -> Option<Binding> {
         self.channel.borrow().binding()
     }
 
-    /// See [`Channel::poll_handshake`].
+    /// Drives the TLS handshake; see [`Channel::poll_handshake`].
     pub(crate) fn poll_handshake(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         self.channel.borrow_mut().poll_handshake(&self.stream, &self.traffic.buffers, cx)
     }

@@ -20,7 +20,7 @@ use crate::net::notice_vanished_peers;
 use crate::node::start_error::StartError;
 use crate::shard::maintenance::Maintenance;
 
-/// Connections that the kernel queues until they are accepted.
+/// The listen backlog: connections that the kernel queues until they are accepted.
 const BACKLOG: i32 = 1024;
 
 /// A recovered shard with a running store thread.
@@ -96,7 +96,7 @@ pub(crate) fn unix_time() -> Duration {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
 }
 
-/// A value that differs between starts; it need not be random.
+/// Returns a salt that differs between process starts; it need not be random.
 pub(crate) fn salt() -> u64 {
     (unix_time().as_nanos() as u64) ^ (u64::from(std::process::id()) << 32)
 }
@@ -127,7 +127,7 @@ pub(crate) fn listen_on_each(
     Ok((listeners, bound))
 }
 
-/// Listens for Redis clients. `None`: the address is taken, and the node goes on without them.
+/// Binds the Redis port. Returns `None` if the port is optional and cannot be bound.
 pub(crate) fn listen_for_redis(port: &RedisPort) -> Result<Option<(Vec<TcpListener>, SocketAddr)>, StartError> {
     if port.is_optional
         && let Err(error) = bind(port.listen)

@@ -1,5 +1,5 @@
-//! Calls between the admin sides of nodes, as an interface for threads. [`Node::call`] calls another node. The admin side receives calls
-//! from [`Node::calls`] and answers them with [`Node::answer`].
+//! Calls between the admin services of nodes, as an interface for threads. [`Node::call`] calls another node. The admin
+//! service receives calls from [`Node::calls`] and answers them with [`Node::answer`].
 
 use core::time::Duration;
 
@@ -30,7 +30,7 @@ impl IncomingCall {
 /// The answer to a call, or why there is none and whether the call may have been carried out.
 pub type CallOutcome = Result<CallAnswer, CallFailure>;
 
-/// Calls that the admin side has not taken yet.
+/// The queue of incoming calls that the admin service has not taken yet.
 #[derive(Debug)]
 pub(crate) struct CallQueue {
     sender: Sender<IncomingCall>,
@@ -45,8 +45,8 @@ impl Default for CallQueue {
 }
 
 impl Node {
-    /// Calls the admin side of a member, which may be this node. The receiver yields the answer within `within`, or the reason why there is
-    /// none. It yields nothing if this node stops.
+    /// Calls the admin service of a member, which may be this node. The receiver yields the answer within `within`, or
+    /// the reason why there is none. It yields nothing if this node stops.
     pub fn call(&self, to: NodeId, kind: u16, body: Vec<u8>, within: Duration) -> Receiver<CallOutcome> {
         let (sender, answer) = flume::bounded(1);
         let call = Call { to, kind, body: body.into(), within };
@@ -71,7 +71,7 @@ impl Node {
 }
 
 impl Reactor {
-    /// Passes a received call to the admin side.
+    /// Passes a received call to the admin service.
     pub(crate) fn hand_on_call(&mut self, call: IncomingCall) {
         let caller = call.caller;
         if self.local.calls.sender.try_send(call).is_err() {

@@ -5,18 +5,18 @@
 use std::fs;
 use std::path::Path;
 
-/// The files with a controller's limit.
+/// The names of the cgroup files that hold one controller's limit.
 pub(crate) struct Limit {
-    /// The controller's name in version 1.
+    /// The controller's name in cgroup v1.
     pub(crate) controller: &'static str,
-    /// The file in version 2.
+    /// The name of the limit file in cgroup v2.
     pub(crate) unified: &'static str,
-    /// The file in version 1.
+    /// The name of the limit file in cgroup v1.
     pub(crate) legacy: &'static str,
 }
 
 const CPU: Limit = Limit { controller: "cpu", unified: "cpu.max", legacy: "cpu.cfs_quota_us" };
-/// The file with the period of the quota in version 1.
+/// The cgroup v1 file that holds the period of the CPU quota.
 const CPU_PERIOD: &str = "cpu.cfs_period_us";
 
 /// The number of cores that the CPU quota allows the process to keep busy, rounded down, at least 1. `None` without a quota.

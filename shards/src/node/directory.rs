@@ -28,7 +28,7 @@ pub enum StartStep {
 /// Called with the progress of a starting node, from any thread. `Break` cancels the start and leaves everything unchanged.
 pub type OnStep<'a> = &'a (dyn Fn(StartStep) -> ControlFlow<()> + Sync);
 
-/// Locks the data directory, logs its peculiarities, and makes sure that it has the shards of `config`.
+/// Locks the data directory, logs its warnings, and reshards it if `config` has another number of shards.
 pub(crate) fn open(config: &NodeConfig, cluster_id: u64, on_step: OnStep<'_>) -> Result<NodeDir, StartError> {
     let mut directory = NodeDir::open(&config.data, &options(config, cluster_id))?;
     for notice in directory.notices() {
@@ -70,7 +70,8 @@ fn move_vnodes(config: &NodeConfig, directory: &mut NodeDir, on_step: OnStep<'_>
     Ok(())
 }
 
-/// After a loss, assigned dots may be forgotten. A new incarnation prevents that they are assigned again.
+/// Starts a new incarnation after a data loss, so that dots (version ids) that may have been forgotten are not assigned
+/// again.
 pub(crate) fn renew_incarnation(directory: &mut NodeDir) -> Result<(), StartError> {
     let incarnation = directory.renew_incarnation(unix_time().as_secs())?;
     tracing::info!(incarnation, "the data directory is new or incomplete: the node takes a new incarnation");

@@ -15,14 +15,15 @@ use crate::limits::LOCK_LOOK_INTERVAL;
 use crate::node::start_error::ShardFailure;
 use crate::shard::free_space::FreeSpace;
 
-/// Ends the thread when dropped.
+/// Handle of the thread that checks the data directory's lock. Dropping it ends the thread.
 #[derive(Debug)]
 pub(crate) struct HoldWatch {
     _alive: Sender<()>,
 }
 
 impl HoldWatch {
-    /// Checks `hold` on a thread. `spaces`: tell the shards when writes are forbidden.
+    /// Starts a thread that checks the directory lock `hold`. If the lock is lost, the shards' writes are forbidden
+    /// through `spaces`.
     pub(crate) fn start(
         hold: Arc<Hold>,
         spaces: Vec<Arc<FreeSpace>>,

@@ -38,29 +38,30 @@ pub(crate) struct LocalNode {
     pub(crate) advertised: String,
     /// The port for Redis clients; 0 if there is none.
     pub(crate) redis_port: u16,
-    /// Where other machines reach that port, if they can.
+    /// The address at which other machines reach the Redis port, if they can.
     pub(crate) redis_addr: Option<Arc<str>>,
     pub(crate) redis_rules: RedisRules,
     redis_master_names: Vec<String>,
-    /// The operator has set the address advertised to clients.
+    /// True if the operator has configured the address advertised to clients.
     has_advertise: bool,
-    /// The configured address for peers, and those where other members may be.
+    /// This node's configured peer address, and the addresses where other members may be found.
     pub(crate) addresses: KnownAddresses,
-    /// Received calls for the admin side.
+    /// Incoming calls for the admin service.
     pub(crate) calls: CallQueue,
     pub(crate) admin: Option<AdminPort>,
     pub(crate) connections_max: usize,
     pub(crate) slow_after: Duration,
     pub(crate) clock: Clock,
     pub(crate) tls: Arc<NodeTls>,
-    /// See [`NodeConfig`].
+    /// True if anonymous clients may connect from other machines; see [`NodeConfig`].
     pub(crate) is_open: bool,
     pub(crate) anonymous_clients: Arc<AnonymousClients>,
     pub(crate) certificate: Arc<ServerCertificate>,
     pub(crate) proof: ClusterProof,
-    /// See [`Trouble::ClusterKeyApart`]. The admin side compares the keys.
+    /// True if this node shares no cluster key with other members; see [`Trouble::ClusterKeyApart`]. Set by the admin
+    /// service.
     pub(crate) is_key_apart: AtomicBool,
-    /// The two times of a [`BackupAge`]. The admin side makes the backups.
+    /// The fields `good_at` and `overdue_at` of a [`BackupAge`]. Set by the admin service, which makes the backups.
     pub(crate) backup_age: [AtomicU64; 2],
 }
 
@@ -90,7 +91,8 @@ impl LocalNode {
         }
     }
 
-    /// For a node that is about to serve. `own` is its entry in the topology, the addresses are those bound for clients and peers.
+    /// Collects the facts of a node that is about to serve. `own` is its entry in the topology; the tuple holds the
+    /// bound client, peer and Redis addresses.
     pub(crate) fn new(
         config: &NodeConfig,
         topology: &Topology,

@@ -12,7 +12,8 @@ use crate::config::CacheSizing;
 use crate::limits::MEMORY_LOOK_INTERVAL;
 
 const MEMORY: Limit = Limit { controller: "memory", unified: "memory.max", legacy: "memory.limit_in_bytes" };
-/// Caches leave one part in so many of the memory available, for the other parts of all nodes and for other programs.
+/// Divisor of the total memory that gives the reserve, which caches leave for other uses by nodes and for other
+/// programs.
 const RESERVE_PARTS: u64 = 4;
 
 /// Memory available to the process in bytes: that of the machine or of its control group. `None` if the system does not say.
@@ -20,10 +21,10 @@ pub fn memory_of_machine() -> Option<u64> {
     scopes().map(|scope| scope.total).min()
 }
 
-/// Publishes the headroom. Its thread ends when this is dropped.
+/// Handle of the thread that monitors available memory and publishes the headroom. Dropping it ends the thread.
 #[derive(Debug)]
 pub(crate) struct MemoryWatch {
-    /// Available bytes beyond the reserve; negative if the machine is short. `i64::MAX` if unknown or of no concern.
+    /// Available bytes beyond the reserve; negative if memory is short. `i64::MAX` if unknown or not monitored.
     pub(crate) headroom: Arc<AtomicI64>,
     _alive: Sender<()>,
 }
@@ -48,7 +49,7 @@ impl MemoryWatch {
     }
 }
 
-/// The machine, or a control group with a limit. In bytes.
+/// The total and available memory, in bytes, of the machine or of a cgroup with a limit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Scope {
     total: u64,
@@ -62,7 +63,8 @@ impl Scope {
         Some(Scope { total: bytes("MemTotal:")?, available: bytes("MemAvailable:") })
     }
 
-    /// The group whose limit is stored in `limit_file`. `None` unless that is below `machine_bytes`.
+    /// Reads the memory of the cgroup whose limit is in `limit_file`. Returns `None` unless the limit is below
+    /// `machine_bytes`.
     fn of_group(limit_file: &str, machine_bytes: u64) -> Option<Scope> {
         let total: u64 = read_limit(limit_file)?.parse().ok().filter(|limit| *limit < machine_bytes)?;
         let (usage, prefix) = match limit_file.ends_with(MEMORY.legacy) {
@@ -90,7 +92,7 @@ fn scopes() -> impl Iterator<Item = Scope> {
     groups.filter_map(move |file| Scope::of_group(&file, machine_bytes)).chain(machine)
 }
 
-/// The number behind the word `name`, which begins a line of `text`.
+/// Parses the number that follows `name` on the line of `text` that begins with that word.
 fn number_of(text: &str, name: &str) -> Option<u64> {
     let mut lines = text.lines().map(str::split_whitespace);
     lines.find_map(|mut words| words.next().filter(|first| *first == name).and(words.next()))?.parse().ok()

@@ -16,15 +16,16 @@ use crate::limits::OUTBOXES_BYTES_MAX;
 
 /// Memory of a sorted store besides its caches and filters, in bytes: 96 MiB for a merge, 16 for scans and 8 for cold reads.
 const ENGINE_BYTES_BESIDE_CACHE: u64 = 120 << 20;
-/// The part of that which only the largest merges use.
+/// The part of a sorted store's working memory that only the largest merges use, in bytes.
 const ENGINE_PEAK_BYTES: u64 = 56 << 20;
-/// An executor with its rings, read buffers and counters, in bytes.
+/// Memory of an executor with its io_uring rings, read buffers and counters, in bytes.
 const SHARD_BYTES: u64 = 16 << 20;
-/// A backup to object storage, in bytes for each shard: two parts of an upload, and the copy of one that is sent.
+/// Memory per shard for a backup to object storage, in bytes: two upload parts, and a copy of the one being sent.
 const UPLOAD_BYTES: u64 = 3 * BUCKET_PART_BYTES as u64;
-/// REST and gRPC requests in progress with their bodies and answers, in bytes. The HTTP server enforces it.
+/// Maximum memory of REST and gRPC requests in progress, with bodies and answers, in bytes. The HTTP server enforces
+/// the limit.
 pub const HTTP_BYTES_MAX: usize = 64 << 20;
-/// The program, its HTTP threads, the interpreter of scripts, and what the allocator retains, in bytes.
+/// Memory of the program, its HTTP threads, the script interpreter and allocator overhead, in bytes.
 const PROCESS_BYTES: u64 = (48 << 20) + (HTTP_BYTES_MAX + INTERPRETER_BYTES_MAX) as u64;
 
 /// Memory of repair between replicas, in bytes. One object of the largest size may exceed the usual size of an answer. Ingestion counts
@@ -41,11 +42,11 @@ pub struct MemoryBound {
     pub log: u64,
     /// Two memtables per shard: one fills while the other is written to the sorted store.
     pub memtables: u64,
-    /// The object caches, without what they borrow from `filter`.
+    /// Memory of the object caches, excluding what they borrow from `filter`.
     pub cache: u64,
     /// Filters, fences and directories of the sorted stores.
     pub filter: u64,
-    /// The engines: their caches with 30 % for what they do not count, and their buffers.
+    /// Memory of the storage engines: their caches, plus 30 % for untracked overhead, and their buffers.
     pub engine: u64,
     /// Incomplete requests, requests in progress and unsent replies.
     pub clients: u64,
@@ -83,8 +84,9 @@ impl MemoryBound {
         log + memtables + cache + filter + engine + clients + peers + repair + fixed
     }
 
-    /// The memory below which a node with `config` is refused, in bytes: the bound without the peaks of merges, uploads, repair, HTTP and scripts.
-    /// These are short and seldom coincide, and a machine that sufficed for an earlier version must not be refused for them.
+    /// The minimum memory with which a node with `config` starts, in bytes: the bound without the peaks of merges,
+    /// uploads, repair, HTTP and scripts. The peaks are short and seldom coincide, and must not rule out a machine that
+    /// sufficed for an earlier version.
     pub fn required(config: &NodeConfig) -> u64 {
         let bound = MemoryBound::of(config);
         let peaks = u64::from(config.shards.get()) * (ENGINE_PEAK_BYTES + UPLOAD_BYTES);

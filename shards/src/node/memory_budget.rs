@@ -9,23 +9,24 @@ use super::memory::MemoryBound;
 use crate::config::{CacheSizing, NodeConfig};
 use crate::limits::{MEMORY_PART_BYTES_SMALL, MEMORY_SHARED_BYTES_MIN};
 
-/// The filters leave one part in so many to the object cache.
+/// Divisor of the memory shared by filters and object cache that gives the cache's minimum share.
 const CACHE_PARTS: usize = 8;
 
 /// The memory settings that an operator has made, in bytes.
 #[derive(Clone, Copy, Debug)]
 pub struct MemorySettings {
-    /// For the whole node.
+    /// The memory budget of the whole node.
     pub total: Option<usize>,
-    /// Per shard.
+    /// The object cache size per shard.
     pub cache: Option<usize>,
-    /// Per shard.
+    /// The filter memory per shard.
     pub filter: Option<usize>,
 }
 
 impl NodeConfig {
-    /// Lowers the number of shards until the bound fits into `machine` with modest caches and filters, or to one. It stays at `existing`,
-    /// the number in the data directory, if the node can start with that: a change would move all data.
+    /// Reduces the shard count, to one at least, until the memory bound with small caches and filters fits into
+    /// `machine` bytes. Keeps `existing`, the data directory's shard count, if the node can start with it: a change
+    /// would move all data.
     pub fn fit_shards(&mut self, machine: u64, existing: Option<u16>) {
         (self.cache_bytes, self.filter_bytes) = (MEMORY_PART_BYTES_SMALL, MEMORY_PART_BYTES_SMALL);
         while let Some(fewer) = NonZeroU16::new(self.shards.get() - 1) {

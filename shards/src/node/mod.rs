@@ -93,11 +93,11 @@ pub struct Node {
     executors: Vec<JoinHandle<bool>>,
     directory: NodeDir,
     failures: flume::Receiver<ShardFailure>,
-    /// Their threads check the file systems until these are dropped.
+    /// Handles of the threads that monitor the shards' file systems; dropping them ends the threads.
     spaces: Vec<SpaceWatch>,
-    /// Its thread checks the directory's lock until this is dropped.
+    /// Handle of the thread that checks the data directory's lock; dropping it ends the thread.
     _hold_watch: HoldWatch,
-    /// Its thread checks the machine's memory until this is dropped.
+    /// Handle of the thread that monitors the machine's memory; dropping it ends the thread.
     _memory_watch: MemoryWatch,
     /// The initial limit of each shard's object cache.
     cache_limit: CacheLimit,
@@ -106,7 +106,7 @@ pub struct Node {
     pub(crate) memory_bound: u64,
 }
 
-/// Shared between the node and the threads that join its executors.
+/// Life-cycle flags shared between the node and the threads that join its executors.
 #[derive(Debug, Default)]
 struct Life {
     is_draining: AtomicBool,
@@ -234,7 +234,8 @@ impl Node {
         }
     }
 
-    /// Time since the last tick of each executor, in shard order. One above a second is stalled.
+    /// Time since the last tick of each executor, in shard order. More than a second means that the executor is
+    /// stalled.
     pub fn tick_ages(&self) -> Vec<Duration> {
         let now = self.local.clock.instant();
         self.watches.iter().map(|watch| now - watch.ticked_at()).collect()
@@ -250,13 +251,13 @@ impl Node {
         self.directory.path()
     }
 
-    /// The keys for the files of this node, and for its backups.
+    /// The encryption keys for this node's files and backups.
     pub fn keyring(&self) -> &Keyring {
         self.directory.keyring()
     }
 
-    /// Gives each shard a job for its store thread. A shard drops it if it has no space within
-    /// [`crate::limits::TELL_LIMIT`] or ends first.
+    /// Gives each shard a job for its store thread. The job is dropped if the shard's inbox stays full for
+    /// [`crate::limits::TELL_LIMIT`] or the shard ends first.
     pub fn run_on_shards(&self, make: impl Fn(ShardIndex) -> ShardJob) {
         for shard in self.mesh.shards() {
             let job = make(shard);
@@ -269,7 +270,7 @@ impl Node {
         self.ask_each(|reactor| reactor.driver.core().hot_keys().hottest(reactor.now.instant))
     }
 
-    /// Reports damaged data to a shard, which answers it as unreadable from then on, also after restarts.
+    /// Reports damaged data to a shard, which treats the data as unreadable from then on, also after restarts.
     pub fn add_wounds(&self, shard: ShardIndex, wounds: Vec<Wound>) {
         // A shard that has ended finds the damage itself at the next start.
         self.mesh.run(shard, WaitForRoom::Always, move |reactor| {
@@ -277,7 +278,7 @@ impl Node {
         });
     }
 
-    /// Receives the shards that end unexpectedly.
+    /// The channel that reports shards that end unexpectedly.
     pub fn failures(&self) -> &flume::Receiver<ShardFailure> {
         &self.failures
     }

@@ -1,4 +1,4 @@
-//! Checks what the machine must allow, before a start changes anything.
+//! Checks the machine's ports and resource limits before a start changes anything.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -12,12 +12,12 @@ use crate::config::NodeConfig;
 use crate::limits::{DESCRIPTORS_BESIDE_CONNECTIONS, PENDING, RUN_DESCRIPTORS};
 use crate::node::boot::bind_patiently;
 
-/// Connections per shard without which a node does not start.
+/// Minimum client connections per shard that the descriptor limit must allow for the node to start.
 const CONNECTIONS_AT_LEAST: u64 = 128;
 /// Levels of directories in a data directory that may contain runs.
 const DATA_DEPTH_MAX: usize = 5;
 
-/// The machine does not allow what a node needs. Nothing was changed; the message names the remedy.
+/// A failed startup check of ports or resource limits. Nothing was changed; the message names the remedy.
 #[derive(Debug, thiserror::Error)]
 pub enum PreflightError {
     #[error(
@@ -32,7 +32,7 @@ pub enum PreflightError {
 }
 
 impl PreflightError {
-    /// See [`StartError::may_pass`](crate::StartError::may_pass).
+    /// True if the error may be transient; see [`StartError::may_pass`](crate::StartError::may_pass).
     pub(crate) fn may_pass(&self) -> bool {
         match self {
             PreflightError::Port { error, .. } => may_pass(error),
@@ -78,9 +78,9 @@ struct DescriptorNeeds {
     shards: u64,
     /// Client connections of each shard, as configured.
     connections: u64,
-    /// The runs in the data directory.
+    /// The number of run files in the data directory, each of which needs a descriptor.
     runs: u64,
-    /// Unidentified connections at both ports, links, logs and listeners.
+    /// Descriptors for unidentified connections on both ports, peer links, logs and listeners.
     others: u64,
 }
 
@@ -94,17 +94,18 @@ impl DescriptorNeeds {
         DescriptorNeeds { shards, connections: config.connections_max as u64, runs, others }
     }
 
-    /// The limit without which the node does not start.
+    /// The minimum descriptor limit with which the node starts.
     fn least(&self) -> u64 {
         self.others + self.runs + self.shards * self.connections.min(CONNECTIONS_AT_LEAST)
     }
 
-    /// The limit at which nothing is cut.
+    /// The descriptor limit that covers all configured connections and the full reserve for runs.
     fn wanted(&self) -> u64 {
         self.others + self.runs + self.shards * (RUN_DESCRIPTORS + self.connections)
     }
 
-    /// Descriptors that clients cannot take from the runs. Further runs get a quarter of what `limit` leaves, or what clients do not need.
+    /// The number of descriptors reserved for run files, which clients cannot use. Future runs get a quarter of what
+    /// `limit` leaves, or all that clients do not need.
     fn for_runs(&self, limit: u64) -> u64 {
         let quarter = limit.saturating_sub(self.least()) / 4;
         let unused = limit.saturating_sub(self.others + self.runs + self.shards * self.connections);
@@ -116,7 +117,7 @@ impl DescriptorNeeds {
     }
 }
 
-/// Unreadable directories count as empty: opening the store reports them.
+/// Counts the run files under `directory`. Unreadable directories count as empty: opening the store reports them.
 fn count_runs(directory: &Path, depth: usize) -> u64 {
     let count = |entry: fs::DirEntry| match entry.file_name().as_bytes().starts_with(b"run-") {
         true => 1,

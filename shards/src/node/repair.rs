@@ -11,7 +11,7 @@ use crate::shard::reactor::Reactor;
 /// The state of a shard's repair.
 #[derive(Clone, Debug, Default)]
 pub struct RepairView {
-    /// Counters of its core.
+    /// The counters of the shard's protocol core.
     pub stats: Stats,
     /// Where data is missing, and from which replicas it is awaited.
     pub wounded: Vec<Wounded>,

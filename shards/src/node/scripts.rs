@@ -20,7 +20,7 @@ use crate::shard::reactor::Reactor;
 
 const STUCK: &[u8] = b"-BUSY the script thread of this node is stuck; ask another node\r\n";
 
-/// The sending end to the thread, which ends with the last of them.
+/// A handle for sending scripts to the interpreter thread, which ends when the last handle is dropped.
 #[derive(Clone, Debug)]
 pub(crate) struct ScriptThread {
     calls: Sender<Box<ScriptCall>>,
@@ -28,14 +28,14 @@ pub(crate) struct ScriptThread {
     progress: ScriptProgress,
 }
 
-/// The calls of all shards.
+/// Counts of the script calls sent and finished, over all shards.
 #[derive(Debug, Default)]
 struct CallCounts {
     sent: AtomicU64,
     finished: AtomicU64,
 }
 
-/// The progress of the thread as one shard has observed it.
+/// The progress of the interpreter thread, as one shard has observed it.
 #[derive(Clone, Copy, Debug, Default)]
 struct ScriptProgress {
     /// The count of finished calls, and since when calls have waited at that count.
@@ -52,7 +52,8 @@ impl ScriptThread {
         Ok(ScriptThread { calls: sender, counts, progress: ScriptProgress::default() })
     }
 
-    /// Observes the thread. A shard calls it for each report.
+    /// Checks the interpreter thread's progress, and returns a trouble if it is stuck. A shard calls this for each
+    /// report.
     pub(crate) fn troubles(&mut self, now: Instant) -> Troubles {
         let CallCounts { sent, finished } = &*self.counts;
         self.progress.observe(sent.load(Ordering::Relaxed), finished.load(Ordering::Relaxed), now);

@@ -15,7 +15,7 @@ pub enum StartError {
     Preflight(#[from] PreflightError),
     #[error("{reason}")]
     Config {
-        /// The contradiction and the remedy.
+        /// A description of the invalid configuration and its remedy.
         reason: String,
     },
     /// The data directory is in use, or belongs to another node.
@@ -27,7 +27,7 @@ pub enum StartError {
         current layout"
     )]
     Move {
-        /// Shards that the directory has.
+        /// The number of shards in the data directory.
         from: u16,
         to: u16,
         error: Box<RelayoutError>,
@@ -43,7 +43,7 @@ pub enum StartError {
     Store {
         shard: ShardIndex,
         reason: String,
-        /// See [`StartError::may_pass`].
+        /// True if the error may be transient; see [`StartError::may_pass`].
         may_pass: bool,
     },
     #[error("the executor of shard {} did not start: {reason}", shard.0)]
@@ -55,8 +55,8 @@ impl StartError {
         StartError::Store { shard, reason: error.to_string(), may_pass: error.may_pass() }
     }
 
-    /// Whether the same start may succeed later without a change of settings, permissions or files. True in doubt: a futile attempt costs
-    /// some log lines, an omitted one costs a node.
+    /// True if the error may be transient, so that a retry can succeed with the same settings, permissions and files.
+    /// Also true in doubt: a futile retry costs some log lines, an omitted one costs a node.
     pub fn may_pass(&self) -> bool {
         match self {
             StartError::Preflight(error) => error.may_pass(),

@@ -29,7 +29,7 @@ use crate::security::tls::NodeTls;
 use crate::shard::mesh::{FIRST_SHARD, Mesh, WaitForRoom};
 use crate::shard::reactor::Reactor;
 
-/// For the thread that persists the topology.
+/// A task for the thread that persists the topology.
 #[derive(Debug)]
 pub(crate) enum TopologyTask {
     /// Save the state durably, and report the result to the first shard.
@@ -37,7 +37,7 @@ pub(crate) enum TopologyTask {
     Adopt(Box<Topology>),
 }
 
-/// The node's present view of the cluster, shared by all its threads.
+/// The node's current view of the cluster, shared by all its threads.
 #[derive(Debug)]
 pub(crate) struct Outlook {
     view: Mutex<Arc<ClusterView>>,
@@ -132,7 +132,8 @@ pub(crate) fn find(
     Ok(StartTopology { is_founding: is_founder && !is_kept, durable_state, order, tls })
 }
 
-/// The topology's entry for this node, if it is a member. To be called once its data directory is known to be its own.
+/// The topology's entry for this node, if it is a member. Call it after verifying that the data directory belongs to
+/// this node.
 pub(crate) fn own_entry<'a>(durable_state: &'a DurableState, name: &str) -> Result<&'a Member, StartError> {
     let is_over = durable_state.topology.is_over_for(NodeId::of_name(name), durable_state.disk);
     durable_state.topology.named(name).filter(|_| !is_over).ok_or_else(|| no_member(name))
@@ -180,7 +181,8 @@ impl Outlook {
     }
 }
 
-/// Runs the tasks of the first shard until it ends. The members know this node by the directory number `disk`, or still by `replaces`.
+/// Persists and distributes topologies for the first shard until that shard ends. The members know this node by the
+/// directory number `disk`, or still by `replaces`.
 pub(crate) fn keep(
     (directory, keyring): (PathBuf, Keyring),
     (me, disk, replaces): (NodeId, u64, u64),

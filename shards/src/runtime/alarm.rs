@@ -1,6 +1,6 @@
 //! A timer of the kernel that ends the sleep of an executor.
 //!
-//! A time limit for each sleep would make the kernel program the processor's timer each time.
+//! A timeout on each sleep would instead make the kernel reprogram the hardware timer every time.
 
 use core::cell::Cell;
 use core::time::Duration;
@@ -17,7 +17,7 @@ use super::poller::{Polled, Poller};
 #[derive(Debug)]
 pub(super) struct Alarm {
     timer: Polled<OwnedFd>,
-    /// When it fires.
+    /// When the timer fires, if it is armed.
     at: Cell<Option<Instant>>,
 }
 

@@ -31,7 +31,7 @@ use super::task::Task;
 use super::tasks::Tasks;
 use super::timers::Timers;
 
-/// Turns of the idle task after which it takes new events although tasks are woken.
+/// Number of idle task turns after which the loop polls for new events even if tasks are runnable.
 const TURNS_WITHOUT_EVENTS: u32 = 4;
 /// How often a task may call [`yield_if_needed`] in one turn before it yields.
 const STEPS_PER_TURN: u32 = 4;
@@ -44,13 +44,13 @@ thread_local! {
 pub(super) struct EventLoop {
     pub(super) tasks: Tasks,
     pub(super) remote_wakes: Arc<RemoteWakes>,
-    /// Ends the sleep at a remote wake.
+    /// The eventfd through which other threads wake the executor.
     _eventfd: Polled<Arc<RemoteWakes>>,
     pub(super) poller: Rc<Poller>,
     /// The rings of the executor's device readers.
     pub(super) rings: RefCell<Vec<Weak<Ring>>>,
     pub(super) timers: RefCell<Timers>,
-    /// Ends the sleep when the next timer expires.
+    /// The kernel timer that wakes the executor when the next timer expires.
     alarm: Alarm,
     remotely_woken: RefCell<Vec<Ticket>>,
     /// Turns of the idle task since it has last taken events.
@@ -62,8 +62,7 @@ pub(super) struct EventLoop {
 
 /// Runs `main` and all tasks that it starts. When `main` returns, the other tasks are dropped.
 ///
-/// # Errors
-/// The kernel refuses the descriptors for it.
+/// The kernel refuses to create the event loop's descriptors.
 pub(super) fn run<T: 'static>(scheduler: &Scheduler, main: impl Future<Output = T> + 'static) -> io::Result<T> {
     let event_loop = Rc::new(EventLoop::new()?);
     let _entered = Entered::new(Rc::clone(&event_loop));
@@ -100,7 +99,7 @@ pub(super) fn polled<T: AsFd>(io: T) -> io::Result<Polled<T>> {
     Polled::new(&EventLoop::current().poller, io)
 }
 
-/// Lets other tasks run if the current one has done some steps since they did.
+/// Yields to other tasks once the current task has used up its step budget for this turn.
 pub(crate) async fn yield_if_needed() {
     let steps_left = EventLoop::with_current(|event_loop| {
         let left = event_loop.steps_left.get();
@@ -177,7 +176,7 @@ impl EventLoop {
         }
     }
 
-    /// Looks at the completion queues in memory, which saves the `epoll_wait` that would report them.
+    /// Checks the io_uring completion queues in memory, which saves the `epoll_wait` that would report them.
     fn announce_completed_reads(&self) {
         self.rings.borrow_mut().retain(|ring| ring.upgrade().inspect(|ring| ring.announce_completed()).is_some());
     }

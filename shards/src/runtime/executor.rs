@@ -42,8 +42,7 @@ impl<T: Send + 'static> Executor<T> {
 
     /// Waits until the executor has ended.
     ///
-    /// # Errors
-    /// It panicked, or did not start; the text says which.
+    /// The executor panicked or did not start; the text says which.
     pub(crate) fn join(self) -> Result<T, String> {
         self.thread.join().unwrap_or_else(|_| Err("it panicked".to_owned()))
     }

@@ -7,7 +7,7 @@ use std::sync::LazyLock;
 
 use io_uring::{IoUring, Probe, opcode};
 
-/// The first call asks the kernel, and logs a refusal.
+/// True if this process may use io_uring. The first call probes the kernel, and logs a refusal.
 pub(super) fn is_io_uring_available() -> bool {
     static IS_AVAILABLE: LazyLock<bool> = LazyLock::new(|| {
         let Err(error) = probe() else { return true };
@@ -21,7 +21,8 @@ pub(super) fn is_io_uring_available() -> bool {
     *IS_AVAILABLE
 }
 
-/// Makes each of the three system calls, because a filter may forbid any of them. glommio panics or exits if one fails.
+/// Probes io_uring with each of its three system calls, because a seccomp filter may forbid any of them. glommio panics
+/// or exits if one fails.
 fn probe() -> io::Result<()> {
     let (ring, mut operations) = (IoUring::new(2)?, Probe::new());
     ring.submitter().register_probe(&mut operations)?;

@@ -19,7 +19,7 @@ pub(crate) struct Listener {
 }
 
 impl Listener {
-    /// Must be called inside an executor.
+    /// Registers a bound socket with the current executor. Must be called inside an executor.
     ///
     /// # Errors
     /// The socket cannot be polled.
@@ -30,8 +30,8 @@ impl Listener {
 
     /// Returns the next connection.
     ///
-    /// # Errors
-    /// [`InvalidInput`](io::ErrorKind::InvalidInput) if the socket was shut down. Others concern one connection, or pass.
+    /// # Errors [`InvalidInput`](io::ErrorKind::InvalidInput) if the socket was shut down. Other errors concern one
+    /// connection or are transient.
     pub(crate) async fn accept(&self) -> io::Result<Stream> {
         loop {
             poll_fn(|cx| self.socket.readiness.poll_readable(cx)).await;

@@ -39,7 +39,7 @@ pub(crate) use sleep::sleep;
 pub(crate) use stream::Stream;
 pub(crate) use thread_disk::ThreadDisk;
 
-/// Time slice of threads for which requests wait, while other threads want the core: the minimum that Linux grants.
+/// Scheduler time slice of latency-critical threads on a contended core: the minimum that Linux grants.
 const SHORT_SLICE: Duration = Duration::from_micros(100);
 
 /// Gives the current thread precedence over store threads, which work for milliseconds at a time. For executors and log

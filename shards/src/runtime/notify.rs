@@ -1,6 +1,6 @@
 //! A wake-up inside one executor, for one waiting task.
 //!
-//! A notification without a waiting task is kept. Several of them count as one.
+//! A wake-up signal for one task. A notification is stored if no task waits; several count as one.
 
 use core::cell::{Cell, RefCell};
 use core::future::poll_fn;

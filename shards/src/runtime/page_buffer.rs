@@ -17,15 +17,15 @@ use rondo_storage::limits::{BATCH_BYTES_WANTED, PAGE_BYTES};
 const HUGE_PAGE_BYTES: usize = 2 << 20;
 /// Largest buffer in ordinary pages, in bytes. Clearing a huge page takes longer than reading a small file.
 const ORDINARY_BYTES_MAX: usize = 64 << 10;
-/// Largest memory to keep, in bytes. Larger ones are freed.
+/// Size of the largest allocation kept for reuse, in bytes. Larger ones are freed.
 const SPARE_BYTES_MAX: usize = HUGE_PAGE_BYTES;
 
 const _: () = assert!(2 * BATCH_BYTES_WANTED <= SPARE_BYTES_MAX, "the memory of a full batch of small objects is kept");
 
-/// The memory of the last buffer.
+/// The memory of the last dropped buffer, kept for reuse.
 pub(super) type Spare = Arc<Mutex<Option<Pages>>>;
 
-/// Memory with a mapping of its own, so that the advice for it does not affect the heap.
+/// An anonymous memory mapping, separate so that `madvise` on it does not affect the heap.
 #[derive(Debug)]
 pub(crate) struct Pages {
     mapping: MmapMut,
@@ -49,7 +49,7 @@ impl Pages {
     }
 }
 
-/// Ends the process if the kernel has no memory, as every other allocation does.
+/// Maps anonymous memory. Aborts the process if the kernel has none, as every other allocation does.
 fn map(bytes: usize) -> MmapMut {
     let layout = || Layout::from_size_align(bytes, PAGE_BYTES).expect("a buffer has some megabytes at most");
     MmapMut::map_anon(bytes).unwrap_or_else(|_| handle_alloc_error(layout()))
@@ -57,7 +57,7 @@ fn map(bytes: usize) -> MmapMut {
 
 #[derive(Debug)]
 pub(crate) struct PageBuffer {
-    /// `None` only while the buffer is dropped.
+    /// The buffer's memory; `None` only during drop.
     pages: Option<Pages>,
     bytes: usize,
     home: Spare,

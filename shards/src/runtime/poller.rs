@@ -26,7 +26,7 @@ pub(super) struct Poller {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Wait {
-    /// Only take the events that are there.
+    /// Return the pending events without blocking.
     No,
     UntilEvent,
 }
@@ -67,7 +67,7 @@ impl Poller {
     }
 }
 
-/// A descriptor that an executor waits for.
+/// A file descriptor registered with an executor's epoll.
 #[derive(Debug)]
 pub(super) struct Polled<T: AsFd> {
     io: T,
@@ -77,8 +77,8 @@ pub(super) struct Polled<T: AsFd> {
 }
 
 impl<T: AsFd> Polled<T> {
-    /// # Errors
-    /// The kernel has no memory for it, or the user has reached `/proc/sys/fs/epoll/max_user_watches`.
+    /// # Errors The kernel has no memory for the registration, or the user has reached
+    /// `/proc/sys/fs/epoll/max_user_watches`.
     pub(super) fn new(poller: &Rc<Poller>, io: T) -> io::Result<Polled<T>> {
         Polled::with_events(poller, io, EventFlags::IN | EventFlags::OUT | EventFlags::RDHUP)
     }

@@ -63,7 +63,7 @@ pub(super) enum Issuer {
 /// An io_uring that owns the buffer and the file of each read until the read's completion.
 pub(super) struct ReadRing {
     uring: IoUring,
-    /// A transfer is neither changed nor dropped while it is here.
+    /// The reads in flight. A transfer is neither changed nor dropped while it is stored here.
     in_flight: Slab<Transfer>,
 }
 
@@ -103,7 +103,7 @@ impl ReadRing {
         self.uring.submit().map(drop)
     }
 
-    /// Needs no system call.
+    /// True if a completed read is available. Needs no system call.
     pub(super) fn has_completed(&mut self) -> bool {
         !self.uring.completion().is_empty()
     }

@@ -12,7 +12,7 @@ use rustix::event::epoll::EventFlags;
 pub(super) struct Readiness {
     is_readable: Cell<bool>,
     is_writable: Cell<bool>,
-    /// The other side has closed, or there is an error. Then no read would block.
+    /// True if the other side has closed or an error has occurred, so that no read would block.
     has_ended: Cell<bool>,
     task: RefCell<Option<Waker>>,
 }

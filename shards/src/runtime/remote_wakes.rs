@@ -1,4 +1,4 @@
-//! Wakes of an executor's tasks by other threads.
+//! Cross-thread wake-ups of an executor's tasks.
 //!
 //! ```text
 //!          a thread wakes a task
@@ -21,7 +21,7 @@ const CALLED: u8 = 2;
 #[derive(Debug)]
 pub(super) struct RemoteWakes {
     state: AtomicU8,
-    /// At most one entry for each channel that a task waits for.
+    /// The tasks woken by other threads: at most one entry for each channel that a task waits for.
     tasks: Mutex<Vec<Ticket>>,
     eventfd: OwnedFd,
 }
@@ -41,7 +41,8 @@ impl RemoteWakes {
         }
     }
 
-    /// The executor is about to sleep. Returns false if it must not, because tasks were woken. After the sleep, call [`RemoteWakes::take`].
+    /// Marks the executor as about to sleep. Returns false if it must not, because tasks were woken. After the sleep,
+    /// call [`RemoteWakes::take`].
     pub(super) fn begin_sleep(&self) -> bool {
         self.state.compare_exchange(WORKING, SLEEPING, Ordering::AcqRel, Ordering::Acquire).is_ok()
     }

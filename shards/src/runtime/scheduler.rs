@@ -13,12 +13,12 @@ use rustix::thread::{CpuSet, sched_setaffinity};
 use super::io_uring_probe::is_io_uring_available;
 use super::task_queue;
 
-/// Memory that each executor registers with io_uring: glommio's minimum, as nothing is asked of its rings.
+/// Memory that each executor registers with io_uring: glommio's minimum, because its rings are not used for I/O.
 const IO_MEMORY_BYTES: usize = 64 << 10;
 /// Entries of each of glommio's rings.
 const RING_DEPTH: usize = 256;
-/// After this time glommio looks at its rings although tasks are ready. glommio 0.9.0 sleeps for ever if it passes between the start of the
-/// timer and the first check of the queues.
+/// glommio's preemption interval, after which it polls its rings even if tasks are ready. It is long because glommio
+/// 0.9.0 sleeps for ever if the interval expires between the start of the timer and the first check of the queues.
 const PREEMPT_AFTER: Duration = Duration::from_hours(1);
 
 pub(super) enum Scheduler {

@@ -30,7 +30,7 @@ pub(crate) struct Stream {
 }
 
 impl Stream {
-    /// Must be called inside an executor.
+    /// Registers a connected socket with the current executor. Must be called inside an executor.
     ///
     /// # Errors
     /// The socket cannot be polled.
@@ -108,7 +108,8 @@ impl Stream {
         })
     }
 
-    /// The same, but appends the bytes to `buffer` as far as there is space.
+    /// Appends available bytes to `buffer` up to its capacity, or registers for a wake-up. 0 means that the other side
+    /// has closed.
     pub(crate) fn poll_receive(&self, cx: &mut Context<'_>, buffer: &mut BytesMut) -> Poll<io::Result<usize>> {
         let room = buffer.capacity() - buffer.len();
         self.poll_received(cx, room, || receive_behind(&self.socket, buffer))
@@ -154,7 +155,7 @@ impl Stream {
         }
     }
 
-    /// The same for several slices (a vectored write).
+    /// Sends as much of several slices as the socket accepts without blocking (a vectored write); 0 if it accepts none.
     pub(crate) fn try_send_slices(&self, bytes: &[IoSlice<'_>]) -> io::Result<usize> {
         let flags = SendFlags::DONTWAIT | SendFlags::NOSIGNAL;
         match rustix::net::sendmsg(&self.socket, bytes, &mut SendAncillaryBuffer::default(), flags) {

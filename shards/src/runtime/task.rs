@@ -12,11 +12,11 @@ use rondo_protocol::ticket::Ticket;
 use super::event_loop::EventLoop;
 use super::remote_wakes::RemoteWakes;
 
-/// Passes the polls of the scheduler on to a future, with a waker of this module.
+/// A spawned future, wrapped so that it is polled with a waker that works on any thread.
 pub(super) struct Task {
     event_loop: Rc<EventLoop>,
     future: Pin<Box<dyn Future<Output = ()>>>,
-    /// From the first poll on.
+    /// The task's id and waker, set at the first poll.
     registered: Option<(Ticket, Waker)>,
 }
 
@@ -49,7 +49,7 @@ impl Drop for Task {
 
 struct TaskWaker {
     task: Ticket,
-    /// Also identifies the executor.
+    /// The cross-thread wake queue of the task's executor, which also identifies that executor.
     home: Arc<RemoteWakes>,
 }
 

@@ -22,7 +22,7 @@ thread_local! {
 
 #[derive(Default)]
 struct TaskQueue {
-    /// An entry is `None` while its task is polled.
+    /// The tasks with their wakers. An entry is `None` while its task is being polled.
     tasks: RefCell<Slab<Option<(BoxedTask, Waker)>>>,
     woken: RefCell<VecDeque<Ticket>>,
 }
@@ -66,7 +66,7 @@ impl TaskQueue {
         }
     }
 
-    /// Holds no borrow while the task runs or is dropped, because it may spawn and wake others.
+    /// Polls one task. Holds no borrow while the task runs or is dropped, because it may spawn and wake others.
     fn poll(&self, task: Ticket, mut future: BoxedTask, waker: Waker) {
         if future.as_mut().poll(&mut Context::from_waker(&waker)).is_ready() {
             self.tasks.borrow_mut().remove(task);

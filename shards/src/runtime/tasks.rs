@@ -16,7 +16,7 @@ pub(super) struct Tasks {
 struct Entry {
     /// The waker of the executor. It must stay on this thread.
     waker: Waker,
-    /// Woken, and not polled since.
+    /// True if the task was woken and has not been polled since.
     is_woken: Cell<bool>,
 }
 
@@ -46,7 +46,7 @@ impl Tasks {
         tasks.into_iter().for_each(|task| self.wake(task));
     }
 
-    /// Must be called whenever the executor polls `task`.
+    /// Clears the woken flag of `task`. Must be called whenever the executor polls the task.
     pub(super) fn note_polled(&self, task: Ticket) {
         if self.all.borrow().get(task).is_some_and(|entry| entry.is_woken.replace(false)) {
             self.woken.set(self.woken.get() - 1);

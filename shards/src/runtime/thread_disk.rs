@@ -20,11 +20,12 @@ use rondo_storage::{DataFile, Disk, DiskFile, Keyring};
 
 use super::page_buffer::{PageBuffer, Spare};
 
-/// Jobs that may wait. The log is written by one task, which waits for each job.
+/// Capacity of the disk thread's job queue. It is small because one task writes the log and awaits each job.
 const JOBS_MAX: usize = 4;
 type Job = Box<dyn FnOnce() + Send>;
 
-/// One shard's directory, and the thread for it, which ends with the last handle.
+/// A shard's directory, with a thread that performs its file operations. The thread ends when the last handle is
+/// dropped.
 #[derive(Clone, Debug)]
 pub(crate) struct ThreadDisk {
     root: Arc<Path>,
@@ -40,7 +41,7 @@ pub(crate) struct ThreadFile {
 }
 
 impl ThreadDisk {
-    /// `root` must exist; `name` is that of the thread.
+    /// Starts the disk thread, named `name`, for the existing directory `root`.
     pub(crate) fn start(root: &Path, keyring: Keyring, name: &str) -> io::Result<ThreadDisk> {
         let (jobs, waiting) = flume::bounded::<Job>(JOBS_MAX);
         let work = move || {
@@ -82,7 +83,8 @@ async fn ask<T: Send + 'static>(
     outcome.recv_async().await.unwrap_or_else(|_| Err(io::Error::other("the disk operation ended without a result")))
 }
 
-/// Bypasses the page cache if the file system allows it: the log is not read before the next start.
+/// Opens a file with `O_DIRECT` if the file system allows it. The log needs no page cache: it is not read before the
+/// next start.
 fn open_direct(path: &Path, mut options: OpenOptions) -> io::Result<File> {
     options.read(true).write(true);
     match options.clone().custom_flags(libc::O_DIRECT).open(path) {

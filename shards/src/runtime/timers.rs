@@ -1,4 +1,4 @@
-//! The tasks that wait for a time.
+//! The timers of an executor's sleeping tasks.
 
 use std::collections::BTreeMap;
 use std::task::Waker;
@@ -8,7 +8,7 @@ use std::time::Instant;
 #[derive(Debug, Default)]
 pub(super) struct Timers {
     waiting: BTreeMap<Timer, Waker>,
-    /// The number of timers so far, so that two of the same time differ.
+    /// The number of timers created, which distinguishes timers with the same deadline.
     count: u64,
 }
 

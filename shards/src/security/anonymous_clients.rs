@@ -1,4 +1,4 @@
-//! The clients that have come without a login. An operator has to know them before the cluster is closed.
+//! Tracks the clients that connect without a login, so that an operator can find them before requiring logins.
 //!
 //! A client counts while it is connected and for an hour after that, or after its last HTTP request. Clients of one machine that give the
 //! same name count as one.
@@ -26,11 +26,11 @@ struct Source {
 #[derive(Debug)]
 struct Presence {
     seen: Instant,
-    /// Each open connection has a clone.
+    /// Reference count of the client's open connections, each of which holds a clone.
     connections: Connected,
 }
 
-/// Kept by an open connection.
+/// A guard that marks an anonymous client as connected, held by each of its open connections.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Connected(Arc<()>);
 
@@ -38,19 +38,20 @@ pub(crate) struct Connected(Arc<()>);
 #[derive(Serialize, Clone, PartialEq, Eq, Debug)]
 pub struct AnonymousClient {
     pub address: IpAddr,
-    /// The name that it has given itself: `User-Agent` in HTTP, the client name of `HELLO` in the binary protocol.
+    /// The client's self-reported name: `User-Agent` in HTTP, the client name of `HELLO` in the binary protocol.
     pub name: String,
-    /// Time since it was last connected.
+    /// Seconds since the client was last connected.
     pub seconds_ago: u64,
 }
 
 impl AnonymousClients {
-    /// Notes an HTTP request.
+    /// Records an HTTP request of an anonymous client.
     pub fn note(&self, address: IpAddr, name: &str) {
         self.enter(address, name, Instant::now());
     }
 
-    /// Notes a connection. It counts as long as the result is kept. `None` for clients of a REST port, which notes its own callers.
+    /// Records an anonymous connection, which counts as open while the returned guard lives. `None` for connections
+    /// from a REST port, which records its own callers.
     pub(crate) fn connect(&self, address: IpAddr, name: &str) -> Option<Connected> {
         (name != REST_CLIENT_NAME).then(|| self.enter(address, name, Instant::now()))
     }
@@ -96,7 +97,7 @@ impl AnonymousClients {
     }
 }
 
-/// Removes the clients that have gone long ago.
+/// Removes the clients that have not been seen within the retention time.
 fn prune(clients: &mut BTreeMap<Source, Presence>, now: Instant) {
     clients.retain(|_, presence| {
         let is_connected = 1 < Arc::strong_count(&presence.connections.0);

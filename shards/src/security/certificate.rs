@@ -1,4 +1,4 @@
-//! The certificate that this node shows to clients.
+//! The server certificate that this node presents to clients.
 //!
 //! It exists in memory only: a new key with each start, signed by the authority of the cluster, or by itself while the cluster has none.
 //! It names all hosts by which clients reach the node, and is issued again when one is added, the authority changes, or a month has passed.
@@ -32,17 +32,17 @@ use super::certificate_checks::{expiry_of, warnings_of};
 use crate::limits::{CERTIFICATE_HOSTS_MAX, CERTIFICATE_RENEWED_AFTER, CERTIFICATE_VALID_FOR, CLOCKS_APART};
 use crate::security::tls::cryptography;
 
-/// The TLS of all ports for clients.
+/// The server certificate and TLS configuration of all client ports.
 pub struct ServerCertificate {
     config: Arc<ServerConfig>,
-    /// The same for HTTP, whose clients choose a version with the handshake.
+    /// The TLS configuration for HTTP ports, which also negotiates the HTTP version (ALPN).
     http_config: Arc<ServerConfig>,
     issued: Arc<Issued>,
     /// When the operator's certificate expires, in seconds since 1970; 0 if there is none.
     expires_at: AtomicU64,
 }
 
-/// A client that offers several gets the first one. A proxy can pass gRPC on only over HTTP/2.
+/// The HTTP versions for ALPN, in order of preference. HTTP/2 is first because a proxy can forward gRPC only over it.
 const HTTP_VERSIONS: [&[u8]; 3] = [b"h2", b"http/1.1", b"http/1.0"];
 
 #[derive(Debug)]
@@ -58,14 +58,14 @@ struct Current {
     since: SystemTime,
 }
 
-/// A certificate with its chain, and its private key, both as PEM.
+/// The paths of the PEM files with a certificate chain and its private key.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct CertificateFiles {
     pub certificate: PathBuf,
     pub key: PathBuf,
 }
 
-/// Why the files cannot be used.
+/// Why the operator's certificate files cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum CertificateError {
     #[error("{path} has no {wanted} in PEM: {source}", path = path.display())]
@@ -81,7 +81,7 @@ pub enum CertificateError {
 }
 
 impl ServerCertificate {
-    /// For clients that connect to one of `hosts`: names, or IP addresses.
+    /// Creates a self-signed certificate for `hosts`, which are names or IP addresses.
     pub fn new(hosts: impl IntoIterator<Item = String>) -> Result<ServerCertificate, rcgen::Error> {
         let (key, hosts) = (KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?, hosts.into_iter().collect());
         let (certificate, since) = (issue(&key, None, &hosts)?, SystemTime::now());
@@ -106,13 +106,14 @@ impl ServerCertificate {
         })
     }
 
-    /// For a connection that has reached this node at `address`, which the certificate then names.
+    /// Returns the TLS configuration for a connection to the local `address`, and adds that address to the certificate.
     pub fn config_at(&self, address: IpAddr) -> Arc<ServerConfig> {
         self.name(address);
         Arc::clone(&self.config)
     }
 
-    /// The same for a connection to an HTTP port.
+    /// Returns the TLS configuration for an HTTP connection to the local `address`, and adds that address to the
+    /// certificate.
     pub fn http_config_at(&self, address: IpAddr) -> Arc<ServerConfig> {
         self.name(address);
         Arc::clone(&self.http_config)
@@ -125,7 +126,7 @@ impl ServerCertificate {
         }
     }
 
-    /// Shows the certificate in these files from now on.
+    /// Loads the certificate from `files` and presents it to clients from now on.
     pub fn use_files(&self, files: CertificateFiles) -> Result<(), CertificateError> {
         let certificate = read(&files)?;
         let (expires_at, now) = (expiry_of(&certificate.cert), unix_seconds());
@@ -139,7 +140,7 @@ impl ServerCertificate {
         Ok(())
     }
 
-    /// True if it is the operator's, and not one that the node has issued.
+    /// True if the certificate comes from the operator's files and was not issued by the node.
     pub fn is_from_files(&self) -> bool {
         self.issued.lock().files.is_some()
     }
@@ -193,7 +194,7 @@ impl Issued {
 }
 
 impl Current {
-    /// An error leaves the current certificate in use.
+    /// Issues a new certificate, unless the operator provides one. An error leaves the current certificate in use.
     fn renew(&mut self) {
         if self.files.is_some() {
             return;
@@ -243,7 +244,7 @@ fn read(files: &CertificateFiles) -> Result<Arc<CertifiedKey>, CertificateError>
     Ok(Arc::new(certificate))
 }
 
-/// A new authority. It is valid as long as certificates can be.
+/// Creates a certificate authority with the longest possible validity.
 pub fn new_authority() -> Result<Authority, rcgen::Error> {
     let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
     let certificate = authority_params().self_signed(&key)?;
@@ -256,7 +257,8 @@ pub fn is_authority(authority: &Authority) -> bool {
     key.and_then(|key| issue(&key, Some(authority), &BTreeSet::new())).is_ok()
 }
 
-/// The name is the same for all authorities. Clients tell them apart by the identifiers of their keys.
+/// The certificate parameters of a cluster's authority. All authorities have the same name; clients tell them apart by
+/// their key identifiers.
 fn authority_params() -> CertificateParams {
     let mut params = CertificateParams::default();
     params.distinguished_name = DistinguishedName::new();
@@ -294,7 +296,8 @@ fn issue(
     Ok(Arc::new(CertifiedKey::new(vec![certificate.der().clone()], signing)))
 }
 
-/// Each certificate of an authority needs its own (RFC 5280, 4.1.2.2). By default `rcgen` derives it from the key, which stays the same.
+/// Returns a random serial number, which must be unique per authority (RFC 5280, 4.1.2.2). By default `rcgen` derives
+/// it from the key, which stays the same.
 fn draw_serial_number() -> Result<SerialNumber, rcgen::Error> {
     let mut bytes = [0; 16];
     aws_lc_rs::rand::fill(&mut bytes).map_err(|_| rcgen::Error::RingUnspecified)?;

@@ -13,7 +13,7 @@ use rustls::{CertificateError, Error, RootCertStore};
 use crate::limits::CERTIFICATE_WARNED_BEFORE;
 
 const DAY_SECONDS: u64 = 24 * 3600;
-/// Later than the year 9999, with which the dates of certificates end.
+/// A Unix time after the year 9999, and thus after the expiry of any certificate.
 const END_OF_TIME: u64 = 1 << 40;
 
 /// When the chain expires, in seconds since 1970: with its leaf, or earlier with the certificate that has signed it.

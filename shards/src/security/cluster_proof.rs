@@ -7,9 +7,9 @@ use aws_lc_rs::hmac::{self, HMAC_SHA256, Key};
 use rondo_protocol::wire::PeerProof;
 use rondo_storage::ClusterKeys;
 
-/// A value that only the two ends of one TLS connection know.
+/// A TLS channel binding: a value that only the two ends of one connection know.
 pub(crate) type Binding = [u8; 32];
-/// The label under which TLS exports it.
+/// The label under which TLS exports the channel binding.
 pub(crate) const BINDING_LABEL: &[u8] = b"EXPORTER-Channel-Binding";
 
 /// The keys for the proofs, derived from the cluster keys in their order. There may be none.
@@ -38,7 +38,8 @@ impl ClusterProof {
         self.0.len().max(1)
     }
 
-    /// The proof with which a node calls another one. A connection carries one, so each `attempt` takes the next key.
+    /// Builds the cluster key proof for an outgoing connection. A connection carries one proof, so each `attempt` uses
+    /// the next key.
     pub(crate) fn call(&self, binding: &Binding, attempt: usize) -> Option<PeerProof> {
         self.0.get(attempt % self.attempts()).map(|key| prove(key, Side::Caller, binding))
     }

@@ -37,12 +37,12 @@ pub(crate) struct NodeTls {
     pub(crate) key: NodeKey,
     identity: Arc<CertifiedKey>,
     library: Arc<CryptoProvider>,
-    /// For connections that other nodes open.
+    /// The TLS server configuration for incoming peer connections.
     pub(crate) server: Arc<ServerConfig>,
 }
 
 impl NodeTls {
-    /// The identity of a data directory, which gets a key if it has none.
+    /// Loads the TLS identity of a data directory, generating a key if it has none.
     pub(crate) fn open(data: &Path, keyring: &Keyring) -> Result<Arc<NodeTls>, StartError> {
         let private = rondo_storage::node_key(data, keyring, draw_private_key)?;
         let unfit = |error| {
@@ -69,7 +69,8 @@ impl NodeTls {
         Ok(NodeTls { key, identity, library, server: Arc::new(server) })
     }
 
-    /// A connection to another node, which must prove the `expected` key. `None`: any key, which [`peer_key`] returns.
+    /// Creates the TLS client state for a connection to a node that must authenticate with the `expected` key. With
+    /// `None` any key is accepted, and [`peer_key`] returns it.
     pub(crate) fn connect(&self, expected: Option<NodeKey>) -> Result<ClientConnection, Error> {
         let mut config = ClientConfig::builder_with_provider(Arc::clone(&self.library))
             .with_protocol_versions(&[&TLS13])?
@@ -110,7 +111,7 @@ fn draw_private_key() -> Vec<u8> {
     drawn.expect("the system has random numbers").as_ref().to_vec()
 }
 
-/// The key that the other side has proved. `None` until the handshake is complete.
+/// The key with which the peer has authenticated; `None` until the handshake is complete.
 pub(crate) fn peer_key(connection: &CommonState) -> Option<NodeKey> {
     connection.peer_certificates()?.first().map(key_of)
 }
@@ -120,7 +121,7 @@ fn key_of(public: &CertificateDer<'_>) -> NodeKey {
     NodeKey(hash.as_ref().try_into().expect("SHA-256 has 32 bytes"))
 }
 
-/// Checks that the other side has the private key, and which one it is.
+/// Verifies that the peer holds the private key for its public key, and that the key is the expected one, if any.
 #[derive(Debug)]
 struct KeyVerifier {
     expected: Option<NodeKey>,

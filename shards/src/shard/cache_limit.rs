@@ -16,17 +16,19 @@ use rondo_storage::StoreStats;
 use crate::config::{CacheSizing, NodeConfig};
 use crate::limits::MEMORY_PART_BYTES_SMALL;
 
-/// The caches of a node approach this multiple of the headroom. A lone node reaches half of the machine long before.
+/// Target size of a node's caches, as a multiple of the memory headroom. A lone node reaches its budget, half of the
+/// machine, long before.
 const HEADROOM_MULTIPLE: i64 = 8;
-/// An update uses one part in so many of the excess headroom. Other nodes use the same, and it is measured only at every fifth update.
+/// Divisor of the excess headroom that gives the cache growth per update. Growth is slow because other nodes share the
+/// headroom, which is measured only at every fifth update.
 const GROWTH_PARTS: i64 = 32;
-/// An update returns one part in so many of the missing headroom.
+/// Divisor of the missing headroom that gives the cache shrinkage per update.
 const SHRINK_PARTS: i64 = 8;
 
 #[derive(Clone, Debug)]
 pub(crate) struct CacheLimit {
     own_bytes: usize,
-    /// The memory for filters, if the cache may use what they leave.
+    /// The filter memory budget, whose unused part the cache may borrow; 0 if it may not.
     borrowable_bytes: usize,
     shards: i64,
     headroom: Arc<AtomicI64>,
@@ -47,7 +49,7 @@ impl CacheLimit {
         self.bytes
     }
 
-    /// To be called about ten times a second.
+    /// Recomputes the cache limit. Call it about ten times a second.
     pub(crate) fn update(&mut self, store: &StoreStats) {
         let budget = self.own_bytes + self.borrowable_bytes.saturating_sub(store.filter_bytes as usize);
         let cached = store.cache_bytes as i64;

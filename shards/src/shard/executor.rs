@@ -31,11 +31,11 @@ pub(crate) struct ExecutorParts {
     pub(crate) durable_state: Option<DurableState>,
     pub(crate) actor: ActorId,
     pub(crate) directory: PathBuf,
-    /// `directory`, as the log accesses it.
+    /// The disk through which the log accesses `directory`.
     pub(crate) disk: ThreadDisk,
     pub(crate) open: OpenShard,
     pub(crate) inbox: Inbox,
-    /// For shard 0.
+    /// The node's listening sockets, which only shard 0 gets.
     pub(crate) listeners: Vec<(Port, TcpListener)>,
     /// Sends once when the shard serves. Dropped without a message if the start fails.
     pub(crate) ready: Sender<ShardIndex>,
@@ -126,7 +126,7 @@ async fn reply_pump(reactor: SharedReactor, inbox: Inbox) {
     }
 }
 
-/// Called when everything is durable.
+/// Publishes a last report and closes all sockets. Called when everything is durable.
 fn close_sockets(reactor: &SharedReactor) {
     reactor.turn(|reactor| {
         reactor.report();

@@ -34,7 +34,8 @@ struct Reading {
 }
 
 impl Reading {
-    /// Judges the free space, with hysteresis against `before`. `keep_free_bytes` is capped at an eighth of the disk.
+    /// Classifies the free space, with hysteresis against `before`. `keep_free_bytes` is capped at an eighth of the
+    /// disk.
     fn judge(self, before: Room, keep_free_bytes: u64) -> Room {
         let keep = keep_free_bytes.min(self.total_bytes / 8);
         let (bytes_needed, inodes_needed) =
@@ -47,7 +48,7 @@ impl Reading {
     }
 }
 
-/// The last observation, shared with the shard.
+/// The last observed state of a shard's file system, shared between the monitoring thread and the shard.
 #[derive(Debug, Default)]
 pub(crate) struct FreeSpace {
     free_bytes: AtomicU64,
@@ -56,7 +57,7 @@ pub(crate) struct FreeSpace {
     kind: AtomicU64,
     /// Start of the check in progress, in microseconds since `started` plus one; 0 if none is in progress.
     looking_since: AtomicU64,
-    /// Another process has taken the directory.
+    /// True if another process has taken over the data directory.
     is_taken: AtomicBool,
     started: Started,
 }
@@ -122,7 +123,8 @@ impl FreeSpace {
         self.is_taken.store(true, Ordering::Relaxed);
     }
 
-    /// `inode`: device and inode of the directory at the start.
+    /// Checks the free space and that the directory still exists. `inode` is the directory's device and inode at
+    /// startup.
     fn look(&self, directory: &Path, inode: Option<(u64, u64)>, keep_free_bytes: u64) {
         let is_there = match fs::metadata(directory) {
             Ok(found) => inode.is_none_or(|inode| inode == (found.dev(), found.ino())),
@@ -144,7 +146,8 @@ impl FreeSpace {
     }
 }
 
-/// Ends the thread when dropped, without waiting for a check in progress: the file system may hang.
+/// Handle of the thread that monitors a shard's file system. Dropping it ends the thread without waiting for a check in
+/// progress, which may hang.
 #[derive(Debug)]
 pub(crate) struct SpaceWatch {
     pub(crate) space: Arc<FreeSpace>,
@@ -176,11 +179,12 @@ impl SpaceWatch {
     }
 }
 
-/// Overwrites one page of its own file, bypassing the page cache. Only the duration matters, not whether the page is durable.
+/// A disk liveness probe that overwrites one page of its own file, bypassing the page cache. Only the duration matters,
+/// not whether the page is durable.
 struct Probe {
     path: PathBuf,
     file: Option<File>,
-    /// Two pages, so that one aligned page for direct I/O fits.
+    /// A buffer of two pages, so that one aligned page for direct I/O fits.
     buffer: Vec<u8>,
 }
 
@@ -189,7 +193,7 @@ impl Probe {
         Probe { path: directory.join(PROBE_NAME), file: None, buffer: vec![0; 2 * PAGE_BYTES] }
     }
 
-    /// A refused write is ignored, because the disk has responded. Writers with real data judge such errors.
+    /// Writes the probe page. Errors are ignored, because the disk has responded; writers of real data handle them.
     fn write(&mut self) {
         let at = self.buffer.as_ptr().align_offset(PAGE_BYTES);
         let page = &self.buffer[at..at + PAGE_BYTES];

@@ -9,7 +9,7 @@ use rondo_protocol::now::Instant;
 /// The counters of the kernel's scheduler for this thread.
 #[derive(Debug)]
 pub(crate) struct Load {
-    /// `None` if the kernel does not provide them: then repair does not yield to the load.
+    /// The thread's `schedstat` file; `None` if the kernel lacks it, in which case repair does not back off under load.
     schedstat: Option<File>,
     looked: Instant,
     /// Total time running or waiting for the core.
@@ -22,7 +22,7 @@ impl Load {
         Load { schedstat: File::open("/proc/thread-self/schedstat").ok(), looked: Instant(0), runnable: Duration::ZERO }
     }
 
-    /// For how many percent of the time since the last call this thread was runnable. Takes some microseconds.
+    /// The percentage of the time since the last call in which this thread was runnable. Takes some microseconds.
     pub(crate) fn look(&mut self, now: Instant) -> Option<u8> {
         let mut text = [0; 64];
         let length = self.schedstat.as_ref()?.read_at(&mut text, 0).ok()?;

@@ -1,4 +1,4 @@
-//! Logs lost data, and repairs from replicas that lacked something themselves.
+//! Logs data losses, and repairs from replicas that were themselves incomplete.
 
 use rondo_protocol::ShardCore;
 use rondo_protocol::node::ShardIndex;
@@ -11,7 +11,8 @@ use crate::limits::WOUNDED_VNODES_NAMED_MAX;
 pub(crate) struct Losses {
     wounds: usize,
     losses: usize,
-    /// The count at the last check, and the last one logged. It is logged once it has stopped changing.
+    /// The count of repairs from incomplete replicas at the last check, and the count last logged. A count is logged
+    /// once it has stopped changing.
     uncertain: (u64, u64),
 }
 
@@ -59,7 +60,7 @@ impl Losses {
     }
 }
 
-/// The numbers of the first ones, and how many more there are.
+/// Formats a list of virtual nodes for the log: the first numbers, and the count of the rest.
 fn in_words(vnodes: impl ExactSizeIterator<Item = VNode>) -> String {
     let rest = vnodes.len().saturating_sub(WOUNDED_VNODES_NAMED_MAX);
     let named: Vec<String> = vnodes.take(WOUNDED_VNODES_NAMED_MAX).map(|vnode| vnode.0.to_string()).collect();

@@ -21,10 +21,10 @@ use crate::net::Channel;
 use crate::security::anonymous_clients::Connected;
 use crate::shard::reactor::Reactor;
 
-/// The core with the control part of the node: gossip, the topology agreement, and calls between nodes.
+/// The shard that runs the node's control plane: gossip, the topology agreement, and calls between nodes.
 pub(crate) const FIRST_SHARD: ShardIndex = ShardIndex(0);
 
-/// A connection that moves to the core for which it asked.
+/// A connection being handed over to the shard that will serve it.
 #[derive(Debug)]
 pub(crate) struct HandedConnection {
     pub(crate) descriptor: OwnedFd,
@@ -37,7 +37,7 @@ pub(crate) struct HandedConnection {
 /// The first message of a connection, decoded and accepted.
 #[derive(Debug)]
 pub(crate) enum FirstMessage {
-    /// With the note that a client without a login is connected.
+    /// A client of the binary protocol, with its guard if it is anonymous.
     Client(ClientGreeting, Option<Connected>),
     /// A client that speaks the Redis protocol. Nothing was received from it.
     Redis(Box<RedisGreeting>, Option<Connected>),
@@ -62,11 +62,11 @@ impl fmt::Debug for ShardTask {
 /// How long the sender of a task waits while the inbox is full. After that the task is dropped.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum WaitForRoom {
-    /// For executors, which must not block.
+    /// Do not wait. For executors, which must not block.
     No,
-    /// Up to [`TELL_LIMIT`].
+    /// Wait up to [`TELL_LIMIT`].
     Briefly,
-    /// As long as the core lives, for tasks that are not repeated.
+    /// Wait as long as the receiving shard runs. For tasks that are not retried.
     Always,
 }
 
@@ -82,14 +82,14 @@ pub(crate) enum Inbound {
 /// A reply on its way to the core that has the connection, with its timings.
 pub(crate) type MeshReply = (Origin, DataReply, RequestTimings);
 
-/// The receiving ends of one core.
+/// The receivers of one core's work and reply channels.
 #[derive(Clone, Debug)]
 pub(crate) struct Inbox {
     pub(crate) work: Receiver<Inbound>,
     pub(crate) replies: Receiver<Vec<MeshReply>>,
 }
 
-/// The sending ends to all cores, and the batches of the current turn.
+/// The senders to the inboxes of all cores, with the batches gathered in the current turn.
 #[derive(Debug)]
 pub(crate) struct Mesh {
     routes: Vec<Route>,
@@ -119,7 +119,7 @@ impl Mesh {
         (Mesh { routes }, inboxes)
     }
 
-    /// Further sending ends to the same inboxes.
+    /// Returns another mesh handle that sends to the same inboxes.
     pub(crate) fn again(&self) -> Mesh {
         let again = |route: &Route| Route {
             work: route.work.clone(),
@@ -175,7 +175,7 @@ impl Mesh {
     }
 }
 
-/// Appends to the batch of the current turn. Its memory leaves with it, so a route that is not used has none.
+/// Appends `item` to the current turn's batch, allocating on first use, so that an unused route holds no memory.
 fn push<T>(batch: &mut Vec<T>, item: T) {
     if batch.capacity() == 0 {
         batch.reserve(MESH_BATCH_ITEMS_FIRST);

@@ -49,7 +49,7 @@ pub(crate) struct Reactor {
     pub(crate) index: ShardIndex,
     pub(crate) local: Arc<LocalNode>,
     pub(crate) watch: Arc<ShardWatch>,
-    /// The watches of all shards of the node.
+    /// The shared status of every shard of the node.
     pub(crate) watches: Vec<Arc<ShardWatch>>,
     pub(crate) driver: rondo_driver::Shard,
     pub(crate) store_thread: StoreThread,
@@ -57,7 +57,7 @@ pub(crate) struct Reactor {
     pub(crate) maintenance: Maintenance,
     pub(crate) mesh: Mesh,
     pub(crate) arrivals: Arrivals,
-    /// Decides about client connections; `client_sockets` holds their sockets.
+    /// The I/O-free state of the client connections; `client_sockets` holds their sockets.
     pub(crate) clients: Clients,
     pub(crate) client_sockets: ClientSockets,
     pub(crate) peers: Peers,
@@ -78,13 +78,13 @@ pub(crate) struct Reactor {
     pub(crate) catch_up: CatchUp,
     pub(crate) losses: Losses,
     pub(crate) load: Load,
-    /// Bounded by the operations that the core takes.
+    /// Threads that wait for a key inspection; bounded by the core's limit on operations.
     pub(crate) inspections: WaitingThreads<KeyInspected>,
-    /// For changes of the topology.
+    /// Threads that wait for the outcome of a topology change.
     pub(crate) changes: WaitingThreads<ChangeOutcome>,
-    /// For calls to other nodes.
+    /// Threads that wait for the answer to a call to another node.
     pub(crate) calls: WaitingThreads<CallOutcome>,
-    /// To the thread that persists the topology.
+    /// The channel to the thread that persists the topology.
     tasks: Sender<TopologyTask>,
     /// The next task of the log's writer, which `log_notify` wakes.
     pub(crate) log_task: Option<LogTask>,
@@ -95,16 +95,16 @@ pub(crate) struct Reactor {
     /// Sockets with messages for peers, to be flushed at the end of a turn: see [`rondo_driver::SendDelay`].
     listed: Vec<Rc<Socket>>,
     refused: Vec<ClientRequest>,
-    /// See [`Reactor::gather`].
+    /// Requests collected by [`Reactor::gather`], to be handled as one batch.
     gathered: Vec<ClientRequest>,
 }
 
-/// The connections of a core to the rest of its node.
+/// The handles that connect a shard's reactor to the rest of its node.
 #[derive(Debug)]
 pub(crate) struct ReactorParts {
     pub(crate) index: ShardIndex,
     pub(crate) local: Arc<LocalNode>,
-    /// The watches of all shards of the node.
+    /// The shared status of every shard of the node.
     pub(crate) watches: Vec<Arc<ShardWatch>>,
     pub(crate) mesh: Mesh,
     pub(crate) tasks: Sender<TopologyTask>,
@@ -118,8 +118,8 @@ pub(crate) struct ReactorParts {
 pub(crate) struct SharedReactor(Rc<RefCell<Reactor>>);
 
 impl SharedReactor {
-    /// Calls `call` with the reactor. `call` must not spawn a task that calls in itself: the task is polled at once, while the reactor is
-    /// borrowed.
+    /// Calls `call` with the reactor. `call` must not spawn a task that borrows the reactor, too: the task is polled at
+    /// once, while the reactor is borrowed.
     pub(crate) fn with<R>(&self, call: impl FnOnce(&mut Reactor) -> R) -> R {
         call(&mut self.0.borrow_mut())
     }
@@ -162,7 +162,7 @@ pub(crate) async fn turn_loop(reactor: SharedReactor) {
 }
 
 impl Reactor {
-    /// Must be called inside the shard's executor.
+    /// Builds the reactor. Must be called inside the shard's executor.
     pub(crate) fn assemble(
         parts: ReactorParts,
         driver: rondo_driver::Shard,
@@ -279,7 +279,8 @@ impl Reactor {
         self.drive(|driver, now, out| driver.handle(now, event, out));
     }
 
-    /// Takes a request for a key of this shard, received here or by another core. [`Reactor::admit_gathered`] must follow.
+    /// Queues a request for a key of this shard, received here or by another core. [`Reactor::admit_gathered`] must
+    /// follow.
     #[inline]
     pub(crate) fn gather(&mut self, request: ClientRequest) {
         self.gathered.push(request);

@@ -23,13 +23,13 @@ use crate::status::watch::ShardReport;
 /// Time between two ticks: short against the 10 ms that a request may take at worst, long against the 2 us that a tick costs.
 const TICK_INTERVAL: Duration = Duration::from_millis(5);
 
-/// A tick that is late by more than this shows that the executor was stalled.
+/// Lateness of a tick above which the executor counts as stalled.
 const STALL: Duration = Duration::from_millis(100);
 
 /// Longest time between two ticks of an idle shard.
 const IDLE_BEAT_INTERVAL: Duration = Duration::from_millis(100);
 
-/// When the rarer periodic tasks last ran.
+/// The schedule of a shard's ticks, and when the less frequent periodic tasks last ran.
 #[derive(Debug, Default)]
 pub(crate) struct Ticks {
     /// When the next tick is planned. `None` before the first one.
@@ -38,7 +38,7 @@ pub(crate) struct Ticks {
     last_part: Instant,
     last_slow: Instant,
     is_cache_shrinking: bool,
-    /// The time for which an idle shard skips ticks. Any input ends it.
+    /// The interruptible sleep in which an idle shard skips ticks. Any input ends it.
     pub(crate) rest: Rc<Rest>,
 }
 

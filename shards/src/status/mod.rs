@@ -24,13 +24,13 @@ use serde::{Serialize, Serializer};
 use crate::security::anonymous_clients::AnonymousClient;
 use watch::ShardReport;
 
-/// A whole node, as of the last reports of its shards (at most a quarter of a second old while they tick).
+/// The status of a node, as of the last reports of its shards (at most a quarter of a second old while they tick).
 #[derive(Clone, Debug)]
 pub struct NodeStatus {
     pub name: String,
     pub node: NodeId,
     pub rack: String,
-    /// Changes after an unclean stop or a loss of data.
+    /// The node's incarnation number, which changes after an unclean stop or a loss of data.
     pub incarnation: u32,
     /// Time since the node began to serve.
     pub uptime: Duration,
@@ -38,11 +38,11 @@ pub struct NodeStatus {
     pub listen: SocketAddr,
     /// Bound address for peers.
     pub peer_listen: SocketAddr,
-    /// Where Redis clients connect, if they can.
+    /// Bound address for Redis clients, if there is one.
     pub redis_listen: Option<SocketAddr>,
     /// The address advertised to clients.
     pub advertised: String,
-    /// Members that hold everything that the next ring assigns to them, if there is one.
+    /// During a ring change, the members that already hold all data that the next ring assigns to them.
     pub complete: Vec<NodeId>,
     /// The cluster as this node knows it.
     pub view: Arc<ClusterView>,
@@ -50,9 +50,9 @@ pub struct NodeStatus {
     pub shards: Vec<ShardStatus>,
     /// How far the node has caught up with the other replicas of its keys.
     pub sync: SyncState,
-    /// The combined troubles of its shards.
+    /// The combined troubles of the node's shards.
     pub troubles: Troubles,
-    /// How far its wall clock is ahead of most others'.
+    /// How far the node's wall clock is ahead of most other members' clocks, in milliseconds.
     pub clock_ahead_millis: i32,
     /// Members that hold up a due sweep, and for how long. They are unreachable or have not compared all their data.
     pub sweep_blockers: Vec<(String, Duration)>,
@@ -61,7 +61,7 @@ pub struct NodeStatus {
     /// When the operator's certificate expires, in seconds since 1970.
     pub certificate_expires_at: Option<u64>,
     pub backup_age: BackupAge,
-    /// The clients that have come to it without a login in the last hour.
+    /// The clients that have connected to this node without a login in the last hour.
     pub anonymous_clients: Vec<AnonymousClient>,
     /// The other members, in the ring's order.
     pub peers: Vec<PeerStatus>,
@@ -80,9 +80,9 @@ pub enum Phase {
 #[derive(Clone, Debug)]
 pub struct ShardStatus {
     pub shard: ShardIndex,
-    /// The core it is pinned to, if any.
+    /// The CPU core that the shard is pinned to, if any.
     pub core: Option<usize>,
-    /// Time since the last tick of its executor; beyond a second it is stalled.
+    /// Time since the last tick of the shard's executor; more than a second means that it is stalled.
     pub tick_age: Duration,
     pub stats: Stats,
     pub store: StoreStatus,
@@ -96,13 +96,13 @@ pub struct ShardStatus {
     pub disk_stalled_for: Option<Duration>,
     /// Why checkpoints cannot be written at present, or why the store thread has ended.
     pub store_trouble: Option<String>,
-    /// Ranges of keys that lack acknowledged data.
+    /// The number of key ranges that have lost acknowledged data.
     pub losses: usize,
     /// Virtual nodes that do not answer until they are filled from the other replicas.
     pub wounded: Vec<VNode>,
-    /// Its links to the shards of its peers.
+    /// The shard's links to the shards of other nodes.
     pub links: Vec<LinkStatus>,
-    /// The complete report on which the fields above are based.
+    /// The shard's complete report, from which the other fields are derived.
     pub report: Arc<ShardReport>,
 }
 
@@ -136,7 +136,7 @@ pub struct StoreStatus {
     pub set_aside_bytes: u64,
     /// Bytes of plain files that are to be encrypted; 0 without a cluster key.
     pub unencrypted_bytes: u64,
-    /// Files that hold the objects of the sorted store.
+    /// The number of run files that hold the objects of the sorted store.
     pub runs: u64,
     /// Whether the index of the sorted store is complete. Until then reads take longer.
     pub is_indexed: bool,
@@ -148,7 +148,7 @@ pub struct LinkStatus {
     #[serde(serialize_with = "as_text")]
     pub node: NodeId,
     pub shard: u16,
-    /// The link is open, or it is not needed at present and nothing is known to prevent it.
+    /// True if the link is open, or is not needed now and has no known problem.
     pub is_up: bool,
     pub is_open: bool,
     pub reconnects: u64,
@@ -165,31 +165,32 @@ pub struct PeerStatus {
     pub node: NodeId,
     pub name: String,
     pub rack: String,
-    /// Its address for peers, HOST:PORT.
+    /// The peer's address for other nodes, HOST:PORT.
     #[serde(rename = "peer_address")]
     pub peer_addr: String,
-    /// Its address for clients, once known.
+    /// The peer's address for clients, once known.
     #[serde(rename = "client_address")]
     pub client_addr: Option<String>,
-    /// The address of its admin port, if known.
+    /// The address of the peer's admin port, if known.
     #[serde(rename = "admin_address")]
     pub admin_addr: Option<String>,
-    /// The number of its shards, once known.
+    /// The peer's number of shards, once known.
     pub shards: Option<NonZeroU16>,
-    /// True if at least one shard here has a link to it.
+    /// True if at least one local shard has a link to the peer.
     pub is_up: bool,
-    /// Shards here that have a link to it.
+    /// The number of local shards that have a link to the peer.
     pub shards_linked: usize,
     /// The suspicion level of the phi accrual failure detector: from 8 on this node suspects a shard.
     pub phi: f64,
-    /// Combined view of the members: `alive`, `partly` (some of its shards are suspected), `suspected`, or `unheard`.
+    /// The peer's liveness according to gossip: `alive`, `partly` (some of its shards are suspected), `suspected`, or
+    /// `unheard`.
     pub standing: &'static str,
-    /// Its shards that two members find silent.
+    /// The peer's shards that two members report as silent.
     pub suspected_shards: Vec<u16>,
-    /// The members that it reports as unreachable.
+    /// The members that the peer reports as unreachable.
     #[serde(skip)]
     pub cannot_reach: Vec<NodeId>,
-    /// The state that it gossips about itself, once received.
+    /// The state that the peer gossips about itself, once received.
     pub said: Option<MemberSaid>,
 }
 
@@ -199,23 +200,24 @@ pub struct MemberSaid {
     pub age_seconds: f64,
     #[serde(skip)]
     pub disk: u64,
-    /// Epoch of the topology that it knows.
+    /// The epoch of the member's topology.
     pub epoch: u64,
-    /// How far its wall clock is ahead of most others'.
+    /// How far the member's wall clock is ahead of most other members' clocks, in milliseconds.
     pub clock_ahead_millis: i32,
     pub requests_per_second: u32,
     /// Unanswered requests.
     pub in_flight: u32,
-    /// Virtual nodes in which it has lost data.
+    /// The number of virtual nodes in which the member has lost data.
     pub wounded_vnodes: u32,
-    /// Pairs of replicas that it has not compared since either was away.
+    /// The number of replica pairs that the member has not compared since either side was unavailable.
     pub pairs_behind: u32,
-    /// Hints that it keeps for other nodes.
+    /// Bytes of the hints that the member stores for other nodes.
     pub hint_bytes: u64,
-    /// Its troubles; `None` if its version does not report them.
+    /// The member's troubles; `None` if its version does not report them.
     #[serde(serialize_with = "as_words")]
     pub troubles: Option<Troubles>,
-    /// Clients that have come to it without a login in the last hour; `None` if its version does not report that.
+    /// The number of clients that have connected to the member without a login in the last hour; `None` if its version
+    /// does not report that.
     pub anonymous_clients: Option<u32>,
 }
 

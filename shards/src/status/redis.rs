@@ -32,7 +32,8 @@ impl Reactor {
         (Arc::clone(&facts.cluster), Arc::clone(&facts.state))
     }
 
-    /// `None` while another thread reads the report of a shard.
+    /// Sums the reports of all shards into the node state for Redis clients. `None` if another thread holds a report's
+    /// lock.
     fn gather_node_state(&self, troubles: Troubles, before: &NodeState) -> Option<NodeState> {
         let reports: Vec<_> = self.watches.iter().map(|watch| watch.try_report()).collect::<Option<_>>()?;
         let refuses_writes = self.driver.refuses_redis_writes(troubles);

@@ -29,7 +29,7 @@ use crate::status::counters::Counters;
 pub(crate) struct ShardWatch {
     ticked_at: AtomicU64,
     in_flight: AtomicU64,
-    /// [`SyncState`], two of its numbers in each.
+    /// The shard's [`SyncState`], packed as two 32-bit numbers per atomic.
     sync: [AtomicU64; 2],
     troubles: AtomicU64,
     ordered: AtomicU8,
@@ -56,11 +56,11 @@ pub struct ShardReport {
     pub disk: DiskReport,
     /// Why checkpoints cannot be written at present, or why the store thread has ended.
     pub store_trouble: Option<String>,
-    /// Ranges of keys that lack acknowledged data.
+    /// The number of key ranges that have lost acknowledged data.
     pub losses: usize,
     /// Virtual nodes that do not answer until they are filled from other replicas.
     pub wounded: Vec<VNode>,
-    /// Links to the shards of its peers.
+    /// The shard's links to the shards of other nodes.
     pub links: Vec<LinkStatus>,
     pub peers: Vec<PeerReport>,
     /// The gossip state; only on the first shard of a node.
@@ -82,9 +82,9 @@ pub struct ShardReport {
 #[derive(Clone, Debug, Default)]
 pub struct PeerReport {
     pub node: NodeId,
-    /// Its address for clients, once known.
+    /// The peer's address for clients, once known.
     pub client_addr: Option<String>,
-    /// The number of its shards, once known.
+    /// The peer's number of shards, once known.
     pub shards: Option<NonZeroU16>,
     pub is_up: bool,
     /// The suspicion level of the failure detector.
@@ -92,7 +92,7 @@ pub struct PeerReport {
 }
 
 impl ShardWatch {
-    /// For a shard that starts at `now`.
+    /// Creates the shared state of a shard that starts at `now`.
     pub(crate) fn new(now: Instant) -> ShardWatch {
         ShardWatch {
             ticked_at: AtomicU64::new(now.0),
@@ -146,7 +146,7 @@ impl ShardWatch {
         }
     }
 
-    /// As last reported.
+    /// The shard's sync state, as last reported.
     pub(crate) fn sync(&self) -> SyncState {
         let [first, second] = [0, 1].map(|place: usize| self.sync[place].load(Ordering::Relaxed));
         SyncState {
@@ -161,13 +161,13 @@ impl ShardWatch {
         self.troubles.store(troubles.0, Ordering::Relaxed);
     }
 
-    /// As last reported. A shard that has stopped ticking counts as silent.
+    /// The shard's troubles, as last reported. A shard that has stopped ticking counts as silent.
     pub(crate) fn troubles(&self, now: Instant) -> Troubles {
         let silent = (SHARD_SILENT_AFTER <= now - self.ticked_at()).then_some(Trouble::ShardSilent);
         Troubles(self.troubles.load(Ordering::Relaxed)).and(silent.into_iter().collect())
     }
 
-    /// The shard refuses new requests: its count of unanswered ones can only fall.
+    /// Records that the shard refuses new requests, so that its count of unanswered requests can only fall.
     pub(crate) fn set_draining(&self) {
         self.is_draining.store(true, Ordering::Release);
     }

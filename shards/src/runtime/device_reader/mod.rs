@@ -38,7 +38,7 @@ use crate::limits::{
 /// Keeps a file open.
 type FileHandle = Box<dyn AsFd + Send>;
 
-/// `T` is the caller's tag for a read.
+/// Asynchronous reader of file pages for one executor. `T` is the caller's tag for a read.
 pub(crate) struct DeviceReader<T> {
     backend: Backend,
     queued: VecDeque<QueuedRead<T>>,
@@ -77,7 +77,8 @@ impl Completions {
         Completions { announce, announced }
     }
 
-    /// Returns at once if reads have completed since the last call. It may also return without a reason.
+    /// Waits for completed reads; returns at once if some have completed since the last call. Spurious wake-ups are
+    /// possible.
     pub(crate) async fn wait(&self) {
         self.announced.recv_async().await.expect("this value holds a sender");
     }
@@ -90,10 +91,10 @@ impl Completions {
 }
 
 impl<T> DeviceReader<T> {
-    /// Must be called inside an executor. Without io_uring it starts threads, whose names begin with `name`.
+    /// Creates a reader; must be called inside an executor. Without io_uring it starts threads, whose names begin with
+    /// `name`.
     ///
-    /// # Errors
-    /// Those threads could not be started.
+    /// The reader threads could not be started.
     pub(crate) fn new(name: &str) -> io::Result<DeviceReader<T>> {
         static LOGGED: Once = Once::new();
         if !is_io_uring_available() {

@@ -8,7 +8,7 @@ use super::Completions;
 use super::transfer::{Finished, Progress, Transfer};
 use crate::limits::{DEVICE_READ_THREADS, DEVICE_READS_IN_FLIGHT_MAX};
 
-/// The threads end when this is dropped and their reads have returned.
+/// A thread pool for blocking reads. The threads end when the pool is dropped and their reads have returned.
 pub(super) struct Pool {
     transfers: Sender<Transfer>,
     finished: Receiver<Finished>,

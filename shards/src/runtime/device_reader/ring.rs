@@ -22,16 +22,16 @@ use crate::runtime::{sleep, spawn_detached};
 
 pub(in crate::runtime) struct Ring {
     reads: RefCell<ReadRing>,
-    /// Ends the executor's sleep at a completion.
+    /// The ring's epoll registration, which wakes the executor when a read completes.
     _polled: Polled<OwnedFd>,
     completions: Completions,
-    /// Until then the kernel's workers start all reads.
+    /// The time until which all reads are delegated to the kernel's worker threads.
     delegated_until: Cell<Option<Instant>>,
     is_retry_planned: Cell<bool>,
 }
 
 impl Ring {
-    /// Must be called inside an executor.
+    /// Creates the io_uring for device reads. Must be called inside an executor.
     pub(super) fn new(completions: Completions) -> io::Result<Rc<Ring>> {
         let (event_loop, reads) = (EventLoop::current(), ReadRing::new(DEVICE_READS_IN_FLIGHT_MAX as u32)?);
         let ring = Rc::new(Ring {
@@ -91,7 +91,7 @@ impl Ring {
         }
     }
 
-    /// Submits again even if no further turn comes.
+    /// Schedules another submission after a short pause, in case no further turn comes.
     fn retry_soon(self: &Rc<Ring>) {
         if self.is_retry_planned.replace(true) {
             return;

@@ -44,7 +44,7 @@ pub(in crate::runtime) struct Transfer {
     buffer: Buffer,
 }
 
-/// A transfer that has ended, without its file.
+/// The result of a finished read, with its buffer.
 pub(super) struct Finished {
     pub(super) read: Ticket,
     pub(super) bytes_wanted: usize,
@@ -70,7 +70,7 @@ impl Transfer {
         (self.file.as_fd(), self.offset + self.bytes_read as u64, target)
     }
 
-    /// Takes the kernel's answer to a read of the missing part.
+    /// Advances the transfer with the result of one read call, and returns whether it is finished.
     pub(super) fn advance(mut self, answer: Result<usize, Errno>) -> Progress {
         let outcome = match answer {
             Ok(bytes) => {
