@@ -8,7 +8,7 @@ use crate::convert::value_of;
 use crate::limits::{CALL_BYTES_MAX, MEMORY_BYTES_MAX, REPLY_BYTES_MAX};
 use crate::meter::Meter;
 
-/// Commands that return a value for each argument, also for one that is repeated.
+/// Redis commands that return a value for each argument, even for duplicates, so that their replies can be very large.
 const REPEATING: [&[u8]; 3] = [b"MGET", b"HMGET", b"HGETDEL"];
 
 /// Carries out a command of the script. Returns the reply, which may be an error.
@@ -56,7 +56,7 @@ fn copies_in_reply(words: &[Vec<u8>]) -> usize {
     counts.into_values().max().unwrap_or(1)
 }
 
-/// An argument of a command. `None`: it is neither a string nor a number.
+/// Converts a Lua value to a command argument; `None` if it is neither a string nor a number.
 pub(crate) fn word_of(lua: &Lua, value: &Value) -> Option<Vec<u8>> {
     match value {
         Value::String(text) => Some(text.as_bytes().to_vec()),

@@ -6,7 +6,7 @@ use rondo_redis::Reply;
 use crate::limits::{REPLY_BYTES_MAX, REPLY_DEPTH_MAX, REPLY_ITEMS_MAX};
 use crate::meter::Meter;
 
-/// The first reply in `reply`, which is complete and in RESP2, as a Lua value. Returns the rest, too.
+/// Converts the first complete RESP2 reply in `reply` to a Lua value. Also returns the remaining bytes.
 pub(crate) fn value_of<'a>(lua: &Lua, reply: &'a [u8], meter: &Meter) -> mlua::Result<(Value, &'a [u8])> {
     let end = reply.windows(2).position(|bytes| bytes == b"\r\n").unwrap_or(reply.len());
     let (kind, line) = reply[..end].split_first().unwrap_or((&b'-', b""));
@@ -40,10 +40,9 @@ pub(crate) fn value_of<'a>(lua: &Lua, reply: &'a [u8], meter: &Meter) -> mlua::R
     })
 }
 
-/// Appends what a script has returned.
+/// Appends a script's return value to `reply`.
 ///
-/// # Errors
-/// It is too large or too deep. Then `reply` is incomplete.
+/// The value is too large or too deeply nested; `reply` is then incomplete.
 pub(crate) fn append(value: &Value, reply: &mut Reply<'_>) -> Result<(), String> {
     Writer { reply, items: 0 }.append(value, 0)
 }
@@ -95,7 +94,7 @@ impl Writer<'_, '_> {
     }
 }
 
-/// Without its fraction. A number that is out of range becomes the least one.
+/// Truncates a Lua number to an integer. A number that is out of range becomes `i64::MIN`.
 fn whole(number: f64) -> i64 {
     if (i64::MIN as f64..i64::MAX as f64).contains(&number) { number as i64 } else { i64::MIN }
 }

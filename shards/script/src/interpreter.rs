@@ -1,4 +1,4 @@
-//! The scripts of a node by their hashes.
+//! The node's script cache, keyed by SHA-1 hash.
 
 use ahash::AHashMap;
 use aws_lc_rs::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
@@ -13,13 +13,13 @@ use crate::limits::{
 use crate::machine::Machine;
 use crate::meter::cpu_time;
 
-/// Keeps scripts and runs them.
+/// Caches Lua scripts and runs them.
 #[derive(Debug, Default)]
 pub struct Interpreter {
     scripts: AHashMap<Hash, KeptScript>,
-    /// Of the texts of all scripts.
+    /// Total bytes of the source text of all cached scripts.
     bytes: usize,
-    /// Counts the uses of all scripts.
+    /// The number of script uses so far, which orders scripts for LRU eviction.
     uses: u64,
 }
 
@@ -35,7 +35,8 @@ struct KeptScript {
 }
 
 impl Interpreter {
-    /// Carries out a task. A script changes `key`, unless it ends with an error. Returns the reply.
+    /// Executes a script task and returns its reply. A script's changes to `key` are rolled back if it ends with an
+    /// error.
     pub fn perform(&mut self, task: &ScriptTask, key: &mut ScriptKey, protocol: Protocol) -> Vec<u8> {
         let mut out = Vec::new();
         let mut reply = Reply::new(&mut out, protocol);
@@ -133,7 +134,7 @@ impl Interpreter {
         outcome
     }
 
-    /// Keeps a script that can be compiled. Returns its hash.
+    /// Compiles and caches a script. Returns its hash.
     fn load(&mut self, text: &Bytes) -> Result<Hash, String> {
         let hash = hash_of(text);
         self.uses += 1;
@@ -177,7 +178,7 @@ pub(crate) fn hash_of(text: &[u8]) -> Hash {
     digits
 }
 
-/// Clients may write a hash in upper case.
+/// Parses a script hash from hexadecimal digits, which clients may write in upper case.
 fn hash_of_digits(digits: &[u8]) -> Option<Hash> {
     let mut hash: Hash = digits.try_into().ok()?;
     hash.make_ascii_lowercase();

@@ -19,7 +19,7 @@ use crate::shebang::Source;
 const SANDBOX: &str = include_str!("sandbox.lua");
 /// The name of the script in messages, as Redis has it.
 const CHUNK: &str = "@user_script";
-/// Variables that scripts for Redis may use, and that rondo lacks.
+/// Global variables that Redis offers to scripts and rondo does not.
 const LACKING: [&str; 9] = ["bit", "cjson", "cmsgpack", "coroutine", "debug", "io", "os", "package", "struct"];
 
 #[derive(Debug)]
@@ -30,17 +30,17 @@ pub(crate) struct Machine {
     /// The variables that the script sees.
     globals: Table,
     script: Function,
-    /// Calls the script, and has [`Run::note_error`] called if it fails.
+    /// The Lua function that calls the script, with [`Run::note_error`] as its error handler.
     guard: Function,
     lua: Lua,
 }
 
-/// The state of the current run, for the functions of the host.
+/// The state of the current script run, shared with the Rust functions that the script calls.
 #[derive(Debug, Default)]
 struct Run {
     key: RefCell<ScriptKey>,
     meter: Rc<Meter>,
-    /// The error that has ended it.
+    /// The error that has ended the run, if any.
     error: RefCell<Option<String>>,
 }
 
@@ -122,7 +122,7 @@ impl Machine {
     }
 }
 
-/// Stands in an error before the line where it happened.
+/// Separator in an error text that precedes the script line where the error occurred.
 const PLACE: &str = "\0";
 
 impl Run {
@@ -161,17 +161,18 @@ impl Run {
     }
 }
 
-/// False for the code of the sandbox, and for C functions.
+/// True if a stack frame belongs to the user's script, not to the sandbox or a C function.
 fn is_in_script(place: &Debug<'_>) -> bool {
     place.source().source.as_deref() == Some(CHUNK)
 }
 
-/// The rest of a message that begins with a line of the sandbox, which means nothing to a user.
+/// Strips the sandbox's line prefix, which means nothing to a user, from an error message. `None` if there is no such
+/// prefix.
 fn without_sandbox_line(message: &str) -> Option<&str> {
     Some(message.strip_prefix("sandbox:")?.split_once(": ")?.1)
 }
 
-/// The functions of the host for the sandbox.
+/// Builds the table of Rust functions that the Lua sandbox uses.
 fn host(lua: &Lua, run: &Rc<Run>) -> mlua::Result<Table> {
     let redis = lua.create_table()?;
     let raised = Rc::clone(run);
@@ -261,7 +262,7 @@ fn reply_of(lua: &Lua, field: &str, arguments: MultiValue) -> mlua::Result<Table
     Ok(reply)
 }
 
-/// The message of an error without the places where it came by.
+/// The message of a Lua error, without its traceback.
 fn text_of(error: &mlua::Error) -> String {
     match error {
         mlua::Error::CallbackError { cause, .. } => text_of(cause),

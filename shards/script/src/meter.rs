@@ -14,7 +14,8 @@ pub(crate) struct Meter {
     instructions: Cell<u32>,
     /// CPU time of the thread at the beginning of the run.
     began: Cell<Duration>,
-    /// The run cannot reach its limit of CPU time before this. Reading the CPU time takes a system call, the wall clock does not.
+    /// The earliest time at which the run can reach its CPU time limit. Saves reading the CPU time, which unlike the
+    /// wall clock takes a system call.
     safe_until: Cell<Instant>,
     is_over: Cell<bool>,
 }

@@ -1,12 +1,13 @@
 //! The first line of a script: `#!lua flags=no-writes`.
 
-/// Flags of Redis. Only `no-writes` means something here: a script always has one key, and ends when memory is short.
+/// The shebang flags of Redis. Only `no-writes` has an effect here: a script always has one key, and ends when memory
+/// is short.
 const FLAGS: [&str; 5] = ["allow-cross-slot-keys", "allow-oom", "allow-stale", "no-cluster", "no-writes"];
 
-/// A script without its first line, if that tells how to run it.
+/// A script's source with its shebang line, if any, parsed and removed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Source<'a> {
-    /// Begins with the end of the first line, so that the numbers of the lines stay.
+    /// The Lua code. It keeps the newline of the shebang line, so that line numbers are unchanged.
     pub(crate) text: &'a [u8],
     pub(crate) is_read_only: bool,
 }
