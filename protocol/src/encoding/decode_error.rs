@@ -6,7 +6,7 @@ pub enum DecodeError {
     /// The first two bytes are not those of a rondo frame.
     #[error("not a rondo frame: magic {found:#06x}")]
     BadMagic { found: u16 },
-    /// An unsupported version.
+    /// The frame has an unsupported protocol version.
     #[error("protocol version {found} is not supported (this side speaks 1)")]
     BadVersion { found: u8 },
     /// A length exceeds its limit.
@@ -25,7 +25,7 @@ pub enum DecodeError {
     /// The body is longer than its fields.
     #[error("{extra} bytes left over after the body")]
     TrailingBytes { extra: usize },
-    /// A value that the field does not allow.
+    /// A field has an invalid value.
     #[error("{what} has the value {found}, which is not allowed")]
     BadValue { what: &'static str, found: u64 },
     /// No such opcode.
@@ -57,7 +57,7 @@ pub struct ObjectDecodeError {
 /// Why a message was not encoded. The buffer is unchanged.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum EncodeError {
-    /// It exceeds the limit of the receiver.
+    /// A length exceeds the receiver's limit.
     #[error("{what} of {found} exceeds the bound of {max}")]
     TooLong { what: &'static str, found: usize, max: usize },
 }

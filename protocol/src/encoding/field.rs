@@ -178,7 +178,7 @@ macro_rules! integers {
 
 integers!(u8, u16, u32, u64, u128, i32, i64);
 
-/// Bit 0 of a byte of flags.
+/// Encoded as one byte, 0 or 1.
 impl Field for bool {
     fn append(&self, out: &mut Vec<u8>) {
         out.push(u8::from(*self));
@@ -203,7 +203,7 @@ impl Field for NonZeroU16 {
     }
 }
 
-/// `u32 length | bytes`. It is read as a slice of the body.
+/// Encoded as `u32 length | bytes`, and read as a slice of the body.
 impl Field for Bytes {
     fn append(&self, out: &mut Vec<u8>) {
         (self.len() as u32).append(out);
@@ -225,7 +225,7 @@ impl<T: Field> Field for Box<T> {
     }
 }
 
-/// `u32 count`, then the elements.
+/// Encoded as `u32 count`, followed by the elements.
 impl<T: Field> Field for Vec<T> {
     fn append(&self, out: &mut Vec<u8>) {
         (self.len() as u32).append(out);
@@ -263,7 +263,7 @@ impl<const N: usize> Field for [u64; N] {
     }
 }
 
-/// `u32 milliseconds`, rounded up so that a short time does not become 0.
+/// Encoded as `u32 milliseconds`, rounded up so that a short duration does not become 0.
 impl Field for Duration {
     fn append(&self, out: &mut Vec<u8>) {
         u32::try_from(self.as_nanos().div_ceil(1_000_000)).unwrap_or(u32::MAX).append(out);
@@ -274,7 +274,7 @@ impl Field for Duration {
     }
 }
 
-/// `u64 milliseconds`, rounded up; 0 for `None`.
+/// Encoded as `u64 milliseconds`, rounded up; 0 means `None`.
 impl Field for Option<Duration> {
     fn append(&self, out: &mut Vec<u8>) {
         let millis = |time: Duration| u64::try_from(time.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX);
@@ -286,8 +286,8 @@ impl Field for Option<Duration> {
     }
 }
 
-/// `u8 length | text`. Names and addresses have limits in the configuration. Other texts are for people, and may be
-/// cut.
+/// Encoded as `u8 length | text`. The configuration limits the length of names and addresses. Other texts are for
+/// display, and may be truncated.
 impl Field for String {
     fn append(&self, out: &mut Vec<u8>) {
         let text = &self[..self.floor_char_boundary(TEXT_BYTES_MAX)];
@@ -301,7 +301,7 @@ impl Field for String {
     }
 }
 
-/// The empty text for `None`.
+/// Encoded as a string; the empty string means `None`.
 impl Field for Option<Arc<str>> {
     fn append(&self, out: &mut Vec<u8>) {
         self.as_deref().unwrap_or_default().to_owned().append(out);
@@ -312,7 +312,7 @@ impl Field for Option<Arc<str>> {
     }
 }
 
-/// 0 for `None`.
+/// Encoded as a `u16`; 0 means `None`.
 impl Field for Option<NonZeroU16> {
     fn append(&self, out: &mut Vec<u8>) {
         self.map_or(0, NonZeroU16::get).append(out);

@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use super::{DecodeError, Field};
 
-/// The unread rest of a body, and its offset.
+/// A cursor that decodes a message body field by field.
 #[derive(Clone, Debug)]
 pub(crate) struct Reader {
     body: Bytes,
@@ -101,7 +101,7 @@ impl Reader {
         Ok(things)
     }
 
-    /// Checks that nothing is left over.
+    /// Checks that the whole body was read.
     pub(crate) fn finish(self) -> Result<(), DecodeError> {
         match self.remaining() {
             0 => Ok(()),

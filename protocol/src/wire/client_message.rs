@@ -23,11 +23,11 @@ pub const KEYS_SINCE_VERSION: u8 = 2;
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ClientMessage {
     Hello(ClientHello),
-    /// Return these bytes (at most [`limits::PING_BYTES_MAX`]).
+    /// Asks the node to echo these bytes (at most [`limits::PING_BYTES_MAX`]).
     Ping {
         echo: Bytes,
     },
-    /// Return the topology.
+    /// Asks for the cluster's topology.
     Topology,
     Data(DataRequest),
     Batch(BatchRequest),
@@ -46,13 +46,13 @@ numbered! {
     }
 }
 
-/// Requests of one kind: 1 to [`limits::BATCH_ITEMS_MAX`]. One reply answers them in this order.
+/// A batch of 1 to [`limits::BATCH_ITEMS_MAX`] requests of one kind. One reply answers them all, in order.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct BatchRequest {
     pub kind: BatchKind,
     /// The options of all items. Each valid item has a copy.
     pub options: RequestOptions,
-    /// An invalid item is already refused here, and does not affect the others.
+    /// The requests of the batch. An invalid item is decoded as a refusal, and does not affect the other items.
     pub items: Vec<Result<DataRequest, Refusal>>,
 }
 
@@ -60,7 +60,8 @@ pub struct BatchRequest {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Decoded {
     Message(ClientMessage),
-    /// To be answered with [`super::reply::DataReply::Refused`], also for a batch as a whole. The connection stays.
+    /// A well-formed but invalid request or batch, to be answered with [`super::reply::DataReply::Refused`]. The
+    /// connection stays open.
     Refused(Refusal),
 }
 
@@ -96,7 +97,7 @@ fn decode_ping(echo: Bytes) -> Result<Decoded, DecodeError> {
     Ok(Decoded::Message(ClientMessage::Ping { echo }))
 }
 
-/// `options | text keyspace | u64 cursor | u16 keys | u32 length | prefix`.
+/// Decodes the body of a key listing request: `options | text keyspace | u64 cursor | u16 keys | u32 length | prefix`.
 fn decode_keys(body: Bytes) -> Result<Decoded, DecodeError> {
     let mut reader = Reader::new(body);
     let options = data_body::read_options(&mut reader)?;
@@ -115,7 +116,7 @@ fn decode_keys(body: Bytes) -> Result<Decoded, DecodeError> {
     })
 }
 
-/// Appends the frame of a query for keys, with `options` in place of its own.
+/// Appends the frame of a key listing request. `options` overrides the options of `query`.
 pub fn encode_keys(request_id: u32, options: &RequestOptions, query: &KeyQuery, out: &mut Vec<u8>) {
     let frame = begin_frame(out, Opcode::Keys, request_id);
     data_body::append_options(options, out);
@@ -167,7 +168,7 @@ pub fn encode_topology_request(request_id: u32, out: &mut Vec<u8>) {
     begin_frame(out, Opcode::Topology, request_id).finish(out);
 }
 
-/// Appends the frame of one data request, with `options` in place of its own.
+/// Appends the frame of one data request. `options` overrides the options of `request`.
 ///
 /// # Errors
 /// The body would exceed [`limits::FRAME_BODY_BYTES_MAX`]. `out` is unchanged.

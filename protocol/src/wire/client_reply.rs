@@ -38,35 +38,38 @@ const _: () = assert!(4 + limits::BATCH_ITEMS_MAX * ANSWER_BYTES_MIN < limits::F
 numbered! {
     /// The outcome of a request.
     Status: u8 {
-        /// [`DataReply::Found`].
+        /// The key has values: [`DataReply::Found`].
         Found = 1,
-        /// [`DataReply::NotFound`].
+        /// The key has no value: [`DataReply::NotFound`].
         NotFound = 2,
-        /// [`DataReply::Stored`].
+        /// The put or delete is durable: [`DataReply::Stored`].
         Stored = 3,
-        /// [`DataReply::Refused`].
+        /// The request was refused: [`DataReply::Refused`].
         Refused = 4,
-        /// [`DataReply::Unknown`].
+        /// The outcome of the write is unknown: [`DataReply::Unknown`].
         Unknown = 5,
-        /// [`DataReply::Changed`].
+        /// The register was changed: [`DataReply::Changed`].
         Changed = 6,
-        /// [`DataReply::Conflict`].
+        /// The condition of a register change was not met: [`DataReply::Conflict`].
         Conflict = 7,
     }
 }
 
-/// The start of every answer, to clients and to peers that have forwarded a request.
+/// The fixed-size header of every answer, both to clients and to peers that have forwarded a request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct AnswerHead {
     pub(super) status: Status,
-    /// Refused: the reason. Stored: the number of live versions of the key. Found: the low 16 bits of the expiry time.
+    /// A field that depends on the status. Refused: the reason. Stored: the number of live versions of the key. Found:
+    /// the low 16 bits of the expiry time.
     detail: u16,
-    /// Refused: milliseconds until a retry may help, or 0. Found: the higher bits of the expiry time.
+    /// A second field that depends on the status. Refused: milliseconds until a retry may help, or 0. Found: the higher
+    /// bits of the expiry time.
     more: u32,
     pub(super) receipt: Receipt,
 }
 
-/// `u8 status | u8 zero | u16 detail | u32 more | receipt`. Written at once, because each get needs it.
+/// Encoded as `u8 status | u8 zero | u16 detail | u32 more | receipt`. It is appended in one copy, because every get
+/// needs it.
 impl Field for AnswerHead {
     #[inline]
     fn append(&self, out: &mut Vec<u8>) {
@@ -145,7 +148,7 @@ pub enum ClientReply {
     Hello(Box<ServerHello>),
     /// The reply to `PING`.
     Pong {
-        /// The node's monotonic clock. Deadlines are sent in it.
+        /// The node's monotonic clock, in which the client expresses its deadlines.
         clock: Instant,
         echo: Bytes,
     },
@@ -167,7 +170,7 @@ pub struct KeysReply {
     pub receipt: Receipt,
     /// Where the next page begins; [`KeyCursor::is_end`] if there is none.
     pub next: KeyCursor,
-    /// In no particular order. Slices of the frame's body.
+    /// The keys of the page, in no particular order. They are slices of the frame's body.
     pub keys: Vec<Bytes>,
 }
 
@@ -179,10 +182,10 @@ pub enum DataAnswer {
     /// The live versions of the key. There is more than one only in a keyspace that keeps siblings.
     Found {
         receipt: Receipt,
-        /// To be sent with the next write that is based on these values.
+        /// The causal context, to be sent with the next write that is based on these values.
         context: Bytes,
         values: Vec<Bytes>,
-        /// When the first of the values expires, if one does. A whole millisecond.
+        /// The earliest expiry time of the values, in whole milliseconds; `None` if none expires.
         expires_at: Option<Hlc>,
     },
     /// The key has no live version.
@@ -194,17 +197,18 @@ pub enum DataAnswer {
     /// The put or delete is durable.
     Stored {
         receipt: Receipt,
-        /// The versions that the coordinating replica has seen. Empty if a batch's reply had no space for it.
+        /// The causal context: the versions that the coordinating replica has seen. Empty if a batch's reply had no
+        /// space for it.
         context: Bytes,
         /// The number of live versions of the key. If there is more than one, the context covers versions that the
         /// writer may not know. A put with this context would replace them, so the client should get and merge them
         /// first.
         versions: u16,
     },
-    /// The register was changed once.
+    /// The change was applied to the register, exactly once.
     Changed {
         receipt: Receipt,
-        /// Names the version that the change has created.
+        /// The context of the version that the change has created.
         context: Bytes,
         /// After an addition: the sum, as decimal digits.
         sum: Option<Bytes>,
@@ -212,15 +216,15 @@ pub enum DataAnswer {
     /// The condition of the change was not met, and the register is unchanged.
     Conflict {
         receipt: Receipt,
-        /// Names the current version.
+        /// The context of the register's current version.
         context: Bytes,
         value: Option<Bytes>,
     },
     Refused {
         refusal: Refusal,
-        /// When a retry may help.
+        /// The time to wait before a retry, if the node suggests one.
         retry_after: Option<Duration>,
     },
-    /// The outcome is unknown.
+    /// The write may or may not have been applied.
     Unknown { receipt: Receipt },
 }

@@ -15,12 +15,12 @@ use crate::encoding::{Field, Reader, fields, kinds};
 use crate::limits;
 use crate::ring::ObjectKey;
 
-/// Bytes of the options, with or without a time to live.
+/// The encoded size of the request options in bytes, which depends on whether they have a time to live.
 pub(super) fn options_bytes(options: &RequestOptions) -> usize {
     if options.ttl.is_some() { 16 } else { 8 }
 }
 
-/// The length of the keyspace's name, at the start of a routed key.
+/// Size of the keyspace name's length prefix at the start of a routed key.
 const ROUTED_PREFIX_BYTES: usize = 2;
 
 /// One item: the request, or why it is refused.
@@ -109,8 +109,8 @@ pub(super) fn read_item(reader: &mut Reader, kind: BatchKind, options: RequestOp
     Ok(key.and_then(|key| request_of(kind, key, options, context, value)))
 }
 
-/// The routed key. If the keyspace's name exceeds it, the body is invalid. An impossible name, or a key that is empty
-/// or too long, is refused.
+/// Reads a routed key. A keyspace name that extends past its end is a decoding error. An invalid name length, or a key
+/// that is empty or too long, is a refusal.
 fn read_key(reader: &mut Reader, routed_bytes: usize) -> Result<Result<ObjectKey, Refusal>, DecodeError> {
     let routed = reader.bytes(routed_bytes, "routed key")?;
     let Some(prefix) = routed.first_chunk::<ROUTED_PREFIX_BYTES>() else {
@@ -170,7 +170,7 @@ fn check_change(change: &Change) -> Result<(), Refusal> {
     }
 }
 
-/// `u8 kind`, and the required value if there is one.
+/// Encoded as `u8 kind`, followed by the expected value if there is one.
 impl Field for Condition {
     fn append(&self, out: &mut Vec<u8>) {
         match self {

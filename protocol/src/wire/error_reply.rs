@@ -25,7 +25,7 @@ numbered! {
         HelloExpected = 6,
         /// The authentication has failed. Ends the connection.
         Authentication = 7,
-        /// The node has too many connections. Ends this one; another node may accept it.
+        /// The node has too many connections, and closes this one. Another node may accept the client.
         TooManyConnections = 8,
         /// The node is stopping. Ends the connection; another node may accept it.
         Stopping = 9,
@@ -37,7 +37,7 @@ numbered! {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ErrorReply {
     pub code: ErrorCode,
-    /// The sender closes the connection.
+    /// True if the sender closes the connection after this error.
     pub ends_connection: bool,
     /// A human-readable text. Truncated to [`MESSAGE_BYTES_MAX`] bytes.
     pub message: String,
@@ -66,7 +66,7 @@ impl ErrorReply {
     }
 }
 
-/// `u16 code | u8 flags | u8 zero | u16 length | text`. The text is cut between two characters.
+/// Encoded as `u16 code | u8 flags | u8 zero | u16 length | text`. A long text is truncated at a character boundary.
 impl Field for ErrorReply {
     fn append(&self, out: &mut Vec<u8>) {
         self.code.append(out);

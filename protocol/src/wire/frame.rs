@@ -22,15 +22,16 @@ pub const HEADER_BYTES: usize = 20;
 pub const MAGIC: u16 = 0x4452;
 /// The version of the frame's layout. `HELLO` always travels in a frame of version 1.
 pub const FRAME_VERSION: u8 = 1;
-/// The checksum covers all header bytes before itself.
+/// The number of header bytes that the checksum covers: all before the checksum field.
 const COVERED_BYTES: usize = 16;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Header {
-    /// The kind of message, as a number: an unknown one gets an error reply, and the connection stays.
+    /// The kind of message, as a raw number so that an unknown opcode can get an error reply without closing the
+    /// connection.
     pub opcode: u8,
     pub body_bytes: u32,
-    /// Chosen by the client, and repeated in the reply. 0 between nodes.
+    /// The request ID, chosen by the client and repeated in the reply. 0 between nodes.
     pub request_id: u32,
     /// Reserved: 0 in version 1.
     pub flags: u16,
@@ -40,7 +41,7 @@ pub struct Header {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Frame {
     pub header: Header,
-    /// A slice of the read buffer.
+    /// The frame's body, as a slice of the read buffer.
     pub body: Bytes,
 }
 
@@ -69,15 +70,16 @@ pub fn next_frame(buffer: &mut BytesMut, body_max: usize) -> Result<Option<Frame
     Ok(Some(Frame { header, body: whole }))
 }
 
-/// The number of bytes that `buffer` lacks: until its first frame is complete, or at first until that is known.
+/// The number of bytes still needed to complete the first frame in `buffer`, or to complete its header if that is
+/// partial.
 pub fn missing_bytes(buffer: &[u8]) -> usize {
     let Some(head) = buffer.first_chunk::<HEADER_BYTES>() else { return HEADER_BYTES - buffer.len() };
     let body_bytes = u32::from_le_bytes([head[4], head[5], head[6], head[7]]) as usize;
     (HEADER_BYTES + body_bytes).saturating_sub(buffer.len())
 }
 
-/// Refuses foreign data as soon as the first bytes differ, so that a stray HTTP client gets an error before it has sent
-/// a full header.
+/// Checks magic and version as soon as they arrive, so that a stray HTTP client gets an error before it has sent a full
+/// header.
 pub(super) fn check_start(buffer: &[u8]) -> Result<(), DecodeError> {
     if let Some(magic) = buffer.first_chunk::<2>() {
         let found = u16::from_le_bytes(*magic);
@@ -164,8 +166,8 @@ impl FrameStart {
         self.finish_with(out, checksum);
     }
 
-    /// The same for a frame that ends with a value of `value_bytes`. `kept` caches the checksum of this value, and is 0
-    /// at first.
+    /// Like `finish`, for a frame that ends with a value of `value_bytes` bytes. `kept` caches the value's checksum,
+    /// and is 0 at first.
     pub(super) fn finish_with_value(self, out: &mut [u8], value_bytes: usize, kept: &AtomicU32) {
         if !(KEPT_BYTES_MIN..=KEPT_BYTES_MAX).contains(&value_bytes) {
             return self.finish(out);

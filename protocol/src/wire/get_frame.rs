@@ -9,7 +9,7 @@ use super::request::{Level, QuorumKind, RequestOptions};
 use crate::deadline::Deadline;
 use crate::ring::KeyRef;
 
-/// A valid frame with a request for one key.
+/// A valid get request, parsed in place in the receive buffer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct GetFrame<'a> {
     pub request_id: u32,
@@ -22,7 +22,8 @@ pub struct GetFrame<'a> {
 const START: [u8; 4] = [MAGIC.to_le_bytes()[0], MAGIC.to_le_bytes()[1], FRAME_VERSION, Opcode::Get as u8];
 
 impl<'a> GetFrame<'a> {
-    /// The get at the front of `buffer`. `None`: there is something else, or less than a whole frame.
+    /// Parses the get request at the front of `buffer`. `None` if the first frame is incomplete or anything but a valid
+    /// get.
     #[inline]
     pub fn read(buffer: &'a [u8]) -> Option<GetFrame<'a>> {
         let head = buffer.first_chunk::<HEADER_BYTES>()?;

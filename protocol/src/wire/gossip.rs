@@ -20,7 +20,7 @@ pub struct GossipMessage {
     pub wanted: Vec<MemberIndex>,
 }
 
-/// Numbers the states of a member. The numbers wrap around: of two, the later one is reached in fewer steps.
+/// The version of a member's gossip state. Versions wrap around, and are compared by serial number arithmetic.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Version(pub u32);
 
@@ -32,9 +32,10 @@ pub struct MemberIndex(pub u16);
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct News {
     pub node: NodeId,
-    /// A later version replaces an earlier one.
+    /// The version of the state. A later version replaces an earlier one.
     pub version: Version,
-    /// Its age when it was sent, at least. Each node that passes it on adds the time that it has known it.
+    /// A lower bound for the state's age when it was sent. Each node that forwards the state adds the time for which it
+    /// held it.
     pub age: Duration,
     pub state: NodeState,
 }
@@ -42,31 +43,34 @@ pub struct News {
 /// The state of a node. Each shard reports its part, and the first shard sends the sum to the cluster.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct NodeState {
-    /// Differs between starts of the process: the time of the start.
+    /// The start time of the node's process, which distinguishes its restarts.
     pub life: u64,
-    /// The number of its data directory, on which the members may not have agreed yet. 0: unknown.
+    /// The ID of the node's data directory, on which the members may not have agreed yet; 0 if unknown.
     pub disk: u64,
-    /// The epoch of its topology.
+    /// The epoch of the node's topology.
     pub epoch: u64,
     pub shards: NonZeroU16,
-    /// How far its wall clock is ahead of most others, in milliseconds.
+    /// How far the node's wall clock is ahead of most other nodes' clocks, in milliseconds.
     pub clock_ahead_millis: i32,
     /// The recent rate of client requests.
     pub requests_per_second: u32,
     /// Client requests without a reply.
     pub in_flight: u32,
-    /// Virtual nodes in which it has lost data, and does not answer until they are repaired.
+    /// The number of virtual nodes in which the node has lost data, and which it does not serve until they are
+    /// repaired.
     pub wounded_vnodes: u32,
-    /// Replica groups to compare with another replica since either was unreachable, counted for each other replica.
+    /// The number of pending repair comparisons: pairs of a replica group and another replica that were not compared
+    /// since either side was unreachable.
     pub pairs_behind: u32,
     pub hint_bytes: u64,
-    /// The epoch in which it has all data of the next ring; 0 if there is none.
+    /// The epoch in which the node has all its data for the next ring; 0 if there is none.
     pub complete: u64,
-    /// The epoch in which it is settled (see [`crate::topology::sweeps`]); 0 if there is none.
+    /// The epoch in which the node is ready for the next sweep (see [`crate::topology::sweeps`]); 0 if there is none.
     pub settled: u64,
-    /// An estimate of the objects that sweeps will let it remove, mostly deleted ones.
+    /// The estimated number of the node's objects that wait to be purged by sweeps, mostly tombstones.
     pub dead_objects: u64,
-    /// Unreachable shards of other nodes that share virtual nodes with it: at most [`GOSSIP_SILENT_MAX`].
+    /// The shards of other nodes that share virtual nodes with this node and that it cannot reach: at most
+    /// [`GOSSIP_SILENT_MAX`].
     pub silent: Vec<PeerShard>,
     /// The fields that links of version 1 do not carry. `None` if the state has come only over such links.
     pub details: Option<NodeDetails>,
@@ -75,12 +79,12 @@ pub struct NodeState {
 /// The part of a node's state that links of version 1 do not carry.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct NodeDetails {
-    /// The address of its admin port, if other machines can reach it.
+    /// The address of the node's admin port, if other machines can reach it.
     pub admin_addr: Option<Arc<str>>,
     pub troubles: Troubles,
-    /// Clients that have come without a login in the last hour.
+    /// The number of clients that connected without a login in the last hour.
     pub anonymous_clients: u32,
-    /// The address of its port for Redis clients, if other machines can reach it. Only links of version 3 carry it.
+    /// The address of the node's Redis port, if other machines can reach it. Links carry it since version 3.
     pub redis_addr: Option<Arc<str>>,
 }
 
@@ -92,7 +96,7 @@ fields!(NodeState: life, disk, epoch, shards, clock_ahead_millis, requests_per_s
 fields!(NodeDetails: admin_addr, troubles, anonymous_clients; redis_addr);
 
 impl Version {
-    /// Before the first report.
+    /// The version of a member that has not reported yet.
     pub const NONE: Version = Version(0);
 
     /// The version of the next report.
@@ -129,7 +133,7 @@ impl NodeState {
         }
     }
 
-    /// Adds the part of another shard.
+    /// Adds another shard's state to this sum for the node.
     pub fn add(&mut self, part: &NodeState) {
         self.requests_per_second = self.requests_per_second.saturating_add(part.requests_per_second);
         self.in_flight = self.in_flight.saturating_add(part.in_flight);
@@ -150,7 +154,7 @@ impl NodeState {
         }
     }
 
-    /// The troubles that it reports.
+    /// The troubles that the node reports.
     pub fn troubles(&self) -> Troubles {
         self.details.as_ref().map_or(Troubles::default(), |details| details.troubles)
     }

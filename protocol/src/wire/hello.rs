@@ -22,38 +22,38 @@ use crate::trouble::Troubles;
 pub const PROTOCOL_VERSION: u8 = 2;
 /// The oldest supported version. Clients and nodes of different versions work together during an upgrade.
 pub const PROTOCOL_VERSION_MIN: u8 = 1;
-/// On the wire: any shard.
+/// The wire value for "any shard".
 const SHARD_ANY: u16 = u16::MAX;
 /// Longest `USER:PASSWORD`, in bytes.
 const LOGIN_BYTES_MAX: usize = USER_NAME_BYTES_MAX + 1 + PASSWORD_BYTES_MAX;
-/// On the wire: no authentication.
+/// The wire code for no authentication.
 const MECHANISM_NONE: u8 = 0;
-/// On the wire: `USER:PASSWORD`. Nodes without users refuse it as malformed.
+/// The wire code for authentication by `USER:PASSWORD`. Nodes without users refuse it as malformed.
 const MECHANISM_PASSWORD: u8 = 1;
 
-/// The name of the clients by which the REST port of a node asks the cluster. Nodes do not count them as clients without a login: the REST
-/// port counts its own callers.
+/// The client name that a node's REST port uses for its own connections to the cluster. Nodes do not count these as
+/// anonymous clients, because the REST port counts its own callers.
 pub const REST_CLIENT_NAME: &str = "rondo-rest";
 
 /// The first message of a client.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ClientHello {
-    /// The lowest protocol version that it supports.
+    /// The lowest protocol version that the client supports.
     pub version_min: u8,
     pub version_max: u8,
-    /// The shard that it wants to reach; `None`: any.
+    /// The shard that the client wants to reach; `None` for any.
     pub wanted_shard: Option<ShardIndex>,
-    /// A name for operators, cut at [`CLIENT_NAME_BYTES_MAX`] bytes.
+    /// The client's name, shown to operators. Truncated to [`CLIENT_NAME_BYTES_MAX`] bytes.
     pub client_name: String,
     pub login: Option<Login>,
 }
 
-/// The name and password of a user. Nodes accept it over TLS, or from their own machine.
+/// The name and password of a user. Nodes accept a login only over TLS, or from their own machine.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct Login {
-    /// It has no colon.
+    /// The user name, which must not contain a colon.
     pub user: String,
-    /// At most [`PASSWORD_BYTES_MAX`] bytes.
+    /// The password, at most [`PASSWORD_BYTES_MAX`] bytes.
     pub password: String,
 }
 
@@ -72,7 +72,7 @@ impl fmt::Debug for Login {
 }
 
 impl ClientHello {
-    /// For a client that supports all versions of this code.
+    /// Creates a hello without a login that offers all supported protocol versions.
     pub fn new(client_name: &str, wanted_shard: Option<ShardIndex>) -> ClientHello {
         let client_name = client_name.to_owned();
         let (version_min, version_max) = (PROTOCOL_VERSION_MIN, PROTOCOL_VERSION);
@@ -98,7 +98,7 @@ pub struct Limits {
     /// Longest context, in bytes.
     pub context_bytes_max: u32,
     pub batch_items_max: u32,
-    /// Requests without a reply on this connection. Above it the node stops reading.
+    /// Maximum number of unanswered requests on one connection. At the limit the node stops reading from it.
     pub in_flight_max: u32,
     pub timeout_max: Duration,
 }
@@ -123,7 +123,7 @@ fields!(
 /// The address of a node's admin port.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct AdminPort {
-    /// `host:port`. The host may stand for all addresses of the machine.
+    /// The admin port's `host:port`. The host may be a wildcard address.
     pub address: Arc<str>,
     /// The port at which the node listens for clients. If a client has connected to another port, there is a port
     /// mapping between them, and `address` may lead to another node.
@@ -141,7 +141,7 @@ pub struct ServerHello {
     pub shard: ShardIndex,
     /// The number of shards of the node.
     pub shards: u16,
-    /// The node's monotonic clock. Deadlines are sent in it.
+    /// The node's monotonic clock, in which the client expresses its deadlines.
     pub clock: Instant,
     pub limits: Limits,
     pub topology: TopologyReply,
@@ -149,14 +149,14 @@ pub struct ServerHello {
     pub admin: Option<AdminPort>,
     /// The troubles of the node. Version 1 does not carry them.
     pub troubles: Troubles,
-    /// `None` from version 0.1.0 of rondo, and in version 1 of the protocol.
+    /// Further information on the node. `None` from rondo 0.1.0, and in version 1 of the protocol.
     pub extras: Option<HelloExtras>,
 }
 
 /// The last fields of a [`ServerHello`]. Older clients skip them.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct HelloExtras {
-    /// The version of the node's program.
+    /// The rondo version that the node runs.
     pub program: String,
     /// The troubles that the other members report by gossip, for a client that cannot ask them.
     pub troubles_of_others: Troubles,

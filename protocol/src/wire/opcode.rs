@@ -47,57 +47,57 @@ numbered! {
         PeerAdmitted = 0x88,
         /// Peer: the first frame on a connection with TLS, if the node has a cluster key.
         PeerProof = 0x8b,
-        /// Peer: [`crate::wire::peer::PeerMessage::Alive`].
+        /// The opcode of the peer message [`crate::wire::peer::PeerMessage::Alive`].
         Alive = 0x83,
-        /// Peer: [`crate::wire::peer::PeerMessage::Gossip`].
+        /// The opcode of the peer message [`crate::wire::peer::PeerMessage::Gossip`].
         Gossip = 0x84,
-        /// Peer: [`crate::wire::peer::PeerMessage::Missed`].
+        /// The opcode of the peer message [`crate::wire::peer::PeerMessage::Missed`].
         Missed = 0x85,
-        /// Peer: [`crate::wire::peer::PeerMessage::Agree`].
+        /// The opcode of the peer message [`crate::wire::peer::PeerMessage::Agree`].
         Agree = 0x86,
-        /// Peer, version 2: [`crate::wire::peer::PeerMessage::Call`].
+        /// Since peer version 2: the opcode of [`crate::wire::peer::PeerMessage::Call`].
         Call = 0x89,
         /// Peer, version 2: the answer to `Call`.
         Called = 0x8a,
-        /// Peer: [`crate::wire::peer::PeerMessage::Replicate`].
+        /// The opcode of the peer message [`crate::wire::peer::PeerMessage::Replicate`].
         Replicate = 0x90,
         Replicated = 0x91,
-        /// Peer: [`crate::wire::peer::PeerMessage::Fetch`].
+        /// The opcode of the peer message [`crate::wire::peer::PeerMessage::Fetch`].
         Fetch = 0x92,
         Fetched = 0x93,
-        /// Peer: [`crate::wire::peer::PeerMessage::Forward`].
+        /// The opcode of the peer message [`crate::wire::peer::PeerMessage::Forward`].
         Forward = 0x94,
         Forwarded = 0x95,
-        /// Peer: [`crate::wire::peer::PeerMessage::Stale`].
+        /// The opcode of the peer message [`crate::wire::peer::PeerMessage::Stale`].
         Stale = 0x98,
-        /// Peer: [`crate::wire::peer::PeerMessage::RegRead`].
+        /// The opcode of the peer message [`crate::wire::peer::PeerMessage::RegRead`].
         RegRead = 0x99,
-        /// Peer: [`crate::wire::peer::PeerMessage::RegPrepare`].
+        /// The opcode of the peer message [`crate::wire::peer::PeerMessage::RegPrepare`].
         RegPrepare = 0x9a,
-        /// Peer: [`crate::wire::peer::PeerMessage::RegAccept`].
+        /// The opcode of the peer message [`crate::wire::peer::PeerMessage::RegAccept`].
         RegAccept = 0x9b,
         /// Peer: the answer to `RegRead`, `RegPrepare` and `RegAccept`.
         RegVote = 0x9c,
-        /// Peer, version 2: [`crate::wire::peer::PeerMessage::ListKeys`].
+        /// Since peer version 2: the opcode of [`crate::wire::peer::PeerMessage::ListKeys`].
         ListKeys = 0x9d,
         /// Peer, version 2: the answer to `ListKeys`.
         KeysListed = 0x9e,
-        /// Peer: [`crate::wire::peer::PeerMessage::Compare`].
+        /// The opcode of the peer message [`crate::wire::peer::PeerMessage::Compare`].
         Compare = 0xa0,
         Compared = 0xa1,
-        /// Peer: [`crate::wire::peer::PeerMessage::Want`].
+        /// The opcode of the peer message [`crate::wire::peer::PeerMessage::Want`].
         Want = 0xa2,
         Objects = 0xa3,
         /// Peer: refuses a request of a pull.
         PullRefused = 0xa4,
-        /// Peer, version 4: [`crate::wire::peer::PeerMessage::WantChanges`].
+        /// Since peer version 4: the opcode of [`crate::wire::peer::PeerMessage::WantChanges`].
         WantChanges = 0xa5,
         Changes = 0xa6,
-        /// Peer: [`crate::wire::peer::PeerMessage::HintsHeld`].
+        /// The opcode of the peer message [`crate::wire::peer::PeerMessage::HintsHeld`].
         HintsHeld = 0xa8,
-        /// Peer: [`crate::wire::peer::PeerMessage::HintsTaken`].
+        /// The opcode of the peer message [`crate::wire::peer::PeerMessage::HintsTaken`].
         HintsTaken = 0xa9,
-        /// Peer, version 4: [`crate::wire::peer::PeerMessage::WantRecords`].
+        /// Since peer version 4: the opcode of [`crate::wire::peer::PeerMessage::WantRecords`].
         WantRecords = 0xaa,
         Records = 0xab,
     }

@@ -19,10 +19,10 @@ use crate::wire::gossip::GossipMessage;
 use crate::wire::reply::{DataReply, Refusal};
 use crate::wire::request::DataRequest;
 
-/// The header of each message: the sender's epoch and clocks.
+/// The header of each peer message: the sender's epoch and clocks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Stamp {
-    /// The topology in which the message was planned.
+    /// The epoch of the topology in which the message was planned.
     pub epoch: u64,
     pub wall: Hlc,
     /// The sender's monotonic clock, which starts anew with each process.
@@ -34,94 +34,94 @@ fields!(Stamp: epoch, wall, clock);
 /// One message on a peer link.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PeerMessage {
-    /// Merge this object, and answer when the result is durable.
+    /// Asks a replica to merge this object, and to answer when the result is durable.
     Replicate {
-        /// The ticket of the sender (in an answer: of the receiver).
+        /// Identifies the request at the sender; the answer repeats it.
         ticket: Ticket,
         key: ObjectKey,
         object: EncodedObject,
     },
     /// The answer to `Replicate`. After a refusal nothing has changed.
     Replicated {
-        /// The ticket of the sender (in an answer: of the receiver).
+        /// The ticket of the request that this message answers.
         ticket: Ticket,
         outcome: Result<(), Refusal>,
     },
-    /// Return the object of this key, or only its digest.
+    /// Asks a replica for the object of this key, or only for its digest.
     Fetch {
-        /// The ticket of the sender (in an answer: of the receiver).
+        /// Identifies the request at the sender; the answer repeats it.
         ticket: Ticket,
         key: ObjectKey,
         digest_only: bool,
     },
     /// The answer to `Fetch`. The object is durable.
     Fetched {
-        /// The ticket of the sender (in an answer: of the receiver).
+        /// The ticket of the request that this message answers.
         ticket: Ticket,
         answer: FetchAnswer,
     },
-    /// Coordinate this write, because the sender has no usable copy of the key. The deadline in the request's options
-    /// is in the clock of the shard that has the message, and on the wire in the receiver's.
+    /// Asks the receiver to coordinate this write, because the sender has no usable copy of the key. In memory the
+    /// request's deadline is in the local shard's clock; on the wire it is in the receiver's.
     Forward {
-        /// The ticket of the sender (in an answer: of the receiver).
+        /// Identifies the request at the sender; the answer repeats it.
         ticket: Ticket,
         request: Box<DataRequest>,
     },
     Forwarded {
-        /// The ticket of the sender (in an answer: of the receiver).
+        /// The ticket of the request that this message answers.
         ticket: Ticket,
         reply: DataReply,
     },
     /// A read has found the receiver's copy stale. It should fetch the key from `holder`.
     Stale { key: ObjectKey, holder: NodeId },
-    /// Return the record of a register.
+    /// Asks a replica for the record of a register.
     RegRead {
-        /// The ticket of the sender (in an answer: of the receiver).
+        /// Identifies the request at the sender; the answer repeats it.
         ticket: Ticket,
         key: ObjectKey,
-        /// Return the whole record, not only its ballot.
+        /// True if the whole record is wanted, false if only its ballot.
         is_whole: bool,
     },
-    /// Promise to accept no lower ballot, and return the record of the register.
+    /// Paxos prepare: asks a replica to promise to accept no lower ballot, and to return the register's record.
     RegPrepare {
-        /// The ticket of the sender (in an answer: of the receiver).
+        /// Identifies the request at the sender; the answer repeats it.
         ticket: Ticket,
         key: ObjectKey,
         ballot: Ballot,
     },
-    /// Accept this record under its ballot.
+    /// Paxos accept: asks a replica to accept this register record under its ballot.
     RegAccept {
-        /// The ticket of the sender (in an answer: of the receiver).
+        /// Identifies the request at the sender; the answer repeats it.
         ticket: Ticket,
         key: ObjectKey,
-        /// A [`crate::register::RegisterRecord`].
+        /// The encoded [`crate::register::RegisterRecord`] to accept.
         record: EncodedObject,
     },
     /// The answer to `RegRead`, `RegPrepare` and `RegAccept`. Promises and accepted records are durable.
     RegVote {
-        /// The ticket of the sender (in an answer: of the receiver).
+        /// The ticket of the request that this message answers.
         ticket: Ticket,
         vote: Vote,
     },
-    /// Return the digests of these parts.
+    /// Asks a replica for the digests of these hash tree nodes (parts), for repair.
     Compare {
-        /// The pull of the sender (in an answer: of the receiver).
+        /// Identifies the sender's repair pull; the answer repeats it.
         ticket: Ticket,
         group: ReplicaGroup,
-        /// At most [`crate::limits::COMPARE_PARTS_MAX`].
+        /// The hash tree nodes to compare, at most [`crate::limits::COMPARE_PARTS_MAX`].
         parts: Vec<TreeNode>,
     },
     Compared {
-        /// The pull of the sender (in an answer: of the receiver).
+        /// The ticket of the repair pull that this message answers.
         ticket: Ticket,
-        /// The state of the source when its scan began.
+        /// The state of the answering replica when its scan began.
         source_state: SourceState,
-        /// One for each requested part, ascending.
+        /// The digest of each requested hash tree node, in ascending order.
         summaries: Vec<NodeDigest>,
     },
-    /// Return the objects in these parts that the sender lacks.
+    /// Asks a replica for the objects that the sender lacks in these parts (token ranges).
     Want {
-        /// The pull of the sender (in an answer: of the receiver).
+        /// Identifies the sender's repair pull; the answer repeats it.
         ticket: Ticket,
         group: ReplicaGroup,
         /// The parts, each with hashes of the objects that the sender has.
@@ -130,95 +130,95 @@ pub enum PeerMessage {
         objects_max: u16,
     },
     Objects {
-        /// The pull of the sender (in an answer: of the receiver).
+        /// The ticket of the repair pull that this message answers.
         ticket: Ticket,
-        /// The state of the source when its scan began.
+        /// The state of the answering replica when its scan began.
         source_state: Box<SourceState>,
-        /// The last `left` of the requested parts may have more objects.
+        /// The number of requested parts, counted from the end, that may have more objects.
         left: u16,
         objects: Vec<KeyedObject>,
         /// Hashes that the requester has sent and the source does not know, from the parts that are complete.
         unknown: Vec<u64>,
-        /// The record of each object at the source. Empty on links before version 4.
+        /// The log sequence number of each object at the source replica. Empty on links before version 4.
         lsns: Vec<Lsn>,
     },
-    /// Return the objects whose records follow a cursor, except those that the sender has.
+    /// Asks a replica for the objects written after a cursor, except those that the sender already has.
     WantChanges {
-        /// The pull of the sender (in an answer: of the receiver).
+        /// Identifies the sender's repair pull; the answer repeats it.
         ticket: Ticket,
         group: ReplicaGroup,
         ask: Box<ChangeAsk>,
     },
     Changes {
-        /// The pull of the sender (in an answer: of the receiver).
+        /// The ticket of the repair pull that this message answers.
         ticket: Ticket,
-        /// The state of the source when its scan began.
+        /// The state of the answering replica when its scan began.
         source_state: SourceState,
-        /// `None`: the cursor is void.
+        /// The changes since the cursor; `None` if the cursor is no longer valid.
         answer: Box<Option<ChangeAnswer>>,
     },
-    /// Return stored records from the beginning of a range, for a bulk fill.
+    /// Asks a replica for the stored records at the beginning of a token range, for a bulk fill.
     WantRecords {
-        /// The pull of the sender (in an answer: of the receiver).
+        /// Identifies the sender's repair pull; the answer repeats it.
         ticket: Ticket,
         group: ReplicaGroup,
-        /// Within the virtual node.
+        /// The token range to read, which is within the group's virtual node.
         tokens: TokenRange,
     },
     Records {
-        /// The pull of the sender (in an answer: of the receiver).
+        /// The ticket of the repair pull that this message answers.
         ticket: Ticket,
-        /// The state of the source when it began to read, without a cursor.
+        /// The state of the source replica when it began to read. It has no cursor.
         source_state: SourceState,
         page: Box<RecordPage>,
     },
     /// The source refuses a request of a pull.
     PullRefused {
-        /// The pull of the receiver.
+        /// The ticket of the pull whose request is refused.
         ticket: Ticket,
         refusal: Refusal,
     },
     /// The sender keeps hints of this group. The receiver is a replica of it, and should pull them.
     HintsHeld { group: ReplicaGroup, bytes: u64 },
-    /// All hints that the sender has pulled are durable there.
+    /// Reports that the hints which the sender has pulled are durable on the sender.
     HintsTaken {
         group: ReplicaGroup,
-        /// The mark in the first answer of the pull.
+        /// The position in the receiver's sequence of hints that the first answer of the pull reported.
         mark: HintMark,
     },
     /// The receiver was unreachable, and may have missed writes. It should compare its data with the sender.
     Missed,
     /// A heartbeat. Each side of a link sends one twice a second.
     Alive,
-    /// The state of the members, between the first shards of two nodes.
+    /// Gossip about the members' states, exchanged between the first shards of two nodes.
     Gossip { gossip: GossipMessage },
-    /// A step in the decision of the next epoch, between the first shards of two nodes.
+    /// A Paxos message for deciding the next topology, exchanged between the first shards of two nodes.
     Agree { word: Box<AgreementMessage> },
-    /// Return the keys that the receiver holds in some virtual nodes.
+    /// Asks a replica for the keys that it holds in some virtual nodes.
     ListKeys {
-        /// The ticket of the sender (in an answer: of the receiver).
+        /// Identifies the request at the sender; the answer repeats it.
         ticket: Ticket,
         ask: Box<KeyAsk>,
     },
     KeysListed {
-        /// The ticket of the sender (in an answer: of the receiver).
+        /// The ticket of the request that this message answers.
         ticket: Ticket,
         answer: KeyAnswer,
     },
-    /// A request to the admin side of a node, between the first shards of two nodes.
+    /// An admin request to another node, sent between the first shards of the two nodes.
     Call {
-        /// The call of the sender (in an answer: of the receiver).
+        /// Identifies the call at the sender; the answer repeats it.
         ticket: Ticket,
-        /// The kind of request, as defined by the admin side.
+        /// The kind of admin request. The admin code defines the numbers.
         kind: u16,
-        /// JSON, at most [`crate::limits::CALL_BODY_BYTES_MAX`].
+        /// The request body: JSON of at most [`crate::limits::CALL_BODY_BYTES_MAX`] bytes.
         body: Bytes,
     },
     Called {
-        /// The call of the sender (in an answer: of the receiver).
+        /// The ticket of the call that this message answers.
         ticket: Ticket,
         status: u16,
-        /// JSON, at most [`crate::limits::CALL_BODY_BYTES_MAX`].
+        /// The response body: JSON of at most [`crate::limits::CALL_BODY_BYTES_MAX`] bytes.
         body: Bytes,
     },
 }

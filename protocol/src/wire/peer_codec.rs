@@ -36,7 +36,7 @@ pub enum PeerFrame {
     Join(PeerJoin),
     /// The reply to `Join`: the node is a member.
     Admitted(PeerAdmitted),
-    /// The sender knows the cluster key.
+    /// The proof that the sender knows the cluster key.
     Proof(PeerProof),
     Message(Stamp, PeerMessage),
 }
@@ -57,7 +57,7 @@ pub fn decode_peer(version: PeerVersion, header: Header, body: Bytes) -> Result<
     }
 }
 
-/// The same for a frame that has to be a [`PeerFrame::Message`].
+/// Like `decode_peer`, for a frame that must be a [`PeerFrame::Message`].
 pub fn decode_message(version: PeerVersion, header: Header, body: Bytes) -> Result<(Stamp, PeerMessage), DecodeError> {
     let (opcode, mut reader) = (header.known_opcode()?, Reader::new(body));
     let (stamp, mut message) = (reader.read("stamp")?, read_message(opcode, &mut reader)?);
@@ -129,7 +129,8 @@ fn read_later_fields(version: PeerVersion, message: &mut PeerMessage, reader: &m
     Ok(())
 }
 
-/// The fields of each message, in their order. Its opcode has the same name. A field after a semicolon is one of a later version.
+/// Generates the codec of the peer messages from their fields, in order. Each opcode has the name of its message. A
+/// field after a semicolon was added in a later version.
 macro_rules! messages {
     ($($name:ident { $($field:ident),* $(; $later:ident)? })*) => {
         fn opcode_of(message: &PeerMessage) -> Opcode {
@@ -189,7 +190,7 @@ messages! {
     Called { ticket, status, body }
 }
 
-/// `u8 kind`, then options and item as in a client's request.
+/// Encoded as `u8 kind`, followed by options and item as in a client's request.
 impl Field for DataRequest {
     fn append(&self, out: &mut Vec<u8>) {
         BatchKind::of(self).append(out);
@@ -209,8 +210,8 @@ impl Field for DataRequest {
     }
 }
 
-/// The start of a client's answer, then the object from which the receiver makes the rest:
-/// `u32 length | object | u32 low half word of the token`, or a length of 0.
+/// Encoded as the header of a client's answer, followed by the object from which the receiver builds the rest: `u32
+/// length | object | u32 low bits of the token`, or a length of 0.
 impl Field for DataReply {
     fn append(&self, out: &mut Vec<u8>) {
         AnswerHead::of(self).append(out);

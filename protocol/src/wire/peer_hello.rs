@@ -17,21 +17,21 @@ use crate::topology::{Member, Topology};
 /// The part of the handshake that both sides send.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct PeerGreeting {
-    /// The epoch, and the clocks when the link was dialled or accepted.
+    /// The sender's epoch, and its clocks when the link was dialled or accepted.
     pub stamp: Stamp,
     pub from: PeerShard,
     /// The number of shards of the node.
     pub shards: NonZeroU16,
-    /// Differs between starts of the process.
+    /// Identifies the start of the sender's process, so that peers detect a restart.
     pub life: u64,
-    /// The address for its clients; `None` if it is not configured.
+    /// The address at which clients reach the sender; `None` if it is not configured.
     pub client_addr: Option<Arc<str>>,
 }
 
 /// The first message of the node that opens a link.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct PeerHello {
-    /// The lowest peer protocol version that it supports.
+    /// The lowest peer protocol version that the caller supports.
     pub version_min: u8,
     pub version_max: u8,
     pub cluster_id: u64,
@@ -43,7 +43,7 @@ pub struct PeerHello {
     pub target: PeerShard,
 }
 
-/// The link is accepted.
+/// The handshake reply that accepts a link.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct PeerWelcome {
     /// The protocol version of the link.
@@ -57,15 +57,15 @@ pub struct PeerWelcome {
 pub struct PeerJoin {
     /// The name of the cluster to join.
     pub cluster: String,
-    /// The cluster whose backup was restored into the data directory; 0 if there is none.
+    /// The ID of the cluster whose backup was restored into the data directory; 0 if there is none.
     pub cluster_id: u64,
-    /// The data directory with which the node was a member. The node then asks whether it still is one, and does not
-    /// want to join. 0: there is none.
+    /// The ID of the data directory with which the node was a member; 0 if there is none. If set, the node only asks
+    /// whether it still is a member, and does not want to join.
     pub former: u64,
     pub member: Member,
 }
 
-/// Proves that the sender knows the cluster key. The called node answers a right one with its own.
+/// The proof that the sender knows the cluster key. The called node answers a valid proof with its own.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct PeerProof {
     /// HMAC-SHA-256 of the sender's side and the channel binding of the connection.
@@ -115,7 +115,7 @@ fields!(PeerJoin: cluster, cluster_id, former, member);
 fields!(PeerAdmitted: topology);
 fields!(PeerProof: proof);
 
-/// Each message is a frame of its own, whose opcode has the same name.
+/// Generates `encode` for handshake messages. Each is a frame of its own, whose opcode has the name of the type.
 macro_rules! frames {
     ($($name:ident),*) => {$(
         impl $name {

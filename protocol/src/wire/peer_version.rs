@@ -6,13 +6,13 @@ numbered! {
     /// The versions of the peer protocol. A link uses the highest one that both sides support.
     #[derive(PartialOrd, Ord)]
     PeerVersion: u8 {
-        /// Data, gossip and topology.
+        /// The base version: data, gossip and topology messages.
         One = 1,
-        /// Lists of keys, calls between the admin sides, and more fields in gossip.
+        /// Adds key listings, admin calls between nodes, and more fields in gossip.
         Two = 2,
-        /// The address for Redis clients in gossip.
+        /// Adds the address for Redis clients to gossip.
         Three = 3,
-        /// Pulls by cursor, and fills with whole records.
+        /// Adds incremental pulls by cursor, and bulk fills with stored records.
         Four = 4,
     }
 }

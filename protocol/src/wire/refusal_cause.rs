@@ -13,7 +13,7 @@ pub enum Cause {
     Moment,
     /// Replicas are unreachable, or lack data until they are repaired.
     Replicas,
-    /// One of these troubles of the refusing node.
+    /// The refusing node has one of these troubles.
     Node(&'static [Trouble]),
 }
 

@@ -9,10 +9,10 @@ use bytes::Bytes;
 use core::time::Duration;
 use std::sync::Arc;
 
-/// How an answer was reached. Part of every reply for a key.
+/// The coordinator, epoch and quorum counts of a request. Part of every reply for a key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Receipt {
-    /// The epoch in which it was decided.
+    /// The epoch in which the request was executed.
     pub epoch: u64,
     pub coordinator: NodeId,
     /// N of the keyspace, or the number of nodes if that is smaller.
@@ -58,7 +58,7 @@ pub enum DataReply {
         receipt: Receipt,
         /// The low 32 bits of the key's token.
         token_low: u32,
-        /// A register with the version that the change has created, and with the sum of an addition.
+        /// The register with the version that the change has created, and the sum if the change was an addition.
         object: EncodedObject,
     },
     /// The condition of a change was not met, and the register is unchanged.
@@ -68,21 +68,22 @@ pub enum DataReply {
         token_low: u32,
         object: EncodedObject,
     },
-    /// The answer of an edit that was made. It is returned to the requester inside the node, and has no wire encoding.
+    /// The result of a successful register edit. It is returned to the requester inside the node, and has no wire
+    /// encoding.
     Edited { receipt: Receipt, answer: Bytes },
     /// Keys of one shard's virtual nodes: a part of a [`crate::key_list::KeyPage`].
     Keys {
         receipt: Receipt,
-        /// Ascending by token.
+        /// The keys, sorted by token.
         keys: Vec<ObjectKey>,
         /// All keys of these virtual nodes before this position are listed.
         next: KeyCursor,
     },
-    /// Keys cannot be listed, because this node has a version that does not support it.
+    /// Keys cannot be listed, because the node `name` runs a version that does not support it.
     PeerTooOld { name: Arc<str> },
     Refused {
         refusal: Refusal,
-        /// When a retry may help.
+        /// The time to wait before a retry, if the node suggests one.
         retry_after: Option<Duration>,
     },
     /// The outcome is unknown: fewer than `receipt.required` acknowledgements have arrived in time.
@@ -150,17 +151,18 @@ numbered! {
         EpochTooOld = 18,
         /// Between nodes: there is no space for more hints.
         HintsFull = 19,
-        /// The keyspace does not support this operation: registers are changed, other keys are put and deleted.
+        /// The keyspace's conflict policy does not support this operation: registers accept only changes, other keys
+        /// only puts and deletes.
         OtherPolicy = 20,
-        /// This change of a register may have been made earlier and been forgotten. If it was sent only once, nothing
-        /// has happened. The client should read the key and send a new change.
+        /// The register no longer remembers whether this change was applied by an earlier attempt. If the change was
+        /// sent only once, nothing has happened. The client should read the key and send a new change.
         NotRemembered = 21,
         /// The time to live is 0, longer than the keyspace allows, or set for a request that writes no value.
         BadTtl = 22,
     }
 }
 
-/// `u16 refusal`; 0 for `Ok`.
+/// Encoded as the `u16` code of the refusal; 0 means `Ok`.
 impl Field for Result<(), Refusal> {
     fn append(&self, out: &mut Vec<u8>) {
         self.err().map_or(0, |refusal| refusal as u16).append(out);

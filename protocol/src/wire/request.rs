@@ -9,7 +9,7 @@ use crate::encoding::numbered;
 use crate::register::Edit;
 use crate::ring::ObjectKey;
 
-/// The number of replicas that must answer.
+/// A consistency level: the number of replicas that must answer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Hash)]
 pub enum Level {
     #[default]
@@ -51,14 +51,14 @@ impl core::str::FromStr for Level {
 }
 
 numbered! {
-    /// The nodes that count towards a quorum.
+    /// Which nodes count towards a quorum: strict or sloppy.
     #[derive(Default)]
     QuorumKind: u8 {
         #[default]
         Default = 0,
-        /// Only the key's replicas.
+        /// Only the key's replicas count.
         Strict = 1,
-        /// Also other nodes, in place of unreachable replicas.
+        /// Fallback nodes count too, in place of unreachable replicas.
         Sloppy = 2,
     }
 }
@@ -66,16 +66,16 @@ numbered! {
 /// The options of every request for a key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct RequestOptions {
-    /// R of a get, W of a put or delete.
+    /// The consistency level: R for a get, W for a put or delete.
     pub level: Level,
     pub quorum: QuorumKind,
-    /// When the requester gives up, in the clock of the node that has the request.
+    /// The time at which the requester gives up, in the clock of the node that holds the request.
     pub deadline: Deadline,
     /// The lifetime of the written value, more than zero; a time beyond the year 10889 means for ever. `None`: the
     /// keyspace's default. Gets and deletes have none.
     pub ttl: Option<Duration>,
-    /// One replica may answer a get, even of a register. The answer may be stale or show a change in progress. This
-    /// option has no wire encoding: the context of such an answer must not be sent with a change.
+    /// If true, a single replica may answer a get, even of a register. The answer may be stale or show a change in
+    /// progress. This option has no wire encoding: the context of such an answer must not be sent with a change.
     pub takes_any_copy: bool,
 }
 
@@ -89,14 +89,14 @@ pub enum DataRequest {
     Put {
         key: ObjectKey,
         options: RequestOptions,
-        /// The versions of the key that the writer has seen; empty for none.
+        /// The causal context: the versions of the key that the writer has seen; empty for none.
         context: Bytes,
         value: Bytes,
     },
     Delete {
         key: ObjectKey,
         options: RequestOptions,
-        /// The versions of the key that the writer has seen; empty for none.
+        /// The causal context: the versions of the key that the writer has seen; empty for none.
         context: Bytes,
     },
     /// Change a register.
@@ -126,10 +126,10 @@ pub enum DataRequest {
 pub struct Change {
     /// A random number that identifies the client. It stays the same while the client remembers its next `number`.
     pub client: u64,
-    /// Rises with each change of this client.
+    /// The sequence number of the change, which grows with each change of this client.
     pub number: u64,
-    /// An epoch that the client knew at its first attempt; 0 if none. If the register has forgotten changes since then,
-    /// this may be one of them.
+    /// An epoch that the client knew at its first attempt; 0 if none. If the register has forgotten changes since that
+    /// epoch, this change may be one of them.
     pub since: u64,
     /// The context of the client's last reply for the key; empty for none.
     pub context: Bytes,
@@ -137,17 +137,17 @@ pub struct Change {
     pub action: Action,
 }
 
-/// The state of a register that a change requires.
+/// The precondition of a register change.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Condition {
     Always,
     Absent,
-    /// The version that the context names.
+    /// The register must still have the version that the change's context names.
     Unchanged,
     Value(Bytes),
 }
 
-/// The effect of a change.
+/// The operation that a change applies to a register.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Action {
     Put(Bytes),
@@ -212,11 +212,12 @@ impl DataRequest {
     }
 }
 
-/// On the wire: the keyspace's default.
+/// The wire code for the keyspace's default consistency level.
 const LEVEL_DEFAULT: u8 = 0;
-/// Counts up to this one are encoded as themselves.
+/// The largest replica count that is encoded as its own value.
 const LEVEL_COUNT_MAX: u8 = 250;
-/// On the wire: a count of zero. It is always refused, so that it does not select the default.
+/// The wire code for a replica count of zero, which is always refused. It has its own code because 0 selects the
+/// default.
 const LEVEL_COUNT_ZERO: u8 = 252;
 const LEVEL_ONE: u8 = 253;
 const LEVEL_QUORUM: u8 = 254;

@@ -23,34 +23,35 @@ pub struct TopologyNode {
     pub rack: String,
     /// The address for clients (`host:port`); `None` if the answering node does not know it yet.
     pub client_addr: Option<Arc<str>>,
-    /// The number of its shards; `None` if the answering node does not know it yet.
+    /// The node's number of shards; `None` if the answering node does not know it yet.
     pub shards: Option<NonZeroU16>,
-    /// True if the answering node has a link to it, or is this node.
+    /// True if the listed node is the answering node, or the answering node has a link to it.
     pub up: bool,
 }
 
 /// How much of its data a node has compared with the other replicas.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct SyncState {
-    /// Virtual nodes in which it lacks data. It does not answer there until they are repaired.
+    /// The number of virtual nodes in which the node lacks data, and which it does not serve until they are repaired.
     pub wounded_vnodes: u32,
-    /// Comparisons with reachable replicas that are due, since its start or since either side was unreachable.
+    /// The number of comparisons with reachable replicas that are pending since the node's start, or since either side
+    /// was unreachable.
     pub comparisons_left: u32,
-    /// All comparisons: one for each replica group and other replica.
+    /// The total number of comparisons: one for each replica group and each of its other replicas.
     pub comparisons: u32,
-    /// The estimated time for the remaining ones at the current rate; zero if unknown.
+    /// The estimated time for the remaining comparisons at the current rate; zero if unknown.
     pub time_left: Duration,
 }
 
 fields!(SyncState: wounded_vnodes, comparisons_left, comparisons, time_left);
 
 impl SyncState {
-    /// Nothing is missing, and everything was compared.
+    /// True if the node lacks no data and has no pending comparisons.
     pub fn is_in_sync(&self) -> bool {
         self.wounded_vnodes == 0 && self.comparisons_left == 0
     }
 
-    /// The sum of two shards.
+    /// Combines the sync states of two shards.
     #[must_use]
     pub fn and(self, other: SyncState) -> SyncState {
         SyncState {
@@ -65,15 +66,15 @@ impl SyncState {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TopologyReply {
     pub epoch: u64,
-    /// The state of the answering node.
+    /// The sync state of the answering node.
     pub sync: SyncState,
-    /// b: there are 2^b vnodes.
+    /// The number of vnode bits b: the ring has 2^b vnodes.
     pub vnode_bits: VNodeBits,
     /// Members, sorted by name.
     pub nodes: Vec<TopologyNode>,
-    /// For each vnode, the index of its owner in `nodes`. 2^b of them.
+    /// For each of the 2^b vnodes, the index of its owner in `nodes`.
     pub owners: Vec<u16>,
-    /// Sorted by name.
+    /// The keyspaces, sorted by name.
     pub keyspaces: Vec<Keyspace>,
 }
 
@@ -114,7 +115,8 @@ impl TopologyReply {
 fields!(TopologyNode: id, shards, up + 1, name, rack, client_addr);
 fields!(Keyspace: replicas, read, write, quorum, policy, name, ttl, ttl_max);
 
-/// `u64 epoch | u8 b | u8 zero | u16 nodes | u16 keyspaces | u16 zero | sync state`, then nodes, keyspaces and owners.
+/// Encoded as `u64 epoch | u8 b | u8 zero | u16 nodes | u16 keyspaces | u16 zero | sync state`, then nodes, keyspaces
+/// and owners.
 impl Field for TopologyReply {
     fn append(&self, out: &mut Vec<u8>) {
         assert_eq!(self.owners.len(), self.vnode_bits.count(), "one owner for each vnode");

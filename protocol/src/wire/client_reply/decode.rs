@@ -51,7 +51,7 @@ fn decode_batch_reply(body: Bytes) -> Result<ClientReply, DecodeError> {
     Ok(ClientReply::Batch(answers))
 }
 
-/// Fields that an answer of this status does not have must be absent.
+/// Reads the answer for one key, and rejects fields that its status does not allow.
 fn read_answer(reader: &mut Reader) -> Result<DataAnswer, DecodeError> {
     let head: AnswerHead = reader.read("answer")?;
     let context_bytes = reader.length("context length")?;

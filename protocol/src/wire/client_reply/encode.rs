@@ -25,8 +25,8 @@ pub fn encode_data_reply(request_id: u32, reply: &DataReply, out: &mut Vec<u8>) 
     frame.finish(out);
 }
 
-/// The same for a copy that stays in memory. `kept` caches the checksum of its value, so that it is computed only once.
-/// It must be 0 at first and after each change.
+/// Like `encode_data_reply`, for a reply from a local object that stays in memory. `kept` caches the checksum of the
+/// value; it must be 0 at first and after each change of the value.
 pub fn encode_own_copy(request_id: u32, reply: &DataReply, kept: &AtomicU32, out: &mut Vec<u8>) {
     let frame = begin_frame(out, Opcode::DataReply, request_id);
     let value_bytes = append_answer(reply, limits::FRAME_BODY_BYTES_MAX, out);
@@ -84,8 +84,8 @@ fn append_answer(reply: &DataReply, room: usize, out: &mut Vec<u8>) -> usize {
     0
 }
 
-/// `u32 context bytes | u32 values | context | values x (u32 length | bytes)`. Both numbers are filled in at the end. Returns the length of
-/// the last value.
+/// Appends the context and values of a reply: `u32 context bytes | u32 values | context | values x (u32 length |
+/// bytes)`. Returns the length of the last value.
 fn append_content(reply: &DataReply, out: &mut Vec<u8>) -> usize {
     let at = out.len();
     out.extend_from_slice(&[0; 8]);

@@ -13,7 +13,7 @@ use crate::wire::opcode::Opcode;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct FoundValue<'a> {
     pub request_id: u32,
-    /// To be sent with the next write that is based on this value.
+    /// The causal context, to be sent with the next write that is based on this value.
     pub context: &'a [u8],
     pub value: &'a [u8],
     frame: &'a [u8],
@@ -21,8 +21,8 @@ pub struct FoundValue<'a> {
 }
 
 impl FoundValue<'_> {
-    /// Verifies the frame's checksum. Only a client that can tell by the value itself whether it is intact, and the answer to
-    /// this request, may do without.
+    /// Verifies the frame's checksum. A client may skip this only if the value itself shows that it is intact and
+    /// answers the right request.
     ///
     /// # Errors
     /// The frame is damaged. The rest of the stream cannot be decoded.
@@ -32,8 +32,8 @@ impl FoundValue<'_> {
     }
 }
 
-/// Takes the first frame off `buffer` if it is complete, and a reply with exactly one value. `None` for all other bytes, which
-/// stay for `next_frame` and `decode_reply`.
+/// Takes the first frame off `buffer` if it is a complete reply with exactly one value. Otherwise returns `None`, and
+/// leaves the bytes for `next_frame` and `decode_reply`.
 pub fn take_found_value<'a>(buffer: &mut &'a [u8]) -> Option<FoundValue<'a>> {
     check_start(buffer).ok()?;
     let (header, crc) = Header::read(buffer.first_chunk()?).ok()?;
