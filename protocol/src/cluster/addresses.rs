@@ -26,12 +26,12 @@ use crate::node::NodeId;
 use crate::now::Instant;
 use crate::view::ClusterView;
 
-/// The addresses that a node knows before it knows any other node.
+/// The configured addresses: this node's own, and the seed addresses.
 #[derive(Clone, Debug, Default)]
 pub struct KnownAddresses {
     /// The peer address of this node. No other member is searched for there.
     pub own: Option<Arc<str>>,
-    /// Where members may be: the setting `join`.
+    /// The seed addresses from the setting `join`, at which members are searched for.
     pub named: Arc<[Arc<str>]>,
 }
 
@@ -50,16 +50,17 @@ pub(super) struct SearchStep(u32);
 #[derive(Debug)]
 struct Search {
     agreed: Arc<str>,
-    /// Where it has answered last, unless that has failed since.
+    /// The address at which the member last answered, unless a dial to it has failed since.
     found: Option<Arc<str>>,
     /// An address that is dialled once more before any other.
     repeated: Option<Arc<str>>,
     /// The position in `named` that is tried next, counted from 1. 0: the search has not begun.
     next: usize,
-    /// The agreed address is tried before that.
+    /// True if the agreed address is tried before the next address of `named`.
     is_agreed_due: bool,
     step: SearchStep,
-    /// Positions of addresses at which another node answered: how often it did, and until when they are skipped.
+    /// For each position in `named` at which a different node answered: how often that happened, and until when the
+    /// address is skipped.
     refusals: BTreeMap<usize, (u32, Instant)>,
 }
 
@@ -93,8 +94,8 @@ impl Addresses {
         }
     }
 
-    /// Where `node` is dialled next, and whether that is one more address of the current search. An address at which
-    /// another member has answered is left out as long as that one `is_linked`.
+    /// The address at which `node` is dialled next, and whether it is a further step of the current search. An address
+    /// at which another member has answered is skipped while that member `is_linked`.
     pub(super) fn choose(&self, node: NodeId, is_linked: impl Fn(NodeId) -> bool, now: Instant) -> (Arc<str>, bool) {
         let Some(search) = self.members.get(&node) else { return ("".into(), false) };
         if let Some(repeated) = &search.repeated {
@@ -125,7 +126,7 @@ impl Addresses {
         self.members.get(&node).map(|search| search.step).unwrap_or_default()
     }
 
-    /// `node` has answered at `address`.
+    /// Records that `node` has answered at `address`.
     pub(super) fn found(&mut self, node: NodeId, address: Arc<str>) {
         if let Some(search) = self.members.get_mut(&node) {
             *search = Search { found: Some(address), ..Search::new(&search.agreed) };
@@ -139,15 +140,16 @@ impl Addresses {
         }
     }
 
-    /// There is a link to `node`, or none is needed: the next search begins at its agreed address.
+    /// Ends the search for `node`, because a link exists or none is needed. The next search begins at the agreed
+    /// address.
     pub(super) fn end_search(&mut self, node: NodeId) {
         if let Some(search) = self.members.get_mut(&node) {
             (search.next, search.is_agreed_due, search.repeated) = (0, false, None);
         }
     }
 
-    /// `node` did not answer at `address`; another node did if `is_refused`. Returns true if the node had answered there
-    /// before, and the agreed address is another one: the node has probably moved there.
+    /// Records a failed dial to `node` at `address`; `is_refused` means that a different node answered. Returns true if
+    /// `node` had answered there before and its agreed address differs: it has probably moved to the agreed address.
     pub(super) fn failed(
         &mut self,
         node: NodeId,

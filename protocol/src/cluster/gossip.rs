@@ -34,7 +34,7 @@ pub type Letters = Vec<(NodeId, GossipMessage)>;
 #[derive(Debug)]
 pub struct Gossip {
     epoch: u64,
-    /// In the ring's order.
+    /// All members, in the order of the ring's node list.
     members: Vec<Member>,
     places: BTreeMap<NodeId, usize>,
     me: usize,
@@ -42,7 +42,8 @@ pub struct Gossip {
     others: Vec<usize>,
     random: u64,
     next_round: Instant,
-    /// Members whose news cannot wait for a round. The next such news may leave at `next_urgent`.
+    /// Indices of the members whose reports are urgent and do not wait for a round. They are sent from `next_urgent`
+    /// on.
     urgent: BTreeSet<usize>,
     next_urgent: Instant,
 }
@@ -96,7 +97,7 @@ impl Gossip {
         self.epoch = view.epoch;
     }
 
-    /// Reports the `state` of this node, and sends what is due. To be called a few times a second.
+    /// Records the `state` of this node, and appends the gossip messages that are due. Call it a few times a second.
     pub fn look(&mut self, state: NodeState, now: Instant, letters: &mut Letters) {
         self.say(state, now);
         if self.next_urgent <= now && !self.urgent.is_empty() {
@@ -111,7 +112,7 @@ impl Gossip {
         }
     }
 
-    /// Handles a message that a member has sent in that epoch.
+    /// Handles a gossip message that the member `from` has sent in `epoch`.
     pub fn on_message(
         &mut self,
         from: NodeId,
@@ -205,7 +206,8 @@ impl Gossip {
         }
     }
 
-    /// True if others must learn at once that a member is in that state. The first report of a member can wait.
+    /// True if the new `state` of the member at index `place` must be gossiped at once. A member's first report is
+    /// never urgent.
     fn is_urgent(&self, place: usize, state: &NodeState, now: Instant) -> bool {
         let Some(Heard { state: before, .. }) = &self.members[place].heard else { return false };
         // The first report of a new epoch is enough.
@@ -232,7 +234,8 @@ impl Gossip {
         }
     }
 
-    /// The reports that a member with these versions lacks or wants, and requests for those that this node lacks.
+    /// Builds the reply to a gossip message: the reports that the sender lacks or wants, and requests for the reports
+    /// that this node lacks.
     fn answer(&mut self, versions: &[Version], wanted: &[MemberIndex], now: Instant) -> GossipMessage {
         let mut answer = GossipMessage::default();
         let asked_for = wanted.iter().filter_map(|place| self.news_of(place.0.into(), now));
@@ -266,7 +269,8 @@ impl Gossip {
         self.others[..count].iter().map(|place| self.members[*place].node).collect()
     }
 
-    /// SplitMix64 (Steele, Lea and Flood 2014): good enough to choose members.
+    /// Returns the next pseudo-random number, by SplitMix64 (Steele, Lea and Flood 2014), which is good enough to
+    /// choose members.
     fn draw(&mut self) -> u64 {
         self.random = self.random.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mixed = (self.random ^ (self.random >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);

@@ -8,7 +8,7 @@ use crate::node::PeerShard;
 use crate::view::ClusterView;
 use crate::wire::{PeerGreeting, PeerHello, PeerReject, PeerVersion, RejectReason};
 
-/// The first message to `target`. It names the caller and its `cluster`.
+/// Builds the handshake message to `target`, which identifies this node and its `cluster`.
 pub fn hello(greeting: PeerGreeting, target: PeerShard, view: &ClusterView, cluster: &str) -> PeerHello {
     let me = view.ring.node(view.me);
     PeerHello {
@@ -23,9 +23,9 @@ pub fn hello(greeting: PeerGreeting, target: PeerShard, view: &ClusterView, clus
     }
 }
 
-/// Checks `hello`, which was sent to this node of `cluster`, and returns the protocol version of the link. The key that
-/// the caller has proved may be another one than that of the member that it names: a member whose data directory was lost
-/// comes with a new key, on which the others agree once it is back. Then it has to show otherwise that it may enter.
+/// Checks `hello`, which was sent to this node of `cluster`, and returns the protocol version of the link. The caller's
+/// key may differ from the agreed key of the member that it claims to be: a member that lost its data directory returns
+/// with a new key, on which the members agree later. Such a caller must qualify like a new node.
 ///
 /// # Errors
 /// The reason why there is no link.
@@ -69,7 +69,7 @@ pub fn judge(
     Err(PeerReject { reason, message })
 }
 
-/// The answer to a node that may not enter.
+/// The rejection message for a node that is new and does not know the cluster key.
 pub fn lacks_cluster_key(me: &str, name: &str) -> String {
     format!(
         "{me} accepts only nodes that know the cluster key, and the data directory of {name} is new: give it \

@@ -50,7 +50,7 @@ mod status;
 pub(super) mod tests;
 mod waiting;
 
-/// An action for the caller.
+/// A network action that the link state machine asks its caller to perform.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum LinkAction {
     /// Connect to this shard and greet it; then call [`Links::dial_succeeded`] or [`Links::dial_failed`].
@@ -66,13 +66,13 @@ pub enum LinkAction {
         epoch: u64,
         message: PeerMessage,
     },
-    /// Send what is queued, then end this side of the link, and go on reading to the end.
+    /// Flush the queued messages, shut down the sending side of the link, and read until the peer closes.
     Drain { link: Ticket },
-    /// Close at once. The link is forgotten already.
+    /// Close the link at once. Its state is already removed.
     Break { link: Ticket },
     Changed {
         peer: PeerShard,
-        /// The number of shards of its node, as far as is known.
+        /// The last known number of shards of the peer's node.
         shards: NonZeroU16,
         is_up: bool,
     },
@@ -81,12 +81,12 @@ pub enum LinkAction {
 /// The greeting of a peer on a new link, and the protocol version that the link uses.
 pub type Caller = (PeerGreeting, PeerVersion);
 
-/// A summary of the messages that have arrived on a link at once.
+/// A summary of one batch of messages received on a link.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Words {
-    /// The peer's clock when it sent the last of them.
+    /// The peer's clock when it sent the last message of the batch.
     pub clock: Option<Instant>,
-    /// There was a heartbeat among them.
+    /// True if the batch contains a heartbeat.
     pub has_alive: bool,
     pub has_message: bool,
 }
@@ -100,7 +100,7 @@ impl Words {
     }
 }
 
-/// The links of one shard, and what it knows of its peers.
+/// The connections from one shard to the shards of other nodes, and the known state of those peers.
 #[derive(Debug)]
 pub struct Links {
     own: PeerShard,
@@ -118,7 +118,7 @@ pub struct Links {
 
 #[derive(Debug)]
 struct Node {
-    /// The number of this node's own shards, until the peer has reported its own.
+    /// The peer's number of shards. Assumed to equal this node's until the peer reports it.
     shards: NonZeroU16,
     life: Option<u64>,
     clock: RemoteClock,
@@ -128,7 +128,7 @@ struct Node {
 }
 
 impl Links {
-    /// Dials nothing yet: [`Links::look`] does that.
+    /// Creates the link state of a shard. No peer is dialled until [`Links::look`] is called.
     pub fn new(
         index: ShardIndex,
         shards: NonZeroU16,
@@ -227,14 +227,15 @@ impl Links {
         }
     }
 
-    /// A message was dropped because its link had no space.
+    /// Records that `message` was dropped because the send queue of `link` was full.
     pub fn lost(&mut self, link: Ticket, message: &PeerMessage, now: Instant) {
         if let Some(peer) = self.open.get(link).map(|link| link.peer) {
             self.note_loss(peer, message, now);
         }
     }
 
-    /// Notes the loss of a notice. A lost request is repeated when its answer is missing, but a notice has no answer.
+    /// Records the loss of `message` if it is a notice (a one-way message). A lost request is retried when its answer
+    /// is missing, but a notice has no answer.
     fn note_loss(&mut self, peer: PeerShard, message: &PeerMessage, now: Instant) {
         if is_notice(message)
             && let Some(route) = self.routes.get_mut(&peer)
@@ -257,8 +258,8 @@ impl Links {
         self.open.get(link).map_or(PeerVersion::LOWEST, |link| link.version)
     }
 
-    /// True if a node that was dialled without TLS has refused, so that the next dial uses it. A node may refuse for other
-    /// reasons, so its refusal of that dial makes this false again.
+    /// True if `node` has refused a dial without TLS, so that the next dial uses TLS. A node may refuse for other
+    /// reasons, so a refusal of the TLS dial resets this to false.
     pub fn has_refused_plain(&self, node: NodeId) -> bool {
         self.nodes.get(&node).is_some_and(|node| node.has_refused)
     }
@@ -268,7 +269,7 @@ impl Links {
         self.routes.get(&peer)?.link.map(|link| self.version(link))
     }
 
-    /// Bytes have arrived on a link, with these messages, or without a complete one.
+    /// Records that bytes have arrived on a link. `words` summarizes the complete messages among them, if any.
     pub fn heard(&mut self, link: Ticket, words: Words, now: Instant, actions: &mut Vec<LinkAction>) {
         let Some(state) = self.open.get_mut(link) else { return };
         state.on_traffic(words.has_alive, self.attention.until(now));

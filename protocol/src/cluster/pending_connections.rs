@@ -13,31 +13,31 @@ use crate::now::Instant;
 use crate::slab::Slab;
 use crate::ticket::Ticket;
 
-/// The limits of one listener.
+/// The limits on one listener's connections that have not finished their handshake.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct PendingLimits {
     /// Maximum number of pending connections.
     pub room: usize,
-    /// Maximum time for which one may be pending.
+    /// Maximum time for which a connection may be pending.
     pub stay: Duration,
     /// Maximum number of new connections in a second. One source may use half of them.
     pub rate: u32,
 }
 
-/// The decision on a new connection.
+/// The decision whether to accept a new connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Admission {
     Admitted {
-        /// Names the connection from now on.
+        /// The handle of the admitted connection.
         pending: Ticket,
-        /// The connection that it replaces. The caller closes that one; it is forgotten here.
+        /// The pending connection that was evicted to make space. The caller must close it.
         evicted: Option<Ticket>,
     },
-    /// There are too many new connections in this second. The caller closes this one at once.
+    /// The rate limit for new connections is exceeded. The caller closes the connection at once.
     TooFast,
 }
 
-/// The pending connections of one listener.
+/// The connections of one listener that have not finished their handshake.
 #[derive(Debug)]
 pub struct PendingConnections {
     limits: PendingLimits,
@@ -54,7 +54,8 @@ struct PendingConnection {
     since: Instant,
 }
 
-/// The part of an address that its owner cannot choose: all of IPv4, the network half of IPv6.
+/// The source of a connection for rate limiting: the whole IPv4 address, or the /64 prefix of an IPv6 address, because
+/// a host can choose the rest.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 struct Source(u128);
 
@@ -83,7 +84,7 @@ impl PendingConnections {
         Admission::Admitted { pending: self.here.insert(PendingConnection { source, since: now }), evicted }
     }
 
-    /// The connection has identified itself, or is gone.
+    /// Removes a pending connection that has identified itself or was closed.
     pub fn leave(&mut self, pending: Ticket) {
         self.here.remove(pending);
     }

@@ -12,10 +12,10 @@ use core::time::Duration;
 
 use crate::limits::{PHI_DEVIATION_MIN, PHI_INTERVALS_MAX, PHI_INTERVALS_MIN};
 
-/// The last intervals between the heartbeats of a peer.
+/// A phi accrual failure detector for one peer, based on the recent intervals between its heartbeats.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct PhiAccrual {
-    /// In milliseconds; a new one replaces the oldest.
+    /// Ring buffer of the recent heartbeat intervals, in milliseconds.
     intervals: [u16; PHI_INTERVALS_MAX],
     recorded: usize,
     sum: u64,

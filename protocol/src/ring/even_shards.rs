@@ -8,11 +8,12 @@ use core::num::NonZeroU16;
 
 use super::{Ring, RingNode, VNode, VNodeBits, shard_of};
 
-/// The fullest shard may keep this many thousandths of the mean of its node. Nodes differ by up to 4 % more.
+/// The maximum load of a node's fullest shard, in thousandths of the mean of its shards. Nodes differ by up to 4 %
+/// more.
 const FULLEST_PERMILLE_MAX: usize = 1100;
 
-/// The smallest number from `least` on with which a new ring of `nodes` is even, for keys with `copies` copies. If none
-/// is, the most even one.
+/// The smallest number of vnode bits, from `least` on, with which a new ring of `nodes` loads the shards evenly, for
+/// keys with `copies` copies. If there is none, the number that gives the most even load.
 pub fn bits_for_even_shards(least: VNodeBits, nodes: &[RingNode], shards: NonZeroU16, copies: u8) -> VNodeBits {
     let mut best = (usize::MAX, least);
     for bits in (least.get()..).map_while(VNodeBits::new) {

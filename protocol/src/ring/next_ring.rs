@@ -18,8 +18,8 @@ pub struct NextRing {
 }
 
 impl NextRing {
-    /// `next` is to replace `ring`. Both have the same members and the same number of vnodes. `replicas` is the N of
-    /// each keyspace in `next`.
+    /// Combines the current `ring` with its successor `next`. Both have the same members and the same number of vnodes.
+    /// `replicas` is the N of each keyspace in `next`.
     pub fn new(ring: &Ring, next: Ring, replicas: Vec<u8>) -> NextRing {
         let (mut nodes, mut ends) = (Vec::new(), Vec::with_capacity(ring.bits().count()));
         for vnode in (0..ring.bits().count()).map(|vnode| VNode(vnode as u16)) {

@@ -9,7 +9,7 @@ use super::Token;
 use crate::encoding::{DecodeError, Field, Reader};
 use crate::limits::{KEY_BYTES_MAX, KEYSPACE_NAME_BYTES_MAX};
 
-/// Bytes before the keyspace's name.
+/// Size of the length prefix before the keyspace name in a routed key.
 const LENGTH_BYTES: usize = 2;
 
 /// An [`ObjectKey`] borrowed from another buffer.
@@ -26,7 +26,7 @@ impl<'a> KeyRef<'a> {
         is_routed(routed).then(|| KeyRef { token: Token::of_routed(routed), routed })
     }
 
-    /// The same for bytes of which the token is known.
+    /// Like `from_routed`, but takes the already computed token of `routed`.
     #[inline]
     pub fn with_token(token: Token, routed: &'a [u8]) -> Option<KeyRef<'a>> {
         debug_assert_eq!(token, Token::of_routed(routed));
@@ -54,7 +54,7 @@ impl<'a> KeyRef<'a> {
     }
 }
 
-/// Keyspace and key in routed form, with the token.
+/// The full key of an object: keyspace and key in one buffer (the routed form), with their token.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct ObjectKey {
     token: Token,
@@ -80,8 +80,8 @@ impl ObjectKey {
         Some(ObjectKey { token: Token::of_routed(&routed), routed: routed.freeze() })
     }
 
-    /// The position of `token` in a keyspace, for requests that concern a part of the ring. It has no key. `None` if
-    /// the keyspace is empty or too long.
+    /// A placeholder key at `token` in `keyspace`, for requests that address a part of the ring instead of a key.
+    /// `None` if the keyspace name is empty or too long.
     pub(crate) fn place(keyspace: &[u8], token: Token) -> Option<ObjectKey> {
         ObjectKey::new(keyspace, b"-").map(|key| ObjectKey { token, routed: key.routed })
     }

@@ -38,20 +38,21 @@ pub struct CopyMove {
     pub to: u16,
 }
 
-/// The share of a node, in vnodes.
+/// A node's share of the ring before and after a planned change, in vnodes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct PlannedShare {
-    /// The vnodes whose keys it keeps.
+    /// The number of vnodes that the node replicates before the change.
     pub held_before: usize,
-    /// The same after the last step.
+    /// The number of vnodes that the node replicates after the last step.
     pub held_after: usize,
-    /// The vnodes that it owns.
+    /// The number of vnodes that the node owns before the change.
     pub owned_before: usize,
-    /// The same after the last step.
+    /// The number of vnodes that the node owns after the last step.
     pub owned_after: usize,
-    /// The copies that correspond to its weight.
+    /// The number of vnode copies that corresponds to the node's weight.
     pub held_wanted: usize,
-    /// The copies that it can keep: at most one of each vnode, and no more than the share of its rack allows.
+    /// The number of vnode copies that the node can hold: at most one of each vnode, and no more than its rack's share
+    /// allows.
     pub held_possible: usize,
 }
 
@@ -59,27 +60,27 @@ pub struct PlannedShare {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct UnevenRack {
     pub rack: String,
-    /// The copies that correspond to the weights of its nodes, in vnodes.
+    /// The number of vnode copies that corresponds to the weights of the rack's nodes.
     pub held_wanted: usize,
     pub held_possible: usize,
 }
 
-/// The weights of balance in successive rounds. The first one moves a copy only from a node with too many to one with
-/// too few. The last one accepts a small imbalance where removing it would be expensive.
+/// The cost of imbalance in each successive round of planning. The first round moves a copy only from a node with too
+/// many to one with too few. The last round accepts a small imbalance where removing it would be expensive.
 const PRICES: [Price; 4] = [
     Price { held: 600, owned: 300, slack: 15 },
     Price { held: 1200, owned: 400, slack: 20 },
     Price { held: 2500, owned: 400, slack: 30 },
     Price { held: 8000, owned: 400, slack: 40 },
 ];
-/// The same for a new ring, where moves cost nothing.
+/// The cost of imbalance in each round of planning a new ring, where moves cost nothing.
 const PRICES_NEW: [Price; 2] =
     [Price { held: 1000, owned: 1000, slack: 15 }, Price { held: 4000, owned: 1000, slack: 15 }];
-/// The price by which a finished ring is judged.
+/// The cost parameters by which the balance of a finished ring is judged.
 const PROMISE: Price = Price { held: UNIT, owned: UNIT, slack: 50 };
 /// The number of emptiest nodes that are considered for a vnode, among all nodes and in the rack of its owner.
 const OFFERS: usize = 3;
-/// The number of places that are compared for a new node.
+/// The number of candidate vnodes that are compared for a new node's first vnode.
 const PLACES: usize = 16;
 
 /// Plans a ring of `nodes` (in the order of [`super::Ring::nodes`]), balanced by `weights` for keys with `copies`
@@ -165,7 +166,7 @@ fn waiting(draft: &Draft) -> Vec<u16> {
     draft.nodes().filter(|node| draft.leaves(*node) != (draft.owned(*node) == 0)).collect()
 }
 
-/// The distance of the ring from the promised balance.
+/// The total imbalance of the ring beyond the tolerance of `PROMISE`.
 fn excess(draft: &Draft) -> Excess {
     draft.nodes().map(|node| draft.excess(node, PROMISE)).fold(Excess::default(), |sum, excess| Excess {
         held: sum.held + excess.held.abs(),
@@ -173,13 +174,14 @@ fn excess(draft: &Draft) -> Excess {
     })
 }
 
-/// A step causes work in the whole cluster, so a step for balance alone must improve it considerably.
+/// True if the imbalance `new` is enough of an improvement on `old` to justify a step, which causes work in the whole
+/// cluster.
 fn is_much_better(old: Excess, new: Excess) -> bool {
     if old.held > 0 { new.held * 4 <= old.held * 3 } else { new.held == 0 && new.owned * 2 <= old.owned }
 }
 
-/// Gives one vnode to each node that has none and should own some. Returns false if the step must end here, because
-/// there was no place and one was made.
+/// Gives each joining node its first vnode. Returns false if the step must end here, because no vnode could be assigned
+/// and another one was moved to make that possible.
 fn admit(draft: &mut Draft) -> bool {
     let pending_connections = waiting(draft).into_iter().filter(|node| !draft.leaves(*node));
     for (admitted, newcomer) in pending_connections.collect::<Vec<u16>>().into_iter().enumerate() {
@@ -193,8 +195,8 @@ fn admit(draft: &mut Draft) -> bool {
     true
 }
 
-/// Gives away the vnode for which this costs least. `heir` returns its new owner. Returns false if no vnode can be
-/// given away.
+/// Reassigns the vnode whose move costs least. `heir` returns a vnode's new owner. Returns false if no vnode can be
+/// reassigned.
 fn give_one(draft: &mut Draft, heir: impl Fn(&Draft, usize) -> u16) -> bool {
     let mut places = Vec::with_capacity(PLACES);
     for vnode in around(draft.owners().len()) {
@@ -220,7 +222,7 @@ fn balance(draft: &mut Draft, prices: &[Price]) {
     }
 }
 
-/// Visits all vnodes once. Returns false if no move reduced the cost.
+/// Makes one pass over all vnodes, and moves those whose move reduces the cost. Returns false if none moved.
 fn go_around(draft: &mut Draft, price: Price) -> bool {
     let mut emptiest: Vec<u16> = draft.nodes().filter(|node| !draft.leaves(*node) && draft.owned(*node) > 0).collect();
     emptiest.sort_by_cached_key(|node| draft.fill(*node));
@@ -244,7 +246,8 @@ fn go_around(draft: &mut Draft, price: Price) -> bool {
     has_paid
 }
 
-/// The candidates for a vnode: the emptiest nodes, and the owner of the next vnode, because that changes least.
+/// The candidates for a vnode's new owner: the emptiest nodes, and the owner of the next vnode, because that move
+/// changes least.
 fn heirs(draft: &Draft, vnode: usize, owner: u16, emptiest: &[u16]) -> impl Iterator<Item = u16> + use<> {
     let next = (1..draft.owners().len()).map(|ahead| draft.owners()[(vnode + ahead) % draft.owners().len()]);
     let of_rack = emptiest.iter().filter(|node| draft.rack(**node) == draft.rack(owner));
@@ -255,7 +258,7 @@ fn heirs(draft: &Draft, vnode: usize, owner: u16, emptiest: &[u16]) -> impl Iter
     heirs.into_iter().filter(move |heir| *heir != owner)
 }
 
-/// Does the owner have too much, or another node too little? This skips most vnodes of a large ring.
+/// True if `owner` has too many vnodes, or another node too few. This check skips most vnodes of a large ring.
 fn has_reason(draft: &Draft, owner: u16, emptiest: &[u16], price: Price) -> bool {
     let excess = draft.excess(owner, price);
     let lacks = |node: &u16| {
@@ -268,7 +271,8 @@ fn has_reason(draft: &Draft, owner: u16, emptiest: &[u16], price: Price) -> bool
         || price.held > UNIT && emptiest.iter().take(OFFERS).any(lacks)
 }
 
-/// Can the move pay at all? It moves at least one copy, unless only ownership changes.
+/// True if moving a vnode from `owner` to `heir` can reduce the cost at all. A move transfers at least one copy, unless
+/// only ownership changes.
 fn may_pay(draft: &Draft, owner: u16, heir: u16, price: Price) -> bool {
     let (owner_excess, heir_excess) = (draft.excess(owner, price), draft.excess(heir, price));
     let held = owner_excess.held.max(0) - heir_excess.held.min(0);

@@ -6,14 +6,14 @@
 
 use crate::node::NodeId;
 
-/// The lists of all vnodes in one flat vector.
+/// The preference lists of all vnodes, in one flat vector.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct PreferenceLists {
     length: usize,
     nodes: Vec<NodeId>,
 }
 
-/// The properties of a node that the walk needs.
+/// A node's ID and rack index, as needed to compute preference lists.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Stop {
     pub(super) id: NodeId,
@@ -21,8 +21,8 @@ pub(super) struct Stop {
 }
 
 impl PreferenceLists {
-    /// Computes a list for each of `owners`, which are indices in `stops`. It has `length_max` nodes, or all nodes that
-    /// own a vnode if there are fewer.
+    /// Computes the preference list of each vnode from `owners`, which are indices in `stops`. It has `length_max`
+    /// nodes, or all nodes that own a vnode if there are fewer.
     pub(super) fn walk(owners: &[u16], stops: &[Stop], length_max: usize) -> PreferenceLists {
         let mut queue = owners.to_vec();
         queue.sort_unstable();
@@ -57,7 +57,8 @@ fn move_to_front(queue: &mut [u16], node: u16) {
     queue[..=place].rotate_right(1);
 }
 
-/// Appends first the nodes of new racks and then the skipped ones, both in the order of the queue.
+/// Fills one preference list: first the nodes whose rack is not on it yet, then the skipped nodes, both in the order of
+/// `queue`.
 fn fill(list: &mut [NodeId], queue: &[u16], stops: &[Stop], is_rack_seen: &mut [bool]) {
     let mut filled = 0;
     for stop in queue.iter().map(|node| stops[usize::from(*node)]) {

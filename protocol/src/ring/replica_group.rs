@@ -7,7 +7,7 @@ use crate::encoding::fields;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct Copies {
     pub ring: u8,
-    /// The same as `ring` if the ring does not change.
+    /// N in the next ring; equal to `ring` if the ring is not changing.
     pub next: u8,
 }
 
@@ -22,7 +22,7 @@ fields!(Copies: ring, next);
 fields!(ReplicaGroup: vnode, copies);
 
 impl Copies {
-    /// An N that does not change.
+    /// A replica count that is the same in the current and the next ring.
     pub const fn steady(copies: u8) -> Copies {
         Copies { ring: copies, next: copies }
     }

@@ -2,7 +2,7 @@
 
 use crate::encoding::{fields, newtypes, optional};
 
-/// XXH3-128 (seed 0) of `u16-LE keyspace length | keyspace | key`, as a number.
+/// A key's position on the ring: XXH3-128 (seed 0) of `u16-LE keyspace length | keyspace | key`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct Token(pub u128);
 
@@ -12,7 +12,7 @@ impl Token {
         Token(xxhash_rust::xxh3::xxh3_128(routed))
     }
 
-    /// The low 32 bits. A context carries them to show that it belongs to the key.
+    /// The low 32 bits of the token. A context carries them to show which key it belongs to.
     pub fn low32(self) -> u32 {
         self.0 as u32
     }

@@ -12,15 +12,16 @@ use crate::node::NodeId;
 /// A member of the ring.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RingNode {
-    /// Derived from the name.
+    /// The node's ID, derived from its name.
     pub id: NodeId,
-    /// 1 to [`NODE_NAME_BYTES_MAX`] bytes of `[A-Za-z0-9._-]`.
+    /// The node's name: 1 to [`NODE_NAME_BYTES_MAX`] bytes of `[A-Za-z0-9._-]`.
     pub name: String,
-    /// The availability zone, in the characters of a name. Replicas are placed in different ones.
+    /// The node's rack or availability zone, with the same allowed characters as `name`. Replicas are placed in
+    /// different racks.
     pub rack: String,
-    /// The address for its peers, HOST:PORT; empty where it is not needed.
+    /// The `HOST:PORT` at which peers reach the node; empty where it is not needed.
     pub peer_addr: String,
-    /// The key that its links prove; `None` if they use no TLS.
+    /// The key with which the node authenticates its links; `None` if they use no TLS.
     pub key: Option<NodeKey>,
 }
 
@@ -52,7 +53,7 @@ pub enum RingError {
     },
     #[error("the node name {name:?} occurs twice")]
     DuplicateName { name: String },
-    /// The ids of two names are equal.
+    /// Two node names hash to the same ID.
     #[error("the node names {first:?} and {second:?} hash to the same ID; rename one")]
     NumberCollision { first: String, second: String },
 }
@@ -62,7 +63,7 @@ pub enum RingError {
 pub struct Ring {
     bits: VNodeBits,
     nodes: Vec<RingNode>,
-    /// Indices in `nodes`, sorted by id.
+    /// Each node's ID with its index in `nodes`, sorted by ID.
     by_number: Vec<(NodeId, u16)>,
     owners: Vec<u16>,
     lists: PreferenceLists,
@@ -73,9 +74,9 @@ pub struct Ring {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct RingShare {
     pub node: NodeId,
-    /// The vnodes that it owns.
+    /// The number of vnodes that the node owns.
     pub owned: usize,
-    /// The vnodes whose keys it keeps.
+    /// The number of vnodes that the node replicates.
     pub held: usize,
 }
 
@@ -171,13 +172,14 @@ impl Ring {
         shares
     }
 
-    /// XXH3-64 of the canonical bytes. It is equal for equal bits, names, racks and owners.
+    /// A hash (XXH3-64) of the ring. It is equal for rings with equal vnode bits, node names, racks and owners.
     pub fn fingerprint(&self) -> u64 {
         self.fingerprint
     }
 }
 
-/// Rejects nodes that do not form a valid ring. `nodes` must be sorted by name.
+/// Checks that `nodes`, which must be sorted by name, form a valid ring. Returns their IDs with their indices, sorted
+/// by ID.
 fn check_and_number(nodes: &[RingNode], nodes_max: usize) -> Result<Vec<(NodeId, u16)>, RingError> {
     if nodes.is_empty() {
         return Err(RingError::Empty);
@@ -205,7 +207,7 @@ fn is_name(name: &str) -> bool {
     (1..=NODE_NAME_BYTES_MAX).contains(&name.len()) && name.bytes().all(is_letter)
 }
 
-/// The nodes for the walk, with racks numbered by name.
+/// The ID and rack index of each node, for computing preference lists. Racks are numbered in name order.
 pub(super) fn stops(nodes: &[RingNode]) -> Vec<Stop> {
     let mut racks: Vec<&str> = nodes.iter().map(|node| node.rack.as_str()).collect();
     racks.sort_unstable();
@@ -214,7 +216,8 @@ pub(super) fn stops(nodes: &[RingNode]) -> Vec<Stop> {
     nodes.iter().map(|node| Stop { id: node.id, rack: rack_of(node) }).collect()
 }
 
-/// Canonical bytes: `u8 bits | u16 nodes | nodes x (u16 length, name, u16 length, rack) | 2^b x u16 owner's place`.
+/// Hashes the ring's canonical encoding: `u8 bits | u16 nodes | nodes x (u16 length, name, u16 length, rack) | 2^b x
+/// u16 owner index`.
 fn fingerprint(bits: VNodeBits, nodes: &[RingNode], owners: &[u16]) -> u64 {
     let mut bytes = vec![bits.get()];
     bytes.extend((nodes.len() as u16).to_le_bytes());

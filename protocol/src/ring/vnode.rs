@@ -7,17 +7,18 @@ use crate::encoding::{DecodeError, Field, Reader, newtypes};
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct VNode(pub u16);
 
-/// b: the ring has 2^b virtual nodes. 1 to 16, fixed when the cluster is created.
+/// The number of token bits b that select a virtual node, so that the ring has 2^b of them. 1 to 16, fixed when the
+/// cluster is created.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Hash)]
 pub struct VNodeBits(u8);
 
 newtypes!(VNode);
 
 impl VNodeBits {
-    /// 1,024 virtual nodes.
+    /// The default: 10 bits, or 1,024 virtual nodes.
     pub const DEFAULT: VNodeBits = VNodeBits(10);
 
-    /// `None` unless 1 to 16.
+    /// Wraps `bits`; `None` unless it is from 1 to 16.
     pub fn new(bits: u8) -> Option<VNodeBits> {
         (1..=16).contains(&bits).then_some(VNodeBits(bits))
     }
@@ -43,7 +44,7 @@ impl VNodeBits {
     }
 }
 
-/// b, from 1 to 16.
+/// Encoded as one byte, from 1 to 16.
 impl Field for VNodeBits {
     fn append(&self, out: &mut Vec<u8>) {
         out.push(self.get());

@@ -17,12 +17,12 @@ use super::{RingNode, VNodeBits};
 /// The nodes of one rack, as indices.
 type Rack = Vec<u16>;
 
-/// A place in the cycle.
+/// A position in the cycle of nodes that repeats around the ring.
 #[derive(Clone, Copy, Debug)]
 struct Place {
-    /// The index of its rack.
+    /// The index of the rack that has this position.
     rack: usize,
-    /// The index of the place among those of its rack.
+    /// The index of this position among the positions of its rack.
     member: usize,
 }
 
@@ -42,15 +42,15 @@ pub(super) fn assign_vnodes(bits: VNodeBits, nodes: &[RingNode]) -> Vec<u16> {
         .collect()
 }
 
-/// The node at a place in this cycle. Racks rotate at different rates, so that neighbours change. So the requests of a
-/// failed node go to many others.
+/// The node at position `place` in repetition `cycle`. Racks rotate at different rates, so that neighbours vary and a
+/// failed node's requests spread over many nodes.
 fn node_at(place: Place, cycle: usize, racks: &[Rack]) -> u16 {
     let rack = &racks[place.rack];
     let change = cycle + cycle / rack.len() * place.rack;
     rack[(place.member + change) % rack.len()]
 }
 
-/// One place for each node, with the racks spread evenly.
+/// Lays out the cycle: one position for each node, with the racks spread evenly.
 fn order_cycle(racks: &[Rack], nodes: usize) -> Vec<Place> {
     let mut places: Vec<Option<Place>> = vec![None; nodes];
     for (rack, members) in racks.iter().enumerate() {

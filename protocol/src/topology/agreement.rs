@@ -41,7 +41,8 @@ pub const NOBODY: u64 = 0;
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum AgreementAction {
     Send(NodeId, AgreementMessage),
-    /// Store this durably in place of the former state, then call [`Agreement::kept`]. There is at most one such write at a time.
+    /// Persist this state in place of the previous one, then call [`Agreement::kept`]. At most one such write is in
+    /// progress at a time.
     Keep(Box<DurableState>),
     /// Use this topology from now on.
     Adopt(Topology),
@@ -49,7 +50,7 @@ pub enum AgreementAction {
     Tell(u64, Result<u64, Undecided>),
 }
 
-/// Why a change was not made, or is not known to be made.
+/// Why a topology change failed, or why its outcome is unknown.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Undecided {
     /// The change is not possible.
@@ -63,26 +64,27 @@ pub enum Undecided {
     NoMajority { voters: String },
 }
 
-/// One node's part in the agreement.
+/// One node's Paxos state machine for agreeing on topology changes.
 #[derive(Debug)]
 pub struct Agreement {
     me: NodeId,
     life: u64,
     random: u64,
     durable_state: DurableState,
-    /// Counts the changes of `durable_state`: those made, those being written (`writing`), and those that are durable (`written`).
+    /// The number of changes made to `durable_state`. `writing` and `written` are the values of this counter that are
+    /// being written and that are durable.
     changes: u64,
     writing: Option<u64>,
     written: u64,
-    /// Actions that require so many durable changes.
+    /// Actions that wait for a write, each with the value that `written` must reach.
     waiting: VecDeque<(u64, AgreementAction)>,
     pending: VecDeque<PendingChange>,
     proposal: Option<Proposal>,
     /// The latest ballot that this node has seen.
     latest: TopologyBallot,
-    /// Until then no other node is asked for a later topology.
+    /// The earliest time at which this node may again ask a peer for a later topology.
     asked_until: Instant,
-    /// This node answers at the address that the members know.
+    /// True if this node listens at the address that the topology has for it.
     is_in_place: bool,
 }
 
@@ -99,16 +101,16 @@ struct PendingChange {
 struct Proposal {
     ballot: TopologyBallot,
     by: Voters,
-    /// The latest topology that is known to be decided. If members vote, they are those of this one: a node that
+    /// The latest topology that is known to be decided. If all members vote, its members are the voters: a node that
     /// becomes a member only later may not know that yet.
     known: Topology,
     /// The topology that the first pending change applies to.
     base: Topology,
-    /// The result of that change.
+    /// The topology that results from applying the first pending change to `base`.
     wanted: Topology,
     /// The proposed topology: `wanted`, or one that was accepted before.
     topology: Topology,
-    /// The ballot in which that one was accepted.
+    /// The ballot in which `topology` was accepted before; the default if it was not.
     taken: TopologyBallot,
     is_accepting: bool,
     heard: BTreeSet<NodeId>,
@@ -117,7 +119,7 @@ struct Proposal {
 }
 
 impl Agreement {
-    /// Continues from the durable state. `life` differs from start to start.
+    /// Restores the agreement from `durable_state`. `life` must differ between starts of the process.
     pub fn new(me: NodeId, life: u64, durable_state: DurableState) -> Agreement {
         Agreement {
             me,
@@ -140,18 +142,18 @@ impl Agreement {
         self.is_in_place = is_in_place;
     }
 
-    /// The number of this node's data directory.
+    /// The ID of this node's data directory.
     pub fn disk(&self) -> u64 {
         self.durable_state.disk
     }
 
-    /// The latest topology that is known to be decided. The node may not act by it yet.
+    /// The latest topology that is known to be decided. The node may not have adopted it yet.
     pub fn topology(&self) -> &Topology {
         &self.durable_state.topology
     }
 
-    /// True if this node was removed and knows its topology without users and authorities. It must neither pass that on nor build on
-    /// it: the members would lose both.
+    /// True if this node was removed, and so has a topology without users and authorities. The node must neither
+    /// forward nor amend that topology, or the members would lose both.
     pub fn lacks_secrets(&self) -> bool {
         self.topology().has_keys() && self.topology().member(self.me).is_none()
     }
@@ -180,7 +182,7 @@ impl Agreement {
         !self.pending.is_empty()
     }
 
-    /// `from` has shown a later epoch, and is asked for its topology.
+    /// Asks `from` for its topology if `epoch`, seen in its message, is later than this node's.
     pub fn notice(&mut self, from: NodeId, epoch: u64, now: Instant, actions: &mut Vec<AgreementAction>) {
         let known = self.durable_state.topology.epoch;
         if known < epoch && self.asked_until <= now {
@@ -189,7 +191,7 @@ impl Agreement {
         }
     }
 
-    /// Handles what is due. To be called a few times a second.
+    /// Handles timeouts and retries. Call it a few times a second.
     pub fn look(&mut self, now: Instant, actions: &mut Vec<AgreementAction>) {
         let is_first_over = self.pending.front().is_some_and(|pending| pending.until <= now);
         if self.pending.iter().any(|pending| pending.until <= now) {
@@ -204,7 +206,7 @@ impl Agreement {
         self.keep(actions);
     }
 
-    /// The write of [`AgreementAction::Keep`] has ended.
+    /// Handles the completion of an [`AgreementAction::Keep`] write.
     pub fn kept(&mut self, is_durable: bool, actions: &mut Vec<AgreementAction>) {
         let Some(written) = self.writing.take() else { return };
         if !is_durable {
@@ -483,7 +485,7 @@ impl Agreement {
         (!self.lacks_secrets()).then(|| send_topology(to, &self.durable_state.topology))
     }
 
-    /// `durable_state` has changed: `action` is done when that is durable.
+    /// Records a change of `durable_state`, and defers `action` until the change is durable.
     fn say_when_kept(&mut self, action: AgreementAction, actions: &mut Vec<AgreementAction>) {
         self.changes += 1;
         self.waiting.push_back((self.changes, action));
@@ -501,7 +503,7 @@ impl Agreement {
         self.durable_state.topology.keepers()
     }
 
-    /// SplitMix64 (Steele, Lea and Flood 2014).
+    /// Returns the next pseudo-random number, by SplitMix64 (Steele, Lea and Flood 2014).
     fn draw(&mut self) -> u64 {
         self.random = self.random.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mixed = (self.random ^ (self.random >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -510,7 +512,7 @@ impl Agreement {
     }
 }
 
-/// A removed member learns of its removal, but receives no secrets.
+/// Builds the action that sends `topology` to a node. A removed member learns of its removal, but receives no secrets.
 fn send_topology(to: NodeId, topology: &Topology) -> AgreementAction {
     let topology = if topology.member(to).is_some() { topology.clone() } else { topology.without_secrets() };
     AgreementAction::Send(to, AgreementMessage::Decided { topology })

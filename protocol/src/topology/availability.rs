@@ -9,45 +9,44 @@ use crate::ring::{Ring, VNode};
 use crate::view::{ConflictPolicy, Keyspace};
 use crate::wire::request::{Level, QuorumKind};
 
-/// How well the keyspaces of a ring are served.
+/// The availability of a ring's keyspaces, given the nodes that answer.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Availability {
     /// Virtual nodes in which no majority of the replicas answers, for some keyspace.
     pub vnodes_below_quorum: usize,
-    /// The number of nodes, whichever they are, that may fail at once while a majority of each key's replicas still
-    /// answers.
+    /// The number of arbitrary nodes that may fail at once while a majority of each key's replicas still answers.
     pub spare_nodes: usize,
-    /// True if a majority also answers when all nodes of one rack fail, whichever it is.
+    /// True if a majority of each key's replicas still answers when any one rack fails.
     pub has_spare_rack: bool,
     /// The keyspace whose keys lose their majority first.
     pub weakest: Option<String>,
-    /// Default levels that are refused for some keys.
+    /// The default consistency levels that cannot be met for some keys.
     pub refused: BTreeSet<RefusedDefault>,
 }
 
-/// The default level of a keyspace that too few replicas can serve.
+/// A keyspace's default consistency level that cannot be met, because too few replicas answer.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct RefusedDefault {
     pub keyspace: String,
-    /// The level of writes, not that of reads.
+    /// True for the default write level, false for the default read level.
     pub is_write: bool,
 }
 
-/// The worst case over all virtual nodes, for one N.
+/// The worst availability among all virtual nodes, for one replication factor N.
 #[derive(Clone, Copy, Debug)]
 struct Worst {
     copies: u8,
     answering: u8,
-    /// Nodes that answer, and are replicas or can keep hints for one.
+    /// The number of answering nodes that are replicas or can store hints for one.
     standing_in: u8,
-    /// Replicas that answer beyond a majority.
+    /// The number of answering replicas beyond a majority.
     spare: u8,
-    /// A majority answers without the rack that has most of them.
+    /// True if a majority still answers without the rack that has the most answering replicas.
     has_spare_rack: bool,
 }
 
 impl Availability {
-    /// Judges `keyspaces` on `ring`. `answers` tells whether a node answers for a virtual node.
+    /// Computes the availability of `keyspaces` on `ring`. `answers` tells whether a node answers for a virtual node.
     pub fn of(ring: &Ring, keyspaces: &[Keyspace], answers: impl Fn(VNode, NodeId) -> bool) -> Availability {
         let racks: BTreeMap<NodeId, &str> = ring.nodes().iter().map(|node| (node.id, node.rack.as_str())).collect();
         let mut worst: BTreeMap<u8, Worst> = BTreeMap::new();
@@ -85,7 +84,7 @@ impl Worst {
     }
 }
 
-/// Judges one virtual node, whose replicas are the first `size` nodes of its preference list.
+/// Computes the availability of one virtual node, whose replicas are the first `size` nodes of its preference list.
 fn serve(list: &[NodeId], answering: &[bool], size: u8, racks: &BTreeMap<NodeId, &str>) -> Worst {
     let copies = list.len().min(size.into());
     let mut by_rack: BTreeMap<&str, u8> = BTreeMap::new();

@@ -11,7 +11,7 @@ use crate::view::Keyspace;
 /// When the cluster is backed up, where to, and how long backups are kept. Times are milliseconds since 1970.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct BackupSchedule {
-    /// A directory on each machine, or an `s3://` URL. It contains no secret.
+    /// The backup destination: a directory on each machine, or an `s3://` URL. It contains no secret.
     pub to: String,
     pub every_seconds: u64,
     /// Backups begin this long after each multiple of the interval since 1970.
@@ -27,11 +27,11 @@ pub struct BackupSchedule {
 pub struct BackupAge {
     /// When the last backup that holds every key was begun; 0 if none is known.
     pub good_at: u64,
-    /// From when on the schedule counts as overdue; 0 without a schedule.
+    /// The time from which the next backup counts as overdue; 0 without a schedule.
     pub overdue_at: u64,
 }
 
-/// The state of a cluster that applications need, apart from its keys.
+/// The cluster settings that a backup stores beside the data: keyspaces, users and the backup schedule.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct ClusterSettings {
     pub keyspaces: Vec<Keyspace>,
@@ -51,7 +51,8 @@ impl BackupSchedule {
         (now_millis - now_millis.saturating_sub(offset) % every).max(self.since_millis)
     }
 
-    /// When the schedule is overdue if its last good backup was begun at `good_millis`: two are missing, and the second has had `grace`.
+    /// The time at which backups are overdue, if the last good one began at `good_millis`: two intervals later, plus
+    /// `grace` (at most one interval).
     pub fn overdue_at(&self, good_millis: u64, grace: Duration) -> u64 {
         let every = millis(self.every_seconds);
         let grace = every.min(grace.as_millis() as u64);
@@ -66,7 +67,7 @@ impl ClusterSettings {
         bytes
     }
 
-    /// Bytes behind the known fields are skipped.
+    /// Decodes the settings. Bytes after the known fields are ignored.
     pub fn decode(bytes: Bytes) -> Result<ClusterSettings, DecodeError> {
         Reader::new(bytes).read("settings")
     }

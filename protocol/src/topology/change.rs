@@ -16,51 +16,52 @@ use crate::ring::RingError;
 use crate::view::Keyspace;
 use crate::wire::request::Level;
 
-/// A change that an operator or a member requests.
+/// A topology change that an operator or a member requests.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Change {
     /// Adds a member that owns nothing yet, or gives a member another data directory or address. For another directory
     /// [`Member::since`] has to be that of the current entry.
     Join(Member),
-    /// Keys begin to move, because the ring is to become another one. If keys move already, they go to the new goal instead.
+    /// Starts moving keys towards the ring `goal`. If keys are already moving, the new goal replaces the old one.
     Begin {
         /// The epoch in which the goal was planned.
         epoch: u64,
         goal: Goal,
     },
-    /// All keys are where the next ring has them: it replaces the current one. If the goal has another step, keys move
-    /// on to that.
+    /// Replaces the current ring with the next one, after all keys have moved. If the goal has another step, that step
+    /// begins.
     Finish {
         /// The epoch in which the keys have moved.
         epoch: u64,
     },
-    /// Keys stop moving, and the ring stays as it is.
+    /// Aborts the ring change: keys stop moving, and the current ring stays.
     Abort,
     /// Removes a member that owns nothing.
     Remove {
         name: String,
     },
-    /// Members are lost for good, with all their data.
+    /// Declares members permanently lost, with all their data.
     GiveUp {
-        /// Their data directories ([`Member::disk`]). A member that has come back with another one stays.
+        /// The data directories ([`Member::disk`]) of the lost members. A member that has returned with another
+        /// directory is not affected.
         disks: Vec<u64>,
-        /// Keys with too few copies left are served with the remaining ones.
+        /// If true, keys with too few copies left are served from the remaining copies.
         writes_off: bool,
-        /// The members decide in the keepers' place if too many keepers are lost.
+        /// The nodes that vote on this change: the members instead of the keepers if too many keepers are lost.
         by: Voters,
     },
-    /// Gives votes back to members whose data directories were copied, restored or moved to other disks, and so have
-    /// other numbers. For each the number that the members know, and the current one.
+    /// Restores the votes of members whose data directories were copied, restored or moved to other disks, and so have
+    /// new IDs. Each pair is the ID in the topology and the current ID.
     Readmit {
         copies: Vec<(u64, u64)>,
     },
-    /// Ends a decision that members have promised to make in the keepers' place, and that was never completed. The
-    /// epoch begins, and no member is given up.
+    /// Ends a recovery that members have promised but never completed. The recovery epoch begins, and no member is
+    /// given up.
     EndRecovery {
         epoch: u64,
     },
     CreateKeyspace(Keyspace),
-    /// Changes the defaults of a keyspace, except its policy. With another N, keys begin to move.
+    /// Changes the settings of a keyspace, except its conflict policy. Changing N starts moving keys.
     AlterKeyspace {
         /// The keyspace when the change was requested ([`Topology::keyspace`]).
         known: Keyspace,
@@ -71,23 +72,23 @@ pub enum Change {
     DropKeyspace {
         name: String,
     },
-    /// No member has keys of dropped keyspaces left: their names may be used again.
+    /// Frees the names of dropped keyspaces for reuse, once no member has any of their keys.
     FreeNames {
-        /// The epoch in which that was so.
+        /// The epoch in which no member had keys of dropped keyspaces.
         epoch: u64,
     },
-    /// Makes the next sweep ([`super::sweeps`]), because all members are settled.
+    /// Starts the next sweep ([`super::sweeps`]), once all members are settled.
     Sweep {
-        /// The epoch in which they are settled.
+        /// The epoch in which all members were settled.
         epoch: u64,
         time: Hlc,
     },
     /// Replaces users, rights and authorities. All members must have a key afterwards, so that links use TLS.
     SetAccess {
-        /// The access when the change was requested.
+        /// The access settings at the time of the request, to detect a concurrent change.
         known: Access,
         wanted: Access,
-        /// Data directories ([`Member::disk`]) with their keys, for members without one.
+        /// The node keys for the members that have none yet, by data directory ([`Member::disk`]).
         keys: Vec<(u64, NodeKey)>,
     },
     /// Replaces or ends the backup schedule. No member may run version 0.1.0.
@@ -98,56 +99,57 @@ pub enum Change {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Voters {
     Keepers,
-    /// Most members, and among them most keepers, or all keepers that are not given up.
+    /// A majority of the members, including a majority of the keepers or all keepers that are not given up.
     Members,
-    /// Each member that is not given up, however few they are. The operator has confirmed that the others are switched off.
+    /// All members that are not given up, however few. The operator has confirmed that the given-up members are
+    /// switched off.
     WhoeverIsLeft,
 }
 
 /// Why a change is not possible in the current epoch. Trying again does not help.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum ChangeError {
-    /// The member is known with this data directory and address.
+    /// The node is already a member, with the same data directory and address.
     #[error("{name} is a member already")]
     MemberExists { name: String },
-    /// Its data may be older than what the others have agreed on without it.
+    /// The member's data directory was given up. Its data may be older than what the cluster has since agreed on.
     #[error("the data directory of {name} was declared lost; start it with an empty one and --join")]
     GivenUp { name: String },
-    /// It would replace a data directory that the request does not know.
+    /// The join would replace a data directory that the request does not know about.
     #[error("the data directory of {name} has changed again in the meantime")]
     TakenBefore { name: String },
     #[error("these nodes are already declared lost, and the cluster continues without them")]
     GivenUpBefore,
-    /// The members know all data directories by their current numbers.
+    /// No data directory needs readmission: the topology has all their current IDs.
     #[error("no member has a copied data directory that the others do not know")]
     NobodyToReadmit,
     #[error("there is no member {name}; rondo status lists the members")]
     UnknownMember { name: String },
-    /// Its keys would be lost.
+    /// The member still owns keys, which would be lost.
     #[error("{name} still owns or is about to own a part of the ring; run `rondo cluster leave` for it first")]
     OwnsKeys { name: String },
     /// A member can only take another one's place if it owns nothing.
     #[error("{name} already stores or is about to receive keys: start a new node with --join, and use that one")]
     KeepsKeys { name: String },
-    /// The cluster has changed since the plan.
+    /// The topology has changed since the change was planned.
     #[error("this was planned in epoch {planned}, and the cluster is in epoch {found} by now; plan it again")]
     OldPlan {
         /// The epoch of the plan.
         planned: u64,
         found: u64,
     },
-    /// No keys move, or none would.
+    /// No ring change is in progress, or the requested one would move no keys.
     #[error("no keys are moving: no ring change is in progress")]
     NothingMoves,
-    /// No member would keep keys.
+    /// No member would be left to store keys.
     #[error("the last member cannot leave, because no node would store the keys; stop it to shut down the cluster")]
     NobodyKeeps,
-    /// Some replicas still have to receive objects that others have.
+    /// No sweep can start, because a ring change is in progress: some replicas still have to receive objects.
     #[error("keys are moving: tombstones are kept until the move completes")]
     KeysMove,
     #[error("keyspace {name} already exists")]
     KeyspaceExists { name: String },
-    /// Some member may still have keys of the former keyspace.
+    /// Some member may still have keys of a dropped keyspace with this name.
     #[error(
         "the keys of the former keyspace {name} are still being removed on some members; choose another name, \
          or wait"
@@ -160,17 +162,17 @@ pub enum ChangeError {
     AlteredBefore { name: String },
     #[error("the policy of a keyspace cannot be changed; create another one")]
     FixedPolicy,
-    /// Requests would wait for more replicas than there are.
+    /// A default consistency level requires more replicas than the keyspace has.
     #[error("reads and writes of {name} cannot wait for {count} replicas: it has {replicas}, or will have that many")]
     BadLevel { name: String, count: u8, replicas: u8 },
     #[error("a keyspace must have 1 to {REPLICAS_MAX} replicas, not {replicas}")]
     BadReplicas { replicas: u8 },
-    /// Writes without a time to live would be refused.
+    /// The default time to live exceeds the maximum, so writes without their own would be refused.
     #[error("the TTL of a keyspace ({ttl:?}) is longer than its maximum TTL ({ttl_max:?})")]
     BadTtl { ttl: Duration, ttl_max: Duration },
     #[error("the users were changed concurrently; check rondo user list and try again")]
     AccessChangedBefore,
-    /// Passwords and rights would travel in plain text.
+    /// A member has no node key for TLS, so passwords and rights would travel in plain text.
     #[error("the key of {name} is not known yet: try again")]
     NoKey { name: String },
     #[error(transparent)]

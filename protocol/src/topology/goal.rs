@@ -9,8 +9,8 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The target of a ring change.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Goal {
-    /// The successive rings, each as [`Topology::owners`]; at least one. There are several so that no key has two
-    /// copies on the move at a time.
+    /// The successive rings, each as [`Topology::owners`]; at least one. A change is split into steps so that at most
+    /// one copy of a key moves at a time.
     pub steps: Vec<Vec<u16>>,
     /// The final weight of each member.
     pub weights: Vec<u16>,
@@ -39,13 +39,14 @@ impl Topology {
         }
     }
 
-    /// How the ring has to change for the weights, racks and Ns of `goal`. The steps of `goal` are ignored.
+    /// Plans the ring change to the weights, racks and replication factors of `goal`. The steps of `goal` are ignored.
     pub fn plan(&self, goal: &Goal) -> RingPlan {
         let copies = goal.replicas.iter().copied().max().unwrap_or(1);
         crate::ring::plan(self.vnode_bits, &self.nodes_at(goal), &goal.weights, &self.owners, copies)
     }
 
-    /// The goal in which `new` has the place and weight of `old`. Nothing else moves if both are in the same rack.
+    /// The goal in which the member `new` takes over the vnodes and weight of `old`. Nothing else moves if both are in
+    /// the same rack.
     ///
     /// # Errors
     /// One of them is not a member, `old` owns nothing, or `new` owns something or is planned to.
@@ -109,7 +110,7 @@ impl Topology {
         Ok(all.max_by_key(Vec::len).unwrap_or_default())
     }
 
-    /// The first ring that is to replace the current one.
+    /// Builds the next ring from the first step of `goal`.
     pub(super) fn next_ring(&self, ring: &Ring, goal: &Goal) -> Result<NextRing, RingError> {
         let owners = goal.steps.first().map_or(&[][..], Vec::as_slice);
         let next = Ring::from_owners(self.vnode_bits, self.nodes_at(goal), owners)?;

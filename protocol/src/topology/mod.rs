@@ -32,71 +32,73 @@ use crate::view::{ClusterView, Keyspace};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// A member of the cluster. One that owns no part of the ring keeps no copies, but coordinates requests.
+/// A member of the cluster. A member that owns no vnodes stores no data, but still coordinates requests.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Member {
-    /// 1 to [`crate::limits::NODE_NAME_BYTES_MAX`] bytes of `[A-Za-z0-9._-]`, unique in the cluster.
+    /// The member's name: 1 to [`crate::limits::NODE_NAME_BYTES_MAX`] bytes of `[A-Za-z0-9._-]`, unique in the cluster.
     pub name: String,
-    /// The number of its data directory, drawn when that was created.
+    /// The ID of the member's data directory, chosen at random when the directory was created.
     pub disk: u64,
-    /// The availability zone; replicas avoid sharing one.
+    /// The member's rack or availability zone. Replicas are placed in different racks if possible.
     pub rack: String,
-    /// Where its peers reach it, `HOST:PORT`.
+    /// The `HOST:PORT` at which peers reach the member.
     pub peer_addr: String,
-    /// Its share of the keys, relative to the others. 0: it is to own nothing.
+    /// The member's share of the keys, relative to the other members. 0 means that it is to own nothing.
     pub weight: u16,
-    /// The epoch that made it a member, or gave it another data directory. 0: it is a founder.
+    /// The epoch in which the member joined or got another data directory; 0 for a founding member.
     pub since: u64,
-    /// The key of its data directory. `None` for all members of a cluster whose links use no TLS.
+    /// The TLS key of the member's data directory. `None` for all members of a cluster whose links use no TLS.
     pub key: Option<NodeKey>,
 }
 
-/// The cluster in one epoch.
+/// The agreed configuration of the cluster in one epoch: members, ring, keyspaces and users.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Topology {
-    /// Identifies the cluster. Nodes of another one are refused, even if both have the same name.
+    /// The ID of the cluster. Nodes with another cluster ID are refused, even if the cluster name is the same.
     pub cluster_id: u64,
     pub cluster: String,
-    /// Grows with each change, from 1.
+    /// The version of the topology. It starts at 1 and grows with each change.
     pub epoch: u64,
-    /// b: there are 2^b vnodes.
+    /// The number of vnode bits b: the ring has 2^b vnodes.
     pub vnode_bits: VNodeBits,
-    /// Ascending by name.
+    /// The members, sorted by name.
     pub members: Vec<Member>,
     /// The index in `members` of the owner of each vnode.
     pub owners: Vec<u16>,
     /// The rings that are to replace the current one, while keys move.
     pub next: Option<Goal>,
-    /// Ascending by name.
+    /// The keyspaces, sorted by name.
     pub keyspaces: Vec<Keyspace>,
     /// Data directories that an operator has given up. They are refused for good, even if they come back.
     pub lost: Vec<LostDisk>,
     /// Names of dropped keyspaces, until all members have removed their keys.
     pub dropped: Vec<String>,
     pub sweeps: Sweeps,
-    /// The users. The default, unless the members have keys: passwords and rights travel over TLS alone.
+    /// The users and their rights. Has the default value unless the members have node keys, because passwords and
+    /// rights are sent only over TLS.
     pub access: Access,
     pub backups: Option<BackupSchedule>,
 }
 
-/// A data directory that was given up.
+/// A data directory that an operator has declared permanently lost.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct LostDisk {
     pub disk: u64,
-    /// Its copies do not count: keys with too few copies left are served with the remaining ones.
+    /// True if the directory's copies no longer count: keys with too few copies left are served from the remaining
+    /// ones.
     pub is_written_off: bool,
 }
 
 fields!(Member: name, disk, rack, peer_addr, weight, since; key);
 fields!(LostDisk: disk, is_written_off);
-/// The bit beside the number of vnode bits that says that the keys of the members and the access follow at the end.
-/// Programs without TLS refuse such a topology.
+/// A flag in the byte of the vnode bits: the members' keys and the access settings follow at the end. Versions without
+/// TLS refuse such a topology.
 const HAS_KEYS: u8 = 0x80;
-/// Likewise for the backup schedule, which version 0.1.0 does not know.
+/// A flag in the byte of the vnode bits: the backup schedule follows at the end. Version 0.1.0 does not know it.
 const HAS_BACKUPS: u8 = 0x40;
 
-/// All fields in order. If the members have keys, these follow in the order of the members, and then the access. The
-/// backup schedule comes last.
+/// Encoded as all fields in order. If the members have keys, the keys follow in member order, and then the access
+/// settings. The backup schedule comes last.
 impl Field for Topology {
     fn append(&self, out: &mut Vec<u8>) {
         let flags = if self.has_keys() { HAS_KEYS } else { 0 } | if self.backups.is_some() { HAS_BACKUPS } else { 0 };
@@ -162,8 +164,8 @@ impl Member {
 }
 
 impl Topology {
-    /// The topology of a new cluster. If `cluster_id` is 0, it is computed from all the rest. So several members that
-    /// found the cluster at the same time found the same one. `access` counts if all members have keys.
+    /// Creates the topology of a new cluster. If `cluster_id` is 0, it is derived from the other arguments, so that
+    /// members that found the cluster concurrently get the same ID. `access` applies only if all members have keys.
     ///
     /// # Errors
     /// The members make no valid ring.
@@ -205,7 +207,7 @@ impl Topology {
         Ok(topology)
     }
 
-    /// A keyspace with the N that it has after keys have moved.
+    /// The keyspace `name`, with the N that it will have when the current ring change is complete.
     pub fn keyspace(&self, name: &str) -> Option<Keyspace> {
         let place = self.keyspaces.iter().position(|known| known.name == name)?;
         Some(Keyspace { replicas: self.goal().replicas[place], ..self.keyspaces[place].clone() })
@@ -236,7 +238,7 @@ impl Topology {
         self.members.iter().filter(|member| self.lost(member).is_none())
     }
 
-    /// True if the node with this data directory has no part in the cluster any more.
+    /// True if `node` was removed from the cluster, or its data directory `disk` was given up.
     pub fn is_over_for(&self, node: NodeId, disk: u64) -> bool {
         self.member(node).is_none() || self.lost.iter().any(|lost| lost.disk == disk)
     }
@@ -246,7 +248,7 @@ impl Topology {
         self.members.iter().any(|member| member.key.is_some())
     }
 
-    /// The same topology for a node that has no part in the cluster any more.
+    /// A copy of the topology without users and authorities, for a node that was removed from the cluster.
     #[must_use]
     pub fn without_secrets(&self) -> Topology {
         if is_planted(Planted::SecretsTold) {
@@ -264,9 +266,9 @@ impl Topology {
         self.members.iter().find(|member| member.name == name)
     }
 
-    /// The *keepers*: a majority of them decides the next epoch. They are the members of longest standing that own
-    /// keys, from different racks as far as possible. There is one keeper of up to two members, three of more, and five
-    /// if there are so many racks.
+    /// The *keepers*: the members of which a majority decides the next epoch. They are the longest-standing members
+    /// that own keys, from different racks as far as possible. A cluster of up to two members has one keeper, a larger
+    /// one three, and one with at least five racks five.
     pub fn keepers(&self) -> Vec<NodeId> {
         let mut members: Vec<&Member> = self.present().filter(|member| 0 < member.weight).collect();
         if members.is_empty() {

@@ -1,4 +1,4 @@
-//! Gives members on copied data directories their votes back when most keepers are among them.
+//! Readmission: restores the votes of members that run on copied data directories, when most keepers are among them.
 //!
 //! A directory that was copied, restored or moved to another disk gets another number. It has no vote until an epoch
 //! names that number, because the original may have made later promises. If this happens to most keepers at once, they
@@ -11,28 +11,28 @@ use super::{ChangeError, Topology};
 use crate::limits::READMISSION_EPOCHS;
 use crate::node::NodeId;
 
-/// The bits of a data directory's number in which copies differ from the original.
+/// The bits of a data directory's ID in which copies differ from the original.
 const COPY_BITS: u64 = u32::MAX as u64;
 
-/// The number of a copy of the directory `original`; `drawn` is random.
+/// Derives the ID for a copy of the data directory `original` from the random number `drawn`.
 pub(super) fn number_of_copy(original: u64, drawn: u64) -> u64 {
     original & !COPY_BITS | drawn & COPY_BITS
 }
 
-/// True if both numbers belong to copies of one directory.
+/// True if the two IDs belong to different copies of the same data directory.
 pub(super) fn is_copy(disk: u64, other: u64) -> bool {
     disk != other && disk & !COPY_BITS == other & !COPY_BITS
 }
 
-/// The next epoch that members decide in this way.
+/// The epoch of a readmission that follows the epoch `known`.
 pub(super) fn readmission_epoch(known: u64) -> u64 {
     (known / READMISSION_EPOCHS + 1) * READMISSION_EPOCHS
 }
 
 impl Topology {
-    /// The copies that need a vote: of each the number that the members know, and the current one. `None` if most
-    /// keepers have a vote, because they can decide on the others, or if too few members answer. `disk` returns the
-    /// current number of a node that answers.
+    /// The copied data directories to readmit, each as the ID in the topology and the current ID. `None` if most
+    /// keepers have a vote, because they can decide normally, or if too few members answer. `disk` returns the current
+    /// ID of a node that answers.
     pub fn copies_to_readmit(&self, disk: impl Fn(NodeId) -> Option<u64>) -> Option<Vec<(u64, u64)>> {
         let there: BTreeMap<NodeId, (u64, u64)> =
             self.present().filter_map(|member| Some((member.id(), (member.disk, disk(member.id())?)))).collect();
@@ -47,7 +47,8 @@ impl Topology {
         (is_needed && is_possible).then(|| copies.collect())
     }
 
-    /// Names these copies by their current numbers from the next such epoch on. Directories that were given up stay so.
+    /// Records the current IDs of the copied data directories, and advances to the next readmission epoch. Directories
+    /// that were given up are not readmitted.
     pub(super) fn readmit(&mut self, copies: &[(u64, u64)]) -> Result<(), ChangeError> {
         let before = self.epoch - 1;
         let mut is_news = false;

@@ -40,7 +40,7 @@ use crate::encoding::fields;
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Sweep {
     pub epoch: u64,
-    /// Nodes that know the sweep write only with later times.
+    /// The time of the sweep. Nodes that know the sweep write only with later timestamps.
     pub time: Hlc,
 }
 
@@ -48,9 +48,9 @@ pub struct Sweep {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Sweeps {
     pub latest: Sweep,
-    /// The sweep before: each replica without wounds has everything that was written until then, or something newer.
+    /// The second-latest sweep. Each replica without wounds has every write up to its time, or a newer version.
     pub swept: Sweep,
-    /// The sweep before that: objects that were deleted until then are gone.
+    /// The third-latest sweep. Objects that were deleted up to its time count as absent, and may be purged.
     pub horizon: Sweep,
 }
 

@@ -1,4 +1,4 @@
-//! Suspected shards: those that two members report as silent, or all living members if there are fewer.
+//! Failure suspicion: a shard is suspected if two members report it as silent, or all live members if there are fewer.
 //!
 //! A member that hears nothing may have the fault itself. So members report the shards that do not answer them, and
 //! each counts the reports.
@@ -13,23 +13,23 @@ use crate::now::Instant;
 use crate::trouble::{Trouble, Troubles};
 use crate::wire::gossip::NodeState;
 
-/// The state of a member, as the cluster judges it.
+/// The liveness of a member, according to gossip.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Standing {
-    /// No report of it has arrived.
+    /// No report of the member has arrived.
     Unheard,
-    /// It reports, and none of its shards is suspected.
+    /// The member sends reports, and none of its shards is suspected.
     Alive,
-    /// Some of its shards are suspected.
+    /// Some of the member's shards are suspected to be down.
     Partly,
-    /// All of its shards are suspected, or it has not reported for a long time.
+    /// All shards of the member are suspected to be down, or it has not reported for a long time.
     Suspected,
 }
 
 impl Standing {
     pub const ALL: [Standing; 4] = [Standing::Unheard, Standing::Alive, Standing::Partly, Standing::Suspected];
 
-    /// The name in output for people and programs.
+    /// The name of this state in human-readable and machine-readable output.
     pub fn name(self) -> &'static str {
         match self {
             Standing::Unheard => "unheard",
@@ -40,19 +40,19 @@ impl Standing {
     }
 }
 
-/// A member as this node knows it.
+/// The gossip state of one member, as seen by this node.
 #[derive(Clone, Debug)]
 pub struct MemberView {
     pub node: NodeId,
     pub standing: Standing,
-    /// Its shards that are suspected.
+    /// The member's shards that are suspected to be down.
     pub suspected: Vec<ShardIndex>,
-    /// Its latest report, and the age of that.
+    /// The age and the content of the member's latest report.
     pub said: Option<(Duration, NodeState)>,
 }
 
 impl MemberView {
-    /// The troubles of its latest report, with [`Trouble::Behind`] if it lacks data.
+    /// The troubles in the member's latest report, plus [`Trouble::Behind`] if the member lacks data.
     pub fn troubles(&self) -> Troubles {
         let Some((_, state)) = &self.said else { return Troubles::default() };
         state.troubles().and((!state.is_whole()).then_some(Trouble::Behind).into_iter().collect())
@@ -91,9 +91,9 @@ impl Gossip {
         accusers.into_iter().filter(|(_, count)| needed <= *count).map(|(shard, _)| shard).collect()
     }
 
-    /// True if others must learn at once that a member reports other silent shards than before. A new suspicion is no
-    /// news once enough members share it. A withdrawn one always is, because a shard is trusted again only when all
-    /// have withdrawn theirs.
+    /// True if a change in the silent shards that a member reports must be gossiped at once. A new suspicion is not
+    /// urgent once enough members share it. A withdrawn one always is, because a shard is trusted again only when all
+    /// members have withdrawn theirs.
     pub(super) fn changes_suspicion(&self, place: usize, before: &NodeState, state: &NodeState, now: Instant) -> bool {
         let is_back = before.silent.iter().any(|shard| !state.silent.contains(shard));
         let mut added = state.silent.iter().filter(|shard| !before.silent.contains(shard));

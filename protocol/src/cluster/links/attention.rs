@@ -1,4 +1,4 @@
-//! Measures for how long this shard has listened.
+//! Measures this shard's listening time: the elapsed time, excluding its own stalls.
 //!
 //! A shard that stalls receives nothing from its peers, and must not blame them for it. So this clock stops while the
 //! shard stalls, and the silence of peers is measured by it.
@@ -8,14 +8,14 @@ use core::time::Duration;
 use crate::limits::{LINK_ALIVE_INTERVAL, LINK_LOOK_INTERVAL_MAX};
 use crate::now::Instant;
 
-/// The clock, and whether the shard may suspect others.
+/// A clock that stops while this shard stalls. The silence of peers is measured with it.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Attention {
     looked: Instant,
-    /// Listening time up to `looked`.
+    /// The time for which this shard has run without stalling, up to `looked`.
     listened: Duration,
-    /// The listening time from which on others may be suspected. After a stall their messages may still be in the
-    /// kernel, or on their way.
+    /// The listening time from which peers may be suspected again. After a stall their messages may still be in the
+    /// kernel or in transit.
     judges_from: Duration,
 }
 
@@ -34,17 +34,17 @@ impl Attention {
         }
     }
 
-    /// Listening time up to `now`.
+    /// The time for which this shard has run without stalling, up to `now`.
     pub(super) fn until(&self, now: Instant) -> Duration {
         self.listened + (now - self.looked).min(LINK_LOOK_INTERVAL_MAX)
     }
 
-    /// Listening time up to the last call of [`Attention::look`].
+    /// The time for which this shard has run without stalling, up to the last call of [`Attention::look`].
     pub(super) fn at_last_look(&self) -> Duration {
         self.listened
     }
 
-    /// True if the shard has listened for long enough to suspect others.
+    /// True if this shard has run long enough since its last stall to suspect silent peers.
     pub(super) fn may_judge(&self) -> bool {
         self.judges_from <= self.listened
     }

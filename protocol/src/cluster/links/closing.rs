@@ -10,7 +10,8 @@ use crate::slab::Slab;
 use crate::ticket::Ticket;
 
 impl Links {
-    /// The peer has ended its side of a link. Queued messages are still sent, and then [`Links::closed`] is called.
+    /// Handles the peer's shutdown of its side of a link. Queued messages are still sent, and then [`Links::closed`] is
+    /// called.
     pub fn ended(&mut self, link: Ticket, now: Instant, actions: &mut Vec<LinkAction>) {
         let Some(Link { peer, is_draining, .. }) = self.open.get(link).copied() else { return };
         if !is_draining {
@@ -23,14 +24,14 @@ impl Links {
         }
     }
 
-    /// A link is gone: both sides have ended it, or it broke.
+    /// Removes a link that both sides have closed, or that broke.
     pub fn closed(&mut self, link: Ticket, now: Instant, actions: &mut Vec<LinkAction>) {
         if let Some(Link { peer, is_draining, .. }) = self.open.remove(link) {
             self.leave(link, peer, is_draining, now, actions);
         }
     }
 
-    /// The peer's shard has sent invalid data. Its link is closed, and a new one is opened.
+    /// Breaks the link to a peer's shard that has sent invalid data. A new link is opened later.
     pub fn disconnect(&mut self, peer: PeerShard, now: Instant, actions: &mut Vec<LinkAction>) {
         let link = self.routes.get(&peer).and_then(|route| route.link);
         link.into_iter().for_each(|link| self.break_off(link, now, actions));
@@ -74,7 +75,7 @@ impl Links {
     }
 }
 
-/// Lets a link send what is queued, and then end.
+/// Starts the graceful close of a link: queued messages are sent first.
 pub(super) fn drain(open: &mut Slab<Link>, link: Ticket, actions: &mut Vec<LinkAction>) {
     if let Some(draining) = open.get_mut(link) {
         draining.is_draining = true;

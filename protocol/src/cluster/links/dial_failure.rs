@@ -7,7 +7,7 @@ use crate::wire::RejectReason;
 pub enum DialFailure {
     /// No node has answered.
     Unanswered,
-    /// Another node has answered at that address. Its refusal says nothing about the dialled one.
+    /// A different node has answered at the dialled address. Its refusal says nothing about the intended node.
     OtherNode,
     /// The dialled node has refused the link.
     Refused,

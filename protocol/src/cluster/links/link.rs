@@ -17,14 +17,15 @@ pub(super) struct Link {
     pub(super) is_dialled_here: bool,
     /// The peer's clock when it dialled or accepted this link.
     pub(super) greeted: Instant,
-    /// When something last arrived. This and the next are listening times of this shard (`Attention`).
+    /// When data last arrived. This field and `heard_alive` are in the shard's listening time (`Attention`), which
+    /// excludes stalls.
     heard: Duration,
     /// When the last heartbeat arrived.
     heard_alive: Duration,
     habits: PhiAccrual,
     alive_said: Instant,
     pub(super) is_draining: bool,
-    /// It was opened before the members agreed on the peer's key, so it may be without TLS. It is replaced.
+    /// True if the link was opened before the members agreed on the peer's key. It may lack TLS, so it is replaced.
     pub(super) is_outdated: bool,
 }
 
@@ -61,13 +62,14 @@ impl Link {
         !self.is_outdated && !is_lost && is_preferred
     }
 
-    /// True if the peer dialled `new` after it had this link. Then it has lost this one, and perhaps messages on it.
+    /// True if the peer dialled `new` after this link was established. The peer has then lost this link, and perhaps
+    /// messages on it.
     pub(super) fn is_lost_to_peer(&self, new: &Link) -> bool {
         !new.is_dialled_here && self.greeted < new.greeted
     }
 
-    /// Something has arrived. Any message ends a silence, but only heartbeats are regular, and show which intervals to
-    /// expect.
+    /// Records incoming traffic. Any message ends a silence, but only heartbeats are regular, so only their intervals
+    /// feed the failure detector.
     pub(super) fn on_traffic(&mut self, has_alive: bool, listened: Duration) {
         self.heard = listened;
         if has_alive {
@@ -76,7 +78,7 @@ impl Link {
         }
     }
 
-    /// How improbable the silence of the link is.
+    /// The failure detector's suspicion level (phi) for the link's current silence.
     pub(super) fn phi(&self, listened: Duration) -> f64 {
         self.habits.phi(listened.saturating_sub(self.heard))
     }

@@ -18,12 +18,14 @@ use crate::wire::PeerGreeting;
 use crate::wire::peer::{PeerMessage, Stamp};
 
 impl Links {
-    /// A peer has opened a link to this shard. The ticket names it from now on, even in the actions that are appended here.
+    /// Registers a link that a peer has opened to this shard. Returns the link's ticket, which the appended actions
+    /// already use.
     pub fn accept(&mut self, (greeting, version): Caller, now: Instant, actions: &mut Vec<LinkAction>) -> Ticket {
         self.open((greeting, version), false, now, actions)
     }
 
-    /// The dial to the shard `to` was answered, by another shard of its node if that has fewer shards than assumed.
+    /// Registers the link of a successful dial to the shard `to`. Another shard of the node answers if the node has
+    /// fewer shards than assumed.
     pub fn dial_succeeded(
         &mut self,
         to: PeerShard,
@@ -37,7 +39,7 @@ impl Links {
         self.open((greeting, version), true, now, actions)
     }
 
-    /// The dial to the shard `to` has failed.
+    /// Handles a failed dial to the shard `to`.
     pub fn dial_failed(&mut self, to: PeerShard, failure: DialFailure, now: Instant, actions: &mut Vec<LinkAction>) {
         let dial = self.routes.get_mut(&to).and_then(|route| route.dialling.take());
         let has_moved = dial.is_some_and(|dial| self.note_failure(to.node, dial, failure, now));
@@ -119,8 +121,8 @@ impl Links {
         link
     }
 
-    /// Sends the messages for a shard on this link from now on. The shard is notified if it may have missed some:
-    /// because it was unreachable, or because it `has_missed` what was sent on a link that seemed to work here.
+    /// Makes `link` the active link to a peer's shard. The peer is notified if it may have missed messages: because it
+    /// was unreachable, or because it `has_missed` messages on a link that seemed to work on this side.
     fn take_into_use(
         &mut self,
         link: Ticket,
@@ -140,8 +142,8 @@ impl Links {
         actions.extend(was_away.then(|| missed(link, self.view.epoch)));
     }
 
-    /// Records the node's details from its greeting. If the node has restarted, its former links are broken. If it has
-    /// another number of shards than assumed, returns the messages that waited for them.
+    /// Records a node's details from its greeting. If the node has restarted, its old links are broken. If its shard
+    /// count differs from the assumed one, returns the messages that were queued for its shards.
     fn meet(&mut self, greeting: PeerGreeting, now: Instant, actions: &mut Vec<LinkAction>) -> Vec<(u64, PeerMessage)> {
         let id = greeting.from.node;
         let Some(node) = self.nodes.get_mut(&id) else { return Vec::new() };
@@ -174,7 +176,8 @@ impl Links {
         routes.flat_map(|(_, route)| route.waiting.take()).collect()
     }
 
-    /// Sends messages to the shards that own their keys, because the node has another number of shards than assumed.
+    /// Re-routes queued messages to the shards that own their keys, after a node's shard count turned out to differ
+    /// from the assumed one.
     fn send_again(
         &mut self,
         waiting: Vec<(u64, PeerMessage)>,

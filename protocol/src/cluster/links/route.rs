@@ -17,25 +17,25 @@ use crate::ticket::Ticket;
 
 #[derive(Debug)]
 pub(super) struct Route {
-    /// The shards share replicated virtual nodes: the link stays open, even if it is unused.
+    /// True if the two shards share replicated virtual nodes, so that the link stays open even when idle.
     pub(super) is_kept: bool,
-    /// The link that messages take.
+    /// The link on which messages to the peer are sent.
     pub(super) link: Option<Ticket>,
     pub(super) dialling: Option<PendingDial>,
-    /// Failures in a row. The shard is reachable only if there are none.
+    /// Consecutive failed dials and broken links. The peer is reachable only if this is 0.
     pub(super) failures: u32,
-    /// The link has been silent for too long: the shard counts as unreachable, and the link stays.
+    /// True if the link has been silent for too long. The peer counts as unreachable, but the link stays open.
     pub(super) is_suspected: bool,
-    /// There is no dial before this time.
+    /// The earliest time of the next dial (backoff).
     pub(super) rests_until: Instant,
     /// When a message was last sent or received.
     pub(super) used: Instant,
-    /// Number of links so far.
+    /// Number of links opened to this peer so far.
     pub(super) opened: u64,
     pub(super) waiting: Waiting,
     /// Set when a notice was lost: the time from which the shard is to be notified that it has missed messages.
     pub(super) owes_notice: Option<Instant>,
-    /// The state last reported to the shard core: the number of shards of the node, or `None` if this one is
+    /// The state last reported to the shard core: the shard count of the peer's node, or `None` if the peer is
     /// unreachable.
     told: Option<NonZeroU16>,
 }
@@ -45,7 +45,8 @@ pub(super) struct Route {
 pub(super) struct PendingDial {
     pub(super) address: Arc<str>,
     pub(super) step: SearchStep,
-    /// [`Links::has_refused_plain`] when the dial began. Dials to other shards of the node may change that meanwhile.
+    /// The value of [`Links::has_refused_plain`] when the dial began. Dials to other shards of the node may change it
+    /// meanwhile.
     pub(super) follows_refusal: bool,
 }
 
@@ -85,7 +86,7 @@ impl Route {
         (self.failures, self.is_suspected) = (0, false);
     }
 
-    /// The link broke or could not be opened. The pause before the next dial doubles each time.
+    /// Records a broken link or a failed dial. The pause before the next dial doubles each time.
     pub(super) fn fail(&mut self, now: Instant) {
         let pause = LINK_PAUSE_MIN * (1 << self.failures.min(8));
         self.failures += 1;

@@ -13,18 +13,20 @@ use crate::ticket::Ticket;
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub struct LinkState {
     pub peer: PeerShard,
-    /// The link that messages take, if there is one.
+    /// The link on which messages to the peer are sent, if one is open.
     pub link: Option<Ticket>,
     /// True if the link works, or if none is needed and no failure is known.
     pub is_up: bool,
-    /// How improbable its silence is: from [`crate::limits::PHI_SUSPECTED`] on it is suspected. 0 without a link.
+    /// The failure detector's suspicion level. The peer is suspected from [`crate::limits::PHI_SUSPECTED`] on. 0
+    /// without a link.
     pub phi: f64,
-    /// Number of links so far.
+    /// Number of links opened to this peer so far.
     pub opened: u64,
 }
 
 impl Links {
-    /// The clock of a node since its last start, as far as known. Deadlines for that node are given in it.
+    /// The estimate of a node's monotonic clock since its last start. Deadlines sent to that node are expressed in this
+    /// clock.
     pub fn clock(&self, node: NodeId) -> RemoteClock {
         self.nodes.get(&node).map(|node| node.clock).unwrap_or_default()
     }
@@ -35,7 +37,7 @@ impl Links {
         Some((node.shards, node.client_addr.as_deref()))
     }
 
-    /// True if all links to a node that are kept are open, and no other dial has failed.
+    /// True if all permanent links to `node` are open, and no dial to another of its shards has failed.
     pub fn is_up(&self, node: NodeId) -> bool {
         self.states_of(node).all(|state| state.is_up)
     }
@@ -77,7 +79,8 @@ impl Links {
         }
     }
 
-    /// Number of messages that were not sent because a shard was unreachable, too many waited for it, or its version does not know them.
+    /// Number of messages that were not sent because the peer was unreachable, the queue was full, or the peer's
+    /// protocol version does not support them.
     pub fn dropped(&self) -> u64 {
         self.dropped
     }

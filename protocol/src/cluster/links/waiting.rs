@@ -4,7 +4,7 @@ use crate::key_list::replica::KeyAnswer;
 use crate::register::vote::Vote;
 use crate::wire::peer::{FetchAnswer, PeerMessage};
 
-/// The messages, each with the epoch in which it was planned.
+/// The messages queued for a link that is not open yet, each with the epoch in which it was planned.
 #[derive(Debug, Default)]
 pub(super) struct Waiting {
     messages: Vec<(u64, PeerMessage)>,
@@ -34,7 +34,7 @@ pub(super) fn is_notice(message: &PeerMessage) -> bool {
     matches!(message, PeerMessage::Stale { .. } | PeerMessage::Missed)
 }
 
-/// Memory of a message beside its own size, in bytes.
+/// The heap memory of a message's keys and objects, in bytes.
 fn payload_bytes(message: &PeerMessage) -> usize {
     match message {
         PeerMessage::Replicate { key, object, .. } => key.routed().len() + object.bytes().len(),

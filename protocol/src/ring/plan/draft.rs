@@ -6,33 +6,35 @@
 use super::quota::{Quota, UNIT};
 use crate::limits::REPLICAS_MAX;
 
-/// Node indices; unused entries are [`NOBODY`].
+/// A fixed-size list of node indices; unused entries are [`NOBODY`].
 pub(super) type Row = [u16; REPLICAS_MAX];
 const NOBODY: u16 = u16::MAX;
 
-/// Vnodes are assigned to a node's shards by remainder. If a node has equally many of each of these remainders, it has
-/// so for each divisor too.
+/// The modulus by which a node's vnodes are spread evenly. Vnodes are assigned to shards by remainder, so an even
+/// spread modulo this number is even for each shard count that divides it.
 pub(super) const REMAINDERS: usize = 48;
-/// The cost of a further vnode with a remainder that the node has often enough.
+/// The penalty for giving a node another vnode of a remainder that it already has enough of, which would load its
+/// shards unevenly.
 const CROWD: i64 = UNIT / 2;
 
-/// The first nodes that a walk around the ring meets, as many as a key has copies. The list of the preceding vnode
-/// follows from them.
+/// The first nodes that a walk around the ring from a vnode meets, as many as a key has copies. The preceding vnode's
+/// preference list is derived from them.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Met {
     nodes: Row,
-    /// The first nodes from distinct racks.
+    /// The first nodes of the walk that are in distinct racks.
     racks: Row,
 }
 
-/// The weight of balance, in thousandths like all costs. A copy that moves costs [`UNIT`].
+/// The cost parameters for imbalance, in thousandths like all costs. Moving one copy costs [`UNIT`].
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Price {
-    /// For each copy that a node has too many or too few.
+    /// The cost of each copy that a node has too many or too few.
     pub(super) held: i64,
-    /// For each vnode that a node owns too many or too few.
+    /// The cost of each vnode that a node owns too many or too few.
     pub(super) owned: i64,
-    /// The tolerated deviation from the quota of copies, in thousandths of it. For owned vnodes twice as much.
+    /// The tolerated deviation from a node's quota of copies, in thousandths of the quota. The tolerance for owned
+    /// vnodes is twice as large.
     pub(super) slack: i64,
 }
 
@@ -51,19 +53,20 @@ pub(super) struct Draft {
     racks: Vec<u16>,
     quotas: Vec<Quota>,
     met: Vec<Met>,
-    /// The nodes that kept each vnode when the step began. Empty for a new ring, where nothing has to move.
+    /// The replicas of each vnode when the step began. Empty for a new ring, where nothing has to move.
     kept_before: Vec<Row>,
     held: Vec<i64>,
     owned: Vec<i64>,
     rack_owned: Vec<i64>,
     /// For each node the number of its vnodes with each remainder.
     remainders: Vec<[u16; REMAINDERS]>,
-    /// A reused buffer: node, copies and vnodes that it gains or loses.
+    /// A reused scratch buffer: for each node that a move affects, the change in its copies and in its owned vnodes.
     tally: Vec<(u16, i64, i64)>,
 }
 
 impl Draft {
-    /// `racks` and `quotas` belong to the nodes. Changes cost no moves until a step begins.
+    /// Creates a draft from the `owners` of the vnodes. `racks` and `quotas` are indexed by node. Moves are free until
+    /// a step begins.
     pub(super) fn new(owners: Vec<u16>, racks: Vec<u16>, quotas: Vec<Quota>, copies: usize) -> Draft {
         let nobody = Met { nodes: [NOBODY; REPLICAS_MAX], racks: [NOBODY; REPLICAS_MAX] };
         let mut draft = Draft {
@@ -95,7 +98,7 @@ impl Draft {
         draft
     }
 
-    /// After this call each vnode may change one copy.
+    /// Begins a step of the plan, in which at most one copy of each vnode may move.
     pub(super) fn begin_step(&mut self) {
         self.kept_before = self.met.iter().map(|met| self.kept(met)).collect();
     }
@@ -108,7 +111,7 @@ impl Draft {
         &self.owners
     }
 
-    /// The number of vnodes that the node keeps.
+    /// The number of vnodes that the node replicates.
     pub(super) fn held(&self, node: u16) -> i64 {
         self.held[usize::from(node)]
     }
@@ -117,7 +120,7 @@ impl Draft {
         self.owned[usize::from(node)]
     }
 
-    /// Should the node own nothing?
+    /// True if the node is to own no vnodes.
     pub(super) fn leaves(&self, node: u16) -> bool {
         self.quotas[usize::from(node)].owned == 0
     }
@@ -126,7 +129,7 @@ impl Draft {
         self.racks[usize::from(node)]
     }
 
-    /// How full the node is in comparison with its quota. Kept vnodes count more than owned ones.
+    /// How full the node is relative to its quota. Replicated vnodes count more than owned ones.
     pub(super) fn fill(&self, node: u16) -> i64 {
         let quota = self.quotas[usize::from(node)];
         (self.held(node) * UNIT * 1_000_000) / quota.held.max(1)
@@ -140,8 +143,8 @@ impl Draft {
         Excess { held, owned: beyond(self.owned(node) * UNIT - quota.owned, vnodes_slack(quota, price)) }
     }
 
-    /// The tolerance for copies. A vnode brings one copy for each walk that meets it first, so half of them are the
-    /// smallest difference that matters.
+    /// The tolerated deviation from a node's quota of copies. Owning one more vnode adds about N copies, so the
+    /// tolerance is at least N/2.
     fn copies_slack(&self, quota: Quota, price: Price) -> i64 {
         (quota.held * price.slack / UNIT).max(self.copies as i64 * UNIT / 2)
     }
@@ -176,7 +179,8 @@ impl Draft {
         cost
     }
 
-    /// The cost of other vnodes with the same remainder when the node gains (1) or loses (-1) this one.
+    /// The shard imbalance cost when `node` gains (`change` is 1) or loses (-1) `vnode`. It grows with the node's other
+    /// vnodes of the same remainder.
     fn crowd(&self, vnode: usize, node: u16, change: i64) -> i64 {
         let others = i64::from(self.remainders[usize::from(node)][vnode % REMAINDERS]) * 2 + change;
         others * REMAINDERS as i64 * CROWD * UNIT / self.quotas[usize::from(node)].owned.max(UNIT) / 2
@@ -251,14 +255,14 @@ impl Draft {
         met
     }
 
-    /// Extends the walk by the preceding vnode, which `owner` has.
+    /// Extends a walk backwards by one vnode, which belongs to `owner`.
     fn meet(&self, met: &mut Met, owner: u16) {
         let rack = self.rack(owner);
         meet_first(&mut met.nodes[..self.copies], owner, |node| node == owner);
         meet_first(&mut met.racks[..self.copies], owner, |node| node != NOBODY && self.rack(node) == rack);
     }
 
-    /// The nodes that keep the vnode of a walk: the first of each rack, then the others in order.
+    /// The replicas that result from a walk: the first node of each rack, then the other nodes in order.
     fn kept(&self, met: &Met) -> Row {
         let mut kept = met.racks;
         let racks = kept[..self.copies].iter().take_while(|node| **node != NOBODY).count();
@@ -286,7 +290,8 @@ fn beyond(difference: i64, slack: i64) -> i64 {
     difference.signum() * (difference.abs() - slack).max(0)
 }
 
-/// Twice the tolerance for copies, because changing owners moves copies.
+/// The tolerated deviation from a node's quota of owned vnodes: twice that for copies, because changing owners moves
+/// copies.
 fn vnodes_slack(quota: Quota, price: Price) -> i64 {
     (quota.owned * price.slack * 2 / UNIT).max(UNIT)
 }

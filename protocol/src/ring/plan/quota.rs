@@ -1,16 +1,16 @@
 //! The share of each node, from its weight and the sizes of the racks.
 
-/// The unit for copies and vnodes, so that shares are integers.
+/// The fixed-point scale for numbers of copies and vnodes, so that fractional shares are integers.
 pub(super) const UNIT: i64 = 1000;
 
-/// The shares of one node, in [`UNIT`]s. All are 0 if it is to own nothing.
+/// The target shares of one node, in [`UNIT`]s. All are 0 if the node is to own nothing.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) struct Quota {
-    /// The copies that correspond to its weight.
+    /// The number of copies that corresponds to the node's weight.
     pub(super) wanted: i64,
-    /// Copies that it can keep.
+    /// The number of copies that the node can hold within the placement constraints.
     pub(super) held: i64,
-    /// The vnodes that it is to own.
+    /// The number of vnodes that the node is to own.
     pub(super) owned: i64,
 }
 
@@ -48,7 +48,7 @@ pub(super) fn quotas(vnodes: usize, weights: &[u16], racks: &[u16], copies: usiz
     quotas
 }
 
-/// The nodes with a weight, by rack.
+/// The indices of the nodes with a non-zero weight, grouped by rack.
 fn members_by_rack(weights: &[u16], racks: &[u16]) -> Vec<Vec<usize>> {
     let mut members = vec![Vec::new(); racks.len()];
     for (node, rack) in racks.iter().enumerate().filter(|(node, _)| weights[*node] > 0) {
@@ -58,7 +58,8 @@ fn members_by_rack(weights: &[u16], racks: &[u16]) -> Vec<Vec<usize>> {
     members
 }
 
-/// The copies for weight 1 at which `sum` returns `wanted`. `sum` rises with them, and reaches its maximum at `most`.
+/// Finds by bisection the number of copies per unit of weight at which `sum` returns `wanted`. `sum` must be
+/// non-decreasing, with its maximum at `most`.
 fn level_where(most: f64, wanted: f64, sum: impl Fn(f64) -> f64) -> f64 {
     let (mut low, mut high) = (0.0, most);
     for _ in 0..f64::MANTISSA_DIGITS {

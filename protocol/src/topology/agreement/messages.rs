@@ -7,37 +7,39 @@ use crate::node::NodeId;
 use crate::topology::readmission::number_of_copy;
 use crate::topology::{Member, Topology};
 
-/// The number of a proposal, unique for its epoch.
+/// The Paxos ballot of a topology proposal, unique within its epoch.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub struct TopologyBallot {
     pub round: u32,
     pub node: NodeId,
-    /// Differs from start to start, because a process does not remember its ballots.
+    /// Identifies the start of the proposer's process. It keeps ballots unique, because a restart forgets the ballots
+    /// used.
     pub life: u64,
 }
 
-/// A keeper's vote on the next epoch, or a member's vote on an epoch that is decided in the keepers' place.
+/// The Paxos acceptor state of a node: a keeper's vote on the next epoch, or a member's vote on a recovery epoch.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct TopologyVote {
-    /// The epoch that is decided in the keepers' place. 0: there is none.
+    /// The recovery epoch, decided by the members instead of the keepers, that this vote is for; 0 if there is none.
     pub recovery: u64,
-    /// Older ballots are refused.
+    /// The highest ballot promised. Lower ballots are refused.
     pub promised: TopologyBallot,
     /// The last accepted proposal.
     pub accepted: Option<(TopologyBallot, Topology)>,
 }
 
-/// The state that a node must remember across restarts.
+/// The state of the topology agreement that a node persists across restarts.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct DurableState {
-    /// The number of the data directory with this state. If the members know another one for this node, this state has
+    /// The ID of the data directory that holds this state. If the topology has another ID for this node, the node has
     /// no vote: its promises belong to another directory, or may be out of date.
     pub disk: u64,
-    /// The directory that this one replaces, which the members know until they agree on this one. 0: there is none.
+    /// The ID of the data directory that this one replaces, which stays in the topology until the members agree on this
+    /// one; 0 if there is none.
     pub replaces: u64,
     /// The latest topology that is known to be decided.
     pub topology: Topology,
-    /// The vote on the next one.
+    /// This node's vote on the next topology.
     pub vote: TopologyVote,
 }
 
@@ -48,16 +50,17 @@ impl DurableState {
         DurableState { disk, replaces, topology, vote: TopologyVote::default() }
     }
 
-    /// The state of a copy of the directory with the state `kept`, when `topology` is the latest one. The number is
-    /// new, but shows which directory was copied. Promises and accepted proposals stay: they count if the members give
-    /// the copy a vote.
+    /// The state for a copy of a data directory whose state was `kept`; `topology` is the latest one. The copy gets a
+    /// new ID that shows which directory was copied. Promises and accepted proposals stay: they count if the members
+    /// give the copy a vote.
     pub fn of_copy(kept: DurableState, drawn: u64, name: &str, topology: Topology) -> DurableState {
         let disk = number_of_copy(kept.disk, drawn);
         let vote = if topology.epoch == kept.topology.epoch { kept.vote } else { TopologyVote::default() };
         DurableState { vote, ..DurableState::new(disk, name, topology) }
     }
 
-    /// True if the members know yet another data directory for the node `name`. Then they may have agreed on much without this one.
+    /// True if the topology has a data directory for the node `name` that is neither this one nor the one it replaces.
+    /// The members may then have decided many changes without this directory.
     pub fn has_successor(&self, name: &str) -> bool {
         self.topology.named(name).is_some_and(|own| ![self.disk, self.replaces].contains(&own.disk))
     }
@@ -87,7 +90,7 @@ pub enum AgreementMessage {
     Decided {
         topology: Topology,
     },
-    /// Asks for the promise to refuse older ballots.
+    /// Paxos phase 1: asks the receiver to promise that it refuses lower ballots.
     Prepare {
         epoch: u64,
         ballot: TopologyBallot,
@@ -99,7 +102,7 @@ pub enum AgreementMessage {
         /// latest topology that the sender knows, with the default ballot.
         accepted: Option<(TopologyBallot, Topology)>,
     },
-    /// Asks to accept this topology for its epoch.
+    /// Paxos phase 2: asks the receiver to accept this topology for its epoch.
     Accept {
         ballot: TopologyBallot,
         topology: Topology,
@@ -117,7 +120,7 @@ pub enum AgreementMessage {
 }
 
 impl AgreementMessage {
-    /// Estimated memory of the message beside its own size, in bytes.
+    /// The estimated heap memory of the message, in bytes.
     pub(crate) fn payload_bytes(&self) -> usize {
         let topology = match self {
             AgreementMessage::Decided { topology } | AgreementMessage::Accept { topology, .. } => Some(topology),
@@ -137,7 +140,7 @@ fields!(DurableState: disk, replaces, topology, vote);
 
 optional!((TopologyBallot, Topology));
 
-/// `u8 kind`, then the fields.
+/// Encoded as `u8 kind`, followed by the fields.
 impl Field for AgreementMessage {
     fn append(&self, out: &mut Vec<u8>) {
         match self {

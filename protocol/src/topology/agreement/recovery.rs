@@ -1,4 +1,5 @@
-//! Decisions by the members in the keepers' place, when most keepers are gone for good or on copies of their data directories.
+//! Recovery: the members decide an epoch instead of the keepers, when most keepers are permanently lost or run on
+//! copies of their data directories.
 //!
 //! The members decide a far later epoch. Most keepers take part in that, or all that are left. A member that has
 //! promised the epoch accepts no earlier one, so a keeper that was given up decides nothing if it comes back. Each
@@ -23,21 +24,21 @@ impl Agreement {
         }
     }
 
-    /// True if this node may vote on giving votes back to copies of data directories, itself included. It runs on a
-    /// copy of the directory that is known for `own`. If its address differs too, the original cluster may run
-    /// elsewhere, and must not learn a later epoch from its copy.
+    /// True if this node may vote on readmitting copied data directories, its own included: it runs on a copy of the
+    /// directory recorded for `own`, at the recorded address. At another address the original cluster may still be
+    /// running, and must not learn a later epoch from its copy.
     pub(super) fn may_be_readmitted(&self, own: &Member) -> bool {
         self.is_in_place && is_copy(self.durable_state.disk, own.disk)
     }
 
-    /// Epochs before this one are neither voted on nor adopted.
+    /// The recovery epoch that this node has promised. Earlier epochs are neither voted on nor adopted.
     pub(super) fn promised_recovery(&self) -> u64 {
         if is_planted(Planted::LostKeepersDecide) { 0 } else { self.durable_state.vote.recovery }
     }
 
-    /// A node decides epochs before the one that this member has promised. Either this member was given up, or the
-    /// proposer of that epoch has stopped. The others would continue without this member, so it completes the decision,
-    /// or has all members continue from that epoch.
+    /// Requests the end of an unfinished recovery, after another node was seen deciding epochs before the one that this
+    /// member has promised. Either this member was given up, or the recovery's proposer has stopped. The other members
+    /// would continue without this one, so it completes the recovery, or makes all members continue from that epoch.
     pub(super) fn end_recovery(&mut self, now: Instant, actions: &mut Vec<AgreementAction>) {
         let change = Change::EndRecovery { epoch: self.promised_recovery() };
         if self.pending.iter().all(|change| change.change.by() == Voters::Keepers) {
@@ -63,8 +64,8 @@ impl Agreement {
         }
     }
 
-    /// True if enough voters have agreed. If members decide, most keepers or all that are left must be among them. Then
-    /// everything is known that the lost keepers could have decided only with them.
+    /// True if enough voters have agreed to the proposal. In a recovery they must include a majority of the keepers, or
+    /// all surviving keepers, so that every decision in which those keepers took part is known.
     pub(super) fn is_enough(&self) -> bool {
         let Some(Proposal { by, known, base, heard, .. }) = &self.proposal else { return false };
         let voters = self.voters();
