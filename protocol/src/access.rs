@@ -1,4 +1,4 @@
-//! Access control: the keys by which nodes know each other, and the users with their rights.
+//! Access control: the keys with which nodes authenticate each other, and the users with their rights.
 //!
 //! Users are part of the topology, so all members agree on them. The node that a client is connected to checks each
 //! request. Between nodes nothing is checked again.
@@ -35,20 +35,21 @@ pub struct UserId(pub u64);
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct PasswordHash([u8; 32]);
 
-/// The users and the authorities of a cluster.
+/// The access control settings of a cluster: its users and certificate authorities.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Access {
-    /// Clients that have not logged in may do everything.
+    /// True if clients that have not logged in have all rights.
     pub allows_anonymous: bool,
-    /// Ascending by [`User::id`].
+    /// The users, sorted by [`User::id`].
     pub users: Vec<User>,
-    /// The first one signs the certificates that nodes show to clients. Clients trust all of them.
+    /// The certificate authorities. The first signs the certificates that nodes present to clients. Clients trust all
+    /// of them.
     pub authorities: Vec<Authority>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct User {
-    /// 1 to [`USER_NAME_BYTES_MAX`] bytes of `[A-Za-z0-9._@-]`, unique in the cluster.
+    /// The user name: 1 to [`USER_NAME_BYTES_MAX`] bytes of `[A-Za-z0-9._@-]`, unique in the cluster.
     pub name: String,
     pub password: PasswordHash,
     pub rights: Rights,
@@ -57,18 +58,18 @@ pub struct User {
 /// The actions that a user is allowed.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Rights {
-    /// Everything.
+    /// True if the user may perform every action.
     pub admin: bool,
-    /// Reading the state of the cluster.
+    /// True if the user may read the state of the cluster.
     pub monitor: bool,
-    /// Ascending by name.
+    /// The user's rights on keyspaces, sorted by keyspace name.
     pub keyspaces: Vec<KeyspaceRight>,
 }
 
 /// The right to read the keys of a keyspace.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct KeyspaceRight {
-    /// Its name, or [`ALL_KEYSPACES`].
+    /// The name of the keyspace, or [`ALL_KEYSPACES`].
     pub keyspace: String,
     pub may_write: bool,
 }
@@ -76,9 +77,9 @@ pub struct KeyspaceRight {
 /// A certificate authority.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Authority {
-    /// X.509, as DER.
+    /// The X.509 certificate, DER-encoded.
     pub certificate: Bytes,
-    /// PKCS#8, as DER.
+    /// The private key in PKCS#8 format, DER-encoded.
     pub private_key: Bytes,
 }
 
@@ -91,17 +92,17 @@ pub enum Action<'a> {
     Write(&'a [u8]),
     /// Read the state of the cluster.
     Monitor,
-    /// Anything else.
+    /// Any action other than reading keys, writing keys and monitoring.
     Administer,
 }
 
-/// The way by which a client has reached the node.
+/// The properties of a client's connection that decide whether the client is admitted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Entrance {
-    /// From the node's own machine.
+    /// True if the client connects from the node's own machine.
     pub is_local: bool,
     pub is_encrypted: bool,
-    /// The node lets clients without a login in from other machines, too: its setting `insecure-no-auth`.
+    /// True if the node also admits remote clients without a login (the setting `insecure-no-auth`).
     pub is_open: bool,
 }
 
@@ -115,14 +116,15 @@ pub fn is_same_machine(own: IpAddr, peer: IpAddr) -> bool {
 /// The credentials that a calling node has proved to the called node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct PeerCredentials {
-    /// The key of its data directory. `None` without TLS.
+    /// The key of the calling node's data directory. `None` without TLS.
     pub key: Option<NodeKey>,
     pub knows_cluster_key: bool,
     pub entrance: Entrance,
 }
 
 impl PeerCredentials {
-    /// True if the members may accept a data directory from it that they do not know. `needs_cluster_key`: the called node has one.
+    /// True if this peer may join the cluster with a data directory that the members do not know yet.
+    /// `needs_cluster_key` is true if the called node has a cluster key.
     pub fn may_enter(&self, needs_cluster_key: bool, access: &Access) -> bool {
         match needs_cluster_key {
             _ if is_planted(Planted::StrangerAdmitted) => true,
@@ -132,7 +134,7 @@ impl PeerCredentials {
     }
 }
 
-/// Why a client is not let in.
+/// Why a client's login is rejected.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum LoginError {
     #[error("log in: this node lets nobody in without a user and password")]
@@ -143,7 +145,7 @@ pub enum LoginError {
     Exposed,
 }
 
-/// Why the members cannot agree on these users.
+/// Why proposed access settings are invalid.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum AccessError {
     #[error("{name:?} is not a valid user name: use 1 to {USER_NAME_BYTES_MAX} of the characters A-Z a-z 0-9 . _ @ -")]
@@ -189,7 +191,7 @@ impl Rights {
     }
 }
 
-/// The access of a cluster without users: any client may do everything.
+/// The access settings of a cluster without users: any client has all rights.
 impl Default for Access {
     fn default() -> Access {
         Access { allows_anonymous: true, users: Vec::new(), authorities: Vec::new() }
@@ -197,7 +199,8 @@ impl Default for Access {
 }
 
 impl Access {
-    /// The access of a new cluster whose nodes have a cluster key. Users are created at a node's admin socket.
+    /// The access settings of a new cluster whose nodes have a cluster key: no anonymous clients. Users are created at
+    /// a node's admin socket.
     pub fn closed() -> Access {
         Access { allows_anonymous: false, ..Access::default() }
     }
@@ -225,7 +228,7 @@ impl Access {
         }
     }
 
-    /// True if `principal` may use the interpreter of scripts. A script with a key needs the right to read its `keyspace`. Without a key,
+    /// True if `principal` may run scripts. A script with a key needs the right to read its `keyspace`. Without a key,
     /// the right for any keyspace suffices.
     pub fn allows_scripts(&self, principal: Principal, keyspace: Option<&[u8]>) -> bool {
         match (keyspace, principal) {
@@ -237,7 +240,8 @@ impl Access {
         }
     }
 
-    /// False if the user was removed or has another password.
+    /// True if `principal` is still valid: false if the user was removed or its password changed, or if anonymous
+    /// access was revoked.
     pub fn knows(&self, principal: Principal) -> bool {
         match principal {
             Principal::Anonymous => self.allows_anonymous,
@@ -269,7 +273,8 @@ impl Access {
         self.users.insert(place, user);
     }
 
-    /// Removes a user, or the access of clients without a login. False if there is none.
+    /// Removes the user `name`, or revokes anonymous access if `name` is the anonymous user. Returns false if there was
+    /// nothing to remove.
     pub fn remove(&mut self, name: &str) -> bool {
         if name == ANONYMOUS {
             return core::mem::take(&mut self.allows_anonymous);

@@ -15,9 +15,9 @@ pub struct Boot {
     pub shard: ShardIndex,
     /// The number of shards of this node, fixed while it runs.
     pub shards: core::num::NonZeroU16,
-    /// The actor in its dots. The incarnation is durable.
+    /// The actor ID in the dots that this shard creates. Its incarnation is already durable.
     pub actor: ActorId,
-    /// The recovered bound of the clock.
+    /// The upper bound of the hybrid logical clock, as recovered from disk.
     pub hlc_bound: Hlc,
     /// Any number that differs between starts, such as a time or a random number. Tickets begin with it, so that late
     /// answers to the previous run match no request of this one.
@@ -26,12 +26,12 @@ pub struct Boot {
     pub recovered: Lsn,
     /// Ranges in which stored data are lost or were never received.
     pub wounded: Vec<TokenRange>,
-    /// Ranges that are repaired, but in which this replica does not vote on registers yet.
+    /// Token ranges that are repaired, but in which this replica does not vote on registers yet.
     pub non_voting: Vec<TokenRange>,
     /// The result of [`crate::ShardCore::saved_cursors`] in an earlier run. Empty if this shard has since had a wound
     /// that is missing from `wounded`.
     pub cursors: bytes::Bytes,
-    /// How much of the resources repair may use.
+    /// The limits on the resources that repair may use.
     pub repair: RepairLimits,
     pub view: Arc<ClusterView>,
 }

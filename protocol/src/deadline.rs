@@ -40,16 +40,16 @@ impl Deadline {
 /// best bound. The two clocks may run at different rates, so a reading loses precision with its age.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct RemoteClock {
-    /// Their clock minus ours, in nanoseconds, and when it was read.
+    /// The remote clock minus the local clock, in nanoseconds, and the local time of that reading.
     reading: Option<(i64, Instant)>,
 }
 
-/// The maximum difference between the rates of two clocks, as one part in so many. It is twice the largest correction
-/// of the system's time service.
+/// The maximum drift between two clocks, as a divisor: 1000 means 0.1 %. It is twice the largest correction that the
+/// system's time service applies.
 const RATE_ERROR_PART: u64 = 1000;
 
 impl RemoteClock {
-    /// Notes that a message that arrived at `now` was sent at `theirs`.
+    /// Records a reading of the remote clock: a message sent at remote time `theirs` arrived at local time `now`.
     pub fn on_clock(&mut self, theirs: Instant, now: Instant) {
         let ahead = theirs.0.wrapping_sub(now.0).cast_signed();
         if self.ahead(now).is_none_or(|known| known <= ahead) {
@@ -57,12 +57,12 @@ impl RemoteClock {
         }
     }
 
-    /// A lower bound for their clock at our time `ours`; `None` if no message has arrived.
+    /// A lower bound for the remote clock at the local time `ours`; `None` if no message has arrived.
     pub fn when(&self, ours: Instant) -> Option<Instant> {
         self.ahead(ours).map(|ahead| Instant(ours.0.wrapping_add_signed(ahead)))
     }
 
-    /// Converts our deadline `end` to their clock; `UNSAID` if no message has arrived.
+    /// Converts the local deadline `end` to the remote clock; `UNSAID` if no message has arrived.
     pub fn deadline(&self, end: Instant) -> Deadline {
         self.when(end).map_or(Deadline::UNSAID, Deadline::at)
     }

@@ -15,14 +15,15 @@ use crate::wire::reply::{DataReply, Refusal};
 /// The effects of one event. The caller owns the buffer and reuses it.
 pub type Effects = Vec<Effect>;
 
-/// One action. Effects of the same kind must be performed in order; between kinds there is no order.
+/// An action that a shard core asks its caller to perform. Effects of the same kind must be performed in order; between
+/// kinds there is no order.
 #[derive(Clone, Debug)]
 pub enum Effect {
     /// Reply to a client. Each request gets exactly one reply.
     Reply {
         origin: Origin,
         reply: DataReply,
-        /// Where the request spent its time.
+        /// The timestamps that show where the request spent its time.
         timings: RequestTimings,
     },
     /// Answer an [`crate::Event::KeyInspection`].
@@ -31,7 +32,7 @@ pub enum Effect {
         /// The answer of each replica, in the order of the preference list; or the reason why none was asked.
         outcome: Result<Vec<Holding>, Refusal>,
     },
-    /// Send to the shard of a peer. The core tolerates the loss of any message.
+    /// Send a message to a shard of another node. The core tolerates the loss of any message.
     Send {
         to: PeerShard,
         /// The epoch in which the message was planned, for its envelope. Never a later one.
@@ -40,38 +41,40 @@ pub enum Effect {
     },
     /// Load a key. Answered by [`crate::Event::Loaded`].
     Load {
-        /// Returned with the answer.
+        /// Identifies this load; returned with the answer.
         ticket: Ticket,
         key: ObjectKey,
     },
     /// Read one page of the objects in these token ranges. Answered by [`crate::Event::Scanned`].
     Scan {
-        /// Returned with the answer.
+        /// Identifies this scan; returned with the answer.
         ticket: Ticket,
-        /// Ascending and disjoint.
+        /// The token ranges to scan, sorted and disjoint.
         ranges: Vec<TokenRange>,
         /// Read full objects, not only their digests.
         whole: bool,
-        /// Only the names of this keyspace's keys are needed, without digests. The catalogue lists a small keyspace without reading others.
+        /// If set, only the key names of this keyspace are needed, without digests. The catalogue lists a small
+        /// keyspace without reading other keyspaces.
         keyspace: Option<Bytes>,
     },
-    /// The same for the objects that were written by records after `since`. Those of bulk fills are never among them.
+    /// Like `Scan`, but only for objects written by log records after `since`. Objects from bulk fills are never
+    /// included.
     ScanSince { ticket: Ticket, ranges: Vec<TokenRange>, whole: bool, since: Lsn },
-    /// Put these objects into the sorted store, bypassing the log. Keys that have an object there keep it. Answered by
-    /// [`crate::Event::Ingested`], before which there is no second one.
+    /// Write these objects to the sorted store, bypassing the log. Keys that already have an object there keep it.
+    /// Answered by [`crate::Event::Ingested`]; only one ingestion is in progress at a time.
     Ingest {
-        /// In any order.
+        /// The objects to ingest, in any order.
         objects: Vec<KeyedObject>,
     },
-    /// The same for stored records, each of which has to pass a [`crate::repair::RecordCheck`].
+    /// Like `Ingest`, but for records in storage format, each of which must pass a [`crate::repair::RecordCheck`].
     Import {
-        /// Ascending and disjoint.
+        /// The chunks of records to import, sorted and disjoint.
         chunks: Vec<RecordChunk>,
     },
-    /// Drop all that the sorted store holds in these ranges, unless it has a record after `upto` by then. Answered like
-    /// [`Effect::Ingest`].
+    /// Delete these token ranges from the sorted store, unless the store has a record after `upto` by then. Answered
+    /// like [`Effect::Ingest`].
     DropRanges {
-        /// Ascending and disjoint.
+        /// The token ranges to drop, sorted and disjoint.
         ranges: Vec<TokenRange>,
         upto: Lsn,
     },
@@ -81,13 +84,13 @@ pub enum Effect {
         ticket: Ticket,
         tokens: Box<TokenRange>,
         keyspaces: Vec<String>,
-        /// The page ends with the record that reaches this.
+        /// The page size in bytes. The record that reaches it is the last of the page.
         bytes_max: usize,
     },
-    /// This node lacks nothing that another node has, so the persisted list of its wounds can be deleted. If `votes` is
-    /// false, it must stay on record that this replica does not vote on all its registers yet.
+    /// Delete the persisted list of wounds (lost ranges), because this node lacks nothing that another node has. If
+    /// `votes` is false, keep on record that this replica does not vote on all its registers yet.
     Healed { votes: bool },
-    /// Append to the log, and put into the memtable at once so that later loads see it.
+    /// Append a record to the log, and insert it into the memtable at once so that later loads see it.
     Append { lsn: Lsn, record: Record },
     /// Close the links to a node that sends invalid messages.
     Disconnect { peer: PeerShard },
@@ -97,7 +100,8 @@ pub enum Effect {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Holding {
     pub node: NodeId,
-    /// `None`: unreachable, or no answer in time. Only a digest: the object did not arrive in time.
+    /// The replica's answer. `None` if it is unreachable or timed out; only a digest if the object did not arrive in
+    /// time.
     pub answer: Option<FetchAnswer>,
 }
 
@@ -105,16 +109,17 @@ pub struct Holding {
 /// zero if there was no wait.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct RequestTimings {
-    /// Until then the request waited for the core, for other writers of the key, or for the load of the key.
+    /// When execution began. Until then the request waited for the core, for other writers of the key, or for the load
+    /// of the key.
     pub begun: Instant,
-    /// The own copy is read or durable. Until then the request waited for the disk.
+    /// When the local copy was read or became durable. Until then the request waited for the disk.
     pub own_copy: Instant,
-    /// Until then the request waited for other replicas.
+    /// When the reply was ready. Until then the request waited for other replicas.
     pub answered: Instant,
 }
 
 impl RequestTimings {
-    /// For a request that is answered at once.
+    /// The timings of a request that is answered without waiting.
     pub fn at_once(now: Instant) -> RequestTimings {
         RequestTimings { begun: now, own_copy: now, answered: now }
     }
@@ -126,6 +131,6 @@ pub enum Record {
     Object { key: ObjectKey, object: EncodedObject },
     /// Removes the key from this node, such as a hint that all replicas have, or a key of a dropped keyspace.
     Removed { key: ObjectKey },
-    /// The clock may give times up to this one. After a restart it starts no earlier.
+    /// The upper bound of the hybrid logical clock. After a restart the clock starts no earlier.
     HlcBound(Hlc),
 }

@@ -14,14 +14,14 @@ use crate::wire::request::DataRequest;
 use core::num::NonZeroU16;
 use std::sync::Arc;
 
-/// One event. The enum is deliberately exhaustive: each place that matches it must consider a new kind.
+/// An input to a shard core. The enum is deliberately exhaustive: each place that matches it must consider a new kind.
 #[derive(Clone, Debug)]
 pub enum Event {
     /// A client's request for a key whose virtual node this shard owns.
     Request(Box<ClientRequest>),
     /// An operator's request to show what each replica holds of a key whose virtual node this shard owns.
     KeyInspection {
-        /// Returned with [`crate::Effect::KeyInspected`].
+        /// Identifies the requester; returned with [`crate::Effect::KeyInspected`].
         origin: Origin,
         key: ObjectKey,
     },
@@ -50,21 +50,22 @@ pub enum Event {
     Exported {
         ticket: Ticket,
         records: bytes::Bytes,
-        /// The first token that they do not cover; `None` at the end of the range.
+        /// The first token that `records` does not cover; `None` at the end of the range.
         next: Option<Token>,
     },
     /// The answer to an [`crate::Effect::Ingest`], [`crate::Effect::Import`] or [`crate::Effect::DropRanges`].
     Ingested {
-        /// All objects are durable in the sorted store. If false, some of them may be.
+        /// True if all objects are durable in the sorted store. If false, only some may be.
         is_whole: bool,
         /// The number of imported records, and the latest time in them.
         imported: (u64, Hlc),
     },
-    /// Stored data in these ranges are lost.
+    /// The stored data in these token ranges are lost.
     Wounded {
         ranges: Vec<TokenRange>,
     },
-    /// Stored data are corrupt. Each later read finds them again until they are overwritten.
+    /// The stored data in these token ranges are corrupt. Reads keep reporting the corruption until the data are
+    /// overwritten.
     Damaged {
         ranges: Vec<TokenRange>,
         /// The keys of the corrupt objects, as far as known.
@@ -76,7 +77,7 @@ pub enum Event {
     },
     /// All records up to and including `upto` would survive a power cut.
     Durable {
-        /// At most the last appended record.
+        /// The last durable log record. Never later than the last appended record.
         upto: Lsn,
     },
     /// The kinds of writes that the disk accepts have changed. Records that are already appended stay uncertain until
@@ -84,7 +85,7 @@ pub enum Event {
     DiskChanged {
         state: DiskState,
     },
-    /// The store cannot keep up with its writes, or can again. Reads and the writes in progress go on.
+    /// The store has become overloaded with writes, or has recovered. Reads and the writes in progress continue.
     OverloadChanged {
         /// True while new writes are to be refused.
         is_overloaded: bool,
@@ -92,11 +93,11 @@ pub enum Event {
     /// A shard of a peer became reachable or unreachable. Shards are unreachable until the first such event.
     LinkChanged {
         peer: PeerShard,
-        /// The number of shards of its node.
+        /// The number of shards of the peer's node.
         shards: NonZeroU16,
         is_up: bool,
     },
-    /// The cluster has a new view.
+    /// The cluster view (ring, keyspaces and epoch) has changed.
     ViewChanged {
         view: Arc<ClusterView>,
     },
@@ -105,7 +106,7 @@ pub enum Event {
 /// A client's request, on its way from the connection to the core that owns the key.
 #[derive(Clone, Debug)]
 pub struct ClientRequest {
-    /// Returned with the reply.
+    /// Identifies the requester; returned with the reply.
     pub origin: Origin,
     pub principal: Principal,
     /// When the request's frame was read. The default timeout starts there.
@@ -113,27 +114,27 @@ pub struct ClientRequest {
     pub request: DataRequest,
 }
 
-/// The writes that the disk accepts. Reads go on in every state.
+/// Which writes the disk accepts. Reads continue in every state.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum DiskState {
     #[default]
     Writable,
-    /// Only deletes, which free space. A reserve is kept for them.
+    /// The disk accepts only deletes, which free space. A reserve is kept for them.
     Full,
-    /// None: the disk fails, does not answer, or has used up the reserve.
+    /// The disk accepts no writes: it fails, hangs, or has used up the reserve.
     Failing,
 }
 
 /// One page of a scan.
 #[derive(Clone, Debug, Default)]
 pub struct ScannedPage {
-    /// In the order of their tokens.
+    /// The scanned objects, sorted by token.
     pub objects: Vec<ScannedObject>,
     /// All keys up to this token were scanned; `None`: the whole range.
     pub upto: Option<Token>,
     /// Bytes read for this page.
     pub bytes: u64,
-    /// Keys of other keyspaces than the wanted one that were read for it.
+    /// Number of keys that were read for this page but skipped, because they belong to other keyspaces.
     pub skipped: usize,
 }
 
@@ -144,7 +145,7 @@ pub struct ScannedObject {
     pub digest: u64,
     /// See [`EncodedObject::gone`]; 0 for `None`.
     pub gone: Hlc,
-    /// The record that wrote it; 0 if a bulk fill brought it.
+    /// The log record that wrote the object; 0 if it came from a bulk fill.
     pub lsn: Lsn,
     /// The full object, if requested.
     pub object: Option<EncodedObject>,
@@ -155,7 +156,7 @@ pub enum LoadResult {
     /// The key is not stored.
     Nothing,
     Object {
-        /// In canonical encoding.
+        /// The stored object, in canonical encoding.
         object: EncodedObject,
         /// The log record of the object; `Lsn(0)` if it is in the sorted store and thus durable.
         lsn: Lsn,

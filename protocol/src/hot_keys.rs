@@ -25,46 +25,47 @@ use crate::ring::{KeyRef, ObjectKey, Token};
 
 /// An upper bound for the number of reported keys.
 pub const KEYS_MAX: usize = 128;
-/// The least number of keys that a reduction removes. It is large, so that reductions are rare.
+/// The minimum number of keys that one reduction of the counts evicts. It is large, so that reductions are rare.
 const CUT: usize = 320;
 /// Maximum number of counted keys: the capacity of a map with 512 slots.
 const TALLIES_MAX: usize = KEYS_MAX + CUT;
 /// The weight of a request halves in this time. After a minute a sixteenth is left.
 const HALF_LIFE_SECONDS: f64 = 15.0;
-/// The rate of decay per second, at first.
+/// The exponential decay constant of the counts, per second.
 const FADING: f64 = core::f64::consts::LN_2 / HALF_LIFE_SECONDS;
-/// Counts decay once a second, after so many nanoseconds. In between, new requests have a higher weight instead.
+/// The interval at which the counts decay, in nanoseconds. In between, new requests get a higher weight instead.
 const FADE_AFTER: u64 = 1_000_000_000;
-/// The time that the numbers describe.
+/// The time window that the reported rates describe.
 pub const WINDOW: Duration = Duration::from_secs(60);
-/// If a second has twice as many samples as this, the sampling rate is halved in the next one, and so on.
+/// The target number of samples per second. If a second has twice as many, the sampling rate is halved in the next one,
+/// and so on.
 const LOOKS: u32 = 128;
 /// The largest mean number of requests between two samples.
 const GAP_MAX: u32 = 1024;
-/// With a smaller total weight of requests, no key is hot.
+/// The minimum total weight of requests, below which no key is reported as hot.
 const REQUESTS_MIN: f64 = 0.5;
 
 /// A frequently requested key.
 #[derive(Clone, PartialEq, Debug)]
 pub struct HotKey {
     pub key: ObjectKey,
-    /// A lower bound for its rate.
+    /// A lower bound for the key's request rate.
     pub requests_per_second: f64,
 }
 
-/// The load of a core by keys.
+/// The hottest keys of a core, and its total request rate.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct Hottest {
     /// The rate of all requests.
     pub requests_per_second: f64,
-    /// The hottest keys first: those that certainly have more than one [`KEYS_MAX`]-th of the requests.
+    /// The keys that certainly have more than one [`KEYS_MAX`]-th of the requests, hottest first.
     pub keys: Vec<HotKey>,
 }
 
 #[derive(Debug)]
 pub struct HotKeys {
     tallies: HashMap<Token, Tally, BuildHasherDefault<LowBits>>,
-    /// An upper bound for the number of keys with a name.
+    /// An upper bound for the number of tallies that store their key.
     names: usize,
     /// The total weight of all requests, and of the time in which they arrived. Both decay alike, so their ratio is a
     /// rate.
@@ -88,14 +89,14 @@ struct Tally {
 }
 
 impl Tally {
-    /// Does the key certainly have more than its share of `all` requests?
+    /// True if the key certainly has more than 1/`KEYS_MAX` of `all` requests.
     fn is_hot(&self, all: f64) -> bool {
         all < self.requests * KEYS_MAX as f64
     }
 }
 
 impl HotKeys {
-    /// `salt` must differ between starts.
+    /// Creates an empty sketch. `salt` seeds the sampling, and must differ between starts.
     pub fn new(salt: u64) -> HotKeys {
         HotKeys {
             tallies: HashMap::with_capacity_and_hasher(TALLIES_MAX, BuildHasherDefault::default()),
@@ -120,7 +121,7 @@ impl HotKeys {
         }
     }
 
-    /// The load over the last minute.
+    /// The hottest keys and the total request rate over the last minute.
     pub fn hottest(&self, now: Instant) -> Hottest {
         let (kept, seconds) = self.faded(now);
         if self.requests * kept < REQUESTS_MIN {
@@ -145,7 +146,7 @@ impl HotKeys {
         self.tallies.values().map(|tally| tally.requests).fold(0.0, f64::max) / self.requests
     }
 
-    /// Counts `key` for all requests since the last sample, so that the counts add up to the total.
+    /// Takes a sample: attributes all requests since the last sample to `key`, so that the counts add up to the total.
     fn look(&mut self, key: KeyRef<'_>, now: Instant) {
         if self.faded_at.0 + FADE_AFTER <= now.0 {
             self.fade(now);
@@ -176,7 +177,8 @@ impl HotKeys {
         self.looks += 1;
     }
 
-    /// Frees slots: reduces all counts by the largest count that is removed, and at least [`KEYS_MAX`] keys reach it.
+    /// Frees slots: subtracts from all counts an amount that at least [`KEYS_MAX`] keys reach, and evicts the keys with
+    /// no count left.
     #[cold]
     fn cut(&mut self) {
         // The bits of non-negative floats have the same order as the floats, and integers are sorted faster.
@@ -203,7 +205,7 @@ impl HotKeys {
         }
     }
 
-    /// All weights decay alike, so their proportions stay.
+    /// Applies the decay to all counts, which keeps their proportions, and adjusts the sampling rate.
     #[cold]
     fn fade(&mut self, now: Instant) {
         let (kept, seconds) = self.faded(now);
@@ -215,7 +217,7 @@ impl HotKeys {
         self.looks = 0;
     }
 
-    /// The factor of the decay since the last one, and the weighted time that the counts describe.
+    /// The decay factor since the counts last decayed, and the weighted time in seconds that the counts describe.
     fn faded(&self, now: Instant) -> (f64, f64) {
         let since = (now - self.faded_at).as_secs_f64();
         let kept = 0.5_f64.powf(since / HALF_LIFE_SECONDS);

@@ -31,7 +31,7 @@ pub(crate) fn begin(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<
     begin_knowing(ticket, None, operations, cx);
 }
 
-/// The same. `known` is what the key holds, if it need not be loaded.
+/// Like `begin`, but `known` may supply the key's stored state, so that no load is needed.
 pub(crate) fn begin_knowing(
     ticket: Ticket,
     known: Option<LoadResult>,
@@ -62,7 +62,7 @@ pub(crate) fn loaded(load: Ticket, mut found: LoadResult, operations: &mut InFli
     others.into_iter().for_each(|ticket| apply(ticket, Some(&mut found), operations, cx));
 }
 
-/// Retries the writes that wait for a higher clock bound. The bound is higher, or the disk refuses writes.
+/// Retries the writes that wait for a higher clock bound. Called when the bound has risen, or the disk refuses writes.
 pub(crate) fn retry_waiting(operations: &mut InFlight, cx: &mut Context<'_>) {
     for ticket in cx.state.clock.take_waiting() {
         match operations.get_mut(ticket) {

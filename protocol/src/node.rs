@@ -4,8 +4,8 @@ use core::fmt;
 
 use crate::encoding::{fields, newtypes};
 
-/// The low 32 bits of XXH3-64 (seed 0) of the node's name. So each node computes the same ids from the same names. A
-/// topology in which two names have the same id is refused.
+/// The ID of a node: the low 32 bits of XXH3-64 (seed 0) of its name. So each node computes the same ids from the same
+/// names. A topology in which two names have the same id is refused.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct NodeId(pub u32);
 

@@ -1,4 +1,4 @@
-//! Time is an argument of all decisions. These are its types.
+//! The types for time, which the protocol receives as an argument instead of reading a clock.
 
 use core::ops::{Add, Sub};
 use core::time::Duration;
@@ -16,7 +16,7 @@ pub struct Instant(pub u64);
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Now {
     pub instant: Instant,
-    /// Unix time in units of 15 ns. It may jump in either direction.
+    /// The wall clock: Unix time in units of 15 ns. It may jump in either direction.
     pub wall: Hlc,
 }
 

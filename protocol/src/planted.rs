@@ -1,7 +1,7 @@
 //! Bugs that tests plant on purpose, to prove that the checkers find them. They are never in a release: without the
 //! feature `planted`, [`is_planted`] is always `false`.
 
-/// The bugs of the protocol.
+/// The protocol bugs that tests can inject.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Planted {
     /// A replica, or the coordinator for its own copy, acknowledges before its record is durable.
@@ -20,21 +20,21 @@ pub enum Planted {
     MergeNotCommutative,
     /// Wall clock times are whole milliseconds.
     CoarseClock,
-    /// A late answer reaches the operation that has taken the slot.
+    /// A late answer is delivered to a newer operation that reuses the slot of its ticket.
     StaleTicketAnswered,
     /// A request's timeout starts when it arrives, however long it was delayed in the network.
     DeadlineIgnored,
     /// A hint counts like a replica's copy in a strict quorum.
     HintCountsAsStrict,
-    /// A replica that lacks data answers reads of them.
+    /// A replica answers reads in ranges whose data it has lost.
     WoundedAnswers,
     /// A range counts as repaired after one replica was asked.
     HealedAfterOne,
     /// Hints are removed when the first replica has them.
     HintsGoEarly,
-    /// Pulled data count before they are durable: others remove their hints, and a wound is closed.
+    /// Pulled data count as stored before they are durable: other nodes remove their hints, and a wound is closed.
     PulledBeforeSync,
-    /// The objects of a bulk fill count before the store has them.
+    /// The objects of a bulk fill count as stored before the store has written them.
     FilledBeforeStored,
     /// During a ring change, a quorum of the current ring is enough.
     NextRingIgnored,
@@ -44,7 +44,7 @@ pub enum Planted {
     RingReplacedEarly,
     /// A keeper accepts a ballot that it has promised to refuse.
     KeeperForgetsItsPromise,
-    /// A keeper that has agreed with the members to decide without the lost ones still decides with them.
+    /// A keeper still votes with lost keepers after it has agreed to a recovery without them.
     LostKeepersDecide,
     /// A proposer ignores proposals that were accepted before.
     ProposerIgnoresOthers,
@@ -66,11 +66,11 @@ pub enum Planted {
     NotAskedFirst,
     /// A retried change of a register is applied as a new one.
     RetryIsNew,
-    /// The same, for a change that may have been applied and forgotten.
+    /// A retried register change that may have been applied, but whose outcome is forgotten, is applied as a new one.
     ForgottenIsNew,
-    /// An edit of a register is made again under the next ballot, although the last one has made it.
+    /// An edit of a register is applied again under the next ballot, although the previous ballot has applied it.
     EditMadeTwice,
-    /// Of the changes of a register that are made together, only the first one waits for a majority.
+    /// In a batch of register changes, only the reply to the first waits for a majority.
     ToldBeforeMajority,
     /// The commands of a Redis connection on one key are sent without waiting for each other.
     CommandsOvertake,
@@ -92,7 +92,7 @@ pub enum Planted {
     PromiseBeforeDurable,
     /// A pull overwrites a register in spite of a higher promise.
     CopyBreaksPromise,
-    /// A pulled register that was refused counts as merged.
+    /// A pulled register record counts as merged although the replica refused it.
     RefusedCopyCounts,
     /// An expired value is returned.
     ExpiredIsServed,
@@ -100,17 +100,17 @@ pub enum Planted {
     ExpiresEarly,
     /// A coordinator reports an expired register as absent without an agreement of the replicas.
     ExpiryNotAgreed,
-    /// A deleted object is removed by the next sweep.
+    /// A deleted object is purged too early, by the first sweep.
     GoneAtFirstSweep,
     /// Deleted objects are removed while a member still keeps hints.
     HintsHoldUpNoSweep,
     /// Objects that a loss of data has brought back are kept, although other replicas have removed them.
     DoubtIgnored,
-    /// A node that has proved nothing may enter.
+    /// A node without any credentials may join the cluster.
     StrangerAdmitted,
     /// A removed member is sent passwords and the keys of authorities.
     SecretsTold,
-    /// A clock bound is 400 ms ahead, however long it takes to become durable.
+    /// The clock bound stays 400 ms ahead, however long the disk takes to make it durable.
     BoundIgnoresSlowDisk,
     /// A node that reaches too few replicas does not report it.
     MissingQuorumUnreported,
@@ -137,7 +137,7 @@ mod switch {
 
 #[cfg(not(feature = "planted"))]
 mod switch {
-    /// Panics if `bug` is one: this build has none.
+    /// Panics if `bug` is `Some`, because this build cannot inject bugs.
     pub fn plant(bug: Option<super::Planted>) {
         assert_eq!(bug, None, "planted bugs need the feature `planted`");
     }

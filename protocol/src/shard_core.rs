@@ -137,15 +137,15 @@ impl ShardCore {
         finish_event(operations, cx);
     }
 
-    /// The same for the request of a client, which needs no [`Event`] around it.
+    /// Handles a client's request directly, without wrapping it in an [`Event`].
     pub fn request(&mut self, now: Now, request: ClientRequest, effects: &mut Effects) {
         let cx = &mut Context { now, state: &mut self.state, effects };
         coordinator::request(request, &mut self.operations, cx);
         finish_event(&mut self.operations, cx);
     }
 
-    /// The same for the message of a peer. `known` is what the key that it is about holds, if the caller knows that: then it need not be
-    /// loaded.
+    /// Handles a peer's message directly, without wrapping it in an event. `known` may supply the stored state of the
+    /// message's key, so that no load is needed.
     pub fn on_message(
         &mut self,
         now: Now,
@@ -178,8 +178,8 @@ impl ShardCore {
         &mut self.state
     }
 
-    /// When [`ShardCore::handle_deadline`] is to be called next. At most a millisecond late, and early only if the
-    /// operation with this deadline has ended.
+    /// The time at which [`ShardCore::handle_deadline`] must be called next. At most a millisecond late, and early only
+    /// if the operation with this deadline has ended.
     pub fn next_deadline(&self) -> Option<Instant> {
         let repair = if self.state.is_stopping { None } else { repair::next_deadline(&self.state.repair) };
         self.operations.earliest_wake().into_iter().chain(repair).min()
@@ -216,7 +216,8 @@ impl ShardCore {
         }
     }
 
-    /// The bytes for [`Boot::cursors`] of a later run; empty if no other node has keys of this shard.
+    /// Serializes the repair cursors, to be passed as [`Boot::cursors`] after a restart. Empty if no other node has
+    /// keys of this shard.
     pub fn saved_cursors(&self) -> Vec<u8> {
         self.state.repair.save(self.epoch(), self.state.durability.durable())
     }
@@ -231,15 +232,14 @@ impl ShardCore {
         self.state.repair.wounds.vnodes()
     }
 
-    /// Virtual nodes whose ring cannot be replaced yet, because this shard lacks data that it is to keep. Counted once
-    /// for each number of replicas that keyspaces have.
+    /// The number of virtual nodes for which this shard still lacks data that it must hold in the next ring. Each is
+    /// counted once for each distinct N among the keyspaces.
     pub fn incomplete(&self) -> usize {
         self.state.repair.incomplete.count()
     }
 
-    /// Is this shard done with everything that the next sweep waits for? All its data were compared with all other
-    /// replicas since the last sweep and view change, without differences. It has no hints and no keys of dropped
-    /// keyspaces. All operations begun before the view change have ended.
+    /// True if this shard is ready for the next sweep. It has no hints and no keys of dropped keyspaces. All operations
+    /// begun before the view change have ended.
     pub fn is_settled(&self) -> bool {
         let repair = &self.state.repair;
         let is_done = || !repair.begun_before.iter().any(|ticket| self.operations.has(*ticket));
@@ -260,17 +260,18 @@ impl ShardCore {
         self.state.repair.is_whole()
     }
 
-    /// Ranges repaired since the start from replicas that lacked data too. Writes may be lost there.
+    /// The ranges that were repaired since the start from replicas that also lacked data. Writes in these ranges may be
+    /// lost.
     pub fn healed_uncertainly(&self) -> &BTreeMap<VNode, Vec<TokenRange>> {
         self.state.repair.wounds.uncertain()
     }
 
-    /// Can the next run of the node use the same actor?
+    /// True if the node may reuse the same actor ID after a restart.
     pub fn may_keep_actor(&self) -> bool {
         self.state.clock.may_keep_actor()
     }
 
-    /// The actor in its dots. It changes after a loss of data.
+    /// The actor ID in the dots that this shard creates. It changes after a loss of data.
     pub fn actor(&self) -> ActorId {
         self.state.clock.actor()
     }
@@ -304,7 +305,7 @@ impl ShardCore {
         self.operations.has(ticket)
     }
 
-    /// The number of operations for clients and peers, without repair. All of them end soon.
+    /// The number of operations in progress for clients and peers, excluding repair. All of them end soon.
     pub fn under_way(&self) -> usize {
         self.operations.requests()
     }
@@ -358,7 +359,7 @@ fn makes_sense(from: PeerShard, message: &PeerMessage, cx: &mut Context<'_>) -> 
     makes_sense
 }
 
-/// The memory for an answer grows with the request, so the request is limited.
+/// True if a repair request is within the protocol's limits, which bound the memory of its answer.
 fn is_within_limits(message: &PeerMessage, bits: VNodeBits) -> bool {
     let is_part_of = |vnode: VNode, TokenRange { first, last }| {
         first <= last && bits.vnode(first) == vnode && bits.vnode(last) == vnode

@@ -5,7 +5,7 @@
 
 use crate::ticket::Ticket;
 
-/// Insertion, lookup and removal take constant time. Slots are reused, generations are not.
+/// A generational slab. Insertion, lookup and removal take constant time. Slots are reused, generations are not.
 #[derive(Debug)]
 pub struct Slab<T> {
     places: Vec<Place<T>>,
@@ -44,7 +44,8 @@ impl<T> Slab<T> {
         self.len() == 0
     }
 
-    /// Always inlined: otherwise a value of a small variant is moved as if it were a large one.
+    /// Inserts a value and returns its ticket. Always inlined: otherwise a small enum variant is copied with the size
+    /// of the largest.
     #[inline(always)]
     pub fn insert(&mut self, thing: T) -> Ticket {
         let index = self.vacant.pop().unwrap_or_else(|| {
@@ -94,7 +95,7 @@ impl<T> Slab<T> {
         true
     }
 
-    /// The slot of `ticket`, which the caller empties. The next value there gets another ticket.
+    /// Invalidates `ticket` by advancing its slot's generation, and returns the slot for the caller to empty.
     fn leave_place(&mut self, ticket: Ticket) -> Option<&mut Place<T>> {
         let place = self.places.get_mut(ticket.index as usize)?;
         if place.generation != ticket.generation || place.thing.is_none() {

@@ -12,7 +12,7 @@ pub struct Stats {
     pub replies_unknown: u64,
     /// Requests that were refused, or ended as unknown, because of too few replicas.
     pub quorum_failures: u64,
-    /// Answers to requests that had ended.
+    /// Answers that arrived after their request had ended.
     pub late_answers: u64,
     /// Reads that asked further replicas because the first were slow.
     pub read_hedges: u64,
@@ -25,13 +25,13 @@ pub struct Stats {
     pub lww_discarded: u64,
     /// Writes that left a key with more siblings than [`crate::limits::SIBLINGS_WARN`].
     pub siblings_warned: u64,
-    /// Writes of peers that were refused because a queue was full.
+    /// Writes from peers that were refused because a queue was full.
     pub busy: u64,
     /// Writers that had to wait for another writer of their key.
     pub writers_queued: u64,
     /// Messages from an older epoch that were refused.
     pub epoch_refused: u64,
-    /// Writes of peers that were refused because they are too far ahead of the clock here.
+    /// Writes from peers that were refused because their timestamps are too far ahead of this node's clock.
     pub clock_refused: u64,
     /// Replicas that had not acknowledged a write when it ended.
     pub copies_missed: u64,
@@ -43,27 +43,29 @@ pub struct Stats {
     pub read_repairs_dropped: u64,
     /// Completed pulls of replica groups, by reason (see [`crate::repair::scheduler::Urgency`]).
     pub pulls_done: [u64; 5],
-    /// Those among them that used a cursor.
+    /// Completed pulls that were incremental, using a cursor.
     pub pulls_by_cursor: u64,
-    /// Objects that a comparison has brought although a cursor covered them. Anything but 0 is a bug or undetected damage.
+    /// Objects that a full comparison found although an incremental pull should have delivered them. Anything but 0
+    /// means a bug or undetected corruption.
     pub cursor_misses: u64,
     /// Keys that scans for repair have listed or read.
     pub repair_scanned_keys: u64,
-    /// Sweeps. A deleted object is removed by the third one after the delete.
+    /// The number of sweeps. A deleted object is purged by the third sweep after the delete.
     pub sweeps: u64,
     /// Failed pulls. They are retried.
     pub pulls_failed: u64,
-    /// Bytes of digests that sources have sent.
+    /// Bytes of digests received from other replicas for repair.
     pub repair_compared_bytes: u64,
-    /// Bytes of keys and objects that sources have sent.
+    /// Bytes of keys and objects received from other replicas for repair.
     pub repair_moved_bytes: u64,
-    /// Objects that sources have sent.
+    /// Objects received from other replicas for repair.
     pub repair_objects: u64,
     /// Comparisons that an operator has asked for and that were not made, because the other replica was unreachable.
     pub comparisons_missed: u64,
     /// Virtual nodes that were repaired after a loss of data.
     pub vnodes_healed: u64,
-    /// Of these, the ones for which a source lacked data too. A write that only the two replicas had may be lost.
+    /// Virtual nodes that were repaired from a replica that also lacked data. A write that only those two replicas had
+    /// may be lost.
     pub heals_uncertain: u64,
     /// Hints stored for other nodes.
     pub hints_taken: u64,
@@ -83,15 +85,15 @@ pub struct Stats {
     pub hint_bytes_max: u64,
     /// Gauge: virtual nodes that lack data.
     pub vnodes_wounded: u64,
-    /// Gauge: pairs of a replica group here and another replica.
+    /// Gauge: repair pairs, each a replica group of this shard and one other replica of that group.
     pub pairs: u64,
-    /// Gauge: those among them that have a cursor.
+    /// Gauge: repair pairs that have a cursor for incremental pulls.
     pub pairs_with_cursor: u64,
-    /// Gauge: pairs that were not compared since the start, or since either side was unreachable.
+    /// Gauge: repair pairs that were not compared since the start, or since either side was unreachable.
     pub pairs_behind: u64,
     /// Gauge: pairs of `pairs_behind` whose other replica is unreachable.
     pub pairs_put_off: u64,
-    /// Gauge: pairs whose comparison an operator has asked for.
+    /// Gauge: repair pairs whose comparison an operator has asked for.
     pub pairs_asked: u64,
     /// Gauge: client requests without a reply.
     pub in_flight: u64,

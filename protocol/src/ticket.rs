@@ -4,17 +4,16 @@ use core::fmt;
 
 use crate::encoding::{DecodeError, Field, Reader, newtypes};
 
-/// An operation in progress in one core: its slot in the slab, and the generation of the slot. So an answer to an
-/// operation that has ended does not reach the next one in its slot.
+/// The handle of an operation in progress in one core: a slab slot and the slot's generation. The generation keeps a
+/// late answer from reaching the next operation in the slot.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Ticket {
     pub index: u32,
-    /// How often the slot was used before.
+    /// The generation of the slot, which changes with each reuse.
     pub generation: u32,
 }
 
-/// Identifies a client's request for the caller of the core. It returns with the reply, and the core does not interpret
-/// it.
+/// An opaque tag by which the core's caller identifies a client's request. The core returns it with the reply.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Origin(pub u64, pub u64);
 

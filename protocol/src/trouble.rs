@@ -7,10 +7,11 @@
 use crate::encoding::{newtypes, numbered};
 
 numbered! {
-    /// One trouble of a node, the worst first. The numbers are those on the wire, from 1 to 63.
+    /// A reason why a node is unhealthy, listed from most to least severe. The numbers are the wire codes, from 1 to
+    /// 63.
     #[derive(PartialOrd, Ord)]
     Trouble: u8 {
-        /// A shard has ended, or has not responded for long.
+        /// A shard has terminated, or has not responded for a long time.
         ShardSilent = 1,
         /// Data are lost, and a replica that may have them is unreachable.
         LossWaits = 2,
@@ -19,21 +20,21 @@ numbered! {
         DiskStalled = 4,
         /// The disk is full, and only deletes are accepted.
         DiskFull = 5,
-        /// The wall clock differs too much from those of the other members for writes.
+        /// The wall clock differs so much from those of the other members that writes are refused.
         ClockApart = 6,
-        /// The node has seen times too far ahead of its wall clock for writes: the clock was ahead and has been set
-        /// back.
+        /// The node refuses writes because it has seen timestamps too far ahead of its wall clock: the clock was ahead
+        /// and has been set back.
         ClockAhead = 7,
         /// The sorted store has failed, and will be reopened.
         StoreDown = 8,
         /// The node is unreachable. Only other nodes report this.
         OutOfReach = 9,
-        /// New requests are refused.
+        /// The node is shutting down, and refuses new requests.
         Stopping = 10,
         /// Registers were lost, and the replica does not vote on them yet.
         NonVoting = 11,
-        /// Not all data were compared with the other replicas. It is reported as numbers, and not among the troubles on
-        /// the wire.
+        /// Not all data were compared with the other replicas. On the wire this is reported as counts, not in the set
+        /// of troubles.
         Behind = 12,
         /// The thread that runs the scripts of Redis clients makes no progress.
         ScriptsStuck = 13,
@@ -45,7 +46,7 @@ numbered! {
         DiskSlow = 16,
         /// The operator's certificate for clients has expired.
         CertificateExpired = 20,
-        /// The node shares no cluster key with some members, and its group is not the larger one.
+        /// The node's cluster key differs from that of some members, and the node is not in the larger group.
         ClusterKeyApart = 21,
         /// A trouble that this version of rondo does not know.
         Unknown = 63,

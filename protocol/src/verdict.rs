@@ -11,28 +11,28 @@ use crate::planted::{Planted, is_planted};
 use crate::trouble::{Trouble, Troubles};
 use crate::wire::{SyncState, TopologyNode};
 
-/// The state of a member, as it reports it.
+/// The health of a member, as reported by the member itself.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct MemberReport {
     pub troubles: Troubles,
     pub sync: SyncState,
-    /// The members that it cannot reach.
+    /// The members that the reporting member cannot reach.
     pub unreachable: Vec<NodeId>,
 }
 
-/// Everything that is wrong with a cluster.
+/// The health of a cluster: all problems that its members' reports show.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Verdict {
     /// The members that have each trouble. Those without a report are [`Trouble::OutOfReach`].
     pub troubles: BTreeMap<Trouble, Vec<NodeId>>,
-    /// Members that cannot reach some others, although those report too.
+    /// Network partitions: each member that cannot reach other running members, with those members.
     pub partitions: Vec<(NodeId, Vec<NodeId>)>,
     /// True if every member that reports can serve quorum requests for all keys.
     pub keeps_quorum: bool,
 }
 
 impl MemberReport {
-    /// From a member's answer to `HELLO`, in which it has listed `nodes`.
+    /// Builds the report from a member's reply to `HELLO`, which lists `nodes`.
     pub fn new(troubles: Troubles, sync: SyncState, nodes: &[TopologyNode]) -> MemberReport {
         let unreachable = nodes.iter().filter(|node| !node.up).map(|node| node.id).collect();
         MemberReport { troubles, sync, unreachable }
@@ -40,7 +40,7 @@ impl MemberReport {
 }
 
 impl Verdict {
-    /// Judges all members. `None` stands for one that does not answer.
+    /// Computes the cluster's health from the members' reports. `None` stands for a member that does not answer.
     pub fn of(members: &[(NodeId, Option<MemberReport>)]) -> Verdict {
         let reports = |id: &NodeId| members.iter().any(|(member, report)| member == id && report.is_some());
         let mut verdict = Verdict { keeps_quorum: true, ..Verdict::default() };
@@ -62,7 +62,7 @@ impl Verdict {
         verdict
     }
 
-    /// True if there is nothing to do and nothing to wait for. Any one node may then be restarted.
+    /// True if the cluster has no troubles and no partitions. Any one node may then be restarted.
     pub fn is_well(&self) -> bool {
         self.troubles.is_empty() && self.partitions.is_empty()
     }

@@ -18,7 +18,7 @@ use std::sync::Arc;
 /// A named set of keys with its own settings.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Keyspace {
-    /// 1 to [`crate::limits::KEYSPACE_NAME_BYTES_MAX`] bytes of `[a-z0-9_-]`.
+    /// The keyspace's name: 1 to [`crate::limits::KEYSPACE_NAME_BYTES_MAX`] bytes of `[a-z0-9_-]`.
     pub name: String,
     /// The number of replicas of each key (N): 1 to 16. Smaller clusters have fewer.
     pub replicas: u8,
@@ -29,9 +29,9 @@ pub struct Keyspace {
     /// The default kind of quorum: strict or sloppy.
     pub quorum: QuorumKind,
     pub policy: ConflictPolicy,
-    /// The default lifetime of a value; `None`: `ttl_max`.
+    /// The default time to live of a value; if `None`, `ttl_max` applies.
     pub ttl: Option<Duration>,
-    /// The longest lifetime of a value; `None`: for ever.
+    /// The maximum time to live of a value; `None` means unlimited.
     pub ttl_max: Option<Duration>,
 }
 
@@ -50,17 +50,18 @@ impl Keyspace {
         }
     }
 
-    /// The lifetime of a value that is written with `ttl`; `None`: for ever.
+    /// The effective time to live of a value that is written with `ttl`; `None` if it never expires. Fails if `ttl`
+    /// exceeds the maximum.
     pub fn lifetime(&self, ttl: Option<Duration>) -> Result<Option<Duration>, Refusal> {
         let is_too_long = ttl.zip(self.ttl_max).is_some_and(|(ttl, most)| most < ttl);
         if is_too_long { Err(Refusal::BadTtl) } else { Ok(ttl.or(self.ttl).or(self.ttl_max)) }
     }
 }
 
-/// The state of the cluster. Two nodes with the same epoch have the same contents.
+/// A node's immutable view of the cluster in one epoch. Nodes in the same epoch have the same ring and settings.
 #[derive(Clone, Debug)]
 pub struct ClusterView {
-    /// Counts the changes of the topology, from 1.
+    /// The version of the topology. It starts at 1 and grows with each change.
     pub epoch: u64,
     /// Identifies the cluster. Nodes of other clusters are refused.
     pub cluster_id: u64,
@@ -68,7 +69,7 @@ pub struct ClusterView {
     pub ring: Ring,
     /// The ring that is to replace the current one, while data move.
     pub next: Option<NextRing>,
-    /// Sorted by name.
+    /// The keyspaces, sorted by name.
     pub keyspaces: Vec<Keyspace>,
     /// Members that are lost for good. Their copies do not count.
     pub written_off: Vec<NodeId>,
@@ -81,7 +82,7 @@ pub struct ClusterView {
 /// The replicas and fallbacks of a replica group, in the current ring and in the next one.
 #[derive(Clone, Copy, Debug)]
 pub struct Placement<'a> {
-    /// All of them, in the order in which they are asked. The sets below refer to positions in it.
+    /// The replicas and fallbacks, in the order in which they are asked. `ring` and `next` hold indices into this list.
     pub nodes: &'a [NodeId],
     /// The replicas in the current ring.
     pub ring: ReplicaSet,
@@ -96,7 +97,7 @@ impl<'a> Placement<'a> {
         self.nodes.iter().enumerate().filter(move |(place, _)| replicas.has(*place)).map(|(_, node)| *node)
     }
 
-    /// The position of a node.
+    /// The index of `node` in `nodes`.
     pub fn place(self, node: NodeId) -> Option<usize> {
         self.nodes.iter().position(|known| *known == node)
     }
@@ -125,7 +126,7 @@ impl ClusterView {
         Copies { ring, next: self.next.as_ref().map_or(ring, |next| next.replicas()[place]) }
     }
 
-    /// Each N that some keyspace has, ascending.
+    /// The distinct replication factors (N) of the keyspaces, in ascending order.
     pub fn copies(&self) -> impl Iterator<Item = Copies> + use<> {
         let copies: BTreeSet<Copies> = (0..self.keyspaces.len()).map(|place| self.copies_at(place)).collect();
         copies.into_iter()
@@ -138,14 +139,14 @@ impl ClusterView {
         both.collect()
     }
 
-    /// Has a keyspace of `before` another N, or is it dropped? Then its keys belong to other replica groups, or to
-    /// none.
+    /// True if a keyspace of the view `before` has changed its N or was dropped. Its keys then belong to other replica
+    /// groups, or to none.
     pub fn has_regrouped(&self, before: &ClusterView) -> bool {
         let is_gone = |keyspace: &Keyspace| self.keyspace(keyspace.name.as_bytes()).is_none();
         self.regrouped(before).iter().any(|(was, is)| was != is) || before.keyspaces.iter().any(is_gone)
     }
 
-    /// Does a keyspace have the N of this group? A node in another epoch may name other groups.
+    /// True if some keyspace has the N of `group`. A node in another epoch may name groups that do not exist here.
     pub fn has(&self, group: ReplicaGroup) -> bool {
         self.copies().any(|copies| copies == group.copies)
     }
@@ -198,8 +199,8 @@ impl ClusterView {
         if left.is_empty() { replicas } else { left }
     }
 
-    /// Does each node keep the same keys as `before`, without a ring change? Then the new view affects only the
-    /// requests in progress.
+    /// True if data placement is the same as in the view `before`, and neither view has a ring change in progress. The
+    /// new view then affects only the requests in progress.
     pub fn keeps_as(&self, before: &ClusterView) -> bool {
         let is_still = self.next.is_none() && before.next.is_none();
         let are_same = self.written_off == before.written_off && self.copies().eq(before.copies());
@@ -240,13 +241,15 @@ impl ClusterView {
         placement.place(self.me).is_some_and(|me| placement.ring.has(me))
     }
 
-    /// Is this node a replica of the group in the next ring, with other replicas than in the current one?
+    /// True if this node is a replica of `group` in the next ring, and the group's replicas differ between the two
+    /// rings.
     pub(crate) fn is_to_change(&self, group: ReplicaGroup) -> bool {
         let placement @ Placement { ring, next, .. } = self.placement(group);
         ring != next && placement.place(self.me).is_some_and(|me| next.has(me))
     }
 
-    /// Does an object count as absent? `gone` is the time from which it may be removed, and 0 if it must stay.
+    /// True if a deleted or expired object is behind the sweep horizon, and so counts as absent. `gone` is the time
+    /// from which it may be purged, or 0 if it must stay.
     #[inline]
     pub fn is_gone(&self, gone: Hlc) -> bool {
         let Sweeps { latest, horizon, .. } = self.sweeps;

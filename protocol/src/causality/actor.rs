@@ -1,13 +1,14 @@
-//! The creators of dots.
+//! Actors: the identities under which nodes create dots.
 
 use crate::encoding::{DecodeError, Field, Reader, newtypes};
 use crate::node::NodeId;
 
-/// Renewed, and durable before the node serves requests, whenever the node may have forgotten dots that it has created.
+/// The generation number of a node as a writer. It is renewed, and made durable before the node serves requests,
+/// whenever the node may have forgotten dots that it has created.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct Incarnation(pub u32);
 
-/// A node between two changes of its incarnation.
+/// The identity of a writer in dots and version vectors: a node and one of its incarnations.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct ActorId {
     pub node: NodeId,
@@ -17,7 +18,7 @@ pub struct ActorId {
 newtypes!(Incarnation);
 
 impl ActorId {
-    /// Encodes the actor with the node in the upper half.
+    /// Packs the actor into a `u64`, with the node ID in the upper 32 bits.
     pub fn to_u64(self) -> u64 {
         (u64::from(self.node.0) << 32) | u64::from(self.incarnation.0)
     }

@@ -3,14 +3,14 @@
 use super::{ActorId, Dot};
 use crate::encoding::fields;
 
-/// One attempt to write a register. Ballots of a key are ordered by the epoch first, because promises of an older epoch
-/// do not count. They are unique, as dots are.
+/// The Paxos ballot of one attempt to write a register. Ballots of a key are ordered by the epoch first, because
+/// promises of an older epoch do not count. They are unique, as dots are.
 ///
 /// The default is lower than every ballot of an attempt.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct Ballot {
     pub epoch: u64,
-    /// The coordinator and its round.
+    /// The coordinator of the attempt, and the clock time that serves as round number.
     pub dot: Dot,
 }
 

@@ -11,20 +11,20 @@ use crate::limits::{ACTORS_MAX, CONTEXT_BYTES_MAX};
 use crate::ring::Token;
 
 const VERSION: u8 = 1;
-/// The version of a register's context.
+/// The format version byte of a register's context.
 const REGISTER_VERSION: u8 = 2;
-/// Version, token, number of entries.
+/// Size of a context's header: format version, token and number of entries.
 const HEADER_BYTES: usize = 1 + 4 + 2;
 const CHECKSUM_BYTES: usize = 4;
 
 const _: () = assert!(HEADER_BYTES + ACTORS_MAX * ENTRY_BYTES + CHECKSUM_BYTES <= CONTEXT_BYTES_MAX);
 
-/// Why bytes are not a context of this key. A retry with the same bytes does not help.
+/// Why bytes are not a valid context for a key. A retry with the same bytes does not help.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ContextError {
     /// The bytes are damaged, or were never a context.
     Garbage,
-    /// The context of another key.
+    /// The context belongs to another key.
     OtherKey,
 }
 

@@ -3,11 +3,11 @@
 use super::{ActorId, Hlc};
 use crate::encoding::fields;
 
-/// One write of one key: its time and its actor. The clock of an actor only moves forward, so each dot is unique.
-/// Because it contains a time, dots also order concurrent versions for last-write-wins.
+/// The unique ID of one write to a key: its time and its actor. The clock of an actor only moves forward, so each dot
+/// is unique. Because it contains a time, dots also order concurrent versions for last-write-wins.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct Dot {
-    /// The first field, so that dots are ordered by time and ties by actor.
+    /// The time of the write. It is the first field, so that dots are ordered by time, then by actor.
     pub hlc: Hlc,
     pub actor: ActorId,
 }

@@ -4,20 +4,21 @@
 
 use super::{ActorId, Dot, Hlc};
 
-/// Bytes of one entry.
+/// Size of one encoded version vector entry, in bytes.
 pub(crate) const ENTRY_BYTES: usize = 16;
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct EncodedVector<'a>(&'a [[u8; ENTRY_BYTES]]);
 
 impl<'a> EncodedVector<'a> {
-    /// Wraps entries that were checked. An incomplete entry at the end is ignored.
+    /// Wraps already validated entries. An incomplete entry at the end is ignored.
     #[inline]
     pub(crate) fn from_checked(bytes: &'a [u8]) -> EncodedVector<'a> {
         EncodedVector(bytes.as_chunks().0)
     }
 
-    /// Are the entries canonical? `Err` has the index of the first that is not.
+    /// Checks that the entries are sorted by actor and have no time of 0. `Err` has the index of the first invalid
+    /// entry.
     pub(crate) fn check(&self) -> Result<(), usize> {
         let mut before = None;
         for (place, (actor, hlc)) in self.entries().enumerate() {
@@ -49,13 +50,13 @@ fn entry(bytes: &[u8; ENTRY_BYTES]) -> (ActorId, Hlc) {
     (ActorId::from_u64(both as u64), Hlc((both >> 64) as u64))
 }
 
-/// The bytes of one entry.
+/// Encodes one version vector entry.
 #[inline]
 pub(crate) fn encode_entry((actor, hlc): (ActorId, Hlc)) -> [u8; ENTRY_BYTES] {
     (u128::from(actor.to_u64()) | (u128::from(hlc.0) << 64)).to_le_bytes()
 }
 
-/// Merges two runs of entries: each actor with its later time. Both must ascend by actor.
+/// Merges the entries of two version vectors, keeping the later time of each actor. Both must be sorted by actor.
 #[inline]
 pub(crate) fn join<A, B>(left: A, right: B) -> impl Iterator<Item = (ActorId, Hlc)> + Clone
 where

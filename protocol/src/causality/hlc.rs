@@ -12,7 +12,7 @@ use crate::now::Now;
 use crate::planted::{Planted, is_planted};
 use core::time::Duration;
 
-/// Bits of the fraction of a millisecond.
+/// Number of low bits of a timestamp that hold the fraction of a millisecond.
 const FRACTION_BITS: u32 = 16;
 const MILLI_NANOS: u32 = 1_000_000;
 /// The last millisecond that fits into 48 bits.
@@ -28,7 +28,8 @@ pub struct Hlc(pub u64);
 newtypes!(Hlc);
 
 impl Hlc {
-    /// The first time of a millisecond. Milliseconds that exceed 48 bits (the year 10889) count as the last one.
+    /// The timestamp at the start of the Unix millisecond `millis`. Values that exceed 48 bits (the year 10889)
+    /// saturate.
     pub fn from_millis(millis: u64) -> Hlc {
         Hlc(millis.min(MILLIS_MAX) << FRACTION_BITS)
     }
@@ -40,14 +41,15 @@ impl Hlc {
         Hlc(whole.0 + (nanos << FRACTION_BITS) / u64::from(MILLI_NANOS))
     }
 
-    /// The first whole millisecond that is at least `ttl` later. `None`, which means never, if it exceeds 48 bits.
+    /// The expiry time for `ttl`, counted from this time and rounded up to a whole millisecond. `None` (never expires)
+    /// if it exceeds 48 bits.
     pub fn expiry_after(self, ttl: Duration) -> Option<Hlc> {
         let millis = u64::try_from(ttl.as_nanos().div_ceil(MILLI_NANOS.into())).unwrap_or(u64::MAX);
         let expiry = millis.saturating_add(self.0.div_ceil(1 << FRACTION_BITS));
         Hlc::is_expiry(expiry).then(|| Hlc::from_millis(expiry))
     }
 
-    /// Is this a valid expiry time?
+    /// True if `millis` is a valid expiry time: not 0, and within 48 bits.
     pub(crate) fn is_expiry(millis: u64) -> bool {
         (1..=MILLIS_MAX).contains(&millis)
     }
@@ -56,7 +58,7 @@ impl Hlc {
         self.0 >> FRACTION_BITS
     }
 
-    /// The time that is `earlier` by this duration.
+    /// Subtracts the duration `earlier`, saturating at zero.
     pub fn minus(self, earlier: Duration) -> Hlc {
         Hlc(self.0.saturating_sub(Hlc::from_millis(earlier.as_millis() as u64).0))
     }
@@ -66,28 +68,28 @@ impl Hlc {
     }
 }
 
-/// Why the clock returns no time. Nothing has changed.
+/// Why the clock cannot issue a timestamp. The clock is unchanged.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ClockError {
-    /// An observed time is too far ahead of this node's wall clock, or the wall clock was set back. Another node may
-    /// work. This one does when its wall clock has caught up.
+    /// An observed time is too far ahead of this node's wall clock, or the wall clock was set back. A retry may succeed
+    /// on another node, or here once the wall clock has caught up.
     TooFarAhead,
     /// The durable bound must be raised first, to [`HybridClock::bound_wanted`].
     BoundReached,
 }
 
-/// The clock of one shard.
+/// The hybrid logical clock of one shard.
 #[derive(Clone, Debug)]
 pub struct HybridClock {
     /// The latest time returned or observed.
     last: Hlc,
     bound: Hlc,
-    /// How much further ahead bounds are chosen, because they take long to become durable.
+    /// Extra time added to each new bound, to allow for a disk that is slow to make bounds durable.
     lead: Duration,
 }
 
 impl HybridClock {
-    /// Starts at `bound`, the durable bound of the previous run, which was never passed.
+    /// Creates a clock that starts at `bound`, the durable bound that the clock never passed before the restart.
     pub fn new(bound: Hlc) -> HybridClock {
         let last = if is_planted(Planted::HlcBackwards) { Hlc::default() } else { bound };
         HybridClock { last, bound, lead: Duration::ZERO }
@@ -126,8 +128,8 @@ impl HybridClock {
         self.last = self.last.max(seen);
     }
 
-    /// The next bound to make durable, if less than half of [`HLC_BOUND_AHEAD`] is left of the current one. Always
-    /// `Some` after `BoundReached`.
+    /// The next clock bound to persist, if less than half of [`HLC_BOUND_AHEAD`] is left before the current bound.
+    /// Always `Some` after `BoundReached`.
     pub fn bound_wanted(&self, now: Now) -> Option<Hlc> {
         let next = self.next(now);
         // Limited as in `tick`, so that a node that restarts at its bound can write after a millisecond.
@@ -138,7 +140,8 @@ impl HybridClock {
         (is_low && is_worth_it && self.bound < wanted).then_some(wanted)
     }
 
-    /// Chooses later bounds further ahead by `lead`. Ticks stay within [`CLOCK_SKEW_MAX`] of the wall clock.
+    /// Sets the extra time that is added to future clock bounds. Ticks stay within [`CLOCK_SKEW_MAX`] of the wall
+    /// clock.
     pub fn set_lead(&mut self, lead: Duration) {
         self.lead = lead;
     }
@@ -153,12 +156,12 @@ impl HybridClock {
         self.last
     }
 
-    /// The durable bound.
+    /// The durable upper bound, which no tick may exceed.
     pub fn bound(&self) -> Hlc {
         self.bound
     }
 
-    /// Notes that `bound` is durable.
+    /// Raises the clock's upper bound to `bound`, which must be durable.
     pub fn raise_bound(&mut self, bound: Hlc) {
         self.bound = self.bound.max(bound);
     }

@@ -9,14 +9,15 @@ use std::collections::BTreeMap;
 use super::encoded_vector::{EncodedVector, encode_entry};
 use super::{ActorId, Dot, Hlc};
 
-/// For each actor, the latest of its writes that was seen. It covers all earlier ones to the key.
+/// A version vector: for each actor, the time of its latest seen write to a key. An entry also covers the actor's
+/// earlier writes.
 ///
 /// The entries are a slice of the object or context, never a copy.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct VersionVector(Bytes);
 
 impl VersionVector {
-    /// Wraps entries that were checked.
+    /// Wraps already validated entries.
     pub(crate) fn from_checked(entries: Bytes) -> VersionVector {
         VersionVector(entries)
     }

@@ -9,8 +9,8 @@ use crate::ring::Token;
 /// The number of low bits of a token that a cursor lacks.
 const CUT_BITS: u32 = 65;
 
-/// A position in the list of a keyspace's keys: the top 63 bits of a token. 0 is the beginning, and in an answer the
-/// end.
+/// A pagination cursor for listing a keyspace's keys: the top 63 bits of a token. 0 means the start in a request, and
+/// the end in an answer.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct KeyCursor(u64);
 
@@ -19,7 +19,7 @@ newtypes!(KeyCursor);
 impl KeyCursor {
     pub const START: KeyCursor = KeyCursor(0);
 
-    /// `None` if the number has more than 63 bits.
+    /// Converts a number to a cursor; `None` if it has more than 63 bits.
     pub fn from_number(number: u64) -> Option<KeyCursor> {
         (number >> 63 == 0).then_some(KeyCursor(number))
     }
@@ -28,12 +28,12 @@ impl KeyCursor {
         self.0
     }
 
-    /// True in an answer after which there are no more keys.
+    /// True if this cursor, taken from an answer, means that there are no more keys.
     pub fn is_end(self) -> bool {
         self == KeyCursor::START
     }
 
-    /// The first token at or behind the cursor.
+    /// The first token at or after the cursor.
     pub fn token(self) -> Token {
         Token(u128::from(self.0) << CUT_BITS)
     }
@@ -43,8 +43,7 @@ impl KeyCursor {
         KeyCursor((token.0 >> CUT_BITS) as u64)
     }
 
-    /// The position behind all tokens that differ from `token` only in the bits that cursors lack. The end if there are
-    /// none.
+    /// The first cursor after `token` and all tokens that share its top 63 bits. The end cursor if there is none.
     pub fn behind(token: Token) -> KeyCursor {
         KeyCursor((KeyCursor::at(token).0 + 1) & (u64::MAX >> 1))
     }
@@ -64,7 +63,7 @@ impl fmt::Display for KeyCursor {
 impl FromStr for KeyCursor {
     type Err = &'static str;
 
-    /// Parses a decimal number. One that no node has given is a position, too.
+    /// Parses a decimal cursor. Any 63-bit number is valid, even if no node has returned it.
     fn from_str(text: &str) -> Result<KeyCursor, &'static str> {
         let digits = Some(text).filter(|text| text.bytes().all(|byte| byte.is_ascii_digit()));
         let cursor = digits.and_then(|digits| digits.parse().ok()).and_then(KeyCursor::from_number);

@@ -20,25 +20,25 @@ pub struct KeyQuery {
     pub keyspace: Bytes,
     pub options: RequestOptions,
     pub cursor: KeyCursor,
-    /// Only keys that begin with this are listed. All others are still read.
+    /// Only keys with this prefix are listed. The replicas still read the other keys.
     pub prefix: Bytes,
     /// The page ends after this many keys, 1 to [`KEY_PAGE_KEYS_MAX`]. It may end earlier, and even be empty, before the
     /// end of the list.
     pub keys_max: u16,
 }
 
-/// One page of a list.
+/// One page of a key listing.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct KeyPage {
     pub receipt: Receipt,
     /// Where the next page begins; [`KeyCursor::is_end`] if there is none.
     pub next: KeyCursor,
-    /// In the order of their tokens.
+    /// The keys of the page, sorted by token.
     pub keys: Vec<ObjectKey>,
 }
 
 impl KeyQuery {
-    /// False if no node accepts the query.
+    /// True if the keyspace name, page size and prefix are within their limits.
     pub fn is_valid(&self) -> bool {
         (1..=KEYSPACE_NAME_BYTES_MAX).contains(&self.keyspace.len())
             && (1..=KEY_PAGE_KEYS_MAX).contains(&usize::from(self.keys_max))
@@ -83,7 +83,7 @@ impl KeyQuery {
 }
 
 impl KeyPage {
-    /// Ends the page after this many keys, or a few more if a cursor cannot tell them apart.
+    /// Truncates the page to `keys_max` keys, or a few more if the keys at the cut share a cursor position.
     fn cut(&mut self, keys_max: usize) {
         let ends = |place: &usize| are_apart(self.keys[*place - 1].token(), self.keys[*place].token());
         if let Some(end) = (keys_max.max(1)..self.keys.len()).find(ends) {

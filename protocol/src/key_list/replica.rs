@@ -1,4 +1,5 @@
-//! The keys that the own store holds in some virtual nodes, for a coordinator here or on another node.
+//! The replica side of a key listing: scans the local store's keys in some virtual nodes, for a local or remote
+//! coordinator.
 //!
 //! ```text
 //! begun ──reads pages of the store, without values, until there are enough keys──► answered when all is durable
@@ -25,7 +26,7 @@ use crate::wire::reply::Refusal;
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct KeyAsk {
     pub keyspace: Bytes,
-    /// At most [`KEY_LIST_VNODES_MAX`], ascending. The replica owns a copy of each.
+    /// The virtual nodes to list: at most [`KEY_LIST_VNODES_MAX`], sorted. The replica owns a copy of each.
     pub vnodes: Vec<VNode>,
     pub from: KeyCursor,
     pub prefix: Bytes,
@@ -34,7 +35,7 @@ pub struct KeyAsk {
 
 fields!(KeyAsk: keyspace, vnodes, from, prefix, keys_max);
 
-/// The answer of a replica. Everything in it is durable there.
+/// A replica's answer to a key listing request. The listed state is durable on the replica.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum KeyAnswer {
     Held(HeldKeys),
@@ -46,7 +47,7 @@ kinds!(KeyAnswer: Held(keys) = 1, Refused(refusal) = 2);
 /// Keys that a replica holds.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct HeldKeys {
-    /// Ascending by token.
+    /// The keys, sorted by token.
     pub keys: Vec<HeldKey>,
     /// All keys before this position are listed. The end cursor means that the requested virtual nodes are listed
     /// completely.
@@ -55,7 +56,7 @@ pub struct HeldKeys {
 
 fields!(HeldKeys: keys, next);
 
-/// A key with a value.
+/// A listed key, for which a replica holds a value.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct HeldKey {
     pub key: ObjectKey,
@@ -68,11 +69,11 @@ fields!(HeldKey: key, is_sure);
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum KeyAsker {
     Peer(PeerRequest),
-    /// A list that this shard coordinates.
+    /// A key listing that this shard coordinates.
     Own(Ticket),
 }
 
-/// A scan in progress.
+/// The state of a replica's scan for a key listing.
 #[derive(Debug)]
 pub(crate) struct KeyScan {
     asker: KeyAsker,
@@ -80,7 +81,7 @@ pub(crate) struct KeyScan {
     /// The range that is still to be read.
     rest: TokenRange,
     held: HeldKeys,
-    /// Bytes of the keys.
+    /// Total size of the keys collected so far, in bytes.
     bytes: usize,
     /// Entries of the store that were read.
     entries: usize,
@@ -97,7 +98,7 @@ pub(crate) fn begin(asker: KeyAsker, ask: KeyAsk, operations: &mut InFlight, cx:
     cx.scan_keyspace(ticket, vec![rest], keyspace);
 }
 
-/// The range to be read.
+/// Validates a key listing request, and returns the token range to scan.
 fn admit(asker: KeyAsker, ask: &KeyAsk, operations: &InFlight, cx: &mut Context<'_>) -> Result<TokenRange, Refusal> {
     if let KeyAsker::Peer(question) = asker
         && question.is_outdated(cx)
@@ -141,7 +142,7 @@ impl KeyAsker {
     }
 }
 
-/// Handles a page of the store.
+/// Handles one page of the store scan for a key listing.
 pub(crate) fn scanned(ticket: Ticket, page: ScannedPage, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(Operation::KeyScan(scan)) = operations.get_mut(ticket) else { return };
     if !scan.take(page, cx) {
@@ -203,7 +204,7 @@ impl KeyScan {
         last.is_some()
     }
 
-    /// Sends the answer, which is durable.
+    /// Sends the answer, once the scanned data are durable.
     pub(crate) fn durable(&mut self, cx: &mut Context<'_>) -> Progress {
         let held = core::mem::take(&mut self.held);
         self.asker.reply(KeyAnswer::Held(held), cx);

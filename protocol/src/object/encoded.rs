@@ -106,7 +106,7 @@ impl EncodedObject {
         &self.0
     }
 
-    /// XXH3-64 of the bytes.
+    /// The object's digest: XXH3-64 of its encoded bytes.
     pub fn digest(&self) -> u64 {
         xxhash_rust::xxh3::xxh3_64(&self.0)
     }
@@ -128,7 +128,7 @@ impl EncodedObject {
         self.counts().siblings
     }
 
-    /// True if no version is a value, expired or not.
+    /// True if all versions are tombstones. An expired value does not count as one here.
     pub fn is_deleted(&self) -> bool {
         self.siblings().all(|sibling| sibling.kind.value().is_none())
     }
@@ -151,7 +151,7 @@ impl EncodedObject {
         self.siblings().last().map(|sibling| sibling.dot).unwrap_or_default()
     }
 
-    /// When the first of its values expires, if one does.
+    /// The earliest expiry time of the object's values; `None` if no value expires.
     #[inline]
     pub fn expires_at(&self) -> Option<Hlc> {
         self.siblings().filter_map(|sibling| sibling.kind.expires_at()).min()
@@ -179,7 +179,7 @@ impl EncodedObject {
         touched(&self.0)
     }
 
-    /// The writes that the object has seen.
+    /// The object's version vector: the writes that it has seen.
     pub fn seen(&self) -> VersionVector {
         VersionVector::from_checked(self.0.slice(vector_place(&self.0)))
     }

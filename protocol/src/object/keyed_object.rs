@@ -14,7 +14,7 @@ pub struct KeyedObject {
 fields!(KeyedObject: key, object);
 
 impl KeyedObject {
-    /// Bytes of key and object.
+    /// The combined size of key and object, in bytes.
     pub fn bytes(&self) -> usize {
         self.key.routed().len() + self.object.bytes().len()
     }

@@ -7,11 +7,11 @@ use crate::causality::encoded_vector::{ENTRY_BYTES, encode_entry};
 use crate::causality::{ActorId, Dot, Hlc};
 use crate::limits::ARENA_CHUNK_BYTES;
 
-/// The only version.
+/// The format version byte of an encoded object.
 pub(super) const VERSION: u8 = 1;
-/// Version, flags, two counts, zero.
+/// Size of an object's header: version, flags, two counts and padding.
 pub(super) const HEADER_BYTES: usize = 8;
-/// A sibling's dot, kind and length.
+/// Size of a sibling's header: dot, kind and length.
 pub(super) const SIBLING_HEADER_BYTES: usize = 24;
 /// The kind byte of a value.
 pub(crate) const KIND_VALUE: u8 = 1;
@@ -19,7 +19,7 @@ pub(crate) const KIND_VALUE: u8 = 1;
 pub(crate) const KIND_TOMBSTONE: u8 = 2;
 /// The kind byte of a value that expires. It has [`EXPIRY_BYTES`] more between header and value.
 pub(crate) const KIND_EXPIRING: u8 = 3;
-/// The expiry time in milliseconds of Unix time.
+/// Size of a sibling's expiry time, which is stored as Unix milliseconds.
 pub(super) const EXPIRY_BYTES: usize = 8;
 
 /// The numbers of vector entries and siblings in the header of an object.
@@ -30,7 +30,7 @@ pub(super) struct Counts {
 }
 
 impl Counts {
-    /// Reads the first bytes of an object, at least [`HEADER_BYTES`].
+    /// Reads the counts from an object's header. `bytes` must have at least [`HEADER_BYTES`].
     #[inline]
     pub(super) fn read(bytes: &[u8]) -> Counts {
         let count = |at: usize| usize::from(u16::from_le_bytes([bytes[at], bytes[at + 1]]));
@@ -68,7 +68,7 @@ impl SiblingHeader {
     }
 }
 
-/// Iterates over siblings that were checked.
+/// An iterator over the siblings of a validated object.
 #[derive(Clone, Debug)]
 pub(super) struct Siblings<'a> {
     rest: &'a [u8],
@@ -117,7 +117,7 @@ where
     V: Iterator<Item = (ActorId, Hlc)> + Clone,
     S: Iterator<Item = Sibling<'a>> + Clone,
 {
-    /// The counts and the size in bytes.
+    /// Computes the header counts and the encoded size in bytes.
     pub(super) fn measure(&self) -> (Counts, usize) {
         let mut counts = Counts { actors: self.vector.clone().count(), siblings: 0 };
         let mut bytes = HEADER_BYTES + counts.actors * ENTRY_BYTES;

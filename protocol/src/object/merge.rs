@@ -28,8 +28,8 @@ impl EncodedObject {
         }
     }
 
-    /// The version with the highest dot wins. Dots are unique; if two were ever equal, the bytes decide, so that all
-    /// replicas still agree.
+    /// Returns the last-write-wins winner: the object with the highest dot. Dots are unique; if two were ever equal,
+    /// the bytes decide, so that all replicas still agree.
     #[inline]
     fn later_of<'a>(&'a self, other: &'a EncodedObject) -> &'a EncodedObject {
         let rank = |object: &'a EncodedObject| (object.newest(), object.bytes());

@@ -14,7 +14,7 @@ use crate::planted::{Planted, is_planted};
 pub struct PutOutcome {
     /// The new object of the key.
     pub object: EncodedObject,
-    /// Concurrent versions that last-write-wins has dropped.
+    /// The number of concurrent versions that last-write-wins has discarded.
     pub discarded: usize,
 }
 
@@ -49,7 +49,8 @@ impl EncodedObject {
     }
 }
 
-/// The vector has only the winner's dot, because the clocks order all others before it.
+/// Applies a put under last-write-wins. The new version vector has only the winner's dot, because the clocks order all
+/// other writes before it.
 fn put_lww(
     current: Option<&EncodedObject>,
     sibling: Sibling<'_>,
@@ -67,7 +68,7 @@ fn put_lww(
     PutOutcome { object: EncodedObject(draft.write(size, arena)), discarded }
 }
 
-/// A dotted version vector set: the versions that the writer has not seen stay as siblings.
+/// Applies a put as in a dotted version vector set: the versions that the writer has not seen stay as siblings.
 fn put_siblings(
     current: Option<&EncodedObject>,
     sibling: Sibling<'_>,

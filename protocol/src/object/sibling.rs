@@ -9,11 +9,11 @@ pub struct Sibling<'a> {
     pub kind: SiblingKind<'a>,
 }
 
-/// The content of a version. The order has no meaning, but it must be the same on all nodes.
+/// The content of a version: a value or a tombstone. The sort order is arbitrary, but must be the same on all nodes.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum SiblingKind<'a> {
     Value(&'a [u8]),
-    /// A value that expires at that time, which is a whole millisecond.
+    /// A value and its expiry time, which is a whole millisecond.
     Expiring(&'a [u8], Hlc),
     Tombstone,
 }
