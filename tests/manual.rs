@@ -185,10 +185,10 @@ fn backups_are_made_and_restored_and_losses_are_accepted() {
         "rondo backup restore PLACE ID --with PLACE:ID",
         "rondo backup restore PLACE ID --name n1 --to-data DATA --shards 2",
         "rondo damage list --addr ADDR",
-        "rondo damage accept --addr ADDR --yes",
     ] {
         shell.run(command);
     }
+    shell.expect("rondo damage accept --addr ADDR --yes", 3, "no missing data");
     shell.expect("rondo damage list --data DATA", 5, "");
     shell.run("rondo damage accept --data DATA --yes");
     (1..3).for_each(|index| cluster.node(index).kill());
