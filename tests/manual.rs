@@ -189,7 +189,7 @@ fn backups_are_made_and_restored_and_losses_are_accepted() {
         shell.run(command);
     }
     shell.expect("rondo damage accept --addr ADDR --yes", 3, "no missing data");
-    shell.expect("rondo damage list --data DATA", 5, "");
+    shell.expect("rondo damage list --data DATA", 0, "new-directory");
     shell.run("rondo damage accept --data DATA --yes");
     (1..3).for_each(|index| cluster.node(index).kill());
     shell.wait_for("rondo cluster recover --lost n1,n2", 3, "--force");
