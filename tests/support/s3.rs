@@ -57,6 +57,10 @@ impl S3Server {
                 .is_some_and(|(status, _)| status < 300)
         };
         assert!(eventually(create) && eventually(|| TcpStream::connect(s3).is_ok()), "seaweedfs has not started");
+        // The first write waits for the election of a master, which takes longer than a node waits for its peers.
+        let write =
+            || http(filer, "PUT /first-write", "host: localhost\r\n", "x").is_some_and(|(status, _)| status < 300);
+        assert!(eventually(write), "seaweedfs does not take writes");
         std::thread::spawn(move || listener.incoming().flatten().for_each(|client| relay(client, s3, &budget)));
         Some(server)
     }
