@@ -214,6 +214,8 @@ pub(crate) const S3_OUTAGE_MAX: Duration = Duration::from_secs(120);
 pub(crate) const S3_RETRY_PAUSE: Duration = Duration::from_millis(500);
 /// Timeout of a job's call to another node.
 pub(crate) const CALL_WITHIN: Duration = Duration::from_secs(30);
+/// How long the command line waits for a new backup schedule. The node and then its peers write to the target first.
+pub(crate) const SCHEDULE_WITHIN: Duration = S3_REQUEST_WITHIN.saturating_add(CALL_WITHIN).saturating_add(ORDER_WITHIN);
 /// How often the command line polls a job; also how soon Ctrl-C is noticed.
 pub(crate) const JOB_LOOK_INTERVAL: Duration = Duration::from_millis(200);
 /// How long a node that runs a job may be unresponsive before the caller stops polling it.

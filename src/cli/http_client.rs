@@ -120,11 +120,21 @@ pub(crate) fn json_of(server: &AdminAddress, answer: HttpAnswer) -> Result<Value
 
 /// Posts a command to `path`. Without an answer within [`ORDER_WITHIN`], the outcome is unknown.
 pub(crate) fn post(server: &AdminAddress, path: &str, order: &Value) -> Result<HttpAnswer, Failure> {
+    post_within(server, path, order, ORDER_WITHIN)
+}
+
+/// Like [`post`], for a command that may take longer.
+pub(crate) fn post_within(
+    server: &AdminAddress,
+    path: &str,
+    order: &Value,
+    within: Duration,
+) -> Result<HttpAnswer, Failure> {
     let login = login()?;
     let request = request(Method::POST, path, server, &login, Some(order))?;
     let unknown =
         |error| format!("{server} received the command but did not respond: {error}; check whether it took effect");
-    let answer = exchange(server, &login, request, ORDER_WITHIN)?;
+    let answer = exchange(server, &login, request, within)?;
     answer.map_err(|error| Failure::new(Exit::Unknown, unknown(error)))
 }
 

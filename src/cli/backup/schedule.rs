@@ -13,6 +13,7 @@ use crate::cli::cluster_key::{ClusterKeyFlag, location_of};
 use crate::cli::text::ttl_word;
 use crate::cli::{AdminTarget, Exit, Failure, Fields, Outcome, eprint_line, http_client, show};
 use crate::jobs::unix_millis;
+use crate::limits::SCHEDULE_WITHIN;
 
 pub(super) const SCHEDULE_HELP: &str = "Examples:
   rondo backup schedule --to s3://acme-backups/rondo --every 1h --keep 14d
@@ -85,7 +86,10 @@ pub(super) fn schedule(arguments: &ScheduleArguments) -> Outcome {
     };
     let admin = arguments.target.admin.find()?;
     let answer = match &order {
-        Some(order) => http_client::order(&admin, SCHEDULE_PATH, &json!(order))?,
+        Some(order) => {
+            let answer = http_client::post_within(&admin, SCHEDULE_PATH, &json!(order), SCHEDULE_WITHIN)?;
+            http_client::outcome_of(&admin, &answer)?
+        }
         None => http_client::get_json(&admin, SCHEDULE_PATH)?,
     };
     show(arguments.target.json, &answer, |out| print_schedule(out, &answer))?;
