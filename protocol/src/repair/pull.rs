@@ -225,8 +225,8 @@ pub(crate) fn end(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_
     repair.pulls -= 1;
     cx.state.stats.pulls_done[task.urgency as usize] += 1;
     if task.urgency == Urgency::Hints {
-        let group = task.group;
-        return cx.send_back(source, PeerMessage::HintsTaken { group, mark: hints });
+        repair.rounds.hints_ended(task, true, cx.now.instant);
+        return cx.send_back(source, PeerMessage::HintsTaken { group: task.group, mark: hints });
     }
     let was_non_voting = repair.rounds.is_mute();
     repair.rounds.ended(task, true, cx.now.instant);

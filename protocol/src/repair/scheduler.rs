@@ -78,6 +78,9 @@ pub(crate) struct RepairScheduler {
     /// The nodes whose hints this replica has pulled in this epoch. They may still hold the hints for other replicas,
     /// so they are asked again if this replica loses data.
     hint_holders: BTreeSet<(ReplicaGroup, NodeId)>,
+    /// The hint holders that are being asked again. They count their hints as delivered and do not offer them, so this
+    /// replica retries a failed pull itself.
+    hints_owed: BTreeSet<(ReplicaGroup, NodeId)>,
     /// The peer shards that have coordinated changes of this shard's registers without being replicas of them.
     outside_coordinators: BTreeSet<PeerShard>,
     tally: Tally,
@@ -207,7 +210,9 @@ impl RepairScheduler {
 
     /// Records the end of a pull. A failed one is queued again if it is still needed.
     pub(super) fn ended(&mut self, task: PullTask, is_pulled: bool, now: Instant) {
-        let Some(place) = self.place(task.group, task.source) else { return };
+        let Some(place) = self.place(task.group, task.source) else {
+            return self.hints_ended(task, is_pulled, now);
+        };
         let is_wanted = self.change(place, |pair| {
             pair.is_running = false;
             pair.patience = if is_pulled { 0 } else { (pair.patience + 1).min(PULL_PATIENCE_MAX) };
@@ -235,6 +240,15 @@ impl RepairScheduler {
             {
                 self.want(other, urgency, now);
             }
+        }
+    }
+
+    /// Records the end of a pull of hints.
+    pub(super) fn hints_ended(&mut self, PullTask { group, source, .. }: PullTask, is_pulled: bool, now: Instant) {
+        if is_pulled {
+            self.hints_owed.remove(&(group, source));
+        } else if self.hints_owed.contains(&(group, source)) {
+            self.queue.insert((Urgency::Hints, now + PULL_AGAIN_AFTER, Duty::Hints(group, source)));
         }
     }
 
@@ -325,6 +339,8 @@ impl RepairScheduler {
                 self.fall_behind(place, now);
             }
         }
+        let owed = self.hints_owed.iter().filter(|(_, holder)| *holder == peer.node);
+        owed.copied().collect::<Vec<_>>().into_iter().for_each(|(group, holder)| self.offered(group, holder));
     }
 
     /// Queues a pull of `group` from `holder`, which has data that this replica lacks.
@@ -382,6 +398,9 @@ impl RepairScheduler {
         }
         let holders = self.hint_holders.extract_if(.., |(group, _)| group.vnode == vnode);
         for (group, holder) in holders.collect::<Vec<_>>() {
+            if self.hints_owed.len() < HINT_OFFERS_MAX {
+                self.hints_owed.insert((group, holder));
+            }
             self.offered(group, holder);
         }
         !places.is_empty()

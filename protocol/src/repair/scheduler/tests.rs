@@ -207,6 +207,25 @@ fn a_wounded_replica_takes_its_hints_again() {
 }
 
 #[test]
+fn hints_that_are_no_longer_offered_are_pulled_until_that_succeeds() {
+    let (mut rounds, group) = (settled(), ReplicaGroup { vnode: VNode(1), copies: Copies::steady(3) });
+    rounds.offered(group, node("n9"));
+    pull_all(&mut rounds, |_| true);
+    rounds.owe(VNode(1), NOW);
+    while let Some(task) = rounds.next(NOW) {
+        rounds.ended(task, task.source != node("n9"), NOW);
+    }
+    let (later, holder) = (NOW + PULL_AGAIN_AFTER, PeerShard { node: node("n9"), shard: ShardIndex(0) });
+    let retry = rounds.next(later).expect("the failed pull is retried");
+    rounds.put_off(retry);
+    rounds.returned(holder, NonZeroU16::MIN, later);
+    let retry = rounds.next(later).expect("the holder is reachable again");
+    rounds.ended(retry, true, later);
+    rounds.returned(holder, NonZeroU16::MIN, later);
+    assert_eq!((retry.source, rounds.next(later)), (node("n9"), None));
+}
+
+#[test]
 fn groups_are_compared_when_a_peer_is_lost_that_has_changed_registers_without_a_copy() {
     let (mut rounds, outside) = (settled(), PeerShard { node: node("n4"), shard: ShardIndex(0) });
     rounds.lost(outside, NonZeroU16::MIN, NOW);
