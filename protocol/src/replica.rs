@@ -259,9 +259,9 @@ impl Merge {
         mut current: Option<&mut LoadResult>,
         cx: &mut Context<'_>,
     ) -> Progress {
-        if cx.state.view.keyspace(self.key.keyspace()).is_none() {
-            return self.refuse(Refusal::UnknownKeyspace, cx); // The keyspace was dropped during the load.
-        }
+        // During the load the keyspace may have been dropped, or its N may have changed.
+        let Some(group) = cx.state.group(&self.key) else { return self.refuse(Refusal::UnknownKeyspace, cx) };
+        self.group = group;
         if let MergeSource::Peer(question) = self.merge_source
             && question.epoch < cx.state.view.epoch
         {

@@ -127,6 +127,7 @@ impl Context<'_> {
     /// Appends the new object of `key` to the log. If the clock needs a higher bound, the bound is appended first:
     /// after a crash the clock must not start earlier than a stored object.
     pub(crate) fn append(&mut self, group: ReplicaGroup, key: &ObjectKey, object: &EncodedObject) -> Lsn {
+        debug_assert_eq!(Some(group), self.state.group(key), "the group is that of the current view");
         self.raise_bound();
         self.write(group, key, Record::Object { key: key.clone(), object: object.clone() })
     }
