@@ -14,6 +14,7 @@ use crate::key_state::KeyState;
 use crate::limits::{COMMAND_BYTES_MAX, VALUE_BYTES_MAX};
 use crate::random_fields::RandomFields;
 use crate::reply::Reply;
+use crate::stored;
 
 /// A command on the fields of a hash.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -174,14 +175,7 @@ struct Fields(Vec<(Bytes, Bytes)>);
 
 impl Fields {
     fn of(state: &KeyState) -> Result<Fields, CommandError> {
-        let mut fields = Vec::new();
-        let mut rest = state.hash()?.unwrap_or_default();
-        while !rest.is_empty() {
-            let name = take_run(&mut rest).ok_or(CommandError::WRONG_TYPE)?;
-            let value = take_run(&mut rest).ok_or(CommandError::WRONG_TYPE)?;
-            fields.push((name, value));
-        }
-        Ok(Fields(fields))
+        decode_fields(state.hash()?.unwrap_or_default()).map(Fields).ok_or(CommandError::WRONG_TYPE)
     }
 
     fn get(&self, name: &[u8]) -> Option<&Bytes> {
@@ -245,20 +239,43 @@ impl Fields {
             state.delete();
             return Ok(());
         }
-        let runs = || self.0.iter().flat_map(|(name, value)| [name, value]);
-        let length = runs().map(|run| run.len() + size_of::<u32>()).sum();
-        if VALUE_BYTES_MAX - crate::stored::HEADER_BYTES < length {
-            return Err(CommandError::HASH_TOO_LONG);
-        }
-        let mut stored = BytesMut::with_capacity(length);
-        for run in runs() {
-            stored.put_u32_le(run.len() as u32);
-            stored.put_slice(run);
-        }
+        let stored = encode_fields(&self.0).ok_or(CommandError::HASH_TOO_LONG)?;
         crate::strings::prepare(moment, state);
         state.put_hash(&stored);
         Ok(())
     }
+}
+
+/// The value to store for a hash with these fields. `None`: it exceeds the limit for values.
+pub fn value_of_hash(fields: &[(Bytes, Bytes)]) -> Option<Bytes> {
+    encode_fields(fields).map(|fields| stored::encode_hash(&fields))
+}
+
+/// The fields of the hash in a stored value. `None`: the value is not a hash.
+pub fn hash_of(value: &Bytes) -> Option<Vec<(Bytes, Bytes)>> {
+    decode_fields(value.slice_ref(stored::fields_of(value)?))
+}
+
+fn encode_fields(fields: &[(Bytes, Bytes)]) -> Option<BytesMut> {
+    let runs = || fields.iter().flat_map(|(name, value)| [name, value]);
+    let length = runs().map(|run| run.len() + size_of::<u32>()).sum();
+    if VALUE_BYTES_MAX - stored::HEADER_BYTES < length {
+        return None;
+    }
+    let mut encoded = BytesMut::with_capacity(length);
+    for run in runs() {
+        encoded.put_u32_le(run.len() as u32);
+        encoded.put_slice(run);
+    }
+    Some(encoded)
+}
+
+fn decode_fields(mut rest: Bytes) -> Option<Vec<(Bytes, Bytes)>> {
+    let mut fields = Vec::new();
+    while !rest.is_empty() {
+        fields.push((take_run(&mut rest)?, take_run(&mut rest)?));
+    }
+    Some(fields)
 }
 
 fn take_run(rest: &mut Bytes) -> Option<Bytes> {

@@ -42,7 +42,7 @@ pub use commands::{CommandError, Flushed, Hello, Joined, KeyAccess, KeyList, Key
 pub use expiry::{Lifetimes, Moment, TimeUnit};
 pub use facts::{ClientFacts, DatabaseKeys, NodeFacts, NodeState, RedisRules, database_of};
 pub use glob::{matches, prefix};
-pub use hash::HashCommand;
+pub use hash::{HashCommand, hash_of, value_of_hash};
 pub use key_command::{ExpireCondition, KeyCommand, Set, SetCondition, SetReply};
 pub use key_state::KeyState;
 pub use parser::{Parser, ProtocolError, read_get};
