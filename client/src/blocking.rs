@@ -54,6 +54,16 @@ pub struct Client {
     driver: Arc<Driver>,
 }
 
+/// A lock that this process has acquired; see [`crate::Lock`]. The background thread renews it until it is released or
+/// dropped.
+#[derive(Debug)]
+#[must_use = "a lock is released when it is dropped"]
+pub struct Lock {
+    fence: u64,
+    lock: Option<crate::Lock>,
+    driver: Arc<Driver>,
+}
+
 /// The background I/O thread. It ends when this is dropped.
 #[derive(Debug)]
 struct Driver {
@@ -157,6 +167,46 @@ impl Client {
         self.driver.handle.block_on(self.client.change(key, condition, action, options))
     }
 
+    /// Reads a key, passes its values to `function`, and writes the result; see [`crate::Client::update`]. `function`
+    /// may use this client.
+    ///
+    /// # Errors
+    /// The errors of the async method.
+    pub fn update<V: Into<Bytes>>(
+        &self,
+        key: impl AsRef<[u8]>,
+        options: &Options,
+        mut function: impl FnMut(&[Bytes]) -> Option<V>,
+    ) -> Result<Option<Bytes>, Error> {
+        let mut update = self.driver.handle.block_on(self.client.begin_update(key, options))?;
+        loop {
+            let value = function(update.values()).map(Into::into);
+            if self.driver.handle.block_on(update.commit(value.clone()))? {
+                return Ok(value);
+            }
+        }
+    }
+
+    /// Acquires a lock, and waits for as long as another client holds it; see [`crate::Client::lock`].
+    ///
+    /// # Errors
+    /// The errors of the async method.
+    pub fn lock(&self, name: impl AsRef<[u8]>, lease: Duration, options: &Options) -> Result<Lock, Error> {
+        self.driver.handle.block_on(self.client.lock(name, lease, options)).map(|lock| self.wrap(lock))
+    }
+
+    /// Like [`Client::lock`], but returns `None` if another client holds the lock.
+    ///
+    /// # Errors
+    /// The errors of the async method.
+    pub fn try_lock(&self, name: impl AsRef<[u8]>, lease: Duration, options: &Options) -> Result<Option<Lock>, Error> {
+        Ok(self.driver.handle.block_on(self.client.try_lock(name, lease, options))?.map(|lock| self.wrap(lock)))
+    }
+
+    fn wrap(&self, lock: crate::Lock) -> Lock {
+        Lock { fence: lock.fence(), lock: Some(lock), driver: Arc::clone(&self.driver) }
+    }
+
     /// Runs many operations concurrently and returns their results in order; see [`crate::Client::batch`].
     #[must_use = "each operation has a result of its own, which may be an error"]
     pub fn batch(&self, operations: Vec<Operation>, options: &Options) -> Vec<Result<Outcome, Error>> {
@@ -195,6 +245,35 @@ impl Client {
     /// No node returned the topology.
     pub fn refresh(&self) -> Result<Arc<Routing>, Error> {
         self.driver.handle.block_on(self.client.refresh())
+    }
+}
+
+impl Lock {
+    /// The fencing number: greater than that of every earlier holder of this lock.
+    pub fn fence(&self) -> u64 {
+        self.fence
+    }
+
+    /// False once the lease may have ended, because it could not be renewed or the key was changed.
+    pub fn is_held(&self) -> bool {
+        self.lock.as_ref().is_some_and(crate::Lock::is_held)
+    }
+
+    /// Releases the lock. Returns false if it was lost before.
+    ///
+    /// # Errors
+    /// See [`Error`]. The lock then expires with its lease.
+    pub fn release(mut self) -> Result<bool, Error> {
+        self.lock.take().map_or(Ok(false), |lock| self.driver.handle.block_on(lock.release()))
+    }
+}
+
+impl Drop for Lock {
+    fn drop(&mut self) {
+        // Waits, because the process may end next. Inside a runtime that would panic.
+        if let Some(lock) = self.lock.take().filter(|_| Handle::try_current().is_err()) {
+            let _ = self.driver.handle.block_on(lock.release());
+        }
     }
 }
 

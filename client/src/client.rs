@@ -32,6 +32,8 @@ use std::time::SystemTime;
 
 use bytes::Bytes;
 use rondo_protocol::node::NodeId;
+use rondo_protocol::view::Keyspace;
+use rondo_protocol::wire::reply::Refusal;
 use rondo_protocol::wire::request::{Action, Condition};
 use tokio::time::{Instant, timeout_at};
 
@@ -291,6 +293,18 @@ impl Client {
     /// Returns the number of retries left in the retry budget, and the number of retries that it has denied.
     pub fn retry_budget(&self) -> (u64, u64) {
         self.pool.retry_budget()
+    }
+
+    /// The settings of the keyspace of `options`. Refreshes the topology first if the keyspace is not in it.
+    pub(crate) async fn keyspace(&self, options: &Options) -> Result<Keyspace, Error> {
+        let find = |routing: Arc<Routing>| {
+            routing.keyspaces().iter().find(|keyspace| keyspace.name.as_bytes() == options.keyspace).cloned()
+        };
+        if let Some(keyspace) = find(self.routing()) {
+            return Ok(keyspace);
+        }
+        let unknown = Error::Refused { refusal: Refusal::UnknownKeyspace, retry_after: None };
+        find(self.refresh().await.map_err(Error::of_read)?).ok_or(unknown)
     }
 
     async fn read(&self, key: Bytes, options: &Options) -> Result<Get, Error> {

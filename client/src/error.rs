@@ -165,6 +165,22 @@ impl Error {
         Error::Rejected { address: address.clone(), reason: format!("{REQUEST_REFUSED}{reason}").into() }
     }
 
+    /// The client refuses a call that cannot work in this keyspace.
+    pub(crate) fn unsuitable_keyspace(keyspace: &[u8], reason: &str) -> Error {
+        Error::request_refused(&format!("keyspace {}", keyspace.escape_ascii()).into(), reason)
+    }
+
+    /// Converts the error of a read that precedes a write, so that it reports [`Changed::Nothing`].
+    pub(crate) fn of_read(self) -> Error {
+        match &self {
+            Error::NoAnswer { address, .. } | Error::ConnectionLost { address, .. } => {
+                Error::Unreachable { address: address.clone(), reason: self.to_string().into() }
+            }
+            Error::Unknown { .. } => Error::Refused { refusal: Refusal::NotEnoughReplicas, retry_after: None },
+            _ => self,
+        }
+    }
+
     /// Classifies a failure to connect; `None` for other errors. Nothing was sent, so another node may be tried.
     pub(crate) fn not_opened(&self) -> Option<NotOpened> {
         match self {

@@ -23,7 +23,9 @@
 //! | read, write and delete keys | [`Client`]; without an async runtime [`blocking::Client`] |
 //! | choose keyspace, quorum, timeout and time to live | [`Options`] |
 //! | do many operations at once | [`Client::batch`], [`Operation`] |
-//! | count, lock, or write only if nothing has changed | [`Client::change`], [`Condition`], [`Action`] |
+//! | change a value without losing concurrent writes | [`Client::update`] |
+//! | hold a lock | [`Client::lock`] |
+//! | count, or write only if nothing has changed | [`Client::change`], [`Condition`], [`Action`] |
 //! | list keys | [`Client::keys`], [`KeysWanted`] |
 //! | merge what concurrent writers have written | [`Get::values`], [`Options::context`] |
 //! | log in, and use TLS | [`Client::connect_as`], [`Login`] |
@@ -54,6 +56,7 @@ mod connection;
 pub mod error;
 pub mod keys;
 pub mod limits;
+pub mod lock;
 pub mod login;
 mod metrics;
 pub mod options;
@@ -63,12 +66,14 @@ pub mod retry;
 pub mod routing;
 pub mod session;
 pub mod tls;
+pub mod update;
 
 pub use bytes::Bytes;
 pub use cache::CacheBounds;
 pub use client::Client;
 pub use error::{BadInput, Changed, Error};
 pub use keys::{Keys, KeysWanted};
+pub use lock::Lock;
 pub use login::Login;
 pub use options::Options;
 pub use outcome::{Change, Context, Get, Operation, Outcome, Written};
@@ -76,6 +81,7 @@ pub use rondo_protocol::key_list::KeyCursor;
 pub use rondo_protocol::wire::reply::{Receipt, Refusal};
 pub use rondo_protocol::wire::request::{Action, Condition, Level, QuorumKind};
 pub use routing::Routing;
+pub use update::Update;
 
 /// The examples of the README, as tests.
 #[cfg(doctest)]

@@ -43,5 +43,21 @@ pub const CACHE_ENTRY_BYTES: usize = 200;
 pub const ATTEMPTS_MAX: usize = 16;
 /// Maximum bytes of requests per batch frame, well below the protocol's frame limit.
 pub const BATCH_FRAME_BYTES: usize = rondo_protocol::limits::FRAME_BODY_BYTES_MAX / 4;
+/// Maximum delay before an update of a register is tried again. It doubles with each conflict.
+pub const CONFLICT_BACKOFF_FIRST: Duration = Duration::from_millis(2);
+/// Upper limit of that delay. Short, so that a client with many conflicts is not starved by new ones.
+pub const CONFLICT_BACKOFF_MAX: Duration = Duration::from_millis(64);
+/// A holder gives up its lock this long before the lease ends: a value may expire that early by another node's clock.
+pub const LEASE_MARGIN: Duration = Duration::from_secs(1);
+/// Shortest lease of a lock: [`LEASE_MARGIN`], and a second for renewals.
+pub const LEASE_MIN: Duration = Duration::from_secs(2);
+/// Longest lease of a lock.
+pub const LEASE_MAX: Duration = Duration::from_secs(24 * 60 * 60);
+/// Delay before a failed renewal of a lease is tried again.
+pub const RENEWAL_RETRY_AFTER: Duration = Duration::from_millis(50);
+/// Maximum delay before the second attempt to acquire a lock. It doubles with each further attempt.
+pub const LOCK_BACKOFF_FIRST: Duration = Duration::from_millis(10);
+/// Upper limit of that delay, and so of the time for which a released lock stays free while a client waits.
+pub const LOCK_BACKOFF_MAX: Duration = Duration::from_millis(250);
 
 const _: () = assert!(rondo_protocol::limits::VALUE_BYTES_MAX < BATCH_FRAME_BYTES);

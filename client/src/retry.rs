@@ -3,9 +3,10 @@
 //! The policy decides whether a retry is safe and how long to wait. The budget limits the retries of all requests of a
 //! client together, because retry storms prolong a cluster's overload.
 //!
-//! Pure: time and randomness are arguments.
+//! Policy and budget are pure: time and randomness are arguments.
 
 use core::time::Duration;
+use std::hash::{BuildHasher, RandomState};
 
 use rondo_protocol::wire::reply::Refusal;
 
@@ -55,12 +56,36 @@ impl RetryPolicy {
             return Duration::ZERO;
         }
         let doubled = self.backoff_first.saturating_mul(1 << (attempt - 1).min(20)).min(self.backoff_max);
-        let jittered = doubled.mul_f64((random >> 11) as f64 / (1u64 << 53) as f64);
+        let jittered = jittered(doubled, random);
         match error {
             Error::Refused { retry_after: Some(asked), .. } => jittered.max(*asked),
             _ => jittered,
         }
     }
+}
+
+/// Exponential backoff with full jitter, for attempts that compete with other clients.
+#[derive(Debug)]
+pub(crate) struct Backoff {
+    bound: Duration,
+    bound_max: Duration,
+}
+
+impl Backoff {
+    pub(crate) fn new(bound: Duration, bound_max: Duration) -> Backoff {
+        Backoff { bound, bound_max }
+    }
+
+    pub(crate) fn next_delay(&mut self) -> Duration {
+        let delay = jittered(self.bound, RandomState::new().hash_one(std::process::id()));
+        self.bound = (2 * self.bound).min(self.bound_max);
+        delay
+    }
+}
+
+/// A uniformly distributed duration below `bound`.
+fn jittered(bound: Duration, random: u64) -> Duration {
+    bound.mul_f64((random >> 11) as f64 / (1u64 << 53) as f64)
 }
 
 /// True if the next node may well succeed where this one failed.

@@ -1,0 +1,214 @@
+//! A lock with a lease that renews itself, and a fencing number.
+//!
+//! The lock is a register with a TTL, whose value names its holder. Acquiring it takes three changes:
+//!
+//! 1. Put the holder's name if the register is absent.
+//! 2. Add 1 to the keyspace's counter, [`FENCE_KEY`]. The sum is the fencing number.
+//! 3. Renew the lease if the register still has the holder's name.
+//!
+//! The third step proves that the holder had the lock throughout the second. Without it, a client that pauses after the
+//! first step until its lease expires would draw a higher number than its successor.
+
+use core::time::Duration;
+use std::hash::{BuildHasher, RandomState};
+
+use bytes::Bytes;
+use rondo_protocol::view::ConflictPolicy;
+use rondo_protocol::wire::request::{Action, Condition};
+use tokio::sync::{oneshot, watch};
+use tokio::task::JoinHandle;
+use tokio::time::{Instant, sleep, sleep_until};
+
+use crate::client::{Client, wrong_kind};
+use crate::error::Error;
+use crate::limits::{LEASE_MARGIN, LEASE_MAX, LEASE_MIN, LOCK_BACKOFF_FIRST, LOCK_BACKOFF_MAX, RENEWAL_RETRY_AFTER};
+use crate::options::Options;
+use crate::outcome::Context;
+use crate::retry::Backoff;
+
+/// The key of the counter from which all locks of a keyspace draw their fencing numbers. Do not delete it.
+pub const FENCE_KEY: &str = "rondo:fence";
+
+/// A lock that this process has acquired. A background task renews it until it is released or dropped.
+///
+/// A process can be paused for longer than its lease at any point. So pass [`Lock::fence`] to the protected resource,
+/// and have that refuse numbers lower than the highest one it has seen.
+#[derive(Debug)]
+#[must_use = "a lock is released when it is dropped"]
+pub struct Lock {
+    fence: u64,
+    /// The end of the lease, less the margin. The sender is dropped when the lock is lost.
+    valid_until: watch::Receiver<Instant>,
+    releases_when_dropped: oneshot::Sender<()>,
+    renewal: JoinHandle<Result<bool, Error>>,
+}
+
+/// One holder's claim to a lock.
+#[derive(Debug)]
+struct Lease {
+    client: Client,
+    key: Bytes,
+    holder: Bytes,
+    duration: Duration,
+    options: Options,
+}
+
+impl Client {
+    /// Acquires the lock `name` in a keyspace of registers, and waits for as long as another client holds it. Use
+    /// `tokio::time::timeout` to limit the wait.
+    ///
+    /// If this process ends without releasing the lock, it expires after `lease`, which is from 2 s to one day.
+    ///
+    /// ```no_run
+    /// # async fn run(client: rondo_client::Client) -> Result<(), rondo_client::Error> {
+    /// # async fn send_invoices(_: u64) {}
+    /// let registers = rondo_client::Options::new().keyspace("registers");
+    /// let lock = client.lock("invoices", std::time::Duration::from_secs(10), &registers).await?;
+    /// tokio::select! {
+    ///     () = send_invoices(lock.fence()) => {}
+    ///     () = lock.lost() => eprintln!("the lock was lost"),
+    /// }
+    /// lock.release().await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// [`Error::Rejected`] if the lease is out of bounds, or the keyspace has no registers or limits TTLs. Otherwise see
+    /// [`Error`]. After an error this process does not hold the lock, but others may have to wait for one lease.
+    pub async fn lock(&self, name: impl AsRef<[u8]>, lease: Duration, options: &Options) -> Result<Lock, Error> {
+        let mut backoff = Backoff::new(LOCK_BACKOFF_FIRST, LOCK_BACKOFF_MAX);
+        loop {
+            if let Some(lock) = self.try_lock(name.as_ref(), lease, options).await? {
+                return Ok(lock);
+            }
+            sleep(backoff.next_delay()).await;
+        }
+    }
+
+    /// Like [`Client::lock`], but returns `None` if another client holds the lock.
+    ///
+    /// # Errors
+    /// As [`Client::lock`].
+    pub async fn try_lock(
+        &self,
+        name: impl AsRef<[u8]>,
+        lease: Duration,
+        options: &Options,
+    ) -> Result<Option<Lock>, Error> {
+        let lease = Lease::new(self, name.as_ref(), lease, options).await?;
+        if !lease.change(Condition::Absent, Action::Put(lease.holder.clone())).await? {
+            return Ok(None);
+        }
+        let fence = lease.draw_fence().await?;
+        let Some(until) = lease.renew().await? else { return Ok(None) };
+        let ((sender, valid_until), (releases_when_dropped, released)) = (watch::channel(until), oneshot::channel());
+        let renewal = tokio::spawn(lease.hold(sender, released));
+        Ok(Some(Lock { fence, valid_until, releases_when_dropped, renewal }))
+    }
+}
+
+impl Lock {
+    /// The fencing number: greater than that of every earlier holder of this lock.
+    pub fn fence(&self) -> u64 {
+        self.fence
+    }
+
+    /// False once the lease may have ended, because it could not be renewed or the key was changed.
+    pub fn is_held(&self) -> bool {
+        self.valid_until.has_changed().is_ok() && Instant::now() < *self.valid_until.borrow()
+    }
+
+    /// Returns when the lock is lost: a second before another client can acquire it, unless the key was deleted.
+    pub fn lost(&self) -> impl Future<Output = ()> + Send + use<> {
+        let mut valid_until = self.valid_until.clone();
+        async move { while valid_until.changed().await.is_ok() {} }
+    }
+
+    /// Releases the lock. Returns false if it was lost before. Dropping a lock releases it in the background.
+    ///
+    /// # Errors
+    /// See [`Error`]. The lock then expires with its lease.
+    pub async fn release(self) -> Result<bool, Error> {
+        drop(self.releases_when_dropped);
+        self.renewal.await.unwrap_or(Err(Error::NotSent))
+    }
+}
+
+impl Lease {
+    async fn new(client: &Client, name: &[u8], duration: Duration, options: &Options) -> Result<Lease, Error> {
+        options.check().map_err(Error::BadInput)?;
+        let unsuitable = |reason| Err(Error::unsuitable_keyspace(&options.keyspace, reason));
+        if !(LEASE_MIN..=LEASE_MAX).contains(&duration) || name == FENCE_KEY.as_bytes() {
+            return unsuitable("a lock needs a lease of 2 s to one day, and another name than rondo:fence");
+        }
+        let keyspace = client.keyspace(options).await?;
+        if keyspace.policy != ConflictPolicy::Register {
+            return unsuitable("locks need a keyspace of registers");
+        }
+        if keyspace.ttl_max.is_some() {
+            return unsuitable("locks need a keyspace without ttl-max, because their counter must not expire");
+        }
+        // A forked process inherits the keys of `RandomState`, but has another id and time.
+        let (process, now) = (std::process::id(), Instant::now());
+        let holder = format!("pid {process} {:016x}", RandomState::new().hash_one((process, now))).into();
+        let options = options.clone().context(Context::default()).ttl(duration);
+        Ok(Lease { client: client.clone(), key: Bytes::copy_from_slice(name), holder, duration, options })
+    }
+
+    async fn change(&self, condition: Condition, action: Action) -> Result<bool, Error> {
+        let ttl = matches!(action, Action::Put(_)).then_some(self.duration);
+        Ok(self.client.change(&self.key, condition, action, &self.options.clone().ttl(ttl)).await?.is_made)
+    }
+
+    async fn draw_fence(&self) -> Result<u64, Error> {
+        let options = self.options.clone().ttl(Duration::MAX);
+        let sum = self.client.change(FENCE_KEY, Condition::Always, Action::Add(1), &options).await?;
+        if !sum.is_made {
+            return Err(Error::unsuitable_keyspace(&options.keyspace, "the value of rondo:fence is not a number"));
+        }
+        sum.value.and_then(|digits| str::from_utf8(&digits).ok()?.parse().ok()).ok_or_else(wrong_kind)
+    }
+
+    /// Returns until when the lock is certainly held, or `None` if it is lost.
+    async fn renew(&self) -> Result<Option<Instant>, Error> {
+        let sent_at = Instant::now();
+        let is_held = self.change(Condition::Value(self.holder.clone()), Action::Put(self.holder.clone())).await?;
+        Ok(is_held.then(|| sent_at + (self.duration - LEASE_MARGIN)))
+    }
+
+    /// Renews the lease until it is lost or `released`, and then deletes the register if it still names this holder.
+    async fn hold(self, valid_until: watch::Sender<Instant>, released: oneshot::Receiver<()>) -> Result<bool, Error> {
+        let was_held = tokio::select! {
+            _ = released => Instant::now() < *valid_until.borrow(),
+            () = self.renew_until_lost(&valid_until) => false,
+        };
+        drop(valid_until);
+        match self.change(Condition::Value(self.holder.clone()), Action::Delete).await {
+            Ok(is_deleted) => Ok(was_held && is_deleted),
+            Err(_) if !was_held => Ok(false),
+            Err(error) => Err(error),
+        }
+    }
+
+    async fn renew_until_lost(&self, valid_until: &watch::Sender<Instant>) {
+        let interval = (self.duration - LEASE_MARGIN) / 3;
+        let mut pause = interval;
+        loop {
+            let until = *valid_until.borrow();
+            let renewed = tokio::select! {
+                biased;
+                () = sleep_until(until) => return,
+                renewed = async { sleep(pause).await; self.renew().await } => renewed,
+            };
+            pause = match renewed {
+                Ok(None) => return,
+                Ok(Some(until)) => {
+                    valid_until.send_replace(until);
+                    interval
+                }
+                Err(_) => RENEWAL_RETRY_AFTER,
+            };
+        }
+    }
+}
