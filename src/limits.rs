@@ -212,6 +212,34 @@ pub(crate) const S3_REQUEST_WITHIN: Duration = Duration::from_secs(45);
 pub(crate) const S3_OUTAGE_MAX: Duration = Duration::from_secs(120);
 /// Time between two attempts of a request to object storage.
 pub(crate) const S3_RETRY_PAUSE: Duration = Duration::from_millis(500);
+/// Keys that an import or export has in progress at once: enough to fill a frame for each of several shards.
+pub(crate) const TRANSFER_CHUNK_KEYS: usize = 4096;
+/// The same in bytes of keys and values. A chunk may exceed it by one record.
+pub(crate) const TRANSFER_CHUNK_BYTES: usize = 4 * 1024 * 1024;
+/// Attempts of an import or export for one chunk, each within `--timeout`. They outlast the restart of a node.
+pub(crate) const TRANSFER_ROUNDS_MAX: u32 = 8;
+/// The pause after the first attempt. It grows by this much with each further one.
+pub(crate) const TRANSFER_PAUSE: Duration = Duration::from_millis(100);
+/// Bytes of one row of an import: the largest object, with room for JSON escapes.
+pub(crate) const IMPORT_ROW_BYTES_MAX: usize = 48 * 1024 * 1024;
+/// Bytes at the beginning of a file in which an import looks for its format and header.
+pub(crate) const IMPORT_HEAD_BYTES: usize = 256 * 1024;
+/// Rows of a table among which an import looks for the header.
+pub(crate) const IMPORT_TITLE_ROWS_MAX: usize = 100;
+/// Keys whose hashes an import keeps to count duplicates. They fill a table of 144 MiB.
+pub(crate) const IMPORT_KEYS_REMEMBERED_MAX: usize = 14_000_000;
+/// Rejected rows that an import prints, if all are written to a file.
+pub(crate) const REJECTS_SHOWN: usize = 20;
+/// Time between two saved positions of an export. Each costs a sync of its file.
+pub(crate) const EXPORT_SAVE_INTERVAL: Duration = Duration::from_secs(1);
+/// Timeout of each step of a conversation with a Redis server.
+pub(crate) const REDIS_SERVER_WITHIN: Duration = Duration::from_secs(30);
+/// Keys that an import asks a Redis server for at once. The server does nothing else meanwhile.
+pub(crate) const REDIS_SCAN_COUNT: usize = 1000;
+/// Keys in one answer to the page's key browser.
+pub(crate) const PAGE_KEYS: u16 = 50;
+/// Bytes of values in one answer to the key browser, shared by the siblings of the key.
+pub(crate) const PAGE_VALUE_BYTES_MAX: usize = 64 * 1024;
 /// Timeout of a job's call to another node.
 pub(crate) const CALL_WITHIN: Duration = Duration::from_secs(30);
 /// How long the command line waits for a new backup schedule. The node and then its peers write to the target first.

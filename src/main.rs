@@ -31,6 +31,7 @@ mod service_manager;
 mod signals;
 mod summary;
 mod supervisor;
+mod version;
 
 use mimalloc::MiMalloc;
 use std::process::ExitCode;

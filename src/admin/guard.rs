@@ -15,6 +15,7 @@ use super::refusal;
 use super::rights::{Needed, needed, option_of};
 use crate::http_server::{Arrival, Caller, HttpEntrance, LOGIN_SCHEME, log_command, status_of};
 use crate::limits::{ADMIN_REQUEST_WITHIN, ADMIN_REQUESTS_MAX, ORDER_BYTES_MAX};
+use crate::page::Query;
 
 /// The guard of one route.
 #[derive(Clone)]
@@ -66,8 +67,15 @@ pub(super) async fn pass(State(at): State<RouteGuard>, request: Request, next: N
     {
         return refusal(status, text).into_response();
     }
+    // The handler refuses a query that cannot be parsed.
+    let query =
+        (needed == Needed::Read).then(|| Query::parse(&head.uri, &["key", "prefix", "cursor"]).unwrap_or_default());
+    let action = match (needed, &query) {
+        (Needed::Right(action), _) => Some(action),
+        (_, query) => query.as_ref().map(|query| Action::Read(&query.keyspace)),
+    };
     let mut caller = None;
-    if let Needed::Right(action) = needed {
+    if let Some(action) = action {
         match guard.entrance.admit(&head) {
             Ok(known) => caller = Some(known),
             Err(error) => return not_let_in(error),
@@ -75,6 +83,9 @@ pub(super) async fn pass(State(at): State<RouteGuard>, request: Request, next: N
         if let Some(Err(why)) = caller.as_ref().map(|caller| guard.check(caller, action)) {
             return refusal(StatusCode::FORBIDDEN, why).into_response();
         }
+    }
+    if let Some(caller) = &caller {
+        head.extensions.insert(caller.clone());
     }
     // The limit covers processing, not the wait for the body.
     let Ok(Ok(body)) = timeout(ADMIN_REQUEST_WITHIN, to_bytes(body, ORDER_BYTES_MAX)).await else {

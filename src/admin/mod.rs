@@ -6,6 +6,7 @@
 
 mod authorities;
 pub(crate) mod backup_schedule;
+mod browse;
 pub(crate) mod cluster;
 mod damage;
 mod founding;
@@ -42,13 +43,13 @@ use rondo_shards::Node;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::api::RestTotals;
+use crate::api::{Clients, RestTotals};
 use crate::http_server::{self, HttpEntrance, Listener, ListenerLimits, USERS_PATH};
 use crate::jobs::Jobs;
 use crate::key_watch::KeyWatch;
 use crate::limits::{ADMIN_HEAD_BYTES_MAX, ADMIN_PENDING, ADMIN_REQUEST_WITHIN, ADMIN_WINDOW_BYTES, HISTORY_INTERVAL};
 use crate::logging::LogLevels;
-use crate::page::{Memory, look_up, page, parse_query};
+use crate::page::{Memory, Query, look_up, page};
 use crate::supervisor::{Lifecycle, LifecycleStage};
 pub(crate) use authorities::pem_of;
 use guard::{Guard, RouteGuard, UnderstoodOrder};
@@ -68,6 +69,9 @@ struct Admin {
     /// The number of connections closed to admit new ones.
     evicted: Arc<AtomicU64>,
     memory: Arc<Mutex<Memory>>,
+    /// The clients of the page's key browser.
+    clients: Arc<Clients>,
+    values_turn: Arc<tokio::sync::Mutex<()>>,
     /// The start of the process, approximately.
     started: SystemTime,
 }
@@ -95,11 +99,21 @@ pub(crate) fn start(
         listeners.push(Listener::Unix(tokio::net::UnixListener::from_std(socket)?));
     }
     let evicted = Arc::new(AtomicU64::new(0));
-    let (memory, started) = (Arc::default(), SystemTime::now());
     let certificate = Arc::clone(&entrance.certificate);
     let guard = Guard::new(Arc::clone(&entrance));
-    let admin =
-        Admin { lifecycle, jobs, log_levels, rest, keys, entrance, evicted: Arc::clone(&evicted), memory, started };
+    let admin = Admin {
+        lifecycle,
+        jobs,
+        log_levels,
+        rest,
+        keys,
+        entrance,
+        evicted: Arc::clone(&evicted),
+        memory: Arc::default(),
+        clients: Arc::default(),
+        values_turn: Arc::default(),
+        started: SystemTime::now(),
+    };
     runtime.spawn(admin.clone().remember());
     let router = router(admin, guard);
     let serve = move || {
@@ -131,6 +145,8 @@ fn routes() -> Vec<(&'static str, MethodRouter<Admin>)> {
         ("/ring", get(ring)),
         ("/overview", get(overview)),
         ("/key", get(key)),
+        ("/keys", get(browse::keys)),
+        ("/values", get(browse::values)),
         ("/hotkeys", get(hot_keys::list)),
         ("/admin/jobs", get(jobs::list)),
         ("/admin/jobs/{id}/cancel", post(jobs::cancel)),
@@ -149,7 +165,7 @@ fn routes() -> Vec<(&'static str, MethodRouter<Admin>)> {
     ]
 }
 
-const INDEX: &str = "rondo\n/metrics\n/health/live\n/health/ready\n/health/in-sync\n/status\n/ring\n/hotkeys\n/overview\n/key\n/admin/jobs\n\
+const INDEX: &str = "rondo\n/metrics\n/health/live\n/health/ready\n/health/in-sync\n/status\n/ring\n/hotkeys\n/overview\n/key\n/keys\n/values\n/admin/jobs\n\
                      /admin/backup/schedule\n/admin/cluster\n/admin/damage\n/admin/log-levels\n/admin/users\n/admin/ca\n";
 
 async fn status(State(admin): State<Admin>) -> Response {
@@ -172,7 +188,7 @@ async fn overview(State(admin): State<Admin>) -> Response {
 }
 
 async fn key(State(admin): State<Admin>, uri: Uri) -> Result<Response, Refusal> {
-    let (keyspace, key) = parse_query(&uri)?;
+    let Query { keyspace, key, .. } = Query::parse(&uri, &["key"])?;
     Ok(admin.ask_shards(move |node| look_up(node, &keyspace, &key)).await)
 }
 
@@ -225,6 +241,8 @@ impl Admin {
             entrance: Arc::clone(entrance),
             evicted: Arc::default(),
             memory: Arc::default(),
+            clients: Arc::default(),
+            values_turn: Arc::default(),
             started: SystemTime::now(),
         }
     }

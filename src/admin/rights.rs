@@ -11,6 +11,8 @@ pub(super) enum Needed {
     /// No right, but callers without the right to monitor the cluster get only the HTTP status and one word.
     Probe,
     Right(Action<'static>),
+    /// The right to read the keyspace that the query names.
+    Read,
 }
 
 const MONITOR: Needed = Needed::Right(Action::Monitor);
@@ -29,6 +31,8 @@ const TABLE: &[(Method, &str, Needed)] = &[
     // These two routes reveal keys.
     (Method::GET, "/key", ADMINISTER),
     (Method::GET, "/hotkeys", ADMINISTER),
+    (Method::GET, "/keys", Needed::Read),
+    (Method::GET, "/values", Needed::Read),
     (Method::GET, "/admin/jobs", MONITOR),
     (Method::POST, "/admin/jobs/{id}/cancel", ADMINISTER),
     (Method::POST, "/admin/backup", ADMINISTER),
@@ -130,7 +134,7 @@ mod tests {
                 let statuses = match needed.unwrap_or_else(|| panic!("{method} {route} is not in the table")) {
                     Needed::Nothing | Needed::Probe => [200, 200, 200, 200, 200, 200],
                     Needed::Right(Action::Monitor) => [401, 403, 200, 200, 200, 403],
-                    Needed::Right(_) => [401, 403, 403, 200, 200, 403],
+                    Needed::Right(_) | Needed::Read => [401, 403, 403, 200, 200, 403],
                 };
                 let callers = [
                     nobody,

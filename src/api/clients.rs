@@ -4,17 +4,21 @@
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::{Arc, Mutex, PoisonError};
 
+use axum::http::request::Parts;
 use rondo_client::{Client, Error, Login, Routing};
 use rondo_protocol::access::{Access, Authority, Principal};
 use rondo_protocol::node::NodeId;
 use rondo_protocol::wire::hello::REST_CLIENT_NAME;
 use tokio::sync::OnceCell;
 
+use super::principal_of;
 use crate::admin::pem_of;
+use crate::http_server::{HttpEntrance, credentials};
 use crate::limits::REST_CLIENTS_MAX;
+use crate::supervisor::Lifecycle;
 
 #[derive(Default)]
-pub(super) struct Clients(Mutex<Kept>);
+pub(crate) struct Clients(Mutex<Kept>);
 
 #[derive(Default)]
 struct Kept {
@@ -31,9 +35,31 @@ struct UserClient {
 }
 
 impl Clients {
+    /// Returns the client for the user of an admitted request, and connects it if needed. The error is `None` if the
+    /// node is starting or stopping.
+    pub(crate) async fn for_request(
+        &self,
+        head: &Parts,
+        entrance: &HttpEntrance,
+        lifecycle: &Lifecycle,
+    ) -> Result<Client, Option<Error>> {
+        let principal = principal_of(head);
+        let connect = async || {
+            let node = lifecycle.with_node(|node| node.status()).ok_or(None)?;
+            let login = credentials(&head.headers).filter(|_| principal != Principal::Anonymous);
+            // An operator's certificate may not name this address, and its authority is unknown here. So the connection
+            // is plain in that case; it does not leave this machine.
+            let is_issued = !entrance.certificate.is_from_files();
+            let authorities = if is_issued { entrance.with_access(pem_of_all) } else { String::new() };
+            connect((node.node, node.listen), login, &authorities).await.map_err(Some)
+        };
+        let client = entrance.with_access(|access| self.of(principal, access));
+        client.get_or_try_init(connect).await.cloned()
+    }
+
     /// Returns the client of a user. Drops the clients, and so the connections, of users that `access` does not
     /// contain. Drops all clients when the authorities change, because the node then has a new certificate.
-    pub(super) fn of(&self, principal: Principal, access: &Access) -> Arc<OnceCell<Client>> {
+    fn of(&self, principal: Principal, access: &Access) -> Arc<OnceCell<Client>> {
         let mut kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let Kept { authorities, clients } = &mut *kept;
         if *authorities != access.authorities {
@@ -60,7 +86,7 @@ impl Clients {
 }
 
 /// Connects to the node of this process.
-pub(super) async fn connect(
+async fn connect(
     (node, listen): (NodeId, SocketAddr),
     login: Option<(String, String)>,
     authorities: &str,
@@ -78,7 +104,7 @@ pub(super) async fn connect(
 }
 
 /// The certificates of all authorities, as PEM.
-pub(super) fn pem_of_all(access: &Access) -> String {
+fn pem_of_all(access: &Access) -> String {
     access.authorities.iter().map(pem_of).collect()
 }
 

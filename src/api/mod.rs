@@ -32,13 +32,13 @@ use rondo_client::Client;
 use rondo_protocol::access::{Action, Principal};
 use tokio::sync::watch;
 
-use crate::http_server::{self, Caller, HttpEntrance, ListenerLimits, credentials};
+use crate::http_server::{self, Caller, HttpEntrance, ListenerLimits};
 use crate::limits::{
     API_WINDOW_BYTES, REST_BODY_WITHIN, REST_HEAD_BYTES_MAX, REST_IDLE_MAX, REST_PENDING, REST_SLOW_AFTER,
 };
 use crate::supervisor::Lifecycle;
 use budget::Budget;
-use clients::Clients;
+pub(crate) use clients::Clients;
 use grpc::{Services, is_for_grpc};
 use incoming::Incoming;
 use problem::Problem;
@@ -219,22 +219,10 @@ impl Rest {
 
     /// Returns the client for the user of the request, and connects it if needed.
     async fn client(&self, head: &Parts) -> Result<Client, Problem> {
-        let principal = principal_of(head);
-        let connect = async || {
-            let node = self.lifecycle.with_node(|node| node.status());
-            let starting =
-                || Problem::bad(StatusCode::SERVICE_UNAVAILABLE, "not_serving", "the node is starting or stopping");
-            let node = node.ok_or_else(starting)?;
-            let login = credentials(&head.headers).filter(|_| principal != Principal::Anonymous);
-            // An operator's certificate may not name this address, and its authority is unknown here. So the connection
-            // is plain in that case; it does not leave this machine.
-            let is_issued = !self.entrance.certificate.is_from_files();
-            let authorities = if is_issued { self.entrance.with_access(clients::pem_of_all) } else { String::new() };
-            let client = clients::connect((node.node, node.listen), login, &authorities).await;
-            client.map_err(|error| Problem::of_read(&error))
-        };
-        let client = self.entrance.with_access(|access| self.clients.of(principal, access));
-        client.get_or_try_init(connect).await.cloned()
+        self.clients.for_request(head, &self.entrance, &self.lifecycle).await.map_err(|error| match error {
+            Some(error) => Problem::of_read(&error),
+            None => Problem::bad(StatusCode::SERVICE_UNAVAILABLE, "not_serving", "the node is starting or stopping"),
+        })
     }
 
     /// Refines an "unknown keyspace" error, which the node also returns to users without the right. Reports the missing

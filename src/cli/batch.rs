@@ -1,9 +1,7 @@
 //! `rondo batch`: reads one operation per line, and prints one result per line in the same order. The effect is the
 //! same as that of the lines executed one by one.
 
-use std::fs::File;
 use std::io::{BufWriter, Write};
-use std::os::fd::AsFd;
 use std::time::Instant;
 
 use flume::RecvTimeoutError;
@@ -14,7 +12,7 @@ use rondo_command_line::name_odd_character;
 use serde_json::{Value, json};
 
 use super::data::{answer_json, exit_of, get_json, written_json};
-use super::lines::read_lines;
+use super::lines::{open, read_lines};
 use super::refusal::explain;
 use super::target::{ReadLevel, Request, WriteLevel};
 use super::text::set_bytes;
@@ -96,6 +94,14 @@ fn parse(line: &[u8]) -> Result<Step, String> {
         let place = error.valid_up_to();
         format!("it is not UTF-8 text (byte 0x{:02x} in column {}): save the file as UTF-8", line[place], place + 1)
     })?;
+    let start = text.trim_start();
+    if !start.starts_with('{') || start.trim_end() == "{" {
+        let found = if start.starts_with('[') { "an array" } else { "other text" };
+        let odd = name_odd_character(text).map_or_else(String::new, |odd| format!("; {odd}"));
+        return Err(format!(
+            "expected one object a line, found {found}{odd}; `rondo import` reads CSV and JSON arrays"
+        ));
+    }
     let written: WrittenOperation = serde_json::from_str(text).map_err(|error| match name_odd_character(text) {
         Some(odd) => format!("{error}; {odd}"),
         None => error.to_string(),
@@ -169,13 +175,4 @@ fn describe(operation: &Operation, answer: Result<Answer, rondo_client::Error>) 
             (exit, set_bytes(object, "key", key))
         }
     }
-}
-
-/// Opens the file, or standard input for `-`.
-fn open(name: &str) -> Result<File, Failure> {
-    let file = match name {
-        "-" => std::io::stdin().as_fd().try_clone_to_owned().map(File::from),
-        name => File::open(name),
-    };
-    file.map_err(|error| Failure::new(Exit::BadInput, format!("cannot read {name}: {error}")))
 }

@@ -1,13 +1,26 @@
 //! Reads lines on a thread of its own, so that the caller can wait for the next one with a deadline.
 
+use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read};
+use std::os::fd::AsFd;
 use std::thread;
 
 use flume::Receiver;
 use rondo_command_line::TextReader;
 
+use super::{Exit, Failure};
+
 /// Maximum number of lines that are read ahead.
 const LINES_AHEAD: usize = 16;
+
+/// Opens the file, or standard input for `-`.
+pub(super) fn open(name: &str) -> Result<File, Failure> {
+    let file = match name {
+        "-" => std::io::stdin().as_fd().try_clone_to_owned().map(File::from),
+        name => File::open(name),
+    };
+    file.map_err(|error| Failure::new(Exit::BadInput, format!("cannot read {name}: {error}")))
+}
 
 /// Returns the lines of `source`, which is text in any Unicode encoding, without their line ends. Each has at most
 /// `bytes_max` bytes. An error is the last item.
@@ -29,7 +42,8 @@ pub(super) fn read_lines(
     Ok(lines)
 }
 
-fn next_line(reader: &mut impl BufRead, bytes_max: usize) -> io::Result<Option<Vec<u8>>> {
+/// Reads a line without its line end. Fails if it has more than `bytes_max` bytes.
+pub(super) fn next_line(reader: &mut impl BufRead, bytes_max: usize) -> io::Result<Option<Vec<u8>>> {
     let mut line = Vec::new();
     if reader.take(bytes_max as u64 + 1).read_until(b'\n', &mut line)? == 0 {
         return Ok(None);

@@ -11,10 +11,12 @@ pub(crate) mod damage;
 pub(crate) mod data;
 pub(crate) mod engine;
 pub(crate) mod exit;
+mod export;
 pub(crate) mod files;
 mod health;
 pub(crate) mod hot_keys;
 pub(crate) mod http_client;
+mod import;
 mod jobs;
 mod keys;
 mod keyspaces;
@@ -23,6 +25,7 @@ mod log_level;
 mod members;
 pub(crate) mod output;
 mod recovery;
+mod redis_server;
 pub(crate) mod refusal;
 mod restore;
 pub(crate) mod survey;
@@ -30,6 +33,7 @@ mod table;
 pub(crate) mod target;
 pub(crate) mod text;
 pub(crate) mod top;
+mod transfer;
 mod users;
 
 use std::io::Write;
@@ -51,7 +55,7 @@ use target::Target;
 
 /// A leaderless, thread-per-core key-value store.
 #[derive(Parser, Debug)]
-#[command(name = "rondo", version, max_term_width = 110, after_help = EXIT_CODES)]
+#[command(name = "rondo", version = crate::version::WITH_COMMIT, max_term_width = 110, after_help = EXIT_CODES)]
 pub(crate) struct CommandLine {
     #[command(subcommand)]
     command: Command,
@@ -154,6 +158,12 @@ enum Command {
     /// Do many operations, JSON lines in and out
     #[command(after_help = BATCH_HELP)]
     Batch(batch::BatchArguments),
+    /// Store the rows of a CSV or JSON file, or the keys of a Redis server
+    #[command(after_help = import::HELP)]
+    Import(Box<import::ImportArguments>),
+    /// Write a keyspace as JSON lines, or to a Redis server
+    #[command(after_help = export::HELP)]
+    Export(export::ExportArguments),
     /// Say whether all is well and what to do if not; show the nodes, or one in detail
     #[command(after_help = STATUS_HELP)]
     Status(cluster::StatusArguments),
@@ -249,6 +259,8 @@ fn perform(command: Command) -> Outcome {
         Command::Add(arguments) => data::add(arguments),
         Command::Delete(arguments) => data::delete(arguments),
         Command::Batch(arguments) => batch::batch(arguments),
+        Command::Import(arguments) => import::import(&arguments),
+        Command::Export(arguments) => export::export(&arguments),
         Command::Status(arguments) => cluster::status(&arguments),
         Command::Cluster(command) => members::cluster(command),
         Command::Keyspace(command) => keyspaces::keyspace(command),

@@ -740,8 +740,7 @@ const PROCESS: &[Family] = &[
         "Always 1; the labels describe the build",
         Each(&["version", "revision", "profile"], |_, samples| {
             let profile = if cfg!(debug_assertions) { "debug" } else { "release" };
-            samples
-                .add(&[&env!("CARGO_PKG_VERSION"), &option_env!("RONDO_REVISION").unwrap_or("unknown"), &profile], 1);
+            samples.add(&[&crate::version::VERSION, &crate::version::COMMIT, &profile], 1);
         }),
     ),
     gauge(

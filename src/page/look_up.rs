@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 
 use axum::Json;
-use axum::http::{StatusCode, Uri};
+use axum::http::StatusCode;
 use rondo_protocol::causality::Hlc;
 use rondo_protocol::effect::Holding;
 use rondo_protocol::object::{EncodedObject, Sibling};
@@ -18,27 +18,8 @@ use rondo_shards::Node;
 use serde_json::{Value, json};
 
 use crate::admin::{Refusal, refusal, silent};
-use crate::api::percent_decode;
 use crate::cli::text::set_bytes;
 use crate::metrics::refusal_word;
-
-/// Parses the keyspace and the key from the query.
-pub(crate) fn parse_query(uri: &Uri) -> Result<(Vec<u8>, Vec<u8>), Refusal> {
-    let bad = |why| refusal(StatusCode::BAD_REQUEST, why);
-    let (mut keyspace, mut key) = (b"default".to_vec(), Vec::new());
-    for pair in uri.query().unwrap_or_default().split('&').filter(|pair| !pair.is_empty()) {
-        let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
-        // In a query `+` is a space.
-        let value = percent_decode(&value.replace('+', " "));
-        let value = value.ok_or_else(|| bad("a percent sign must be followed by two hexadecimal digits"))?;
-        match name {
-            "keyspace" => keyspace = value,
-            "key" => key = value,
-            _ => return Err(bad("expected keyspace=NAME&key=BYTES, with %XX for bytes that are not text")),
-        }
-    }
-    Ok((keyspace, key))
-}
 
 /// Queries the replicas of a key, and returns their versions as JSON.
 pub(crate) fn look_up(node: &Node, keyspace: &[u8], key: &[u8]) -> Result<Json<Value>, Refusal> {
@@ -113,27 +94,4 @@ fn versions_json(view: &ClusterView, object: &EncodedObject) -> Vec<Value> {
         })
     };
     object.siblings().map(version).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn key_of(uri: &str) -> Result<Vec<u8>, Refusal> {
-        parse_query(&uri.parse().expect("a URI")).map(|(_, key)| key)
-    }
-
-    #[test]
-    fn a_key_may_have_any_bytes() {
-        assert_eq!(key_of("/key?key=a%20b+c%3Cscript%3E"), Ok(b"a b c<script>".to_vec()));
-        assert_eq!(key_of("/key?keyspace=carts&key=%ff%00%25"), Ok(vec![0xff, 0, b'%']));
-        assert_eq!(key_of("/key"), Ok(Vec::new()), "and it is told later that it wants some");
-    }
-
-    #[test]
-    fn a_question_that_makes_no_sense_is_told_what_would() {
-        for uri in ["/key?key=%", "/key?key=%4", "/key?key=%zz", "/key?kee=a"] {
-            assert!(key_of(uri).is_err(), "{uri}");
-        }
-    }
 }

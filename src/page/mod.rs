@@ -4,10 +4,12 @@
 //! [`SCRIPTS`] draw into it. The node stores the last minutes in its [`Memory`], so that a newly opened page shows
 //! them.
 
+mod browse;
 mod events;
 mod history;
 mod look_up;
 mod overview;
+mod query;
 
 use std::collections::hash_map::RandomState;
 use std::hash::{BuildHasher, Hasher};
@@ -20,15 +22,18 @@ use rondo_shards::NodeStatus;
 
 use crate::jobs::{Jobs, unix_millis};
 use crate::metrics::shard_threads;
+pub(crate) use browse::{get_values, list_keys, value_digest, values_json};
 use events::Events;
 use history::History;
-pub(crate) use look_up::{look_up, parse_query};
+pub(crate) use look_up::look_up;
+pub(crate) use query::Query;
 
 const SCRIPTS: &[&str] = &[
     include_str!("draw.js"),
     include_str!("ring.js"),
     include_str!("chart.js"),
     include_str!("look_up.js"),
+    include_str!("browse.js"),
     include_str!("page.js"),
 ];
 

@@ -22,7 +22,8 @@ impl Memory {
         json!({
             "name": status.name,
             "rack": status.rack,
-            "version": env!("CARGO_PKG_VERSION"),
+            "version": crate::version::VERSION,
+            "commit": crate::version::COMMIT,
             "uptime_seconds": status.uptime.as_secs(),
             "epoch": status.view.epoch,
             "ring_fingerprint": format!("{:016x}", status.view.ring.fingerprint()),

@@ -75,7 +75,7 @@ function drawHealing({ behind, comparisons, comparisons_left, ...healed }) {
 }
 
 function draw() {
-  say(part("node"), `${last.name} in ${last.rack} · epoch ${last.epoch} · up ${span(last.uptime_seconds)} · ${last.version}`);
+  say(part("node"), `${last.name} in ${last.rack} · epoch ${last.epoch} · up ${span(last.uptime_seconds)} · ${last.version} (${last.commit})`);
   drawSummary(last.summary);
   say(part("backup"), last.backup.text ?? "");
   drawMembers(last.members);
@@ -93,11 +93,14 @@ async function look() {
   try {
     const seen = await ask("/overview");
     // The node came back as another version, which has a page of its own.
-    if (last && last.version !== seen.version) return location.reload();
+    if (last && (last.version !== seen.version || last.commit !== seen.commit)) return location.reload();
     if (ring?.fingerprint !== seen.ring_fingerprint) {
       ring = await ask("/ring");
       drawRing(ring);
-      part("keyspace").replaceChildren(...ring.keyspaces.map(({ name }) => new Option(name, name, false, name === "default")));
+      for (const select of [part("keyspace"), part("browsed-keyspace")]) {
+        const chosen = select.value || "default";
+        select.replaceChildren(...ring.keyspaces.map(({ name }) => new Option(name, name, false, name === chosen)));
+      }
     }
     // A core that is too busy to tell is no reason to show nothing else.
     drawHotKeys(await ask("/hotkeys").catch(() => ({ keys: [] })));

@@ -1,0 +1,30 @@
+//! Sets `RONDO_REVISION` to the commit of this checkout, unless the environment has it.
+
+use std::path::Path;
+use std::process::Command;
+
+fn main() {
+    println!("cargo::rerun-if-env-changed=RONDO_REVISION");
+    let revision = std::env::var("RONDO_REVISION").ok().filter(|given| !given.is_empty()).or_else(commit);
+    println!("cargo::rustc-env=RONDO_REVISION={}", revision.as_deref().unwrap_or("unknown"));
+}
+
+fn commit() -> Option<String> {
+    // Sources that were unpacked inside another repository must not get its commit.
+    if !Path::new(".git").exists() {
+        return None;
+    }
+    // The reflog changes with each commit and checkout. A debug build ignores it, so that a commit does not rebuild
+    // the tests; it keeps the commit of its first build.
+    let is_release = std::env::var("PROFILE").is_ok_and(|profile| profile == "release");
+    let watched = ["HEAD", "logs/HEAD"].into_iter().filter_map(|file| git(&["rev-parse", "--git-path", file]));
+    for file in watched.filter(|file| is_release && Path::new(file).exists()) {
+        println!("cargo::rerun-if-changed={file}");
+    }
+    git(&["rev-parse", "--short=8", "HEAD"])
+}
+
+fn git(arguments: &[&str]) -> Option<String> {
+    let output = Command::new("git").args(arguments).output().ok().filter(|output| output.status.success())?;
+    Some(String::from_utf8(output.stdout).ok()?.trim().to_owned())
+}

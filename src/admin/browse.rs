@@ -1,0 +1,44 @@
+//! `/keys` and `/values`, the data source of the page's key browser. The guard checks the right to read the keyspace.
+
+use axum::Json;
+use axum::extract::State;
+use axum::http::StatusCode;
+use axum::http::request::Parts;
+use axum::response::{IntoResponse, Response};
+use rondo_client::Client;
+use rondo_protocol::ring::ObjectKey;
+use serde_json::Value;
+
+use super::{Admin, Refusal, refusal, silent};
+use crate::page::{Query, get_values, list_keys, values_json};
+
+pub(super) async fn keys(State(admin): State<Admin>, head: Parts) -> Result<Json<Value>, Refusal> {
+    let query = Query::parse(&head.uri, &["prefix", "cursor"])?;
+    list_keys(&admin.client(&head).await?, &query).await.map(Json)
+}
+
+pub(super) async fn values(State(admin): State<Admin>, head: Parts) -> Result<Response, Refusal> {
+    let query = Query::parse(&head.uri, &["key"])?;
+    // An object may have several MiB, so one is read at a time.
+    let _turn = std::sync::Arc::clone(&admin.values_turn).lock_owned().await;
+    let found = get_values(&admin.client(&head).await?, &query).await?;
+    let needs_objects = 1 < found.values.len() && found.expires_at.is_some();
+    let Some(key) = ObjectKey::new(&query.keyspace, &query.key).filter(|_| needs_objects) else {
+        return Ok(Json(values_json(&query.key, &found, &[])).into_response());
+    };
+    let answer = admin.ask_shards(move |node| {
+        let holdings = node.key_inspection(key).and_then(Result::ok).ok_or_else(silent)?;
+        Ok::<_, Refusal>(Json(values_json(&query.key, &found, &holdings)))
+    });
+    Ok(answer.await)
+}
+
+impl Admin {
+    async fn client(&self, head: &Parts) -> Result<Client, Refusal> {
+        let client = self.clients.for_request(head, &self.entrance, &self.lifecycle).await;
+        client.map_err(|error| match error {
+            Some(error) => refusal(StatusCode::SERVICE_UNAVAILABLE, error),
+            None => refusal(StatusCode::SERVICE_UNAVAILABLE, "the node is starting or stopping"),
+        })
+    }
+}

@@ -1,0 +1,149 @@
+//! Lists a keyspace and gets the values of its keys, on a thread of its own.
+
+use std::collections::VecDeque;
+
+use bytes::Bytes;
+use flume::{Receiver, Sender};
+use rondo_client::blocking::Client;
+use rondo_client::{Error, Get, Keys, KeysWanted, Level, Operation, Options, Outcome as Answer, Refusal};
+use rondo_protocol::key_list::KeyCursor;
+
+use super::ExportArguments;
+use crate::cli::refusal::explain;
+use crate::cli::text::{key_text, unix_millis_of};
+use crate::cli::transfer::{ExpiringValue, Record};
+use crate::cli::{Exit, Failure, Fields, admin_port, http_client};
+use crate::limits::{TRANSFER_CHUNK_BYTES, TRANSFER_CHUNK_KEYS, TRANSFER_PAUSE, TRANSFER_ROUNDS_MAX};
+use crate::page::value_digest;
+
+/// The number of keys in the first chunk, before the size of the values is known.
+const FIRST_CHUNK_KEYS: usize = 16;
+
+pub(super) enum Part {
+    Records(Vec<Record>),
+    /// All keys before this cursor have been sent.
+    PageEnd(KeyCursor),
+    End,
+}
+
+pub(super) struct Pages {
+    client: Client,
+    addresses: Vec<String>,
+    keyspace: String,
+    level: Option<Level>,
+    options: Options,
+    wanted: KeysWanted,
+    /// Adapts to the size of the values.
+    chunk_keys: usize,
+}
+
+impl Pages {
+    pub(super) fn new(client: Client, keyspace: &str, prefix: Vec<u8>, arguments: &ExportArguments) -> Pages {
+        let (level, addresses) = (arguments.level.r, arguments.target.addr.clone());
+        let options =
+            Options::new().keyspace(keyspace).timeout(arguments.target.timeout).level(level.unwrap_or_default());
+        let wanted = KeysWanted::new().prefix(prefix).count(TRANSFER_CHUNK_KEYS as u16);
+        Pages { client, addresses, keyspace: keyspace.to_owned(), level, options, wanted, chunk_keys: FIRST_CHUNK_KEYS }
+    }
+
+    /// Starts the thread. Its last message is [`Part::End`] or an error.
+    pub(super) fn read_from(mut self, cursor: KeyCursor) -> Result<Receiver<Result<Part, Failure>>, Failure> {
+        let (sender, parts) = flume::bounded(2);
+        std::thread::Builder::new().name("cluster".to_owned()).spawn(move || {
+            let end = self.read(cursor, &sender).map(|()| Part::End);
+            // Fails only if the export has stopped.
+            let _ = sender.send(end);
+        })?;
+        Ok(parts)
+    }
+
+    fn read(&mut self, mut cursor: KeyCursor, sender: &Sender<Result<Part, Failure>>) -> Result<(), Failure> {
+        let send = |part| sender.send(Ok(part)).map_err(|_| Failure::new(Exit::Failed, "the export has stopped"));
+        loop {
+            let Keys { keys, next } = self.list(cursor)?;
+            let (mut left, mut failures) = (VecDeque::from(keys), 0);
+            while !left.is_empty() {
+                let (records, error) = self.get_chunk(&mut left)?;
+                failures = if records.is_empty() { failures + 1 } else { 0 };
+                send(Part::Records(records))?;
+                error.map_or(Ok(()), |error| self.pause_or_fail(&error, failures))?;
+            }
+            let Some(next) = next else { return Ok(()) };
+            send(Part::PageEnd(next))?;
+            cursor = next;
+        }
+    }
+
+    fn list(&self, cursor: KeyCursor) -> Result<Keys, Failure> {
+        let mut failures = 0;
+        loop {
+            failures += 1;
+            match self.client.keys(&self.wanted.clone().cursor(cursor), &self.options) {
+                Ok(keys) => return Ok(keys),
+                Err(error) => self.pause_or_fail(&error, failures)?,
+            }
+        }
+    }
+
+    /// Gets the first keys of `left`, and returns one of the errors. Keys whose get has failed stay in `left`.
+    fn get_chunk(&mut self, left: &mut VecDeque<Bytes>) -> Result<(Vec<Record>, Option<Error>), Failure> {
+        let keys: Vec<Bytes> = left.drain(..self.chunk_keys.min(left.len())).collect();
+        let answers = self.client.batch(keys.iter().cloned().map(Operation::get).collect(), &self.options);
+        let (mut records, mut last_error, count) = (Vec::with_capacity(keys.len()), None, keys.len());
+        for (key, answer) in keys.into_iter().zip(answers) {
+            match answer {
+                Ok(Answer::Get(found)) if found.is_found() => records.push(self.record_of(key, found)?),
+                // The key was deleted or has expired since it was listed.
+                Ok(_) => {}
+                Err(Error::Refused { refusal: Refusal::ReplyFull, .. }) if 1 < count => left.push_back(key),
+                Err(error) => {
+                    left.push_back(key);
+                    last_error = Some(error);
+                }
+            }
+        }
+        let mean_bytes = records.iter().map(Record::bytes).sum::<usize>().checked_div(records.len());
+        let fitting = mean_bytes.map_or(count / 2, |mean| TRANSFER_CHUNK_BYTES / mean.max(1));
+        self.chunk_keys = fitting.clamp(1, TRANSFER_CHUNK_KEYS.min(4 * self.chunk_keys));
+        Ok((records, last_error))
+    }
+
+    fn record_of(&self, key: Bytes, Get { values, expires_at, .. }: Get) -> Result<Record, Failure> {
+        let expires_at = expires_at.map(unix_millis_of);
+        let mut values: Vec<_> = values.into_iter().map(|bytes| ExpiringValue { bytes, expires_at }).collect();
+        if expires_at.is_some() && 1 < values.len() {
+            self.set_expiry_times(&key, &mut values).map_err(|Failure { exit, message }| {
+                let problem = "has siblings that expire, and only the admin port reports the time of each";
+                Failure::new(exit, format!("key {} {problem}: {message}", key_text(&key)))
+            })?;
+        }
+        Ok(Record { key, values })
+    }
+
+    /// A get returns only the earliest expiry time of several siblings. A sibling that the admin port does not report
+    /// has expired or was replaced since the get, and keeps that time.
+    fn set_expiry_times(&self, key: &[u8], values: &mut [ExpiringValue]) -> Result<(), Failure> {
+        let key: String = key.iter().map(|byte| format!("%{byte:02x}")).collect();
+        let admin = admin_port::find(None, &self.addresses)?;
+        let answer = http_client::get_json(&admin, &format!("/values?keyspace={}&key={key}", self.keyspace))?;
+        for value in values {
+            let digest = value_digest(&value.bytes);
+            if let Some(known) = answer.list("values").iter().find(|known| known.text("digest") == digest) {
+                value.expires_at = known["expires_at"].as_u64();
+            }
+        }
+        Ok(())
+    }
+
+    fn pause_or_fail(&self, error: &Error, failures: u32) -> Result<(), Failure> {
+        if error.is_retryable() && failures < TRANSFER_ROUNDS_MAX {
+            std::thread::sleep(TRANSFER_PAUSE * failures);
+            return Ok(());
+        }
+        let failure = Failure::of_read(error);
+        Err(match explain(error, &self.client.routing(), self.keyspace.as_bytes(), self.level) {
+            Some(words) => Failure { message: format!("refused: {words}"), ..failure },
+            None => failure,
+        })
+    }
+}

@@ -1,0 +1,114 @@
+//! Gathers the items of the input into chunks of bounded size, and passes them to the thread that stores them.
+
+use bytes::Bytes;
+use flume::{Receiver, Sender};
+use serde::{Deserialize, Serialize};
+use xxhash_rust::xxh3::Xxh3;
+
+use crate::cli::transfer::Record;
+use crate::cli::{Exit, Failure};
+use crate::limits::{TRANSFER_CHUNK_BYTES, TRANSFER_CHUNK_KEYS};
+
+/// A row of a file, or a key of a Redis server.
+#[derive(PartialEq, Eq, Debug)]
+pub(super) struct Item {
+    pub(super) origin: Origin,
+    pub(super) content: Result<Record, Reject>,
+}
+
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) enum Origin {
+    /// The first line of the row, counted from 1.
+    Line(u64),
+    Key(Bytes),
+}
+
+/// An item that cannot be stored.
+#[derive(PartialEq, Eq, Debug)]
+pub(super) struct Reject {
+    pub(super) reason: String,
+    /// The row as it was read, or the record as a line of an export. Empty if it was not read.
+    pub(super) row: Vec<u8>,
+}
+
+#[derive(Debug)]
+pub(super) struct Chunk {
+    pub(super) items: Vec<Item>,
+    /// The position after these items.
+    pub(super) position: Position,
+}
+
+#[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Default, Debug)]
+pub(super) struct Position {
+    /// In a file, the number of items so far. In a Redis server, the cursor of `SCAN`.
+    pub(super) cursor: u64,
+    /// A hash of the records so far, which detects a file that has changed.
+    digest: u64,
+}
+
+/// The reader's end of the channel. The same items always form the same chunks.
+pub(super) struct Sink {
+    prefix: Bytes,
+    items: Vec<Item>,
+    bytes: usize,
+    count: u64,
+    digest: Xxh3,
+    /// The cursor of a source that can seek. Otherwise positions count items.
+    cursor: Option<u64>,
+    chunks: Sender<Chunk>,
+}
+
+impl Reject {
+    pub(super) fn new(reason: impl Into<String>, row: &[u8]) -> Reject {
+        Reject { reason: reason.into(), row: row.to_vec() }
+    }
+
+    pub(super) fn of_record(reason: impl Into<String>, record: &Record) -> Reject {
+        let mut row = Vec::new();
+        record.write_line(&mut row).expect("writing to memory cannot fail");
+        row.pop();
+        Reject { reason: reason.into(), row }
+    }
+}
+
+impl Sink {
+    /// `prefix` is put before each key.
+    pub(super) fn new(prefix: &str) -> (Sink, Receiver<Chunk>) {
+        let ((chunks, receiver), prefix) = (flume::bounded(1), Bytes::copy_from_slice(prefix.as_bytes()));
+        (Sink { prefix, items: Vec::new(), bytes: 0, count: 0, digest: Xxh3::new(), cursor: None, chunks }, receiver)
+    }
+
+    pub(super) fn push(&mut self, origin: Origin, mut content: Result<Record, Reject>) -> Result<(), Failure> {
+        match &mut content {
+            Ok(record) => {
+                if !self.prefix.is_empty() {
+                    record.key = [&self.prefix[..], &record.key].concat().into();
+                }
+                self.digest.update(&record.key);
+                record.values.iter().for_each(|value| self.digest.update(&value.bytes));
+                self.bytes += record.bytes();
+            }
+            Err(reject) => self.bytes += reject.row.len(),
+        }
+        self.count += 1;
+        self.items.push(Item { origin, content });
+        let is_full = TRANSFER_CHUNK_KEYS <= self.items.len() || TRANSFER_CHUNK_BYTES <= self.bytes;
+        if is_full { self.flush() } else { Ok(()) }
+    }
+
+    /// Declares that reading from `cursor` yields all items that are not pushed yet.
+    pub(super) fn set_cursor(&mut self, cursor: u64) {
+        self.cursor = Some(cursor);
+    }
+
+    /// Sends the gathered items. Fails if the import has stopped.
+    pub(super) fn flush(&mut self) -> Result<(), Failure> {
+        if self.items.is_empty() {
+            return Ok(());
+        }
+        self.bytes = 0;
+        let position = Position { cursor: self.cursor.unwrap_or(self.count), digest: self.digest.digest() };
+        let chunk = Chunk { items: core::mem::take(&mut self.items), position };
+        self.chunks.send(chunk).map_err(|_| Failure::new(Exit::Failed, "the import has stopped"))
+    }
+}

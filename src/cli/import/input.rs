@@ -1,0 +1,272 @@
+//! Opens a file or pipe as UTF-8 text, and detects its format.
+//!
+//! bytes ──► gunzip ──► UTF-16 or `--encoding` to UTF-8 ──► the first non-blank character selects JSON or a table
+
+use std::fs::File;
+use std::io::{self, Cursor, Read};
+use std::path::Path;
+
+use encoding_rs::Encoding;
+use flate2::read::MultiGzDecoder;
+use indicatif::{ProgressBar, ProgressStyle};
+use rondo_command_line::TextReader;
+
+use super::chunks::Sink;
+use super::{json, table};
+use crate::cli::Failure;
+use crate::cli::lines::open;
+use crate::cli::transfer::bad_input;
+use crate::limits::IMPORT_HEAD_BYTES;
+
+pub(super) type Text = Box<dyn Read + Send>;
+
+/// The first bytes of files that are not text, and what to do with each.
+const SIGNATURES: [(&[u8], &str); 7] = [
+    (b"PK\x03\x04", "a ZIP archive or a spreadsheet: unpack it, or save it as CSV"),
+    (b"\xd0\xcf\x11\xe0", "an Excel workbook: save it as CSV"),
+    (b"\x28\xb5\x2f\xfd", "compressed with zstd: pipe it through zstdcat"),
+    (b"\xfd7zXZ", "compressed with xz: pipe it through xzcat"),
+    (b"BZh91AY", "compressed with bzip2: pipe it through bzcat"),
+    (b"REDIS00", "a Redis dump: load it into a Redis server, and use --from redis://…"),
+    (b"PAR1\x15", "a Parquet file: convert it to CSV"),
+];
+
+/// The flags that describe a file.
+#[derive(clap::Args, Clone, PartialEq, Eq, Default, Debug)]
+pub(super) struct FileFlags {
+    /// The column or JSON field with the key [default: the columns `key` and `value`, or the fields of an export]
+    #[arg(long, value_name = "NAME")]
+    pub(super) key: Option<String>,
+    /// The column or JSON field with the value [default: the whole row as a JSON object]
+    #[arg(long, value_name = "NAME", requires = "key")]
+    pub(super) value: Option<String>,
+    /// The format [default: detected]
+    #[arg(long, value_name = "FORMAT")]
+    format: Option<Format>,
+    /// The character between columns, or `tab` [default: comma, semicolon, tab or |, as in the header]
+    #[arg(long, value_name = "CHARACTER", value_parser = parse_delimiter)]
+    pub(super) delimiter: Option<u8>,
+    /// The table has no header: its columns are named 1, 2, …
+    #[arg(long)]
+    pub(super) no_header: bool,
+    /// Quotation marks in the table are ordinary characters
+    #[arg(long)]
+    pub(super) no_quotes: bool,
+    /// The encoding, such as windows-1252 [default: UTF-8 or UTF-16]
+    #[arg(long, value_name = "NAME", value_parser = parse_encoding)]
+    encoding: Option<&'static Encoding>,
+}
+
+#[derive(clap::ValueEnum, Clone, Copy, PartialEq, Eq, Debug)]
+enum Format {
+    /// CSV or TSV
+    #[value(alias = "tsv")]
+    Csv,
+    /// One JSON object a line
+    #[value(alias = "ndjson")]
+    Jsonl,
+    /// A JSON array of objects
+    Json,
+}
+
+pub(super) struct Input {
+    name: String,
+    format: Format,
+    /// The first [`IMPORT_HEAD_BYTES`] of `text`.
+    head: Vec<u8>,
+    text: Text,
+}
+
+impl Input {
+    /// Opens the file `name`, or standard input for `-`. `bar` follows the bytes of a file.
+    pub(super) fn open(name: &str, flags: &FileFlags, bar: &ProgressBar) -> Result<Input, Failure> {
+        let file: File = open(name)?;
+        if let Some(metadata) = file.metadata().ok().filter(std::fs::Metadata::is_file) {
+            bar.set_length(metadata.len());
+            bar.set_style(ProgressStyle::with_template("{bar:40} {msg}, {eta} left").expect("the template is valid"));
+        }
+        Input::new(name, Box::new(bar.wrap_read(file)), flags)
+    }
+
+    pub(super) fn new(name: &str, bytes: Text, flags: &FileFlags) -> Result<Input, Failure> {
+        let shown = if name == "-" { "standard input" } else { name };
+        let unreadable = |error| bad_input(format!("cannot read {shown}: {error}"));
+        let (mut head, mut bytes) = peek(bytes, 8).map_err(unreadable)?;
+        if head.starts_with(b"\x1f\x8b") {
+            (head, bytes) = peek(Box::new(MultiGzDecoder::new(bytes)), 8).map_err(unreadable)?;
+        }
+        if let Some((_, what)) = SIGNATURES.iter().find(|(signature, _)| head.starts_with(signature)) {
+            return Err(bad_input(format!("{shown} is {what}")));
+        }
+        let text: Text = match flags.encoding.filter(|encoding| encoding.is_single_byte()) {
+            Some(encoding) if Encoding::for_bom(&head).is_none() => {
+                Box::new(SingleByte { bytes, encoding, ready: Cursor::default() })
+            }
+            Some(_) | None => Box::new(TextReader::new(bytes)),
+        };
+        let (head, text) = peek(text, IMPORT_HEAD_BYTES).map_err(unreadable)?;
+        Ok(Input { name: name.to_owned(), format: flags.format.unwrap_or_else(|| detect(&head)), head, text })
+    }
+
+    pub(super) fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// The beginning of the names of the progress and rejects files.
+    pub(super) fn stem(&self) -> String {
+        let name = Path::new(&self.name).file_name().filter(|_| self.name != "-");
+        name.map_or_else(|| "stdin".to_owned(), |name| name.to_string_lossy().into_owned())
+    }
+
+    /// True if the input is read as the output of `rondo export`.
+    pub(super) fn is_export(&self, flags: &FileFlags) -> bool {
+        self.format != Format::Csv && flags.key.is_none()
+    }
+
+    /// Passes all rows to `sink`. Returns notes for the summary.
+    pub(super) fn read(self, flags: &FileFlags, sink: &mut Sink) -> Result<Vec<String>, Failure> {
+        let is_for_tables = flags.delimiter.is_some() || flags.no_header || flags.no_quotes;
+        match self.format {
+            _ if self.head.len() < IMPORT_HEAD_BYTES && self.head.trim_ascii().is_empty() => {
+                Ok(vec!["the input is empty".to_owned()])
+            }
+            Format::Csv => table::read(&self.head, self.text, flags, sink),
+            _ if is_for_tables => Err(bad_input("the input looks like JSON; if it is a table, add --format csv")),
+            Format::Jsonl => json::read_lines(self.text, flags, sink).map(|()| Vec::new()),
+            Format::Json => json::read_array(self.text, flags, sink).map(|()| Vec::new()),
+        }
+    }
+}
+
+fn detect(head: &[u8]) -> Format {
+    let mut characters = head.iter().filter(|byte| !byte.is_ascii_whitespace());
+    match (characters.next(), characters.next()) {
+        (Some(b'{'), _) => Format::Jsonl,
+        (Some(b'['), Some(b'{' | b'[' | b']' | b'"')) => Format::Json,
+        _ => Format::Csv,
+    }
+}
+
+/// Returns the first `count` bytes, and a reader that begins with them.
+fn peek(mut bytes: Text, count: usize) -> io::Result<(Vec<u8>, Text)> {
+    let mut head = Vec::new();
+    bytes.by_ref().take(count as u64).read_to_end(&mut head)?;
+    Ok((head.clone(), Box::new(Cursor::new(head).chain(bytes))))
+}
+
+/// The text of a row, or the reason why it is not text.
+pub(super) fn text_of(row: &[u8]) -> Result<&str, String> {
+    str::from_utf8(row).map_err(|error| {
+        let byte = row[error.valid_up_to()];
+        format!("it is not UTF-8 (byte 0x{byte:02x}); name the encoding, such as --encoding windows-1252")
+    })
+}
+
+/// Converts an encoding with one byte for each character to UTF-8.
+struct SingleByte {
+    bytes: Text,
+    encoding: &'static Encoding,
+    ready: Cursor<Vec<u8>>,
+}
+
+impl Read for SingleByte {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        if self.ready.position() == self.ready.get_ref().len() as u64 {
+            let count = self.bytes.read(buffer)?;
+            let text = self.encoding.decode_without_bom_handling_and_without_replacement(&buffer[..count]);
+            let undefined = || io::Error::other(format!("it has a byte that {} does not define", self.encoding.name()));
+            self.ready = Cursor::new(text.ok_or_else(undefined)?.into_owned().into_bytes());
+        }
+        self.ready.read(buffer)
+    }
+}
+
+fn parse_delimiter(typed: &str) -> Result<u8, String> {
+    match typed.as_bytes() {
+        b"tab" | b"\\t" => Ok(b'\t'),
+        [byte] if !b"\"\r\n".contains(byte) => Ok(*byte),
+        _ => Err("expected one ASCII character, or tab".to_owned()),
+    }
+}
+
+fn parse_encoding(typed: &str) -> Result<&'static Encoding, String> {
+    let is_supported = |encoding: &&'static Encoding| encoding.is_single_byte() || encoding.name().starts_with("UTF");
+    let known = Encoding::for_label(typed.as_bytes()).filter(is_supported);
+    known.ok_or_else(|| "expected UTF-8, UTF-16 or a single-byte encoding; convert others with iconv".to_owned())
+}
+
+#[cfg(test)]
+pub(super) mod tests {
+    use std::io::Write;
+
+    use clap::Parser;
+
+    use super::*;
+    use crate::cli::import::chunks::{Item, Origin};
+
+    #[derive(Parser)]
+    struct Flags {
+        #[command(flatten)]
+        flags: FileFlags,
+    }
+
+    /// Reads a file, and returns `key=value` for each record and `line: reason` for each reject; or the error.
+    pub(in crate::cli::import) fn read(bytes: impl Into<Vec<u8>>, flags: &str) -> Result<Vec<String>, String> {
+        let Flags { flags } = Flags::parse_from(["import"].into_iter().chain(flags.split_whitespace()));
+        let (mut sink, chunks) = Sink::new("");
+        let input = Input::new("file", Box::new(Cursor::new(bytes.into())), &flags).map_err(|it| it.message)?;
+        let reader = std::thread::spawn(move || input.read(&flags, &mut sink).and_then(|_| sink.flush()));
+        let shown = |Item { origin, content }| match (origin, content) {
+            (_, Ok(record)) => [&record.key[..], b"=", &record.values[0].bytes].concat(),
+            (Origin::Line(line), Err(reject)) => format!("{line}: {}", reject.reason).into_bytes(),
+            (Origin::Key(_), Err(_)) => panic!("files have lines"),
+        };
+        let items = chunks.iter().flat_map(|chunk| chunk.items).map(shown);
+        let items = items.map(|item| String::from_utf8_lossy(&item).into_owned()).collect();
+        reader.join().expect("no input causes a panic").map(|()| items).map_err(|failure| failure.message)
+    }
+
+    fn gzip(bytes: &[u8]) -> Vec<u8> {
+        let mut encoder = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
+        encoder.write_all(bytes).and_then(|()| encoder.finish()).expect("memory takes it")
+    }
+
+    #[test]
+    fn encodings_and_compression_give_the_same_records() {
+        let text = "key,value\nMüller,5 €\n";
+        let utf16: Vec<u8> = format!("\u{feff}{text}").encode_utf16().flat_map(u16::to_le_bytes).collect();
+        let windows = b"key,value\nM\xfcller,5 \x80\n";
+        for (bytes, flags) in [
+            (format!("\u{feff}{text}").into_bytes(), "--encoding windows-1252"),
+            (gzip(&utf16), ""),
+            (utf16, ""),
+            ([gzip(&text.as_bytes()[..12]), gzip(&text.as_bytes()[12..])].concat(), ""),
+            (windows.to_vec(), "--encoding cp1252"),
+        ] {
+            assert_eq!(read(bytes, flags), Ok(vec!["Müller=5 €".to_owned()]));
+        }
+        assert!(read(*windows, "").expect("the header is text")[0].contains("2: it is not UTF-8 (byte 0xfc)"));
+    }
+
+    #[test]
+    fn files_that_are_not_text_or_are_cut_off_are_named() {
+        assert!(read(*b"PK\x03\x04....", "").expect_err("a workbook").contains("save it as CSV"));
+        let whole = gzip(b"key,value\na,1\n");
+        assert!(read(&whole[..whole.len() - 4], "").expect_err("cut off").contains("cannot read"));
+    }
+
+    #[test]
+    fn no_mutation_of_a_file_causes_a_panic() {
+        let samples: [&[u8]; 3] = [
+            b"t\r\nid;v\r\n1;\"a\r\n\"\"b\"\r\n2;c",
+            b"{\"id\":1,\"v\":[1, \"\\\"\"]}\n{\"id\":\"x\"}",
+            b"[{\"id\":1},\n {\"id\":\"b\"}]",
+        ];
+        for (sample, byte) in samples.iter().flat_map(|sample| b"\"\n\r;\\{]\0\xff ".map(|byte| (sample, byte))) {
+            for at in 0..sample.len() {
+                let _ = read([&sample[..at], &[byte], &sample[at + 1..]].concat(), "--key id");
+                let _ = read([&sample[..at], &[byte]].concat(), "--key id --value v");
+            }
+        }
+    }
+}

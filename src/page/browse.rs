@@ -1,0 +1,76 @@
+//! `GET /keys` and `GET /values`: the keys of a keyspace by prefix, and the values of a key with their expiry times.
+//!
+//! Both read through a client that is logged in as the caller, so they see what that user's programs see.
+
+use axum::http::StatusCode;
+use bytes::Bytes;
+use rondo_client::{Client, Error, Get, KeysWanted, Options, Refusal as Reason};
+use rondo_protocol::causality::Hlc;
+use rondo_protocol::effect::Holding;
+use rondo_protocol::wire::peer::FetchAnswer;
+use serde_json::{Value, json};
+
+use super::Query;
+use crate::admin::{Refusal, refusal};
+use crate::cli::text::{set_bytes, unix_millis_of};
+use crate::limits::{PAGE_KEYS, PAGE_VALUE_BYTES_MAX};
+
+/// One page of keys, and the cursor of the next one.
+pub(crate) async fn list_keys(client: &Client, query: &Query) -> Result<Value, Refusal> {
+    let wanted = KeysWanted::new().prefix(&query.prefix).cursor(query.cursor).count(PAGE_KEYS);
+    let page = client.keys(&wanted, &Options::new().keyspace(&query.keyspace)).await.map_err(refusal_of)?;
+    let keys: Vec<Value> = page.keys.iter().map(|key| set_bytes(json!({}), "key", key)).collect();
+    Ok(json!({ "keys": keys, "cursor": page.next.map(|next| next.to_string()) }))
+}
+
+pub(crate) async fn get_values(client: &Client, query: &Query) -> Result<Get, Refusal> {
+    client.get(&query.key, &Options::new().keyspace(&query.keyspace)).await.map_err(refusal_of)
+}
+
+/// The beginning of each value, with its size and expiry time. A get returns only the earliest time of several
+/// siblings, so `holdings`, the replicas' objects, provide the others.
+pub(crate) fn values_json(key: &[u8], found: &Get, holdings: &[Holding]) -> Value {
+    let objects = holdings.iter().filter_map(|holding| match &holding.answer {
+        Some(FetchAnswer::Object(object)) => Some(object),
+        Some(FetchAnswer::Nothing | FetchAnswer::Digest(_) | FetchAnswer::Refused(_)) | None => None,
+    });
+    let value_json = |value: &Bytes| {
+        let equal = objects.clone().flat_map(|object| object.siblings()).filter(|it| it.kind.value() == Some(value));
+        let own =
+            equal.map(|sibling| sibling.kind.expires_at().map(Hlc::millis)).max_by_key(|at| at.unwrap_or(u64::MAX));
+        let expires_at = own.unwrap_or(found.expires_at.map(unix_millis_of));
+        let about = json!({ "bytes": value.len(), "digest": value_digest(value), "expires_at": expires_at });
+        set_bytes(about, "value", beginning(value, PAGE_VALUE_BYTES_MAX / found.values.len()))
+    };
+    set_bytes(json!({ "values": found.values.iter().map(value_json).collect::<Vec<_>>() }), "key", key)
+}
+
+/// Identifies a value of which only the beginning is sent.
+pub(crate) fn value_digest(value: &[u8]) -> String {
+    format!("{:016x}", xxhash_rust::xxh3::xxh3_64(value))
+}
+
+/// At most `bytes` of a value. Text is cut between characters.
+fn beginning(value: &[u8], bytes: usize) -> &[u8] {
+    &value[..str::from_utf8(value).map_or(bytes.min(value.len()), |text| text.floor_char_boundary(bytes))]
+}
+
+fn refusal_of(error: Error) -> Refusal {
+    match error {
+        Error::BadInput(_) => refusal(StatusCode::BAD_REQUEST, error),
+        Error::Refused { refusal: Reason::UnknownKeyspace, .. } => refusal(StatusCode::NOT_FOUND, error),
+        _ => refusal(StatusCode::SERVICE_UNAVAILABLE, error),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn text_that_is_cut_stays_text() {
+        assert_eq!(beginning("aü".as_bytes(), 2), b"a");
+        assert_eq!(beginning(b"\xffab", 2), b"\xffa");
+        assert_eq!(beginning(b"a", 2), b"a");
+    }
+}
