@@ -119,7 +119,7 @@ impl ShardCore {
                     cx.state.repair.rounds.lost(peer, shards, now.instant);
                 } else if is_news {
                     cx.state.repair.rounds.returned(peer, shards, now.instant);
-                    cx.state.repair.hints.offer_soon();
+                    cx.state.repair.hints.returned(peer, shards);
                 }
                 repair::proceed(operations, cx);
             }

@@ -17,10 +17,10 @@ use crate::coordinator::context::Context;
 use crate::coordinator::in_flight::InFlight;
 use crate::event::ScannedObject;
 use crate::limits::{DROP_VNODES_AFTER, HINT_OFFER_INTERVAL, HINT_VNODE_PART};
-use crate::node::{NodeId, ShardIndex};
+use crate::node::{NodeId, PeerShard, ShardIndex};
 use crate::now::Instant;
 use crate::planted::{Planted, is_planted};
-use crate::ring::{Copies, ObjectKey, ReplicaGroup, TokenRange, VNode};
+use crate::ring::{Copies, ObjectKey, ReplicaGroup, TokenRange, VNode, shard_of};
 use crate::view::ClusterView;
 use crate::wire::peer::PeerMessage;
 use crate::wire::reply::Refusal;
@@ -153,8 +153,12 @@ impl Hints {
         }
     }
 
-    /// Makes the next notification of replicas about their hints due at once. Called when a node is reachable again.
-    pub(crate) fn offer_soon(&mut self) {
+    /// Offers all remaining hints at once to a peer that is reachable again. That includes hints that it has pulled
+    /// before, because it may have restarted with an empty disk. `shards` is the shard count of the peer's node.
+    pub(crate) fn returned(&mut self, peer: PeerShard, shards: NonZeroU16) {
+        for (_, held) in self.held.iter_mut().filter(|(group, _)| shard_of(group.vnode, shards) == peer.shard) {
+            held.handed.remove(&peer.node);
+        }
         self.offer_at = Instant(0);
     }
 }

@@ -463,6 +463,22 @@ fn a_hint_does_not_go_for_a_made_up_mark_nor_for_one_of_another_epoch() {
 }
 
 #[test]
+fn a_replica_that_reconnects_must_pull_its_hints_again() {
+    let (mut world, shape, key, mark) = world_with_a_hint();
+    let group = ReplicaGroup { vnode: shape.view(1, "n1").ring.vnode(key.token()), copies: Copies::steady(2) };
+    world.say("g1", 0, PeerMessage::HintsTaken { group, mark });
+    world.pass(Duration::from_millis(10));
+    for is_up in [false, true] {
+        world.deliver(0, crate::support::link(NodeId::of_name("g1"), is_up));
+    }
+    for (guest, is_left) in [("g2", true), ("g1", false)] {
+        world.say(guest, 0, PeerMessage::HintsTaken { group, mark });
+        world.pass(Duration::from_millis(10));
+        assert_eq!(world.nodes[0].holds(&key).is_some(), is_left, "after {guest}");
+    }
+}
+
+#[test]
 fn when_others_keep_something_hints_are_handed_over_anew() {
     let (mut world, shape, key, mark) = world_with_a_hint();
     let mut view = shape.view(2, "n1");
