@@ -61,7 +61,10 @@ fn check_request(world: &mut World, seat: Seat, key: Key, kind: Kind) -> Result<
         let operation = world.history.operation(id);
         let is_own_fault = matches!(operation.outcome, Outcome::Refused(Some(why)) if why.cause() == Cause::Request);
         // A node that catches up may ask its clients to come back later. It has not lost its quorum.
-        let is_explained = operation.outcome == Outcome::Refused(Some(Refusal::Busy)) && !verdict.is_well();
+        let is_busy = operation.outcome == Outcome::Refused(Some(Refusal::Busy));
+        // If replicas are the ones that answer so, the coordinator has stored the write, and its outcome is unknown.
+        let are_replicas_busy = operation.outcome == Outcome::Unknown && has_overloaded_replica(world, key);
+        let is_explained = (is_busy || are_replicas_busy) && !verdict.is_well();
         if operation.is_done() || is_own_fault || is_explained {
             return Ok(());
         }
@@ -73,6 +76,13 @@ fn check_request(world: &mut World, seat: Seat, key: Key, kind: Kind) -> Result<
         "status",
         format!("a quorum {kind:?} of {key} at {seat} is {outcome:?}, in spite of {verdict:?}"),
     ))
+}
+
+fn has_overloaded_replica(world: &World, key: Key) -> bool {
+    world.cluster.replicas(key).iter().any(|seat| {
+        let index = usize::from(world.cluster.owning_shard(*seat, &key.object_key()).0);
+        world.nodes[seat.0].shards().get(index).is_some_and(|shard| shard.driver.store().is_overloaded())
+    })
 }
 
 /// The verdict for an operator who names `entry`; `None` if that node does not answer.
