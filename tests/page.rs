@@ -4,10 +4,14 @@ use std::io::Write;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+
 use crate::support;
 use crate::support::account::{Account, Load, patient};
 use crate::support::browser::Browser;
-use crate::support::{TestCluster, rondo};
+use crate::support::shell::{Shell, first_word};
+use crate::support::{TestCluster, http, rondo};
 
 /// The time within which the page must show a failed node.
 const SHOWN_WITHIN: Duration = Duration::from_secs(5);
@@ -122,6 +126,70 @@ fn a_key_is_looked_up_to_its_replicas_and_what_each_of_them_holds() {
     browser.wait_for(&reads("member-rows", "n2.*is out of reach"));
     browser.press(ENTER);
     browser.wait_for(&format!("{} === 1 && {} === 2", those_that("n2.*silent"), those_that("holds")));
+}
+
+#[test]
+#[ignore = "second tier: needs Chromium"]
+fn keys_are_listed_by_prefix_and_their_values_stay_text() {
+    const ENTER: &str = "\u{e007}";
+    const MARKUP: &str = "<img src=x onerror=\"window.ran=1\">";
+    let Some(browser) = Browser::start() else { return };
+    let mut cluster = TestCluster::start(1, 1);
+    let shell = Shell::beside(&cluster);
+    shell.run("rondo keyspace create carts --policy siblings; for i in {1..70}; do echo k$i,v; done | rondo import - --no-header");
+    shell.run(&format!(
+        "rondo put '{MARKUP}' '</pre>{MARKUP}' --keyspace carts --ttl 1h && rondo put other v --keyspace carts"
+    ));
+    shell.run(&format!("printf '\\xff\\0' | rondo put '{MARKUP}' - --keyspace carts"));
+    open(&browser, &mut cluster);
+    browser.run("document.getElementById('prefix').focus()");
+    browser.press(ENTER);
+    browser.wait_for(&reads("listed", "keys so far"));
+    browser.run("document.querySelector('#more-keys button').click()");
+    browser.wait_for(&reads("listed", "^70 keys, "));
+
+    browser
+        .run("document.getElementById('browsed-keyspace').value = 'carts'; document.getElementById('prefix').focus()");
+    browser.press(&format!("<i{ENTER}"));
+    browser.wait_for(&reads("listed", "^1 key, "));
+    browser.run("document.querySelector('#key-rows button').click()");
+    browser.wait_for(&reads("chosen-key", "2 siblings"));
+    let shown =
+        browser.run("return [...document.querySelectorAll('#value-rows li')].map((row) => row.textContent).sort()");
+    let [binary, markup] = [0, 1].map(|index| shown[index].as_str().unwrap_or_default());
+    assert_eq!(binary, "2 B, binary, does not expire0xff00");
+    assert!(markup.contains(", expires ") && markup.ends_with(&format!("</pre>{MARKUP}")), "{markup}");
+    assert_eq!(
+        browser.run("return [document.querySelectorAll('img').length, window.ran ?? 0]"),
+        serde_json::json!([0, 0])
+    );
+    assert_eq!(browser.console(), Vec::<String>::new());
+}
+
+#[test]
+fn the_key_browser_needs_the_right_to_read_the_keyspace() {
+    let cluster = TestCluster::start(1, 1);
+    let shell = Shell::beside(&cluster);
+    shell.run("rondo keyspace create private && rondo put k open && rondo put k secret --keyspace private");
+    let password = first_word(&shell.run("sudo rondo user create viewer --monitor --read default"));
+    shell.run("sudo rondo user remove anonymous --yes");
+    let login =
+        format!("host: localhost\r\nauthorization: Basic {}\r\n", STANDARD.encode(format!("viewer:{password}")));
+    let ask = |path: &str, headers: &str| {
+        http(cluster.nodes()[0].admin, &format!("GET {path}"), headers, "").expect("an answer")
+    };
+    for (path, status, words) in [
+        ("/keys?prefix=k", 200, r#"{"key":"k"}"#),
+        ("/values?key=k", 200, r#""value":"open""#),
+        ("/keys?keyspace=private", 403, "--read"),
+        ("/values?keyspace=default&key=k&keyspace=private", 403, "--read"),
+        ("/values?keyspace=private&key=k&other", 400, "expected"),
+        ("/values", 400, "1 to 4096 bytes"),
+    ] {
+        let answer = ask(path, &login);
+        assert!(answer.0 == status && answer.1.contains(words), "{path}: {answer:?}");
+        assert_eq!(ask(path, "host: localhost\r\n").0, 401);
+    }
 }
 
 #[test]

@@ -20,6 +20,8 @@ use crate::security::certificate::ServerCertificate;
 
 #[derive(Clone, Debug)]
 pub struct NodeConfig {
+    /// The version of the program, as clients see it.
+    pub program: &'static str,
     /// This node's name: 1 to 64 bytes of `[A-Za-z0-9._-]`, unique in the cluster.
     pub name: String,
     /// The availability zone of the node when it becomes a member.

@@ -218,7 +218,7 @@ fn describe_node(out: &mut dyn Write, status: &Value) -> std::io::Result<()> {
     }
     status["backup"]["text"].as_str().map_or(Ok(()), |line| writeln!(out, "{line}"))?;
     status.words("warnings").iter().try_for_each(|warning| writeln!(out, "warning: {warning}"))?;
-    let node = "name rack phase uptime_seconds incarnation listen peer_listen";
+    let node = "name rack version commit phase uptime_seconds incarnation listen peer_listen";
     writeln!(out, "{}", table(node, [status]))?;
     let requests = "shard core connections requests/gets requests/puts requests/deletes requests/replies_refused \
                     requests/replies_unknown requests/in_flight";

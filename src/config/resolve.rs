@@ -72,6 +72,7 @@ pub(crate) fn resolve(
     let cluster_keys = resolve_cluster_keys(&keys, &mut problems);
     let mib = |mib: i64| (mib as usize) << 20;
     let mut node = NodeConfig {
+        program: crate::version::WITH_COMMIT,
         name: keys.name.clone(),
         rack: keys.rack.clone(),
         data: resolve_data(&keys, &mut problems),

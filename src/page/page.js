@@ -75,7 +75,7 @@ function drawHealing({ behind, comparisons, comparisons_left, ...healed }) {
 }
 
 function draw() {
-  say(part("node"), `${last.name} in ${last.rack} · epoch ${last.epoch} · up ${span(last.uptime_seconds)} · ${last.version} (${last.commit})`);
+  say(part("node"), `${last.name} in ${last.rack} · epoch ${last.epoch} · up ${span(last.uptime_seconds)} · ${last.version}+${last.commit}`);
   drawSummary(last.summary);
   say(part("backup"), last.backup.text ?? "");
   drawMembers(last.members);

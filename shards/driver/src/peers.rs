@@ -35,6 +35,8 @@ pub(crate) const LINK_LOOK_INTERVAL: Duration = Duration::from_millis(50);
 pub struct Introduction {
     /// The cluster's name.
     pub cluster: Arc<str>,
+    /// The version of the node's program.
+    pub program: &'static str,
     pub shards: NonZeroU16,
     /// Identifies this run of the process: the wall-clock time of its start.
     pub life: u64,
@@ -58,6 +60,7 @@ impl Introduction {
     pub fn new(cluster: &str) -> Introduction {
         Introduction {
             cluster: cluster.into(),
+            program: env!("CARGO_PKG_VERSION"),
             shards: NonZeroU16::MIN,
             life: 1,
             client_addr: None,
@@ -217,7 +220,7 @@ impl Shard {
             admin: self.introduction.admin.clone(),
             troubles: self.node_troubles,
             extras: Some(HelloExtras {
-                program: env!("CARGO_PKG_VERSION").to_owned(),
+                program: self.introduction.program.to_owned(),
                 troubles_of_others: self.troubles_of_others,
                 backup: self.backup_age,
             }),

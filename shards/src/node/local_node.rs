@@ -29,6 +29,7 @@ use crate::security::tls::NodeTls;
 #[derive(Debug)]
 pub(crate) struct LocalNode {
     pub(crate) cluster: String,
+    pub(crate) program: &'static str,
     pub(crate) name: String,
     pub(crate) rack: String,
     pub(crate) node: NodeId,
@@ -111,6 +112,7 @@ impl LocalNode {
         let redis_addr = redis_listen.and_then(reach);
         let clock = Clock::start();
         LocalNode {
+            program: config.program,
             cluster: topology.cluster.clone(),
             name: own.name.clone(),
             rack: own.rack.clone(),

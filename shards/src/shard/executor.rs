@@ -50,6 +50,7 @@ pub(crate) async fn run_shard(parts: ExecutorParts) -> bool {
         index,
         introduction: Introduction {
             cluster: local.cluster.as_str().into(),
+            program: local.program,
             shards: local.shards,
             life: local.life,
             client_addr: Some(local.advertised.as_str().into()),

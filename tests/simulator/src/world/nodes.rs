@@ -224,6 +224,7 @@ impl World {
             index: of.shard,
             introduction: Introduction {
                 cluster: "sim".into(),
+                program: "simulated",
                 shards: node.shards,
                 life: node.life,
                 client_addr: Some(format!("{}:7600", node.id).into()),
