@@ -50,3 +50,4 @@ mod scripts;
 mod settings;
 mod support;
 mod tutorial;
+mod update_and_lock;

@@ -1,4 +1,4 @@
-//! Registers (linearizable keys): a counter, a lock, and compare-and-set.
+//! Registers (linearizable keys): a counter, a lock, and an update.
 //!
 //! `cargo run -p rondo-client --example registers` against `rondo dev`; another address may follow `--`.
 
@@ -16,27 +16,13 @@ pub async fn main() -> Result<(), Error> {
     let sum = client.change("visits", Condition::Always, Action::Add(1), &registers).await?;
     println!("visits: {:?}", sum.value);
 
-    // The first writer gets the lock. The lock expires if its holder dies, so the holder stops working a second before
-    // that.
-    let lease = registers.clone().ttl(Duration::from_secs(10));
-    let lock = client.change("lock", Condition::Absent, Action::Put("me".into()), &lease).await?;
-    if lock.is_made {
-        println!("the lock is mine");
-        let released = client.change("lock", Condition::Value("me".into()), Action::Delete, &registers).await?;
-        println!("released: {}", released.is_made);
-    } else {
-        println!("the lock is held by {:?}", lock.value);
-    }
+    // Waits while another client holds the lock. The lease is renewed in the background, and ends if this process dies.
+    let lock = client.lock("lock", Duration::from_secs(10), &registers).await?;
+    println!("the lock is mine, with the fencing number {}", lock.fence());
+    println!("released: {}", lock.release().await?);
 
-    // Compare-and-set: the write succeeds only if the key has not changed since the read.
-    loop {
-        let seen = client.get("motto", &registers).await?;
-        let motto = seen.value().map_or_else(String::new, |motto| String::from_utf8_lossy(motto).into_owned());
-        let longer = Action::Put(format!("{motto}!").into());
-        let unchanged = registers.clone().context(seen.context);
-        if client.change("motto", Condition::Unchanged, longer, &unchanged).await?.is_made {
-            println!("the motto was {motto:?}, and has one mark more");
-            return Ok(());
-        }
-    }
+    // The closure runs again if another client changes the key between the read and the write.
+    let motto = client.update("motto", &registers, |values| Some([&values.concat()[..], b"!"].concat())).await?;
+    println!("the motto has one mark more: {motto:?}");
+    Ok(())
 }

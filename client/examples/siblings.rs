@@ -16,10 +16,9 @@ pub async fn main() -> Result<(), Error> {
 
     let found = client.get("cart:7", &carts).await?;
     println!("{} versions: {:?}", found.values.len(), found.values);
-    let merged = found.values.join(&b", "[..]);
 
-    // With the context of the get, a put replaces what that get returned.
-    client.put("cart:7", merged, &carts.clone().context(found.context)).await?;
+    // An update replaces the versions that it has read, and no others.
+    client.update("cart:7", &carts, |versions| Some(versions.join(&b", "[..]))).await?;
     let found = client.get("cart:7", &carts).await?;
     println!("{} version: {:?}", found.values.len(), found.values);
 

@@ -97,14 +97,8 @@ impl Client {
         options: &Options,
     ) -> Result<Option<Lock>, Error> {
         let lease = Lease::new(self, name.as_ref(), lease, options).await?;
-        if !lease.change(Condition::Absent, Action::Put(lease.holder.clone())).await? {
-            return Ok(None);
-        }
-        let fence = lease.draw_fence().await?;
-        let Some(until) = lease.renew().await? else { return Ok(None) };
-        let ((sender, valid_until), (releases_when_dropped, released)) = (watch::channel(until), oneshot::channel());
-        let renewal = tokio::spawn(lease.hold(sender, released));
-        Ok(Some(Lock { fence, valid_until, releases_when_dropped, renewal }))
+        // A task of its own, so that a lock whose caller was cancelled is released instead of left to expire.
+        tokio::spawn(lease.acquire()).await.unwrap_or(Err(Error::NotSent))
     }
 }
 
@@ -154,6 +148,17 @@ impl Lease {
         let holder = format!("pid {process} {:016x}", RandomState::new().hash_one((process, now))).into();
         let options = options.clone().context(Context::default()).ttl(duration);
         Ok(Lease { client: client.clone(), key: Bytes::copy_from_slice(name), holder, duration, options })
+    }
+
+    async fn acquire(self) -> Result<Option<Lock>, Error> {
+        if !self.change(Condition::Absent, Action::Put(self.holder.clone())).await? {
+            return Ok(None);
+        }
+        let fence = self.draw_fence().await?;
+        let Some(until) = self.renew().await? else { return Ok(None) };
+        let ((sender, valid_until), (releases_when_dropped, released)) = (watch::channel(until), oneshot::channel());
+        let renewal = tokio::spawn(self.hold(sender, released));
+        Ok(Some(Lock { fence, valid_until, releases_when_dropped, renewal }))
     }
 
     async fn change(&self, condition: Condition, action: Action) -> Result<bool, Error> {
