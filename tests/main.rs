@@ -49,5 +49,6 @@ mod restore;
 mod scripts;
 mod settings;
 mod support;
+mod transfer;
 mod tutorial;
 mod update_and_lock;

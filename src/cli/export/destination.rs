@@ -29,14 +29,14 @@ enum Place {
         is_renamed: bool,
         file: Option<File>,
     },
-    Redis(RedisServer),
+    Redis(Box<RedisServer>),
 }
 
 impl Destination {
     pub(super) fn new(to: Option<&str>, is_dry_run: bool) -> Result<Destination, Failure> {
         let place = match to {
             None | Some("-") => Place::StandardOutput,
-            Some(url) if is_redis_url(url) => Place::Redis(RedisServer::connect(url)?),
+            Some(url) if is_redis_url(url) => Place::Redis(Box::new(RedisServer::connect(url)?)),
             Some(url) if url.contains("://") => return Err(bad_input("--to takes a file or a redis:// URL")),
             Some(path) => {
                 let path = rondo_command_line::expand_home(Path::new(path)).map_err(bad_input)?;

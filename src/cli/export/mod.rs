@@ -48,7 +48,7 @@ pub(crate) struct ExportArguments {
     /// The prefix is given as hexadecimal digits
     #[arg(long, requires = "prefix")]
     prefix_hex: bool,
-    /// A file, gzipped if its name ends with .gz; or redis://[USER:PASSWORD@]HOST[:PORT][/DATABASE] [default: standard
+    /// A file, gzipped if its name ends with .gz; or `redis://[USER:PASSWORD@]HOST[:PORT][/DATABASE]` [default: standard
     /// output]
     #[arg(long, value_name = "PLACE")]
     to: Option<String>,

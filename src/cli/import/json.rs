@@ -52,6 +52,9 @@ fn check_first(row: &[u8], flags: &FileFlags) -> Result<(), String> {
         Err(error) if error.is_eof() && [b"{", b",", b"["].iter().any(|end| row.ends_with(*end)) => {
             Err("expected one object a line, or an array of objects; `jq -c` converts other JSON".to_owned())
         }
+        Err(_) if row.contains(&b'\r') => {
+            Err("its lines end with CR alone; convert them with tr '\\r' '\\n'".to_owned())
+        }
         Ok(fields) if flags.key.is_none() && !fields.contains_key("key") && !fields.contains_key("key_base64") => {
             Err(format!("name the field with the key with --key; the fields are {}", names_of(&fields)))
         }
@@ -198,6 +201,8 @@ mod tests {
     fn json_of_another_shape_stops_the_import() {
         for (json, flags, words) in [
             ("{\n \"id\": 1\n}", "--key id", "one object a line"),
+            ("{\"id\":1}\r{\"id\":2}", "--key id", "CR alone"),
+            ("// users\n{\"id\":1,\"v\":2}", "--key id", "looks like JSON"),
             ("{\"id\":1}", "", "with --key; the fields are [\"id\"]"),
             ("[{\"id\":1},\n{\"id\":2", "--key id", "line 2: EOF"),
             ("[{\"id\":1}]\n[{\"id\":2}]", "--key id", "line 2: trailing"),

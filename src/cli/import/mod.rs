@@ -52,7 +52,7 @@ pub(crate) struct ImportArguments {
     /// A CSV, TSV, JSON or JSON lines file, also gzipped; `-` reads standard input
     #[arg(required_unless_present = "from", conflicts_with = "from")]
     file: Option<String>,
-    /// A Redis or Valkey server, redis://[USER:PASSWORD@]HOST[:PORT][/DATABASE]; or a file
+    /// A Redis or Valkey server, `redis://[USER:PASSWORD@]HOST[:PORT][/DATABASE]`; or a file
     #[arg(long, value_name = "URL")]
     from: Option<String>,
     /// The keyspace [default: default; for Redis database N, dbN]
@@ -84,7 +84,7 @@ pub(crate) struct ImportArguments {
 
 enum Source {
     File(Input),
-    Redis(RedisServer),
+    Redis(Box<RedisServer>),
 }
 
 /// The counts of the summary. Each record that was read is stored, expired or rejected.
@@ -151,7 +151,7 @@ impl Source {
         if *flags != FileFlags::default() {
             return Err(bad_input("--key, --value and the flags for file formats do not apply to a Redis server"));
         }
-        RedisServer::connect(name).map(Source::Redis)
+        Ok(Source::Redis(Box::new(RedisServer::connect(name)?)))
     }
 
     /// Passes all items to `sink`. Returns notes for the summary.
@@ -173,7 +173,8 @@ impl Import {
         let ImportArguments { prefix, flags, ttl, dry_run, .. } = arguments;
         let (stem, name, default_keyspace, has_expiry_times) = match source {
             Source::File(input) => (input.stem(), input.name(), "default".to_owned(), input.is_export(flags)),
-            Source::Redis(RedisServer { database, name, .. }) => {
+            Source::Redis(server) => {
+                let RedisServer { database, name, .. } = &**server;
                 (format!("redis-{database}"), name.as_str(), format!("db{database}"), true)
             }
         };

@@ -168,6 +168,9 @@ fn no_header(likely: Option<&ByteRecord>, flags: &FileFlags) -> Failure {
     if let Some(Err(reason)) = likely.map(|cells| text_of(cells.as_slice())) {
         return bad_input(format!("cannot read the header: {reason}"));
     }
+    if likely.is_some_and(|cells| [&b"{\""[..], b"[{"].iter().any(|start| cells.as_slice().starts_with(start))) {
+        return bad_input("the input looks like JSON after other text; remove that text, or add --format jsonl");
+    }
     let names = likely.map(|cells| names_of(cells, flags)).unwrap_or_default();
     let names: String = format!("{names:?}").chars().take(400).collect();
     let problem = match (&flags.key, &flags.value) {
