@@ -1,0 +1,55 @@
+"""The results of requests."""
+
+from dataclasses import dataclass
+from datetime import datetime, timezone
+
+from ._errors import ConflictError
+
+
+@dataclass(frozen=True, slots=True)
+class Entry:
+    """The state of a key. True if it has a value."""
+
+    values: list[bytes]
+    """Empty if the key is absent; several values are siblings."""
+    context: bytes
+    """Pass it to `put` or `delete` to replace exactly these values."""
+    expires_at: datetime | None
+    """When the first of the values expires."""
+
+    def __bool__(self) -> bool:
+        return bool(self.values)
+
+
+@dataclass(frozen=True, slots=True)
+class Written:
+    """The result of a put or delete, which is on disk at W nodes."""
+
+    context: bytes | None
+    """The context for the next write. None if the key has siblings that this writer has not seen: read them first."""
+    versions: int
+    """The number of values that the key has after the write."""
+
+
+@dataclass(frozen=True, slots=True)
+class Change:
+    """The result of a conditional write. True if it was applied."""
+
+    applied: bool
+    value: bytes | None
+    """If the write was not applied, the value that the key has instead."""
+    context: bytes
+    """The version of the register."""
+
+    def __bool__(self) -> bool:
+        return self.applied
+
+
+def entry_of(values: list[bytes], context: bytes, expires_at: float | None) -> Entry:
+    return Entry(values, context, None if expires_at is None else datetime.fromtimestamp(expires_at, timezone.utc))
+
+
+def sum_of(change: Change) -> int:
+    if not change or change.value is None:
+        raise ConflictError(f"the value {(change.value or b'')[:40]!r} is not a 64-bit integer, or the sum overflows")
+    return int(change.value)

@@ -1,0 +1,125 @@
+"""The settings that the blocking and the asyncio client share."""
+
+import copy
+import os
+from pathlib import Path
+from typing import TypedDict, TypeVar
+
+from . import _native
+from ._errors import error_of
+from ._operations import Level, Seconds, seconds
+
+_DEFAULT_PORT = 7600
+
+C = TypeVar("C", bound="Settings")
+
+
+class _Options(TypedDict):
+    keyspace: str
+    r: Level | None
+    w: Level | None
+    strict: bool | None
+    timeout: Seconds
+    max_staleness: Seconds
+    repeatable: bool
+
+
+class Settings:
+    def __init__(
+        self,
+        *addresses: str,
+        keyspace: str = "default",
+        r: Level | None = None,
+        w: Level | None = None,
+        strict: bool | None = None,
+        timeout: Seconds = 5,
+        user: str | None = None,
+        password: str | None = None,
+        ca_file: str | os.PathLike[str] | None = None,
+    ) -> None:
+        """Creates a client, which connects at its first request.
+
+        Args:
+            addresses: `HOST[:PORT]` of any nodes. Default: `RONDO_ADDR`, or `127.0.0.1:7600`.
+            keyspace: The keyspace of all requests; `using` selects another.
+            r: Replicas that must answer a read. Default: the keyspace's.
+            w: Replicas that must store a write. Default: the keyspace's.
+            strict: False lets other nodes count in place of unreachable replicas. Default: the keyspace's.
+            timeout: For each call, including its retries; at most 60 s.
+            user: Default: `RONDO_USER`.
+            password: Default: `RONDO_PASSWORD`.
+            ca_file: Enables TLS, with the file that `rondo cluster ca` prints. Default: `RONDO_CACERT`.
+        """
+        ca_file = ca_file or _variable("RONDO_CACERT")
+        ca = Path(ca_file).expanduser().read_bytes() if ca_file else None
+        self._connections = _native.Connections(_complete(addresses), _login(user, password), ca)
+        self._set(
+            _Options(keyspace=keyspace, r=r, w=w, strict=strict, timeout=timeout, max_staleness=0, repeatable=False)
+        )
+
+    def using(
+        self: C,
+        keyspace: str | None = None,
+        *,
+        r: Level | None = None,
+        w: Level | None = None,
+        strict: bool | None = None,
+        timeout: Seconds | None = None,
+        max_staleness: Seconds | None = None,
+        repeatable: bool | None = None,
+    ) -> C:
+        """Returns a client with other options and the same connections. Omitted options stay as they are.
+
+        Args:
+            max_staleness: Lets gets return a cached result that was requested at most this long ago.
+            repeatable: Retries a write whose outcome is unknown. Only for keys where a second write does no harm.
+        """
+        old, other = self._options, copy.copy(self)
+        other._set(
+            _Options(
+                keyspace=old["keyspace"] if keyspace is None else keyspace,
+                r=old["r"] if r is None else r,
+                w=old["w"] if w is None else w,
+                strict=old["strict"] if strict is None else strict,
+                timeout=old["timeout"] if timeout is None else timeout,
+                max_staleness=old["max_staleness"] if max_staleness is None else max_staleness,
+                repeatable=old["repeatable"] if repeatable is None else repeatable,
+            )
+        )
+        return other
+
+    def close(self) -> None:
+        """Closes the connections, also of the clients that `using` has returned. A later request opens them again."""
+        self._connections.close()
+
+    def __repr__(self) -> str:
+        return f"<rondo.{type(self).__name__} keyspace={self._options['keyspace']!r}>"
+
+    def _set(self, options: _Options) -> None:
+        r, w = (None if level is None else str(level) for level in (options["r"], options["w"]))
+        rest = (seconds(options["timeout"]), seconds(options["max_staleness"]), options["repeatable"])
+        self._options = options
+        self._calls = _native.Keyspace(self._connections, options["keyspace"], (r, w, options["strict"]), rest)
+
+
+def _variable(name: str) -> str | None:
+    return os.environ.get(name, "").strip() or None
+
+
+def _complete(addresses: tuple[str, ...]) -> list[str]:
+    if not all(isinstance(address, str) for address in addresses):
+        raise TypeError('addresses are separate strings: Client("n1:7600", "n2:7600"), or Client(*addresses)')
+    typed = ",".join(addresses) or _variable("RONDO_ADDR") or "127.0.0.1"
+    if "://" in typed:
+        raise error_of("bad_input", "an address is HOST or HOST:PORT, not a URL")
+    names = [name.strip() for name in typed.split(",") if name.strip()]
+    return [name if ":" in name.rpartition("]")[2] else f"{name}:{_DEFAULT_PORT}" for name in names]
+
+
+def _login(user: str | None, password: str | None) -> tuple[str, str] | None:
+    user, password = user or _variable("RONDO_USER"), password or _variable("RONDO_PASSWORD")
+    if user and password:
+        return (user, password)
+    if user or password:
+        raise error_of("bad_input", "a login needs both a user and a password")
+    return None

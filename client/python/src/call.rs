@@ -1,0 +1,46 @@
+//! A request that has not started yet.
+
+use std::pin::Pin;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use pyo3::exceptions::PyRuntimeError;
+use pyo3::prelude::*;
+
+use crate::engine::{Engine, lock};
+use crate::reply::{Failure, Reply, into_python};
+
+/// The longest delay of Ctrl-C.
+const SIGNAL_INTERVAL: Duration = Duration::from_millis(50);
+
+pub type Work = Pin<Box<dyn Future<Output = Result<Reply, Failure>> + Send>>;
+
+#[pyclass(frozen, module = "rondo._native")]
+pub struct Call {
+    work: Mutex<Option<Work>>,
+    pub engine: Arc<Engine>,
+}
+
+impl Call {
+    pub fn new(engine: Arc<Engine>, work: impl Future<Output = Result<Reply, Failure>> + Send + 'static) -> Call {
+        Call { work: Mutex::new(Some(Box::pin(work))), engine }
+    }
+
+    pub fn take_work(&self) -> PyResult<Work> {
+        lock(&self.work).take().ok_or_else(|| PyRuntimeError::new_err("the call has already started"))
+    }
+}
+
+#[pymethods]
+impl Call {
+    /// Runs the request without the GIL. An exception of a signal handler abandons it.
+    fn wait<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
+        let mut work = self.take_work()?;
+        loop {
+            match py.detach(|| self.engine.run_for(SIGNAL_INTERVAL, &mut work)) {
+                Some(result) => return into_python(py, &self.engine, result),
+                None => py.check_signals()?,
+            }
+        }
+    }
+}

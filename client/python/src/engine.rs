@@ -1,0 +1,196 @@
+//! The runtime and the connections of one client in one process.
+//!
+//! A blocking call drives the runtime on its own thread, which saves two thread switches for each request. A
+//! background thread drives it between calls: continuously while a [`Demand`] exists, and otherwise for a moment every
+//! [`IDLE_INTERVAL`].
+//!
+//! A forked child has the sockets and the epoll instance of its parent, but not its threads. It leaks the inherited
+//! engine, because dropping that would unregister the parent's sockets, and starts its own.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::thread::{self, Thread};
+use std::time::{Duration, Instant};
+
+use pyo3::prelude::*;
+use rondo_client::{Client, Error, Login};
+use tokio::runtime::{Builder, Runtime};
+use tokio::sync::{OnceCell, watch};
+
+use crate::reply::invalid_argument;
+
+/// Often enough for the connections' own timers, which run every 500 ms.
+const IDLE_INTERVAL: Duration = Duration::from_millis(200);
+/// After a pause of this length a call first checks for closed connections, so that it does not write to one.
+const STALE_AFTER: Duration = Duration::from_millis(1);
+
+/// The settings of a client, and its engine, which starts at the first call.
+#[pyclass(frozen, module = "rondo._native")]
+pub struct Connections {
+    addresses: Vec<String>,
+    login: Login,
+    /// Locked only with the GIL, so a fork never copies it in the locked state.
+    engine: Mutex<Option<ProcessLocal<Arc<Engine>>>>,
+}
+
+pub struct Engine {
+    pub runtime: Arc<Runtime>,
+    pub connector: Arc<Connector>,
+    /// The number of demands. The background thread ends when this is dropped.
+    demands: watch::Sender<usize>,
+    background: Thread,
+    driven_at: Mutex<Instant>,
+}
+
+/// The Rust client, which connects when it is first needed.
+pub struct Connector {
+    addresses: Vec<String>,
+    login: Login,
+    client: OnceCell<Client>,
+}
+
+/// Keeps the background thread driving the runtime.
+pub struct Demand(Arc<Engine>);
+
+/// A value that only the process that created it may use or drop.
+pub struct ProcessLocal<T> {
+    process: u32,
+    value: Option<T>,
+}
+
+#[pymethods]
+impl Connections {
+    #[new]
+    fn new(
+        py: Python<'_>,
+        addresses: Vec<String>,
+        user: Option<(String, String)>,
+        ca: Option<&[u8]>,
+    ) -> PyResult<Self> {
+        let login = user.map_or_else(Login::anonymous, |(user, password)| Login::new(user, password));
+        let login = login.client_name(concat!("rondo-kv/", env!("CARGO_PKG_VERSION")));
+        let login = match ca {
+            Some(pem) => login.trust_pem(pem).map_err(|error| invalid_argument(py, format!("ca_file: {error}")))?,
+            None => login,
+        };
+        Ok(Connections { addresses, login, engine: Mutex::new(None) })
+    }
+
+    /// Drops the engine. Calls in progress and held locks keep it until they end.
+    fn close(&self) {
+        lock(&self.engine).take();
+    }
+}
+
+impl Connections {
+    pub fn engine(&self) -> PyResult<Arc<Engine>> {
+        let mut known = lock(&self.engine);
+        if let Some(engine) = known.as_ref().and_then(ProcessLocal::get) {
+            return Ok(Arc::clone(engine));
+        }
+        let connector =
+            Connector { addresses: self.addresses.clone(), login: self.login.clone(), client: OnceCell::new() };
+        let engine = Arc::new(Engine::start(connector)?);
+        *known = Some(ProcessLocal::new(Arc::clone(&engine)));
+        Ok(engine)
+    }
+}
+
+impl Engine {
+    fn start(connector: Connector) -> std::io::Result<Engine> {
+        let runtime = Arc::new(Builder::new_current_thread().enable_all().build()?);
+        let ((demands, counted), driven) = (watch::channel(0), Arc::clone(&runtime));
+        let thread = thread::Builder::new().name("rondo-client".to_owned()).spawn(move || drive(&driven, counted))?;
+        let (background, driven_at) = (thread.thread().clone(), Mutex::new(Instant::now()));
+        Ok(Engine { runtime, connector: Arc::new(connector), demands, background, driven_at })
+    }
+
+    /// Runs `future` on this thread for at most `time`.
+    pub fn run_for<F: Future>(&self, time: Duration, future: F) -> Option<F::Output> {
+        let is_stale = STALE_AFTER < lock(&self.driven_at).elapsed();
+        let output = self.runtime.block_on(async {
+            if is_stale {
+                tokio::task::yield_now().await;
+            }
+            tokio::time::timeout(time, future).await.ok()
+        });
+        *lock(&self.driven_at) = Instant::now();
+        output
+    }
+
+    pub fn demand(self: &Arc<Engine>) -> Demand {
+        self.change_demands(|count| count + 1);
+        self.background.unpark();
+        Demand(Arc::clone(self))
+    }
+
+    /// Notifies the background thread only of the last demand's end.
+    fn change_demands(&self, change: impl FnOnce(usize) -> usize) {
+        self.demands.send_if_modified(|count| {
+            *count = change(*count);
+            *count == 0
+        });
+    }
+}
+
+fn drive(runtime: &Runtime, mut demands: watch::Receiver<usize>) {
+    while demands.has_changed().is_ok() {
+        runtime.block_on(async {
+            tokio::task::yield_now().await;
+            // Fails when the engine is dropped, which also ends the loop.
+            let _ = demands.wait_for(|count| *count == 0).await;
+        });
+        thread::park_timeout(IDLE_INTERVAL);
+    }
+}
+
+impl Drop for Engine {
+    fn drop(&mut self) {
+        self.background.unpark();
+    }
+}
+
+impl Connector {
+    pub async fn client(&self) -> Result<&Client, Error> {
+        self.client.get_or_try_init(|| Client::connect_as(self.login.clone(), &self.addresses)).await
+    }
+}
+
+impl Demand {
+    pub fn engine(&self) -> &Arc<Engine> {
+        &self.0
+    }
+}
+
+impl Drop for Demand {
+    fn drop(&mut self) {
+        self.0.change_demands(|count| count - 1);
+    }
+}
+
+impl<T> ProcessLocal<T> {
+    pub fn new(value: T) -> ProcessLocal<T> {
+        ProcessLocal { process: std::process::id(), value: Some(value) }
+    }
+
+    /// `None` in a forked child.
+    pub fn get(&self) -> Option<&T> {
+        self.value.as_ref().filter(|_| self.process == std::process::id())
+    }
+
+    pub fn take(&mut self) -> Option<T> {
+        self.value.take_if(|_| self.process == std::process::id())
+    }
+}
+
+impl<T> Drop for ProcessLocal<T> {
+    fn drop(&mut self) {
+        if self.process != std::process::id() {
+            core::mem::forget(self.value.take());
+        }
+    }
+}
+
+/// Locks `mutex`, ignoring poisoning: no update here can be left half done.
+pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

@@ -1,0 +1,70 @@
+//! The state of an update in progress and of a held lock.
+
+use std::sync::{Arc, Mutex};
+
+use pyo3::exceptions::PyRuntimeError;
+use pyo3::prelude::*;
+use pyo3::types::PyList;
+
+use crate::call::Call;
+use crate::engine::{Demand, Engine, ProcessLocal, lock};
+use crate::keyspace::bytes_of;
+use crate::reply::{Failure, Reply, list_of};
+
+#[pyclass(frozen, module = "rondo._native")]
+pub struct Update(ProcessLocal<(Arc<tokio::sync::Mutex<rondo_client::Update>>, Arc<Engine>)>);
+
+/// The demand keeps the lease renewed between calls. A forked child does not hold its parent's lock.
+#[pyclass(frozen, module = "rondo._native")]
+pub struct Lock {
+    #[pyo3(get)]
+    fence: u64,
+    held: Mutex<ProcessLocal<(rondo_client::Lock, Demand)>>,
+}
+
+impl Update {
+    pub fn new(engine: &Arc<Engine>, update: rondo_client::Update) -> Update {
+        Update(ProcessLocal::new((Arc::new(update.into()), Arc::clone(engine))))
+    }
+}
+
+#[pymethods]
+impl Update {
+    fn values<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyList>> {
+        let update = self.0.get().and_then(|(update, _)| update.try_lock().ok()).ok_or_else(in_use)?;
+        list_of(py, update.values())
+    }
+
+    fn commit(&self, value: Option<&Bound<'_, PyAny>>) -> PyResult<Call> {
+        let ((update, engine), value) = (self.0.get().ok_or_else(in_use)?.clone(), value.map(bytes_of).transpose()?);
+        Ok(Call::new(engine, async move {
+            update.lock().await.commit(value).await.map(Reply::Flag).map_err(Failure::of_write)
+        }))
+    }
+}
+
+fn in_use() -> PyErr {
+    PyRuntimeError::new_err("the update is in use, or belongs to another process")
+}
+
+impl Lock {
+    pub fn new(engine: &Arc<Engine>, lock: rondo_client::Lock) -> Lock {
+        Lock { fence: lock.fence(), held: Mutex::new(ProcessLocal::new((lock, engine.demand()))) }
+    }
+}
+
+#[pymethods]
+impl Lock {
+    fn is_held(&self) -> bool {
+        lock(&self.held).get().is_some_and(|(lock, _)| lock.is_held())
+    }
+
+    /// `None` if the lock was released before, or belongs to another process.
+    fn release(&self) -> Option<Call> {
+        let (held, demand) = lock(&self.held).take()?;
+        Some(Call::new(Arc::clone(demand.engine()), async move {
+            let _demand = demand;
+            held.release().await.map(Reply::Flag).map_err(Failure::of_write)
+        }))
+    }
+}

@@ -1,0 +1,238 @@
+//! The requests of a client, with the options of one keyspace.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use pyo3::exceptions::PyTypeError;
+use pyo3::prelude::*;
+use pyo3::types::{PyByteArray, PyBytes, PyString};
+use rondo_client::{
+    Action, Bytes, Client, Condition, Context, Error, KeysWanted, Level, Operation, Options, Outcome, QuorumKind,
+};
+
+use crate::call::Call;
+use crate::engine::Connections;
+use crate::reply::{Failure, Reply, invalid_argument};
+
+type Data<'a, 'py> = &'a Bound<'py, PyAny>;
+/// The kind, key, value, TTL in seconds and context of one operation of a batch.
+type Step<'py> = (Bound<'py, PyString>, Bound<'py, PyAny>, Bound<'py, PyAny>, Option<f64>, Option<Vec<u8>>);
+
+#[pyclass(frozen, module = "rondo._native")]
+pub struct Keyspace {
+    connections: Py<Connections>,
+    reads: Options,
+    writes: Options,
+}
+
+#[pymethods]
+impl Keyspace {
+    #[new]
+    fn new(
+        connections: Bound<'_, Connections>,
+        name: &str,
+        levels: (Option<String>, Option<String>, Option<bool>),
+        rest: (f64, f64, bool),
+    ) -> PyResult<Keyspace> {
+        let (py, (r, w, strict), (timeout, max_staleness, is_repeatable)) = (connections.py(), levels, rest);
+        let level = |name: &str, level: Option<String>| {
+            let level = level.map(|level| level.parse::<Level>()).transpose();
+            level.map(Option::unwrap_or_default).map_err(|why| invalid_argument(py, format!("{name}: {why}")))
+        };
+        let quorum =
+            strict.map_or(QuorumKind::Default, |strict| if strict { QuorumKind::Strict } else { QuorumKind::Sloppy });
+        let options = Options::new().keyspace(name).quorum(quorum).timeout(duration_of(py, timeout)?);
+        let reads = options.clone().level(level("r", r)?).max_staleness(duration_of(py, max_staleness)?);
+        Ok(Keyspace {
+            connections: connections.unbind(),
+            reads,
+            writes: options.level(level("w", w)?).repeatable(is_repeatable),
+        })
+    }
+
+    fn ping(&self) -> PyResult<Call> {
+        self.read_call(async |client, _| client.ping(None).await.map(|time| Reply::Seconds(time.as_secs_f64())))
+    }
+
+    fn get(&self, key: Data<'_, '_>) -> PyResult<Call> {
+        let key = bytes_of(key)?;
+        self.read_call(async move |client, options| client.get(key, &options).await.map(Reply::Value))
+    }
+
+    fn read(&self, key: Data<'_, '_>) -> PyResult<Call> {
+        let key = bytes_of(key)?;
+        self.read_call(async move |client, options| {
+            client.get(key, &options).await.map(Outcome::Get).map(Reply::Outcome)
+        })
+    }
+
+    fn put(&self, key: Data<'_, '_>, value: Data<'_, '_>, ttl: Option<f64>, context: Option<&[u8]>) -> PyResult<Call> {
+        let (options, key, value) = (self.write_options(key.py(), ttl, context)?, bytes_of(key)?, bytes_of(value)?);
+        self.write_call(async move |client| {
+            client.put(key, value, &options).await.map(Outcome::Written).map(Reply::Outcome)
+        })
+    }
+
+    fn delete(&self, key: Data<'_, '_>, context: Option<&[u8]>) -> PyResult<Call> {
+        let (options, key) = (self.write_options(key.py(), None, context)?, bytes_of(key)?);
+        self.write_call(async move |client| {
+            client.delete(key, &options).await.map(Outcome::Written).map(Reply::Outcome)
+        })
+    }
+
+    fn compare_and_set(
+        &self,
+        key: Data<'_, '_>,
+        expected: Option<Data<'_, '_>>,
+        value: Option<Data<'_, '_>>,
+        ttl: Option<f64>,
+    ) -> PyResult<Call> {
+        let condition = expected.map(bytes_of).transpose()?.map_or(Condition::Absent, Condition::Value);
+        let action = value.map(bytes_of).transpose()?.map_or(Action::Delete, Action::Put);
+        self.change(key, condition, action, ttl)
+    }
+
+    fn add(&self, key: Data<'_, '_>, amount: i64, ttl: Option<f64>) -> PyResult<Call> {
+        self.change(key, Condition::Always, Action::Add(amount), ttl)
+    }
+
+    fn get_many(&self, keys: Data<'_, '_>) -> PyResult<Call> {
+        let gets = keys.try_iter()?.map(|key| bytes_of(&key?).map(Operation::get)).collect::<PyResult<_>>()?;
+        let value = |outcome| match outcome {
+            Outcome::Get(found) => Reply::Value(found),
+            other => Reply::Outcome(other),
+        };
+        self.read_call(async move |client, options| {
+            let results = client.batch(gets, &options).await.into_iter();
+            Ok(Reply::All(results.map(|result| result.map(value).map_err(Failure::of_read)).collect()))
+        })
+    }
+
+    fn put_many(&self, items: Data<'_, '_>, ttl: Option<f64>) -> PyResult<Call> {
+        let put = |item: PyResult<Bound<'_, PyAny>>| {
+            let (key, value): (Bound<'_, PyAny>, Bound<'_, PyAny>) = item?.extract()?;
+            Ok(Operation::put(bytes_of(&key)?, bytes_of(&value)?))
+        };
+        let (options, puts) =
+            (self.write_options(items.py(), ttl, None)?, items.try_iter()?.map(put).collect::<PyResult<_>>()?);
+        self.write_call(async move |client| {
+            let results = client.batch(puts, &options).await.into_iter();
+            Ok(Reply::All(results.map(|result| result.map(|_| Reply::Flag(true)).map_err(Failure::of_write)).collect()))
+        })
+    }
+
+    /// Gets and writes have different levels, so they are sent as two concurrent batches.
+    fn batch(&self, steps: Vec<Step<'_>>) -> PyResult<Call> {
+        let operations: Vec<Operation> = steps.into_iter().map(operation_of).collect::<PyResult<_>>()?;
+        let is_get = |operation: &Operation| matches!(operation, Operation::Get { .. });
+        let kinds: Vec<bool> = operations.iter().map(is_get).collect();
+        let ((gets, writes), write_options) = (operations.into_iter().partition(is_get), self.writes.clone());
+        self.read_call(async move |client, options| {
+            let (read, written) = tokio::join!(client.batch(gets, &options), client.batch(writes, &write_options));
+            let mut read = read.into_iter().map(|result| result.map_err(Failure::of_read));
+            let mut written = written.into_iter().map(|result| result.map_err(Failure::of_write));
+            let results = kinds.into_iter().filter_map(|is_get| if is_get { read.next() } else { written.next() });
+            Ok(Reply::Batch(results.map(|result| result.map(Reply::Outcome)).collect()))
+        })
+    }
+
+    fn keys(&self, prefix: Data<'_, '_>, cursor: &str) -> PyResult<Call> {
+        let cursor = cursor.parse().map_err(|why: &str| invalid_argument(prefix.py(), why.to_owned()))?;
+        let wanted = KeysWanted::new().prefix(bytes_of(prefix)?).cursor(cursor);
+        self.read_call(async move |client, options| client.keys(&wanted, &options).await.map(Reply::Keys))
+    }
+
+    /// The get of an update uses the write level, so that one setting decides how many nodes an update needs.
+    fn begin_update(&self, key: Data<'_, '_>, ttl: Option<f64>) -> PyResult<Call> {
+        let (options, key) = (self.write_options(key.py(), ttl, None)?, bytes_of(key)?);
+        self.read_call(async move |client, _| client.begin_update(key, &options).await.map(Box::new).map(Reply::Update))
+    }
+
+    fn lock(&self, name: Data<'_, '_>, lease: f64, wait: f64) -> PyResult<Call> {
+        let (lease, wait) = (duration_of(name.py(), lease)?, duration_of(name.py(), wait)?);
+        let (name, options) = (bytes_of(name)?, self.writes.clone());
+        self.write_call(async move |client| {
+            let began = tokio::time::Instant::now();
+            let first = client.try_lock(&name, lease, &options).await?;
+            let left = wait.saturating_sub(began.elapsed());
+            if first.is_some() || left.is_zero() {
+                return Ok(Reply::Lock(first));
+            }
+            tokio::time::timeout(left, client.lock(&name, lease, &options)).await.ok().transpose().map(Reply::Lock)
+        })
+    }
+}
+
+impl Keyspace {
+    fn write_options(&self, py: Python<'_>, ttl: Option<f64>, context: Option<&[u8]>) -> PyResult<Options> {
+        let ttl = ttl.map(|ttl| duration_of(py, ttl)).transpose()?;
+        Ok(self.writes.clone().ttl(ttl).context(Context::from_bytes(context.unwrap_or_default().to_vec())))
+    }
+
+    fn change(&self, key: Data<'_, '_>, condition: Condition, action: Action, ttl: Option<f64>) -> PyResult<Call> {
+        let (options, key) = (self.write_options(key.py(), ttl, None)?, bytes_of(key)?);
+        self.write_call(async move |client| {
+            client.change(key, condition, action, &options).await.map(Outcome::Change).map(Reply::Outcome)
+        })
+    }
+
+    fn read_call<F: Future<Output = Result<Reply, Error>> + Send>(
+        &self,
+        request: impl FnOnce(Client, Options) -> F + Send + 'static,
+    ) -> PyResult<Call> {
+        let options = self.reads.clone();
+        self.call(|client| request(client, options), Failure::of_read)
+    }
+
+    fn write_call<F: Future<Output = Result<Reply, Error>> + Send>(
+        &self,
+        request: impl FnOnce(Client) -> F + Send + 'static,
+    ) -> PyResult<Call> {
+        self.call(request, Failure::of_write)
+    }
+
+    fn call<F: Future<Output = Result<Reply, Error>> + Send>(
+        &self,
+        request: impl FnOnce(Client) -> F + Send + 'static,
+        failure_of: fn(Error) -> Failure,
+    ) -> PyResult<Call> {
+        let engine = self.connections.get().engine()?;
+        let connector = Arc::clone(&engine.connector);
+        Ok(Call::new(engine, async move {
+            let client = connector.client().await.map_err(Failure::of_read)?.clone();
+            request(client).await.map_err(failure_of)
+        }))
+    }
+}
+
+fn operation_of((kind, key, value, ttl, context): Step<'_>) -> PyResult<Operation> {
+    let (key, ttl) = (bytes_of(&key)?, ttl.map(|ttl| duration_of(kind.py(), ttl)).transpose()?);
+    let operation = match kind.to_str()? {
+        "get" => Operation::get(key),
+        "put" => Operation::put(key, bytes_of(&value)?).ttl(ttl),
+        _ => Operation::delete(key),
+    };
+    Ok(operation.seen(Context::from_bytes(context.unwrap_or_default())))
+}
+
+/// Copies a key or value. Text is encoded as UTF-8.
+pub fn bytes_of(data: Data<'_, '_>) -> PyResult<Bytes> {
+    if let Ok(text) = data.cast::<PyString>() {
+        Ok(Bytes::copy_from_slice(text.to_str()?.as_bytes()))
+    } else if let Ok(bytes) = data.cast::<PyBytes>() {
+        Ok(Bytes::copy_from_slice(bytes.as_bytes()))
+    } else if let Ok(bytes) = data.cast::<PyByteArray>() {
+        Ok(bytes.to_vec().into())
+    } else {
+        Err(PyTypeError::new_err(format!("keys and values are str or bytes, not {}", data.get_type().name()?)))
+    }
+}
+
+/// Infinity becomes [`Duration::MAX`], which as a TTL means no expiry.
+fn duration_of(py: Python<'_>, seconds: f64) -> PyResult<Duration> {
+    if seconds == f64::INFINITY {
+        return Ok(Duration::MAX);
+    }
+    Duration::try_from_secs_f64(seconds)
+        .map_err(|_| invalid_argument(py, format!("{seconds} is not a valid number of seconds")))
+}

@@ -1,0 +1,26 @@
+//! The native module of the Python package: a thin layer over the Rust client.
+//!
+//! Each method returns a [`call::Call`], which the blocking client waits for and the asyncio client awaits. The public
+//! interface, with its defaults and documentation, is in the Python files.
+
+mod asyncio;
+mod call;
+mod engine;
+mod handles;
+mod keyspace;
+mod reply;
+
+#[pyo3::pymodule]
+mod _native {
+    #[pymodule_export]
+    use crate::{
+        asyncio::{Completions, Running},
+        call::Call,
+        engine::Connections,
+        handles::{Lock, Update},
+        keyspace::Keyspace,
+    };
+
+    #[pymodule_export]
+    const VERSION: &str = env!("CARGO_PKG_VERSION");
+}
