@@ -4,15 +4,20 @@
 
 # Not the slim image: glommio's build asks for git.
 FROM rust:1.95-bookworm AS build
+# The commit that `rondo --version` shows: --build-arg RONDO_REVISION=$(git rev-parse --short=8 HEAD)
+ARG RONDO_REVISION
 WORKDIR /src
 COPY . .
 RUN --mount=type=cache,target=/usr/local/cargo/registry --mount=type=cache,target=/src/target \
-    cargo build --profile dist --locked -p rondo && strip --strip-debug -o /usr/local/bin/rondo target/dist/rondo
+    cargo build --profile dist --locked -p rondo && strip --strip-debug -o /tmp/rondo target/dist/rondo && \
+    sh packaging/lay-out-image.sh /tmp/rondo /
 
+# `cargo xtask dist` builds this stage on an empty base, with a static program. So it must not run anything.
 FROM debian:bookworm-slim
-COPY --from=build /usr/local/bin/rondo /usr/local/bin/
+COPY --from=build /files/ /
 # A new volume takes over the owner and the mode of the directory that it covers.
-RUN install -d -o 7600 -g 7600 -m 0700 /var/lib/rondo
+COPY --from=build --chown=7600:7600 /volume/ /var/lib/
+ENV PATH=/usr/local/bin:/usr/bin:/usr/sbin:/bin
 USER 7600:7600
 VOLUME /var/lib/rondo
 EXPOSE 7600 7601 7602 7603 6379

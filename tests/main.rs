@@ -3,6 +3,7 @@
 #[macro_use]
 extern crate rondo_time_limit;
 
+mod artifacts;
 mod backup;
 mod backup_schedule;
 mod cli;

@@ -1,6 +1,7 @@
 //! Checks the packaging files, each with its own tool, as far as this machine allows.
 //!
-//! Container images and manifests are not run here, but their linters, their seccomp profile and the flags in them are.
+//! The manifests are not run, but their linters, their seccomp profile and the flags in them are. `artifacts` runs the
+//! image and the package.
 
 use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt;
@@ -42,6 +43,12 @@ fn check(program: &str, arguments: &[&str], file: &str, (good, bad): (&str, &str
 #[ignore = "second tier: needs a linter"]
 fn the_dockerfile_pleases_its_linter() {
     check("hadolint", &[], "Dockerfile", ("rust:1.95-bookworm", "rust"));
+}
+
+#[test]
+#[ignore = "second tier: needs a linter"]
+fn the_release_workflow_pleases_its_linter() {
+    check("actionlint", &[], ".github/workflows/release.yml", ("matrix.runner", "matrix.machine"));
 }
 
 #[test]

@@ -14,6 +14,7 @@ mod healing;
 mod kills;
 mod memory;
 mod metrics;
+mod python;
 mod registers;
 mod report;
 mod rest;
@@ -21,6 +22,7 @@ mod rondo;
 mod shards;
 pub mod storage;
 mod tails;
+mod transfer;
 
 use std::io;
 use std::net::TcpStream;
@@ -82,6 +84,10 @@ enum Part {
     Rest,
     /// Registers compared with strict quorums and with etcd. Not part of the default run.
     Registers,
+    /// The Python client compared with redis-py, both from the `python3` in `PATH`. Not part of the default run.
+    Python,
+    /// `rondo import` and `rondo export` compared with `rondo-loadgen load`. Not part of the default run.
+    Transfer,
     /// Two shards compared with one. Not part of the default run.
     Shards,
     /// The tail latency of gets during checkpoints and merges. Not part of the default run.
@@ -112,7 +118,7 @@ impl BenchOptions {
 pub fn run(options: &BenchOptions) -> Result<(), String> {
     let has_programs = matches!(options.only, Some(Part::Big)) && options.big.names_programs();
     if !options.as_built && !has_programs {
-        build(&[])?;
+        build()?;
     }
     let mut report = Report::default();
     // The figures of the cases before a failure are printed too.
@@ -127,6 +133,8 @@ fn measure(options: &BenchOptions, report: &mut Report) -> Result<(), String> {
         Some(Part::Rest) => rest::measure(options, report),
         Some(Part::Healing) => measure_healing(options, report),
         Some(Part::Registers) => registers::measure(options, report),
+        Some(Part::Python) => python::measure(options, report),
+        Some(Part::Transfer) => transfer::measure(options, report),
         Some(Part::Shards) => shards::measure(options, report),
         Some(Part::Tails) => tails::measure(options, report),
         Some(Part::Growth) => growth::measure(options, report),
@@ -149,11 +157,10 @@ fn measure_healing(options: &BenchOptions, report: &mut Report) -> Result<(), St
     healing::measure_load_beside_it(options, report)
 }
 
-/// Builds the programs with these variables in cargo's environment.
-pub fn build(environment: &[(&str, &str)]) -> Result<(), String> {
+fn build() -> Result<(), String> {
     let mut command = Command::new(cargo_program());
     command.args(["build", "--profile", "dist", "--quiet", "--package", "rondo", "--package", "rondo-loadgen"]);
-    output(command.envs(environment.iter().copied())).map(|_| ())
+    output(&mut command).map(|_| ())
 }
 
 fn cargo_program() -> String {

@@ -5,6 +5,7 @@
 mod base_tools;
 mod count;
 mod planted_features;
+mod python_module;
 mod steps;
 
 use std::io::{BufRead, BufReader};

@@ -32,8 +32,8 @@ struct Cli {
 enum Chore {
     /// Run every check that a change must pass; the last line counts the tests.
     Ci(ci::CiOptions),
-    /// Build the release programs with profile-guided optimisation: two builds with a benchmark in between.
-    Dist,
+    /// Make the archive, the Debian package, the container image and the Python wheel, with their checksums.
+    Dist(dist::DistOptions),
     /// Measure CPU per operation, latency and memory of the shipped binary, compared with a plain TCP echo in the same
     /// run.
     Bench(Box<bench::BenchOptions>),
@@ -60,7 +60,7 @@ enum Chore {
 fn main() -> ExitCode {
     let outcome = match Cli::parse().chore {
         Chore::Ci(options) => ci::run(&options),
-        Chore::Dist => dist::run(),
+        Chore::Dist(options) => dist::run(&options),
         Chore::Bench(options) => bench::run(&options),
         Chore::BenchStorage(options) => bench::storage::run(&options),
         Chore::Instructions(options) => instructions::run(&options),

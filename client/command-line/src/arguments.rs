@@ -14,6 +14,9 @@ use crate::expand_home;
 /// is the usual way to disable one. A leading `~` in a path is expanded, because shells do not expand it in
 /// `--data=~/rondo`.
 pub fn parse<P: Parser>() -> P {
+    // Flags with addresses are resolved while they are parsed.
+    #[cfg(target_env = "gnu")]
+    crate::name_services::use_built_in();
     let matches =
         adapt(P::command(), &|name| std::env::var_os(name).is_some_and(|value| value.is_empty())).get_matches();
     P::from_arg_matches(&matches).unwrap_or_else(|error| error.exit())

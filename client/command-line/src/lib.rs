@@ -9,6 +9,8 @@ mod arguments;
 mod duration;
 mod home;
 mod login;
+#[cfg(target_env = "gnu")]
+mod name_services;
 mod text_file;
 mod text_reader;
 

@@ -34,7 +34,7 @@ impl StorageOptions {
 
 /// Builds the optimised binaries, measures, prints Markdown tables.
 pub fn run(options: &StorageOptions) -> Result<(), String> {
-    super::build(&[])?;
+    super::build()?;
     quiet_puts(options)?;
     recovery::measure(options)
 }

@@ -1,7 +1,7 @@
 //! The steps of `cargo xtask ci`, in their order.
 
-use super::planted_features;
-use crate::{instructions, style};
+use super::{planted_features, python_module};
+use crate::{dist, instructions, style};
 
 /// One check.
 pub struct Step {
@@ -42,6 +42,8 @@ pub const STEPS: &[Step] = &[
     step("build", Action::Cargo("test --workspace --no-run -q")),
     // The README's command.
     step("tests", Action::CargoWithoutTools("test --workspace --no-fail-fast")),
+    // The second tier installs these artifacts.
+    step("dist", Action::Call(dist::for_tests)),
     // `golden_directories` is skipped because it is not a test: it writes golden files.
     step(
         "second-tier",
@@ -50,9 +52,17 @@ pub const STEPS: &[Step] = &[
     // The tests of the catalogue run on each engine of the build.
     step("rocksdb", Action::Cargo("test -p rondo-storage --features rocksdb --lib catalogue::")),
     step("clippy", Action::Cargo("clippy --workspace --all-targets -q -- -D warnings")),
+    step("python-clippy", Action::Call(python_module::check)),
     step("doc", Action::Cargo("doc --workspace --no-deps -q --config build.rustdocflags=[\"-Dwarnings\"]")),
     // Checks without dev-dependencies, which may enable features that the programs fail to declare.
     step("programs", Action::Cargo("check -q -p rondo -p rondo-loadgen")),
+    // The crates are not built again: `package` would compile each one anew.
+    step(
+        "package",
+        Action::Cargo(
+            "package -q --allow-dirty --no-verify -p rondo-checksum -p rondo-prefetch -p rondo-protocol -p rondo-client",
+        ),
+    ),
     step("release", Action::Cargo("build --release -q -p rondo-simulator -p rondo-faults --features planted")),
     step("instructions", Action::Call(instructions::check)),
     step("seeds", Action::Release("rondo-simulator run --seeds SEEDS --from FROM")),

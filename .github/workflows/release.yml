@@ -1,0 +1,84 @@
+# Builds and publishes the artifacts of a tag such as v0.2.0. docs/install.md, "Make a release", lists what it needs.
+name: release
+
+on:
+  push:
+    tags: ["v*"]
+
+permissions:
+  contents: read
+
+jobs:
+  build:
+    strategy:
+      matrix:
+        # The oldest runners: the wheel needs the glibc that it was built with.
+        runner: [ubuntu-22.04, ubuntu-22.04-arm]
+    runs-on: ${{ matrix.runner }}
+    steps:
+      - uses: actions/checkout@v4
+      - name: Check that the tag is the version
+        run: grep -qx "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
+      - name: Install the tools
+        run: |
+          rustup toolchain install 1.95 --profile minimal --component llvm-tools
+          rustup default 1.95
+          sudo apt-get update
+          sudo apt-get install --yes buildah
+          pipx install "$(grep '^maturin==' .ci/requirements.txt)"
+      - run: cargo xtask dist --only archive,deb,image,wheel
+      - name: Try the archive
+        run: |
+          tar -xzf target/artifacts/*-linux.tar.gz -C "$RUNNER_TEMP" --strip-components 1
+          cd "$RUNNER_TEMP"
+          ./rondo dev &
+          timeout 60 sh -c 'until ./rondo put greeting hello; do sleep 1; done'
+          test "$(./rondo get greeting)" = hello
+          kill %1
+      - uses: actions/upload-artifact@v4
+        with:
+          name: ${{ matrix.runner }}
+          path: |
+            target/artifacts/*
+            !target/artifacts/SHA256SUMS
+
+  publish:
+    needs: build
+    runs-on: ubuntu-24.04
+    permissions:
+      contents: write
+      packages: write
+    env:
+      GH_TOKEN: ${{ github.token }}
+    steps:
+      - uses: actions/download-artifact@v4
+        with:
+          merge-multiple: true
+      - name: Publish the files
+        run: |
+          sha256sum rondo* > SHA256SUMS
+          gh release create "$GITHUB_REF_NAME" --repo "$GITHUB_REPOSITORY" --verify-tag --notes "See CHANGELOG.md." rondo* SHA256SUMS
+      - name: Publish the image
+        if: vars.IMAGE != ''
+        env:
+          IMAGE: ${{ vars.IMAGE }}
+          USER_NAME: ${{ secrets.IMAGE_USER || github.actor }}
+          PASSWORD: ${{ secrets.IMAGE_PASSWORD || github.token }}
+        run: |
+          buildah login --username "$USER_NAME" --password-stdin "${IMAGE%%/*}" <<< "$PASSWORD"
+          buildah manifest create both
+          for image in *-image.tar; do buildah manifest add both "docker-archive:$image"; done
+          buildah manifest push --all --format v2s2 both "docker://$IMAGE:${GITHUB_REF_NAME#v}"
+
+  publish-wheels:
+    needs: publish
+    if: vars.PUBLISH_WHEELS == 'true'
+    runs-on: ubuntu-24.04
+    permissions:
+      id-token: write
+    steps:
+      - uses: actions/download-artifact@v4
+        with:
+          merge-multiple: true
+      - run: mkdir dist && mv ./*.whl dist
+      - uses: pypa/gh-action-pypi-publish@release/v1

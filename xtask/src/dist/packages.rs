@@ -1,0 +1,100 @@
+//! Makes each artifact with its own tool.
+
+use std::env::consts::ARCH;
+use std::path::Path;
+use std::process::Command;
+
+use super::{PROGRAMS, Places, VERSION, copy, failed, write};
+use crate::proc::output;
+
+/// `rondo-VERSION-ARCH-linux.tar.gz`, with the programs, the manual and the files for systemd and Kubernetes.
+pub(super) fn archive(places: &Places) -> Result<(), String> {
+    let name = format!("rondo-{VERSION}-{ARCH}-linux");
+    let root = places.scratch.join(&name);
+    PROGRAMS.iter().try_for_each(|program| copy(places.programs.join(program), root.join(program), 0o755))?;
+    let content = ["README.md", "CHANGELOG.md", "LICENSE", "docs", "grafana", "packaging"];
+    output(Command::new("cp").arg("-r").args(content).arg(&root))?;
+    let mut tar = Command::new("tar");
+    tar.args([
+        "--create",
+        "--gzip",
+        "--sort=name",
+        "--owner=0",
+        "--group=0",
+        "--numeric-owner",
+        "--mode=go+rX",
+        "--file",
+    ]);
+    output(tar.arg(places.artifacts.join(format!("{name}.tar.gz"))).arg(&name).current_dir(&places.scratch)).map(drop)
+}
+
+/// `rondo_VERSION_ARCH.deb`.
+pub(super) fn deb(places: &Places) -> Result<(), String> {
+    let root = places.scratch.join("deb");
+    for program in PROGRAMS {
+        copy(places.programs.join(program), root.join("usr/bin").join(program), 0o755)?;
+    }
+    for (from, to, mode) in [
+        ("packaging/rondo.toml", "etc/rondo/rondo.toml", 0o644),
+        ("packaging/rondo.service", "usr/lib/systemd/system/rondo.service", 0o644),
+        ("packaging/rondo.sysusers", "usr/lib/sysusers.d/rondo.conf", 0o644),
+        ("LICENSE", "usr/share/doc/rondo/copyright", 0o644),
+        ("packaging/debian/conffiles", "DEBIAN/conffiles", 0o644),
+        ("packaging/debian/postinst", "DEBIAN/postinst", 0o755),
+        ("packaging/debian/prerm", "DEBIAN/prerm", 0o755),
+        ("packaging/debian/postrm", "DEBIAN/postrm", 0o755),
+    ] {
+        copy(from, root.join(to), mode)?;
+    }
+    output(Command::new("cp").args(["-r", "docs/.", "CHANGELOG.md"]).arg(root.join("usr/share/doc/rondo")))?;
+    let control =
+        format!("Version: {VERSION}-1\nArchitecture: {}\n{}", architecture(), read("packaging/debian/control")?);
+    write(root.join("DEBIAN/control"), control.as_bytes(), 0o644)?;
+    output(Command::new("chmod").args(["-R", "go=u-w"]).arg(&root))?;
+    output(Command::new("dpkg-deb").args(["--root-owner-group", "-Zgzip", "--build"]).arg(root).arg(&places.artifacts))
+        .map(drop)
+}
+
+/// `rondo-VERSION-ARCH-image.tar`, for `docker load`: the last stage of the `Dockerfile`, on an empty base.
+pub(super) fn image(places: &Places) -> Result<(), String> {
+    let context = places.scratch.join("image");
+    copy(places.programs.join("rondo"), context.join("rondo"), 0o755)?;
+    let mut lay_out = Command::new("sh");
+    output(lay_out.arg("packaging/lay-out-image.sh").arg(context.join("rondo")).arg(&context))?;
+    let dockerfile = read("Dockerfile")?;
+    let last_stage = &dockerfile[dockerfile.rfind("\nFROM ").ok_or("the Dockerfile has no stage")?..];
+    write(context.join("Dockerfile"), last_stage.replace("--from=build ", "").as_bytes(), 0o644)?;
+    let buildah = || {
+        let mut buildah = Command::new("buildah");
+        buildah.args(["--storage-driver=vfs", "--root"]).arg(places.scratch.join("containers"));
+        buildah
+    };
+    let (tag, file) = (format!("rondo:{VERSION}"), places.artifacts.join(format!("rondo-{VERSION}-{ARCH}-image.tar")));
+    output(
+        buildah()
+            .args(["build", "--isolation=chroot", "--format=docker", "--from=scratch", "--tag", &tag])
+            .arg(context),
+    )?;
+    output(buildah().args(["push", &tag, &format!("docker-archive:{}:{tag}", file.display())])).map(drop)
+}
+
+/// `rondo_kv-VERSION-cp310-abi3-PLATFORM.whl`.
+pub(super) fn wheel(places: &Places) -> Result<(), String> {
+    let mut maturin = Command::new("maturin");
+    maturin.args(["build", "--release", "--quiet", "--manifest-path", "client/python/Cargo.toml", "--out"]);
+    let built = places.artifacts.with_file_name("python");
+    output(maturin.arg(&places.artifacts).env("CARGO_TARGET_DIR", built)).map(drop)
+}
+
+/// Debian's name of this machine's architecture.
+fn architecture() -> &'static str {
+    match ARCH {
+        "x86_64" => "amd64",
+        "aarch64" => "arm64",
+        other => other,
+    }
+}
+
+fn read(file: &str) -> Result<String, String> {
+    std::fs::read_to_string(file).map_err(|error| failed(Path::new(file), &error))
+}
