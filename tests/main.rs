@@ -53,3 +53,4 @@ mod support;
 mod transfer;
 mod tutorial;
 mod update_and_lock;
+mod watch;

@@ -43,6 +43,7 @@ use crate::options::Options;
 use crate::outcome::{Change, Get, Operation, Outcome, Written};
 use crate::retry::RetryPolicy;
 use crate::routing::Routing;
+use crate::watch::WatchEvent;
 
 /// A blocking client of one cluster. `Send`, `Sync` and cheap to clone: calls from several threads share the
 /// connections and are pipelined.
@@ -61,6 +62,14 @@ pub struct Client {
 pub struct Lock {
     fence: u64,
     lock: Option<crate::Lock>,
+    driver: Arc<Driver>,
+}
+
+/// A watch of keys; see [`crate::Watch`]. Dropping it ends the watch.
+#[derive(Debug)]
+#[must_use = "a watch does nothing until `next` is called"]
+pub struct Watch {
+    watch: crate::Watch,
     driver: Arc<Driver>,
 }
 
@@ -187,6 +196,11 @@ impl Client {
         }
     }
 
+    /// Watches 1 to 1,024 keys; see [`crate::Client::watch`].
+    pub fn watch<K: AsRef<[u8]>>(&self, keys: impl IntoIterator<Item = K>, options: &Options) -> Watch {
+        Watch { watch: self.client.watch(keys, options), driver: Arc::clone(&self.driver) }
+    }
+
     /// Acquires a lock, and waits for as long as another client holds it; see [`crate::Client::lock`].
     ///
     /// # Errors
@@ -245,6 +259,25 @@ impl Client {
     /// No node returned the topology.
     pub fn refresh(&self) -> Result<Arc<Routing>, Error> {
         self.driver.handle.block_on(self.client.refresh())
+    }
+}
+
+impl Watch {
+    /// Waits for the next event.
+    ///
+    /// # Errors
+    /// See [`crate::Watch::next`].
+    #[expect(clippy::should_implement_trait, reason = "a watch has no end, and the async one has the same method")]
+    pub fn next(&mut self) -> Result<WatchEvent, Error> {
+        self.driver.handle.block_on(self.watch.next())
+    }
+
+    /// Like `next`, but returns `None` if no event comes within `timeout`.
+    ///
+    /// # Errors
+    /// See [`crate::Watch::next`].
+    pub fn next_within(&mut self, timeout: Duration) -> Result<Option<WatchEvent>, Error> {
+        self.driver.handle.block_on(async { tokio::time::timeout(timeout, self.watch.next()).await.ok().transpose() })
     }
 }
 

@@ -295,6 +295,10 @@ impl Client {
         self.pool.retry_budget()
     }
 
+    pub(crate) fn pool(&self) -> &Arc<Pool> {
+        &self.pool
+    }
+
     /// The settings of the keyspace of `options`. Refreshes the topology first if the keyspace is not in it.
     pub(crate) async fn keyspace(&self, options: &Options) -> Result<Keyspace, Error> {
         let find = |routing: Arc<Routing>| {

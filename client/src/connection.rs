@@ -11,14 +11,16 @@ use std::sync::Arc;
 use rondo_protocol::key_list::KeyQuery;
 use rondo_protocol::limits::{PASSWORD_BYTES_MAX, USER_NAME_BYTES_MAX};
 use rondo_protocol::now;
+use rondo_protocol::watch::FollowerQuery;
 use rondo_protocol::wire::reply::Refusal;
 use rondo_protocol::wire::request::{DataRequest, RequestOptions};
-use rondo_protocol::wire::{BatchKind, ErrorCode};
+use rondo_protocol::wire::{BatchKind, ErrorCode, WATCH_SINCE_VERSION};
 use tokio::net::TcpStream;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, timeout};
 
 use crate::channel::Channel;
+use crate::client::wrong_kind;
 use crate::error::Error;
 use crate::limits::{
     ANSWER_GRACE, CONNECT_TIMEOUT, IN_FLIGHT_MAX, QUEUED_PER_CONNECTION_MAX, SILENCE_MAX, WRITE_BYTES_MAX,
@@ -26,7 +28,7 @@ use crate::limits::{
 use crate::login::Login;
 use crate::metrics::{ClientMetrics, OpenConnection};
 use crate::routing::{Routing, Target};
-use crate::session::{Answer, Completed, NotEncoded, Session, SessionError};
+use crate::session::{Answer, AnyAnswer, NotEncoded, Session, SessionError, WatchReply};
 use crate::tls::{self, ClientTls};
 
 /// A request that a connection can send.
@@ -35,6 +37,7 @@ pub(crate) enum Ask {
     Data(DataRequest),
     Batch { kind: BatchKind, options: RequestOptions, items: Arc<[DataRequest]> },
     Keys(KeyQuery),
+    Watch(FollowerQuery),
     Ping,
     Topology,
 }
@@ -50,13 +53,15 @@ struct Command {
 #[derive(Debug)]
 struct Waiter {
     deadline: Instant,
-    reply: oneshot::Sender<Result<Answer, Error>>,
+    reply: oneshot::Sender<Result<AnyAnswer, Error>>,
 }
 
 /// A handle to the connection's task. The connection closes when the last handle is dropped.
 #[derive(Clone, Debug)]
 pub(crate) struct Connection {
     address: Arc<str>,
+    /// The protocol version of the connection.
+    version: u8,
     commands: mpsc::Sender<Command>,
 }
 
@@ -75,13 +80,33 @@ impl Connection {
         };
         let routing =
             opened.session.welcome().cloned().ok_or_else(|| unreachable(&address, "no handshake response"))?;
+        let version = opened.session.version();
         let (commands, queue) = mpsc::channel(QUEUED_PER_CONNECTION_MAX);
         tokio::spawn(Task::new(opened, address.clone(), queue, metrics.count_connection()).run());
-        Ok((Connection { address, commands }, routing))
+        Ok((Connection { address, version, commands }, routing))
     }
 
     /// Sends a request and waits for its reply until `deadline` plus the grace period.
     pub(crate) async fn ask(&self, ask: Ask, deadline: Instant) -> Result<Answer, Error> {
+        match self.ask_any(ask, deadline).await? {
+            AnyAnswer::Public(answer) => Ok(answer),
+            AnyAnswer::Watch(_) => Err(wrong_kind()),
+        }
+    }
+
+    /// Like `ask`, for a request of a watch. Sends nothing to a node whose version has no watches.
+    pub(crate) async fn ask_watch(&self, query: FollowerQuery, deadline: Instant) -> Result<WatchReply, Error> {
+        if self.version < WATCH_SINCE_VERSION {
+            return Err(Error::request_refused(&self.address, "this node cannot watch keys yet: upgrade it"));
+        }
+        match self.ask_any(Ask::Watch(query), deadline).await? {
+            AnyAnswer::Watch(reply) => Ok(reply),
+            AnyAnswer::Public(Answer::Data(Err(error))) => Err(error),
+            AnyAnswer::Public(_) => Err(wrong_kind()),
+        }
+    }
+
+    async fn ask_any(&self, ask: Ask, deadline: Instant) -> Result<AnyAnswer, Error> {
         let asked_at = Instant::now();
         let (reply, answer) = oneshot::channel();
         let command = Command { ask, waiter: Waiter { deadline, reply } };
@@ -96,6 +121,10 @@ impl Connection {
             Ok(Err(_)) => Err(lost(&self.address, "the client was shut down")),
             Ok(Ok(answer)) => answer,
         }
+    }
+
+    pub(crate) fn is_same(&self, other: &Connection) -> bool {
+        self.commands.same_channel(&other.commands)
     }
 
     /// False once the connection has ended.
@@ -274,6 +303,7 @@ impl Task {
             Ask::Data(request) => session.request(request, until, waiter, out),
             Ask::Batch { kind, options, items } => session.batch(*kind, options, items, until, waiter, out),
             Ask::Keys(query) => session.keys(query, until, waiter, out),
+            Ask::Watch(query) => session.watch(query, until, waiter, out),
             Ask::Ping => session.ping(waiter, out),
             Ask::Topology => session.topology(waiter, out),
         };
@@ -297,8 +327,8 @@ impl Task {
         self.heard_at = Instant::now();
         let now = self.link.clock(self.heard_at);
         loop {
-            match self.link.session.next_completed(now) {
-                Ok(Some(completed)) => hand_over(completed, &self.address),
+            match self.link.session.next_answer(now) {
+                Ok(Some((waiter, answer))) => hand_over(waiter, answer, &self.address),
                 Ok(None) => return Ok(()),
                 Err(error) => return Err(self.failure(error)),
             }
@@ -349,21 +379,16 @@ impl Task {
     }
 }
 
-fn hand_over(completed: Completed<Waiter>, address: &Arc<str>) {
-    let answer = match completed.answer {
-        Answer::NotUnderstood(error) if error.code == ErrorCode::PeerTooOld => {
-            Err(Error::request_refused(address, error.message))
-        }
-        // `KEYS` is the only request that a released node may not know.
-        Answer::NotUnderstood(error) if error.code == ErrorCode::UnknownOpcode => {
-            Err(Error::request_refused(address, "this node cannot list keys yet: upgrade it"))
-        }
-        Answer::NotUnderstood(error) => Err(Error::Rejected {
-            address: address.clone(),
-            reason: format!("{:?}: {}", error.code, error.message).into(),
+fn hand_over(waiter: Waiter, answer: AnyAnswer, address: &Arc<str>) {
+    let answer = match answer {
+        AnyAnswer::Public(Answer::NotUnderstood(error)) => Err(match error.code {
+            ErrorCode::PeerTooOld | ErrorCode::TooManyConnections => Error::request_refused(address, error.message),
+            // `KEYS` is the only request that is sent to a released node which may not know it.
+            ErrorCode::UnknownOpcode => Error::request_refused(address, "this node cannot list keys yet: upgrade it"),
+            code => Error::Rejected { address: address.clone(), reason: format!("{code:?}: {}", error.message).into() },
         }),
         answer => Ok(answer),
     };
     // Fails if the caller has stopped waiting; the reply is then dropped.
-    let _ = completed.tag.reply.send(answer);
+    let _ = waiter.reply.send(answer);
 }

@@ -24,6 +24,7 @@
 //! | choose keyspace, quorum, timeout and time to live | [`Options`] |
 //! | do many operations at once | [`Client::batch`], [`Operation`] |
 //! | change a value without losing concurrent writes | [`Client::update`] |
+//! | follow the changes of keys | [`Client::watch`] |
 //! | hold a lock | [`Client::lock`] |
 //! | count, or write only if nothing has changed | [`Client::change`], [`Condition`], [`Action`] |
 //! | list keys | [`Client::keys`], [`KeysWanted`] |
@@ -67,6 +68,7 @@ pub mod routing;
 pub mod session;
 pub mod tls;
 pub mod update;
+pub mod watch;
 
 pub use bytes::Bytes;
 pub use cache::CacheBounds;
@@ -82,6 +84,7 @@ pub use rondo_protocol::wire::reply::{Receipt, Refusal};
 pub use rondo_protocol::wire::request::{Action, Condition, Level, QuorumKind};
 pub use routing::Routing;
 pub use update::Update;
+pub use watch::{Watch, WatchEvent};
 
 /// The examples of the README, as tests.
 #[cfg(doctest)]

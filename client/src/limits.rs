@@ -33,6 +33,11 @@ pub const REFRESH_INTERVAL_MIN: Duration = Duration::from_millis(100);
 /// Maximum number of connections per client. Beyond it, a request for another shard is sent to a connected shard of the
 /// same node, which forwards it.
 pub const CONNECTIONS_MAX: usize = 4096;
+/// Number of waiting watch requests on one connection at which another one is opened. The rest of [`IN_FLIGHT_MAX`] is
+/// for requests that have timed out.
+pub const WATCHES_PER_CONNECTION_MAX: usize = IN_FLIGHT_MAX / 8 * 7;
+/// Maximum number of connections for watches to one shard: enough for all the watches that a shard accepts.
+pub const WATCH_CONNECTIONS_PER_SHARD_MAX: usize = 32;
 /// Default maximum number of keys in the cache of get results.
 pub const CACHE_ENTRIES_MAX: usize = 10_000;
 /// Default maximum size of the cache of get results, in bytes.

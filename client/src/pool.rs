@@ -13,7 +13,10 @@ use tokio::time::Instant;
 use crate::cache::Cache;
 use crate::connection::{Ask, Connection, unreachable};
 use crate::error::{BadInput, Error, NotOpened};
-use crate::limits::{ADDRESS_SHUNNED, ADDRESS_SHUNNED_MAX, CONNECT_TIMEOUT, CONNECTIONS_MAX, REFRESH_INTERVAL_MIN};
+use crate::limits::{
+    ADDRESS_SHUNNED, ADDRESS_SHUNNED_MAX, CONNECT_TIMEOUT, CONNECTIONS_MAX, REFRESH_INTERVAL_MIN,
+    WATCH_CONNECTIONS_PER_SHARD_MAX, WATCHES_PER_CONNECTION_MAX,
+};
 use crate::login::Login;
 use crate::metrics::ClientMetrics;
 use crate::retry::{RetryBudget, RetryPolicy};
@@ -21,7 +24,7 @@ use crate::routing::{Routing, Target};
 use crate::session::Answer;
 
 /// The slot for one target's connection. The first caller opens the connection while the others wait for the lock.
-type Place = Arc<tokio::sync::Mutex<Option<Connection>>>;
+pub(crate) type Place = Arc<tokio::sync::Mutex<Option<Connection>>>;
 
 #[derive(Debug)]
 pub(crate) struct Pool {
@@ -34,6 +37,8 @@ pub(crate) struct Pool {
     /// The node that is tried first for every key.
     neighbour: Option<NodeId>,
     places: Mutex<AHashMap<Target, Place>>,
+    /// The connections for `CHANGES` requests. Each request in progress holds a reference to its slot.
+    watch_places: Mutex<AHashMap<Target, Vec<Place>>>,
     /// Addresses that recently failed or timed out.
     shunned: Mutex<AHashMap<Arc<str>, Shunned>>,
     routing: RwLock<Arc<Routing>>,
@@ -41,7 +46,7 @@ pub(crate) struct Pool {
     budget: Mutex<RetryBudget>,
     /// Idle client ids for register changes, each with the sequence number of its next change.
     changers: Mutex<Vec<(u64, u64)>>,
-    started_at: Instant,
+    pub(crate) started_at: Instant,
 }
 
 /// The penalty of a failed address, which is tried last until `until`.
@@ -76,6 +81,7 @@ impl Pool {
                         seeds,
                         neighbour,
                         places: Mutex::new([(target, place)].into_iter().collect()),
+                        watch_places: Mutex::default(),
                         shunned: Mutex::default(),
                         routing: RwLock::new(Arc::new(routing)),
                         refreshed_at: Mutex::default(),
@@ -175,8 +181,12 @@ impl Pool {
 
     /// The open connection to `target`, or a new one.
     pub(crate) async fn connection(&self, target: &Target) -> Result<Connection, Error> {
+        self.connection_in(&self.place(target), target).await
+    }
+
+    /// The open connection in `place`, or a new one to `target`.
+    pub(crate) async fn connection_in(&self, place: &Place, target: &Target) -> Result<Connection, Error> {
         let was_shunned = self.is_shunned(&target.address);
-        let place = self.place(target);
         let mut place = place.lock().await;
         if let Some(connection) = place.as_ref().filter(|connection| connection.is_open()) {
             return Ok(connection.clone());
@@ -207,7 +217,7 @@ impl Pool {
         }
     }
 
-    fn place(&self, target: &Target) -> Place {
+    pub(crate) fn place(&self, target: &Target) -> Place {
         let mut places = lock(&self.places);
         if let Some(place) = places.get(target) {
             return place.clone();
@@ -219,6 +229,28 @@ impl Pool {
             }
         }
         places.entry(target.clone()).or_default().clone()
+    }
+
+    /// The slot of a connection to `target` with capacity for another `CHANGES` request. At the limit of connections it
+    /// is the last one, whose queue makes the request wait.
+    pub(crate) fn watch_place(&self, target: &Target) -> Place {
+        let mut all = lock(&self.watch_places);
+        let places = all.entry(target.clone()).or_default();
+        if let Some(place) = places.iter().find(|place| Arc::strong_count(place) <= WATCHES_PER_CONNECTION_MAX) {
+            return place.clone();
+        }
+        if places.len() < WATCH_CONNECTIONS_PER_SHARD_MAX {
+            places.push(Place::default());
+        }
+        places[places.len() - 1].clone()
+    }
+
+    /// The address at which this client reaches `node`, if it knows one.
+    pub(crate) fn address_of(&self, routing: &Routing, node: NodeId) -> Option<Arc<str>> {
+        match self.neighbour == Some(node) {
+            true => self.seeds.first().cloned(),
+            false => routing.node(node)?.client_addr.clone(),
+        }
     }
 
     fn shun(&self, address: &Arc<str>, time: Duration, rejection: Option<Error>) {
@@ -263,6 +295,11 @@ impl Pool {
 
     /// Refreshes the topology in the background, at most once per `REFRESH_INTERVAL_MIN`.
     fn refresh_later(self: &Arc<Pool>) {
+        self.refresh_later_at(None);
+    }
+
+    /// Like `refresh_later`, but asks `first` before the other nodes.
+    pub(crate) fn refresh_later_at(self: &Arc<Pool>, first: Option<Target>) {
         let now = Instant::now();
         let mut refreshed_at = lock(&self.refreshed_at);
         if refreshed_at.is_some_and(|at| now < at + REFRESH_INTERVAL_MIN) {
@@ -270,13 +307,17 @@ impl Pool {
         }
         *refreshed_at = Some(now);
         let pool = self.clone();
-        tokio::spawn(async move { pool.refresh().await.map(|_| ()) });
+        tokio::spawn(async move { pool.refresh_at(first).await.map(|_| ()) });
     }
 
     pub(crate) async fn refresh(self: &Arc<Pool>) -> Result<Arc<Routing>, Error> {
+        self.refresh_at(None).await
+    }
+
+    async fn refresh_at(self: &Arc<Pool>, first: Option<Target>) -> Result<Arc<Routing>, Error> {
         let deadline = Instant::now() + CONNECT_TIMEOUT;
         if let Answer::Topology(routing) =
-            self.ask_first(&self.with_any_node(Vec::new()), Ask::Topology, deadline).await?
+            self.ask_first(&self.with_any_node(first.into_iter().collect()), Ask::Topology, deadline).await?
         {
             self.learn(*routing);
         }

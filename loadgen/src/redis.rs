@@ -55,9 +55,10 @@ impl<T> RedisSession<T> {
             DataRequest::Put { value, .. } => append_command(&[b"SET", key, value], out),
             DataRequest::Delete { .. } => append_command(&[b"DEL", key], out),
             // No workload sends these to Redis.
-            DataRequest::Change { .. } | DataRequest::Edit { .. } | DataRequest::ListKeys { .. } => {
-                append_command(&[b"PING"], out)
-            }
+            DataRequest::Change { .. }
+            | DataRequest::Edit { .. }
+            | DataRequest::WatchGet { .. }
+            | DataRequest::ListKeys { .. } => append_command(&[b"PING"], out),
         }
         self.unanswered.push_back(Some(tag));
     }

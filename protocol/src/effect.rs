@@ -9,6 +9,7 @@ use crate::object::{EncodedObject, KeyedObject};
 use crate::repair::RecordChunk;
 use crate::ring::{ObjectKey, TokenRange};
 use crate::ticket::{Lsn, Origin, Ticket};
+use crate::watch::ChangesOutcome;
 use crate::wire::peer::{FetchAnswer, PeerMessage};
 use crate::wire::reply::{DataReply, Refusal};
 
@@ -26,6 +27,8 @@ pub enum Effect {
         /// The timestamps that show where the request spent its time.
         timings: RequestTimings,
     },
+    /// Answer an [`crate::Event::Changes`].
+    Changes { origin: Origin, outcome: ChangesOutcome },
     /// Answer an [`crate::Event::KeyInspection`].
     KeyInspected {
         origin: Origin,

@@ -9,6 +9,7 @@ use crate::repair::RepairCommand;
 use crate::ring::{ObjectKey, Token, TokenRange};
 use crate::ticket::{Lsn, Origin, Ticket};
 use crate::view::ClusterView;
+use crate::watch::ChangesRequest;
 use crate::wire::peer::{PeerMessage, Stamp};
 use crate::wire::request::DataRequest;
 use core::num::NonZeroU16;
@@ -19,6 +20,8 @@ use std::sync::Arc;
 pub enum Event {
     /// A client's request for a key whose virtual node this shard owns.
     Request(Box<ClientRequest>),
+    /// A client's request for notifications about keys of this shard.
+    Changes(Box<ChangesRequest>),
     /// An operator's request to show what each replica holds of a key whose virtual node this shard owns.
     KeyInspection {
         /// Identifies the requester; returned with [`crate::Effect::KeyInspected`].

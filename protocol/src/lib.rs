@@ -39,6 +39,7 @@ pub mod topology;
 pub mod trouble;
 pub mod verdict;
 pub mod view;
+pub mod watch;
 pub mod wire;
 
 pub use effect::{Effect, Effects};

@@ -132,6 +132,42 @@ pub const KEY_LIST_WITHIN: Duration = Duration::from_millis(50);
 /// The time after which a key listing asks another replica in place of a silent one.
 pub const KEY_LIST_SILENT_AFTER: Duration = Duration::from_millis(250);
 
+/// Maximum number of keys of one watch. Documented for users.
+pub const WATCH_KEYS_MAX: usize = 1024;
+/// Maximum total length of the keys of one watch, in bytes. Each request repeats them. Documented for users.
+pub const WATCH_KEYS_BYTES_MAX: usize = 256 * 1024;
+/// Longest position in a `CHANGES` request, in bytes. This version's positions have 16.
+pub const WATCH_POSITION_BYTES_MAX: usize = 64;
+/// Longest wait of a `CHANGES` request. The request of a client that has gone holds its memory for this long.
+pub const WATCH_WAIT_MAX: Duration = Duration::from_secs(10);
+/// Memory of a `CHANGES` request in progress without its keys, in bytes.
+pub const WATCH_REQUEST_OVERHEAD_BYTES: usize = 512;
+/// Memory of each key of such a request in addition to its length, in bytes: handle, index entry and notification.
+pub const WATCH_KEY_OVERHEAD_BYTES: usize = 256;
+/// Maximum memory of a shard's `CHANGES` requests in progress, in bytes.
+pub const WATCH_BYTES_MAX: usize = 16 * 1024 * 1024;
+/// The part of [`WATCH_BYTES_MAX`] above which new watches are refused: 18,000 watches of one short key. The rest keeps
+/// new watches from displacing existing ones between two of their requests.
+pub const WATCH_BYTES_NEW_MAX: usize = WATCH_BYTES_MAX / 8 * 7;
+/// Maximum number of writes in a shard's tail, 16 bytes each. A client that is further behind gets all its keys listed.
+pub const WATCH_TAIL_WRITES_MAX: usize = 64 * 1024;
+/// How long a shard records its writes after the last `CHANGES` request.
+pub const WATCH_TAIL_KEPT: Duration = Duration::from_secs(60);
+/// Upper bound of a shard's memory for watches, in bytes.
+pub const WATCH_MEMORY_BYTES: usize = WATCH_BYTES_MAX + WATCH_TAIL_WRITES_MAX * size_of::<u128>();
+/// Maximum number of loads in progress for a shard's `CHANGES` requests, so that they do not delay the loads of gets.
+pub const WATCH_LOADS_MAX: usize = 16;
+/// Maximum number of reads that one follower has in progress at one shard.
+pub const WATCH_READS_PER_SHARD_MAX: usize = 16;
+/// The time after which a follower may replace a read by one at another replica that has sent a notification.
+pub const WATCH_READ_SLOW_AFTER: Duration = Duration::from_millis(250);
+/// A follower's first backoff after a failed request. It doubles with each further failure.
+pub const WATCH_RETRY_AFTER: Duration = Duration::from_millis(10);
+/// Upper limit of that backoff, and so of the time for which a follower ignores a node that has recovered.
+pub const WATCH_RETRY_AFTER_MAX: Duration = Duration::from_secs(1);
+/// Longest time for which a follower does not read a value that expires. It limits the effect of a wrong clock.
+pub const WATCH_EXPIRY_READ_WITHIN: Duration = Duration::from_secs(600);
+
 /// Target number of objects in a leaf of the hash tree, unless memory is short. A leaf is the smallest token range with
 /// a fingerprint in memory.
 pub const LEAF_OBJECTS: u64 = 32;

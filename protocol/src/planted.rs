@@ -116,6 +116,16 @@ pub enum Planted {
     MissingQuorumUnreported,
     /// The status ignores which members cannot reach each other.
     PartitionUnreported,
+    /// A watch's position from before a restart, a wound or a view change counts as up to date.
+    TailOutlivesRestart,
+    /// A follower reads a key at any replica, not at the one that sent the notification.
+    GetAnywhere,
+    /// A watch get returns versions that only a minority may hold.
+    NoWriteBack,
+    /// A write-back counts the answers to its read as acknowledgements.
+    WriteBackCountsReads,
+    /// A follower counts replies of any epoch, and those during a move, towards `Current`.
+    CurrentAcrossEpochs,
 }
 
 #[cfg(feature = "planted")]

@@ -14,6 +14,7 @@
 
 use crate::coordinator::context::Context;
 use crate::coordinator::in_flight::{InFlight, Operation, Progress};
+use crate::coordinator::write_back::WriteBackStep;
 use crate::event::LoadResult;
 use crate::key_queue;
 use crate::limits::{PEER_WAIT_MAX, SIBLINGS_WARN};
@@ -131,6 +132,8 @@ enum MergeSource {
     Pull(PulledBy),
     /// A read repair of the local copy. If the merge fails, the whole replica group is pulled.
     ReadRepair(Option<ReplicaGroup>),
+    /// The write-back of a watch get that this shard coordinates.
+    WriteBack(Ticket),
 }
 
 /// The pull that has fetched an object.
@@ -174,6 +177,17 @@ pub(crate) fn absorb(
 ) {
     let merge_source = pull.map_or_else(|| MergeSource::ReadRepair(cx.state.group(&key)), MergeSource::Pull);
     merge(merge_source, key, (object, None), operations, cx);
+}
+
+/// Merges the object of the write-back `ticket`, which is notified when the result is durable.
+pub(crate) fn merge_for_write_back(
+    ticket: Ticket,
+    key: ObjectKey,
+    object: EncodedObject,
+    operations: &mut InFlight,
+    cx: &mut Context<'_>,
+) {
+    merge(MergeSource::WriteBack(ticket), key, (object, None), operations, cx);
 }
 
 fn merge(
@@ -238,6 +252,7 @@ impl MergeSource {
                 cx.state.repair.rounds.missed_of_any(group, cx.now.instant);
             }
             MergeSource::ReadRepair(_) => {}
+            MergeSource::WriteBack(ticket) => cx.state.write_backs.push(WriteBackStep::Merged(ticket, outcome)),
         }
     }
 }
@@ -273,7 +288,7 @@ impl Merge {
         let (merged, lsn_known) = match current.as_deref() {
             Some(LoadResult::Unreadable) => return self.refuse(Refusal::Unreadable, cx),
             // An acknowledgement would claim that earlier versions, which are lost, are stored here too.
-            Some(LoadResult::Lost) if matches!(self.merge_source, MergeSource::Peer(_)) => {
+            Some(LoadResult::Lost) if matches!(self.merge_source, MergeSource::Peer(_) | MergeSource::WriteBack(_)) => {
                 return self.refuse(Refusal::Unreadable, cx);
             }
             Some(LoadResult::Nothing | LoadResult::Lost) | None => (self.object.clone(), None),
@@ -316,7 +331,7 @@ impl Merge {
     fn leave_unsettled(&self, cx: &mut Context<'_>) -> Progress {
         let pull = match self.merge_source {
             MergeSource::Pull(pull) => Some(pull.ticket),
-            MergeSource::Peer(_) | MergeSource::ReadRepair(_) => None,
+            MergeSource::Peer(_) | MergeSource::ReadRepair(_) | MergeSource::WriteBack(_) => None,
         };
         if is_planted(Planted::RefusedCopyCounts) {
             self.merge_source.reply(Ok(()), cx);

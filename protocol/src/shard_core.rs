@@ -24,6 +24,7 @@ use crate::coordinator::register;
 use crate::coordinator::shard_clock::ShardClock;
 use crate::coordinator::sharing::Sharing;
 use crate::coordinator::wake;
+use crate::coordinator::write_back;
 use crate::effect::{Effect, Effects};
 use crate::event::{ClientRequest, Event, LoadResult};
 use crate::hot_keys::HotKeys;
@@ -44,6 +45,7 @@ use crate::stats::Stats;
 use crate::ticket::Ticket;
 use crate::trouble::Troubles;
 use crate::view::ClusterView;
+use crate::watch::serve::{self as watch, Watches};
 use crate::wire::peer::{PeerMessage, Stamp};
 
 #[derive(Debug)]
@@ -72,6 +74,8 @@ impl ShardCore {
             registers: Registers::default(),
             key_answers: Vec::new(),
             key_gets: Vec::new(),
+            watches: Watches::new(boot.salt),
+            write_backs: Vec::new(),
             hot_keys: HotKeys::new(boot.salt),
             stats: Stats::default(),
             is_overloaded: false,
@@ -88,6 +92,7 @@ impl ShardCore {
         match event {
             Event::Request(request) => coordinator::request(*request, operations, cx),
             Event::Message { from, stamp, message } => on_message((from, stamp), message, None, operations, cx),
+            Event::Changes(request) => watch::begin(*request, operations, cx),
             Event::KeyInspection { origin, key } => key_inspection::start(origin, &key, operations, cx),
             Event::PeerTooOld { ticket, peer } => match operations.get_mut(ticket) {
                 Some(Operation::Pull(_)) => pull::peer_too_old(ticket, peer, operations, cx),
@@ -103,7 +108,10 @@ impl ShardCore {
             }
             Event::Wounded { ranges } => wounds::found(&ranges, operations, cx),
             Event::Exported { ticket, records, next } => store_scan::exported(ticket, (records, next), operations, cx),
-            Event::Ingested { is_whole, imported } => repair::ingested(is_whole, imported, operations, cx),
+            Event::Ingested { is_whole, imported } => {
+                repair::ingested(is_whole, imported, operations, cx);
+                watch::restart_all(operations, cx);
+            }
             Event::Ordered { order } => order::execute(&order, operations, cx),
             Event::Damaged { ranges, keys } => wounds::met(&ranges, keys, operations, cx),
             Event::Durable { upto } => {
@@ -131,6 +139,7 @@ impl ShardCore {
                 wake::view_changed(operations, cx);
                 repair::view_changed(&before, operations, cx);
                 cx.state.repair.begun_before = operations.tickets().collect();
+                watch::restart_all(operations, cx);
                 repair::proceed(operations, cx);
             }
         }
@@ -182,7 +191,8 @@ impl ShardCore {
     /// if the operation with this deadline has ended.
     pub fn next_deadline(&self) -> Option<Instant> {
         let repair = if self.state.is_stopping { None } else { repair::next_deadline(&self.state.repair) };
-        self.operations.earliest_wake().into_iter().chain(repair).min()
+        let watches = self.state.watches.next_deadline(self.state.is_stopping);
+        self.operations.earliest_wake().into_iter().chain(repair).chain(watches).min()
     }
 
     pub fn handle_deadline(&mut self, now: Now, effects: &mut Effects) {
@@ -193,6 +203,7 @@ impl ShardCore {
             }
         }
         self.operations.refresh_earliest();
+        watch::end_waits(cx);
         repair::proceed(&mut self.operations, cx);
         finish_event(&mut self.operations, cx);
     }
@@ -201,7 +212,10 @@ impl ShardCore {
     pub fn stats(&self) -> Stats {
         let repair = &self.state.repair;
         let Tally { pairs, behind, put_off, asked, cursors, .. } = repair.rounds.tally();
+        let (watches, watch_bytes) = self.state.watches.usage();
         Stats {
+            watches: watches as u64,
+            watch_bytes: watch_bytes as u64,
             fingerprint_bytes: repair.fingerprints.bytes() as u64,
             fill_bytes_a_second: repair.fill_rate(),
             hint_bytes: repair.hints.bytes(),
@@ -310,7 +324,7 @@ impl ShardCore {
         self.operations.requests()
     }
 
-    /// Refuses new client requests with `Stopping`. Those in progress go on.
+    /// Refuses new client requests with `Stopping`. Those in progress go on, but watches wait no longer.
     pub fn stop(&mut self) {
         self.state.is_stopping = true;
     }
@@ -328,8 +342,10 @@ fn finish_event(operations: &mut InFlight, cx: &mut Context<'_>) {
     while key_list::finish_event(operations, cx) {
         register::finish_event(operations, cx);
     }
+    write_back::finish_event(operations, cx);
     missed::finish_event(operations, cx);
     repair::finish_event(operations, cx);
+    watch::finish_event(cx);
 }
 
 fn on_message(
@@ -399,6 +415,10 @@ fn deliver(
         PeerMessage::Replicated { ticket, outcome } => match operations.get_mut(ticket) {
             Some(Operation::Put(put)) => {
                 let progress = put.replicated(ticket, (peer.node, epoch), outcome, cx);
+                operations.settle(ticket, progress);
+            }
+            Some(Operation::WriteBack(write_back)) => {
+                let progress = write_back.replicated((peer.node, epoch), outcome, cx);
                 operations.settle(ticket, progress);
             }
             Some(_) | None => cx.state.stats.late_answers += 1,
@@ -498,6 +518,7 @@ fn loaded(ticket: Ticket, mut found: LoadResult, operations: &mut InFlight, cx: 
         Some(Operation::Get(get)) => get.loaded(ticket, found, cx),
         Some(Operation::ServeFetch(serve)) => serve.loaded(ticket, found, cx),
         Some(Operation::KeyInspection(call)) => call.loaded(ticket, found, cx),
+        Some(Operation::WatchLoad(_)) => return watch::loaded(ticket, &found, operations, cx),
         Some(Operation::KeyLoad(_)) => return key_queue::loaded(ticket, found, operations, cx),
         Some(_) | None => {
             cx.state.stats.late_answers += 1;

@@ -21,6 +21,20 @@ pub struct Stats {
     /// Reads that shared the answer of another read of the same key.
     pub reads_shared: u64,
     pub read_mismatches: u64,
+    /// Keys named in replies to `CHANGES`.
+    pub watch_notifications: u64,
+    /// `CHANGES` requests without a valid position, for which all keys were loaded.
+    pub watch_listings: u64,
+    /// `CHANGES` requests refused because the shard had its maximum of watches.
+    pub watches_refused: u64,
+    /// Watch gets. They count in `gets` too.
+    pub watch_gets: u64,
+    /// Watch gets that wrote their result to the replicas, without those of registers.
+    pub watch_write_backs: u64,
+    /// Gauge: `CHANGES` requests in progress.
+    pub watches: u64,
+    /// Gauge: memory of the `CHANGES` requests in progress, in bytes.
+    pub watch_bytes: u64,
     /// Concurrent versions dropped by last-write-wins.
     pub lww_discarded: u64,
     /// Writes that left a key with more siblings than [`crate::limits::SIBLINGS_WARN`].

@@ -134,7 +134,10 @@ impl World {
                         .push(Event::Ingested { is_whole: self.dice.throw(4) != 0, imported: Default::default() });
                 }
                 Effect::Export { .. } => unreachable!("no peer here asks for records"),
-                Effect::Disconnect { .. } | Effect::Healed { .. } | Effect::KeyInspected { .. } => {}
+                Effect::Disconnect { .. }
+                | Effect::Healed { .. }
+                | Effect::KeyInspected { .. }
+                | Effect::Changes { .. } => {}
             }
         }
         self.effects = effects;

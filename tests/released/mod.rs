@@ -6,6 +6,7 @@
 
 mod closed;
 mod store;
+mod watch;
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};

@@ -5,6 +5,7 @@ use std::time::UNIX_EPOCH;
 
 use bytes::Bytes;
 use rondo_protocol::ring::RingError;
+use rondo_protocol::watch::{ChangesReply, WatchedAnswer};
 use rondo_protocol::wire::{DataAnswer, DecodeError, EncodeError, ErrorCode, ErrorReply, KeysReply};
 
 use crate::error::Error;
@@ -33,6 +34,20 @@ pub enum Answer {
     Topology(Box<Routing>),
     /// The server did not understand this request; the connection stays open.
     NotUnderstood(ErrorReply),
+}
+
+/// Any decoded reply. Programs match [`Answer`] exhaustively, so the replies of a watch cannot be among its variants.
+#[derive(Debug)]
+pub(crate) enum AnyAnswer {
+    Public(Answer),
+    Watch(WatchReply),
+}
+
+/// The successful reply to a request of a watch.
+#[derive(Debug)]
+pub(crate) enum WatchReply {
+    Changes(ChangesReply),
+    Read(Box<WatchedAnswer>),
 }
 
 /// Why a request was not encoded. Nothing was appended to the output, and each variant returns the tag.
@@ -87,7 +102,7 @@ pub(super) fn outcome_of_keys(KeysReply { receipt, next, keys }: KeysReply) -> O
 }
 
 /// The outcome of one request on a key.
-pub(super) fn outcome_of(answer: DataAnswer) -> Result<Outcome, Error> {
+pub(crate) fn outcome_of(answer: DataAnswer) -> Result<Outcome, Error> {
     let context = |bytes: Bytes| Context::from_bytes(bytes);
     match answer {
         DataAnswer::Found { receipt, context: seen, values, expires_at } => {

@@ -35,6 +35,7 @@ use rondo_protocol::key_list::KeyQuery;
 use rondo_protocol::limits::FRAME_BODY_BYTES_MAX;
 use rondo_protocol::node::ShardIndex;
 use rondo_protocol::now::Instant;
+use rondo_protocol::watch::FollowerQuery;
 use rondo_protocol::wire::client_message::{encode_ping, encode_topology_request};
 use rondo_protocol::wire::request::{DataRequest, RequestOptions};
 use rondo_protocol::wire::{
@@ -46,6 +47,7 @@ use crate::limits::{CLOCK_AGE_MAX, IN_FLIGHT_MAX};
 use crate::login::Login;
 use crate::routing::Routing;
 pub use answer::{Answer, Completed, NotEncoded, SessionError};
+pub(crate) use answer::{AnyAnswer, WatchReply, outcome_of};
 use unanswered::{Asked, Expected, Unanswered};
 
 /// The protocol state of one connection. `T` is a tag that the driver passes with each request and gets back with the
@@ -61,6 +63,8 @@ pub struct Session<T> {
     is_reading_clock: bool,
     late_answers: u64,
     admin: Option<AdminPort>,
+    /// The protocol version; 0 before the handshake completes.
+    version: u8,
 }
 
 /// The id of a request, unique among those in flight on its connection.
@@ -106,6 +110,7 @@ impl<T> Session<T> {
             is_reading_clock: false,
             late_answers: 0,
             admin: None,
+            version: 0,
         }
     }
 
@@ -121,6 +126,10 @@ impl<T> Session<T> {
     /// The server's admin port. `None` before the handshake completes, and with protocol version 1.
     pub fn admin_port(&self) -> Option<&AdminPort> {
         self.admin.as_ref()
+    }
+
+    pub(crate) fn version(&self) -> u8 {
+        self.version
     }
 
     /// Appends a single-key request to `out`. The cluster starts no work on it after the deadline `until`.
@@ -171,6 +180,28 @@ impl<T> Session<T> {
             encode_keys(id, &options, query, out);
             Ok(())
         })
+    }
+
+    /// Appends a request of a watch to `out`; a read has the deadline `until`. Only [`Session::next_answer`] returns its
+    /// reply.
+    pub(crate) fn watch(
+        &mut self,
+        query: &FollowerQuery,
+        until: Instant,
+        tag: T,
+        out: &mut Vec<u8>,
+    ) -> Result<RequestId, NotEncoded<T>> {
+        let options = RequestOptions { deadline: self.clock.deadline(until), ..RequestOptions::default() };
+        match query {
+            FollowerQuery::Changes(query) => self.ask(Expected::Changes, tag, |id| {
+                query.encode(id, out);
+                Ok(())
+            }),
+            FollowerQuery::Read(key) => {
+                let request = DataRequest::WatchGet { key: key.clone(), options };
+                self.ask(Expected::WatchGet, tag, |id| encode_data(id, &options, &request, out))
+            }
+        }
     }
 
     /// Appends a ping to `out`.
@@ -265,6 +296,15 @@ impl<T> Session<T> {
     /// # Errors
     /// The session has failed: close the connection. [`Session::close`] returns the tags of the requests in flight.
     pub fn next_completed(&mut self, now: Instant) -> Result<Option<Completed<T>>, SessionError> {
+        Ok(self.next_answer(now)?.map(|(tag, answer)| match answer {
+            AnyAnswer::Public(answer) => Completed { tag, answer },
+            AnyAnswer::Watch(_) => unreachable!("only the connection task sends the requests of a watch"),
+        }))
+    }
+
+    /// Like [`Session::next_completed`], but also for the requests of a watch.
+    #[inline]
+    pub(crate) fn next_answer(&mut self, now: Instant) -> Result<Option<(T, AnyAnswer)>, SessionError> {
         self.advance(now).map_err(|error| self.fail(error))
     }
 
@@ -273,7 +313,7 @@ impl<T> Session<T> {
         error
     }
 
-    fn advance(&mut self, now: Instant) -> Result<Option<Completed<T>>, SessionError> {
+    fn advance(&mut self, now: Instant) -> Result<Option<(T, AnyAnswer)>, SessionError> {
         while let Some(Frame { header, body }) = next_frame(&mut self.buffer, FRAME_BODY_BYTES_MAX)? {
             let id = header.request_id;
             match decode_reply(header, body)? {
@@ -305,13 +345,13 @@ impl<T> Session<T> {
         }
         let routing = Routing::new(hello.cluster_id, hello.topology)?.with_health(hello.troubles, hello.extras);
         self.in_flight_max = self.in_flight_max.min(hello.limits.in_flight_max.max(1) as usize);
-        self.admin = hello.admin;
+        (self.admin, self.version) = (hello.admin, hello.version);
         self.stage = SessionStage::Open(Box::new(routing));
         Ok(())
     }
 
     /// Matches a reply to its request. Returns `None` if the caller has given up.
-    fn match_reply(&mut self, id: RequestId, reply: ClientReply) -> Result<Option<Completed<T>>, SessionError> {
+    fn match_reply(&mut self, id: RequestId, reply: ClientReply) -> Result<Option<(T, AnyAnswer)>, SessionError> {
         let SessionStage::Open(routing) = &self.stage else { return Err(SessionError::Handshake) };
         let Asked { requester, expected } = self.unanswered.remove(id).ok_or(SessionError::Unasked { id: id.0 })?;
         let Some(tag) = requester else {
@@ -328,7 +368,15 @@ impl<T> Session<T> {
                 Answer::Batch(vec![answer::outcome_of(answer); items])
             }
             (Expected::Keys, ClientReply::Keys(keys)) => Answer::Data(Ok(answer::outcome_of_keys(keys))),
-            (Expected::Keys, ClientReply::Data(answer)) => Answer::Data(answer::outcome_of(answer)),
+            (Expected::Keys | Expected::Changes | Expected::WatchGet, ClientReply::Data(answer)) => {
+                Answer::Data(answer::outcome_of(answer))
+            }
+            (Expected::Changes, ClientReply::Changes(reply)) => {
+                return Ok(Some((tag, AnyAnswer::Watch(WatchReply::Changes(reply)))));
+            }
+            (Expected::WatchGet, ClientReply::Watched(read)) => {
+                return Ok(Some((tag, AnyAnswer::Watch(WatchReply::Read(read)))));
+            }
             (Expected::Pong, ClientReply::Pong { .. }) => Answer::Pong,
             (Expected::Topology, ClientReply::Topology(topology)) => {
                 Answer::Topology(Box::new(Routing::new(routing.cluster_id(), *topology)?))
@@ -336,7 +384,7 @@ impl<T> Session<T> {
             (_, ClientReply::Error(error)) => Answer::NotUnderstood(error),
             _ => return Err(SessionError::OtherKind { id: id.0 }),
         };
-        Ok(Some(Completed { tag, answer }))
+        Ok(Some((tag, AnyAnswer::Public(answer))))
     }
 
     /// Abandons the request `id` and returns its tag; `None` if it was already answered or abandoned. It counts as in

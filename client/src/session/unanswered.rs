@@ -19,6 +19,8 @@ pub(super) enum Expected {
     Pong,
     Topology,
     Keys,
+    Changes,
+    WatchGet,
 }
 
 /// A request in flight. `requester` is `None` if the caller has given up.

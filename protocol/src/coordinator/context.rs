@@ -16,6 +16,7 @@ use super::plan::Plan;
 use super::reach::Reach;
 use super::shard_clock::ShardClock;
 use super::sharing::Sharing;
+use super::write_back::WriteBackStep;
 use crate::effect::{Effect, Effects, Record, RequestTimings};
 use crate::hot_keys::HotKeys;
 use crate::key_list::replica::KeyAnswer;
@@ -31,6 +32,7 @@ use crate::stats::Stats;
 use crate::ticket::{Lsn, Ticket};
 use crate::trouble::{Trouble, Troubles};
 use crate::view::{ClusterView, ConflictPolicy, Keyspace};
+use crate::watch::serve::Watches;
 use crate::wire::peer::PeerMessage;
 use crate::wire::reply::{DataReply, Refusal};
 
@@ -57,6 +59,9 @@ pub(crate) struct CoreState {
     /// Replies to the gets that a key listing starts where replicas disagree, each with the key's index in the listing.
     /// Queued until the end of the current event.
     pub(crate) key_gets: Vec<(Ticket, u32, DataReply)>,
+    pub(crate) watches: Watches,
+    /// Queued until the end of the current event.
+    pub(crate) write_backs: Vec<WriteBackStep>,
     pub(crate) hot_keys: HotKeys,
     pub(crate) stats: Stats,
     /// True while the store cannot keep up with writes. New writes are then refused.
@@ -147,6 +152,7 @@ impl Context<'_> {
         self.state.repair.wounds.replace(key);
         let lsn = self.state.durability.count_append();
         self.state.repair.history.write(group.vnode, lsn);
+        self.state.watches.on_write(key, &record, self.now.instant);
         self.effects.push(Effect::Append { lsn, record });
         lsn
     }
@@ -213,7 +219,7 @@ impl Context<'_> {
         reply: DataReply,
     ) {
         match requester {
-            Requester::Client(origin) => {
+            Requester::Client(origin) | Requester::Watcher(origin) => {
                 self.count(&reply);
                 let answered = self.now.instant;
                 let timings = RequestTimings { begun, own_copy: own_at.unwrap_or(answered), answered };
@@ -239,6 +245,7 @@ impl Context<'_> {
             | DataReply::Changed { .. }
             | DataReply::Conflict { .. }
             | DataReply::Edited { .. }
+            | DataReply::Watched { .. }
             | DataReply::Keys { .. } => stats.replies_done += 1,
             DataReply::PeerTooOld { .. } => stats.replies_refused += 1,
             DataReply::Refused { refusal, .. } => {

@@ -45,7 +45,7 @@ pub(crate) fn start(
         // The peer did not know that this replica is recovering. The write is not forwarded a second time.
         Requester::Peer { .. } if plan.is_recovering => return cx.refuse(requester, Refusal::Unreadable),
         Requester::Peer { .. } => return stand_in(requester, request, plan, operations, cx),
-        Requester::KeyList { .. } => unreachable!("lists write nothing"),
+        Requester::KeyList { .. } | Requester::Watcher(_) => unreachable!("lists and watches forward no write"),
     };
     if !operations.has_room_for_write(request.payload_bytes()) {
         return cx.refuse(requester, Refusal::Busy);

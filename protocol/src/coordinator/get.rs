@@ -9,6 +9,9 @@
 //! The own copy is asked first, and counts as an answer once it is durable. In a sloppy quorum fallbacks are asked in
 //! place of failed replicas: they contribute versions, but cannot prove that a key is absent. Concurrent gets of one
 //! key can share an answer: see [`super::sharing`].
+//!
+//! A watch get waits for the own copy even if the others make a quorum. If its answers differ, it continues as a
+//! [`super::write_back`].
 
 mod asking;
 
@@ -17,6 +20,7 @@ use super::context::{Context, refused};
 use super::in_flight::{InFlight, Operation, Progress};
 use super::plan::Plan;
 use super::replica_set::ReplicaSet;
+use super::write_back::{WriteBack, WriteBackStep};
 use crate::event::LoadResult;
 use crate::limits::READ_DEADLINES_APART_MAX;
 use crate::node::NodeId;
@@ -27,6 +31,7 @@ use crate::repair::read_repair::Finding;
 use crate::ring::ObjectKey;
 use crate::ticket::Ticket;
 use crate::view::ConflictPolicy;
+use crate::watch::state::reply_of_versions;
 use crate::wire::peer::FetchAnswer;
 use crate::wire::reply::{DataReply, Refusal};
 use crate::wire::request::DataRequest;
@@ -68,7 +73,9 @@ pub(crate) fn start(requester: Requester, key: ObjectKey, plan: Plan, operations
     if !plan.is_possible(cx) {
         return cx.refuse(requester, Refusal::NotEnoughReplicas);
     }
-    if let Some(get) = cx.state.sharing.find(&key, &plan, cx.now.instant, operations) {
+    if let Some(get) = cx.state.sharing.find(&key, &plan, cx.now.instant, operations)
+        && get.requester.is_watcher() == requester.is_watcher()
+    {
         cx.state.stats.reads_shared += 1;
         return get.joined.push(requester);
     }
@@ -252,10 +259,18 @@ impl Get {
     /// Replies if the quorum is reached, gives up if it has become impossible, and otherwise asks more replicas as
     /// needed.
     fn advance(&mut self, ticket: Ticket, cx: &mut Context<'_>) -> Progress {
-        if self.plan.quorum.is_reached() && !self.whole.is_empty() {
+        let awaited_own =
+            self.plan.me.map(usize::from).filter(|me| self.requester.is_watcher() && !self.whole.has(*me));
+        if awaited_own.is_some_and(|me| self.plan.quorum.failed().has(me)) {
+            return self.give_up(self.refusal, cx);
+        }
+        if self.plan.quorum.is_reached() && !self.whole.is_empty() && awaited_own.is_none() {
             cx.state.hedging.note(cx.now.instant - self.begun, cx.now.instant);
             if self.has_hedged && !self.plan.quorum.silent(self.silent).is_empty() {
                 cx.state.hedging.refund();
+            }
+            if self.requester.is_watcher() {
+                return self.finish_watch_get(cx);
             }
             self.notify_stale_replicas(cx);
             let reply = self.reply(cx);
@@ -276,6 +291,29 @@ impl Get {
             return self.give_up(refusal, cx);
         }
         Progress::Waits
+    }
+
+    /// Replies if the majority has agreed, and otherwise queues a write-back.
+    fn finish_watch_get(&mut self, cx: &mut Context<'_>) -> Progress {
+        let requesters: Vec<Requester> = self.joined.drain(..).chain([self.requester]).collect();
+        let needs_write_back = self.is_merging && !is_planted(Planted::NoWriteBack);
+        match self.object.take() {
+            Some(object) if needs_write_back => {
+                let me = self.plan.me.map(usize::from);
+                let is_stored =
+                    self.told.iter().any(|(place, held)| Some(*place) == me && held.as_ref() == Some(&object));
+                let (key, plan) = (self.key.copied(), self.plan.clone());
+                let write_back = Box::new(WriteBack { requesters, key, plan, object, is_stored });
+                cx.state.write_backs.push(WriteBackStep::Begin(write_back));
+            }
+            object => {
+                let reply = reply_of_versions(&self.key, object, self.plan.receipt(), cx);
+                for requester in requesters {
+                    cx.answer_after(self.begun, self.own_at, requester, reply.clone());
+                }
+            }
+        }
+        Progress::Settled
     }
 
     fn give_up(&mut self, refusal: Refusal, cx: &mut Context<'_>) -> Progress {

@@ -14,6 +14,7 @@ use super::missed::Outstanding;
 use super::plan::Plan;
 use super::put::Put;
 use super::register::Register;
+use super::write_back::WriteBack;
 use crate::key_list::replica::KeyScan;
 use crate::key_queue::KeyLoad;
 use crate::limits::{REPLIED_IN_FLIGHT_MAX, REQUESTS_IN_FLIGHT_MAX, WRITE_BYTES_IN_FLIGHT_MAX, WRITES_IN_FLIGHT_MAX};
@@ -59,6 +60,10 @@ pub(crate) enum Operation {
     Outstanding(Box<Outstanding>),
     /// A Paxos request that this shard serves as an acceptor of a register.
     Voting(Voting),
+    /// Writes the result of a watch get to a majority.
+    WriteBack(Box<WriteBack>),
+    /// Loads a key for the `CHANGES` request of this ticket.
+    WatchLoad(Ticket),
 }
 
 /// The state of an operation after a step.
@@ -104,9 +109,11 @@ impl Operation {
             Operation::Forward(forward) => Some(&forward.plan),
             Operation::Register(register) => Some(&register.plan),
             Operation::Outstanding(change) => Some(change.plan()),
+            Operation::WriteBack(write_back) => Some(&write_back.plan),
             Operation::ServeFetch(_)
             | Operation::Merge(_)
             | Operation::KeyLoad(_)
+            | Operation::WatchLoad(_)
             | Operation::Pull(_)
             | Operation::StoreScan(_)
             | Operation::ReadRepair(_)
@@ -126,6 +133,7 @@ impl Operation {
             Operation::Merge(merge) => merge.refuse(refusal, cx),
             Operation::Voting(voting) => voting.refuse(refusal, cx),
             Operation::KeyScan(scan) => scan.refuse(refusal, cx),
+            Operation::WriteBack(write_back) => write_back.refuse(refusal, cx),
             _ => Progress::Waits,
         }
     }
@@ -138,9 +146,11 @@ impl Operation {
             Operation::Merge(merge) => merge.bytes(),
             Operation::Register(register) => register.bytes(),
             Operation::Voting(voting) => voting.bytes(),
+            Operation::WriteBack(write_back) => write_back.bytes(),
             Operation::Get(_)
             | Operation::ServeFetch(_)
             | Operation::KeyLoad(_)
+            | Operation::WatchLoad(_)
             | Operation::Pull(_)
             | Operation::StoreScan(_)
             | Operation::ReadRepair(_)

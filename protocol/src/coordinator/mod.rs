@@ -24,6 +24,7 @@ pub(crate) mod replica_set;
 pub(crate) mod shard_clock;
 pub(crate) mod sharing;
 pub(crate) mod wake;
+pub(crate) mod write_back;
 
 use crate::access::Action;
 use crate::deadline::Deadline;
@@ -32,10 +33,11 @@ use crate::limits::{REQUESTS_IN_FLIGHT_MAX, VALUE_BYTES_MAX};
 use crate::node::PeerShard;
 use crate::now::Instant;
 use crate::replica::PeerRequest;
+use crate::ring::ObjectKey;
 use crate::ticket::{Origin, Ticket};
 use crate::view::ConflictPolicy;
 use crate::wire::reply::Refusal;
-use crate::wire::request::DataRequest;
+use crate::wire::request::{DataRequest, Level, QuorumKind, RequestOptions};
 use context::Context;
 use in_flight::{InFlight, Operation};
 use plan::{Access, Plan};
@@ -45,10 +47,18 @@ use plan::{Access, Plan};
 pub(crate) enum Requester {
     /// A client of this node.
     Client(Origin),
+    /// A client of this node whose get must include this node's copy, and return only what a majority holds.
+    Watcher(Origin),
     /// A peer that forwards a request of its client.
     Peer { peer: PeerShard, ticket: Ticket },
     /// A key listing on this shard, for the key at index `place`.
     KeyList { ticket: Ticket, place: u32 },
+}
+
+impl Requester {
+    pub(crate) fn is_watcher(self) -> bool {
+        matches!(self, Requester::Watcher(_))
+    }
 }
 
 /// Starts a client's request.
@@ -57,7 +67,7 @@ pub(crate) fn request(request: ClientRequest, operations: &mut InFlight, cx: &mu
     let stats = &mut cx.state.stats;
     stats.in_flight += 1;
     match &request {
-        DataRequest::Get { .. } | DataRequest::ListKeys { .. } => stats.gets += 1,
+        DataRequest::Get { .. } | DataRequest::WatchGet { .. } | DataRequest::ListKeys { .. } => stats.gets += 1,
         DataRequest::Put { .. } | DataRequest::Change { .. } | DataRequest::Edit { .. } => stats.puts += 1,
         DataRequest::Delete { .. } => stats.deletes += 1,
     }
@@ -68,14 +78,34 @@ pub(crate) fn request(request: ClientRequest, operations: &mut InFlight, cx: &mu
     if !matches!(request, DataRequest::ListKeys { .. }) {
         cx.state.hot_keys.count(request.key().borrowed(), cx.now.instant);
     }
-    begin(Requester::Client(origin), arrived, request, operations, cx);
+    match request {
+        DataRequest::WatchGet { key, options } => begin_watch_get(origin, arrived, (key, options), operations, cx),
+        request => begin(Requester::Client(origin), arrived, request, operations, cx),
+    }
+}
+
+/// Starts a watch get as a get of a strict majority for a [`Requester::Watcher`].
+#[cold]
+fn begin_watch_get(
+    origin: Origin,
+    arrived: Instant,
+    (key, options): (ObjectKey, RequestOptions),
+    operations: &mut InFlight,
+    cx: &mut Context<'_>,
+) {
+    cx.state.stats.watch_gets += 1;
+    if !plan::wants_majority(&options) {
+        return cx.refuse(Requester::Watcher(origin), Refusal::BadQuorum);
+    }
+    let options = RequestOptions { level: Level::Quorum, quorum: QuorumKind::Strict, takes_any_copy: false, ..options };
+    begin(Requester::Watcher(origin), arrived, DataRequest::Get { key, options }, operations, cx);
 }
 
 /// The permission that a request needs.
 fn action_of(request: &DataRequest) -> Action<'_> {
     let keyspace = request.key().keyspace();
     match request {
-        DataRequest::Get { .. } | DataRequest::ListKeys { .. } => Action::Read(keyspace),
+        DataRequest::Get { .. } | DataRequest::WatchGet { .. } | DataRequest::ListKeys { .. } => Action::Read(keyspace),
         DataRequest::Put { .. }
         | DataRequest::Delete { .. }
         | DataRequest::Change { .. }
@@ -95,6 +125,7 @@ pub(crate) fn forwarded_request(
         _ if question.is_outdated(cx) => cx.refuse(requester, Refusal::EpochTooOld),
         // Every node coordinates gets and all register requests itself, so peers never forward them.
         DataRequest::Get { .. }
+        | DataRequest::WatchGet { .. }
         | DataRequest::Change { .. }
         | DataRequest::Edit { .. }
         | DataRequest::ListKeys { .. } => {
@@ -137,6 +168,9 @@ fn begin(
         Ok(plan) => plan,
         Err(refusal) => return cx.refuse(requester, refusal),
     };
+    if requester.is_watcher() && plan.me.is_none() {
+        return cx.refuse(requester, if plan.is_recovering { Refusal::Unreadable } else { Refusal::EpochTooOld });
+    }
     if let DataRequest::ListKeys { from, prefix, keys_max, .. } = request {
         return key_list::start(requester, (&from, prefix, keys_max), &plan, operations, cx);
     }
@@ -148,7 +182,9 @@ fn begin(
         DataRequest::Change { .. } | DataRequest::Edit { .. } | DataRequest::ListKeys { .. } => {
             cx.refuse(requester, Refusal::OtherPolicy);
         }
-        DataRequest::Get { key, .. } => get::start(requester, key, plan, operations, cx),
+        DataRequest::Get { key, .. } | DataRequest::WatchGet { key, .. } => {
+            get::start(requester, key, plan, operations, cx);
+        }
         DataRequest::Put { .. } | DataRequest::Delete { .. } if plan.me.is_none() => {
             forward::start(requester, request, plan, operations, cx);
         }
@@ -162,7 +198,7 @@ fn admit(arrived: Instant, request: &DataRequest, operations: &InFlight, cx: &Co
         return Err(Refusal::Stopping);
     }
     let (access, value_bytes) = match request {
-        DataRequest::Get { .. } | DataRequest::ListKeys { .. } => (Access::Read, 0),
+        DataRequest::Get { .. } | DataRequest::WatchGet { .. } | DataRequest::ListKeys { .. } => (Access::Read, 0),
         DataRequest::Put { value, .. } => (Access::Write, value.len()),
         // The wire decoder has checked the sizes in a change.
         DataRequest::Change { .. } => (Access::Write, 0),

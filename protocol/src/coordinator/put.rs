@@ -69,6 +69,7 @@ pub(crate) fn start(
         DataRequest::Put { key, context, value, .. } => (key, context, Some(value)),
         DataRequest::Delete { key, context, .. } => (key, context, None),
         DataRequest::Get { .. }
+        | DataRequest::WatchGet { .. }
         | DataRequest::Change { .. }
         | DataRequest::Edit { .. }
         | DataRequest::ListKeys { .. } => {

@@ -130,7 +130,7 @@ pub(crate) fn start(
 ) {
     let bytes = request.payload_bytes();
     let (key, purpose) = match request {
-        DataRequest::Get { key, .. } => (key, Purpose::Get(requester)),
+        DataRequest::Get { key, .. } | DataRequest::WatchGet { key, .. } => (key, Purpose::Get(requester)),
         DataRequest::Change { key, change, .. } => match Version::of_context(&change.context, key.token()) {
             // The client has seen an epoch that this node does not know yet.
             Ok(version) if plan.epoch < version.seen.epoch.max(change.since) => {

@@ -88,6 +88,7 @@ pub(crate) fn link_down(peer: PeerShard, shards: NonZeroU16, operations: &mut In
                 key_list::link_down(ticket, peer, operations, cx);
                 continue;
             }
+            Some(Operation::WriteBack(write_back)) => write_back.link_down(peer.node, cx),
             Some(Operation::Outstanding(change)) => change.link_down(peer.node, cx),
             Some(Operation::Pull(pull)) if pull.source() == peer => {
                 pull::fail(ticket, operations, cx);
@@ -110,6 +111,10 @@ pub(crate) fn view_changed(operations: &mut InFlight, cx: &mut Context<'_>) {
             Some(Operation::Get(_) | Operation::Put(_)) => start_over(ticket, operations, cx),
             Some(Operation::Register(_)) => register::view_changed(ticket, operations, cx),
             Some(Operation::KeyList(_)) => key_list::view_changed(ticket, operations, cx),
+            Some(Operation::WriteBack(write_back)) => {
+                let progress = write_back.refuse(Refusal::EpochTooOld, cx);
+                operations.settle(ticket, progress);
+            }
             Some(_) | None => {}
         }
     }
@@ -152,7 +157,8 @@ pub(crate) fn woken(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<
         Some(Operation::KeyInspection(call)) => call.reply(cx),
         Some(Operation::StoreScan(_)) => return store_scan::go_on(ticket, operations, cx),
         Some(Operation::Pull(_)) => return pull::woken(ticket, operations, cx),
-        Some(Operation::KeyLoad(_)) | None => return,
+        Some(Operation::WriteBack(write_back)) => write_back.refuse(Refusal::NotEnoughReplicas, cx),
+        Some(Operation::KeyLoad(_) | Operation::WatchLoad(_)) | None => return,
     };
     operations.settle(ticket, progress);
 }

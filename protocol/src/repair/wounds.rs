@@ -203,6 +203,7 @@ pub(crate) fn found(ranges: &[TokenRange], operations: &mut InFlight, cx: &mut C
             Some(_) | None => {}
         }
     }
+    crate::watch::serve::restart_all(operations, cx);
     conclude(cx);
     super::proceed(operations, cx);
 }

@@ -15,6 +15,7 @@ use super::{ClientHello, DecodeError, EncodeError, Header, Opcode, begin_frame, 
 use crate::encoding::{Field, Reader, numbered};
 use crate::key_list::{KeyCursor, KeyQuery};
 use crate::limits;
+use crate::watch::ChangesQuery;
 
 /// The first version of the client protocol that lists keys.
 pub const KEYS_SINCE_VERSION: u8 = 2;
@@ -33,6 +34,8 @@ pub enum ClientMessage {
     Batch(BatchRequest),
     /// List keys. Since version [`KEYS_SINCE_VERSION`].
     Keys(KeyQuery),
+    /// Wait for notifications about keys. Since version [`super::WATCH_SINCE_VERSION`].
+    Changes(ChangesQuery),
 }
 
 numbered! {
@@ -84,6 +87,8 @@ pub fn decode_client(header: Header, body: Bytes) -> Result<Decoded, DecodeError
         Opcode::BatchPut => decode_batch(BatchKind::Put, body),
         Opcode::BatchDelete => decode_batch(BatchKind::Delete, body),
         Opcode::Keys => decode_keys(body),
+        Opcode::KeyChanges => super::watch::decode_changes(body),
+        Opcode::WatchGet => decode_watch_get(body),
         Opcode::Change => decode_data(BatchKind::Change, body),
         Opcode::BatchChange => decode_batch(BatchKind::Change, body),
         _ => Err(DecodeError::UnknownOpcode { found: header.opcode }),
@@ -141,6 +146,16 @@ fn decode_data(kind: BatchKind, body: Bytes) -> Result<Decoded, DecodeError> {
     })
 }
 
+/// Decodes a watch get, which has the body of a get.
+fn decode_watch_get(body: Bytes) -> Result<Decoded, DecodeError> {
+    Ok(match decode_data(BatchKind::Get, body)? {
+        Decoded::Message(ClientMessage::Data(DataRequest::Get { key, options })) => {
+            Decoded::Message(ClientMessage::Data(DataRequest::WatchGet { key, options }))
+        }
+        refused => refused,
+    })
+}
+
 fn decode_batch(kind: BatchKind, body: Bytes) -> Result<Decoded, DecodeError> {
     let mut reader = Reader::new(body);
     let options = match data_body::read_options(&mut reader)? {
@@ -179,7 +194,9 @@ pub fn encode_data(
     out: &mut Vec<u8>,
 ) -> Result<(), EncodeError> {
     check_body(data_body::options_bytes(options) + data_body::item_bytes(request))?;
-    let frame = begin_frame(out, BatchKind::of(request).opcodes().0, request_id);
+    let is_watch_get = matches!(request, DataRequest::WatchGet { .. });
+    let opcode = if is_watch_get { Opcode::WatchGet } else { BatchKind::of(request).opcodes().0 };
+    let frame = begin_frame(out, opcode, request_id);
     data_body::append_options(options, out);
     data_body::append_item(request, out);
     frame.finish(out);
@@ -246,6 +263,7 @@ impl BatchKind {
             DataRequest::Put { .. } => BatchKind::Put,
             DataRequest::Delete { .. } => BatchKind::Delete,
             DataRequest::Change { .. } => BatchKind::Change,
+            DataRequest::WatchGet { .. } => unreachable!("a watch get is neither batched nor forwarded"),
             DataRequest::Edit { .. } | DataRequest::ListKeys { .. } => {
                 unreachable!("requests of this kind do not leave their node")
             }

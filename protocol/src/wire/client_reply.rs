@@ -25,6 +25,7 @@ use crate::key_list::KeyCursor;
 use crate::limits;
 use crate::now::Instant;
 use crate::object::{EncodedObject, SiblingKind};
+use crate::watch::{ChangesReply, WatchedAnswer};
 
 /// Bytes of an [`AnswerHead`].
 const HEAD_BYTES: usize = 24;
@@ -111,6 +112,7 @@ impl AnswerHead {
             DataReply::Unknown { receipt } => head(Status::Unknown, *receipt, 0),
             DataReply::Changed { receipt, .. } => head(Status::Changed, *receipt, 0),
             DataReply::Conflict { receipt, .. } => head(Status::Conflict, *receipt, 0),
+            DataReply::Watched { .. } => unreachable!("the reply to a watch get has a frame of its own"),
             DataReply::Edited { .. } | DataReply::Keys { .. } | DataReply::PeerTooOld { .. } => {
                 unreachable!("replies of this kind do not leave their node")
             }
@@ -160,6 +162,10 @@ pub enum ClientReply {
     Batch(Vec<DataAnswer>),
     /// The reply to a query for keys.
     Keys(KeysReply),
+    /// The reply to `CHANGES`.
+    Changes(ChangesReply),
+    /// The reply to `WATCH_GET`.
+    Watched(Box<WatchedAnswer>),
     /// The reply to an invalid message.
     Error(ErrorReply),
 }

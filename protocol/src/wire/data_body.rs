@@ -58,7 +58,7 @@ pub(super) fn read_options(reader: &mut Reader) -> Result<Result<RequestOptions,
 fn runs(request: &DataRequest) -> ([&[u8]; 3], usize) {
     let routed = request.key().routed();
     match request {
-        DataRequest::Get { .. } => ([routed, &[], &[]], 1),
+        DataRequest::Get { .. } | DataRequest::WatchGet { .. } => ([routed, &[], &[]], 1),
         DataRequest::Put { context, value, .. } => ([routed, context, value], 3),
         DataRequest::Delete { context, .. } => ([routed, context, &[]], 2),
         DataRequest::Change { .. } | DataRequest::Edit { .. } | DataRequest::ListKeys { .. } => ([routed, &[], &[]], 1),

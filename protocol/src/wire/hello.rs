@@ -19,7 +19,7 @@ use crate::now::Instant;
 use crate::topology::BackupAge;
 use crate::trouble::Troubles;
 
-pub const PROTOCOL_VERSION: u8 = 2;
+pub const PROTOCOL_VERSION: u8 = 3;
 /// The oldest supported version. Clients and nodes of different versions work together during an upgrade.
 pub const PROTOCOL_VERSION_MIN: u8 = 1;
 /// The wire value for "any shard".

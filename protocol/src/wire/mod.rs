@@ -24,6 +24,7 @@ pub mod refusal_cause;
 pub mod reply;
 pub mod request;
 pub mod topology_reply;
+mod watch;
 
 pub use crate::encoding::{DecodeError, EncodeError};
 pub use client_message::{
@@ -45,3 +46,4 @@ pub use peer_hello::{
 };
 pub use peer_version::PeerVersion;
 pub use topology_reply::{SyncState, TopologyNode, TopologyReply};
+pub use watch::WATCH_SINCE_VERSION;

@@ -18,6 +18,10 @@ numbered! {
         Change = 0x13,
         /// Client, version 2: lists keys.
         Keys = 0x14,
+        /// Client, version 3: `CHANGES`, which waits for notifications about keys.
+        KeyChanges = 0x15,
+        /// Client, version 3: reads a key for a watch.
+        WatchGet = 0x16,
         BatchGet = 0x18,
         BatchPut = 0x19,
         BatchDelete = 0x1a,
@@ -33,6 +37,10 @@ numbered! {
         DataReply = 0x50,
         /// Node, version 2: answers `Keys`.
         KeysReply = 0x51,
+        /// Node, version 3: answers `KeyChanges`.
+        KeyChangesReply = 0x52,
+        /// Node, version 3: answers `WatchGet`.
+        WatchGetReply = 0x53,
         BatchReply = 0x58,
         /// Node: an invalid message was received.
         Error = 0x7f,

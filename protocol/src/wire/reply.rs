@@ -5,6 +5,7 @@ use crate::key_list::KeyCursor;
 use crate::node::NodeId;
 use crate::object::EncodedObject;
 use crate::ring::ObjectKey;
+use crate::watch::StateIdentity;
 use bytes::Bytes;
 use core::time::Duration;
 use std::sync::Arc;
@@ -71,6 +72,8 @@ pub enum DataReply {
     /// The result of a successful register edit. It is returned to the requester inside the node, and has no wire
     /// encoding.
     Edited { receipt: Receipt, answer: Bytes },
+    /// The result of a watch get. `reply` is `Found` or `NotFound`.
+    Watched { identity: StateIdentity, reply: Box<DataReply> },
     /// Keys of one shard's virtual nodes: a part of a [`crate::key_list::KeyPage`].
     Keys {
         receipt: Receipt,
@@ -100,6 +103,7 @@ impl DataReply {
             | DataReply::Conflict { object, token_low, .. } => Some((object, *token_low)),
             DataReply::NotFound { object, token_low, .. } => object.as_ref().map(|object| (object, *token_low)),
             DataReply::Edited { .. }
+            | DataReply::Watched { .. }
             | DataReply::Keys { .. }
             | DataReply::PeerTooOld { .. }
             | DataReply::Refused { .. }

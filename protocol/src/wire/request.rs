@@ -86,6 +86,11 @@ pub enum DataRequest {
         key: ObjectKey,
         options: RequestOptions,
     },
+    /// A get for a [`crate::watch`]: a strict majority that includes this node's copy, with write-back.
+    WatchGet {
+        key: ObjectKey,
+        options: RequestOptions,
+    },
     Put {
         key: ObjectKey,
         options: RequestOptions,
@@ -170,6 +175,7 @@ impl DataRequest {
     pub fn key(&self) -> &ObjectKey {
         match self {
             DataRequest::Get { key, .. }
+            | DataRequest::WatchGet { key, .. }
             | DataRequest::Put { key, .. }
             | DataRequest::Delete { key, .. }
             | DataRequest::Change { key, .. }
@@ -181,7 +187,7 @@ impl DataRequest {
     /// Bytes of context and value.
     pub fn payload_bytes(&self) -> usize {
         match self {
-            DataRequest::Get { .. } | DataRequest::ListKeys { .. } => 0,
+            DataRequest::Get { .. } | DataRequest::WatchGet { .. } | DataRequest::ListKeys { .. } => 0,
             DataRequest::Put { context, value, .. } => context.len() + value.len(),
             DataRequest::Delete { context, .. } => context.len(),
             DataRequest::Change { change, .. } => change.payload_bytes(),
@@ -192,6 +198,7 @@ impl DataRequest {
     pub fn options(&self) -> &RequestOptions {
         match self {
             DataRequest::Get { options, .. }
+            | DataRequest::WatchGet { options, .. }
             | DataRequest::Put { options, .. }
             | DataRequest::Delete { options, .. }
             | DataRequest::Change { options, .. }
@@ -203,6 +210,7 @@ impl DataRequest {
     pub fn options_mut(&mut self) -> &mut RequestOptions {
         match self {
             DataRequest::Get { options, .. }
+            | DataRequest::WatchGet { options, .. }
             | DataRequest::Put { options, .. }
             | DataRequest::Delete { options, .. }
             | DataRequest::Change { options, .. }

@@ -312,7 +312,7 @@ impl World {
                     }
                     Effect::Disconnect { peer } => self.disconnected.push(peer.node),
                     Effect::Reply { reply, .. } => self.replies.push(reply),
-                    Effect::KeyInspected { .. } => {}
+                    Effect::KeyInspected { .. } | Effect::Changes { .. } => {}
                     Effect::Load { .. }
                     | Effect::Scan { .. }
                     | Effect::ScanSince { .. }

@@ -305,6 +305,7 @@ impl Stage {
                 Effect::Append { .. }
                 | Effect::Reply { .. }
                 | Effect::KeyInspected { .. }
+                | Effect::Changes { .. }
                 | Effect::Disconnect { .. }
                 | Effect::Ingest { .. }
                 | Effect::Import { .. }

@@ -35,6 +35,7 @@ impl Names<'_> {
             Effect::Send { to, epoch, message } => {
                 format!("send {} {} in {epoch}", (self.node)(to.node), self.message(message))
             }
+            Effect::Changes { outcome, .. } => format!("{outcome:?}"),
             Effect::Load { key, .. } => format!("load {}", (self.key)(key.key())),
             Effect::Append { lsn, record: Record::Object { key, object } } => {
                 format!("append {} {} {}", lsn.0 - self.lsn_offset, (self.key)(key.key()), versions(object))
@@ -68,7 +69,9 @@ impl Names<'_> {
                 DataRequest::Put { key, .. } => format!("forward put {}", (self.key)(key.key())),
                 DataRequest::Delete { key, .. } => format!("forward delete {}", (self.key)(key.key())),
                 DataRequest::Change { key, .. } => format!("forward change {}", (self.key)(key.key())),
-                DataRequest::Edit { .. } | DataRequest::ListKeys { .. } => format!("{request:?}"),
+                DataRequest::Edit { .. } | DataRequest::WatchGet { .. } | DataRequest::ListKeys { .. } => {
+                    format!("{request:?}")
+                }
             },
             PeerMessage::Forwarded { reply, .. } => format!("forwarded {}", self.reply(reply)),
             PeerMessage::Stale { key, holder } => format!("stale {} {}", (self.key)(key.key()), (self.node)(*holder)),
@@ -92,7 +95,10 @@ impl Names<'_> {
             DataReply::Refused { refusal, retry_after: None } => format!("refused {refusal:?}"),
             DataReply::Refused { refusal, retry_after: Some(_) } => format!("refused {refusal:?} for-now"),
             DataReply::Unknown { receipt } => format!("unknown {}", by(receipt)),
-            DataReply::Edited { .. } | DataReply::Keys { .. } | DataReply::PeerTooOld { .. } => format!("{reply:?}"),
+            DataReply::Edited { .. }
+            | DataReply::Watched { .. }
+            | DataReply::Keys { .. }
+            | DataReply::PeerTooOld { .. } => format!("{reply:?}"),
         }
     }
 }

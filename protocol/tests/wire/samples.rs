@@ -27,6 +27,7 @@ use rondo_protocol::ticket::{Lsn, Ticket};
 use rondo_protocol::topology::{self, AgreementMessage, Goal, LostDisk, Member, Sweeps, Topology};
 use rondo_protocol::trouble::{Trouble, Troubles};
 use rondo_protocol::view::{ConflictPolicy, Keyspace};
+use rondo_protocol::watch::{ChangesQuery, ChangesReply, Notification, StateIdentity, WatchedAnswer};
 use rondo_protocol::wire::client_message::{encode_ping, encode_topology_request};
 use rondo_protocol::wire::gossip::{GossipMessage, MemberIndex, News, NodeDetails, NodeState, Version};
 use rondo_protocol::wire::hello::Login;
@@ -199,7 +200,7 @@ pub fn client_samples() -> Vec<Sample> {
         let frame = encoded(|out| encode_batch(8, kind, &options, &items, out).expect("fits"));
         (frame, ClientMessage::Batch(BatchRequest { kind, options, items: items.into_iter().map(Ok).collect() }))
     };
-    let hello_2 = ClientHello::new("sample", Some(ShardIndex(1)));
+    let hello_2 = ClientHello { version_max: 2, ..ClientHello::new("sample", Some(ShardIndex(1))) };
     let hello = ClientHello { version_max: 1, ..hello_2.clone() };
     let login = Login { user: "shop".to_owned(), password: "secret".to_owned() };
     let hello_login = ClientHello { login: Some(login), ..hello_2.clone() };
@@ -213,7 +214,22 @@ pub fn client_samples() -> Vec<Sample> {
     let puts = vec![put("a", Bytes::new(), b"1"), put("b", Bytes::new(), b"")];
     let (puts, puts_meaning) = many(BatchKind::Put, quorum(), puts);
     let (deletes, deletes_meaning) = many(BatchKind::Delete, quorum(), vec![delete("a"), delete("b")]);
+    let (wait, keys) = (Duration::from_secs(10), vec![key("a"), key("ab")]);
+    let changes = ChangesQuery { epoch: 1, wait, position: Bytes::new(), keys };
+    let watch_get = DataRequest::WatchGet { key: key("city"), options: RequestOptions::default() };
     vec![
+        sample(
+            "key_changes",
+            "CHANGES of default/a and default/ab, request 5, epoch 1, no position, waits for 10 s",
+            encoded(|out| changes.encode(5, out)),
+            ClientMessage::Changes(changes.clone()),
+        ),
+        sample(
+            "watch_get",
+            "WATCH_GET default/city, request 7, all options default",
+            data(&watch_get),
+            ClientMessage::Data(watch_get.clone()),
+        ),
         sample("hello", "HELLO, request 1: wants shard 1, name \"sample\"", encoded(|out| hello.encode(1, out)), {
             ClientMessage::Hello(hello.clone())
         }),
@@ -405,6 +421,24 @@ pub fn reply_samples() -> Vec<Sample> {
             let keys = vec![Bytes::from_static(b"a"), Bytes::from_static(b"ab")];
             ClientReply::Keys(KeysReply { receipt: receipt(2), next: cursor(6), keys })
         },
+    ));
+    let notifications = vec![Notification { key: Bytes::from_static(b"a"), digest: 9 }];
+    let changes = ChangesReply { epoch: 1, is_moving: false, position: Bytes::from_static(b"next"), notifications };
+    all.push(sample(
+        "key_changes_reply",
+        "CHANGES_REPLY: epoch 1, no move, the key a has the digest 9",
+        encoded(|out| changes.encode(5, out)),
+        ClientReply::Changes(changes.clone()),
+    ));
+    let identity =
+        StateIdentity { digest: 9, expired_until: Hlc::from_millis(1_800_000_000_000), ..StateIdentity::default() };
+    let reply = Box::new(DataReply::NotFound { receipt: receipt(2), token_low: 0, object: None });
+    let answer = DataAnswer::NotFound { receipt: receipt(2), context: Bytes::new() };
+    all.push(sample(
+        "watch_get_reply",
+        "WATCH_GET_REPLY: the digest 9, and no live value",
+        encoded(|out| encode_data_reply(7, &DataReply::Watched { identity, reply }, out)),
+        ClientReply::Watched(Box::new(WatchedAnswer { identity, answer })),
     ));
     all.push(sample("error", "ERROR: an opcode that nobody knows", encoded(|out| error.encode(9, out)), {
         ClientReply::Error(error.clone())

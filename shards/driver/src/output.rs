@@ -5,6 +5,7 @@ use rondo_protocol::cluster::LinkAction;
 use rondo_protocol::effect::{Holding, RequestTimings};
 use rondo_protocol::ticket::Origin;
 use rondo_protocol::topology::{DurableState, Topology, Undecided};
+use rondo_protocol::watch::ChangesOutcome;
 use rondo_protocol::wire::reply::{DataReply, Refusal};
 use rondo_storage::{PageRead, StoreRequest};
 
@@ -19,6 +20,8 @@ pub type Outputs = Vec<Output>;
 pub enum Output {
     /// Answer a client. Each request is answered exactly once.
     Reply { origin: Origin, reply: DataReply, timings: RequestTimings },
+    /// Answer a `CHANGES` request, with [`Clients::answer_changes`](crate::clients::Clients::answer_changes).
+    Changes { origin: Origin, outcome: ChangesOutcome },
     /// Report what each replica of a key holds, or why no replica was asked.
     KeyInspected { origin: Origin, outcome: Result<Vec<Holding>, Refusal> },
     /// Perform an action on the links to other nodes. Never [`LinkAction::Changed`], which goes to the core.

@@ -380,6 +380,7 @@ impl Shard {
     fn perform(&mut self, now: Now, effect: Effect, out: &mut Outputs) {
         match effect {
             Effect::Reply { origin, reply, timings } => out.push(Output::Reply { origin, reply, timings }),
+            Effect::Changes { origin, outcome } => out.push(Output::Changes { origin, outcome }),
             Effect::KeyInspected { origin, outcome } => out.push(Output::KeyInspected { origin, outcome }),
             Effect::Send {
                 to,

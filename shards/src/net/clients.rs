@@ -5,8 +5,8 @@ use std::rc::Rc;
 
 use ahash::AHashMap;
 use rondo_driver::clients::{self, ClientWork};
-use rondo_protocol::ClientRequest;
 use rondo_protocol::ticket::Ticket;
+use rondo_protocol::{ClientRequest, Event};
 
 use super::Socket;
 use super::reader::{Next, Source};
@@ -107,6 +107,7 @@ impl Reactor {
             self.begun += 1;
             match asked {
                 ClientWork::Request(request) => self.route(request),
+                ClientWork::Changes(request) => self.deliver(Event::Changes(request)),
                 ClientWork::Topology { request_id } => {
                     let topology = self.driver.topology();
                     self.clients.send_topology(client, request_id, &topology, now);

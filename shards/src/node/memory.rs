@@ -5,7 +5,7 @@ use core::fmt;
 use rondo_driver::clients::limits::{CLIENTS_BYTES_MAX, CONNECTION_BYTES_IDLE};
 use rondo_protocol::limits::{
     INGEST_BYTES, LINKS_WAITING_BYTES_MAX, OBJECT_BYTES_MAX, OBJECTS_ANSWER_BYTES, PULLS_MAX, SURVEYS_BYTES_MAX,
-    WRITE_BYTES_IN_FLIGHT_MAX,
+    WATCH_MEMORY_BYTES, WRITE_BYTES_IN_FLIGHT_MAX,
 };
 use rondo_script::limits::INTERPRETER_BYTES_MAX;
 use rondo_storage::StoreLimits;
@@ -48,7 +48,7 @@ pub struct MemoryBound {
     pub filter: u64,
     /// Memory of the storage engines: their caches, plus 30 % for untracked overhead, and their buffers.
     pub engine: u64,
-    /// Incomplete requests, requests in progress and unsent replies.
+    /// Incomplete requests, requests in progress, watches and unsent replies.
     pub clients: u64,
     /// Unsent messages to slow peers, and forwarded writes.
     pub peers: u64,
@@ -70,7 +70,8 @@ impl MemoryBound {
             cache: shards * config.cache_bytes as u64,
             filter: shards * config.filter_bytes as u64,
             engine: shards * engine,
-            clients: shards * (CLIENTS_BYTES_MAX + config.connections_max * CONNECTION_BYTES_IDLE) as u64,
+            clients: shards
+                * (CLIENTS_BYTES_MAX + WATCH_MEMORY_BYTES + config.connections_max * CONNECTION_BYTES_IDLE) as u64,
             peers: shards
                 * has_peers
                 * (OUTBOXES_BYTES_MAX + LINKS_WAITING_BYTES_MAX + WRITE_BYTES_IN_FLIGHT_MAX) as u64,
@@ -85,11 +86,11 @@ impl MemoryBound {
     }
 
     /// The minimum memory with which a node with `config` starts, in bytes: the bound without the peaks of merges,
-    /// uploads, repair, HTTP and scripts. The peaks are short and seldom coincide, and must not rule out a machine that
+    /// uploads, watches, repair, HTTP and scripts. The peaks are short and seldom coincide, and must not rule out a machine that
     /// sufficed for an earlier version.
     pub fn required(config: &NodeConfig) -> u64 {
         let bound = MemoryBound::of(config);
-        let peaks = u64::from(config.shards.get()) * (ENGINE_PEAK_BYTES + UPLOAD_BYTES);
+        let peaks = u64::from(config.shards.get()) * (ENGINE_PEAK_BYTES + UPLOAD_BYTES + WATCH_MEMORY_BYTES as u64);
         bound.total() - peaks - bound.repair - (HTTP_BYTES_MAX + INTERPRETER_BYTES_MAX) as u64
     }
 }

@@ -316,6 +316,7 @@ impl Reactor {
     fn perform(&mut self, output: Output) {
         match output {
             Output::Reply { origin, reply, timings } => self.reply((origin, reply, timings)),
+            Output::Changes { origin, outcome } => self.clients.answer_changes(origin, &outcome, self.now.instant),
             Output::KeyInspected { origin, outcome } => self.inspections.complete(origin.0, outcome),
             Output::Link(action) => self.perform_link(action),
             Output::Log(task) => {

@@ -6,7 +6,8 @@ use std::thread;
 use bytes::Bytes;
 use rondo_protocol::access::{KeyspaceRight, Rights};
 use rondo_protocol::key_list::{KeyCursor, KeyQuery};
-use rondo_protocol::wire::client_message::{encode_keys, encode_topology_request};
+use rondo_protocol::watch::ChangesQuery;
+use rondo_protocol::wire::client_message::{encode_data, encode_keys, encode_topology_request};
 use rondo_protocol::wire::hello::Login;
 use rondo_protocol::wire::reply::Refusal;
 use rondo_protocol::wire::request::{Action, Change, Condition, DataRequest, RequestOptions};
@@ -80,6 +81,20 @@ fn is_obeyed(client: &mut RawClient, opcode: Opcode) -> bool {
                 other => panic!("{other:?} is no answer to a query for keys"),
             }
         }
+        Opcode::KeyChanges => {
+            let mut question = Vec::new();
+            ChangesQuery { epoch: 0, wait: LONG, position: Bytes::new(), keys: vec![key_of("key")] }
+                .encode(7, &mut question);
+            client.send(&question);
+            is_watch_obeyed(client)
+        }
+        Opcode::WatchGet => {
+            let (mut question, options) = (Vec::new(), RequestOptions::default());
+            encode_data(7, &options, &DataRequest::WatchGet { key: key_of("key"), options }, &mut question)
+                .expect("it fits");
+            client.send(&question);
+            is_watch_obeyed(client)
+        }
         Opcode::BatchGet => batch(client, BatchKind::Get, get("key")),
         Opcode::BatchPut => batch(client, BatchKind::Put, put("key", b"value")),
         Opcode::BatchDelete => batch(client, BatchKind::Delete, delete("key")),
@@ -88,11 +103,21 @@ fn is_obeyed(client: &mut RawClient, opcode: Opcode) -> bool {
     }
 }
 
+fn is_watch_obeyed(client: &mut RawClient) -> bool {
+    match client.reply() {
+        Some((7, ClientReply::Changes(_) | ClientReply::Watched(_))) => true,
+        Some((7, ClientReply::Data(DataAnswer::Refused { refusal: Refusal::UnknownKeyspace, .. }))) => false,
+        other => panic!("{other:?} is no answer to a request of a watch"),
+    }
+}
+
 /// Which of [`USERS`] may send a message with this opcode.
 fn allowed(opcode: Opcode) -> [bool; 5] {
     match opcode {
         Opcode::Ping | Opcode::Topology => [true; 5],
-        Opcode::Get | Opcode::BatchGet | Opcode::Keys => [true, true, false, false, true],
+        Opcode::Get | Opcode::BatchGet | Opcode::Keys | Opcode::KeyChanges | Opcode::WatchGet => {
+            [true, true, false, false, true]
+        }
         Opcode::Put | Opcode::Delete | Opcode::Change => [false, true, false, false, true],
         Opcode::BatchPut | Opcode::BatchDelete | Opcode::BatchChange => [false, true, false, false, true],
         other => panic!("nobody has decided who may send {other:?}"),

@@ -346,6 +346,8 @@ impl Node {
                     true
                 });
             }
+            // The handshake announces version 1, in which a client must not send this.
+            ClientMessage::Changes(_) => return false,
             ClientMessage::Batch(batch) => {
                 return self.misbehave(id, batch.items.len() as u64, out).unwrap_or_else(|| {
                     let refused = |refusal| DataReply::Refused { refusal, retry_after: None };
@@ -484,7 +486,10 @@ impl Cluster {
                 objects.insert(key.routed().clone(), record.encode());
                 return reply;
             }
-            DataRequest::Change { .. } | DataRequest::Edit { .. } | DataRequest::ListKeys { .. } => {
+            DataRequest::Change { .. }
+            | DataRequest::Edit { .. }
+            | DataRequest::WatchGet { .. }
+            | DataRequest::ListKeys { .. } => {
                 return other_policy;
             }
             DataRequest::Put { .. } | DataRequest::Delete { .. } if is_register => return other_policy,

@@ -22,6 +22,7 @@ pub fn client_body(input: &[u8]) {
             encode_batch(1, kind, &options, &items, &mut out).expect("it came in a frame");
         }
         ClientMessage::Keys(query) => encode_keys(1, &query.options, &query, &mut out),
+        ClientMessage::Changes(query) => query.encode(1, &mut out),
         ClientMessage::Hello(_) | ClientMessage::Ping { .. } | ClientMessage::Topology => return,
     }
     assert_eq!(&out[HEADER_BYTES..], body);

@@ -1,7 +1,7 @@
 //! Fuzzes the client's decoding of replies.
 
 use bytes::Bytes;
-use rondo_protocol::wire::{ClientReply, DataAnswer, Header, decode_reply};
+use rondo_protocol::wire::{ClientReply, DataAnswer, HEADER_BYTES, Header, decode_reply};
 
 /// Decodes a reply (an opcode, then a body) and checks that the decoded data is no larger than the body.
 pub fn reply_body(input: &[u8]) {
@@ -11,6 +11,12 @@ pub fn reply_body(input: &[u8]) {
         Ok(ClientReply::Data(answer)) => assert!(bytes_of(&answer) <= body.len()),
         Ok(ClientReply::Batch(answers)) => assert!(answers.iter().map(bytes_of).sum::<usize>() <= body.len()),
         Ok(ClientReply::Keys(page)) => assert!(page.keys.iter().map(Bytes::len).sum::<usize>() <= body.len()),
+        Ok(ClientReply::Watched(watched)) => assert!(bytes_of(&watched.answer) <= body.len()),
+        Ok(ClientReply::Changes(reply)) => {
+            let mut out = Vec::new();
+            reply.encode(1, &mut out);
+            assert_eq!(&out[HEADER_BYTES..], body);
+        }
         Ok(ClientReply::Hello(hello)) => {
             let _ = hello.topology.ring();
         }

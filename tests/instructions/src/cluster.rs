@@ -74,6 +74,7 @@ impl Cluster {
         while let Some(asked) = clients.next_request(self.client, self.now, shard) {
             match asked {
                 ClientWork::Request(request) => shard.handle_request(self.now, request, outputs),
+                ClientWork::Changes(_) => unreachable!("no key is watched"),
                 ClientWork::Topology { .. } => unreachable!("no topology is asked for"),
                 ClientWork::Keyspace(_) | ClientWork::RedisLogin(_) | ClientWork::Script(_) => {
                     unreachable!("the client speaks the binary protocol")
@@ -196,6 +197,7 @@ impl Node {
             | Output::Keep(_)
             | Output::Adopt(_)
             | Output::KeyInspected { .. }
+            | Output::Changes { .. }
             | Output::Decided { .. }
             | Output::Call { .. }
             | Output::CallEnded { .. }

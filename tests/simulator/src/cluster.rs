@@ -63,6 +63,11 @@ impl Cluster {
         self.epochs.last_key_value().expect("there is the first one").1
     }
 
+    /// The view of the latest epoch.
+    pub fn latest_view(&self) -> &ClusterView {
+        &self.view
+    }
+
     /// Records that a node adopts this topology. Returns true if the epoch is new, and an error if another node adopted
     /// a different topology for the same epoch.
     pub fn note(&mut self, topology: &Topology) -> Result<bool, String> {

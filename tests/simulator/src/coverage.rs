@@ -50,6 +50,10 @@ pub struct Coverage {
     pub registers_told: u64,
     /// Key listings that completed.
     pub lists: u64,
+    /// States that watchers received.
+    pub watch_events: u64,
+    /// `Current` events that were checked while faults were active.
+    pub watch_currents: u64,
     /// Operations of Redis clients that were acknowledged, and whose order was checked.
     pub redis_operations: u64,
     /// Runs whose registers were checked for linearizability.
@@ -111,6 +115,8 @@ impl Coverage {
         self.register_operations += other.register_operations;
         self.registers_told += other.registers_told;
         self.lists += other.lists;
+        self.watch_events += other.watch_events;
+        self.watch_currents += other.watch_currents;
         self.redis_operations += other.redis_operations;
         self.registers_checked += other.registers_checked;
         self.registers_undecided += other.registers_undecided;
@@ -142,6 +148,9 @@ impl Coverage {
         }
         if self.reads_shared == 0 {
             return empty(format!("no read went with another in {} runs", self.runs));
+        }
+        if self.watch_events == 0 || self.watch_currents == 0 {
+            return empty(format!("no watcher got a state, or none was current under faults, in {} runs", self.runs));
         }
         if self.sends_delayed == 0 {
             return empty(format!("no shard delayed its copies in {} runs", self.runs));
@@ -197,6 +206,7 @@ impl fmt::Display for Coverage {
             self.registers_undecided,
             self.sweeps
         )?;
+        writeln!(f, "{} states for watchers, {} times current under faults", self.watch_events, self.watch_currents)?;
         writeln!(f, "{} reads of runs, {} pieces merged", self.device_reads, self.pieces_merged)?;
         writeln!(f, "{} operations of Redis clients in the order of their connections", self.redis_operations)?;
         write!(f, "faults that had an effect:")?;

@@ -46,7 +46,7 @@ pub enum Hunt {
 }
 
 impl Bug {
-    pub const ALL: [Bug; 71] = [
+    pub const ALL: [Bug; 76] = [
         Bug::Protocol(ProtocolBug::AckBeforeDurable),
         Bug::Protocol(ProtocolBug::CopyServedBeforeDurable),
         Bug::Protocol(ProtocolBug::AckOneShort),
@@ -101,6 +101,11 @@ impl Bug {
         Bug::Protocol(ProtocolBug::BoundIgnoresSlowDisk),
         Bug::Protocol(ProtocolBug::MissingQuorumUnreported),
         Bug::Protocol(ProtocolBug::PartitionUnreported),
+        Bug::Protocol(ProtocolBug::TailOutlivesRestart),
+        Bug::Protocol(ProtocolBug::GetAnywhere),
+        Bug::Protocol(ProtocolBug::NoWriteBack),
+        Bug::Protocol(ProtocolBug::WriteBackCountsReads),
+        Bug::Protocol(ProtocolBug::CurrentAcrossEpochs),
         Bug::Storage(StorageBug::TornTailAccepted),
         Bug::Storage(StorageBug::SkipSync),
         Bug::Storage(StorageBug::RetryFailedSync),
@@ -240,6 +245,20 @@ impl Bug {
             ) => {
                 profile.steps = StepWeights::of([(FaultKind::Partition, 3), (FaultKind::Crash, 1)]);
                 profile.ask_registers();
+            }
+            Bug::Protocol(ProtocolBug::TailOutlivesRestart) => {
+                (profile.steps, profile.has_watchers) = (StepWeights::of([(FaultKind::CrashAll, 1)]), true);
+                (profile.step_gap, profile.workload.pause) = (MILLI * 3000, MILLI * 200);
+            }
+            // Writes that only a minority holds for a while.
+            Bug::Protocol(ProtocolBug::GetAnywhere | ProtocolBug::NoWriteBack | ProtocolBug::WriteBackCountsReads) => {
+                (profile.steps, profile.has_watchers) = (StepWeights::of([(FaultKind::Partition, 1)]), true);
+                (profile.network.drop, profile.workload.pause) = (Permille(200), MILLI * 200);
+            }
+            Bug::Protocol(ProtocolBug::CurrentAcrossEpochs) => {
+                profile.steps = StepWeights::of([(FaultKind::Partition, 2), (FaultKind::NewRing, 1)]);
+                profile.change_copies();
+                (profile.has_watchers, profile.workload.pause) = (true, MILLI * 300);
             }
             Bug::Protocol(ProtocolBug::ListSkipsKeys) => profile.steps = StepWeights::default(),
             Bug::Protocol(
@@ -410,6 +429,13 @@ impl Bug {
             Bug::Protocol(ProtocolBug::DeadlineIgnored) => violation.checker == "deadlines",
             Bug::Protocol(ProtocolBug::ExpiryNotAgreed) => violation.checker == "linearizable",
             Bug::Protocol(ProtocolBug::MissedChangeForgotten) => violation.checker == "in_sync",
+            Bug::Protocol(
+                ProtocolBug::TailOutlivesRestart
+                | ProtocolBug::GetAnywhere
+                | ProtocolBug::NoWriteBack
+                | ProtocolBug::WriteBackCountsReads
+                | ProtocolBug::CurrentAcrossEpochs,
+            ) => violation.checker == "watch",
             Bug::Protocol(_) | Bug::Storage(_) => true,
         }
     }

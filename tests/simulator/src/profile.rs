@@ -38,6 +38,8 @@ pub struct Profile {
     pub registers: RegisterMix,
     /// The number of Redis clients.
     pub redis_clients: usize,
+    /// Whether a watcher follows some keys of each keyspace.
+    pub has_watchers: bool,
     pub sweep_interval: Duration,
     /// Whether checkpoints are frequent, so that compaction runs constantly and many gets read sorted runs, some
     /// slowly.
@@ -151,6 +153,7 @@ impl Profile {
         let (founders, joining) = (random.between(3, 5) as usize, random.below(3) as usize);
         let mut profile = Profile {
             redis_clients: 0,
+            has_watchers: false,
             shards: (0..founders + joining).map(|_| random.between(1, 3) as u16).collect(),
             joining,
             racks: random.between(1, 3) as usize,
@@ -206,6 +209,7 @@ impl Profile {
     pub fn calm(nodes: usize, shards: u16) -> Profile {
         Profile {
             redis_clients: 0,
+            has_watchers: false,
             shards: vec![shards; nodes],
             joining: 0,
             racks: nodes,

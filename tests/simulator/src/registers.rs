@@ -294,6 +294,7 @@ impl Registers {
             DataReply::Unknown { .. } => return Ok(Some(client)),
             DataReply::Refused { .. }
             | DataReply::Stored { .. }
+            | DataReply::Watched { .. }
             | DataReply::Keys { .. }
             | DataReply::PeerTooOld { .. } => return Err(format!("{reply:?}")),
         };

@@ -22,6 +22,7 @@ use rondo_protocol::ring::ObjectKey;
 use rondo_protocol::shard_core::ShardCore;
 use rondo_protocol::ticket::{Origin, Ticket};
 use rondo_protocol::topology::{DurableState, Topology};
+use rondo_protocol::watch::ChangesOutcome;
 use rondo_protocol::wire::peer::{PeerMessage, Stamp};
 use rondo_protocol::wire::reply::DataReply;
 use rondo_protocol::wire::{PeerHello, encode_envelope};
@@ -84,6 +85,8 @@ pub struct Output {
     pub words: Vec<LinkCommand>,
     /// Replies, to be routed to the shard of this node that has the connection.
     pub replies: Vec<(Origin, DataReply)>,
+    /// Answers to the `CHANGES` requests of watchers.
+    pub changes: Vec<(Origin, ChangesOutcome)>,
     /// Requests from this shard's clients, to be routed to the shard of this node that owns the key.
     pub requests: Vec<ClientRequest>,
     /// Tasks for the interpreter of the node.
@@ -244,6 +247,7 @@ impl SimShard {
                     self.clients.send_topology(client, request_id, &topology, now.instant);
                 }
                 ClientWork::Script(call) => output.scripts.push(*call),
+                ClientWork::Changes(_) => unreachable!("watchers have no connection"),
                 ClientWork::Keyspace(_) | ClientWork::RedisLogin(_) => {
                     unreachable!("no client here needs a database or a login")
                 }
@@ -372,6 +376,7 @@ impl SimShard {
         use rondo_driver::Output as Driver;
         match effect {
             Driver::Reply { origin, reply, .. } => output.replies.push((origin, reply)),
+            Driver::Changes { origin, outcome } => output.changes.push((origin, outcome)),
             Driver::KeyInspected { .. } => output.broken = Some("a roll call that nobody asked for".to_owned()),
             Driver::Link(action) => self.perform_link(now, action),
             Driver::Log(task) => self.begin_log(task),

@@ -68,7 +68,9 @@ pub fn run_seed(seed: u64, readable: bool) -> Report {
     let redis_clients = [3, 2, 0, 4][seed as usize % 4];
     // In the other runs healing begins in the middle of the faults.
     let checks_status = seed % 5 == 2;
-    let profile = Profile { redis_clients, checks_status, ..Profile::draw(&mut random) };
+    // The other runs have none, because write-backs repair replicas and could hide mistakes of repair.
+    let has_watchers = [0, 3, 4].contains(&(seed % 9));
+    let profile = Profile { redis_clients, checks_status, has_watchers, ..Profile::draw(&mut random) };
     run(profile, seed, readable)
 }
 
@@ -117,6 +119,7 @@ fn act(world: &mut World) -> Result<(), Violation> {
     world.begin_registers();
     world.begin_lists();
     world.begin_redis_clients();
+    world.begin_watchers();
     world.run(FAULT_TIME_MAX, |world| {
         let is_idle = world.clients.iter().all(crate::client::SimClient::is_idle);
         let are_done = world.registers.are_done() || REGISTER_TIME_MAX <= world.now() - Instant(0);
@@ -147,6 +150,7 @@ pub fn conclude(world: &mut World) -> Result<(), Violation> {
     compare_all(world)?;
     check_registers(world)?;
     world.check_redis_clients()?;
+    world.check_watchers()?;
     let is_swept = sweep(world)?;
     let (copies, healed_at) = (collect(world), world.now());
     read_all(world)?;

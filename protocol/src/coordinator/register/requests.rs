@@ -17,6 +17,7 @@ use crate::register::record::{RegisterRecord, Rejection, Verdict, Version};
 use crate::repair::read_repair;
 use crate::ring::ObjectKey;
 use crate::ticket::Ticket;
+use crate::watch::state::reply_of_register;
 use crate::wire::reply::{DataReply, Receipt, Refusal};
 use crate::wire::request::{Action, Change};
 
@@ -83,6 +84,10 @@ impl RegisterRequest {
 
     pub(super) fn is_get(&self) -> bool {
         matches!(self.purpose, Purpose::Get(_))
+    }
+
+    pub(super) fn is_watch_get(&self) -> bool {
+        matches!(self.purpose, Purpose::Get(Requester::Watcher(_)))
     }
 
     /// True if the request is an edit. Requesters do not retry edits, so the coordinator retries until the deadline.
@@ -179,6 +184,7 @@ impl RegisterRequest {
             Purpose::Settle(pull) => settled(*pull, key, Ok(()), cx),
             Purpose::Get(requester) => {
                 cx.state.hedging.note(cx.now.instant - self.begun, cx.now.instant);
+                let reply = if self.is_watch_get() { reply_of_register(record, reply, cx.now.wall) } else { reply };
                 cx.answer_after(self.begun, None, *requester, reply);
             }
             Purpose::Change(requester, ..) | Purpose::Edit(requester, ..) => {

@@ -3,6 +3,7 @@
 use super::changing::{enter, write};
 use super::ending::{agreed, give_up, give_way};
 use super::reading::{conclude_read, read_again};
+use super::requests::RegisterRequest;
 use super::{Register, RegisterStage, get_mut, pause, woken};
 use crate::causality::Ballot;
 use crate::coordinator::context::Context;
@@ -111,6 +112,12 @@ pub(super) fn advance(ticket: Ticket, operations: &mut InFlight, cx: &mut Contex
         return;
     }
     if quorum.is_reached() {
+        if register.lacks_own_vote() {
+            if register.plan.me.is_none_or(|me| quorum.failed().has(me.into())) {
+                give_up(ticket, register.refusal, operations, cx);
+            }
+            return;
+        }
         return match core::mem::replace(&mut register.stage, RegisterStage::Waiting) {
             RegisterStage::Waiting => {}
             RegisterStage::Reading { newest, holders, record, .. } => {
@@ -155,6 +162,13 @@ pub(crate) fn link_down(ticket: Ticket, node: NodeId, operations: &mut InFlight,
 }
 
 impl Register {
+    /// True if this is the read of a watch get, which must include this node's record, and that has not answered.
+    fn lacks_own_vote(&self) -> bool {
+        matches!(self.stage, RegisterStage::Reading { .. })
+            && self.requests.iter().any(RegisterRequest::is_watch_get)
+            && !self.plan.me.is_some_and(|me| self.plan.quorum.has_answered(me.into()))
+    }
+
     fn count(&mut self, place: usize, vote: Vote) {
         let quorum = &mut self.plan.quorum;
         let (ballot, told) = match vote {

@@ -6,6 +6,7 @@ use super::{AnswerHead, ClientReply, DataAnswer, Status};
 use crate::encoding::{Reader, read_body};
 use crate::limits;
 use crate::now::Instant;
+use crate::watch::WatchedAnswer;
 use crate::wire::reply::Receipt;
 use crate::wire::{DecodeError, Header, Opcode, ServerHello};
 
@@ -21,6 +22,8 @@ pub fn decode_reply(header: Header, body: Bytes) -> Result<ClientReply, DecodeEr
         Opcode::DataReply => decode_data_reply(body),
         Opcode::BatchReply => decode_batch_reply(body),
         Opcode::KeysReply => Ok(ClientReply::Keys(read_body(body, "keys")?)),
+        Opcode::KeyChangesReply => Ok(ClientReply::Changes(read_body(body, "changes")?)),
+        Opcode::WatchGetReply => decode_watch_get_reply(body),
         Opcode::Error => Ok(ClientReply::Error(read_body(body, "error")?)),
         _ => Err(DecodeError::UnknownOpcode { found: header.opcode }),
     }
@@ -41,6 +44,16 @@ fn decode_data_reply(body: Bytes) -> Result<ClientReply, DecodeError> {
     let answer = read_answer(&mut reader)?;
     reader.finish()?;
     Ok(ClientReply::Data(answer))
+}
+
+fn decode_watch_get_reply(body: Bytes) -> Result<ClientReply, DecodeError> {
+    let mut reader = Reader::new(body);
+    let (identity, answer) = (reader.read("identity")?, read_answer(&mut reader)?);
+    reader.finish()?;
+    if !matches!(answer, DataAnswer::Found { .. } | DataAnswer::NotFound { .. }) {
+        return Err(DecodeError::BadValue { what: "status of a watch get", found: 0 });
+    }
+    Ok(ClientReply::Watched(Box::new(WatchedAnswer { identity, answer })))
 }
 
 fn decode_batch_reply(body: Bytes) -> Result<ClientReply, DecodeError> {

@@ -7,6 +7,7 @@ use crate::encoding::Field;
 use crate::key_list::KeyPage;
 use crate::limits;
 use crate::now::Instant;
+use crate::watch::StateIdentity;
 use crate::wire::reply::{DataReply, Refusal};
 use crate::wire::{Opcode, begin_frame};
 
@@ -20,8 +21,19 @@ pub fn encode_pong(request_id: u32, clock: Instant, echo: &[u8], out: &mut Vec<u
 
 /// Appends the frame of one data reply. Only `out` allocates.
 pub fn encode_data_reply(request_id: u32, reply: &DataReply, out: &mut Vec<u8>) {
+    if let DataReply::Watched { identity, reply } = reply {
+        return encode_watch_get_reply(request_id, identity, reply, out);
+    }
     let frame = begin_frame(out, Opcode::DataReply, request_id);
     append_answer(reply, limits::FRAME_BODY_BYTES_MAX, out);
+    frame.finish(out);
+}
+
+#[inline(never)]
+fn encode_watch_get_reply(request_id: u32, identity: &StateIdentity, reply: &DataReply, out: &mut Vec<u8>) {
+    let frame = begin_frame(out, Opcode::WatchGetReply, request_id);
+    identity.append(out);
+    append_answer(reply, limits::FRAME_BODY_BYTES_MAX - frame.body_bytes(out), out);
     frame.finish(out);
 }
 

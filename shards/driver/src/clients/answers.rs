@@ -38,6 +38,7 @@ impl Outcome {
             | DataReply::Changed { .. }
             | DataReply::Conflict { .. }
             | DataReply::Edited { .. }
+            | DataReply::Watched { .. }
             | DataReply::Keys { .. } => Outcome::Done,
             DataReply::PeerTooOld { .. } => Outcome::Refused,
             DataReply::Refused { refusal, .. } if refusal.is_retryable() => Outcome::Refused,

@@ -5,6 +5,7 @@ use rondo_protocol::key_list::{KeyPage, KeyQuery};
 use rondo_protocol::limits::FRAME_BODY_BYTES_MAX;
 use rondo_protocol::now::Instant;
 use rondo_protocol::ring::Token;
+use rondo_protocol::watch::ChangesQuery;
 use rondo_protocol::wire::reply::{DataReply, Refusal};
 use rondo_protocol::wire::request::DataRequest;
 use rondo_protocol::wire::{
@@ -30,6 +31,7 @@ pub(super) enum Command {
     Request(DataRequest),
     Batch(BatchRequest),
     Keys(KeyQuery),
+    Changes(ChangesQuery),
     Ping {
         echo: Bytes,
     },
@@ -63,6 +65,7 @@ pub(super) fn next_command(incoming: &mut BytesMut) -> Result<Option<Received>, 
         Ok(Decoded::Message(ClientMessage::Data(request))) => Command::Request(request),
         Ok(Decoded::Message(ClientMessage::Batch(batch))) => Command::Batch(batch),
         Ok(Decoded::Message(ClientMessage::Keys(query))) => Command::Keys(query),
+        Ok(Decoded::Message(ClientMessage::Changes(query))) => Command::Changes(query),
         Ok(Decoded::Message(ClientMessage::Ping { echo })) => Command::Ping { echo },
         Ok(Decoded::Message(ClientMessage::Topology)) => Command::Topology,
         Ok(Decoded::Message(ClientMessage::Hello(_))) => {

@@ -43,7 +43,7 @@ impl RequestKind {
 
     pub(super) fn of(request: &DataRequest) -> RequestKind {
         match request {
-            DataRequest::Get { .. } | DataRequest::ListKeys { .. } => RequestKind::Get,
+            DataRequest::Get { .. } | DataRequest::WatchGet { .. } | DataRequest::ListKeys { .. } => RequestKind::Get,
             DataRequest::Put { .. } | DataRequest::Change { .. } | DataRequest::Edit { .. } => RequestKind::Put,
             DataRequest::Delete { .. } => RequestKind::Delete,
         }
@@ -158,6 +158,7 @@ pub(super) fn found_bytes(reply: &DataReply) -> usize {
     match reply {
         DataReply::Found { object, .. } | DataReply::Conflict { object, .. } => object.bytes().len(),
         DataReply::Edited { answer, .. } => answer.len(),
+        DataReply::Watched { reply, .. } => found_bytes(reply),
         DataReply::Keys { keys, .. } => keys.iter().map(|key| key.key().len() + 4).sum(),
         DataReply::NotFound { .. }
         | DataReply::Stored { .. }

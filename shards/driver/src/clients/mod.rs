@@ -34,6 +34,7 @@ mod retry;
 mod slow;
 #[cfg(test)]
 mod tests;
+mod watch;
 
 use core::num::NonZeroU16;
 use core::time::Duration;
@@ -47,6 +48,7 @@ use rondo_protocol::now::{Instant, Now};
 use rondo_protocol::ring::VNodeBits;
 use rondo_protocol::ticket::{Origin, Ticket};
 use rondo_protocol::view::Keyspace;
+use rondo_protocol::watch::{ChangesOutcome, ChangesRequest};
 use rondo_protocol::wire::reply::DataReply;
 use rondo_protocol::wire::{ErrorCode, ErrorReply, ServerHello, TopologyReply};
 use rondo_redis::{Hello, Login};
@@ -78,6 +80,8 @@ pub struct Clients {
 pub enum ClientWork {
     /// A request for the core that owns the key. Answered with [`Clients::answer`].
     Request(ClientRequest),
+    /// A request for notifications, for the core of this shard. Answered with [`Clients::answer_changes`].
+    Changes(Box<ChangesRequest>),
     /// A request for the topology. Answered with [`Clients::send_topology`].
     Topology { request_id: u32 },
     /// Create this keyspace. The command that needs it waits until the cluster has it.
@@ -212,6 +216,11 @@ impl Clients {
         if let Some(finished) = self.connections.answer(origin, reply, timings, now) {
             self.redis.wake(&mut self.connections, finished.client, now, |redis| redis.answer(&finished));
         }
+    }
+
+    /// Replies to [`ClientWork::Changes`].
+    pub fn answer_changes(&mut self, origin: Origin, outcome: &ChangesOutcome, now: Instant) {
+        self.connections.answer_changes(origin, outcome, now);
     }
 
     /// Handles the script interpreter's reply. `reply` is `None` if the interpreter had no capacity for the script.

@@ -22,6 +22,9 @@ impl Connections {
     pub(super) fn handle(&mut self, client: Ticket, received: Received, now: Instant) -> Option<ClientWork> {
         let Received { request_id, bytes, command } = received;
         match command {
+            Command::Request(DataRequest::WatchGet { .. }) if !self.has_watches(client) => {
+                self.refuse_opcode(client, request_id, Opcode::WatchGet, now);
+            }
             Command::Request(request) => {
                 let place = (self.answers.place_of(request.key().keyspace()), request.key().token());
                 let call =
@@ -34,6 +37,7 @@ impl Connections {
                 self.begin_batch(Call::new((client, request_id), kind.into(), place, bytes, now), items);
             }
             Command::Keys(query) => self.begin_list(client, (request_id, bytes), query, now),
+            Command::Changes(query) => return self.begin_changes(client, request_id, query, now),
             Command::Ping { echo } => {
                 self.reply(client, request_id, &Reply::Pong { clock: now, echo: &echo }, now);
             }
@@ -51,14 +55,19 @@ impl Connections {
     fn begin_list(&mut self, client: Ticket, (request_id, bytes): (u32, usize), query: KeyQuery, now: Instant) {
         let Some(connection) = self.all.get(client) else { return };
         if matches!(connection.codec, Codec::Binary { version } if version < KEYS_SINCE_VERSION) {
-            let error = ErrorReply::of_decode(&DecodeError::UnknownOpcode { found: Opcode::Keys as u8 });
-            return self.reply(client, request_id, &Reply::Error(&error), now);
+            return self.refuse_opcode(client, request_id, Opcode::Keys, now);
         }
         let (bits, shards) = self.layout;
         let requests: Vec<_> = query.requests(bits, shards).into_iter().map(Ok).collect();
         let place = (self.answers.place_of(&query.keyspace), query.cursor.token());
         let call = Call::new((client, request_id), RequestKind::Get, place, bytes, now);
         self.begin_batch(Call { query: Some(Box::new(query)), ..call }, requests);
+    }
+
+    /// Refuses a request that the connection's protocol version does not have.
+    pub(super) fn refuse_opcode(&mut self, client: Ticket, request_id: u32, opcode: Opcode, now: Instant) {
+        let error = ErrorReply::of_decode(&DecodeError::UnknownOpcode { found: opcode as u8 });
+        self.reply(client, request_id, &Reply::Error(&error), now);
     }
 
     /// Registers a call with several items, which [`Connections::next_item`] begins.

@@ -25,6 +25,7 @@ use super::*;
 mod held_replies;
 mod lone_gets;
 mod lookahead;
+mod watch;
 
 /// A shard without copies in memory.
 struct Elsewhere;
@@ -103,7 +104,7 @@ impl Harness {
     fn answer(&mut self, origin: Origin, request: &DataRequest) {
         let (receipt, token_low, object) = (Receipt::default(), request.key().token().low32(), self.found.clone());
         let reply = match request {
-            DataRequest::Get { .. } => DataReply::Found { receipt, token_low, object },
+            DataRequest::Get { .. } | DataRequest::WatchGet { .. } => DataReply::Found { receipt, token_low, object },
             DataRequest::Put { .. }
             | DataRequest::Delete { .. }
             | DataRequest::Change { .. }

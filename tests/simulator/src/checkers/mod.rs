@@ -23,6 +23,7 @@ pub mod status;
 #[cfg(test)]
 mod tests;
 pub mod versions;
+pub mod watch;
 
 use core::fmt;
 use core::time::Duration;

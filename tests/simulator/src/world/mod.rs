@@ -16,6 +16,7 @@ mod registers;
 mod runs;
 mod shards;
 mod traffic;
+mod watchers;
 
 use bytes::Bytes;
 use core::time::Duration;
@@ -26,6 +27,7 @@ use rondo_protocol::causality::Hlc;
 use rondo_protocol::node::{NodeId, ShardIndex};
 use rondo_protocol::now::Instant;
 use rondo_protocol::ticket::Origin;
+use rondo_protocol::watch::ChangesRequest;
 use rondo_protocol::wire::PeerAdmitted;
 use rondo_protocol::wire::gossip::NodeState;
 use rondo_protocol::wire::reply::DataReply;
@@ -53,6 +55,7 @@ use lists::Lists;
 use passing::Passing;
 use redis::{RedisEvent, RedisOccurrence, RedisWorld};
 pub use traffic::Connection;
+use watchers::{WatchOccurrence, Watchers};
 
 /// The maximum number of events in a run. A run that exceeds it is in a livelock.
 const OCCURRENCES_MAX: u64 = 3_000_000;
@@ -86,6 +89,7 @@ pub struct World {
     passing: Passing,
     lists: Lists,
     redis: RedisWorld,
+    watchers: Watchers,
     /// A separate random number generator for the register clients.
     register_random: Random,
     /// The number of each register client's latest scheduled turn. Earlier turns are ignored.
@@ -139,6 +143,8 @@ pub(crate) enum Occurrence {
         waking: u64,
     },
     Redis(RedisOccurrence),
+    /// An event for the watcher with this index.
+    Watch(usize, WatchOccurrence),
     /// The turn of a register client.
     RegisterTurn {
         client: usize,
@@ -185,6 +191,8 @@ pub(crate) enum ShardEvent {
     Compact,
     /// A request for a key that the shard owns.
     Request(ClientRequest),
+    /// A watcher's request for notifications.
+    Changes(Box<ChangesRequest>),
     /// A reply for a connection that the shard has.
     Reply(Origin, DataReply),
 }
@@ -226,6 +234,7 @@ impl World {
             passing: Passing::default(),
             lists: Lists::new(Random::from_seed(seed ^ 0x1157_57e2)),
             redis: RedisWorld::new(Random::from_seed(seed ^ 0x4ed1_57e2)),
+            watchers: Watchers::new(Random::from_seed(seed ^ 0x3a7c_57e2)),
             register_random: Random::from_seed(seed ^ 0x7e91_57e2),
             register_turns: vec![0; profile.registers.clients],
             dials: BTreeSet::new(),
@@ -283,6 +292,7 @@ impl World {
             Occurrence::RegisterAnswer { number, reply } => self.on_register_reply(number, &reply),
             Occurrence::ListTurn { question } => self.take_list_turn(question),
             Occurrence::Redis(occurrence) => self.happen_to_redis_client(occurrence),
+            Occurrence::Watch(index, occurrence) => self.happen_to_watcher(index, occurrence),
             Occurrence::Visit => self.take_visit(),
             Occurrence::Resume(of) => self.resume(of),
             Occurrence::Knock(seat) => self.knock(seat),

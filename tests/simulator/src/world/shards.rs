@@ -4,6 +4,7 @@ use core::time::Duration;
 
 use rondo_driver::clients::Destination;
 use rondo_driver::{Outputs, Shard as Driver};
+use rondo_protocol::Event;
 use rondo_protocol::causality::ActorId;
 use rondo_protocol::node::{PeerShard, ShardIndex};
 use rondo_protocol::now::{Instant, Now};
@@ -79,6 +80,9 @@ impl World {
             }
             ShardEvent::Request(request) => {
                 self.drive(of, "request", |driver, now, out| driver.handle_request(now, request, out));
+            }
+            ShardEvent::Changes(request) => {
+                self.drive(of, "changes", |driver, now, out| driver.handle(now, Event::Changes(request), out));
             }
             ShardEvent::StoreStep => {
                 self.nodes[of.seat.0].store_steps[usize::from(of.shard.0)] = None;
@@ -161,9 +165,11 @@ impl World {
             self.schedule
                 .after(time, Occurrence::Shard(ShardLife { shard: owner, ..of }, ShardEvent::Request(request)));
         }
+        output.changes.into_iter().for_each(|(origin, outcome)| self.answer_changes(of.seat, origin, outcome));
         for (origin, reply) in output.replies {
             if self.answer_list(origin, &reply)
                 || self.answer_register(origin, &reply)
+                || self.answer_watcher(of.seat, origin, &reply)
                 || self.answer_visit(origin, &reply)
             {
                 continue;

@@ -131,7 +131,7 @@ impl World {
                     let _ = self.clients.log_in_redis(self.client, *login, false, access, self.now.instant);
                 }
                 ClientWork::Script(call) => self.scripts.push(*call),
-                ClientWork::Topology { .. } => panic!("no Redis client asks for it"),
+                ClientWork::Topology { .. } | ClientWork::Changes(_) => panic!("no Redis client asks for it"),
             }
         }
     }
@@ -251,7 +251,7 @@ impl World {
                 let next = last.map_or(KeyCursor::START, |key| KeyCursor::behind(key.token()));
                 DataReply::Keys { receipt, keys, next }
             }
-            DataRequest::Change { .. } => panic!("Redis clients edit"),
+            DataRequest::Change { .. } | DataRequest::WatchGet { .. } => panic!("Redis clients send no such request"),
         }
     }
 }

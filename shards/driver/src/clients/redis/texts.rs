@@ -47,6 +47,7 @@ pub(super) fn error_of(reply: &DataReply, is_read: bool) -> Option<String> {
         | DataReply::Changed { .. }
         | DataReply::Conflict { .. }
         | DataReply::Edited { .. }
+        | DataReply::Watched { .. }
         | DataReply::Keys { .. } => return None,
         DataReply::PeerTooOld { name } => return Some(format!("ERR {name} cannot list keys yet: upgrade it")),
     };

@@ -1,0 +1,292 @@
+//! The client side of a watch, as a state machine without I/O or clock.
+//!
+//! The follower keeps one `CHANGES` request open at each shard that replicates some of its keys: a *stream*. It reads a
+//! key at the replica that notifies an unknown digest, and turns the results into events. `key` has the state of one
+//! key.
+//!
+//! The driver calls [`Follower::route`] with each new topology, sends what [`Follower::take_requests`] returns, and
+//! reports one reply or failure for each request. It asks for requests again after each of these calls and at
+//! [`Follower::next_wake`], but only when it has taken all events. That bounds the queue of events.
+
+mod key;
+#[cfg(test)]
+mod tests;
+
+use core::num::NonZeroU16;
+use core::time::Duration;
+use std::collections::{BTreeMap, VecDeque};
+
+use bytes::Bytes;
+
+use super::{ChangesQuery, ChangesReply, WatchedAnswer};
+use crate::limits::{WATCH_READS_PER_SHARD_MAX, WATCH_RETRY_AFTER, WATCH_RETRY_AFTER_MAX};
+use crate::node::{NodeId, PeerShard};
+use crate::now::Instant;
+use crate::planted::{Planted, is_planted};
+use crate::ring::{ObjectKey, Ring, shard_of};
+use crate::wire::DataAnswer;
+use key::WatchedKey;
+
+/// Follows keys of one keyspace.
+#[derive(Debug)]
+pub struct Follower {
+    /// The wait of each `CHANGES` request.
+    wait: Duration,
+    /// How long a key may lack a working majority before [`FollowerEvent::Stalled`].
+    patience: Duration,
+    /// The epoch of the last [`Follower::route`].
+    epoch: u64,
+    keys: BTreeMap<ObjectKey, WatchedKey>,
+    streams: Streams,
+    /// The reads without a reply, including those that another read has replaced.
+    reads: BTreeMap<FollowerRequestId, (ObjectKey, PeerShard)>,
+    last_id: FollowerRequestId,
+    events: VecDeque<FollowerEvent>,
+    /// The time in the last [`FollowerEvent::Current`].
+    current: Option<Instant>,
+    /// When the last [`FollowerEvent::Stalled`] was queued.
+    stalled_at: Option<Instant>,
+}
+
+type Streams = BTreeMap<PeerShard, Stream>;
+
+/// The `CHANGES` requests to one shard.
+#[derive(Debug, Default)]
+struct Stream {
+    /// Sorted, and not empty.
+    keys: Vec<ObjectKey>,
+    position: Bytes,
+    /// The request in progress, and when it was sent.
+    asked: Option<(FollowerRequestId, Instant)>,
+    /// The epoch of the last reply, and when its request was sent. `None` while keys move.
+    answered: Option<(u64, Instant)>,
+    failures: Option<Failures>,
+}
+
+/// Consecutive failures of a stream, or of the reads of one key at one replica.
+#[derive(Clone, Copy, Debug)]
+struct Failures {
+    count: u32,
+    since: Instant,
+    retry_at: Instant,
+    is_lasting: bool,
+}
+
+/// Identifies a request of a [`Follower`]. Later requests have greater ids.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
+pub struct FollowerRequestId(pub u64);
+
+/// A request that the driver must send to exactly this shard.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct FollowerRequest {
+    pub id: FollowerRequestId,
+    pub to: PeerShard,
+    pub query: FollowerQuery,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum FollowerQuery {
+    /// Answered with [`Follower::on_changes`].
+    Changes(ChangesQuery),
+    /// A watch get. Answered with [`Follower::on_read`].
+    Read(ObjectKey),
+}
+
+/// The kind of a failed request. The follower retries both.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum FollowerFailure {
+    /// The failure may end by itself, such as a lost connection.
+    Transient,
+    /// The node rejects the watch, for example because it is too old. A stall is reported without delay.
+    Lasting,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum FollowerEvent {
+    /// The first state of a key, or a later one. The read that returned it began at `asked_at`.
+    Key { key: ObjectKey, answer: DataAnswer, asked_at: Instant },
+    /// The earlier events cover all writes that a strict majority acknowledged before this time.
+    Current(Instant),
+    /// Requests fail at too many replicas of some key, among them `node`. The follower keeps trying.
+    Stalled { node: NodeId },
+}
+
+impl Follower {
+    /// Creates a follower without keys. An idle follower gets a reply from each shard every `wait`.
+    pub fn new(wait: Duration, patience: Duration) -> Follower {
+        Follower {
+            wait,
+            patience,
+            epoch: 0,
+            keys: BTreeMap::new(),
+            streams: Streams::new(),
+            reads: BTreeMap::new(),
+            last_id: FollowerRequestId::default(),
+            events: VecDeque::new(),
+            current: None,
+            stalled_at: None,
+        }
+    }
+
+    /// Adds a key. [`Follower::route`] must follow. The caller keeps the keys within the limits of a request.
+    pub fn add(&mut self, key: ObjectKey) {
+        self.keys.entry(key).or_default();
+    }
+
+    /// Removes a key. [`Follower::route`] must follow.
+    pub fn remove(&mut self, key: &ObjectKey) {
+        self.keys.remove(key);
+    }
+
+    /// Reads `key` once more, and reports its state even if it is unchanged.
+    pub fn repeat(&mut self, key: &ObjectKey) {
+        self.keys.get_mut(key).into_iter().for_each(|watched| watched.repeat(self.last_id));
+    }
+
+    /// Changes the wait of later `CHANGES` requests.
+    pub fn set_wait(&mut self, wait: Duration) {
+        self.wait = wait;
+    }
+
+    /// Assigns the keys to their replicas in the topology of `epoch`. `copies` is the keyspace's N, and `shards` returns
+    /// a node's number of shards. A stream keeps its position if its keys stay the same.
+    pub fn route(&mut self, epoch: u64, ring: &Ring, copies: u8, shards: impl Fn(NodeId) -> NonZeroU16) {
+        let mut streams = Streams::new();
+        for (key, watched) in &mut self.keys {
+            let vnode = ring.vnode(key.token());
+            let nodes = ring.preference_list(vnode).iter().take(copies.into());
+            let replicas = nodes.map(|node| PeerShard { node: *node, shard: shard_of(vnode, shards(*node)) });
+            watched.set_replicas(replicas);
+            watched.replicas().for_each(|replica| streams.entry(replica).or_default().keys.push(key.clone()));
+        }
+        for (replica, stream) in &mut streams {
+            match self.streams.remove(replica) {
+                Some(old) if old.keys == stream.keys && old.keys.iter().all(|key| self.keys[key].is_routed()) => {
+                    *stream = old;
+                }
+                Some(old) => stream.failures = old.failures,
+                None => {}
+            }
+        }
+        self.keys.values_mut().for_each(WatchedKey::set_routed);
+        (self.epoch, self.streams) = (epoch, streams);
+    }
+
+    /// Returns the requests that are due.
+    pub fn take_requests(&mut self, now: Instant) -> Vec<FollowerRequest> {
+        let mut requests = self.take_reads(now);
+        for (to, stream) in &mut self.streams {
+            if stream.asked.is_some() || now < retry_at(stream.failures) {
+                continue;
+            }
+            self.last_id.0 += 1;
+            stream.asked = Some((self.last_id, now));
+            let (position, keys) = (stream.position.clone(), stream.keys.clone());
+            let query = ChangesQuery { epoch: self.epoch, wait: self.wait, position, keys };
+            requests.push(FollowerRequest { id: self.last_id, to: *to, query: FollowerQuery::Changes(query) });
+        }
+        requests
+    }
+
+    /// Begins the reads that are due, first for the keys that were read longest ago.
+    fn take_reads(&mut self, now: Instant) -> Vec<FollowerRequest> {
+        let mut busy: BTreeMap<PeerShard, usize> = BTreeMap::new();
+        self.reads.values().for_each(|(_, replica)| *busy.entry(*replica).or_default() += 1);
+        let is_due = |watched: &WatchedKey| watched.read_times().any(|at| at <= now);
+        let mut due: Vec<_> = self.keys.iter_mut().filter(|(_, watched)| is_due(watched)).collect();
+        due.sort_by_key(|(_, watched)| watched.last_read());
+        let mut requests = Vec::new();
+        for (key, watched) in due {
+            let has_capacity = |replica| busy.get(&replica).is_none_or(|reads| *reads < WATCH_READS_PER_SHARD_MAX);
+            let id = FollowerRequestId(self.last_id.0 + 1);
+            let Some(to) = watched.begin_read(id, has_capacity, &self.streams, now) else { continue };
+            self.last_id = id;
+            *busy.entry(to).or_default() += 1;
+            self.reads.insert(id, (key.clone(), to));
+            requests.push(FollowerRequest { id, to, query: FollowerQuery::Read(key.clone()) });
+        }
+        requests
+    }
+
+    /// When further requests become due without a reply. `now` must be the time of the last
+    /// [`Follower::take_requests`].
+    pub fn next_wake(&self, now: Instant) -> Option<Instant> {
+        let idle = self.streams.values().filter(|stream| stream.asked.is_none());
+        let reads = self.keys.values().flat_map(WatchedKey::read_times);
+        idle.map(|stream| retry_at(stream.failures)).chain(reads).filter(|at| now < *at).min()
+    }
+
+    /// Handles the reply to a [`FollowerQuery::Changes`].
+    pub fn on_changes(&mut self, id: FollowerRequestId, reply: &ChangesReply) {
+        let Some((replica, stream, asked_at)) = end_request(&mut self.streams, id) else { return };
+        let counts = !reply.is_moving || is_planted(Planted::CurrentAcrossEpochs);
+        stream.answered = counts.then_some((reply.epoch, asked_at));
+        (stream.position, stream.failures) = (Bytes::copy_from_slice(&reply.position), None);
+        let keyspace = stream.keys[0].keyspace();
+        for notification in &reply.notifications {
+            let watched = ObjectKey::new(keyspace, &notification.key).and_then(|key| self.keys.get_mut(&key));
+            watched.into_iter().for_each(|watched| watched.notify(replica, notification.digest, self.last_id));
+        }
+    }
+
+    /// Handles the reply to a [`FollowerQuery::Read`]. Returns true if it is accepted as the key's state.
+    pub fn on_read(&mut self, id: FollowerRequestId, read: WatchedAnswer, now: Instant) -> bool {
+        let Some((key, _)) = self.reads.remove(&id) else { return false };
+        let Some(accepted) = self.keys.get_mut(&key).and_then(|watched| watched.end_read(id, &read, now)) else {
+            return false;
+        };
+        if accepted.is_event {
+            self.events.push_back(FollowerEvent::Key { key, answer: read.answer, asked_at: accepted.asked_at });
+        }
+        true
+    }
+
+    /// Handles a request that was refused or got no reply. The driver should refresh its topology.
+    pub fn on_failure(&mut self, id: FollowerRequestId, failure: FollowerFailure, now: Instant) {
+        if let Some((key, replica)) = self.reads.remove(&id) {
+            self.keys.get_mut(&key).into_iter().for_each(|watched| watched.fail_read(id, replica, failure, now));
+        } else if let Some((_, stream, _)) = end_request(&mut self.streams, id) {
+            stream.failures = Some(Failures::add(stream.failures, failure, now));
+        }
+        if self.stalled_at.is_some_and(|at| now < at + self.patience) {
+            return;
+        }
+        let is_down = |failures: &Failures| failures.is_lasting || failures.since + self.patience <= now;
+        if let Some(node) = self.keys.values().find_map(|watched| watched.stalled_by(&self.streams, is_down)) {
+            self.stalled_at = Some(now);
+            self.events.push_back(FollowerEvent::Stalled { node });
+        }
+    }
+
+    /// Returns the next event.
+    pub fn next_event(&mut self) -> Option<FollowerEvent> {
+        self.events.pop_front().or_else(|| {
+            let times = self.keys.values_mut().map(|watched| watched.advance_current(&self.streams, self.epoch));
+            let current = times.min()?.filter(|time| self.current < Some(*time))?;
+            self.current = Some(current);
+            Some(FollowerEvent::Current(current))
+        })
+    }
+}
+
+/// Ends the `CHANGES` request `id`. Returns its shard, its stream and when it was sent; `None` if the stream was replaced.
+fn end_request(streams: &mut Streams, id: FollowerRequestId) -> Option<(PeerShard, &mut Stream, Instant)> {
+    streams.iter_mut().find_map(|(replica, stream)| {
+        let (_, asked_at) = stream.asked.take_if(|(asked, _)| *asked == id)?;
+        Some((*replica, stream, asked_at))
+    })
+}
+
+impl Failures {
+    /// Counts another failure, and doubles the backoff.
+    fn add(earlier: Option<Failures>, failure: FollowerFailure, now: Instant) -> Failures {
+        let (count, since) = earlier.map_or((0, now), |earlier| (earlier.count, earlier.since));
+        let backoff = WATCH_RETRY_AFTER.saturating_mul(2u32.saturating_pow(count)).min(WATCH_RETRY_AFTER_MAX);
+        let is_lasting = failure == FollowerFailure::Lasting;
+        Failures { count: count.saturating_add(1), since, retry_at: now + backoff, is_lasting }
+    }
+}
+
+fn retry_at(failures: Option<Failures>) -> Instant {
+    failures.map_or(Instant(0), |failures| failures.retry_at)
+}

@@ -1,0 +1,35 @@
+//! Watches of keys: replicas notify a client of the keys that they store, and the client reads those keys.
+//!
+//! ```text
+//! follower ──CHANGES: keys, position──────► each replica's shard; waits there until one of the keys is written
+//!          ◄─notifications: key, digest───
+//!          ──WATCH_GET: key───────────────► the replica that sent an unknown digest; reads a majority, writes back
+//!          ◄─state, digest────────────────
+//! ```
+//! A node keeps nothing for a watch between two requests. So a slow client holds no memory and delays no writer.
+//!
+//! Sending values with the notifications would be wrong: one replica's copy may be older than the last event, or may
+//! never reach a majority. An ordinary quorum read would be wrong too. It can return a minority's version that the next
+//! read misses. It can also miss the notifying replica, which then stays silent when its version reaches a majority.
+//!
+//! Invariants:
+//!
+//! 1. A replica notifies each change of its copy: from its `tail`, or by listing all keys if the position is invalid.
+//! 2. A watch get includes the copy of the node that coordinates it.
+//! 3. A watch get returns only a state that a strict majority holds durably.
+//! 4. A [`Follower`] accepts one read of a key at a time. With 3, no event is older than the previous one.
+//! 5. A key is current as of a time if a read began after it. It is also current if a majority of its replicas, in one
+//!    epoch without a move, have answered requests sent after that time, and all their notifications are read.
+//!
+//! The simulator's checker `watch` detects violations of all five.
+
+pub mod follower;
+pub(crate) mod messages;
+pub(crate) mod serve;
+pub(crate) mod state;
+mod tail;
+
+pub use follower::{Follower, FollowerEvent, FollowerFailure, FollowerQuery, FollowerRequest, FollowerRequestId};
+pub use messages::{
+    ChangesOutcome, ChangesQuery, ChangesReply, ChangesRequest, Notification, StateIdentity, WatchedAnswer,
+};

@@ -1,0 +1,78 @@
+//! Computes the digests by which a follower recognises the states of a key, and builds the reply to a watch get.
+
+use core::time::Duration;
+
+use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
+
+use super::StateIdentity;
+use crate::causality::{Ballot, Hlc};
+use crate::coordinator::context::{Context, refused};
+use crate::encoding::Field;
+use crate::object::EncodedObject;
+use crate::register::RegisterRecord;
+use crate::ring::ObjectKey;
+use crate::wire::reply::{DataReply, Receipt, Refusal};
+
+/// The digest of a stored object in notifications. A register is identified by its accepted ballot, because replicas
+/// with the same record may differ in their promises.
+pub(crate) fn digest(object: &EncodedObject) -> u64 {
+    RegisterRecord::of(object).map_or_else(|| object.digest(), |record| ballot_digest(record.accepted))
+}
+
+/// The reply for the versions `stored`, which a majority holds.
+pub(crate) fn reply_of_versions(
+    key: &ObjectKey,
+    stored: Option<EncodedObject>,
+    receipt: Receipt,
+    cx: &mut Context<'_>,
+) -> DataReply {
+    let token_low = key.token().low32();
+    let Some(stored) = stored else {
+        let reply = Box::new(DataReply::NotFound { receipt, token_low, object: None });
+        return DataReply::Watched { identity: StateIdentity::default(), reply };
+    };
+    let object = match cx.at_present(stored.clone()) {
+        Ok(object) if object.check_limits().is_ok() => object,
+        Ok(_) => return refused(Refusal::TooManySiblings),
+        Err(refusal) => return refused(refusal),
+    };
+    let expiries = stored.siblings().filter_map(|sibling| sibling.kind.expires_at());
+    let identity = StateIdentity {
+        digest: stored.digest(),
+        live_digest: if object.is_deleted() { 0 } else { object.digest() },
+        expired_until: expiries.filter(|expiry| *expiry <= cx.now.wall).max().unwrap_or_default(),
+        expires_in: expires_in(object.expires_at(), cx.now.wall),
+    };
+    let reply = match object.is_deleted() {
+        true => DataReply::NotFound { receipt, token_low, object: Some(object) },
+        false => DataReply::Found { receipt, token_low, object },
+    };
+    DataReply::Watched { identity, reply: Box::new(reply) }
+}
+
+/// Adds the identity of `record` to the `reply` of a register get. The replicas agree on an expiry before it is
+/// reported, so no value is left out by this node's clock.
+pub(crate) fn reply_of_register(record: &RegisterRecord, reply: DataReply, wall: Hlc) -> DataReply {
+    let version = ballot_digest(record.written) ^ record.expires_at.unwrap_or_default().0;
+    let identity = StateIdentity {
+        digest: ballot_digest(record.accepted),
+        live_digest: record.value.as_ref().map_or(0, |value| xxh3_64_with_seed(value, version)),
+        expired_until: Hlc::default(),
+        expires_in: expires_in(record.expires_at, wall),
+    };
+    DataReply::Watched { identity, reply: Box::new(reply) }
+}
+
+fn ballot_digest(ballot: Ballot) -> u64 {
+    if ballot == Ballot::default() {
+        return 0;
+    }
+    let mut bytes = Vec::with_capacity(size_of::<Ballot>());
+    ballot.append(&mut bytes);
+    xxh3_64(&bytes)
+}
+
+/// Rounded up, so that the result is not zero and a read after it finds the value expired.
+fn expires_in(expiry: Option<Hlc>, wall: Hlc) -> Duration {
+    expiry.map_or(Duration::ZERO, |expiry| Duration::from_millis(expiry.millis().saturating_sub(wall.millis()) + 1))
+}

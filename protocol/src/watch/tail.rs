@@ -1,0 +1,90 @@
+//! The tokens of a shard's latest writes. They show what was written between a reply and the client's next request.
+//!
+//! A position consists of the tail's generation and the number of writes in it. A new generation begins whenever copies
+//! may have changed without a recorded write, and invalidates all earlier positions.
+
+use std::collections::VecDeque;
+
+use bytes::Bytes;
+
+use crate::limits::WATCH_TAIL_WRITES_MAX;
+use crate::planted::{Planted, is_planted};
+use crate::ring::Token;
+
+#[derive(Debug)]
+pub(super) struct Tail {
+    generation: u64,
+    /// The number of writes of this generation that precede `tokens`.
+    dropped: u64,
+    tokens: VecDeque<Token>,
+}
+
+impl Tail {
+    /// Creates an empty tail. `salt` must differ between starts.
+    pub(super) fn new(salt: u64) -> Tail {
+        // Salts may be close together. The hash keeps the generations of two starts apart.
+        Tail { generation: xxhash_rust::xxh3::xxh3_64(&salt.to_le_bytes()), dropped: 0, tokens: VecDeque::new() }
+    }
+
+    /// Begins a new generation, and frees the memory.
+    pub(super) fn reset(&mut self) {
+        *self = Tail { generation: self.generation.wrapping_add(1), dropped: 0, tokens: VecDeque::new() };
+    }
+
+    pub(super) fn push(&mut self, token: Token) {
+        if self.tokens.len() == WATCH_TAIL_WRITES_MAX {
+            self.tokens.pop_front();
+            self.dropped += 1;
+        }
+        self.tokens.push_back(token);
+    }
+
+    /// The position after the latest write.
+    pub(super) fn position(&self) -> Bytes {
+        let writes = self.dropped + self.tokens.len() as u64;
+        [self.generation.to_le_bytes(), writes.to_le_bytes()].concat().into()
+    }
+
+    /// The tokens written after `position`; `None` if the tail does not have that position.
+    pub(super) fn since(&self, position: &[u8]) -> Option<impl Iterator<Item = Token>> {
+        let (generation, writes) = position.split_first_chunk()?;
+        let (generation, writes) = (u64::from_le_bytes(*generation), u64::from_le_bytes(writes.try_into().ok()?));
+        let skipped = match generation == self.generation {
+            true => usize::try_from(writes.checked_sub(self.dropped)?).ok()?,
+            false if is_planted(Planted::TailOutlivesRestart) => self.tokens.len(),
+            false => return None,
+        };
+        (skipped <= self.tokens.len()).then(|| self.tokens.range(skipped..).copied())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn since(tail: &Tail, position: &[u8]) -> Option<Vec<u128>> {
+        Some(tail.since(position)?.map(|token| token.0).collect())
+    }
+
+    #[test]
+    fn a_position_is_valid_until_its_next_write_is_dropped() {
+        let mut tail = Tail::new(1);
+        let start = tail.position();
+        tail.push(Token(7));
+        let second = tail.position();
+        assert_eq!((since(&tail, &start), since(&tail, &second)), (Some(vec![7]), Some(Vec::new())));
+        (0..WATCH_TAIL_WRITES_MAX).for_each(|_| tail.push(Token(8)));
+        assert_eq!((since(&tail, &start), since(&tail, &second)), (None, Some(vec![8; WATCH_TAIL_WRITES_MAX])));
+    }
+
+    #[test]
+    fn positions_of_other_generations_and_invented_ones_are_invalid() {
+        let mut tail = Tail::new(1);
+        let old = tail.position();
+        tail.reset();
+        let ahead = [&tail.position()[..8], &u64::MAX.to_le_bytes()].concat();
+        for position in [&old[..], &Tail::new(2).position(), &ahead, b"", b"short", &[0; 17]] {
+            assert_eq!(since(&tail, position), None, "{position:?}");
+        }
+    }
+}

@@ -1,0 +1,43 @@
+//! The requests of watches on a connection.
+
+use rondo_protocol::watch::{ChangesOutcome, ChangesQuery};
+
+use super::*;
+
+fn changes_frame(request_id: u32) -> Vec<u8> {
+    let (keys, mut frame) = (vec![get().key().clone()], Vec::new());
+    ChangesQuery { epoch: 1, wait: Duration::from_secs(10), position: Bytes::new(), keys }.encode(request_id, &mut frame);
+    frame
+}
+
+#[test]
+fn waiting_requests_hold_no_request_memory_and_delay_no_get() {
+    let mut harness = Harness::new(1);
+    let (client, now) = (harness.connect(), Now { instant: harness.now, wall: Hlc(0) });
+    harness.clients.receive(client, &(1..=100).flat_map(changes_frame).collect::<Vec<u8>>(), harness.now);
+    let mut origins = Vec::new();
+    while let Some(ClientWork::Changes(request)) = harness.clients.next_request(client, now, &mut Elsewhere) {
+        origins.push(request.origin);
+    }
+    assert_eq!((origins.len(), harness.clients.calls(), harness.clients.connections.request_bytes), (100, 0, 0));
+    assert_eq!(harness.turn(client, &frame(200, &get())), 1);
+    assert_eq!(harness.answered_ids(client), [200]);
+
+    origins.iter().for_each(|origin| harness.clients.answer_changes(*origin, &ChangesOutcome::TooManyWatches, harness.now));
+    assert!(harness.answered_ids(client).into_iter().eq(1..=100));
+    harness.assert_idle();
+}
+
+#[test]
+fn the_opcodes_of_watches_are_unknown_before_version_3() {
+    let mut harness = Harness::new(1);
+    let client = harness.connect();
+    harness.clients.connections.all.get_mut(client).expect("it is there").codec = Codec::Binary { version: 2 };
+    let watch_get = DataRequest::WatchGet { key: get().key().clone(), options: RequestOptions::default() };
+    for frame in [changes_frame(1), frame(2, &watch_get)] {
+        assert_eq!(harness.turn(client, &frame), 0);
+        let ClientReply::Error(error) = harness.reply_of(client) else { panic!("no error") };
+        assert_eq!((error.code, error.ends_connection), (ErrorCode::UnknownOpcode, false));
+    }
+    harness.assert_idle();
+}

@@ -1,0 +1,54 @@
+//! Passes `CHANGES` requests to the core of their connection's shard, and encodes the replies.
+//!
+//! Such a request waits for seconds. So it is no call: it does not count in latencies, and takes none of the memory for
+//! other requests. The core bounds its memory. It counts only among the requests in flight of its connection.
+
+use rondo_protocol::now::Instant;
+use rondo_protocol::ticket::{Origin, Ticket};
+use rondo_protocol::watch::{ChangesOutcome, ChangesQuery, ChangesRequest};
+use rondo_protocol::wire::{ErrorCode, ErrorReply, Opcode, WATCH_SINCE_VERSION};
+
+use super::binary::Reply;
+use super::calls::refused;
+use super::codec::Codec;
+use super::{ClientWork, Connections};
+
+impl Connections {
+    /// True if the connection's protocol version has watches.
+    pub(super) fn has_watches(&self, client: Ticket) -> bool {
+        let codec = self.all.get(client).map(|connection| connection.codec);
+        matches!(codec, Some(Codec::Binary { version }) if WATCH_SINCE_VERSION <= version)
+    }
+
+    pub(super) fn begin_changes(
+        &mut self,
+        client: Ticket,
+        request_id: u32,
+        query: ChangesQuery,
+        now: Instant,
+    ) -> Option<ClientWork> {
+        if !self.has_watches(client) {
+            self.refuse_opcode(client, request_id, Opcode::KeyChanges, now);
+            return None;
+        }
+        let connection = self.all.get_mut(client)?;
+        connection.in_flight += 1;
+        let origin = Origin(client.to_u64(), request_id.into());
+        Some(ClientWork::Changes(Box::new(ChangesRequest { origin, principal: connection.principal, query })))
+    }
+
+    pub(super) fn answer_changes(&mut self, origin: Origin, outcome: &ChangesOutcome, now: Instant) {
+        let (client, request_id) = (Ticket::from_u64(origin.0), origin.1 as u32);
+        let Some(connection) = self.all.get_mut(client) else { return };
+        connection.in_flight -= 1;
+        match outcome {
+            ChangesOutcome::Reply(reply) => self.send(client, now, |out| reply.encode(request_id, out)),
+            ChangesOutcome::Refused(refusal) => self.reply(client, request_id, &Reply::Data(&refused(*refusal)), now),
+            ChangesOutcome::TooManyWatches => {
+                let message = format!("shard {} has too many watches: end some, or watch fewer keys", self.shard.0);
+                let error = ErrorReply { code: ErrorCode::TooManyConnections, ends_connection: false, message };
+                self.reply(client, request_id, &Reply::Error(&error), now);
+            }
+        }
+    }
+}

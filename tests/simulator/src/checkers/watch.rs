@@ -1,0 +1,121 @@
+//! Checks what a watcher receives: order (W2), `Current` (W3), and in the end the replicas' state (W1).
+//!
+//! States are compared by the objects in the nodes' replies, not by the digests on which the follower relies.
+
+use bytes::Bytes;
+use rondo_protocol::causality::{Ballot, Hlc, VersionVector};
+use rondo_protocol::now::Instant;
+use rondo_protocol::object::EncodedObject;
+use rondo_protocol::register::RegisterRecord;
+
+use super::Violation;
+use crate::history::{History, Key, Outcome};
+use crate::registers::{self, Told};
+
+/// A watched key of the workload.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Watched {
+    Versions(Key),
+    Register(usize),
+}
+
+/// What a watcher knows of one key.
+#[derive(Debug)]
+pub struct KeyView {
+    pub watched: Watched,
+    /// The object of the last read that the follower has accepted.
+    object: Option<EncodedObject>,
+    /// The values of the last event; `None` before the first.
+    pub values: Option<Vec<Bytes>>,
+}
+
+/// The conditions under which a key may lack a version that it had.
+#[derive(Clone, Copy, Debug)]
+pub struct Excuses {
+    /// Versions up to this time may have been purged.
+    pub horizon: Hlc,
+    /// Whether a majority of some key's replicas may have lost data.
+    pub has_lost_majority: bool,
+}
+
+impl KeyView {
+    pub fn new(watched: Watched) -> KeyView {
+        KeyView { watched, object: None, values: None }
+    }
+
+    /// Records an accepted read, and checks that it is not older than the previous one.
+    pub fn accept(&mut self, object: Option<EncodedObject>, excuses: Excuses) -> Result<(), Violation> {
+        let Some(before) = core::mem::replace(&mut self.object, object) else { return Ok(()) };
+        let is_in_order = match RegisterRecord::of(&before) {
+            Some(record) => self.has_ballot(record.accepted, excuses),
+            None => self.has_seen(&before.seen(), excuses) && !self.revives_value_of(&before),
+        };
+        self.verdict(is_in_order || excuses.has_lost_majority, || format!("is older than the previous one, {before:?}"))
+    }
+
+    /// Checks that the last event has the values of the last accepted read.
+    pub fn check_events(&self) -> Result<(), Violation> {
+        let is_delivered = self.values.as_ref().is_none_or(|values| *values == values_of(self.object.as_ref()));
+        self.verdict(is_delivered, || format!("was not delivered: the last event has {:?}", self.values))
+    }
+
+    /// Checks that the state covers the writes that a strict majority acknowledged before `time`.
+    pub fn check_current(
+        &self,
+        time: Instant,
+        (history, changes): (&History, &[Told]),
+        excuses: Excuses,
+    ) -> Result<(), Violation> {
+        self.verdict(self.values.is_some(), || format!("had no event before Current({time:?})"))?;
+        let is_before = |ended: Option<Instant>| ended.is_some_and(|ended| ended < time) && !excuses.has_lost_majority;
+        let missed = match self.watched {
+            Watched::Versions(key) => history.of_key(key).find_map(|(id, write)| {
+                let Outcome::Written { seen, .. } = &write.outcome else { return None };
+                let counts = write.is_strict() && write.is_of_most() && is_before(write.ended);
+                (counts && !self.has_seen(seen, excuses)).then(|| id.to_string())
+            }),
+            Watched::Register(key) => changes.iter().find_map(|told| {
+                let registers::Outcome::Changed(version, _) = told.outcome else { return None };
+                (told.key == key && is_before(told.ended) && !self.has_ballot(version, excuses))
+                    .then(|| format!("{told:?}"))
+            }),
+        };
+        self.verdict(missed.is_none(), || format!("lacks {} at Current({time:?})", missed.unwrap_or_default()))
+    }
+
+    fn has_seen(&self, seen: &VersionVector, excuses: Excuses) -> bool {
+        let own = self.object.as_ref().map(EncodedObject::seen).unwrap_or_default();
+        let is_lww = matches!(self.watched, Watched::Versions(Key { lww: true, .. }));
+        let covers = |(actor, hlc)| own.entries().any(|(known, upto)| (is_lww || known == actor) && hlc <= upto);
+        seen.entries().all(|entry| entry.1 <= excuses.horizon || covers(entry))
+    }
+
+    fn has_ballot(&self, ballot: Ballot, excuses: Excuses) -> bool {
+        let own = self.object.as_ref().and_then(RegisterRecord::of).unwrap_or_default();
+        ballot <= own.accepted || ballot.dot.hlc <= excuses.horizon && own.accepted == Ballot::default()
+    }
+
+    /// True if a version has a value that was expired in `before`.
+    fn revives_value_of(&self, before: &EncodedObject) -> bool {
+        let was_expired = |dot| before.siblings().any(|sibling| sibling.dot == dot && sibling.kind.value().is_none());
+        let mut siblings = self.object.iter().flat_map(EncodedObject::siblings);
+        siblings.any(|sibling| sibling.kind.value().is_some() && was_expired(sibling.dot))
+    }
+
+    fn verdict(&self, is_kept: bool, what: impl FnOnce() -> String) -> Result<(), Violation> {
+        match is_kept {
+            true => Ok(()),
+            false => {
+                let dots: Vec<_> =
+                    self.object.iter().flat_map(EncodedObject::siblings).map(|sibling| sibling.dot).collect();
+                Err(Violation::new("watch", format!("the state {dots:?} of {:?} {}", self.watched, what())))
+            }
+        }
+    }
+}
+
+/// The values of an object, without regard to their expiry.
+pub fn values_of(object: Option<&EncodedObject>) -> Vec<Bytes> {
+    let siblings = object.into_iter().flat_map(EncodedObject::siblings);
+    siblings.filter_map(|sibling| sibling.kind.value().map(Bytes::copy_from_slice)).collect()
+}

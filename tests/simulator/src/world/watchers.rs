@@ -1,0 +1,346 @@
+//! Runs the real follower of a watch against the cores, with one watcher for each keyspace.
+//!
+//! Replies pass through the wire format. While faults are on, messages are lost or late, the topology arrives late, and
+//! a watcher loses sight of single nodes for seconds.
+
+use core::time::Duration;
+use std::collections::BTreeMap;
+
+use bytes::BytesMut;
+use rondo_protocol::ClientRequest;
+use rondo_protocol::access::Principal;
+use rondo_protocol::deadline::Deadline;
+use rondo_protocol::limits::FRAME_BODY_BYTES_MAX;
+use rondo_protocol::node::ShardIndex;
+use rondo_protocol::now::Instant;
+use rondo_protocol::ring::ObjectKey;
+use rondo_protocol::ticket::Origin;
+use rondo_protocol::watch::{
+    ChangesOutcome, ChangesRequest, Follower, FollowerEvent, FollowerFailure, FollowerQuery, FollowerRequest,
+    FollowerRequestId,
+};
+use rondo_protocol::wire::reply::DataReply;
+use rondo_protocol::wire::request::{DataRequest, RequestOptions};
+use rondo_protocol::wire::{ClientReply, DataAnswer, decode_reply, encode_data_reply, next_frame};
+
+use super::{Occurrence, ShardEvent, ShardLife, World};
+use crate::checkers::Violation;
+use crate::checkers::watch::{Excuses, KeyView, Watched, values_of};
+use crate::fault::Seat;
+use crate::history::Key;
+use crate::random::{Permille, Random};
+use crate::registers;
+
+/// A fake shard index that marks replies to watchers, which have no connection.
+const HOME: ShardIndex = ShardIndex(u16::MAX - 3);
+/// The number of keys that a watcher follows, at most.
+const KEYS_MAX: usize = 3;
+/// The timeout of a request, without the wait of `CHANGES`.
+const TIMEOUT: Duration = Duration::from_millis(600);
+/// The wait of `CHANGES` after the faults. It is long, because idle watchers would only cost time.
+const WAIT_CALM: Duration = Duration::from_secs(4);
+/// After the faults, each watcher has the replicas' state within this many steps of `SETTLE_STEP`.
+const SETTLE_STEPS_MAX: usize = 200;
+const SETTLE_STEP: Duration = Duration::from_millis(100);
+
+#[derive(Debug)]
+pub(super) struct Watchers {
+    random: Random,
+    all: Vec<Watcher>,
+}
+
+#[derive(Debug)]
+struct Watcher {
+    follower: Follower,
+    keys: BTreeMap<ObjectKey, KeyView>,
+    /// The epoch of the follower's topology.
+    epoch: u64,
+    is_refreshing: bool,
+    /// The requests in progress, with their timeouts.
+    open: BTreeMap<FollowerRequestId, (Instant, Option<ObjectKey>)>,
+    /// A node that the watcher cannot reach, and until when.
+    blind: Option<(Seat, Instant)>,
+    /// The time of the earliest scheduled turn.
+    turn_at: Option<Instant>,
+    current: Option<Instant>,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) enum WatchOccurrence {
+    Turn,
+    /// The latest topology arrives.
+    Topology,
+    Changes(FollowerRequestId, ChangesOutcome),
+    Read(FollowerRequestId, Box<DataReply>),
+}
+
+impl Watchers {
+    pub(super) fn new(random: Random) -> Watchers {
+        Watchers { random, all: Vec::new() }
+    }
+}
+
+impl World {
+    /// Starts the watchers, if the profile has them.
+    pub fn begin_watchers(&mut self) {
+        if !self.profile.has_watchers {
+            return;
+        }
+        let versions = |lww| {
+            let keys = (0..self.profile.workload.keys.min(KEYS_MAX)).map(|number| Key { lww, number });
+            keys.map(|key| (key.object_key(), KeyView::new(Watched::Versions(key)))).collect()
+        };
+        let registers = (0..self.profile.registers.keys.min(KEYS_MAX))
+            .map(|key| (registers::object_key(key), KeyView::new(Watched::Register(key))));
+        let all: [BTreeMap<ObjectKey, KeyView>; 3] = [versions(true), versions(false), registers.collect()];
+        for (index, keys) in all.into_iter().enumerate() {
+            let wait = self.watchers.random.time(Duration::from_millis(50), Duration::from_millis(500));
+            let mut follower = Follower::new(wait, TIMEOUT);
+            keys.keys().for_each(|key| follower.add(key.clone()));
+            let (open, blind, turn_at, current) = Default::default();
+            self.watchers.all.push(Watcher {
+                follower,
+                keys,
+                epoch: 0,
+                is_refreshing: false,
+                open,
+                blind,
+                turn_at,
+                current,
+            });
+            self.refresh_watcher(index);
+        }
+    }
+
+    pub(super) fn happen_to_watcher(&mut self, index: usize, occurrence: WatchOccurrence) {
+        let now = self.now();
+        let Some(watcher) = self.watchers.all.get_mut(index) else { return };
+        match occurrence {
+            WatchOccurrence::Turn if watcher.turn_at != Some(now) => return,
+            WatchOccurrence::Turn => {
+                watcher.turn_at = None;
+                let overdue = watcher.open.iter().filter(|(_, (until, _))| *until <= now).map(|(id, _)| *id);
+                overdue.collect::<Vec<_>>().into_iter().for_each(|id| self.fail_watch_request(index, id));
+            }
+            WatchOccurrence::Topology => self.route_watcher(index),
+            WatchOccurrence::Changes(id, ChangesOutcome::Reply(reply)) if watcher.open.remove(&id).is_some() => {
+                watcher.follower.on_changes(id, &reply);
+                if watcher.epoch < reply.epoch {
+                    self.refresh_watcher(index);
+                }
+            }
+            WatchOccurrence::Changes(id, _) => self.fail_watch_request(index, id),
+            WatchOccurrence::Read(id, reply) => self.on_watch_read(index, id, &reply),
+        }
+        if let Err(violation) = self.take_watch_events(index) {
+            self.broken(violation.checker, violation.what);
+        }
+        self.send_watch_requests(index);
+    }
+
+    fn refresh_watcher(&mut self, index: usize) {
+        if core::mem::replace(&mut self.watchers.all[index].is_refreshing, true) {
+            return;
+        }
+        let is_late =
+            self.faults_on && self.watchers.all[index].epoch != 0 && self.watchers.random.happens(Permille(300));
+        let time = self
+            .watchers
+            .random
+            .time(Duration::from_millis(1), Duration::from_millis(if is_late { 4000 } else { 100 }));
+        self.schedule.after(time, Occurrence::Watch(index, WatchOccurrence::Topology));
+    }
+
+    fn route_watcher(&mut self, index: usize) {
+        let (watcher, cluster) = (&mut self.watchers.all[index], &self.cluster);
+        let view = cluster.latest_view();
+        let keyspace = watcher.keys.keys().next().and_then(|key| view.keyspace(key.keyspace()));
+        let copies = keyspace.expect("these keyspaces are never dropped").replicas;
+        watcher.follower.route(view.epoch, &view.ring, copies, |node| cluster.shards(cluster.seat(node)));
+        (watcher.epoch, watcher.is_refreshing) = (view.epoch, false);
+    }
+
+    fn fail_watch_request(&mut self, index: usize, id: FollowerRequestId) {
+        let (now, watcher) = (self.now(), &mut self.watchers.all[index]);
+        if watcher.open.remove(&id).is_some() {
+            watcher.follower.on_failure(id, FollowerFailure::Transient, now);
+            self.refresh_watcher(index);
+        }
+    }
+
+    fn on_watch_read(&mut self, index: usize, id: FollowerRequestId, reply: &DataReply) {
+        let DataReply::Watched { reply: state, .. } = reply else { return self.fail_watch_request(index, id) };
+        let (now, excuses, watcher) = (self.now(), self.watch_excuses(index), &mut self.watchers.all[index]);
+        let Some((_, Some(key))) = watcher.open.remove(&id) else { return };
+        let mut bytes = Vec::new();
+        encode_data_reply(1, reply, &mut bytes);
+        let frame = next_frame(&mut BytesMut::from(&bytes[..]), FRAME_BODY_BYTES_MAX).ok().flatten();
+        let Some(Ok(ClientReply::Watched(answer))) = frame.map(|frame| decode_reply(frame.header, frame.body)) else {
+            return self.broken("wire", format!("{reply:?} cannot be decoded"));
+        };
+        let object = match &**state {
+            DataReply::Found { object, .. } => Some(object.clone()),
+            DataReply::NotFound { object, .. } => object.clone(),
+            _ => None,
+        };
+        let is_accepted = watcher.follower.on_read(id, *answer, now);
+        let view = watcher.keys.get_mut(&key).filter(|_| is_accepted);
+        if let Some(Err(violation)) = view.map(|view| view.accept(object, excuses)) {
+            self.broken(violation.checker, violation.what);
+        }
+    }
+
+    fn take_watch_events(&mut self, index: usize) -> Result<(), Violation> {
+        let (now, excuses, watcher) = (self.now(), self.watch_excuses(index), &mut self.watchers.all[index]);
+        while let Some(event) = watcher.follower.next_event() {
+            self.trace.note(now, "watch", &[index as u64], || format!("watcher {index}: {event:?}"));
+            match event {
+                FollowerEvent::Key { key, answer, .. } => {
+                    let values = if let DataAnswer::Found { values, .. } = answer { values } else { Vec::new() };
+                    watcher.keys.get_mut(&key).expect("a watched key").values = Some(values);
+                    self.coverage.watch_events += 1;
+                }
+                FollowerEvent::Current(time) => {
+                    let histories = (&self.history, &self.registers.history[..]);
+                    for view in watcher.keys.values() {
+                        view.check_events()?;
+                        view.check_current(time, histories, excuses)?;
+                    }
+                    watcher.current = Some(time);
+                    self.coverage.watch_currents += u64::from(self.faults_on && !excuses.has_lost_majority);
+                }
+                FollowerEvent::Stalled { .. } => {}
+            }
+        }
+        Ok(())
+    }
+
+    fn watch_excuses(&self, index: usize) -> Excuses {
+        let is_register =
+            self.watchers.all[index].keys.values().any(|view| matches!(view.watched, Watched::Register(_)));
+        let majority = if self.cluster.has_new_copies() { 1 } else { usize::from(self.cluster.copies()) / 2 + 1 };
+        let has_lost_majority = if is_register { self.has_lost_majority } else { majority <= self.losses.len() };
+        Excuses { horizon: self.cluster.latest().sweeps.horizon.time, has_lost_majority }
+    }
+
+    fn send_watch_requests(&mut self, index: usize) {
+        let now = self.now();
+        if !self.faults_on {
+            self.watchers.all[index].follower.set_wait(WAIT_CALM);
+        }
+        for request in self.watchers.all[index].follower.take_requests(now) {
+            self.send_watch_request(index, request);
+        }
+        let watcher = &mut self.watchers.all[index];
+        let timeouts = watcher.open.values().map(|(until, _)| *until);
+        let Some(wake) = timeouts.chain(watcher.follower.next_wake(now)).min() else { return };
+        if watcher.turn_at.is_none_or(|planned| wake < planned) {
+            watcher.turn_at = Some(wake);
+            self.schedule.at(wake, Occurrence::Watch(index, WatchOccurrence::Turn));
+        }
+    }
+
+    fn send_watch_request(&mut self, index: usize, FollowerRequest { id, to, query }: FollowerRequest) {
+        let (now, seat) = (self.now(), self.cluster.seat(to.node));
+        let (origin, principal) = (Origin(id.0, (index as u64) << 16 | u64::from(HOME.0)), Principal::Anonymous);
+        let arrived = self.nodes[seat.0].now(now).instant;
+        let (wait, key, event) = match query {
+            FollowerQuery::Changes(query) => {
+                (query.wait, None, ShardEvent::Changes(Box::new(ChangesRequest { origin, principal, query })))
+            }
+            FollowerQuery::Read(key) => {
+                let options = RequestOptions { deadline: Deadline::at(arrived + TIMEOUT), ..RequestOptions::default() };
+                let request = DataRequest::WatchGet { key: key.clone(), options };
+                (Duration::ZERO, Some(key), ShardEvent::Request(ClientRequest { origin, principal, arrived, request }))
+            }
+        };
+        self.watchers.all[index].open.insert(id, (now + wait + TIMEOUT, key));
+        if let Some(time) = self.watch_latency(index, seat) {
+            let to = ShardLife { seat, life: self.nodes[seat.0].life, shard: to.shard };
+            self.schedule.after(time, Occurrence::Shard(to, event));
+        }
+    }
+
+    /// The latency of a message between a watcher and a node. `None` if the message is lost.
+    fn watch_latency(&mut self, index: usize, seat: Seat) -> Option<Duration> {
+        let (now, Watchers { random, all }) = (self.schedule.now(), &mut self.watchers);
+        let blind = &mut all.get_mut(index)?.blind;
+        blind.take_if(|(_, until)| *until <= now || !self.faults_on);
+        if self.faults_on && blind.is_none() && random.happens(Permille(20)) {
+            *blind = Some((seat, now + random.time(Duration::from_millis(100), Duration::from_secs(3))));
+        }
+        if blind.is_some_and(|(hidden, _)| hidden == seat) {
+            return None;
+        }
+        let is_late = self.faults_on && random.happens(Permille(20));
+        Some(random.time(Duration::from_micros(50), Duration::from_millis(if is_late { 700 } else { 2 })))
+    }
+
+    /// Takes the answer to a `CHANGES` request that leaves a node.
+    pub(super) fn answer_changes(&mut self, seat: Seat, origin: Origin, outcome: ChangesOutcome) {
+        self.send_to_watcher(seat, origin, WatchOccurrence::Changes(FollowerRequestId(origin.0), outcome));
+    }
+
+    /// Takes a reply that leaves a node. Returns false if it is not for a watcher.
+    pub(super) fn answer_watcher(&mut self, seat: Seat, origin: Origin, reply: &DataReply) -> bool {
+        let is_ours = origin.1 as u16 == HOME.0;
+        if is_ours {
+            self.send_to_watcher(
+                seat,
+                origin,
+                WatchOccurrence::Read(FollowerRequestId(origin.0), Box::new(reply.clone())),
+            );
+        }
+        is_ours
+    }
+
+    fn send_to_watcher(&mut self, seat: Seat, origin: Origin, occurrence: WatchOccurrence) {
+        let index = (origin.1 >> 16) as usize;
+        if let Some(time) = self.watch_latency(index, seat) {
+            self.schedule.after(time, Occurrence::Watch(index, occurrence));
+        }
+    }
+
+    /// Checks on a healed cluster that each watcher becomes current and has the state of all replicas. Then ends the
+    /// watchers.
+    pub fn check_watchers(&mut self) -> Result<(), Violation> {
+        let since = self.now();
+        for _ in 0..SETTLE_STEPS_MAX {
+            if self.watcher_behind(since).is_none() {
+                self.watchers.all.clear();
+                return Ok(());
+            }
+            self.run(SETTLE_STEP, |_| false)?;
+        }
+        let what = self.watcher_behind(since).unwrap_or_default();
+        Err(Violation::new("watch", format!("long after all faults, {what}")))
+    }
+
+    /// Describes a watcher that is not current as of `since`, or differs from a replica.
+    fn watcher_behind(&mut self, since: Instant) -> Option<String> {
+        let now = self.now();
+        for (index, watcher) in self.watchers.all.iter().enumerate() {
+            if watcher.current < Some(since) {
+                return Some(format!("watcher {index} is current as of {:?}: {:?}", watcher.current, watcher.follower));
+            }
+            for (key, view) in &watcher.keys {
+                for seat in self.cluster.replicas_of(key) {
+                    let (shard, wall) = (self.cluster.owning_shard(seat, key), self.nodes[seat.0].now(now).wall);
+                    let copy = self.nodes[seat.0]
+                        .shards_mut()
+                        .get_mut(usize::from(shard.0))
+                        .and_then(|shard| shard.copy_of(key));
+                    // The watcher's read deletes a register that has expired.
+                    let copy = match view.watched {
+                        Watched::Versions(_) => copy.map(|copy| copy.at(wall, &mut BytesMut::new())),
+                        Watched::Register(_) => copy,
+                    };
+                    if view.values != Some(values_of(copy.as_ref())) {
+                        return Some(format!("{view:?} differs from the copy at {seat}: {copy:?}"));
+                    }
+                }
+            }
+        }
+        None
+    }
+}
