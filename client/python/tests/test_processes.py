@@ -76,6 +76,8 @@ def test_a_lease_is_renewed_between_calls_and_its_loss_is_raised(cluster, client
 
 
 def test_a_waiting_call_lets_other_threads_run_and_ends_with_ctrl_c(own_node):
+    # A background process inherits SIGINT as ignored, and Python then installs no handler.
+    signal.signal(signal.SIGINT, signal.default_int_handler)
     client = rondo.Client(*own_node.addresses, timeout=60)
     client.put("k", "v")
     with own_node.frozen(1):
