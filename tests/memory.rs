@@ -9,7 +9,7 @@ use rondo_client::{Operation, Options, Outcome};
 
 use crate::support::{SMALL, TestCluster, eventually, http_get, metric, metric_in, skip};
 
-const KEYS: u64 = 52_000;
+const KEYS: u64 = 60_000;
 const VALUE_BYTES: usize = 8 * 1024;
 /// Operations sent at once.
 const BATCH: u64 = 100;
