@@ -130,7 +130,30 @@ pub(crate) const API_REQUESTS_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// Memory for their bodies and answers, in bytes.
 pub(crate) const API_VALUES_BYTES_MAX: usize = 32 * 1024 * 1024;
 /// Further memory for one request at a time, in bytes: [`REST_BATCH_ANSWER_BYTES`] and the largest object.
-pub(crate) const API_RESERVE_BYTES: usize = HTTP_BYTES_MAX - API_REQUESTS_BYTES_MAX - API_VALUES_BYTES_MAX;
+pub(crate) const API_RESERVE_BYTES: usize = HTTP_BYTES_MAX
+    - API_REQUESTS_BYTES_MAX
+    - API_VALUES_BYTES_MAX
+    - API_FOLLOWERS_BYTES_MAX
+    - API_WATCH_VALUES_BYTES_MAX;
+/// Memory for the followers of watches and feeds over REST and gRPC, in bytes: 650 watches of one key. They thus leave
+/// half of [`API_REQUESTS_BYTES_MAX`] to other requests.
+pub(crate) const API_FOLLOWERS_BYTES_MAX: usize = 16 * 1024 * 1024;
+/// Memory for the values that those followers have read and not sent, in bytes: at least the largest object.
+pub(crate) const API_WATCH_VALUES_BYTES_MAX: usize = 8 * 1024 * 1024;
+/// Memory of a watch without its keys, in bytes: its follower, and the tasks of its requests.
+pub(crate) const API_WATCH_BYTES: usize = 24 * 1024;
+/// Memory of each key of a watch in addition to its length, in bytes.
+pub(crate) const API_WATCH_KEY_BYTES: usize = 1024;
+/// Memory of a feed, in bytes, and what each shard of the cluster adds to it.
+pub(crate) const API_FEED_BYTES: usize = 256 * 1024;
+/// See [`API_FEED_BYTES`].
+pub(crate) const API_FEED_SHARD_BYTES: usize = 40 * 1024;
+/// A stream of events ends if its client takes none for this long.
+pub(crate) const API_WATCH_READ_WITHIN: Duration = Duration::from_secs(30);
+/// The longest wait of a long poll.
+pub(crate) const REST_WAIT_MAX: Duration = Duration::from_secs(600);
+/// Longest request of a watch over gRPC, in bytes: the most keys, and their framing.
+pub(crate) const GRPC_WATCH_BYTES_MAX: usize = 272 * 1024;
 /// Memory of a request besides its head, in bytes: its task, a small body and a small answer.
 pub(crate) const API_REQUEST_BYTES: usize = 9 * 1024;
 /// The part of that for a body, so that probes and small requests do not depend on the memory for values.

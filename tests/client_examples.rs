@@ -10,6 +10,8 @@ mod first_steps;
 mod registers;
 #[path = "../client/examples/siblings.rs"]
 mod siblings;
+#[path = "../client/examples/watch.rs"]
+mod watch;
 
 use std::process::Command;
 
@@ -25,6 +27,7 @@ fn run_example(name: &str) {
         "first_steps" => first_steps::main().expect("it succeeds"),
         "registers" => registers::main().expect("it succeeds"),
         "siblings" => siblings::main().expect("it succeeds"),
+        "watch" => watch::main().expect("it succeeds"),
         other => panic!("{other} is not an example"),
     }
 }
@@ -45,6 +48,7 @@ fn examples_of_the_client_do_what_they_say() {
         ("registers", "released: true"),
         ("siblings", "2 versions: "),
         ("batch", "atlantis: None"),
+        ("watch", "the cached page is gone"),
     ];
     let folder = std::fs::read_dir("client/examples").expect("it is there");
     assert_eq!(folder.count(), said.len(), "each example is run here");
@@ -58,4 +62,11 @@ fn examples_of_the_client_do_what_they_say() {
         let errors = String::from_utf8_lossy(&output.stderr);
         assert!(output.status.success() && text.contains(line), "{example}: {text}{errors}");
     }
+}
+
+#[test]
+fn the_page_on_watches_quotes_its_example() {
+    let blocks =
+        include_str!("../docs/watch.md").split("```rust\n").skip(1).filter_map(|rest| rest.split("```").next());
+    assert_eq!(blocks.filter(|block| include_str!("../client/examples/watch.rs").contains(block)).count(), 3);
 }

@@ -37,6 +37,7 @@ use rondo_protocol::wire::request::{Action, Condition};
 use crate::cache::CacheBounds;
 use crate::connection::unreachable;
 use crate::error::Error;
+use crate::feed::{CursorError, FeedEvent, FeedWanted};
 use crate::keys::{Keys, KeysWanted};
 use crate::login::Login;
 use crate::options::Options;
@@ -70,6 +71,14 @@ pub struct Lock {
 #[must_use = "a watch does nothing until `next` is called"]
 pub struct Watch {
     watch: crate::Watch,
+    driver: Arc<Driver>,
+}
+
+/// A feed of changes; see [`crate::Feed`]. Dropping it ends the feed.
+#[derive(Debug)]
+#[must_use = "a feed does nothing until `next` is called"]
+pub struct Feed {
+    feed: crate::Feed,
     driver: Arc<Driver>,
 }
 
@@ -201,6 +210,26 @@ impl Client {
         Watch { watch: self.client.watch(keys, options), driver: Arc::clone(&self.driver) }
     }
 
+    /// Follows all keys, or those with a prefix; see [`crate::Client::feed`].
+    pub fn feed(&self, wanted: &FeedWanted, options: &Options) -> Feed {
+        Feed { feed: self.client.feed(wanted, options), driver: Arc::clone(&self.driver) }
+    }
+
+    /// Acquires a lock, unless another client holds it throughout `wait`; see [`crate::Client::lock_within`].
+    ///
+    /// # Errors
+    /// As the async method.
+    pub fn lock_within(
+        &self,
+        name: impl AsRef<[u8]>,
+        lease: Duration,
+        wait: Duration,
+        options: &Options,
+    ) -> Result<Option<Lock>, Error> {
+        let lock = self.driver.handle.block_on(self.client.lock_within(name, lease, wait, options))?;
+        Ok(lock.map(|lock| Lock { fence: lock.fence(), lock: Some(lock), driver: Arc::clone(&self.driver) }))
+    }
+
     /// Acquires a lock, and waits for as long as another client holds it; see [`crate::Client::lock`].
     ///
     /// # Errors
@@ -278,6 +307,30 @@ impl Watch {
     /// See [`crate::Watch::next`].
     pub fn next_within(&mut self, timeout: Duration) -> Result<Option<WatchEvent>, Error> {
         self.driver.handle.block_on(async { tokio::time::timeout(timeout, self.watch.next()).await.ok().transpose() })
+    }
+}
+
+impl Feed {
+    /// Waits for the next event.
+    ///
+    /// # Errors
+    /// See [`crate::Feed::next`].
+    #[expect(clippy::should_implement_trait, reason = "a feed has no end, and the async one has the same method")]
+    pub fn next(&mut self) -> Result<FeedEvent, Error> {
+        self.driver.handle.block_on(self.feed.next())
+    }
+
+    /// Like `next`, but returns `None` if no event comes within `timeout`.
+    ///
+    /// # Errors
+    /// See [`crate::Feed::next`].
+    pub fn next_within(&mut self, timeout: Duration) -> Result<Option<FeedEvent>, Error> {
+        self.driver.handle.block_on(async { tokio::time::timeout(timeout, self.feed.next()).await.ok().transpose() })
+    }
+
+    /// Why the cursor cannot be used, if that has ended the feed.
+    pub fn cursor_error(&self) -> Option<CursorError> {
+        self.feed.cursor_error()
     }
 }
 

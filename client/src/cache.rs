@@ -18,6 +18,7 @@ use tokio::sync::watch;
 use crate::limits::{CACHE_BYTES_MAX, CACHE_ENTRIES_MAX, CACHE_ENTRY_BYTES};
 use crate::options::Options;
 use crate::outcome::{Context, Get};
+use crate::watch::cached::WatchedCache;
 
 /// Size limits of the client's cache of get results.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -47,6 +48,7 @@ pub(crate) struct Cache {
     /// Set by the first lookup. Until then, writes have nothing to invalidate and skip the lock.
     is_used: AtomicBool,
     slices: Mutex<Shelves>,
+    pub(crate) watched: WatchedCache,
 }
 
 /// Approximate LRU with two generations. New and accessed entries go into `new`. When it is full, it replaces `old`,
@@ -162,8 +164,7 @@ impl CacheMiss<'_> {
     /// wall-clock time of the reply. The result is not cached if the key was written meanwhile, because it may predate
     /// that write.
     pub(crate) fn answered(self, get: &Get, now: Duration, wall: SystemTime) {
-        let left = get.expires_at.map_or(Duration::MAX, |at| at.duration_since(wall).unwrap_or_default());
-        let expires_at = now.saturating_add(left);
+        let expires_at = expiry_of(get, now, wall);
         let mut slices = self.cache.lock();
         if let Some(asked) = slices.asked.remove(&self.name) {
             if asked.number == self.number {
@@ -193,6 +194,7 @@ impl Drop for Forgetting<'_> {
         if !cache.is_used.load(Ordering::SeqCst) {
             return;
         }
+        cache.watched.forget(names);
         let mut slices = cache.lock();
         for name in names {
             slices.take(name);
@@ -235,8 +237,13 @@ fn bytes_of((keyspace, key): &Name, Entry { get, .. }: &Entry) -> usize {
     CACHE_ENTRY_BYTES + keyspace.len() + key.len() + get.context.as_bytes().len() + values
 }
 
+/// When the first value of `get` expires, in the clock of `now`. `wall` is the same moment as `now`.
+pub(crate) fn expiry_of(get: &Get, now: Duration, wall: SystemTime) -> Duration {
+    now.saturating_add(get.expires_at.map_or(Duration::MAX, |at| at.duration_since(wall).unwrap_or_default()))
+}
+
 /// Deep-copies a result. The original points into the connection's receive buffer and would keep all of it alive.
-fn compact(get: &Get) -> Get {
+pub(crate) fn compact(get: &Get) -> Get {
     Get {
         values: get.values.iter().map(|value| Bytes::copy_from_slice(value)).collect(),
         context: Context::from_bytes(Bytes::copy_from_slice(get.context.as_bytes())),

@@ -321,7 +321,13 @@ impl Client {
     /// Serves a get from the cache or from a matching get in flight, and otherwise from the cluster.
     async fn read_or_recall(&self, key: Bytes, options: &Options) -> Result<Get, Error> {
         options.check().map_err(Error::BadInput)?;
-        let until = Instant::now() + options.timeout;
+        let began = Instant::now();
+        if options.is_watched
+            && let Some(get) = self.pool.cache.watched.look(self, &key, options, self.pool.age(began))
+        {
+            return Ok(get);
+        }
+        let until = began + options.timeout;
         loop {
             let now = Instant::now();
             let left = until.saturating_duration_since(now);

@@ -25,6 +25,7 @@
 //! | do many operations at once | [`Client::batch`], [`Operation`] |
 //! | change a value without losing concurrent writes | [`Client::update`] |
 //! | follow the changes of keys | [`Client::watch`] |
+//! | follow a prefix or a keyspace, and resume later | [`Client::feed`] |
 //! | hold a lock | [`Client::lock`] |
 //! | count, or write only if nothing has changed | [`Client::change`], [`Condition`], [`Action`] |
 //! | list keys | [`Client::keys`], [`KeysWanted`] |
@@ -55,6 +56,7 @@ mod channel;
 pub mod client;
 mod connection;
 pub mod error;
+pub mod feed;
 pub mod keys;
 pub mod limits;
 pub mod lock;
@@ -74,6 +76,7 @@ pub use bytes::Bytes;
 pub use cache::CacheBounds;
 pub use client::Client;
 pub use error::{BadInput, Changed, Error};
+pub use feed::{CursorError, Feed, FeedCursor, FeedEvent, FeedWanted};
 pub use keys::{Keys, KeysWanted};
 pub use lock::Lock;
 pub use login::Login;

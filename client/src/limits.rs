@@ -38,6 +38,16 @@ pub const CONNECTIONS_MAX: usize = 4096;
 pub const WATCHES_PER_CONNECTION_MAX: usize = IN_FLIGHT_MAX / 8 * 7;
 /// Maximum number of connections for watches to one shard: enough for all the watches that a shard accepts.
 pub const WATCH_CONNECTIONS_PER_SHARD_MAX: usize = 32;
+/// Default memory of a feed, in bytes: the states of 87,000 keys, and 8 MiB of values in transit.
+pub const FEED_MEMORY_BYTES: usize = 32 * 1024 * 1024;
+/// Maximum size of the values that a watch keeps fresh in the cache, for each keyspace, in bytes.
+pub const WATCHED_VALUES_BYTES_MAX: usize = 16 * 1024 * 1024;
+/// How long such a key stays watched after its last get.
+pub const WATCHED_KEY_KEPT: Duration = Duration::from_secs(60);
+/// The shortest time between two changes of the watched keys. Each change makes the replicas list them again.
+pub const WATCHED_CHANGE_INTERVAL: Duration = Duration::from_secs(1);
+/// The shortest wait of that watch's requests, however little staleness the gets allow.
+pub const WATCHED_WAIT_MIN: Duration = Duration::from_millis(30);
 /// Default maximum number of keys in the cache of get results.
 pub const CACHE_ENTRIES_MAX: usize = 10_000;
 /// Default maximum size of the cache of get results, in bytes.
@@ -60,7 +70,7 @@ pub const LEASE_MIN: Duration = Duration::from_secs(2);
 pub const LEASE_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 /// Delay before a failed renewal of a lease is tried again.
 pub const RENEWAL_RETRY_AFTER: Duration = Duration::from_millis(50);
-/// Maximum delay before the second attempt to acquire a lock. It doubles with each further attempt.
+/// Maximum delay before the second attempt to acquire a lock that cannot be watched. It doubles with each further attempt.
 pub const LOCK_BACKOFF_FIRST: Duration = Duration::from_millis(10);
 /// Upper limit of that delay, and so of the time for which a released lock stays free while a client waits.
 pub const LOCK_BACKOFF_MAX: Duration = Duration::from_millis(250);

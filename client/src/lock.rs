@@ -17,7 +17,7 @@ use rondo_protocol::view::ConflictPolicy;
 use rondo_protocol::wire::request::{Action, Condition};
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use crate::client::{Client, wrong_kind};
 use crate::error::Error;
@@ -25,6 +25,7 @@ use crate::limits::{LEASE_MARGIN, LEASE_MAX, LEASE_MIN, LOCK_BACKOFF_FIRST, LOCK
 use crate::options::Options;
 use crate::outcome::Context;
 use crate::retry::Backoff;
+use crate::watch::{Watch, WatchEvent};
 
 /// The key of the counter from which all locks of a keyspace draw their fencing numbers. Do not delete it.
 pub const FENCE_KEY: &str = "rondo:fence";
@@ -54,8 +55,8 @@ struct Lease {
 }
 
 impl Client {
-    /// Acquires the lock `name` in a keyspace of registers, and waits for as long as another client holds it. Use
-    /// `tokio::time::timeout` to limit the wait.
+    /// Acquires the lock `name` in a keyspace of registers, and waits for as long as another client holds it. It
+    /// watches the lock meanwhile, and does not poll.
     ///
     /// If this process ends without releasing the lock, it expires after `lease`, which is from 2 s to one day.
     ///
@@ -77,12 +78,35 @@ impl Client {
     /// [`Error::Rejected`] if the lease is out of bounds, or the keyspace has no registers or limits TTLs. Otherwise see
     /// [`Error`]. After an error this process does not hold the lock, but others may have to wait for one lease.
     pub async fn lock(&self, name: impl AsRef<[u8]>, lease: Duration, options: &Options) -> Result<Lock, Error> {
-        let mut backoff = Backoff::new(LOCK_BACKOFF_FIRST, LOCK_BACKOFF_MAX);
         loop {
-            if let Some(lock) = self.try_lock(name.as_ref(), lease, options).await? {
+            if let Some(lock) = self.lock_within(name.as_ref(), lease, Duration::MAX, options).await? {
                 return Ok(lock);
             }
-            sleep(backoff.next_delay()).await;
+        }
+    }
+
+    /// Like [`Client::lock`], but returns `None` if another client holds the lock throughout `wait`.
+    ///
+    /// # Errors
+    /// As [`Client::lock`].
+    pub async fn lock_within(
+        &self,
+        name: impl AsRef<[u8]>,
+        lease: Duration,
+        wait: Duration,
+        options: &Options,
+    ) -> Result<Option<Lock>, Error> {
+        let (name, began) = (name.as_ref(), Instant::now());
+        let (mut watch, mut backoff) =
+            (self.watch([name], options), Backoff::new(LOCK_BACKOFF_FIRST, LOCK_BACKOFF_MAX));
+        loop {
+            let (lock, left) = (self.try_lock(name, lease, options).await?, wait.saturating_sub(began.elapsed()));
+            if lock.is_some()
+                || left.is_zero()
+                || timeout(left, until_free(&mut watch, name, &mut backoff)).await.is_err()
+            {
+                return Ok(lock);
+            }
         }
     }
 
@@ -99,6 +123,19 @@ impl Client {
         let lease = Lease::new(self, name.as_ref(), lease, options).await?;
         // A task of its own, so that a lock whose caller was cancelled is released instead of left to expire.
         tokio::spawn(lease.acquire()).await.unwrap_or(Err(Error::NotSent))
+    }
+}
+
+/// Returns when the lock may be free. Without a working watch, as with nodes of version 0.1.0, that is after a backoff.
+async fn until_free(watch: &mut Watch, name: &[u8], backoff: &mut Backoff) {
+    // The lock may have been taken and released since the last event, which no event would show.
+    watch.repeat(name);
+    loop {
+        match watch.next().await {
+            Ok(WatchEvent::Key { get, .. }) if !get.is_found() => return,
+            Ok(_) => {}
+            Err(_) => return sleep(backoff.next_delay()).await,
+        }
     }
 }
 

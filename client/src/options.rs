@@ -26,6 +26,7 @@ pub struct Options {
     pub(crate) context: Context,
     pub(crate) is_repeatable: bool,
     pub(crate) max_staleness: Duration,
+    pub(crate) is_watched: bool,
     pub(crate) ttl: Option<Duration>,
 }
 
@@ -39,6 +40,7 @@ impl Default for Options {
             context: Context::default(),
             is_repeatable: false,
             max_staleness: Duration::ZERO,
+            is_watched: false,
             ttl: None,
         }
     }
@@ -117,6 +119,18 @@ impl Options {
     #[must_use]
     pub fn max_staleness(mut self, max_staleness: Duration) -> Options {
         self.max_staleness = max_staleness;
+        self
+    }
+
+    /// Has the keys that are read with [`Options::max_staleness`] kept fresh by a watch. A get then costs no request, and
+    /// each change of the key costs one. A change shows within milliseconds; `max_staleness` still bounds the age if
+    /// nodes fail. Choose some seconds, because the watch asks each replica three times in that span.
+    ///
+    /// Up to 1,024 keys of each keyspace are watched, with 16 MiB of values, until a minute after their last get. A watch
+    /// reads a strict majority, so gets that name more than one replica, or all, are not served by it.
+    #[must_use]
+    pub fn watched(mut self, is_watched: bool) -> Options {
+        self.is_watched = is_watched;
         self
     }
 

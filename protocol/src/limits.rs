@@ -136,7 +136,7 @@ pub const KEY_LIST_SILENT_AFTER: Duration = Duration::from_millis(250);
 pub const WATCH_KEYS_MAX: usize = 1024;
 /// Maximum total length of the keys of one watch, in bytes. Each request repeats them. Documented for users.
 pub const WATCH_KEYS_BYTES_MAX: usize = 256 * 1024;
-/// Longest position in a `CHANGES` request, in bytes. This version's positions have 16.
+/// Longest position in a `CHANGES` request, in bytes. This version's positions have up to 41.
 pub const WATCH_POSITION_BYTES_MAX: usize = 64;
 /// Longest wait of a `CHANGES` request. The request of a client that has gone holds its memory for this long.
 pub const WATCH_WAIT_MAX: Duration = Duration::from_secs(10);
@@ -154,7 +154,8 @@ pub const WATCH_TAIL_WRITES_MAX: usize = 64 * 1024;
 /// How long a shard records its writes after the last `CHANGES` request.
 pub const WATCH_TAIL_KEPT: Duration = Duration::from_secs(60);
 /// Upper bound of a shard's memory for watches, in bytes.
-pub const WATCH_MEMORY_BYTES: usize = WATCH_BYTES_MAX + WATCH_TAIL_WRITES_MAX * size_of::<u128>();
+pub const WATCH_MEMORY_BYTES: usize =
+    WATCH_BYTES_MAX + WATCH_TAIL_WRITES_MAX * size_of::<u128>() + FEED_TAIL_BYTES_MAX + FEED_WAITING_BYTES_MAX;
 /// Maximum number of loads in progress for a shard's `CHANGES` requests, so that they do not delay the loads of gets.
 pub const WATCH_LOADS_MAX: usize = 16;
 /// Maximum number of reads that one follower has in progress at one shard.
@@ -167,6 +168,41 @@ pub const WATCH_RETRY_AFTER: Duration = Duration::from_millis(10);
 pub const WATCH_RETRY_AFTER_MAX: Duration = Duration::from_secs(1);
 /// Longest time for which a follower does not read a value that expires. It limits the effect of a wrong clock.
 pub const WATCH_EXPIRY_READ_WITHIN: Duration = Duration::from_secs(600);
+
+/// How far a scan for a feed reaches back before its watermark. It covers the clock of a new data directory.
+pub const FEED_OVERLAP: Duration = Duration::from_secs(2);
+/// The shortest time between two samples of a shard's timeline.
+pub const FEED_SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
+/// Maximum number of samples in a timeline. With them a resume after a day repeats at most a quarter of it.
+pub const FEED_SAMPLES_MAX: usize = 128;
+/// The age of the clock's durable bound from which a feed's request renews it. That costs one sync of the log.
+pub const FEED_WATERMARK_STALE_AFTER: Duration = Duration::from_secs(1);
+/// Maximum memory of a shard's tail for feeds, in bytes: 25,000 short keys. A feed that is further behind gets a scan.
+pub const FEED_TAIL_BYTES_MAX: usize = 4 * 1024 * 1024;
+/// Memory of a write in that tail in addition to its key, in bytes, with the spare capacity of the queue.
+pub const FEED_TAIL_ENTRY_BYTES: usize = 144;
+/// Maximum memory of the requests of feeds that wait at a shard, in bytes: 4,000 with short prefixes.
+pub const FEED_WAITING_BYTES_MAX: usize = 2 * 1024 * 1024;
+/// Maximum number of different lengths among their prefixes. Each length costs each write one lookup.
+pub const FEED_PREFIX_LENGTHS_MAX: usize = 64;
+/// Maximum number of pages that a shard reads for feeds at a time, so that they do not delay gets.
+pub const FEED_SCANS_MAX: usize = 8;
+/// Memory of a notification in a follower in addition to its key, in bytes.
+pub const FEED_NOTIFICATION_BYTES: usize = 256;
+/// Maximum size of a reply to a feed, by the cost of its notifications: 1,000 short keys.
+pub const FEED_REPLY_BYTES_MAX: usize = 256 * 1024;
+/// The least size that a follower asks for, however many shards share its memory.
+pub const FEED_REPLY_BYTES_MIN: usize = 4 * 1024;
+/// Memory of a key's last state in a follower, in bytes.
+pub const FEED_STATE_BYTES: usize = 96;
+/// Maximum number of reads that a feed's follower has in progress at one shard.
+pub const FEED_READS_PER_SHARD_MAX: usize = 256;
+/// Maximum number of members with a watermark of their own in a cursor.
+pub const FEED_CURSOR_BEHIND_MAX: usize = 8;
+/// The shortest time between two cursors of a feed, so that a consumer can store each one.
+pub const FEED_PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
+/// How long the lag of a feed shows in the metrics: longer than the usual interval of scrapes.
+pub const FEED_LAG_KEPT: Duration = Duration::from_secs(20);
 
 /// Target number of objects in a leaf of the hash tree, unless memory is short. A leaf is the smallest token range with
 /// a fingerprint in memory.

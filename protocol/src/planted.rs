@@ -126,6 +126,20 @@ pub enum Planted {
     WriteBackCountsReads,
     /// A follower counts replies of any epoch, and those during a move, towards `Current`.
     CurrentAcrossEpochs,
+    /// A feed's position from before a restart, a wound or a ring change counts as up to date.
+    FeedTailOutlivesRestart,
+    /// A scan for a feed skips the objects that came without a log record.
+    FillNeverNotifies,
+    /// A scan for a feed takes its watermark and its position after the last page.
+    WatermarkAtScanEnd,
+    /// A feed's cursor advances before the notified keys are read.
+    CursorBeforeEvents,
+    /// A feed's cursor omits the members that are behind.
+    CursorForgetsAbsent,
+    /// A shard serves a cursor although tombstones after it may be purged.
+    NoReset,
+    /// A watermark is the wall time, whatever the durable bound of the clock.
+    WatermarkNotDurable,
 }
 
 #[cfg(feature = "planted")]

@@ -45,6 +45,7 @@ use crate::stats::Stats;
 use crate::ticket::Ticket;
 use crate::trouble::Troubles;
 use crate::view::ClusterView;
+use crate::watch::feed::serve::{self as feed, Feeds};
 use crate::watch::serve::{self as watch, Watches};
 use crate::wire::peer::{PeerMessage, Stamp};
 
@@ -60,6 +61,7 @@ impl ShardCore {
         clock.pass(boot.view.sweeps.latest.time);
         let state = CoreState {
             repair: RepairState::new(&boot),
+            feeds: Feeds::new(&boot, repair::saved_timeline(&boot)),
             index: boot.shard,
             shards: boot.shards,
             view: boot.view,
@@ -92,7 +94,7 @@ impl ShardCore {
         match event {
             Event::Request(request) => coordinator::request(*request, operations, cx),
             Event::Message { from, stamp, message } => on_message((from, stamp), message, None, operations, cx),
-            Event::Changes(request) => watch::begin(*request, operations, cx),
+            Event::Changes(request) => crate::watch::begin(*request, operations, cx),
             Event::KeyInspection { origin, key } => key_inspection::start(origin, &key, operations, cx),
             Event::PeerTooOld { ticket, peer } => match operations.get_mut(ticket) {
                 Some(Operation::Pull(_)) => pull::peer_too_old(ticket, peer, operations, cx),
@@ -102,6 +104,7 @@ impl ShardCore {
             Event::Scanned { ticket, page } => {
                 match operations.get_mut(ticket) {
                     Some(Operation::KeyScan(_)) => held_keys::scanned(ticket, page, operations, cx),
+                    Some(Operation::FeedScan(_)) => crate::watch::feed::scan::scanned(ticket, page, operations, cx),
                     Some(_) | None => store_scan::scanned(ticket, page, operations, cx),
                 }
                 repair::proceed(operations, cx);
@@ -116,6 +119,7 @@ impl ShardCore {
             Event::Damaged { ranges, keys } => wounds::met(&ranges, keys, operations, cx),
             Event::Durable { upto } => {
                 cx.state.durability.advance(upto);
+                cx.state.feeds.timeline.advance(now.wall, upto);
                 wake::release(operations, cx);
             }
             Event::DiskChanged { state } => wake::disk_changed(state, operations, cx),
@@ -140,6 +144,7 @@ impl ShardCore {
                 repair::view_changed(&before, operations, cx);
                 cx.state.repair.begun_before = operations.tickets().collect();
                 watch::restart_all(operations, cx);
+                feed::view_changed(&before, operations, cx);
                 repair::proceed(operations, cx);
             }
         }
@@ -192,7 +197,8 @@ impl ShardCore {
     pub fn next_deadline(&self) -> Option<Instant> {
         let repair = if self.state.is_stopping { None } else { repair::next_deadline(&self.state.repair) };
         let watches = self.state.watches.next_deadline(self.state.is_stopping);
-        self.operations.earliest_wake().into_iter().chain(repair).chain(watches).min()
+        let feeds = self.state.feeds.next_deadline(self.state.is_stopping);
+        self.operations.earliest_wake().into_iter().chain(repair).chain(watches).chain(feeds).min()
     }
 
     pub fn handle_deadline(&mut self, now: Now, effects: &mut Effects) {
@@ -204,6 +210,7 @@ impl ShardCore {
         }
         self.operations.refresh_earliest();
         watch::end_waits(cx);
+        feed::end_waits(&mut self.operations, cx);
         repair::proceed(&mut self.operations, cx);
         finish_event(&mut self.operations, cx);
     }
@@ -214,6 +221,8 @@ impl ShardCore {
         let Tally { pairs, behind, put_off, asked, cursors, .. } = repair.rounds.tally();
         let (watches, watch_bytes) = self.state.watches.usage();
         Stats {
+            feeds: self.state.feeds.requests() as u64,
+            feed_lag_millis: self.state.feeds.lag_millis(),
             watches: watches as u64,
             watch_bytes: watch_bytes as u64,
             fingerprint_bytes: repair.fingerprints.bytes() as u64,
@@ -230,10 +239,9 @@ impl ShardCore {
         }
     }
 
-    /// Serializes the repair cursors, to be passed as [`Boot::cursors`] after a restart. Empty if no other node has
-    /// keys of this shard.
+    /// Serializes the repair cursors, to be passed as [`Boot::cursors`] after a restart.
     pub fn saved_cursors(&self) -> Vec<u8> {
-        self.state.repair.save(self.epoch(), self.state.durability.durable())
+        self.state.repair.save(self.epoch(), self.state.durability.durable(), self.state.feeds.timeline.save())
     }
 
     /// The keys that clients request most often.
@@ -346,6 +354,7 @@ fn finish_event(operations: &mut InFlight, cx: &mut Context<'_>) {
     missed::finish_event(operations, cx);
     repair::finish_event(operations, cx);
     watch::finish_event(cx);
+    feed::finish_event(operations, cx);
 }
 
 fn on_message(

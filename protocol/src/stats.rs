@@ -31,7 +31,15 @@ pub struct Stats {
     pub watch_gets: u64,
     /// Watch gets that wrote their result to the replicas, without those of registers.
     pub watch_write_backs: u64,
-    /// Gauge: `CHANGES` requests in progress.
+    /// Requests of feeds that were refused because their cursor had expired.
+    pub feed_resets: u64,
+    /// Keys that were read from the store for feeds.
+    pub feed_scanned_keys: u64,
+    /// Gauge: requests of feeds in progress.
+    pub feeds: u64,
+    /// Gauge: the age of the oldest watermark among the feeds that were recently behind, in milliseconds.
+    pub feed_lag_millis: u64,
+    /// Gauge: `CHANGES` requests for single keys in progress.
     pub watches: u64,
     /// Gauge: memory of the `CHANGES` requests in progress, in bytes.
     pub watch_bytes: u64,

@@ -18,6 +18,7 @@ mod rest;
 mod tests;
 mod totals;
 mod transfers;
+mod watching;
 
 use std::io;
 use std::net::TcpListener;
@@ -76,6 +77,7 @@ struct Rest {
     lifecycle: Arc<Lifecycle>,
     clients: Clients,
     budget: Budget,
+    followers: watching::FollowerMemory,
     totals: Arc<RestTotals>,
     patience: Patience,
     /// Its sender is dropped when the port closes.
@@ -166,7 +168,16 @@ impl Rest {
         port: watch::Receiver<()>,
     ) -> Rest {
         let budget = Budget::new(patience.in_need, Arc::clone(&totals));
-        Rest { entrance, lifecycle, clients: Clients::default(), budget, totals, patience, port }
+        Rest {
+            entrance,
+            lifecycle,
+            clients: Clients::default(),
+            budget,
+            followers: Default::default(),
+            totals,
+            patience,
+            port,
+        }
     }
 
     /// Returns when the port closes.
@@ -193,7 +204,7 @@ impl Rest {
         answer
     }
 
-    async fn serve(&self, head: &mut Parts, body: &mut Incoming) -> Result<Response, Problem> {
+    async fn serve(self: &Arc<Rest>, head: &mut Parts, body: &mut Incoming) -> Result<Response, Problem> {
         self.admit(head)?;
         let head = &*head;
         // An unread body would stay in the buffers of HTTP/2 while the request waits for the node.
@@ -203,6 +214,9 @@ impl Rest {
         let path = head.uri.path();
         if let Some(key) = path.strip_prefix("/v1/kv/") {
             return rest::keys::serve(self, key, head, body).await;
+        }
+        if let Some(keyspace) = path.strip_prefix("/v1/watch/") {
+            return Box::pin(rest::watch::serve(self, keyspace, head)).await;
         }
         match path {
             "/v1/batch" => rest::batch::serve(self, head, body).await,

@@ -21,6 +21,7 @@ mod jobs;
 mod keys;
 mod keyspaces;
 mod lines;
+mod lock;
 mod log_level;
 mod members;
 pub(crate) mod output;
@@ -35,6 +36,7 @@ pub(crate) mod text;
 pub(crate) mod top;
 mod transfer;
 mod users;
+mod watch;
 
 use std::io::Write;
 use std::path::PathBuf;
@@ -155,6 +157,15 @@ enum Command {
     /// List the keys of a keyspace
     #[command(after_help = keys::HELP)]
     Keys(keys::KeysArguments),
+    /// Print the state of keys and each later one, or follow a prefix
+    #[command(after_help = watch::HELP)]
+    Watch(watch::WatchArguments),
+    /// Hold a lock while a command runs
+    #[command(after_help = lock::HELP)]
+    Lock(lock::LockArguments),
+    /// Run the command of `rondo lock`
+    #[command(hide = true)]
+    LockExec(lock::ExecArguments),
     /// Do many operations, JSON lines in and out
     #[command(after_help = BATCH_HELP)]
     Batch(batch::BatchArguments),
@@ -258,6 +269,9 @@ fn perform(command: Command) -> Outcome {
         Command::Get(arguments) => data::get(arguments),
         Command::Add(arguments) => data::add(arguments),
         Command::Delete(arguments) => data::delete(arguments),
+        Command::Watch(arguments) => watch::watch(&arguments),
+        Command::Lock(arguments) => lock::lock(&arguments),
+        Command::LockExec(arguments) => lock::exec(&arguments),
         Command::Batch(arguments) => batch::batch(arguments),
         Command::Import(arguments) => import::import(&arguments),
         Command::Export(arguments) => export::export(&arguments),

@@ -164,13 +164,21 @@ pub(crate) fn unix_millis_of(time: SystemTime) -> u64 {
 const TIME_UNITS: [(&str, u64); 5] = [("d", 86_400_000), ("h", 3_600_000), ("m", 60_000), ("s", 1000), ("ms", 1)];
 
 /// Parses a duration of whole milliseconds, the unit of the protocol. A bare number is seconds.
-fn parse_time(typed: &str) -> Result<Duration, String> {
+pub(crate) fn parse_time(typed: &str) -> Result<Duration, String> {
     let is_bare = !typed.is_empty() && typed.bytes().all(|byte| byte.is_ascii_digit());
     let duration = rondo_command_line::parse_duration(&format!("{typed}{}", if is_bare { "s" } else { "" }))?;
     if !duration.subsec_nanos().is_multiple_of(1_000_000) {
         return Err(format!("{typed} is not a whole number of milliseconds"));
     }
     Ok(duration)
+}
+
+/// Parses a part of a feed: `INDEX/COUNT`.
+pub(crate) fn parse_part(typed: &str) -> Result<(u16, u16), String> {
+    let part =
+        typed.split_once('/').and_then(|(index, count)| Some((index.trim().parse().ok()?, count.trim().parse().ok()?)));
+    part.filter(|(index, count)| index < count)
+        .ok_or_else(|| "write INDEX/COUNT, counted from 0: 0/4 to 3/4".to_owned())
 }
 
 #[cfg(test)]

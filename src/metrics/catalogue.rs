@@ -442,6 +442,42 @@ const REPAIR: &[Family] = &[
         Shard(|s| s.stats.repair_objects),
     ),
     gauge(
+        "rondo_watch_requests",
+        "Requests of watchers that wait at the shard, by kind; a watcher has one at each replica",
+        Words("kind", &[("keys", |s| s.stats.watches), ("feed", |s| s.stats.feeds)]),
+    ),
+    gauge("rondo_watch_bytes", "Memory of the waiting watches of keys", Shard(|s| s.stats.watch_bytes)),
+    counter("rondo_watch_notifications_total", "Keys named to watchers", Shard(|s| s.stats.watch_notifications)),
+    counter("rondo_watch_gets_total", "Reads of watchers", Shard(|s| s.stats.watch_gets)),
+    counter(
+        "rondo_watch_write_backs_total",
+        "Reads of watchers that wrote their result to the replicas",
+        Shard(|s| s.stats.watch_write_backs),
+    ),
+    counter(
+        "rondo_watch_listings_total",
+        "Requests of watches without a valid position, for which all their keys were loaded",
+        Shard(|s| s.stats.watch_listings),
+    ),
+    counter(
+        "rondo_watch_refused_total",
+        "Requests of watchers refused because the shard had its maximum",
+        Shard(|s| s.stats.watches_refused),
+    ),
+    gauge(
+        "rondo_feed_lag_seconds",
+        "How far the slowest feed was behind in the last 20 s; 0 if all kept up",
+        Node(|scrape| {
+            scrape.status.shards.iter().map(|shard| shard.stats.feed_lag_millis).max().unwrap_or(0) as f64 / 1e3
+        }),
+    ),
+    counter("rondo_feed_resets_total", "Requests of feeds whose cursor had expired", Shard(|s| s.stats.feed_resets)),
+    counter(
+        "rondo_feed_scanned_keys_total",
+        "Keys read from the store for feeds that list, resume or are behind",
+        Shard(|s| s.stats.feed_scanned_keys),
+    ),
+    gauge(
         "rondo_dead_objects",
         "Objects that are deleted, or have a time to live, and that a later sweep removes, about",
         Shard(|s| s.report.dead_objects),

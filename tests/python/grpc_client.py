@@ -99,6 +99,23 @@ assert len(pages) > 1 and sorted(listed) == sorted(names), len(listed)
 rest = ask(kv.Keys, rondo.KeysRequest(prefix=b"list-", cursor=pages[0].cursor))
 assert [key for page in rest for key in page.keys] == listed[len(pages[0].keys) :]
 
+# A watch of keys, and a feed that resumes.
+states = ask(kv.Watch, rondo.WatchRequest(keys=[b"watched:1"]))
+assert not next(states).key.values and next(states).HasField("progress")
+ask(kv.Put, rondo.PutRequest(key=b"watched:1", value=b"one"))
+assert next(reply.key.values for reply in states if reply.HasField("key")) == [b"one"]
+feed = ask(kv.Watch, rondo.WatchRequest(prefix=b"watched:"))
+reset, state, loaded = next(feed), next(feed), next(feed)
+assert reset.reset_begun and state.key.key == b"watched:1" and loaded.loaded.cursor, (reset, state, loaded)
+ask(kv.Delete, rondo.DeleteRequest(key=b"watched:1"))
+resumed = ask(kv.Watch, rondo.WatchRequest(prefix=b"watched:", cursor=loaded.loaded.cursor))
+assert next(reply.key for reply in resumed if reply.HasField("key")).values == []
+for stream in (states, feed, resumed):
+    stream.cancel()
+for wrong in (dict(cursor=loaded.loaded.cursor), dict(cursor="x"), dict(keys=[b"k"], prefix=b"k"), dict(part=1)):
+    status, said, _ = code_of(lambda message: next(ask(kv.Watch, message)), rondo.WatchRequest(**wrong))
+    assert status == grpc.StatusCode.INVALID_ARGUMENT, (wrong, status, said)
+
 # What cannot be right is told.
 for message, call, expected, words in [
     (rondo.GetRequest(), kv.Get, grpc.StatusCode.INVALID_ARGUMENT, "a key must have 1 to 4096 bytes"),

@@ -2,9 +2,12 @@
 
 use std::path::PathBuf;
 
+use rondo_client::FeedWanted;
+
 use super::{FIRST, SECOND, released, unpack_program};
 use crate::support::account::patient;
 use crate::support::{REGISTERS, TestCluster};
+use crate::watch::feed::Mirror;
 use crate::watch::{next_state, next_values};
 
 #[test]
@@ -23,6 +26,10 @@ fn a_watch_names_a_node_that_is_too_old_and_works_once_a_majority_is_upgraded() 
         let error = next_state(&mut cluster.connect().watch(["key"], &patient())).expect_err("no node has watches");
         assert!(error.to_string().contains("cannot watch keys yet: upgrade it"), "{commit}: {error}");
 
+        let error =
+            cluster.connect().feed(&FeedWanted::new().from_now(true), &patient()).next().expect_err("nor feeds");
+        assert!(error.to_string().contains("cannot watch keys yet: upgrade it"), "{commit}: {error}");
+
         for node in 0..2 {
             cluster.node(node).stop();
             cluster.node(node).program = PathBuf::from(env!("CARGO_BIN_EXE_rondo"));
@@ -36,6 +43,9 @@ fn a_watch_names_a_node_that_is_too_old_and_works_once_a_majority_is_upgraded() 
             assert_eq!(next_values(&mut watch), [""; 0], "{commit}");
             client.put("key", "value", &options).expect("stored");
             assert_eq!(next_values(&mut watch), ["value"], "{commit}");
+            let mut mirror = Mirror::default();
+            mirror.resume(&client, &FeedWanted::new(), &options);
+            assert_eq!(mirror.values.len(), 1, "{commit}");
         }
     }
 }

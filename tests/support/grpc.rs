@@ -12,6 +12,7 @@ use tokio::net::TcpStream;
 use tonic::{Code, Status};
 
 pub mod messages {
+    #![allow(dead_code, reason = "some test programs use only some messages")]
     include!("../../src/api/grpc/generated/rondo.v1.rs");
 }
 

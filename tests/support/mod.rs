@@ -364,7 +364,7 @@ impl TestNode {
 
     /// Runs a command of the binary at the admin port of this node.
     pub fn order(&self, words: &[&str]) -> Output {
-        rondo(&[words, &["--admin", &self.admin.to_string()]].concat())
+        rondo(&[words, &["--admin-port", &self.admin.to_string()]].concat())
     }
 
     pub fn signal(&self, signal: Signal) {

@@ -6,10 +6,12 @@
 use core::time::Duration;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use rondo_protocol::node::NodeId;
 use rondo_protocol::watch::{FollowerQuery, FollowerRequest, FollowerRequestId};
+use rondo_protocol::wire::DataAnswer;
 use rondo_protocol::wire::reply::Refusal;
-use tokio::sync::mpsc;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::time::{Instant, timeout_at};
 
 use crate::connection::unreachable;
@@ -25,6 +27,8 @@ pub(super) struct EndedRequest {
     pub(super) node: NodeId,
     pub(super) is_read: bool,
     pub(super) outcome: Result<WatchReply, Error>,
+    /// The memory of the values, if it is bounded.
+    pub(super) permit: Option<OwnedSemaphorePermit>,
 }
 
 /// Sends `request` in the background, and its outcome to `ended`. `timeout` does not include the wait of `CHANGES`.
@@ -33,12 +37,12 @@ pub(super) fn spawn(
     routing: &Routing,
     FollowerRequest { id, to, query }: FollowerRequest,
     timeout: Duration,
-    ended: mpsc::UnboundedSender<EndedRequest>,
+    (ended, memory): (mpsc::UnboundedSender<EndedRequest>, Option<Arc<Semaphore>>),
 ) {
     let target = pool.address_of(routing, to.node).map(|address| Target { address, shard: Some(to.shard) });
     let (pool, epoch, is_read) = (Arc::clone(pool), routing.epoch(), matches!(query, FollowerQuery::Read(_)));
     tokio::spawn(async move {
-        let outcome = match &target {
+        let mut outcome = match &target {
             Some(target) => ask(&pool, target, query, timeout).await,
             None => Err(unreachable(&format!("node {}", to.node).into(), "its address is not known yet")),
         };
@@ -48,9 +52,24 @@ pub(super) fn spawn(
             Err(_) => pool.refresh_later_at(None),
             Ok(_) => {}
         }
+        let permit = memory.and_then(|memory| admit(&mut outcome, memory));
         // Fails if the watch was dropped.
-        let _ = ended.send(EndedRequest { id, node: to.node, is_read, outcome });
+        let _ = ended.send(EndedRequest { id, node: to.node, is_read, outcome, permit });
     });
+}
+
+/// Counts the values of a read against `memory`, or replaces them with an error. They are copied, because a slice would
+/// keep the whole receive buffer.
+fn admit(outcome: &mut Result<WatchReply, Error>, memory: Arc<Semaphore>) -> Option<OwnedSemaphorePermit> {
+    let Ok(WatchReply::Read(read)) = outcome else { return None };
+    let DataAnswer::Found { values, context, .. } = &mut read.answer else { return None };
+    let bytes = context.len() + values.iter().map(Bytes::len).sum::<usize>();
+    let permit = memory.try_acquire_many_owned(u32::try_from(bytes).unwrap_or(u32::MAX)).ok();
+    match permit {
+        Some(_) => values.iter_mut().chain([context]).for_each(|bytes| *bytes = Bytes::copy_from_slice(bytes)),
+        None => *outcome = Err(Error::Refused { refusal: Refusal::Busy, retry_after: None }),
+    }
+    permit
 }
 
 async fn ask(pool: &Pool, target: &Target, query: FollowerQuery, timeout: Duration) -> Result<WatchReply, Error> {

@@ -230,22 +230,19 @@ impl Session {
                 self.reads_own_copy = reads_own_copy;
                 reply.ok();
             }
-            ConnectionCommand::Hello(hello)
-                if let Err(error) = check_name(hello.name.as_deref().unwrap_or_default()) =>
-            {
-                return Err(error);
-            }
-            ConnectionCommand::Hello(mut hello) => match hello.login.take() {
-                Some(login) => return Ok(Step::Login(login, Some(hello))),
-                None if self.needs_login => {
-                    return Err(CommandError::new(
+            ConnectionCommand::Hello(mut hello) => {
+                match check_name(hello.name.as_deref().unwrap_or_default()).map(|()| hello.login.take())? {
+                    Some(login) => return Ok(Step::Login(login, Some(hello))),
+                    None if self.needs_login => {
+                        return Err(CommandError::new(
                         "NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO <proto> AUTH <user> \
                          <pass> option can be used to authenticate the client and select the RESP protocol version at the same time"
                             .to_owned(),
                     ));
+                    }
+                    None => self.greet(hello, node, out),
                 }
-                None => self.greet(hello, node, out),
-            },
+            }
             ConnectionCommand::Auth(login) => return Ok(Step::Login(login, None)),
             ConnectionCommand::Client(command) => self.client(command, moment, out)?,
             ConnectionCommand::Command(arguments) => info::command(&arguments, &mut reply)?,

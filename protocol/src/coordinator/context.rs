@@ -32,6 +32,7 @@ use crate::stats::Stats;
 use crate::ticket::{Lsn, Ticket};
 use crate::trouble::{Trouble, Troubles};
 use crate::view::{ClusterView, ConflictPolicy, Keyspace};
+use crate::watch::feed::serve::Feeds;
 use crate::watch::serve::Watches;
 use crate::wire::peer::PeerMessage;
 use crate::wire::reply::{DataReply, Refusal};
@@ -60,6 +61,7 @@ pub(crate) struct CoreState {
     /// Queued until the end of the current event.
     pub(crate) key_gets: Vec<(Ticket, u32, DataReply)>,
     pub(crate) watches: Watches,
+    pub(crate) feeds: Feeds,
     /// Queued until the end of the current event.
     pub(crate) write_backs: Vec<WriteBackStep>,
     pub(crate) hot_keys: HotKeys,
@@ -134,6 +136,9 @@ impl Context<'_> {
     pub(crate) fn append(&mut self, group: ReplicaGroup, key: &ObjectKey, object: &EncodedObject) -> Lsn {
         debug_assert_eq!(Some(group), self.state.group(key), "the group is that of the current view");
         self.raise_bound();
+        if self.state.feeds.is_active() && self.state.view.is_present(group) {
+            self.state.feeds.record(key, object, self.now.instant);
+        }
         self.write(group, key, Record::Object { key: key.clone(), object: object.clone() })
     }
 

@@ -27,6 +27,7 @@ use crate::repair::store_scan::StoreScan;
 use crate::replica::{Merge, ServeFetch};
 use crate::slab::Slab;
 use crate::ticket::Ticket;
+use crate::watch::feed::scan::FeedScan;
 use crate::wire::reply::Refusal;
 
 /// An operation that waits for the disk, a peer or time.
@@ -64,6 +65,8 @@ pub(crate) enum Operation {
     WriteBack(Box<WriteBack>),
     /// Loads a key for the `CHANGES` request of this ticket.
     WatchLoad(Ticket),
+    /// Reads a page of the store for a feed.
+    FeedScan(Box<FeedScan>),
 }
 
 /// The state of an operation after a step.
@@ -114,6 +117,7 @@ impl Operation {
             | Operation::Merge(_)
             | Operation::KeyLoad(_)
             | Operation::WatchLoad(_)
+            | Operation::FeedScan(_)
             | Operation::Pull(_)
             | Operation::StoreScan(_)
             | Operation::ReadRepair(_)
@@ -151,6 +155,7 @@ impl Operation {
             | Operation::ServeFetch(_)
             | Operation::KeyLoad(_)
             | Operation::WatchLoad(_)
+            | Operation::FeedScan(_)
             | Operation::Pull(_)
             | Operation::StoreScan(_)
             | Operation::ReadRepair(_)

@@ -104,6 +104,11 @@ impl ShardClock {
         dot.actor == self.actor && dot.hlc <= self.clock.bound() && self.clock.observe(now, dot.hlc).is_ok()
     }
 
+    /// The durable bound. After a restart the clock begins no earlier.
+    pub(crate) fn bound(&self) -> Hlc {
+        self.clock.bound()
+    }
+
     /// True if the hybrid clock is so far ahead that it issues no dots until the wall clock catches up.
     pub(crate) fn is_ahead(&self, now: Now) -> bool {
         self.clock.is_ahead(now)

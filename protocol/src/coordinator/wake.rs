@@ -158,7 +158,7 @@ pub(crate) fn woken(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<
         Some(Operation::StoreScan(_)) => return store_scan::go_on(ticket, operations, cx),
         Some(Operation::Pull(_)) => return pull::woken(ticket, operations, cx),
         Some(Operation::WriteBack(write_back)) => write_back.refuse(Refusal::NotEnoughReplicas, cx),
-        Some(Operation::KeyLoad(_) | Operation::WatchLoad(_)) | None => return,
+        Some(Operation::KeyLoad(_) | Operation::WatchLoad(_) | Operation::FeedScan(_)) | None => return,
     };
     operations.settle(ticket, progress);
 }

@@ -329,7 +329,7 @@ pub(super) fn places(view: &ClusterView, own: ShardIndex, shards: NonZeroU16) ->
 }
 
 /// The virtual nodes of this shard.
-pub(super) fn own_vnodes(
+pub(crate) fn own_vnodes(
     view: &ClusterView,
     own: ShardIndex,
     shards: NonZeroU16,

@@ -82,7 +82,7 @@ impl History {
     }
 
     /// False if `vnode` certainly has no object written after log record `lsn`.
-    pub(super) fn has_changed(&self, vnode: VNode, lsn: Lsn) -> bool {
+    pub(crate) fn has_changed(&self, vnode: VNode, lsn: Lsn) -> bool {
         self.vnodes.get(self.place(vnode)).is_none_or(|history| lsn < history.written)
     }
 

@@ -26,6 +26,7 @@ use crate::limits::{INGEST_AFTER, INGEST_BYTES};
 use crate::now::Instant;
 use crate::object::KeyedObject;
 use crate::ring::{ReplicaGroup, TokenRange, VNode};
+use crate::watch::feed;
 
 /// The bulk writes to the sorted store: the batch being collected, and the write in progress.
 #[derive(Debug, Default)]
@@ -186,6 +187,10 @@ pub(crate) fn ingested(is_whole: bool, (records, latest): (u64, Hlc), operations
     for vnode in &write.vnodes {
         repair.fingerprints.forget(*vnode, cx.state.view.ring.bits().tokens(*vnode));
     }
+    if !write.is_drop {
+        feed::serve::filled(&write.vnodes.iter().copied().collect::<Vec<_>>(), operations, cx);
+    }
+    let repair = &mut cx.state.repair;
     if let Some(effect) = write.later.pop_front().filter(|_| is_whole) {
         repair.ingest.under_way = Some(write);
         return cx.effects.push(effect);

@@ -40,6 +40,7 @@ pub(crate) use fingerprints::Fingerprints;
 pub(crate) use ingest::ingested;
 pub use record_check::{RecordCheck, RecordChunk};
 pub use repair_limits::RepairLimits;
+pub(crate) use saved::saved_timeline;
 pub use tree_node::{NodeDigest, TreeNode};
 pub use wounds::Wounded;
 

@@ -1,4 +1,4 @@
-//! Saves cursors and history, so that a restart compares only what has changed.
+//! Saves cursors, history and the timeline of feeds, so that a restart reads only what has changed.
 //!
 //! The saved state may be lost, or come back in an earlier state. Both are safe: an earlier cursor only claims less.
 //! But a cursor must not come back from before something that has voided it. A change of the ring is recognised here by
@@ -16,6 +16,7 @@ use crate::limits::SAVED_PAIRS_MAX;
 use crate::node::NodeId;
 use crate::ring::{ReplicaGroup, VNode};
 use crate::ticket::Lsn;
+use crate::watch::feed::timeline::SavedTimeline;
 
 /// The version of the format. Bytes of another version are ignored.
 const VERSION: u8 = 1;
@@ -27,6 +28,7 @@ struct SavedCursors {
     runs: Vec<FormerRun>,
     lineages: Vec<(VNode, u64)>,
     pairs: Vec<SavedPair>,
+    timeline: SavedTimeline,
 }
 
 struct SavedPair {
@@ -36,13 +38,13 @@ struct SavedPair {
     own: Lsn,
 }
 
-fields!(SavedCursors: version, epoch, runs, lineages, pairs);
+fields!(SavedCursors: version, epoch, runs, lineages, pairs, timeline);
 fields!(SavedPair: group, source, cursor, own);
 
 impl RepairState {
-    /// Encodes the cursors and history for [`Boot::cursors`] at the next start; empty if this shard shares no keys with
-    /// other nodes. The merges that the cursors cover must be in the log up to `durable`.
-    pub(crate) fn save(&self, epoch: u64, durable: Lsn) -> Vec<u8> {
+    /// Encodes the cursors and history for [`Boot::cursors`] at the next start.
+    /// The merges that the cursors cover must be in the log up to `durable`.
+    pub(crate) fn save(&self, epoch: u64, durable: Lsn, timeline: SavedTimeline) -> Vec<u8> {
         let mut vnodes: Vec<VNode> = self.rounds.groups().map(|group| group.vnode).collect();
         vnodes.dedup();
         let lineages = vnodes.into_iter().take(SAVED_PAIRS_MAX).map(|vnode| (vnode, self.history.lineage(vnode)));
@@ -58,11 +60,10 @@ impl RepairState {
             runs: self.history.runs(durable),
             lineages: lineages.collect(),
             pairs: self.rounds.positions().take(SAVED_PAIRS_MAX).map(pair).collect(),
+            timeline,
         };
         let mut bytes = Vec::new();
-        if !saved.lineages.is_empty() {
-            saved.append(&mut bytes);
-        }
+        saved.append(&mut bytes);
         bytes
     }
 
@@ -79,4 +80,10 @@ impl RepairState {
             self.rounds.set_position(group, source, Some(PullPosition { cursor, own }));
         }
     }
+}
+
+/// The timeline that was saved before the restart, with the epoch of that time.
+pub(crate) fn saved_timeline(boot: &Boot) -> Option<(u64, SavedTimeline)> {
+    let saved: SavedCursors = read_body(Bytes::clone(&boot.cursors), "cursors").ok()?;
+    (saved.version == VERSION).then_some((saved.epoch, saved.timeline))
 }

@@ -14,6 +14,7 @@ use crate::limits::DAMAGED_KEYS_MAX;
 use crate::node::NodeId;
 use crate::planted::{Planted, is_planted};
 use crate::ring::{ObjectKey, ReplicaGroup, Token, TokenRange, VNode, VNodeBits};
+use crate::watch::feed::{self, timeline};
 
 /// The token ranges in which this replica may have lost data. Covers only vnodes that have other replicas.
 #[derive(Debug, Default)]
@@ -204,6 +205,8 @@ pub(crate) fn found(ranges: &[TokenRange], operations: &mut InFlight, cx: &mut C
         }
     }
     crate::watch::serve::restart_all(operations, cx);
+    let vnodes: Vec<VNode> = timeline::vnodes_of(ranges, cx.state.view.ring.bits()).collect();
+    feed::serve::filled(&vnodes, operations, cx);
     conclude(cx);
     super::proceed(operations, cx);
 }

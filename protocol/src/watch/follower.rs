@@ -3,10 +3,6 @@
 //! The follower keeps one `CHANGES` request open at each shard that replicates some of its keys: a *stream*. It reads a
 //! key at the replica that notifies an unknown digest, and turns the results into events. `key` has the state of one
 //! key.
-//!
-//! The driver calls [`Follower::route`] with each new topology, sends what [`Follower::take_requests`] returns, and
-//! reports one reply or failure for each request. It asks for requests again after each of these calls and at
-//! [`Follower::next_wake`], but only when it has taken all events. That bounds the queue of events.
 
 mod key;
 #[cfg(test)]
@@ -18,8 +14,12 @@ use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 
-use super::{ChangesQuery, ChangesReply, WatchedAnswer};
-use crate::limits::{WATCH_READS_PER_SHARD_MAX, WATCH_RETRY_AFTER, WATCH_RETRY_AFTER_MAX};
+use super::following::{Failures, retry_at};
+use super::{
+    ChangesFilter, ChangesQuery, ChangesReply, FollowerFailure, FollowerQuery, FollowerRequest, FollowerRequestId,
+    Following, WatchedAnswer,
+};
+use crate::limits::WATCH_READS_PER_SHARD_MAX;
 use crate::node::{NodeId, PeerShard};
 use crate::now::Instant;
 use crate::planted::{Planted, is_planted};
@@ -61,44 +61,6 @@ struct Stream {
     /// The epoch of the last reply, and when its request was sent. `None` while keys move.
     answered: Option<(u64, Instant)>,
     failures: Option<Failures>,
-}
-
-/// Consecutive failures of a stream, or of the reads of one key at one replica.
-#[derive(Clone, Copy, Debug)]
-struct Failures {
-    count: u32,
-    since: Instant,
-    retry_at: Instant,
-    is_lasting: bool,
-}
-
-/// Identifies a request of a [`Follower`]. Later requests have greater ids.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
-pub struct FollowerRequestId(pub u64);
-
-/// A request that the driver must send to exactly this shard.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct FollowerRequest {
-    pub id: FollowerRequestId,
-    pub to: PeerShard,
-    pub query: FollowerQuery,
-}
-
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub enum FollowerQuery {
-    /// Answered with [`Follower::on_changes`].
-    Changes(ChangesQuery),
-    /// A watch get. Answered with [`Follower::on_read`].
-    Read(ObjectKey),
-}
-
-/// The kind of a failed request. The follower retries both.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum FollowerFailure {
-    /// The failure may end by itself, such as a lost connection.
-    Transient,
-    /// The node rejects the watch, for example because it is too old. A stall is reported without delay.
-    Lasting,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -143,11 +105,6 @@ impl Follower {
         self.keys.get_mut(key).into_iter().for_each(|watched| watched.repeat(self.last_id));
     }
 
-    /// Changes the wait of later `CHANGES` requests.
-    pub fn set_wait(&mut self, wait: Duration) {
-        self.wait = wait;
-    }
-
     /// Assigns the keys to their replicas in the topology of `epoch`. `copies` is the keyspace's N, and `shards` returns
     /// a node's number of shards. A stream keeps its position if its keys stay the same.
     pub fn route(&mut self, epoch: u64, ring: &Ring, copies: u8, shards: impl Fn(NodeId) -> NonZeroU16) {
@@ -172,22 +129,6 @@ impl Follower {
         (self.epoch, self.streams) = (epoch, streams);
     }
 
-    /// Returns the requests that are due.
-    pub fn take_requests(&mut self, now: Instant) -> Vec<FollowerRequest> {
-        let mut requests = self.take_reads(now);
-        for (to, stream) in &mut self.streams {
-            if stream.asked.is_some() || now < retry_at(stream.failures) {
-                continue;
-            }
-            self.last_id.0 += 1;
-            stream.asked = Some((self.last_id, now));
-            let (position, keys) = (stream.position.clone(), stream.keys.clone());
-            let query = ChangesQuery { epoch: self.epoch, wait: self.wait, position, keys };
-            requests.push(FollowerRequest { id: self.last_id, to: *to, query: FollowerQuery::Changes(query) });
-        }
-        requests
-    }
-
     /// Begins the reads that are due, first for the keys that were read longest ago.
     fn take_reads(&mut self, now: Instant) -> Vec<FollowerRequest> {
         let mut busy: BTreeMap<PeerShard, usize> = BTreeMap::new();
@@ -208,56 +149,6 @@ impl Follower {
         requests
     }
 
-    /// When further requests become due without a reply. `now` must be the time of the last
-    /// [`Follower::take_requests`].
-    pub fn next_wake(&self, now: Instant) -> Option<Instant> {
-        let idle = self.streams.values().filter(|stream| stream.asked.is_none());
-        let reads = self.keys.values().flat_map(WatchedKey::read_times);
-        idle.map(|stream| retry_at(stream.failures)).chain(reads).filter(|at| now < *at).min()
-    }
-
-    /// Handles the reply to a [`FollowerQuery::Changes`].
-    pub fn on_changes(&mut self, id: FollowerRequestId, reply: &ChangesReply) {
-        let Some((replica, stream, asked_at)) = end_request(&mut self.streams, id) else { return };
-        let counts = !reply.is_moving || is_planted(Planted::CurrentAcrossEpochs);
-        stream.answered = counts.then_some((reply.epoch, asked_at));
-        (stream.position, stream.failures) = (Bytes::copy_from_slice(&reply.position), None);
-        let keyspace = stream.keys[0].keyspace();
-        for notification in &reply.notifications {
-            let watched = ObjectKey::new(keyspace, &notification.key).and_then(|key| self.keys.get_mut(&key));
-            watched.into_iter().for_each(|watched| watched.notify(replica, notification.digest, self.last_id));
-        }
-    }
-
-    /// Handles the reply to a [`FollowerQuery::Read`]. Returns true if it is accepted as the key's state.
-    pub fn on_read(&mut self, id: FollowerRequestId, read: WatchedAnswer, now: Instant) -> bool {
-        let Some((key, _)) = self.reads.remove(&id) else { return false };
-        let Some(accepted) = self.keys.get_mut(&key).and_then(|watched| watched.end_read(id, &read, now)) else {
-            return false;
-        };
-        if accepted.is_event {
-            self.events.push_back(FollowerEvent::Key { key, answer: read.answer, asked_at: accepted.asked_at });
-        }
-        true
-    }
-
-    /// Handles a request that was refused or got no reply. The driver should refresh its topology.
-    pub fn on_failure(&mut self, id: FollowerRequestId, failure: FollowerFailure, now: Instant) {
-        if let Some((key, replica)) = self.reads.remove(&id) {
-            self.keys.get_mut(&key).into_iter().for_each(|watched| watched.fail_read(id, replica, failure, now));
-        } else if let Some((_, stream, _)) = end_request(&mut self.streams, id) {
-            stream.failures = Some(Failures::add(stream.failures, failure, now));
-        }
-        if self.stalled_at.is_some_and(|at| now < at + self.patience) {
-            return;
-        }
-        let is_down = |failures: &Failures| failures.is_lasting || failures.since + self.patience <= now;
-        if let Some(node) = self.keys.values().find_map(|watched| watched.stalled_by(&self.streams, is_down)) {
-            self.stalled_at = Some(now);
-            self.events.push_back(FollowerEvent::Stalled { node });
-        }
-    }
-
     /// Returns the next event.
     pub fn next_event(&mut self) -> Option<FollowerEvent> {
         self.events.pop_front().or_else(|| {
@@ -269,24 +160,76 @@ impl Follower {
     }
 }
 
+impl Following for Follower {
+    fn set_wait(&mut self, wait: Duration) {
+        self.wait = wait;
+    }
+
+    fn take_requests(&mut self, now: Instant) -> Vec<FollowerRequest> {
+        let mut requests = self.take_reads(now);
+        for (to, stream) in &mut self.streams {
+            if stream.asked.is_some() || now < retry_at(stream.failures) {
+                continue;
+            }
+            self.last_id.0 += 1;
+            stream.asked = Some((self.last_id, now));
+            let (position, filter) = (stream.position.clone(), ChangesFilter::Keys(stream.keys.clone()));
+            let query = ChangesQuery { epoch: self.epoch, wait: self.wait, position, filter };
+            requests.push(FollowerRequest { id: self.last_id, to: *to, query: FollowerQuery::Changes(query) });
+        }
+        requests
+    }
+
+    fn next_wake(&self, now: Instant) -> Option<Instant> {
+        let idle = self.streams.values().filter(|stream| stream.asked.is_none());
+        let reads = self.keys.values().flat_map(WatchedKey::read_times);
+        idle.map(|stream| retry_at(stream.failures)).chain(reads).filter(|at| now < *at).min()
+    }
+
+    fn on_changes(&mut self, id: FollowerRequestId, reply: &ChangesReply) {
+        let Some((replica, stream, asked_at)) = end_request(&mut self.streams, id) else { return };
+        let counts = !reply.is_moving || is_planted(Planted::CurrentAcrossEpochs);
+        stream.answered = counts.then_some((reply.epoch, asked_at));
+        (stream.position, stream.failures) = (Bytes::copy_from_slice(&reply.position), None);
+        let keyspace = stream.keys[0].keyspace();
+        for notification in &reply.notifications {
+            let watched = ObjectKey::new(keyspace, &notification.key).and_then(|key| self.keys.get_mut(&key));
+            watched.into_iter().for_each(|watched| watched.notify(replica, notification.digest, self.last_id));
+        }
+    }
+
+    fn on_read(&mut self, id: FollowerRequestId, read: WatchedAnswer, now: Instant) -> bool {
+        let Some((key, _)) = self.reads.remove(&id) else { return false };
+        let Some(accepted) = self.keys.get_mut(&key).and_then(|watched| watched.end_read(id, &read, now)) else {
+            return false;
+        };
+        if accepted.is_event {
+            self.events.push_back(FollowerEvent::Key { key, answer: read.answer, asked_at: accepted.asked_at });
+        }
+        true
+    }
+
+    fn on_failure(&mut self, id: FollowerRequestId, failure: FollowerFailure, now: Instant) {
+        if let Some((key, replica)) = self.reads.remove(&id) {
+            self.keys.get_mut(&key).into_iter().for_each(|watched| watched.fail_read(id, replica, failure, now));
+        } else if let Some((_, stream, _)) = end_request(&mut self.streams, id) {
+            stream.failures = Some(Failures::add(stream.failures, failure, now));
+        }
+        if self.stalled_at.is_some_and(|at| now < at + self.patience) {
+            return;
+        }
+        let is_down = |failures: &Failures| failures.is_down(self.patience, now);
+        if let Some(node) = self.keys.values().find_map(|watched| watched.stalled_by(&self.streams, is_down)) {
+            self.stalled_at = Some(now);
+            self.events.push_back(FollowerEvent::Stalled { node });
+        }
+    }
+}
+
 /// Ends the `CHANGES` request `id`. Returns its shard, its stream and when it was sent; `None` if the stream was replaced.
 fn end_request(streams: &mut Streams, id: FollowerRequestId) -> Option<(PeerShard, &mut Stream, Instant)> {
     streams.iter_mut().find_map(|(replica, stream)| {
         let (_, asked_at) = stream.asked.take_if(|(asked, _)| *asked == id)?;
         Some((*replica, stream, asked_at))
     })
-}
-
-impl Failures {
-    /// Counts another failure, and doubles the backoff.
-    fn add(earlier: Option<Failures>, failure: FollowerFailure, now: Instant) -> Failures {
-        let (count, since) = earlier.map_or((0, now), |earlier| (earlier.count, earlier.since));
-        let backoff = WATCH_RETRY_AFTER.saturating_mul(2u32.saturating_pow(count)).min(WATCH_RETRY_AFTER_MAX);
-        let is_lasting = failure == FollowerFailure::Lasting;
-        Failures { count: count.saturating_add(1), since, retry_at: now + backoff, is_lasting }
-    }
-}
-
-fn retry_at(failures: Option<Failures>) -> Instant {
-    failures.map_or(Instant(0), |failures| failures.retry_at)
 }

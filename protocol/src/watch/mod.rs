@@ -21,15 +21,30 @@
 //! 5. A key is current as of a time if a read began after it. It is also current if a majority of its replicas, in one
 //!    epoch without a move, have answered requests sent after that time, and all their notifications are read.
 //!
-//! The simulator's checker `watch` detects violations of all five.
+//! The simulator's checker `watch` detects violations of all five. [`feed`] builds on this for prefixes.
 
+pub mod feed;
 pub mod follower;
+mod following;
 pub(crate) mod messages;
 pub(crate) mod serve;
 pub(crate) mod state;
 mod tail;
 
-pub use follower::{Follower, FollowerEvent, FollowerFailure, FollowerQuery, FollowerRequest, FollowerRequestId};
+pub use follower::{Follower, FollowerEvent};
+pub use following::{FollowerFailure, FollowerQuery, FollowerRequest, FollowerRequestId, Following};
 pub use messages::{
-    ChangesOutcome, ChangesQuery, ChangesReply, ChangesRequest, Notification, StateIdentity, WatchedAnswer,
+    ChangesFilter, ChangesOutcome, ChangesQuery, ChangesReply, ChangesRequest, Notification, StateIdentity,
+    WatchedAnswer,
 };
+
+use crate::coordinator::context::Context;
+use crate::coordinator::in_flight::InFlight;
+
+/// Starts a client's `CHANGES` request.
+pub(crate) fn begin(request: ChangesRequest, operations: &mut InFlight, cx: &mut Context<'_>) {
+    match request.take_filter() {
+        (request, ChangesFilter::Keys(keys)) => serve::begin(request.with_filter(keys), operations, cx),
+        (request, ChangesFilter::Feed(filter)) => feed::serve::begin(request.with_filter(filter), operations, cx),
+    }
+}

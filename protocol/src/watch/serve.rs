@@ -1,4 +1,4 @@
-//! Serves the `CHANGES` requests of one shard.
+//! Serves the `CHANGES` requests for single keys at one shard.
 //!
 //! ```text
 //! begin ──no key was written since the position──► waiting ──a key is written, or the wait ends──► replied
@@ -10,6 +10,7 @@
 //! Requests are not operations of the core, so that thousands of watches of one key take no capacity from its writers.
 //! A reply does not wait for the log: the watch get that follows does.
 
+use core::time::Duration;
 use std::collections::{BTreeSet, VecDeque};
 
 use bytes::Bytes;
@@ -36,7 +37,9 @@ const DIGEST_UNREADABLE: u64 = u64::MAX;
 /// A wait ends at a multiple of this fraction of its length, so that the empty replies of many watches share a send.
 const WAIT_STEPS: u64 = 16;
 
-/// The `CHANGES` requests in progress on one shard.
+type KeysRequest = ChangesRequest<Vec<ObjectKey>>;
+
+/// The `CHANGES` requests for single keys in progress on one shard.
 #[derive(Debug)]
 pub(crate) struct Watches {
     requests: Slab<OpenRequest>,
@@ -59,7 +62,7 @@ pub(crate) struct Watches {
 #[derive(Debug)]
 struct OpenRequest {
     /// Its keys are sorted by token.
-    request: ChangesRequest,
+    request: KeysRequest,
     is_moving: bool,
     notifications: Vec<Notification>,
     stage: RequestStage,
@@ -136,7 +139,7 @@ impl Watches {
         self.bytes -= bytes_of(&open.request);
         if let RequestStage::Waiting { until } = open.stage {
             self.wait_ends.remove(&(until, ticket.index));
-            for key in &open.request.query.keys {
+            for key in &open.request.query.filter {
                 self.waiting.remove(&(key.token(), ticket.index));
             }
         }
@@ -145,15 +148,15 @@ impl Watches {
 }
 
 /// Starts a client's request.
-pub(crate) fn begin(mut request: ChangesRequest, operations: &mut InFlight, cx: &mut Context<'_>) {
+pub(crate) fn begin(mut request: KeysRequest, operations: &mut InFlight, cx: &mut Context<'_>) {
     let origin = request.origin;
     let is_moving = match admit(&request, cx.state) {
         Ok(is_moving) => is_moving,
         Err(refusal) => return cx.effects.push(Effect::Changes { origin, outcome: ChangesOutcome::Refused(refusal) }),
     };
-    request.query.keys.sort_unstable();
-    request.query.keys.dedup();
-    request.query.keys.shrink_to_fit();
+    request.query.filter.sort_unstable();
+    request.query.filter.dedup();
+    request.query.filter.shrink_to_fit();
     let (watches, bytes) = (&mut cx.state.watches, bytes_of(&request));
     let bytes_max = if request.query.position.is_empty() { WATCH_BYTES_NEW_MAX } else { WATCH_BYTES_MAX };
     if bytes_max < watches.bytes + bytes {
@@ -163,9 +166,9 @@ pub(crate) fn begin(mut request: ChangesRequest, operations: &mut InFlight, cx: 
     watches.bytes += bytes;
     watches.active_until = Some(cx.now.instant + WATCH_TAIL_KEPT);
     let query = &request.query;
-    let left = written_since(&watches.tail, &query.position, &query.keys).unwrap_or_else(|| {
+    let left = written_since(&watches.tail, &query.position, &query.filter).unwrap_or_else(|| {
         cx.state.stats.watch_listings += 1;
-        (0..query.keys.len()).collect()
+        (0..query.filter.len()).collect()
     });
     if left.is_empty() {
         return wait(request, is_moving, cx);
@@ -177,8 +180,8 @@ pub(crate) fn begin(mut request: ChangesRequest, operations: &mut InFlight, cx: 
 }
 
 /// Checks that this shard can serve all keys. Returns true if the replicas of one of them are changing.
-fn admit(ChangesRequest { principal, query, .. }: &ChangesRequest, state: &CoreState) -> Result<bool, Refusal> {
-    let keyspace = query.keys.first().ok_or(Refusal::BadRequest)?.keyspace();
+fn admit(ChangesRequest { principal, query, .. }: &KeysRequest, state: &CoreState) -> Result<bool, Refusal> {
+    let keyspace = query.filter.first().ok_or(Refusal::BadRequest)?.keyspace();
     if state.is_stopping {
         return Err(Refusal::Stopping);
     }
@@ -189,7 +192,7 @@ fn admit(ChangesRequest { principal, query, .. }: &ChangesRequest, state: &CoreS
     if !state.view.access.allows(*principal, Action::Read(keyspace)) {
         return Err(Refusal::UnknownKeyspace);
     }
-    query.keys.iter().try_fold(false, |is_moving, key| {
+    query.filter.iter().try_fold(false, |is_moving, key| {
         let group = state.group(key).ok_or(Refusal::UnknownKeyspace)?;
         if !state.owns(key.borrowed()) || !state.view.is_present(group) {
             return Err(Refusal::EpochTooOld);
@@ -208,16 +211,20 @@ fn written_since(tail: &Tail, position: &[u8], keys: &[ObjectKey]) -> Option<Vec
     Some(written.collect::<BTreeSet<usize>>().into_iter().collect())
 }
 
-fn wait(request: ChangesRequest, is_moving: bool, cx: &mut Context<'_>) {
+fn wait(request: KeysRequest, is_moving: bool, cx: &mut Context<'_>) {
     let watches = &mut cx.state.watches;
-    let wait = request.query.wait.min(WATCH_WAIT_MAX);
-    let (end, step) = ((cx.now.instant + wait).0, (wait.as_nanos() as u64 / WAIT_STEPS).max(1));
-    let until = Instant(end - end % step);
+    let until = end_of_wait(request.query.wait, cx.now.instant);
     let stage = RequestStage::Waiting { until };
     let ticket = watches.requests.insert(OpenRequest { request, is_moving, notifications: Vec::new(), stage });
-    let keys = watches.requests.get(ticket).into_iter().flat_map(|open| &open.request.query.keys);
+    let keys = watches.requests.get(ticket).into_iter().flat_map(|open| &open.request.query.filter);
     watches.waiting.extend(keys.map(|key| (key.token(), ticket.index)));
     watches.wait_ends.insert((until, ticket.index));
+}
+
+pub(super) fn end_of_wait(wait: Duration, now: Instant) -> Instant {
+    let wait = wait.min(WATCH_WAIT_MAX);
+    let (end, step) = ((now + wait).0, (wait.as_nanos() as u64 / WAIT_STEPS).max(1));
+    Instant(end - end % step)
 }
 
 /// Loads the next key of the queued requests, as far as the limit allows.
@@ -286,7 +293,13 @@ fn reply(ticket: Ticket, cx: &mut Context<'_>) {
         ChangesOutcome::Refused(Refusal::Stopping)
     } else {
         cx.state.stats.watch_notifications += notifications.len() as u64;
-        ChangesOutcome::Reply(Box::new(ChangesReply { epoch: cx.state.view.epoch, is_moving, position, notifications }))
+        ChangesOutcome::Reply(Box::new(ChangesReply {
+            epoch: cx.state.view.epoch,
+            is_moving,
+            position,
+            notifications,
+            feed: None,
+        }))
     };
     cx.effects.push(Effect::Changes { origin: request.origin, outcome });
 }
@@ -295,7 +308,7 @@ impl OpenRequest {
     /// The key that a listing request loads next.
     fn next_key(&self) -> Option<&ObjectKey> {
         let RequestStage::Listing { left, .. } = &self.stage else { return None };
-        Some(&self.request.query.keys[*left.last()?])
+        Some(&self.request.query.filter[*left.last()?])
     }
 
     fn add_loaded(&mut self, found: &LoadResult) {
@@ -305,7 +318,7 @@ impl OpenRequest {
             LoadResult::Object { object, .. } => state::digest(object),
             LoadResult::Lost | LoadResult::Unreadable => DIGEST_UNREADABLE,
         };
-        let key = left.pop().map(|index| &self.request.query.keys[index]);
+        let key = left.pop().map(|index| &self.request.query.filter[index]);
         self.notifications.extend(key.map(|key| notification_of(key, digest)));
     }
 }
@@ -322,7 +335,7 @@ fn digest_of(record: &Record) -> u64 {
 }
 
 /// The memory of a request in progress, with its index entries and notifications.
-fn bytes_of(request: &ChangesRequest) -> usize {
-    let keys = request.query.keys.iter().map(|key| WATCH_KEY_OVERHEAD_BYTES + key.routed().len());
+fn bytes_of(request: &KeysRequest) -> usize {
+    let keys = request.query.filter.iter().map(|key| WATCH_KEY_OVERHEAD_BYTES + key.routed().len());
     WATCH_REQUEST_OVERHEAD_BYTES + keys.sum::<usize>()
 }

@@ -68,6 +68,7 @@ pub struct NodeState {
     /// The epoch in which the node is ready for the next sweep (see [`crate::topology::sweeps`]); 0 if there is none.
     pub settled: u64,
     /// The estimated number of the node's objects that wait to be purged by sweeps, mostly tombstones.
+    /// At least 1 while the node serves a feed.
     pub dead_objects: u64,
     /// The shards of other nodes that share virtual nodes with this node and that it cannot reach: at most
     /// [`GOSSIP_SILENT_MAX`].

@@ -27,7 +27,10 @@ use rondo_protocol::ticket::{Lsn, Ticket};
 use rondo_protocol::topology::{self, AgreementMessage, Goal, LostDisk, Member, Sweeps, Topology};
 use rondo_protocol::trouble::{Trouble, Troubles};
 use rondo_protocol::view::{ConflictPolicy, Keyspace};
-use rondo_protocol::watch::{ChangesQuery, ChangesReply, Notification, StateIdentity, WatchedAnswer};
+use rondo_protocol::watch::feed::{
+    FeedFilter, FeedProgress, FeedResume, FeedSelection, FeedStart, FeedStatus, Watermark,
+};
+use rondo_protocol::watch::{ChangesFilter, ChangesQuery, ChangesReply, Notification, StateIdentity, WatchedAnswer};
 use rondo_protocol::wire::client_message::{encode_ping, encode_topology_request};
 use rondo_protocol::wire::gossip::{GossipMessage, MemberIndex, News, NodeDetails, NodeState, Version};
 use rondo_protocol::wire::hello::Login;
@@ -215,7 +218,17 @@ pub fn client_samples() -> Vec<Sample> {
     let (puts, puts_meaning) = many(BatchKind::Put, quorum(), puts);
     let (deletes, deletes_meaning) = many(BatchKind::Delete, quorum(), vec![delete("a"), delete("b")]);
     let (wait, keys) = (Duration::from_secs(10), vec![key("a"), key("ab")]);
-    let changes = ChangesQuery { epoch: 1, wait, position: Bytes::new(), keys };
+    let changes = ChangesQuery { epoch: 1, wait, position: Bytes::new(), filter: ChangesFilter::Keys(keys) };
+    let tokens = FeedSelection::slice(0, 2).expect("a slice");
+    let feed = FeedFilter {
+        selection: FeedSelection { keyspace: "default".into(), prefix: "a".into(), tokens },
+        node: NodeId(7),
+        shard: 1,
+        shards: NonZeroU16::new(2).expect("not 0"),
+        bytes_max: 4096,
+        start: FeedStart::After(FeedResume { watermark: Watermark { epoch: 1, time: Hlc(9) }, floor: Hlc(8) }),
+    };
+    let feed = ChangesQuery { filter: ChangesFilter::Feed(Box::new(feed)), ..changes.clone() };
     let watch_get = DataRequest::WatchGet { key: key("city"), options: RequestOptions::default() };
     vec![
         sample(
@@ -223,6 +236,12 @@ pub fn client_samples() -> Vec<Sample> {
             "CHANGES of default/a and default/ab, request 5, epoch 1, no position, waits for 10 s",
             encoded(|out| changes.encode(5, out)),
             ClientMessage::Changes(changes.clone()),
+        ),
+        sample(
+            "feed_changes",
+            "CHANGES of the prefix a in the first half of the ring, at shard 1 of 2 of node 7, after time 9, floor 8",
+            encoded(|out| feed.encode(5, out)),
+            ClientMessage::Changes(feed.clone()),
         ),
         sample(
             "watch_get",
@@ -423,7 +442,16 @@ pub fn reply_samples() -> Vec<Sample> {
         },
     ));
     let notifications = vec![Notification { key: Bytes::from_static(b"a"), digest: 9 }];
-    let changes = ChangesReply { epoch: 1, is_moving: false, position: Bytes::from_static(b"next"), notifications };
+    let changes =
+        ChangesReply { epoch: 1, is_moving: false, position: Bytes::from_static(b"next"), notifications, feed: None };
+    let progress = FeedProgress { status: FeedStatus::Complete, watermark: Hlc(9) };
+    let feed = ChangesReply { feed: Some(progress), ..changes.clone() };
+    all.push(sample(
+        "feed_changes_reply",
+        "CHANGES_REPLY to a feed: the key a has the digest 9; complete up to time 9",
+        encoded(|out| feed.encode(5, out)),
+        ClientReply::Changes(feed.clone()),
+    ));
     all.push(sample(
         "key_changes_reply",
         "CHANGES_REPLY: epoch 1, no move, the key a has the digest 9",

@@ -139,7 +139,8 @@ impl Shard {
             hint_bytes: stats.hint_bytes,
             complete: if self.core.incomplete() == 0 { self.core.epoch() } else { 0 },
             settled: if self.core.is_settled() { self.core.epoch() } else { 0 },
-            dead_objects: self.dead_objects(),
+            // Sweeps bound what a feed repeats after a fill, so a feed makes them due as dead objects do.
+            dead_objects: self.dead_objects().max(stats.feeds.min(1)),
             silent: self.links.silent().collect(),
             details: Some(NodeDetails {
                 admin_addr: self.introduction.admin_addr(),

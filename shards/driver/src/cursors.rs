@@ -66,11 +66,7 @@ impl Shard {
 
     /// Asks the store thread to save the cursors, if they have changed.
     pub(crate) fn save_cursors(&mut self) {
-        let cursors = self.core.saved_cursors();
-        if cursors.is_empty() {
-            return;
-        }
-        let value = Bytes::from([self.cursor_saver.header(), cursors].concat());
+        let value = Bytes::from([self.cursor_saver.header(), self.core.saved_cursors()].concat());
         if value != self.cursor_saver.saved {
             self.cursor_saver.saved = value.clone();
             self.jobs.take_back(StoreJob::keep_value(NAME, value));

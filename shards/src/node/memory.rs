@@ -24,7 +24,7 @@ const SHARD_BYTES: u64 = 16 << 20;
 const UPLOAD_BYTES: u64 = 3 * BUCKET_PART_BYTES as u64;
 /// Maximum memory of REST and gRPC requests in progress, with bodies and answers, in bytes. The HTTP server enforces
 /// the limit.
-pub const HTTP_BYTES_MAX: usize = 64 << 20;
+pub const HTTP_BYTES_MAX: usize = 88 << 20;
 /// Memory of the program, its HTTP threads, the script interpreter and allocator overhead, in bytes.
 const PROCESS_BYTES: u64 = (48 << 20) + (HTTP_BYTES_MAX + INTERPRETER_BYTES_MAX) as u64;
 

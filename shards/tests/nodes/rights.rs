@@ -6,7 +6,7 @@ use std::thread;
 use bytes::Bytes;
 use rondo_protocol::access::{KeyspaceRight, Rights};
 use rondo_protocol::key_list::{KeyCursor, KeyQuery};
-use rondo_protocol::watch::ChangesQuery;
+use rondo_protocol::watch::{ChangesFilter, ChangesQuery};
 use rondo_protocol::wire::client_message::{encode_data, encode_keys, encode_topology_request};
 use rondo_protocol::wire::hello::Login;
 use rondo_protocol::wire::reply::Refusal;
@@ -83,8 +83,13 @@ fn is_obeyed(client: &mut RawClient, opcode: Opcode) -> bool {
         }
         Opcode::KeyChanges => {
             let mut question = Vec::new();
-            ChangesQuery { epoch: 0, wait: LONG, position: Bytes::new(), keys: vec![key_of("key")] }
-                .encode(7, &mut question);
+            ChangesQuery {
+                epoch: 0,
+                wait: LONG,
+                position: Bytes::new(),
+                filter: ChangesFilter::Keys(vec![key_of("key")]),
+            }
+            .encode(7, &mut question);
             client.send(&question);
             is_watch_obeyed(client)
         }

@@ -17,12 +17,13 @@ use super::messages::operation::Op;
 use super::messages::{AddReply, Answer, BatchReply, BatchRequest, Failure, GetReply, Receipt, WriteReply};
 use super::status::{forbid_retries, timeout_of};
 use super::steps::{Step, groups};
+use super::watch::watch;
 use crate::api::budget::Reservation;
 use crate::api::execution::{BatchAnswer, Execution, OperationResult, raw_size};
 use crate::api::outgoing::body_of;
 use crate::api::{Incoming, Problem, Rest};
 use crate::cli::text::unix_millis_of;
-use crate::limits::{API_OPERATION_BYTES, GRPC_MESSAGE_BYTES_MAX, REST_BATCH_OPERATIONS_MAX};
+use crate::limits::{API_OPERATION_BYTES, GRPC_MESSAGE_BYTES_MAX, GRPC_WATCH_BYTES_MAX, REST_BATCH_OPERATIONS_MAX};
 
 /// A [`BatchRequest`] whose operations are only counted, which takes no memory.
 #[derive(Message)]
@@ -32,7 +33,8 @@ struct BatchOutline {
 }
 
 pub(super) async fn serve(rest: &Arc<Rest>, method: &str, head: &Parts, body: Incoming) -> Result<Response, Problem> {
-    let receive = || framing::receive(rest, head, body, GRPC_MESSAGE_BYTES_MAX);
+    let bytes_max = if method == "Watch" { GRPC_WATCH_BYTES_MAX } else { GRPC_MESSAGE_BYTES_MAX };
+    let receive = || framing::receive(rest, head, body, bytes_max);
     let decode: fn(&Bytes) -> Result<Op, Problem> = match method {
         "Get" => |message| framing::decode(message).map(Op::Get),
         "Put" => |message| framing::decode(message).map(Op::Put),
@@ -40,6 +42,7 @@ pub(super) async fn serve(rest: &Arc<Rest>, method: &str, head: &Parts, body: In
         "Add" => |message| framing::decode(message).map(Op::Add),
         "Batch" => return batch(rest, head, &receive().await?).await,
         "Keys" => return list(rest, head, receive().await?).await,
+        "Watch" => return Box::pin(watch(rest, head, receive().await?)).await,
         _ => return Err(Problem::unimplemented("rondo.v1.KV has no such method")),
     };
     let message = receive().await?;

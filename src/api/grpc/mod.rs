@@ -15,6 +15,7 @@ mod list;
 mod reflection;
 mod status;
 mod steps;
+mod watch;
 
 use std::sync::Arc;
 

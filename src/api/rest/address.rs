@@ -8,6 +8,7 @@ use rondo_client::{Level, Options, QuorumKind};
 use rondo_protocol::limits::{REQUEST_TIMEOUT_DEFAULT, REQUEST_TIMEOUT_MAX};
 
 use crate::api::problem::Problem;
+use crate::limits::REST_WAIT_MAX;
 
 /// The query parameters. Omitted ones take the defaults of the keyspace.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -21,6 +22,8 @@ pub(super) struct Parameters {
     pub(super) ttl: Option<Duration>,
     /// The timeout of the request.
     pub(super) timeout: Duration,
+    /// How long a read of one key waits for a change.
+    pub(super) wait: Option<Duration>,
 }
 
 /// Parses keyspace and key from the path after `/v1/kv/`. There is no key if no slash follows the keyspace.
@@ -41,7 +44,7 @@ pub(super) fn parse_path(path: &str) -> Result<(Vec<u8>, Option<Vec<u8>>), Probl
 impl Parameters {
     pub(super) fn parse(query: Option<&str>) -> Result<Parameters, Problem> {
         let (quorum, timeout) = (QuorumKind::Default, REQUEST_TIMEOUT_DEFAULT);
-        let mut parameters = Parameters { read: None, write: None, quorum, ttl: None, timeout };
+        let mut parameters = Parameters { read: None, write: None, quorum, ttl: None, timeout, wait: None };
         let mut seen = Vec::new();
         for pair in query.unwrap_or_default().split('&').filter(|pair| !pair.is_empty()) {
             let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
@@ -61,6 +64,10 @@ impl Parameters {
                     let bounds = 1..=REQUEST_TIMEOUT_MAX.as_millis() as u64;
                     let millis = value.parse().ok().filter(|millis| bounds.contains(millis));
                     parameters.timeout = Duration::from_millis(millis.ok_or_else(|| wrong("choose 1 to 60000"))?);
+                }
+                "wait_ms" => {
+                    let wait = value.parse().ok().map(Duration::from_millis).filter(|wait| *wait <= REST_WAIT_MAX);
+                    parameters.wait = Some(wait.ok_or_else(|| wrong("choose 0 to 600000"))?);
                 }
                 "ttl_ms" => {
                     let millis = value.parse().ok().filter(|millis| *millis != 0);

@@ -3,6 +3,8 @@
 //! The body is the value exactly as stored. Headers carry the context for the next write, and the receipt. Several
 //! values, and answers to clients that prefer JSON, are JSON.
 
+use std::sync::Arc;
+
 use axum::http::header::{self, HeaderName};
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, request::Parts};
 use axum::response::{IntoResponse, Response};
@@ -17,8 +19,8 @@ use serde_json::{Value, json};
 use super::accept::prefers_json;
 use super::address::{self, Parameters};
 use super::change::{CONTEXT, When, change};
-use super::list;
 use super::tags::{Conditions, state_of, tag_of_json};
+use super::{list, watch};
 use crate::api::execution::{Execution, raw_size};
 use crate::api::outgoing::{body_of, exact};
 use crate::api::{Incoming, Problem, Rest, other_method};
@@ -34,7 +36,7 @@ const NUMBER_BYTES_MAX: usize = 32;
 const VERSIONS: HeaderName = HeaderName::from_static("rondo-versions");
 
 pub(in crate::api) async fn serve(
-    rest: &Rest,
+    rest: &Arc<Rest>,
     path: &str,
     head: &Parts,
     body: &mut Incoming,
@@ -54,7 +56,14 @@ pub(in crate::api) async fn serve(
         Method::GET | Method::HEAD | Method::DELETE if parameters.ttl.is_some() => {
             Err(Problem::bad_request("a TTL is only valid for writes"))
         }
+        Method::PUT | Method::DELETE | Method::POST if parameters.wait.is_some() => {
+            Err(Problem::bad_request("wait_ms is for reads"))
+        }
         Method::GET | Method::HEAD => {
+            if let Some(wait) = parameters.wait {
+                // Boxed, so that the task of each other request stays small.
+                Box::pin(watch::await_change(rest, head, (&keyspace, &key), wait)).await?;
+            }
             let found = get(rest, head, (&keyspace, &key), &parameters).await;
             found.map_err(|problem| rest.explain(problem, head, Right::Read(&keyspace)))
         }

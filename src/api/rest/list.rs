@@ -20,6 +20,9 @@ pub(super) async fn list(rest: &Rest, head: &Parts, keyspace: &[u8]) -> Result<R
     if parameters.write.is_some() || parameters.ttl.is_some() {
         return Err(Problem::bad_request("w and ttl_ms are for writes"));
     }
+    if parameters.wait.is_some() {
+        return Err(Problem::bad_request("wait_ms is for one key; /v1/watch/KEYSPACE follows a prefix"));
+    }
     let mut execution = Execution::new(rest.client(head).await?, &rest.budget, parameters.timeout);
     let encode = |page: Keys| {
         let keys: Vec<Value> = page.keys.iter().map(text_or_base64).collect();

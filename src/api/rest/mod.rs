@@ -7,3 +7,4 @@ pub(super) mod change;
 pub(super) mod keys;
 mod list;
 mod tags;
+pub(super) mod watch;

@@ -69,7 +69,7 @@ impl Tags {
     }
 
     /// True if a tag matches the state of `found`. A weak tag never matches in a strong comparison.
-    fn name_state(&self, found: &Get, is_strong: bool) -> bool {
+    pub(super) fn name_state(&self, found: &Get, is_strong: bool) -> bool {
         match self {
             _ if !found.is_found() => false,
             Tags::Any => true,

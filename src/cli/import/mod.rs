@@ -157,7 +157,7 @@ impl Source {
     /// Passes all items to `sink`. Returns notes for the summary.
     fn read(self, flags: &FileFlags, start: Option<Position>, mut sink: Sink) -> Result<Vec<String>, Failure> {
         match self {
-            Source::Redis(server) => redis_source::read(server, start.unwrap_or_default().cursor, &mut sink),
+            Source::Redis(server) => redis_source::read(*server, start.unwrap_or_default().cursor, &mut sink),
             Source::File(input) => {
                 let notes = input.read(flags, &mut sink);
                 // The records before an error are stored too, so that the import ends at the line that it names.

@@ -54,6 +54,10 @@ pub struct Coverage {
     pub watch_events: u64,
     /// `Current` events that were checked while faults were active.
     pub watch_currents: u64,
+    /// States that the consumers of feeds received, their restarts, and the resets of their cursors.
+    pub feed_events: u64,
+    pub feed_resumes: u64,
+    pub feed_resets: u64,
     /// Operations of Redis clients that were acknowledged, and whose order was checked.
     pub redis_operations: u64,
     /// Runs whose registers were checked for linearizability.
@@ -117,6 +121,9 @@ impl Coverage {
         self.lists += other.lists;
         self.watch_events += other.watch_events;
         self.watch_currents += other.watch_currents;
+        self.feed_events += other.feed_events;
+        self.feed_resumes += other.feed_resumes;
+        self.feed_resets += other.feed_resets;
         self.redis_operations += other.redis_operations;
         self.registers_checked += other.registers_checked;
         self.registers_undecided += other.registers_undecided;
@@ -148,6 +155,9 @@ impl Coverage {
         }
         if self.reads_shared == 0 {
             return empty(format!("no read went with another in {} runs", self.runs));
+        }
+        if self.feed_events == 0 || self.feed_resumes == 0 {
+            return empty(format!("no consumer of a feed got a state, or none resumed, in {} runs", self.runs));
         }
         if self.watch_events == 0 || self.watch_currents == 0 {
             return empty(format!("no watcher got a state, or none was current under faults, in {} runs", self.runs));
@@ -207,6 +217,11 @@ impl fmt::Display for Coverage {
             self.sweeps
         )?;
         writeln!(f, "{} states for watchers, {} times current under faults", self.watch_events, self.watch_currents)?;
+        writeln!(
+            f,
+            "{} states in feeds, {} resumes, {} resets",
+            self.feed_events, self.feed_resumes, self.feed_resets
+        )?;
         writeln!(f, "{} reads of runs, {} pieces merged", self.device_reads, self.pieces_merged)?;
         writeln!(f, "{} operations of Redis clients in the order of their connections", self.redis_operations)?;
         write!(f, "faults that had an effect:")?;
@@ -231,6 +246,10 @@ mod tests {
             device_reads: 1,
             pieces_merged: 1,
             expired: 1,
+            watch_events: 1,
+            watch_currents: 1,
+            feed_events: 1,
+            feed_resumes: 1,
             sweeps: runs,
             ..Coverage::default()
         }

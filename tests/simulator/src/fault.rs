@@ -287,7 +287,7 @@ pub fn number<N: core::str::FromStr>(word: &str) -> Result<N, String> {
     word.parse().map_err(|_| format!("not a number that fits here: {word}"))
 }
 
-fn seats(words: &[&str]) -> Result<Vec<Seat>, String> {
+pub fn seats(words: &[&str]) -> Result<Vec<Seat>, String> {
     match words {
         [] => Err("no nodes are named".into()),
         words => words.iter().map(|word| seat(word)).collect(),

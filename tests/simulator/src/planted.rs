@@ -46,7 +46,7 @@ pub enum Hunt {
 }
 
 impl Bug {
-    pub const ALL: [Bug; 76] = [
+    pub const ALL: [Bug; 83] = [
         Bug::Protocol(ProtocolBug::AckBeforeDurable),
         Bug::Protocol(ProtocolBug::CopyServedBeforeDurable),
         Bug::Protocol(ProtocolBug::AckOneShort),
@@ -106,6 +106,13 @@ impl Bug {
         Bug::Protocol(ProtocolBug::NoWriteBack),
         Bug::Protocol(ProtocolBug::WriteBackCountsReads),
         Bug::Protocol(ProtocolBug::CurrentAcrossEpochs),
+        Bug::Protocol(ProtocolBug::FeedTailOutlivesRestart),
+        Bug::Protocol(ProtocolBug::FillNeverNotifies),
+        Bug::Protocol(ProtocolBug::WatermarkAtScanEnd),
+        Bug::Protocol(ProtocolBug::CursorBeforeEvents),
+        Bug::Protocol(ProtocolBug::CursorForgetsAbsent),
+        Bug::Protocol(ProtocolBug::NoReset),
+        Bug::Protocol(ProtocolBug::WatermarkNotDurable),
         Bug::Storage(StorageBug::TornTailAccepted),
         Bug::Storage(StorageBug::SkipSync),
         Bug::Storage(StorageBug::RetryFailedSync),
@@ -255,105 +262,20 @@ impl Bug {
                 (profile.steps, profile.has_watchers) = (StepWeights::of([(FaultKind::Partition, 1)]), true);
                 (profile.network.drop, profile.workload.pause) = (Permille(200), MILLI * 200);
             }
-            Bug::Protocol(ProtocolBug::CurrentAcrossEpochs) => {
-                profile.steps = StepWeights::of([(FaultKind::Partition, 2), (FaultKind::NewRing, 1)]);
-                profile.change_copies();
-                (profile.has_watchers, profile.workload.pause) = (true, MILLI * 300);
+            Bug::Protocol(ProtocolBug::FeedTailOutlivesRestart) => {
+                profile.follow_rare_writes([(FaultKind::CrashAll, 1)])
             }
-            Bug::Protocol(ProtocolBug::ListSkipsKeys) => profile.steps = StepWeights::default(),
-            Bug::Protocol(
-                ProtocolBug::CommandsOvertake
-                | ProtocolBug::TransactionUnordered
-                | ProtocolBug::TransactionAbandoned
-                | ProtocolBug::WriteLeavesNoTrace,
-            ) => {
-                profile.steps = StepWeights::of([(FaultKind::Partition, 1), (FaultKind::NewView, 3)]);
-                (profile.redis_clients, profile.loses_nothing, profile.workload.operations) = (4, true, 100);
+            // Scans of several pages, with writes between them.
+            Bug::Protocol(ProtocolBug::WatermarkAtScanEnd) => {
+                profile.follow_rare_writes([(FaultKind::Stall, 1)]);
+                profile.shards.fill(1);
+                (profile.workload.keys, profile.workload.pause, profile.workload.operations) = (150, MILLI * 60, 1200);
+                (profile.workload.writes, profile.workload.lww) = (Permille(1000), Permille(1000));
             }
-            // Changes are made together only if several wait at one coordinator.
-            Bug::Protocol(ProtocolBug::ToldBeforeMajority) => {
-                profile.steps = StepWeights::of([(FaultKind::Partition, 3), (FaultKind::Crash, 1)]);
-                profile.ask_registers();
-                (profile.registers.clients, profile.registers.operations) = (8, 200);
-                profile.registers.edits = Permille(0);
-            }
-            Bug::Protocol(ProtocolBug::EditMadeTwice) => {
-                profile.steps = StepWeights::of([(FaultKind::Partition, 3)]);
-                profile.ask_registers();
-                profile.registers.edits = Permille(900);
-            }
-            Bug::Protocol(ProtocolBug::ForgottenIsNew) => {
-                profile.steps = StepWeights::default();
-                profile.ask_registers();
-                (profile.registers.clients, profile.registers.operations) = (8, 250);
-                (profile.registers.new_sessions, profile.registers.late) = (Permille(1000), Permille(500));
-                profile.network.delay = Permille(0);
-            }
-            // Its client must have asked for something else, under another name, before a try comes that was late.
-            Bug::Protocol(ProtocolBug::ConflictForgotten) => {
-                profile.steps = StepWeights::default();
-                profile.ask_registers();
-                (profile.registers.clients, profile.registers.operations) = (6, 120);
-                (profile.registers.new_sessions, profile.registers.late) = (Permille(1000), Permille(500));
-            }
-            Bug::Protocol(ProtocolBug::ExpiredIsServed | ProtocolBug::ExpiresEarly) => {
-                profile.steps = StepWeights::default();
-                (profile.workload.brief, profile.workload.ttl_max) = (Permille(700), MILLI * 500);
-            }
-            Bug::Protocol(ProtocolBug::ExpiryNotAgreed) => {
-                profile.steps = StepWeights::default();
-                profile.ask_registers();
-                (profile.clock_skew, profile.registers.brief) = (MILLI * 240, Permille(700));
-            }
-            Bug::Protocol(ProtocolBug::ReadJoinsLate) => {
-                profile.steps = StepWeights::default();
-                // Everybody reads one key, again and again.
-                let workload = &mut profile.workload;
-                (workload.clients, workload.operations, workload.keys) = (24, 1500, 1);
-                (workload.writes, workload.sloppy, workload.default_level) =
-                    (Permille(150), Permille(0), Permille(1000));
-                workload.pause = MILLI / 10;
-            }
-            Bug::Protocol(ProtocolBug::RingReplacedEarly) => {
-                (profile.shards, profile.joining) = (vec![1; 5], 2);
-                profile.steps =
-                    StepWeights::of([(FaultKind::NewRing, 4), (FaultKind::Partition, 2), (FaultKind::Crash, 1)]);
-                profile.workload.default_level = Permille(1000);
-                profile.workload.sloppy = Permille(0);
-                profile.workload.keys = 6;
-            }
-            Bug::Protocol(ProtocolBug::KeeperForgetsItsPromise | ProtocolBug::ProposerIgnoresOthers) => {
-                profile.steps =
-                    StepWeights::of([(FaultKind::NewView, 8), (FaultKind::NewRing, 4), (FaultKind::Partition, 2)]);
-                profile.step_gap = MILLI * 20;
-                profile.network.drop = Permille(150);
-                profile.network.delay = Permille(300);
-                profile.network.delay_max = MILLI * 900;
-            }
-            Bug::Storage(StorageBug::DropLogEarly | StorageBug::TornManifestAccepted) => {
-                profile.steps = StepWeights::of([(FaultKind::CrashAll, 1)]);
-                profile.disk.latency = (MILLI, MILLI * 8);
-                profile.disk.kept = Permille(0);
-                profile.workload.value_bytes_max = 4000;
-                // Enough keys to fill a memtable: a checkpoint has to come.
-                profile.workload.keys = 150;
-                profile.workload.writes = Permille(900);
-                profile.workload.operations = 500;
-            }
-            Bug::Storage(StorageBug::OutdatedFilterKept | StorageBug::OutdatedCatalogueCounts) => {
-                profile.steps = StepWeights::of([(FaultKind::Crash, 1)]);
-                // Enough large values that keys leave memtable and cache.
-                profile.workload.value_bytes_max = 4000;
-                profile.workload.keys = 60;
-                profile.workload.operations = 500;
-            }
-            Bug::Storage(StorageBug::TornTailAccepted | StorageBug::SkipCrc) => {
-                profile.steps = StepWeights::of([(FaultKind::Crash, 3), (FaultKind::CrashAll, 1)]);
-                profile.disk.kept = Permille(500);
-                profile.disk.garbled = Permille(700);
-                profile.disk.piece_bytes = 512;
-                profile.disk.latency = (MILLI, MILLI * 8);
-                profile.workload.value_bytes_max = 700;
+            Bug::Protocol(ProtocolBug::CursorBeforeEvents) => profile.follow_rare_writes([(FaultKind::Partition, 1)]),
+            Bug::Protocol(ProtocolBug::NoReset) => {
+                profile.follow_rare_writes([(FaultKind::Stall, 1)]);
+                (profile.sweep_interval, profile.workload.deletes) = (MILLI * 50, Permille(500));
             }
             // They have stories, or are planted elsewhere.
             Bug::Protocol(_) | Bug::Storage(_) => {}
@@ -388,6 +310,10 @@ impl Bug {
             Bug::Protocol(ProtocolBug::MissedChangeForgotten) => story!("who_misses_a_change_of_a_register_is_told"),
             Bug::Protocol(ProtocolBug::NextRingIgnored) => story!("a_write_waits_for_the_next_ring_too"),
             Bug::Protocol(ProtocolBug::WoundedSourceCounts) => story!("who_comes_is_filled_by_those_who_lack_nothing"),
+            Bug::Protocol(ProtocolBug::CurrentAcrossEpochs) => story!("a_watch_with_an_old_topology_is_not_current"),
+            Bug::Protocol(ProtocolBug::FillNeverNotifies) => story!("a_feed_gets_keys_that_came_in_bulk"),
+            Bug::Protocol(ProtocolBug::CursorForgetsAbsent) => story!("a_cursor_remembers_members_that_are_behind"),
+            Bug::Protocol(ProtocolBug::WatermarkNotDurable) => story!("a_cursor_survives_clocks_that_are_set_back"),
             Bug::Protocol(ProtocolBug::GoneAtFirstSweep) => story!("one_sweep_forgets_no_delete"),
             Bug::Protocol(ProtocolBug::HintsHoldUpNoSweep) => {
                 story!("nothing_deleted_goes_while_somebody_keeps_a_hint")
@@ -436,6 +362,15 @@ impl Bug {
                 | ProtocolBug::WriteBackCountsReads
                 | ProtocolBug::CurrentAcrossEpochs,
             ) => violation.checker == "watch",
+            Bug::Protocol(
+                ProtocolBug::FeedTailOutlivesRestart
+                | ProtocolBug::FillNeverNotifies
+                | ProtocolBug::WatermarkAtScanEnd
+                | ProtocolBug::CursorBeforeEvents
+                | ProtocolBug::CursorForgetsAbsent
+                | ProtocolBug::WatermarkNotDurable
+                | ProtocolBug::NoReset,
+            ) => violation.checker == "feed",
             Bug::Protocol(_) | Bug::Storage(_) => true,
         }
     }

@@ -40,6 +40,8 @@ pub struct Profile {
     pub redis_clients: usize,
     /// Whether a watcher follows some keys of each keyspace.
     pub has_watchers: bool,
+    /// Whether a consumer follows the feed of each keyspace.
+    pub has_feeds: bool,
     pub sweep_interval: Duration,
     /// Whether checkpoints are frequent, so that compaction runs constantly and many gets read sorted runs, some
     /// slowly.
@@ -154,6 +156,7 @@ impl Profile {
         let mut profile = Profile {
             redis_clients: 0,
             has_watchers: false,
+            has_feeds: false,
             shards: (0..founders + joining).map(|_| random.between(1, 3) as u16).collect(),
             joining,
             racks: random.between(1, 3) as usize,
@@ -196,6 +199,12 @@ impl Profile {
         (self.registers.operations, self.registers.keys) = (250, 12);
     }
 
+    /// Adds feeds, and spreads the writes over many keys, so that a missed change is seldom replaced by a later one.
+    pub fn follow_rare_writes<const N: usize>(&mut self, steps: [(FaultKind, u16); N]) {
+        (self.steps, self.has_feeds, self.step_gap) = (StepWeights::of(steps), true, MILLI * 3000);
+        (self.workload.keys, self.workload.pause) = (40, MILLI * 500);
+    }
+
     /// Enables changes of N. All clients then use majority quorums, because the meaning of a fixed count changes with
     /// N. Data loss is disabled, because N may be 1.
     pub fn change_copies(&mut self) {
@@ -210,6 +219,7 @@ impl Profile {
         Profile {
             redis_clients: 0,
             has_watchers: false,
+            has_feeds: false,
             shards: vec![shards; nodes],
             joining: 0,
             racks: nodes,

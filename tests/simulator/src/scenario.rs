@@ -12,7 +12,7 @@
 //!
 //! A step is a fault from [`crate::fault`] or a request of a named client. A write that ends in `seen` carries the
 //! context of its client's last reply for the key; `sloppy` allows fallback nodes. Register requests look like
-//! `c1 add registers/r0 5 via n1 -> 5` and `c1 get registers/r0 via n1 -> 5`.
+//! `c1 add registers/r0 5 via n1 -> 5` and `c1 get registers/r0 via n1 -> 5`. [`WatchStep`] has the steps of watchers.
 //!
 //! The expectation after the arrow is checked at the end: `done`, `refused`, `unknown`, `nothing` (not found), or the
 //! names of the values found. Then all faults are healed and all checkers run, as after any run.
@@ -31,7 +31,7 @@ use crate::profile::Profile;
 use crate::random::Permille;
 use crate::registers;
 use crate::simulation::{self, Report};
-use crate::world::World;
+use crate::world::{WatchStep, World};
 
 const CLIENTS_MAX: usize = 9;
 /// The time to run after the last step before the replies are checked.
@@ -48,6 +48,7 @@ enum Step {
     Fault(Fault),
     Ask(Ask),
     Register(RegisterAsk),
+    Watch(WatchStep),
 }
 
 /// A scenario step that reads a register or adds to it.
@@ -110,6 +111,7 @@ impl Scenario {
             world.run(*at - world.now(), |_| false)?;
             match step {
                 Step::Fault(fault) => world.plan_fault(*at, fault.clone()),
+                Step::Watch(step) => world.perform_watch_step(step),
                 Step::Ask(ask) => ask.send(world),
                 Step::Register(ask) => {
                     let change = ask.more.map(|more| (Condition::Always, Action::Add(more)));
@@ -172,6 +174,7 @@ impl Scenario {
                 Step::Register(RegisterAsk::parse(line, client, &words[1..])?)
             }
             Some(client) => Step::Ask(Ask::parse(line, client, &words[1..])?),
+            None if matches!(words.first(), Some(&("watchers" | "feeds"))) => Step::Watch(WatchStep::parse(words)?),
             None => Step::Fault(Fault::parse(words)?),
         };
         self.steps.push((at, step));

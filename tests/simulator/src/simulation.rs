@@ -69,8 +69,8 @@ pub fn run_seed(seed: u64, readable: bool) -> Report {
     // In the other runs healing begins in the middle of the faults.
     let checks_status = seed % 5 == 2;
     // The other runs have none, because write-backs repair replicas and could hide mistakes of repair.
-    let has_watchers = [0, 3, 4].contains(&(seed % 9));
-    let profile = Profile { redis_clients, checks_status, has_watchers, ..Profile::draw(&mut random) };
+    let (has_watchers, has_feeds) = ([0, 3, 4].contains(&(seed % 9)), [1, 3, 7].contains(&(seed % 9)));
+    let profile = Profile { redis_clients, checks_status, has_watchers, has_feeds, ..Profile::draw(&mut random) };
     run(profile, seed, readable)
 }
 

@@ -218,7 +218,12 @@ pub(super) fn config(arguments: &Arguments, _: &Moment) -> Parsed {
     if !["SET", "RESETSTAT", "REWRITE"].contains(&subcommand.as_str()) {
         return Err(CommandError::subcommand("CONFIG", &arguments[1]));
     }
-    let why = "is not for clients of rondo: settings are in its configuration file";
+    let why = match 2 < arguments.len() && arguments.is(2, "NOTIFY-KEYSPACE-EVENTS") {
+        true => {
+            "cannot enable keyspace notifications, which rondo does not have: `rondo watch` follows the changes of keys"
+        }
+        false => "is not for clients of rondo: settings are in its configuration file",
+    };
     Err(CommandError::aborting(format!("ERR CONFIG {subcommand} {why}")))
 }
 

@@ -117,7 +117,10 @@ const LACKING: &[(&str, &[&str])] = &[
             "xtrim",
         ],
     ),
-    ("rondo has no publish and subscribe", &["publish", "pubsub", "spublish", "ssubscribe", "sunsubscribe"]),
+    (
+        "rondo has no publish and subscribe; `rondo watch` follows the changes of keys",
+        &["publish", "pubsub", "spublish", "ssubscribe", "sunsubscribe"],
+    ),
     (
         "rondo has no geographic commands",
         &[

@@ -68,7 +68,8 @@ impl Harness {
     fn reply(&mut self, node: &str, (epoch, is_moving): (u64, bool), digest: Option<u64>) {
         let notifications = digest.map(|digest| Notification { key: "k".into(), digest }).into_iter().collect();
         let id = self.take(node, false);
-        self.follower.on_changes(id, &ChangesReply { epoch, is_moving, position: "p".into(), notifications });
+        self.follower
+            .on_changes(id, &ChangesReply { epoch, is_moving, position: "p".into(), notifications, feed: None });
         self.pass(Duration::ZERO);
     }
 

@@ -213,6 +213,73 @@ pub struct KeysReply {
     #[prost(string, tag = "2")]
     pub cursor: ::prost::alloc::string::String,
 }
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct WatchRequest {
+    #[prost(string, tag = "1")]
+    pub keyspace: ::prost::alloc::string::String,
+    /// At most 1,024 keys. Without keys the call is a feed, which the other fields describe.
+    #[prost(bytes = "bytes", repeated, tag = "2")]
+    pub keys: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    /// Empty: all keys of the keyspace.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub prefix: ::prost::bytes::Bytes,
+    /// Of an earlier call with the same keyspace, prefix and part. Empty: the feed begins with a listing.
+    #[prost(string, tag = "4")]
+    pub cursor: ::prost::alloc::string::String,
+    /// Without a cursor, skips that listing.
+    #[prost(bool, tag = "5")]
+    pub from_now: bool,
+    /// Follows one of `parts` parts of the keys, counted from 0.
+    #[prost(uint32, tag = "6")]
+    pub part: u32,
+    #[prost(uint32, tag = "7")]
+    pub parts: u32,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct KeyState {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub key: ::prost::bytes::Bytes,
+    /// None if the key is absent.
+    #[prost(bytes = "bytes", repeated, tag = "2")]
+    pub values: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    #[prost(bytes = "bytes", tag = "3")]
+    pub context: ::prost::bytes::Bytes,
+    /// When the first value expires, in milliseconds since 1970. 0: never. A feed has no event for that.
+    #[prost(uint64, tag = "4")]
+    pub expires_at_ms: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct WatchProgress {
+    /// Store it after the earlier events have taken effect. Empty in a watch of keys.
+    #[prost(string, tag = "1")]
+    pub cursor: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct WatchReply {
+    #[prost(oneof = "watch_reply::Event", tags = "1, 2, 3, 4, 5")]
+    pub event: ::core::option::Option<watch_reply::Event>,
+}
+/// Nested message and enum types in `WatchReply`.
+pub mod watch_reply {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Event {
+        /// Never older than the previous state of the key.
+        #[prost(message, tag = "1")]
+        Key(super::KeyState),
+        /// A listing of all keys begins.
+        #[prost(bool, tag = "2")]
+        ResetBegun(bool),
+        /// The listing has ended: keys without an event since it began are absent.
+        #[prost(message, tag = "3")]
+        Loaded(super::WatchProgress),
+        /// In a watch of keys, the first one follows the first states of all keys.
+        #[prost(message, tag = "4")]
+        Progress(super::WatchProgress),
+        /// Why changes are delayed. The stream goes on and misses nothing.
+        #[prost(string, tag = "5")]
+        Stalled(::prost::alloc::string::String),
+    }
+}
 /// How many replicas have to answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]

@@ -1,12 +1,16 @@
-//! Checks what a watcher receives: order (W2), `Current` (W3), and in the end the replicas' state (W1).
+//! Checks what a watcher or the consumer of a feed receives: order (W2, F2), `Current` (W3, F3), and in the end the
+//! replicas' state (W1, F1).
 //!
 //! States are compared by the objects in the nodes' replies, not by the digests on which the follower relies.
 
-use bytes::Bytes;
+use core::ops::Range;
+
+use bytes::{Bytes, BytesMut};
 use rondo_protocol::causality::{Ballot, Hlc, VersionVector};
 use rondo_protocol::now::Instant;
 use rondo_protocol::object::EncodedObject;
 use rondo_protocol::register::RegisterRecord;
+use rondo_protocol::wire::DataAnswer;
 
 use super::Violation;
 use crate::history::{History, Key, Outcome};
@@ -26,7 +30,9 @@ pub struct KeyView {
     /// The object of the last read that the follower has accepted.
     object: Option<EncodedObject>,
     /// The values of the last event; `None` before the first.
-    pub values: Option<Vec<Bytes>>,
+    values: Option<Vec<Bytes>>,
+    /// A feed has no events for expiry.
+    is_feed: bool,
 }
 
 /// The conditions under which a key may lack a version that it had.
@@ -39,8 +45,33 @@ pub struct Excuses {
 }
 
 impl KeyView {
-    pub fn new(watched: Watched) -> KeyView {
-        KeyView { watched, object: None, values: None }
+    pub fn new(watched: Watched, is_feed: bool) -> KeyView {
+        KeyView { watched, object: None, values: None, is_feed }
+    }
+
+    /// Records an event.
+    pub fn deliver(&mut self, answer: &DataAnswer) {
+        self.values = Some(if let DataAnswer::Found { values, .. } = answer { values.clone() } else { Vec::new() });
+    }
+
+    /// Records that a listing has not named the key.
+    pub fn omit(&mut self) {
+        (self.object, self.values) = (None, Some(Vec::new()));
+    }
+
+    /// True if the state has the values that `copy` has at the time `wall`.
+    pub fn equals(&self, copy: Option<&EncodedObject>, wall: Hlc) -> bool {
+        let live = |object: Option<&EncodedObject>| match self.watched {
+            Watched::Versions(_) => values_of(object.map(|object| object.at(wall, &mut BytesMut::new())).as_ref()),
+            // A watcher's read deletes a register that has expired.
+            Watched::Register(_) => {
+                values_of(object.filter(|object| !self.is_feed || object.expires_at().is_none_or(|end| wall < end)))
+            }
+        };
+        match self.is_feed {
+            true => self.check_events().is_ok() && live(self.object.as_ref()) == live(copy),
+            false => self.values == Some(live(copy)),
+        }
     }
 
     /// Records an accepted read, and checks that it is not older than the previous one.
@@ -48,7 +79,7 @@ impl KeyView {
         let Some(before) = core::mem::replace(&mut self.object, object) else { return Ok(()) };
         let is_in_order = match RegisterRecord::of(&before) {
             Some(record) => self.has_ballot(record.accepted, excuses),
-            None => self.has_seen(&before.seen(), excuses) && !self.revives_value_of(&before),
+            None => self.has_seen(&before.seen(), excuses) && (self.is_feed || !self.revives_value_of(&before)),
         };
         self.verdict(is_in_order || excuses.has_lost_majority, || format!("is older than the previous one, {before:?}"))
     }
@@ -59,10 +90,10 @@ impl KeyView {
         self.verdict(is_delivered, || format!("was not delivered: the last event has {:?}", self.values))
     }
 
-    /// Checks that the state covers the writes that a strict majority acknowledged before `time`.
+    /// Checks that the state covers the writes that a strict majority acknowledged within `span`.
     pub fn check_current(
         &self,
-        time: Instant,
+        Range { start, end: time }: Range<Instant>,
         (history, changes): (&History, &[Told]),
         excuses: Excuses,
     ) -> Result<(), Violation> {
@@ -71,13 +102,17 @@ impl KeyView {
         let missed = match self.watched {
             Watched::Versions(key) => history.of_key(key).find_map(|(id, write)| {
                 let Outcome::Written { seen, .. } = &write.outcome else { return None };
-                let counts = write.is_strict() && write.is_of_most() && is_before(write.ended);
+                let counts =
+                    write.is_strict() && write.is_of_most() && start <= write.started && is_before(write.ended);
                 (counts && !self.has_seen(seen, excuses)).then(|| id.to_string())
             }),
             Watched::Register(key) => changes.iter().find_map(|told| {
                 let registers::Outcome::Changed(version, _) = told.outcome else { return None };
-                (told.key == key && is_before(told.ended) && !self.has_ballot(version, excuses))
-                    .then(|| format!("{told:?}"))
+                (told.key == key
+                    && start <= told.started
+                    && is_before(told.ended)
+                    && !self.has_ballot(version, excuses))
+                .then(|| format!("{told:?}"))
             }),
         };
         self.verdict(missed.is_none(), || format!("lacks {} at Current({time:?})", missed.unwrap_or_default()))
@@ -108,14 +143,15 @@ impl KeyView {
             false => {
                 let dots: Vec<_> =
                     self.object.iter().flat_map(EncodedObject::siblings).map(|sibling| sibling.dot).collect();
-                Err(Violation::new("watch", format!("the state {dots:?} of {:?} {}", self.watched, what())))
+                let checker = if self.is_feed { "feed" } else { "watch" };
+                Err(Violation::new(checker, format!("the state {dots:?} of {:?} {}", self.watched, what())))
             }
         }
     }
 }
 
 /// The values of an object, without regard to their expiry.
-pub fn values_of(object: Option<&EncodedObject>) -> Vec<Bytes> {
+fn values_of(object: Option<&EncodedObject>) -> Vec<Bytes> {
     let siblings = object.into_iter().flat_map(EncodedObject::siblings);
     siblings.filter_map(|sibling| sibling.kind.value().map(Bytes::copy_from_slice)).collect()
 }

@@ -7,6 +7,7 @@
 mod answers;
 mod calls;
 mod clients;
+mod feeds;
 mod lists;
 mod members;
 mod nodes;
@@ -16,6 +17,7 @@ mod registers;
 mod runs;
 mod shards;
 mod traffic;
+mod watch_script;
 mod watchers;
 
 use bytes::Bytes;
@@ -55,6 +57,7 @@ use lists::Lists;
 use passing::Passing;
 use redis::{RedisEvent, RedisOccurrence, RedisWorld};
 pub use traffic::Connection;
+pub use watch_script::WatchStep;
 use watchers::{WatchOccurrence, Watchers};
 
 /// The maximum number of events in a run. A run that exceeds it is in a livelock.

@@ -46,7 +46,10 @@ impl RedisClient<'_> {
             Step::Script(task) if task.key().is_some() => (selected, KeyAccess::Read),
             Step::Flush(Flushed::Selected) => (selected, KeyAccess::Write),
             // The rights for its commands were checked when they were queued.
-            Step::Execute(transaction) if let TransactionScope::OneKey { keyspace, .. } = transaction.scope() => {
+            Step::Execute(transaction) => {
+                let TransactionScope::OneKey { keyspace, .. } = transaction.scope() else {
+                    return Resolved::Keyspace(None);
+                };
                 (keyspace, KeyAccess::Read)
             }
             Step::Flush(Flushed::Databases) if self.has_sequence_failed() => return self.refuse(step, SEQUENCE_FAILED),

@@ -1,12 +1,13 @@
 //! The requests of watches on a connection.
 
-use rondo_protocol::watch::{ChangesOutcome, ChangesQuery};
+use rondo_protocol::watch::{ChangesFilter, ChangesOutcome, ChangesQuery};
 
 use super::*;
 
 fn changes_frame(request_id: u32) -> Vec<u8> {
     let (keys, mut frame) = (vec![get().key().clone()], Vec::new());
-    ChangesQuery { epoch: 1, wait: Duration::from_secs(10), position: Bytes::new(), keys }.encode(request_id, &mut frame);
+    ChangesQuery { epoch: 1, wait: Duration::from_secs(10), position: Bytes::new(), filter: ChangesFilter::Keys(keys) }
+        .encode(request_id, &mut frame);
     frame
 }
 
@@ -23,7 +24,9 @@ fn waiting_requests_hold_no_request_memory_and_delay_no_get() {
     assert_eq!(harness.turn(client, &frame(200, &get())), 1);
     assert_eq!(harness.answered_ids(client), [200]);
 
-    origins.iter().for_each(|origin| harness.clients.answer_changes(*origin, &ChangesOutcome::TooManyWatches, harness.now));
+    origins
+        .iter()
+        .for_each(|origin| harness.clients.answer_changes(*origin, &ChangesOutcome::TooManyWatches, harness.now));
     assert!(harness.answered_ids(client).into_iter().eq(1..=100));
     harness.assert_idle();
 }

@@ -1,5 +1,9 @@
 //! Watches of keys on real processes.
 
+mod commands;
+pub mod feed;
+mod http;
+
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 

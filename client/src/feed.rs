@@ -1,0 +1,239 @@
+//! Follows all keys of a keyspace, or those with a prefix, and resumes from a cursor.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use rondo_protocol::limits::{KEY_BYTES_MAX, WATCH_WAIT_MAX};
+pub use rondo_protocol::watch::feed::{CursorError, FeedCursor};
+use rondo_protocol::watch::feed::{
+    FeedBeginning, FeedFollower, FeedFollowerEvent, FeedRoute, FeedSelection, RouteError,
+};
+use rondo_protocol::wire::reply::Refusal;
+use tokio::sync::Semaphore;
+use tokio::time::{Instant, sleep};
+
+use crate::client::Client;
+use crate::error::{BadInput, Error};
+use crate::limits::{FEED_MEMORY_BYTES, REFRESH_INTERVAL_MIN};
+use crate::options::Options;
+use crate::outcome::Get;
+use crate::watch::exchange::{Exchange, shards_in, state_of};
+
+/// The keys that a [`Feed`] covers, and where it begins. By default: all keys, beginning with a listing.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct FeedWanted {
+    prefix: Bytes,
+    part: (u16, u16),
+    is_from_now: bool,
+    cursor: Option<FeedCursor>,
+    memory_bytes: usize,
+}
+
+/// A feed of changes; see [`Client::feed`]. Dropping it ends the feed.
+#[derive(Debug)]
+#[must_use = "a feed does nothing until `next` is called"]
+pub struct Feed {
+    exchange: Exchange,
+    follower: FeedFollower,
+    cursor_error: Option<CursorError>,
+}
+
+/// An event of a [`Feed`].
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum FeedEvent {
+    /// A state of a key. It is never older than the key's previous one, also after a resume, but may be the same.
+    Key {
+        /// The key, without its keyspace.
+        key: Bytes,
+        /// The state, as a get returns it. It has no values if the key is absent. Expiry is not an event: apply
+        /// [`Get::expires_at`].
+        get: Get,
+    },
+    /// A listing of all keys begins: at the start, or because the cursor has expired.
+    Reset,
+    /// The listing has ended. Drop the keys that had no event since the last [`FeedEvent::Reset`].
+    Loaded {
+        /// Store it after the earlier events have taken effect.
+        cursor: FeedCursor,
+    },
+    /// A later cursor. It comes at most five times a second, and on an idle cluster about every ten seconds.
+    Progress {
+        /// Store it after the earlier events have taken effect.
+        cursor: FeedCursor,
+        /// The earlier events cover all writes that a strict majority acknowledged before this time of this process's
+        /// clock. It does not advance while keys move between nodes.
+        current: Option<std::time::Instant>,
+    },
+}
+
+impl Default for FeedWanted {
+    fn default() -> FeedWanted {
+        FeedWanted {
+            prefix: Bytes::new(),
+            part: (0, 1),
+            is_from_now: false,
+            cursor: None,
+            memory_bytes: FEED_MEMORY_BYTES,
+        }
+    }
+}
+
+impl FeedWanted {
+    /// Returns the defaults.
+    pub fn new() -> FeedWanted {
+        FeedWanted::default()
+    }
+
+    /// Selects the keys that begin with `prefix`, which has at most 4 KiB.
+    #[must_use]
+    pub fn prefix(mut self, prefix: impl AsRef<[u8]>) -> FeedWanted {
+        self.prefix = Bytes::copy_from_slice(prefix.as_ref());
+        self
+    }
+
+    /// Selects part `index` of `count`, counted from 0, so that several consumers can divide the keys. Each key belongs
+    /// to exactly one part, by its hash.
+    #[must_use]
+    pub fn part(mut self, index: u16, count: u16) -> FeedWanted {
+        self.part = (index, count);
+        self
+    }
+
+    /// Resumes after `cursor`, which must come from a feed with the same keyspace, prefix and part.
+    #[must_use]
+    pub fn cursor(mut self, cursor: impl Into<Option<FeedCursor>>) -> FeedWanted {
+        self.cursor = cursor.into();
+        self
+    }
+
+    /// Skips the first listing, unless there is a cursor. The feed then covers the writes that begin after its first
+    /// [`FeedEvent::Progress`].
+    #[must_use]
+    pub fn from_now(mut self, is_from_now: bool) -> FeedWanted {
+        self.is_from_now = is_from_now;
+        self
+    }
+
+    /// Sets the memory that the feed aims at, in bytes; default 32 MiB. It needs at least 40 KiB and one value for each
+    /// shard of the cluster. With less memory it is slower, and repeats more events.
+    #[must_use]
+    pub fn memory(mut self, bytes: usize) -> FeedWanted {
+        self.memory_bytes = bytes;
+        self
+    }
+}
+
+impl Client {
+    /// Follows the keys of the keyspace of `options`. A program that applies the events of [`Feed::next`] ends with what
+    /// the cluster holds, through its own restarts, node failures and ring changes.
+    ///
+    /// The client must reach all members. Of `options` it uses only the keyspace and the timeout. Invalid arguments are
+    /// reported by [`Feed::next`].
+    ///
+    /// ```no_run
+    /// # async fn run(client: rondo_client::Client, saved: Option<String>) -> Result<(), Box<dyn std::error::Error>> {
+    /// use rondo_client::{FeedCursor, FeedEvent, FeedWanted, Options};
+    ///
+    /// let cursor = saved.map(|text| text.parse::<FeedCursor>()).transpose()?;
+    /// let mut feed = client.feed(&FeedWanted::new().prefix("user:").cursor(cursor), &Options::new());
+    /// loop {
+    ///     match feed.next().await {
+    ///         Ok(FeedEvent::Key { key, get }) => println!("{key:?} is {:?}", get.value()),
+    ///         Ok(FeedEvent::Loaded { cursor } | FeedEvent::Progress { cursor, .. }) => println!("store {cursor}"),
+    ///         Ok(_) => {}
+    ///         Err(error) if error.is_retryable() => eprintln!("the feed is behind: {error}"),
+    ///         Err(error) => return Err(error.into()),
+    ///     }
+    /// }
+    /// # }
+    /// ```
+    pub fn feed(&self, wanted: &FeedWanted, options: &Options) -> Feed {
+        let (mut exchange, (index, count)) = (Exchange::new(self, options), wanted.part);
+        let tokens = FeedSelection::slice(index, count);
+        if KEY_BYTES_MAX < wanted.prefix.len() {
+            exchange.fatal = Some(Error::BadInput(BadInput::Key { bytes: wanted.prefix.len() }));
+        } else if tokens.is_none() {
+            let reason = format!("there is no part {index} of {count}: parts are counted from 0");
+            exchange.fatal = Some(Error::unsuitable_keyspace(&options.keyspace, &reason));
+        }
+        let tokens = tokens.or(FeedSelection::slice(0, 1)).expect("the whole ring is a slice");
+        let selection = FeedSelection { keyspace: options.keyspace.clone(), prefix: wanted.prefix.clone(), tokens };
+        let beginning = match &wanted.cursor {
+            Some(cursor) => FeedBeginning::Cursor(cursor.clone()),
+            None if wanted.is_from_now => FeedBeginning::Now,
+            None => FeedBeginning::Listing,
+        };
+        let follower = FeedFollower::new(selection, beginning, (WATCH_WAIT_MAX, options.timeout), wanted.memory_bytes);
+        Feed { exchange, follower, cursor_error: None }
+    }
+}
+
+impl Feed {
+    /// Waits for the next event. The future may be dropped at any point without losing an event.
+    ///
+    /// # Errors
+    /// As [`Watch::next`](crate::Watch::next). Also [`Error::Rejected`] if the cursor cannot be used: the feed has then
+    /// ended, and [`Feed::cursor_error`] has the reason. An expired cursor is not an error, but gives [`FeedEvent::Reset`].
+    pub async fn next(&mut self) -> Result<FeedEvent, Error> {
+        loop {
+            if let Some(error) = &self.exchange.fatal {
+                return Err(error.clone());
+            }
+            self.route().await?;
+            let now = self.exchange.now();
+            let Some(event) = self.follower.next_event(now) else {
+                self.exchange.run(&mut self.follower, now).await;
+                continue;
+            };
+            return match event {
+                FeedFollowerEvent::Key { key, answer } => {
+                    state_of(&key, answer).map(|(key, get)| FeedEvent::Key { key, get })
+                }
+                FeedFollowerEvent::Reset => Ok(FeedEvent::Reset),
+                FeedFollowerEvent::Loaded(cursor) => Ok(FeedEvent::Loaded { cursor }),
+                FeedFollowerEvent::Progress { cursor, current } => {
+                    let current = current.map(|time| self.exchange.instant_of(time)).map(Instant::into_std);
+                    Ok(FeedEvent::Progress { cursor, current })
+                }
+                FeedFollowerEvent::Stalled { node } => Err(self.exchange.error_at(node)),
+                FeedFollowerEvent::Recreated => Err(self.end_with(CursorError::KeyspaceDropped)),
+            };
+        }
+    }
+
+    /// Why the cursor cannot be used, if that has ended the feed.
+    pub fn cursor_error(&self) -> Option<CursorError> {
+        self.cursor_error
+    }
+
+    /// Bounds the values that wait for this program; see [`Watch::share_memory`](crate::Watch::share_memory).
+    pub fn share_memory(mut self, bytes: Arc<Semaphore>) -> Feed {
+        self.exchange.memory = Some(bytes);
+        self
+    }
+
+    async fn route(&mut self) -> Result<(), Error> {
+        let mut is_refreshed = false;
+        while let Some((routing, copies)) = self.exchange.new_routing().await? {
+            let route =
+                FeedRoute { cluster_id: routing.cluster_id(), epoch: routing.epoch(), ring: routing.ring(), copies };
+            match self.follower.route(route, shards_in(&routing)) {
+                Ok(()) => self.exchange.routing = Some(Arc::clone(&routing)),
+                Err(RouteError::Cursor(error)) => return Err(self.end_with(error)),
+                Err(RouteError::Outdated) if is_refreshed => {
+                    sleep(REFRESH_INTERVAL_MIN).await;
+                    return Err(Error::Refused { refusal: Refusal::EpochTooOld, retry_after: None });
+                }
+                Err(RouteError::Outdated) => is_refreshed = self.exchange.client.refresh().await.map(|_| true)?,
+            }
+        }
+        Ok(())
+    }
+
+    fn end_with(&mut self, reason: CursorError) -> Error {
+        self.cursor_error = Some(reason);
+        let error = Error::unsuitable_keyspace(&self.exchange.options.keyspace, &reason.to_string());
+        self.exchange.fatal.insert(error).clone()
+    }
+}

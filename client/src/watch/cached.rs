@@ -1,0 +1,177 @@
+//! The part of the cache that watches keep fresh, for gets with [`Options::watched`].
+//!
+//! One task for each keyspace watches its keys, and only its reads fill their entries. An entry is as young as the
+//! watch's last `Current`. Without that it ages, and gets ask the cluster as they do without a watch.
+
+use core::time::Duration;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::SystemTime;
+
+use ahash::AHashMap;
+use bytes::Bytes;
+use rondo_protocol::limits::{KEY_BYTES_MAX, WATCH_KEYS_BYTES_MAX, WATCH_KEYS_MAX, WATCH_WAIT_MAX};
+use rondo_protocol::watch::Following;
+use rondo_protocol::wire::request::Level;
+use tokio::sync::Notify;
+use tokio::time::{Instant, sleep};
+
+use super::{Watch, WatchEvent};
+use crate::cache::{Name, compact, expiry_of};
+use crate::client::Client;
+use crate::limits::{WATCHED_CHANGE_INTERVAL, WATCHED_KEY_KEPT, WATCHED_VALUES_BYTES_MAX, WATCHED_WAIT_MIN};
+use crate::options::Options;
+use crate::outcome::Get;
+
+#[derive(Debug, Default)]
+pub(crate) struct WatchedCache(Mutex<AHashMap<Bytes, WatchedKeyspace>>);
+
+#[derive(Debug, Default)]
+struct WatchedKeyspace {
+    entries: AHashMap<Bytes, WatchedEntry>,
+    key_bytes: usize,
+    value_bytes: usize,
+    /// The time of the last `Current`.
+    current: Duration,
+    /// Wakes the task after a write of this client.
+    written: Arc<Notify>,
+}
+
+#[derive(Debug)]
+struct WatchedEntry {
+    /// The state, when its read began, and when it expires.
+    state: Option<(Get, Duration, Duration)>,
+    stage: EntryStage,
+    /// The time and the `max_staleness` of the last get.
+    wanted: (Duration, Duration),
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum EntryStage {
+    /// The watch does not have the key yet.
+    New,
+    /// This client has written the key, and the watch has not been told to read it again.
+    Written,
+    /// Reads that begin at this time or later fill the entry.
+    Watched(Duration),
+}
+
+impl WatchedCache {
+    /// Returns the key's state if it is recent enough. Otherwise has the key watched, if there is capacity.
+    pub(crate) fn look(&self, client: &Client, key: &Bytes, options: &Options, now: Duration) -> Option<Get> {
+        if matches!(options.level, Level::All | Level::Count(2..)) || !(1..=KEY_BYTES_MAX).contains(&key.len()) {
+            return None;
+        }
+        let (mut all, wanted) = (self.lock(), (now, options.max_staleness));
+        let keyspace = all.entry(options.keyspace.clone()).or_insert_with(|| {
+            let keyspace = WatchedKeyspace::default();
+            tokio::spawn(keep_fresh(client.clone(), options.keyspace.clone(), Arc::clone(&keyspace.written)));
+            keyspace
+        });
+        let Some(entry) = keyspace.entries.get_mut(key) else {
+            if keyspace.entries.len() < WATCH_KEYS_MAX && keyspace.key_bytes + key.len() <= WATCH_KEYS_BYTES_MAX {
+                keyspace.key_bytes += key.len();
+                keyspace.entries.insert(key.clone(), WatchedEntry { state: None, stage: EntryStage::New, wanted });
+            }
+            return None;
+        };
+        entry.wanted = wanted;
+        let (get, asked_at, expires_at) = entry.state.as_ref()?;
+        let is_recent = now.saturating_sub(keyspace.current.max(*asked_at)) <= options.max_staleness;
+        (is_recent && now < *expires_at).then(|| get.clone())
+    }
+
+    /// Invalidates the keys that this client has written.
+    pub(crate) fn forget(&self, names: &[Name]) {
+        let mut all = self.lock();
+        for (keyspace, key) in names {
+            let Some(keyspace) = all.get_mut(keyspace) else { continue };
+            let Some(entry) = keyspace.entries.get_mut(key).filter(|entry| entry.stage != EntryStage::New) else {
+                continue;
+            };
+            entry.stage = EntryStage::Written;
+            keyspace.value_bytes -= entry.clear();
+            keyspace.written.notify_one();
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, AHashMap<Bytes, WatchedKeyspace>> {
+        // Poisoning is harmless: after a panic the entries age.
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Watches the keys of one keyspace, until none has been read for a while or the watch ends.
+async fn keep_fresh(client: Client, name: Bytes, written: Arc<Notify>) {
+    let (mut watch, pool) = (Watch::new(&client, &Options::new().keyspace(&name)), client.pool());
+    let mut changes = tokio::time::interval(WATCHED_CHANGE_INTERVAL);
+    changes.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    loop {
+        let (event, may_change) = tokio::select! {
+            biased;
+            _ = changes.tick() => (None, true),
+            () = written.notified() => (None, false),
+            event = watch.next_with_time() => (Some(event), false),
+        };
+        if matches!(event, Some(Err(_))) && watch.exchange.fatal.is_none() {
+            sleep(WATCHED_WAIT_MIN).await;
+            continue;
+        }
+        let (mut all, now) = (pool.cache.watched.lock(), pool.age(Instant::now()));
+        let Some(keyspace) = all.get_mut(&name) else { return };
+        match event {
+            None => keyspace.update_watch(&mut watch, may_change, now),
+            Some(Ok((WatchEvent::Key { key, get }, asked_at))) => keyspace.fill(&key, &get, asked_at, now),
+            Some(Ok((WatchEvent::Current { .. }, time))) => keyspace.current = time,
+            Some(Err(_)) => keyspace.entries.clear(),
+        }
+        if keyspace.entries.is_empty() {
+            all.remove(&name);
+            return;
+        }
+    }
+}
+
+impl WatchedKeyspace {
+    /// Has written keys read again. If `may_change`, also adds new keys to the watch and removes unused ones.
+    fn update_watch(&mut self, watch: &mut Watch, may_change: bool, now: Duration) {
+        self.entries.retain(|key, entry| {
+            let is_unused = may_change && entry.wanted.0 + WATCHED_KEY_KEPT < now;
+            match entry.stage {
+                _ if is_unused => {
+                    watch.remove(key);
+                    (self.key_bytes, self.value_bytes) = (self.key_bytes - key.len(), self.value_bytes - entry.clear());
+                    return false;
+                }
+                EntryStage::New if may_change => watch.add(key),
+                EntryStage::Written => watch.repeat(key),
+                EntryStage::New | EntryStage::Watched(_) => return true,
+            }
+            entry.stage = EntryStage::Watched(now);
+            true
+        });
+        // An entry's age is between one and two waits.
+        let least = self.entries.values().map(|entry| entry.wanted.1).min().unwrap_or_default();
+        watch.follower.set_wait((least / 3).clamp(WATCHED_WAIT_MIN, WATCH_WAIT_MAX));
+    }
+
+    fn fill(&mut self, key: &Bytes, get: &Get, asked_at: Duration, now: Duration) {
+        let Some(entry) = self.entries.get_mut(key) else { return };
+        self.value_bytes -= entry.clear();
+        let is_valid = matches!(entry.stage, EntryStage::Watched(since) if since <= asked_at);
+        if is_valid && self.value_bytes + bytes_of(get) <= WATCHED_VALUES_BYTES_MAX {
+            self.value_bytes += bytes_of(get);
+            entry.state = Some((compact(get), asked_at, expiry_of(get, now, SystemTime::now())));
+        }
+    }
+}
+
+impl WatchedEntry {
+    /// Drops the state, and returns its size.
+    fn clear(&mut self) -> usize {
+        self.state.take().map_or(0, |(get, ..)| bytes_of(&get))
+    }
+}
+
+fn bytes_of(get: &Get) -> usize {
+    get.context.as_bytes().len() + get.values.iter().map(Bytes::len).sum::<usize>()
+}

@@ -1,0 +1,158 @@
+//! The cursor of a feed: the watermarks of all members in at most 145 bytes.
+
+use core::fmt;
+use core::str::FromStr;
+
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::{FeedSelection, Watermark};
+use crate::causality::Hlc;
+use crate::encoding::{Field, fields, read_body};
+use crate::limits::{FEED_CURSOR_BEHIND_MAX, FEED_OVERLAP};
+use crate::node::NodeId;
+use crate::planted::{Planted, is_planted};
+
+const VERSION: u8 = 1;
+const CHECKSUM_BYTES: usize = 4;
+/// The longest text of a cursor, in hexadecimal digits.
+const DIGITS_MAX: usize = 2 * (45 + 12 * FEED_CURSOR_BEHIND_MAX + CHECKSUM_BYTES);
+
+/// The place at which a feed resumes. Its text is opaque, has at most 290 characters, and grants no rights.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct FeedCursor {
+    version: u8,
+    cluster_id: u64,
+    /// The hash of the [`FeedSelection`].
+    selection: u64,
+    pub(super) floor: Watermark,
+    /// The watermark of all members that are not in `behind`.
+    time: Hlc,
+    behind: Vec<(NodeId, Hlc)>,
+}
+
+fields!(FeedCursor: version, cluster_id, selection, floor, time, behind);
+
+/// Why a cursor cannot be used. A retry does not help.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum CursorError {
+    #[error("the cursor is damaged or does not come from a feed: start without a cursor")]
+    Damaged,
+    #[error("the cursor belongs to another cluster: check the address, or start without a cursor")]
+    OtherCluster,
+    #[error("the cursor belongs to another keyspace, prefix or part: use the same ones, or start without a cursor")]
+    OtherSelection,
+    #[error("the cursor belongs to a keyspace of this name that was dropped: start without a cursor")]
+    KeyspaceDropped,
+}
+
+impl FeedCursor {
+    /// Creates the cursor for the watermarks `times` of the members. A few members that are far behind keep their own
+    /// times, so that an unreachable one does not make all others repeat their changes.
+    pub(super) fn new(
+        (cluster_id, selection): (u64, &FeedSelection),
+        floor: Watermark,
+        mut times: Vec<(NodeId, Hlc)>,
+    ) -> FeedCursor {
+        times.sort_by_key(|(_, time)| *time);
+        let newest = times.last().map_or(floor.time, |(_, time)| *time);
+        let is_behind = |(_, time): &&(NodeId, Hlc)| time.plus(FEED_OVERLAP) < newest;
+        let behind = times.iter().take(FEED_CURSOR_BEHIND_MAX).take_while(is_behind).count();
+        let time = times.get(behind).map_or(newest, |(_, time)| *time);
+        times.truncate(if is_planted(Planted::CursorForgetsAbsent) { 0 } else { behind });
+        FeedCursor { version: VERSION, cluster_id, selection: hash_of(selection), floor, time, behind: times }
+    }
+
+    pub(super) fn check(&self, cluster_id: u64, selection: &FeedSelection) -> Result<(), CursorError> {
+        if self.cluster_id != cluster_id {
+            return Err(CursorError::OtherCluster);
+        }
+        if self.selection == hash_of(selection) { Ok(()) } else { Err(CursorError::OtherSelection) }
+    }
+
+    pub(super) fn watermark_of(&self, node: NodeId) -> Watermark {
+        let time = self.behind.iter().find(|(behind, _)| *behind == node).map_or(self.time, |(_, time)| *time);
+        Watermark { epoch: self.floor.epoch, time }
+    }
+}
+
+fn hash_of(selection: &FeedSelection) -> u64 {
+    let mut bytes = Vec::new();
+    selection.append(&mut bytes);
+    xxh3_64(&bytes)
+}
+
+fn checksum_of(bytes: &[u8]) -> [u8; CHECKSUM_BYTES] {
+    (xxh3_64(bytes) as u32).to_le_bytes()
+}
+
+impl fmt::Display for FeedCursor {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut bytes = Vec::new();
+        self.append(&mut bytes);
+        bytes.iter().chain(&checksum_of(&bytes)).try_for_each(|byte| write!(f, "{byte:02x}"))
+    }
+}
+
+impl FromStr for FeedCursor {
+    type Err = CursorError;
+
+    /// Parses the text of [`fmt::Display`]. Surrounding whitespace is ignored.
+    fn from_str(text: &str) -> Result<FeedCursor, CursorError> {
+        let digits = text.trim().as_bytes();
+        let digit = |digit: &u8| char::from(*digit).to_digit(16);
+        let byte = |pair: &[u8]| Some((digit(pair.first()?)? << 4 | digit(pair.get(1)?)?) as u8);
+        let bytes = (digits.len() <= DIGITS_MAX).then(|| digits.chunks(2).map(byte).collect::<Option<Vec<u8>>>());
+        let bytes = bytes.flatten().ok_or(CursorError::Damaged)?;
+        let (body, _) = bytes
+            .split_last_chunk::<CHECKSUM_BYTES>()
+            .filter(|(body, checksum)| checksum_of(body) == **checksum)
+            .ok_or(CursorError::Damaged)?;
+        let cursor = read_body::<FeedCursor>(body.to_vec().into(), "cursor").ok();
+        cursor.filter(|cursor| cursor.version == VERSION).ok_or(CursorError::Damaged)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn selection(prefix: &'static str) -> FeedSelection {
+        let tokens = FeedSelection::slice(0, 1).expect("the whole ring");
+        FeedSelection { keyspace: "default".into(), prefix: prefix.into(), tokens }
+    }
+
+    /// Member `n` has the watermark `10 * n` seconds.
+    fn cursor_of(members: u32) -> FeedCursor {
+        let times = (0..members).map(|number| (NodeId(number), Hlc::from_millis(10_000 * u64::from(number))));
+        FeedCursor::new((7, &selection("a")), Watermark { epoch: 3, time: Hlc(1) }, times.collect())
+    }
+
+    #[test]
+    fn no_member_resumes_after_its_own_watermark() {
+        for members in [1, 3, 9, 10, 1000] {
+            let (cursor, text) = (cursor_of(members), cursor_of(members).to_string());
+            assert!(text.len() <= DIGITS_MAX && text.parse() == Ok(cursor.clone()), "{text}");
+            for number in 0..members {
+                let expected = Hlc::from_millis(10_000 * u64::from(number).min(FEED_CURSOR_BEHIND_MAX as u64));
+                assert_eq!(cursor.watermark_of(NodeId(number)), Watermark { epoch: 3, time: expected });
+            }
+        }
+    }
+
+    #[test]
+    fn a_changed_cut_or_foreign_cursor_is_refused() {
+        let (cursor, text) = (cursor_of(3), cursor_of(3).to_string());
+        for index in 0..text.len() {
+            let other = if &text[index..=index] == "0" { "1" } else { "0" };
+            for wrong in [&text[..index], &[&text[..index], other, &text[index + 1..]].concat(), &text[index + 1..]] {
+                assert_eq!(wrong.parse::<FeedCursor>(), Err(CursorError::Damaged), "{wrong}");
+            }
+        }
+        assert_eq!("grün".parse::<FeedCursor>(), Err(CursorError::Damaged));
+        assert_eq!(format!(" {text}\r\n").parse(), Ok(cursor.clone()));
+        assert_eq!(cursor.check(7, &selection("a")), Ok(()));
+        assert_eq!(cursor.check(8, &selection("a")), Err(CursorError::OtherCluster));
+        assert_eq!(cursor.check(7, &selection("ab")), Err(CursorError::OtherSelection));
+    }
+}

@@ -1,0 +1,240 @@
+//! Reads the keys that the streams of a feed have notified, each at the replica that did.
+//!
+//! One read of a key is in progress at a time. If it is slow, another replica's read may run beside it. The first result
+//! is accepted and voids the other read. So each accepted read began after the previous one ended, and is not older.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use super::stream::StreamId;
+use crate::limits::{FEED_READS_PER_SHARD_MAX, FEED_STATE_BYTES, VALUE_BYTES_MAX, WATCH_READ_SLOW_AFTER};
+use crate::now::Instant;
+use crate::ring::{ObjectKey, Token};
+use crate::watch::following::{Failures, retry_at};
+use crate::watch::{FollowerFailure, FollowerQuery, FollowerRequest, FollowerRequestId, WatchedAnswer};
+use crate::wire::DataAnswer;
+
+#[derive(Debug)]
+pub(super) struct Reads {
+    /// The unread notifications of each key: at most two of each stream.
+    notices: BTreeMap<ObjectKey, Vec<Notice>>,
+    queues: BTreeMap<StreamId, ReadQueue>,
+    /// The reads without a reply, including void ones.
+    in_progress: BTreeMap<FollowerRequestId, KeyRead>,
+    /// The reads up to this one are slow.
+    slow_upto: FollowerRequestId,
+    /// The digest and the live digest of the last accepted state, for the keys that were read last.
+    states: BTreeMap<Token, (u64, u64)>,
+    /// The tokens of `states`, oldest first.
+    order: VecDeque<Token>,
+    /// Half of it is for `states`, and half for the values in transit.
+    memory_bytes: usize,
+    /// The size of the largest recent result.
+    value_bytes: usize,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Notice {
+    stream: StreamId,
+    batch: u64,
+    /// `None` in a listing, which any state of the key satisfies.
+    digest: Option<u64>,
+    stage: NoticeStage,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum NoticeStage {
+    /// The key is in a queue of the stream.
+    Queued,
+    /// Waits for another read of the key.
+    Parked,
+    Reading(FollowerRequestId),
+}
+
+#[derive(Debug, Default)]
+struct ReadQueue {
+    fresh: VecDeque<ObjectKey>,
+    /// Keys whose read has failed. Only they wait for the backoff.
+    retries: VecDeque<ObjectKey>,
+    reads: usize,
+    failures: Option<Failures>,
+}
+
+#[derive(Debug)]
+struct KeyRead {
+    key: ObjectKey,
+    stream: StreamId,
+    asked_at: Instant,
+}
+
+/// A read whose result is the key's new state.
+#[derive(Debug)]
+pub(super) struct AcceptedKey {
+    pub(super) key: ObjectKey,
+    pub(super) is_event: bool,
+    /// The stream and the batch of each notification that the read covers.
+    pub(super) covered: Vec<(StreamId, u64)>,
+}
+
+impl Reads {
+    pub(super) fn new(memory_bytes: usize) -> Reads {
+        let (notices, queues, in_progress, slow_upto, states, order) = Default::default();
+        Reads { notices, queues, in_progress, slow_upto, states, order, memory_bytes, value_bytes: VALUE_BYTES_MAX }
+    }
+
+    /// Adds a notification. Returns false if it needs no read of its own.
+    pub(super) fn add(&mut self, stream: StreamId, batch: u64, key: ObjectKey, digest: Option<u64>) -> bool {
+        let state = self.states.get(&key.token());
+        if state.is_some_and(|(known, _)| digest.is_none_or(|digest| digest == *known)) {
+            return false;
+        }
+        let notices = self.notices.entry(key.clone()).or_default();
+        let is_unread =
+            |notice: &&mut Notice| notice.stream == stream && !matches!(notice.stage, NoticeStage::Reading(_));
+        // The earlier batch stays open, and holds up this one.
+        if let Some(earlier) = notices.iter_mut().find(is_unread) {
+            earlier.digest = digest;
+            return false;
+        }
+        notices.push(Notice { stream, batch, digest, stage: NoticeStage::Queued });
+        self.queues.entry(stream).or_default().fresh.push_back(key);
+        true
+    }
+
+    /// Begins the reads that are due. `last_id` is the id of the follower's last request.
+    pub(super) fn take_due(&mut self, last_id: &mut FollowerRequestId, now: Instant) -> Vec<FollowerRequest> {
+        while let Some((id, read)) = self.first_quick().filter(|(_, read)| read.asked_at + WATCH_READ_SLOW_AFTER <= now)
+        {
+            let key = read.key.clone();
+            self.slow_upto = id;
+            self.requeue(&key, |stage| stage == NoticeStage::Parked);
+        }
+        let in_memory = self.memory_bytes / 2 / self.queues.len().max(1) / self.value_bytes.max(1);
+        let (reads_max, mut requests) = (in_memory.clamp(1, FEED_READS_PER_SHARD_MAX), Vec::new());
+        for (stream, queue) in &mut self.queues {
+            let may_retry = retry_at(queue.failures) <= now;
+            while queue.reads < reads_max
+                && let Some(key) = queue.fresh.pop_front().or_else(|| may_retry.then(|| queue.retries.pop_front())?)
+            {
+                let Some(notices) = self.notices.get_mut(&key) else { continue };
+                let blocks = |notice: &Notice| matches!(notice.stage, NoticeStage::Reading(id) if self.slow_upto < id || notice.stream == *stream);
+                let is_blocked = notices.iter().any(blocks);
+                let is_own = |notice: &&mut Notice| notice.stream == *stream && notice.stage == NoticeStage::Queued;
+                let Some(notice) = notices.iter_mut().find(is_own) else { continue };
+                if is_blocked {
+                    notice.stage = NoticeStage::Parked;
+                    continue;
+                }
+                (last_id.0, queue.reads) = (last_id.0 + 1, queue.reads + 1);
+                notice.stage = NoticeStage::Reading(*last_id);
+                self.in_progress.insert(*last_id, KeyRead { key: key.clone(), stream: *stream, asked_at: now });
+                requests.push(FollowerRequest { id: *last_id, to: stream.to, query: FollowerQuery::Read(key) });
+            }
+            if queue.reads == 0 && queue.retries.is_empty() {
+                queue.failures = None;
+            }
+        }
+        requests
+    }
+
+    /// The times at which [`Reads::take_due`] may have more to do.
+    pub(super) fn wake_times(&self) -> impl Iterator<Item = Instant> {
+        let retries = self.queues.values().filter(|queue| !queue.retries.is_empty());
+        let slow = self.first_quick().map(|(_, read)| read.asked_at + WATCH_READ_SLOW_AFTER);
+        retries.map(|queue| retry_at(queue.failures)).chain(slow)
+    }
+
+    /// Handles the result of the read `id`. Returns `None` if the read is void.
+    pub(super) fn end(&mut self, id: FollowerRequestId, read: &WatchedAnswer) -> Option<AcceptedKey> {
+        let KeyRead { key, stream, .. } = self.remove_read(id)?;
+        let bytes = match &read.answer {
+            DataAnswer::Found { values, .. } => values.iter().map(|value| value.len()).sum(),
+            _ => 0,
+        };
+        self.value_bytes = bytes.max(self.value_bytes - self.value_bytes / 8);
+        self.queues.get_mut(&stream).into_iter().for_each(|queue| queue.failures = None);
+        let is_own = |notice: &Notice| notice.stage == NoticeStage::Reading(id);
+        let notices = self.notices.get_mut(&key).filter(|notices| notices.iter().any(is_own))?;
+        let state = (read.identity.digest, read.identity.live_digest);
+        let is_covered = |notice: &mut Notice| is_own(notice) || notice.digest.is_none_or(|digest| digest == state.0);
+        let covered = notices.extract_if(.., is_covered).map(|notice| (notice.stream, notice.batch)).collect();
+        if notices.is_empty() {
+            self.notices.remove(&key);
+        } else {
+            self.requeue(&key, |stage| stage != NoticeStage::Queued);
+        }
+        let is_event = self.remember(key.token(), state).is_none_or(|(_, live_digest)| live_digest != state.1);
+        Some(AcceptedKey { key, is_event, covered })
+    }
+
+    pub(super) fn fail(&mut self, id: FollowerRequestId, failure: FollowerFailure, now: Instant) {
+        let Some(KeyRead { key, stream, .. }) = self.remove_read(id) else { return };
+        let mut notices = self.notices.get_mut(&key).into_iter().flatten();
+        let Some(notice) = notices.find(|notice| notice.stage == NoticeStage::Reading(id)) else { return };
+        notice.stage = NoticeStage::Queued;
+        let queue = self.queues.entry(stream).or_default();
+        // Reads that fail together count once.
+        if retry_at(queue.failures) <= now {
+            queue.failures = Some(Failures::add(queue.failures, failure, now));
+        }
+        queue.retries.push_back(key.clone());
+        self.requeue(&key, |stage| stage == NoticeStage::Parked);
+    }
+
+    pub(super) fn failures_of(&self, stream: StreamId) -> Option<Failures> {
+        self.queues.get(&stream)?.failures
+    }
+
+    /// Drops all notifications, and voids the reads in progress.
+    pub(super) fn cancel(&mut self) {
+        self.notices.clear();
+        self.queues.retain(|_, queue| 0 < queue.reads);
+        self.queues.values_mut().for_each(|queue| *queue = ReadQueue { reads: queue.reads, ..ReadQueue::default() });
+    }
+
+    /// Drops the notifications of listings.
+    pub(super) fn cancel_listings(&mut self) {
+        self.queues.retain(|stream, _| !stream.is_listing);
+        self.notices.retain(|_, notices| {
+            notices.retain(|notice| !notice.stream.is_listing);
+            !notices.is_empty()
+        });
+        let keys: Vec<ObjectKey> = self.notices.keys().cloned().collect();
+        keys.iter().for_each(|key| self.requeue(key, |stage| stage == NoticeStage::Parked));
+    }
+
+    /// Makes the next read of each key an event.
+    pub(super) fn forget_states(&mut self) {
+        (self.states, self.order) = Default::default();
+    }
+
+    /// The oldest read that does not count as slow yet.
+    fn first_quick(&self) -> Option<(FollowerRequestId, &KeyRead)> {
+        self.in_progress.range(FollowerRequestId(self.slow_upto.0 + 1)..).next().map(|(id, read)| (*id, read))
+    }
+
+    fn remove_read(&mut self, id: FollowerRequestId) -> Option<KeyRead> {
+        let read = self.in_progress.remove(&id)?;
+        self.queues.get_mut(&read.stream).into_iter().for_each(|queue| queue.reads = queue.reads.saturating_sub(1));
+        Some(read)
+    }
+
+    /// Queues the notifications of `key` whose stage `is_due`.
+    fn requeue(&mut self, key: &ObjectKey, is_due: impl Fn(NoticeStage) -> bool) {
+        for notice in self.notices.get_mut(key).into_iter().flatten().filter(|notice| is_due(notice.stage)) {
+            notice.stage = NoticeStage::Queued;
+            self.queues.entry(notice.stream).or_default().fresh.push_back(key.clone());
+        }
+    }
+
+    /// Stores the state of a key, and returns its previous one if that is still known.
+    fn remember(&mut self, token: Token, state: (u64, u64)) -> Option<(u64, u64)> {
+        let previous = self.states.insert(token, state);
+        if previous.is_none() {
+            self.order.push_back(token);
+        }
+        if self.memory_bytes / 2 / FEED_STATE_BYTES < self.order.len() {
+            self.order.pop_front().and_then(|oldest| self.states.remove(&oldest));
+        }
+        previous
+    }
+}

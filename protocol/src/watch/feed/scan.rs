@@ -1,0 +1,157 @@
+//! Serves a request of a feed from the store: a listing, or the changes after a watermark.
+//!
+//! Each request reads one page. Its position holds the progress, so a scan survives restarts of the shard. What is
+//! stored behind the scan's back is in the tail, or in the next scan: both continue from the time of the first page.
+
+use super::serve::{self, FeedPosition, FeedRequest, Page};
+use super::tail::TailPosition;
+use super::{FeedProgress, FeedStart, FeedStatus};
+use crate::causality::Hlc;
+use crate::coordinator::context::{Context, CoreState};
+use crate::coordinator::in_flight::{InFlight, Operation};
+use crate::effect::Effect;
+use crate::encoding::fields;
+use crate::event::{ScannedObject, ScannedPage};
+use crate::limits::{FEED_OVERLAP, FEED_SCANS_MAX, SCAN_RANGES_MAX};
+use crate::planted::{Planted, is_planted};
+use crate::repair::hints::own_vnodes;
+use crate::ring::{ReplicaGroup, Token, TokenRange};
+use crate::ticket::{Lsn, Ticket};
+use crate::watch::state;
+use crate::wire::reply::Refusal;
+
+/// The progress of a scan.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct ScanPosition {
+    /// The first token that is still to be read.
+    next: Token,
+    /// The end of the tail and the watermark before the first page.
+    tail: TailPosition,
+    watermark: Hlc,
+}
+
+fields!(ScanPosition: next, tail, watermark);
+
+/// A page that the store is reading.
+#[derive(Debug)]
+pub(crate) struct FeedScan {
+    request: FeedRequest,
+    position: ScanPosition,
+    method: Method,
+    /// The last token of the requested ranges.
+    last: Token,
+    /// The generation of the tail. It changes if the page may be incomplete.
+    generation: u64,
+}
+
+/// How a virtual node is read.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Method {
+    /// The names of the keyspace's keys.
+    Names,
+    /// The digests of the objects that later records have written.
+    After(Lsn),
+    /// All objects, to find those that are not behind the sweep horizon.
+    Recent,
+}
+
+/// Reads the page at `position`, or the first one.
+pub(super) fn begin(
+    request: FeedRequest,
+    position: Option<ScanPosition>,
+    operations: &mut InFlight,
+    cx: &mut Context<'_>,
+) {
+    let swept = cx.state.view.sweeps.swept.time;
+    if let FeedStart::After(resume) = request.query.filter.start
+        && swept != Hlc(0)
+        && resume.floor < swept.plus(FEED_OVERLAP)
+        && !is_planted(Planted::NoReset)
+    {
+        return serve::reject(&request, FeedStatus::Expired, cx);
+    }
+    if FEED_SCANS_MAX <= cx.state.feeds.scans || !operations.has_room() {
+        return serve::refuse(&request, Refusal::Busy, cx);
+    }
+    let (watermark, tail) = (serve::watermark(cx), cx.state.feeds.tail.end());
+    let position = position.unwrap_or(ScanPosition { next: Token(0), tail, watermark });
+    let Some((method, ranges)) = next_ranges(&request, position.next, cx.state) else {
+        return finish(Page::new(&request.query.filter), &request, position, cx);
+    };
+    let (keyspace, last) = (request.query.filter.selection.keyspace.clone(), ranges[ranges.len() - 1].last);
+    let scan = FeedScan { request, position, method, last, generation: tail.generation };
+    let ticket = operations.insert(Operation::FeedScan(Box::new(scan)), None);
+    cx.state.feeds.scans += 1;
+    match method {
+        Method::Names => cx.scan_keyspace(ticket, ranges, keyspace),
+        Method::After(since) => cx.effects.push(Effect::ScanSince { ticket, ranges, whole: false, since }),
+        Method::Recent => cx.scan(ticket, ranges, cx.state.view.sweeps.horizon.time != Hlc(0)),
+    }
+}
+
+/// The next ranges from `first` on that must be read, as far as they have the same method. Not empty.
+fn next_ranges(request: &FeedRequest, first: Token, state: &CoreState) -> Option<(Method, Vec<TokenRange>)> {
+    let (filter, view) = (&request.query.filter, &state.view);
+    let (_, copies) = view.place(&filter.selection.keyspace)?;
+    let (first, last) = (first.max(filter.selection.tokens.first), filter.selection.tokens.last);
+    let mut ranges = own_vnodes(view, state.index, state.shards).filter_map(|vnode| {
+        let whole = view.ring.bits().tokens(vnode);
+        let range = TokenRange { first: whole.first.max(first), last: whole.last.min(last) };
+        if range.last < range.first || !view.is_present(ReplicaGroup { vnode, copies }) {
+            return None;
+        }
+        let FeedStart::After(resume) = filter.start else { return Some((Method::Names, range)) };
+        match state.feeds.timeline.record_before(vnode, resume.watermark) {
+            Some(lsn) => state.repair.history.has_changed(vnode, lsn).then_some((Method::After(lsn), range)),
+            None => Some((Method::Recent, range)),
+        }
+    });
+    let (method, range) = ranges.next()?;
+    let others = ranges.take(SCAN_RANGES_MAX - 1).map_while(|(other, range)| (other == method).then_some(range));
+    Some((method, [range].into_iter().chain(others).collect()))
+}
+
+/// Replies with a page of the store.
+pub(crate) fn scanned(ticket: Ticket, found: ScannedPage, operations: &mut InFlight, cx: &mut Context<'_>) {
+    let Some(Operation::FeedScan(scan)) = operations.remove(ticket) else { return };
+    let FeedScan { request, position, method, last, generation } = *scan;
+    cx.state.feeds.scans -= 1;
+    cx.state.stats.feed_scanned_keys += (found.objects.len() + found.skipped) as u64;
+    if generation != cx.state.feeds.tail.end().generation || serve::admit(&request, cx.state).is_err() {
+        return serve::begin(request, operations, cx);
+    }
+    let mut page = Page::new(&request.query.filter);
+    let mut next = found.upto.unwrap_or(last).0.checked_add(1).map(Token);
+    for object in found.objects.iter().filter(|object| request.query.filter.selection.contains(&object.key)) {
+        if digest_to_notify(object, method, cx).is_some_and(|digest| !page.add(&object.key, digest)) {
+            next = Some(object.key.token());
+            break;
+        }
+    }
+    let Some(next) = next.filter(|next| next_ranges(&request, *next, cx.state).is_some()) else {
+        return finish(page, &request, position, cx);
+    };
+    let progress = FeedProgress { status: FeedStatus::Partial, watermark: Hlc(0) };
+    page.reply(&request, FeedPosition::Scan(ScanPosition { next, ..position }), progress, cx);
+}
+
+fn digest_to_notify(found: &ScannedObject, method: Method, cx: &Context<'_>) -> Option<u64> {
+    match (method, &found.object) {
+        (Method::Names, _) => (found.gone == Hlc(0) || cx.now.wall < found.gone).then_some(0),
+        (Method::Recent, Some(object)) => {
+            (cx.state.view.sweeps.horizon.time < object.touched()).then(|| state::digest(object))
+        }
+        (Method::Recent, None) | (Method::After(_), _) => Some(found.digest),
+    }
+}
+
+/// Replies with the last page. The changes continue in the tail, so only a listing is complete.
+fn finish(page: Page, request: &FeedRequest, mut position: ScanPosition, cx: &mut Context<'_>) {
+    if is_planted(Planted::WatermarkAtScanEnd) {
+        (position.tail, position.watermark) = (cx.state.feeds.tail.end(), serve::watermark(cx));
+    }
+    let is_listing = request.query.filter.start == FeedStart::Listing;
+    let status = if is_listing { FeedStatus::Complete } else { FeedStatus::Partial };
+    let progress = FeedProgress { status, watermark: position.watermark };
+    page.reply(request, FeedPosition::Tail(position.tail), progress, cx);
+}

@@ -1,0 +1,402 @@
+//! Serves the requests of feeds at one shard, from its tail. `scan` serves those that need the store.
+//!
+//! ```text
+//! begin ──the tail has no later key──► waiting ──such a key is written, or the wait ends──► replied
+//!   │ ╲──it has some──────────────────────────────────────────────────────────────────────► replied
+//!   │  ╲──a listing, or the position is invalid──► one page of a scan─────────────────────► replied
+//!   ╰──no right, another epoch or shard, wounded, stopping, too many──► refused
+//! ```
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+
+use super::scan::{self, ScanPosition};
+use super::tail::{FeedTail, TailPosition};
+use super::timeline::{SavedTimeline, Timeline};
+use super::{FeedFilter, FeedProgress, FeedStart, FeedStatus};
+use crate::access::Action;
+use crate::boot::Boot;
+use crate::causality::Hlc;
+use crate::coordinator::context::{Context, CoreState};
+use crate::coordinator::in_flight::InFlight;
+use crate::effect::Effect;
+use crate::encoding::{Field, kinds, read_body};
+use crate::limits::{
+    FEED_LAG_KEPT, FEED_PREFIX_LENGTHS_MAX, FEED_REPLY_BYTES_MAX, FEED_WAITING_BYTES_MAX, FEED_WATERMARK_STALE_AFTER,
+    WATCH_REQUEST_OVERHEAD_BYTES, WATCH_TAIL_KEPT,
+};
+use crate::now::Instant;
+use crate::object::EncodedObject;
+use crate::planted::{Planted, is_planted};
+use crate::repair::hints::own_vnodes;
+use crate::ring::{ObjectKey, ReplicaGroup, VNode};
+use crate::slab::Slab;
+use crate::ticket::Ticket;
+use crate::view::ClusterView;
+use crate::watch::serve::end_of_wait;
+use crate::watch::{ChangesOutcome, ChangesReply, ChangesRequest, Notification, state};
+use crate::wire::reply::Refusal;
+
+pub(super) type FeedRequest = ChangesRequest<Box<FeedFilter>>;
+
+/// A shard's state for feeds.
+#[derive(Debug)]
+pub(crate) struct Feeds {
+    pub(crate) timeline: Timeline,
+    pub(super) tail: FeedTail,
+    /// Until when writes are recorded; `None` while they are not.
+    active_until: Option<Instant>,
+    waiting: Slab<WaitingRequest>,
+    /// The memory of `waiting`.
+    bytes: usize,
+    /// The slots of the waiting requests, by the length of their prefix and then by its hash.
+    prefixes: BTreeMap<usize, BTreeSet<(u64, u32)>>,
+    /// The ends of the waits, each with the slot of its request.
+    wait_ends: BTreeSet<(Instant, u32)>,
+    /// The waiting requests for which a key was written during the current event.
+    notified: Vec<Ticket>,
+    /// The number of scans in progress.
+    pub(super) scans: usize,
+    /// The greatest recent lag of a feed in milliseconds, and until when it counts.
+    lag: Option<(u64, Instant)>,
+}
+
+#[derive(Debug)]
+struct WaitingRequest {
+    request: FeedRequest,
+    until: Instant,
+    /// The position before the first write that concerns the request, once there is one.
+    notified_at: Option<TailPosition>,
+}
+
+/// The content of the opaque position in requests and replies.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum FeedPosition {
+    Tail(TailPosition),
+    Scan(ScanPosition),
+}
+
+kinds!(FeedPosition: Tail(position) = 1, Scan(position) = 2);
+
+/// The notifications of a reply, up to the size that the request allows.
+#[derive(Debug)]
+pub(super) struct Page {
+    notifications: Vec<Notification>,
+    bytes_left: usize,
+}
+
+impl Feeds {
+    pub(crate) fn new(boot: &Boot, saved: Option<(u64, SavedTimeline)>) -> Feeds {
+        Feeds {
+            timeline: Timeline::new(boot, saved),
+            tail: FeedTail::new(boot.salt),
+            active_until: None,
+            waiting: Slab::default(),
+            bytes: 0,
+            prefixes: BTreeMap::new(),
+            wait_ends: BTreeSet::new(),
+            notified: Vec::new(),
+            scans: 0,
+            lag: None,
+        }
+    }
+
+    /// The number of requests in progress.
+    pub(crate) fn requests(&self) -> usize {
+        self.waiting.len() + self.scans
+    }
+
+    /// The age of the oldest watermark among the feeds that were recently behind, in milliseconds.
+    pub(crate) fn lag_millis(&self) -> u64 {
+        self.lag.map_or(0, |(millis, _)| millis)
+    }
+
+    /// True if [`Feeds::record`] must be called for each stored object.
+    #[inline]
+    pub(crate) fn is_active(&self) -> bool {
+        self.active_until.is_some()
+    }
+
+    /// Notes an object that this node stores as a replica in the current ring.
+    #[inline(never)]
+    pub(crate) fn record(&mut self, key: &ObjectKey, object: &EncodedObject, now: Instant) {
+        if self.waiting.is_empty() && self.active_until.take_if(|until| *until <= now).is_some() {
+            return self.tail.reset();
+        }
+        let position = self.tail.end();
+        self.tail.push(key, state::digest(object));
+        for (length, slots) in self.prefixes.range(..=key.key().len()) {
+            let hash = hash_of(key.keyspace(), &key.key()[..*length]);
+            for (_, slot) in slots.range((hash, 0)..=(hash, u32::MAX)) {
+                let Some(ticket) = self.waiting.ticket_at(*slot as usize) else { continue };
+                let Some(waiting) = self.waiting.get_mut(ticket) else { continue };
+                if waiting.notified_at.is_none() && waiting.request.query.filter.selection.contains(key) {
+                    waiting.notified_at = Some(position);
+                    self.notified.push(ticket);
+                }
+            }
+        }
+    }
+
+    /// When [`end_waits`] must be called next. A stopping shard ends all waits at once.
+    pub(crate) fn next_deadline(&self, is_stopping: bool) -> Option<Instant> {
+        let wait = self.wait_ends.first().map(|(until, _)| if is_stopping { Instant(0) } else { *until });
+        wait.into_iter().chain(self.lag.map(|(_, until)| until)).min()
+    }
+
+    /// True if another request can wait. New feeds leave some capacity to those that are between two requests.
+    fn has_capacity(&self, filter: &FeedFilter) -> bool {
+        let bytes_max =
+            if filter.start == FeedStart::Now { FEED_WAITING_BYTES_MAX / 8 * 7 } else { FEED_WAITING_BYTES_MAX };
+        let has_length = self.prefixes.contains_key(&filter.selection.prefix.len());
+        self.bytes + bytes_of(filter) <= bytes_max && (has_length || self.prefixes.len() < FEED_PREFIX_LENGTHS_MAX)
+    }
+
+    fn insert(&mut self, request: FeedRequest, now: Instant) {
+        let (selection, until) = (&request.query.filter.selection, end_of_wait(request.query.wait, now));
+        let (length, hash) = (selection.prefix.len(), hash_of(&selection.keyspace, &selection.prefix));
+        self.bytes += bytes_of(&request.query.filter);
+        let slot = self.waiting.insert(WaitingRequest { request, until, notified_at: None }).index;
+        self.prefixes.entry(length).or_default().insert((hash, slot));
+        self.wait_ends.insert((until, slot));
+    }
+
+    /// Removes a waiting request, and returns it with the position from which it is to be answered.
+    fn remove(&mut self, ticket: Ticket) -> Option<(FeedRequest, TailPosition)> {
+        let WaitingRequest { request, until, notified_at } = self.waiting.remove(ticket)?;
+        let selection = &request.query.filter.selection;
+        self.bytes -= bytes_of(&request.query.filter);
+        self.wait_ends.remove(&(until, ticket.index));
+        let slots = self.prefixes.entry(selection.prefix.len()).or_default();
+        slots.remove(&(hash_of(&selection.keyspace, &selection.prefix), ticket.index));
+        if slots.is_empty() {
+            self.prefixes.remove(&selection.prefix.len());
+        }
+        Some((request, notified_at.unwrap_or(self.tail.end())))
+    }
+}
+
+/// Starts a client's request.
+pub(crate) fn begin(request: FeedRequest, operations: &mut InFlight, cx: &mut Context<'_>) {
+    let is_recreated = match admit(&request, cx.state) {
+        Ok(is_recreated) => is_recreated,
+        Err(refusal) => return refuse(&request, refusal, cx),
+    };
+    if is_recreated {
+        return reject(&request, FeedStatus::Recreated, cx);
+    }
+    if !cx.state.feeds.has_capacity(&request.query.filter) {
+        cx.state.stats.watches_refused += 1;
+        return cx.effects.push(Effect::Changes { origin: request.origin, outcome: ChangesOutcome::TooManyWatches });
+    }
+    cx.state.feeds.active_until = Some(cx.now.instant + WATCH_TAIL_KEPT);
+    let awaits_bound = lacks_bound(cx);
+    if awaits_bound {
+        cx.raise_bound();
+    }
+    let position = read_body(request.query.position.clone(), "position").ok();
+    let tail = &cx.state.feeds.tail;
+    let position = match (request.query.filter.start, position) {
+        (FeedStart::Now, _) if cx.state.clock_skew.is_ours_off(cx.now) => {
+            return refuse(&request, Refusal::ClockSkew, cx);
+        }
+        (FeedStart::Now, _) if awaits_bound => return cx.state.feeds.insert(request, cx.now.instant),
+        (FeedStart::Now, _) => return reply_from_tail(&request, tail.end(), cx),
+        (FeedStart::After(_), Some(FeedPosition::Tail(position))) if tail.after(position).is_some() => position,
+        (_, Some(FeedPosition::Scan(position))) => return scan::begin(request, Some(position), operations, cx),
+        (_, Some(FeedPosition::Tail(_)) | None) => return scan::begin(request, None, operations, cx),
+    };
+    let is_selected = |(key, _): &(ObjectKey, u64)| request.query.filter.selection.contains(key);
+    if tail.after(position).is_some_and(|mut writes| writes.any(is_selected)) {
+        reply_from_tail(&request, position, cx);
+    } else {
+        cx.state.feeds.insert(request, cx.now.instant);
+    }
+}
+
+/// Checks that this shard can serve the request. Returns true if its keyspace is not the one that the client knows.
+pub(super) fn admit(ChangesRequest { principal, query, .. }: &FeedRequest, state: &CoreState) -> Result<bool, Refusal> {
+    let (view, filter) = (&state.view, &query.filter);
+    if state.is_stopping {
+        return Err(Refusal::Stopping);
+    }
+    // Checked first, because an unknown keyspace ends the feed. This node may not know a new one yet.
+    if view.epoch < query.epoch {
+        return Err(Refusal::EpochTooOld);
+    }
+    let may_read = view.access.allows(*principal, Action::Read(&filter.selection.keyspace));
+    let keyspace = view.keyspace(&filter.selection.keyspace).filter(|_| may_read).ok_or(Refusal::UnknownKeyspace)?;
+    if (query.epoch, filter.node, filter.shard, filter.shards) != (view.epoch, view.me, state.index.0, state.shards) {
+        return Err(Refusal::EpochTooOld);
+    }
+    let copies = view.place(&filter.selection.keyspace).map(|(_, copies)| copies).unwrap_or_default();
+    let is_wounded = |vnode| state.repair.is_recovering_in(ReplicaGroup { vnode, copies });
+    if state.repair.wounds.vnodes().any(|vnode| is_wounded(vnode) && view.is_present(ReplicaGroup { vnode, copies })) {
+        return Err(Refusal::Unreadable);
+    }
+    Ok(match filter.start {
+        FeedStart::After(resume) => state.feeds.timeline.is_newer(&keyspace.name, resume.watermark.epoch),
+        FeedStart::Now | FeedStart::Listing => false,
+    })
+}
+
+fn durable_bound(cx: &Context<'_>) -> Hlc {
+    if is_planted(Planted::WatermarkNotDurable) { cx.now.wall } else { cx.state.clock.bound() }
+}
+
+/// True if the watermark would be stale, and the disk can take a new bound of the clock.
+fn lacks_bound(cx: &Context<'_>) -> bool {
+    let is_stale = durable_bound(cx).plus(FEED_WATERMARK_STALE_AFTER) < cx.now.wall;
+    is_stale && cx.state.durability.check_append(false).is_ok()
+}
+
+/// The time of a watermark for all records so far; 0 if this node's clock cannot be trusted.
+pub(super) fn watermark(cx: &mut Context<'_>) -> Hlc {
+    cx.state.feeds.timeline.advance(cx.now.wall, cx.state.durability.durable());
+    if cx.state.clock_skew.is_ours_off(cx.now) { Hlc(0) } else { cx.now.wall.min(durable_bound(cx)) }
+}
+
+/// Replies to the requests for which a key was written during the current event.
+#[inline]
+pub(crate) fn finish_event(operations: &mut InFlight, cx: &mut Context<'_>) {
+    while let Some(ticket) = cx.state.feeds.notified.pop() {
+        end_wait(ticket, operations, cx);
+    }
+}
+
+/// Replies to the requests whose wait has ended.
+pub(crate) fn end_waits(operations: &mut InFlight, cx: &mut Context<'_>) {
+    cx.state.feeds.lag.take_if(|(_, until)| *until <= cx.now.instant);
+    while cx.state.feeds.next_deadline(cx.state.is_stopping).is_some_and(|until| until <= cx.now.instant)
+        && let Some((_, slot)) = cx.state.feeds.wait_ends.pop_first()
+    {
+        cx.state.feeds.waiting.ticket_at(slot as usize).into_iter().for_each(|ticket| end_wait(ticket, operations, cx));
+    }
+}
+
+fn end_wait(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
+    let Some((request, position)) = cx.state.feeds.remove(ticket) else { return };
+    if cx.state.is_stopping || cx.state.feeds.tail.after(position).is_none() {
+        return begin(request, operations, cx);
+    }
+    reply_from_tail(&request, position, cx);
+}
+
+/// Adapts to a new view. The waiting requests are of an earlier epoch, so they are refused.
+pub(crate) fn view_changed(before: &ClusterView, operations: &mut InFlight, cx: &mut Context<'_>) {
+    let state = &mut *cx.state;
+    state.feeds.timeline.advance(cx.now.wall, state.durability.durable());
+    state.feeds.timeline.adopt(before, &state.view, own_vnodes(&state.view, state.index, state.shards));
+    if !state.view.keeps_as(before) || state.view.has_regrouped(before) {
+        state.feeds.tail.reset();
+    }
+    restart_all(operations, cx);
+}
+
+/// Handles objects that have entered `vnodes` without a log record, or will.
+pub(crate) fn filled(vnodes: &[VNode], operations: &mut InFlight, cx: &mut Context<'_>) {
+    let (feeds, view) = (&mut cx.state.feeds, &cx.state.view);
+    feeds.timeline.advance(cx.now.wall, cx.state.durability.durable());
+    feeds.timeline.fill(vnodes.iter().copied(), view.epoch);
+    if view.copies().any(|copies| vnodes.iter().any(|vnode| view.is_present(ReplicaGroup { vnode: *vnode, copies }))) {
+        feeds.tail.reset();
+        restart_all(operations, cx);
+    }
+}
+
+fn restart_all(operations: &mut InFlight, cx: &mut Context<'_>) {
+    let feeds = &mut cx.state.feeds;
+    let tickets: Vec<Ticket> = feeds.waiting.iter_mut().map(|(ticket, _)| ticket).collect();
+    let all: Vec<_> = tickets.into_iter().filter_map(|ticket| feeds.remove(ticket)).collect();
+    all.into_iter().for_each(|(request, _)| begin(request, operations, cx));
+}
+
+/// Replies with the writes after `position`, which must be valid.
+fn reply_from_tail(request: &FeedRequest, mut position: TailPosition, cx: &mut Context<'_>) {
+    let (filter, tail) = (&request.query.filter, &cx.state.feeds.tail);
+    // A feed reads no key before it has begun at all shards.
+    if filter.start == FeedStart::Now {
+        position = tail.end();
+    }
+    let (mut page, mut status) = (Page::new(filter), FeedStatus::Complete);
+    for (key, digest) in tail.after(position).into_iter().flatten() {
+        if filter.selection.contains(key) && !page.add(key, *digest) {
+            status = FeedStatus::Partial;
+            break;
+        }
+        position.writes += 1;
+    }
+    // A feed must not begin with a stale watermark, which might count as expired.
+    if filter.start == FeedStart::Now && lacks_bound(cx) {
+        status = FeedStatus::Partial;
+    }
+    let (position, watermark) = match status {
+        FeedStatus::Complete => (tail.end(), watermark(cx)),
+        _ => (position, Hlc(0)),
+    };
+    page.reply(request, FeedPosition::Tail(position), FeedProgress { status, watermark }, cx);
+}
+
+/// Replies that the feed cannot continue.
+pub(super) fn reject(request: &FeedRequest, status: FeedStatus, cx: &mut Context<'_>) {
+    cx.state.stats.feed_resets += u64::from(status == FeedStatus::Expired);
+    let position = FeedPosition::Tail(TailPosition { generation: 0, writes: u64::MAX });
+    Page::new(&request.query.filter).reply(request, position, FeedProgress { status, watermark: Hlc(0) }, cx);
+}
+
+pub(super) fn refuse(request: &FeedRequest, refusal: Refusal, cx: &mut Context<'_>) {
+    cx.effects.push(Effect::Changes { origin: request.origin, outcome: ChangesOutcome::Refused(refusal) });
+}
+
+impl Page {
+    pub(super) fn new(filter: &FeedFilter) -> Page {
+        Page { notifications: Vec::new(), bytes_left: (filter.bytes_max as usize).clamp(1, FEED_REPLY_BYTES_MAX) }
+    }
+
+    /// Adds a notification. Returns false if the page was full.
+    pub(super) fn add(&mut self, key: &ObjectKey, digest: u64) -> bool {
+        let has_space = 0 < self.bytes_left;
+        if has_space {
+            self.bytes_left = self.bytes_left.saturating_sub(Notification::cost(key.key()));
+            self.notifications.push(Notification { key: key.routed().slice_ref(key.key()), digest });
+        }
+        has_space
+    }
+
+    pub(super) fn reply(
+        self,
+        request: &FeedRequest,
+        position: FeedPosition,
+        progress: FeedProgress,
+        cx: &mut Context<'_>,
+    ) {
+        let (view, stats, mut bytes) = (&cx.state.view, &mut cx.state.stats, Vec::new());
+        position.append(&mut bytes);
+        stats.watch_notifications += self.notifications.len() as u64;
+        if let FeedStart::After(resume) = request.query.filter.start
+            && progress.status == FeedStatus::Partial
+        {
+            let lag_millis = cx.now.wall.millis().saturating_sub(resume.watermark.time.millis());
+            let lag = &mut cx.state.feeds.lag;
+            *lag = (*lag).max(Some((lag_millis, cx.now.instant + FEED_LAG_KEPT)));
+        }
+        let reply = ChangesReply {
+            epoch: view.epoch,
+            is_moving: view.next.is_some(),
+            position: Bytes::from(bytes),
+            notifications: self.notifications,
+            feed: Some(progress),
+        };
+        cx.effects.push(Effect::Changes { origin: request.origin, outcome: ChangesOutcome::Reply(Box::new(reply)) });
+    }
+}
+
+fn hash_of(keyspace: &[u8], prefix: &[u8]) -> u64 {
+    xxhash_rust::xxh3::xxh3_64_with_seed(prefix, xxhash_rust::xxh3::xxh3_64(keyspace))
+}
+
+/// The memory of a waiting request.
+fn bytes_of(filter: &FeedFilter) -> usize {
+    WATCH_REQUEST_OVERHEAD_BYTES + filter.selection.prefix.len()
+}

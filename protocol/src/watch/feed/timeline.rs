@@ -1,0 +1,211 @@
+//! A shard's index from times of arrival to log records.
+//!
+//! It only saves reading. A shard that has lost it treats all its virtual nodes as filled at its start.
+
+use std::collections::BTreeMap;
+
+use crate::boot::Boot;
+use crate::causality::Hlc;
+use crate::encoding::fields;
+use crate::limits::{FEED_OVERLAP, FEED_SAMPLE_INTERVAL, FEED_SAMPLES_MAX};
+use crate::planted::{Planted, is_planted};
+use crate::ring::{ReplicaGroup, TokenRange, VNode, VNodeBits};
+use crate::ticket::Lsn;
+use crate::view::ClusterView;
+
+use super::Watermark;
+
+/// The time of the shard's start, until the first event supplies a clock.
+const AT_START: Hlc = Hlc(u64::MAX);
+
+#[derive(Debug)]
+pub(crate) struct Timeline {
+    /// The latest wall time seen. It never decreases, also across restarts.
+    time: Hlc,
+    /// Pairs of a time and the last durable record at that time, oldest first. Older ones are further apart.
+    samples: Vec<(Hlc, Lsn)>,
+    /// When the timeline began. It knows nothing about earlier times.
+    begun: Watermark,
+    /// When objects last entered a virtual node without a log record.
+    filled: BTreeMap<VNode, Watermark>,
+    /// For each keyspace, an epoch before which it did not exist; 0 if none is known.
+    created: BTreeMap<String, u64>,
+    has_clock: bool,
+}
+
+/// A [`Timeline`] as it is saved beside the cursors of repair.
+#[derive(Debug)]
+pub(crate) struct SavedTimeline {
+    samples: Vec<(Hlc, Lsn)>,
+    begun: Watermark,
+    filled: Vec<(VNode, Watermark)>,
+    created: Vec<(String, u64)>,
+}
+
+fields!(SavedTimeline: samples, begun, filled, created);
+
+impl Timeline {
+    /// Creates the timeline at a start. `saved` comes with the epoch in which it was saved.
+    pub(crate) fn new(boot: &Boot, saved: Option<(u64, SavedTimeline)>) -> Timeline {
+        let (view, start) = (&boot.view, Watermark { epoch: boot.view.epoch, time: AT_START });
+        let created_of = |name: &String| {
+            let (epoch, saved) = saved.as_ref().filter(|(epoch, _)| *epoch <= view.epoch)?;
+            Some(saved.created.iter().find(|(known, _)| known == name).map_or(epoch + 1, |(_, created)| *created))
+        };
+        let created = view.keyspaces.iter().map(|known| (known.name.clone(), created_of(&known.name).unwrap_or(0)));
+        let mut timeline = Timeline {
+            time: boot.hlc_bound,
+            samples: Vec::new(),
+            begun: start,
+            filled: BTreeMap::new(),
+            created: created.collect(),
+            has_clock: false,
+        };
+        let is_in_log = |saved: &SavedTimeline| saved.samples.iter().all(|(_, lsn)| *lsn <= boot.recovered);
+        if let Some((_, saved)) = saved.filter(|(epoch, saved)| *epoch == view.epoch && is_in_log(saved)) {
+            timeline.time = saved.samples.last().map_or(timeline.time, |(time, _)| timeline.time.max(*time));
+            (timeline.samples, timeline.begun) = (saved.samples, saved.begun);
+            timeline.filled.extend(saved.filled);
+        }
+        timeline.filled.extend(vnodes_of(&boot.wounded, view.ring.bits()).map(|vnode| (vnode, start)));
+        timeline
+    }
+
+    pub(crate) fn save(&self) -> SavedTimeline {
+        SavedTimeline {
+            samples: self.samples.clone(),
+            begun: self.begun,
+            filled: self.filled.iter().map(|(vnode, filled)| (*vnode, *filled)).collect(),
+            created: self.created.iter().map(|(name, epoch)| (name.clone(), *epoch)).collect(),
+        }
+    }
+
+    /// Notes that the log is durable up to `durable` at the time `wall`.
+    #[inline]
+    pub(crate) fn advance(&mut self, wall: Hlc, durable: Lsn) {
+        self.time = self.time.max(wall);
+        let is_due = |(time, lsn): &(Hlc, Lsn)| *lsn < durable && time.plus(FEED_SAMPLE_INTERVAL) <= self.time;
+        if !self.has_clock || self.samples.last().is_none_or(is_due) {
+            self.add_sample(durable);
+        }
+    }
+
+    #[cold]
+    fn add_sample(&mut self, durable: Lsn) {
+        if !core::mem::replace(&mut self.has_clock, true) {
+            let at_start = self.filled.values_mut().chain([&mut self.begun]).filter(|mark| mark.time == AT_START);
+            at_start.for_each(|mark| mark.time = self.time);
+        }
+        self.samples.push((self.time, durable));
+        if FEED_SAMPLES_MAX < self.samples.len() {
+            // Removes the sample that leaves the smallest gap for its age.
+            let loss = |index: &usize| {
+                let (before, after) = (self.samples[index - 1].0.millis(), self.samples[index + 1].0.millis());
+                u128::from(after.saturating_sub(before)) * 1_000_000
+                    / u128::from(self.time.millis().saturating_sub(before) + 1)
+            };
+            let index = (1..self.samples.len() - 1).min_by_key(loss).expect("there are more than two");
+            self.samples.remove(index);
+        }
+    }
+
+    /// Notes that objects may enter `vnodes` without a log record. [`Timeline::advance`] must precede it.
+    pub(crate) fn fill(&mut self, vnodes: impl Iterator<Item = VNode>, epoch: u64) {
+        self.filled.extend(vnodes.map(|vnode| (vnode, Watermark { epoch, time: self.time })));
+    }
+
+    /// Adapts to a new view. [`Timeline::advance`] must precede it.
+    ///
+    /// A virtual node counts as filled if this node becomes one of its replicas. It also does if it loses replicas,
+    /// because a copy that only a minority had may then be on a majority.
+    pub(crate) fn adopt(&mut self, before: &ClusterView, view: &ClusterView, own: impl Iterator<Item = VNode>) {
+        self.created.retain(|name, _| view.keyspace(name.as_bytes()).is_some());
+        for keyspace in &view.keyspaces {
+            self.created.entry(keyspace.name.clone()).or_insert(before.epoch + 1);
+        }
+        let regrouped = view.regrouped(before);
+        let gains = |vnode: &VNode| {
+            regrouped.iter().any(|(was, is)| {
+                let [was, is] = [*was, *is].map(|copies| ReplicaGroup { vnode: *vnode, copies });
+                let has_shrunk = || view.placement(is).ring.count() < before.placement(was).ring.count();
+                view.is_present(is) && (!before.is_present(was) || has_shrunk())
+            })
+        };
+        self.fill(own.filter(gains), view.epoch);
+    }
+
+    /// True if `keyspace` was created after `epoch`.
+    pub(super) fn is_newer(&self, keyspace: &str, epoch: u64) -> bool {
+        self.created.get(keyspace).is_some_and(|created| epoch < *created)
+    }
+
+    /// A record after which `vnode` has all its objects that arrived after `watermark`; `None` if there is no such record.
+    ///
+    /// The watermark may come from another member's clock, so the answer reaches back by [`FEED_OVERLAP`].
+    pub(super) fn record_before(&self, vnode: VNode, watermark: Watermark) -> Option<Lsn> {
+        let time = watermark.time.minus(FEED_OVERLAP);
+        let is_later = |mark: &Watermark| watermark.epoch < mark.epoch || time <= mark.time;
+        let is_unknown = self.time < time || self.filled.get(&vnode).into_iter().chain([&self.begun]).any(is_later);
+        let earlier = self.samples.partition_point(|(sampled, _)| *sampled < time).checked_sub(1);
+        match is_planted(Planted::FillNeverNotifies) {
+            true => Some(earlier.map_or(Lsn(0), |index| self.samples[index].1)),
+            false => earlier.filter(|_| !is_unknown).map(|index| self.samples[index].1),
+        }
+    }
+}
+
+/// The virtual nodes that `ranges` touch.
+pub(crate) fn vnodes_of(ranges: &[TokenRange], bits: VNodeBits) -> impl Iterator<Item = VNode> {
+    ranges.iter().flat_map(move |range| bits.vnode(range.first).0..=bits.vnode(range.last).0).map(VNode)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn second(number: u64) -> Hlc {
+        Hlc::from_millis(1000 * number)
+    }
+
+    /// One record becomes durable in each second from 100 to `until`, and has the number of that second.
+    fn timeline(until: u64) -> Timeline {
+        let (samples, filled, created) = Default::default();
+        let begun = Watermark { epoch: 1, time: AT_START };
+        let mut timeline = Timeline { time: Hlc(0), samples, begun, filled, created, has_clock: false };
+        (100..=until).for_each(|number| timeline.advance(second(number), Lsn(number)));
+        timeline
+    }
+
+    fn record_before(timeline: &Timeline, vnode: u16, epoch: u64, time: u64) -> Option<u64> {
+        timeline.record_before(VNode(vnode), Watermark { epoch, time: second(time) }).map(|lsn| lsn.0)
+    }
+
+    #[test]
+    fn a_resume_repeats_at_most_a_quarter_of_the_absence() {
+        let now = 100 + 86_400;
+        let timeline = timeline(now);
+        assert_eq!(timeline.samples.len(), FEED_SAMPLES_MAX);
+        for absence in [0, 1, 10, 60, 600, 3600, 80_000] {
+            let record = record_before(&timeline, 0, 1, now - absence).expect("it is known");
+            assert!((3..=4 + absence / 4).contains(&(now - absence - record)), "{absence} s: record {record}");
+        }
+    }
+
+    #[test]
+    fn times_before_the_start_or_a_fill_and_in_the_future_have_no_record() {
+        let mut timeline = timeline(150);
+        timeline.fill([VNode(1)].into_iter(), 5);
+        (151..=160).for_each(|number| timeline.advance(second(number), Lsn(number)));
+        let of = |vnode, epoch, time| record_before(&timeline, vnode, epoch, time);
+        assert_eq!([of(0, 1, 102), of(0, 1, 103), of(0, 1, 163)], [None, Some(100), None]);
+        assert_eq!([of(1, 5, 152), of(1, 5, 153)], [None, Some(150)]);
+        assert_eq!(of(1, 4, 160), None, "a member that lags in its epoch has a later clock");
+    }
+
+    #[test]
+    fn records_after_a_clock_is_set_back_follow_earlier_watermarks() {
+        let mut timeline = timeline(150);
+        (0..40).for_each(|number| timeline.advance(second(120 + number), Lsn(151 + number)));
+        assert_eq!(record_before(&timeline, 0, 1, 150), Some(147));
+    }
+}

@@ -1,0 +1,158 @@
+//! Watches over REST: server-sent events at `GET /v1/watch/{keyspace}`, and the wait of a long poll.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::http::request::Parts;
+use axum::http::{HeaderMap, Method, StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use bytes::Bytes;
+use futures_lite::StreamExt;
+use rondo_client::FeedWanted;
+use serde_json::json;
+
+use super::address::{parse_path, percent_decode};
+use super::keys::{found_json, json_size, text_or_base64};
+use super::tags::Tags;
+use crate::api::outgoing::exact;
+use crate::api::watching::{Followed, Subscription, Update, parse_cursor};
+use crate::api::{Problem, Rest, other_method};
+use crate::cli::text::parse_part;
+
+const EVENT_STREAM: &str = "text/event-stream";
+
+pub(in crate::api) async fn serve(rest: &Arc<Rest>, path: &str, head: &Parts) -> Result<Response, Problem> {
+    let (keyspace, None) = parse_path(path)? else {
+        return Err(Problem::bad_request("name keys in the query: /v1/watch/KEYSPACE?key=KEY or ?prefix=PREFIX"));
+    };
+    if head.method != Method::GET {
+        return other_method(&head.method, "GET");
+    }
+    let followed = parse(head.uri.query().unwrap_or_default(), &head.headers)?;
+    let begun = async {
+        let mut subscription = Subscription::begin(rest, head, &keyspace, followed).await?;
+        Ok::<_, Problem>((subscription.next().await?, subscription))
+    };
+    let body = match begun.await {
+        Ok((first, subscription)) => {
+            let events = subscription.into_stream(first, (json_size, encode));
+            Body::from_stream(
+                events.map(|event| Ok::<_, Infallible>(event.unwrap_or_else(|last| problem_event(&last)))),
+            )
+        }
+        // An `EventSource` gives up after any status but 200, and reconnects after the end of a stream.
+        Err(problem) if is_transient(&problem) && accepts_events(&head.headers) => problem_event(&problem).into(),
+        Err(problem) => return Err(problem),
+    };
+    let headers = [(header::CONTENT_TYPE, EVENT_STREAM), (header::CACHE_CONTROL, "no-store")];
+    // nginx would buffer the events.
+    Ok((headers, [("x-accel-buffering", "no")], body).into_response())
+}
+
+/// Waits up to `wait` while the key has the state that `known` names; without tags, while it is absent.
+pub(super) async fn await_change(
+    rest: &Arc<Rest>,
+    head: &Parts,
+    (keyspace, key): (&[u8], &[u8]),
+    wait: Duration,
+) -> Result<(), Problem> {
+    let known = Tags::read(&head.headers, &header::IF_NONE_MATCH)?;
+    let mut subscription = Subscription::begin(rest, head, keyspace, Followed::Keys(vec![key.to_vec().into()])).await?;
+    let changed = async {
+        loop {
+            if let Update::Key(_, get) = subscription.next().await?
+                && known.as_ref().map_or(get.is_found(), |tags| !tags.name_state(&get, false))
+            {
+                return Ok(());
+            }
+        }
+    };
+    tokio::time::timeout(wait, changed).await.unwrap_or(Ok(()))
+}
+
+fn parse(query: &str, headers: &HeaderMap) -> Result<Followed, Problem> {
+    let (mut keys, mut wanted, mut seen) = (Vec::new(), FeedWanted::new(), Vec::new());
+    for pair in query.split('&').filter(|pair| !pair.is_empty()) {
+        let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
+        let wrong = |remedy: &str| Problem::bad_request(format!("the parameter {name:?}: {remedy}"));
+        let value = percent_decode(value).ok_or_else(|| wrong("a % must be followed by two hexadecimal digits"))?;
+        let text = || String::from_utf8_lossy(&value);
+        wanted = match name {
+            "key" => {
+                keys.push(Bytes::from(value));
+                continue;
+            }
+            _ if seen.contains(&name) => return Err(wrong("specify it only once")),
+            "prefix" => wanted.prefix(&value),
+            "cursor" => wanted.cursor(parse_cursor(&text())?),
+            "from" if value == b"now" => wanted.from_now(true),
+            "from" => return Err(wrong("its only value is now")),
+            "part" => parse_part(&text()).map(|(index, count)| wanted.part(index, count)).map_err(|why| wrong(&why))?,
+            _ => return Err(wrong("unknown parameter")),
+        };
+        seen.push(name);
+    }
+    match (keys.is_empty(), seen.first()) {
+        (false, None) => return Ok(Followed::Keys(keys)),
+        (false, Some(name)) => return Err(Problem::bad_request(format!("key and {name} cannot be combined"))),
+        (true, _) => {}
+    }
+    let resumed = headers.get("last-event-id").map(|id| parse_cursor(&String::from_utf8_lossy(id.as_bytes())));
+    Ok(Followed::Feed(match resumed.transpose()?.flatten() {
+        Some(cursor) => wanted.cursor(cursor),
+        None => wanted,
+    }))
+}
+
+fn encode(update: Update) -> Bytes {
+    let (name, cursor, mut data) = match update {
+        Update::Key(key, get) => {
+            let mut data = found_json(&get);
+            data["key"] = text_or_base64(&key);
+            ("key", None, data)
+        }
+        Update::Reset => ("reset", None, json!({})),
+        Update::Loaded(cursor) => ("loaded", Some(cursor), json!({})),
+        Update::Progress(cursor) => ("progress", cursor, json!({})),
+        Update::Stalled(problem) => ("stalled", None, problem.to_json()),
+    };
+    let id = cursor.map(|cursor| {
+        data["cursor"] = cursor.to_string().into();
+        format!("id: {cursor}\n")
+    });
+    exact(format!("event: {name}\n{}data: {data}\n\n", id.unwrap_or_default()))
+}
+
+/// The last event of a stream.
+fn problem_event(problem: &Problem) -> Bytes {
+    exact(format!("event: problem\nretry: 1000\ndata: {}\n\n", problem.to_json()))
+}
+
+fn is_transient(problem: &Problem) -> bool {
+    problem.status == StatusCode::TOO_MANY_REQUESTS || problem.status.is_server_error()
+}
+
+fn accepts_events(headers: &HeaderMap) -> bool {
+    headers.get(header::ACCEPT).is_some_and(|accept| accept.as_bytes().starts_with(EVENT_STREAM.as_bytes()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_query_selects_keys_or_a_feed() {
+        let parsed = |query| parse(query, &HeaderMap::new());
+        assert_eq!(parsed("key=a&key=%00").expect("valid"), Followed::Keys(vec!["a".into(), "\0".into()]));
+        assert_eq!(parsed("").expect("valid"), Followed::Feed(FeedWanted::new()));
+        let wanted = FeedWanted::new().prefix("a:").part(1, 4).from_now(true);
+        assert_eq!(parsed("prefix=a%3A&part=1%2F4&from=now&cursor=").expect("valid"), Followed::Feed(wanted));
+        for query in
+            ["key=a&prefix=b", "prefix=a&prefix=b", "part=4/4", "part=1", "from=x", "cursor=00", "r=one", "key=%"]
+        {
+            assert!(parsed(query).is_err(), "{query}");
+        }
+    }
+}

@@ -1,0 +1,196 @@
+//! Runs watches and feeds for REST and gRPC, within the memory that they share.
+//!
+//! The follower runs in this node, as the user of the request, and connects to the client ports of the members. Each
+//! stream is a task, so that a client that stops reading loses its follower after a while.
+
+use std::sync::Arc;
+
+use axum::http::StatusCode;
+use axum::http::request::Parts;
+use bytes::Bytes;
+use futures_lite::{Stream, stream};
+use rondo_client::{Client, Error, Feed, FeedCursor, FeedEvent, FeedWanted, Get, Options, Watch, WatchEvent};
+use rondo_protocol::access::Action as Right;
+use rondo_protocol::limits::{WATCH_KEYS_BYTES_MAX, WATCH_KEYS_MAX};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use tokio::time::{Instant, timeout};
+
+use super::execution::EncodedSize;
+use super::outgoing::piece_of;
+use super::{Problem, Rest};
+use crate::limits::{
+    API_FEED_BYTES, API_FEED_SHARD_BYTES, API_FOLLOWERS_BYTES_MAX, API_WATCH_BYTES, API_WATCH_KEY_BYTES,
+    API_WATCH_READ_WITHIN, API_WATCH_VALUES_BYTES_MAX, API_WRITE_BYTES,
+};
+
+/// The free memory of all followers of the port.
+pub(super) struct FollowerMemory {
+    states: Arc<Semaphore>,
+    values: Arc<Semaphore>,
+}
+
+/// What a client wants to follow.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Followed {
+    Keys(Vec<Bytes>),
+    Feed(FeedWanted),
+}
+
+/// An event of a watch or of a feed.
+pub(super) enum Update {
+    Key(Bytes, Get),
+    Reset,
+    Loaded(FeedCursor),
+    /// A watch of keys has no cursor.
+    Progress(Option<FeedCursor>),
+    /// Too many nodes fail. The stream goes on.
+    Stalled(Problem),
+}
+
+/// A watch or a feed in progress.
+pub(super) struct Subscription {
+    rest: Arc<Rest>,
+    head: Parts,
+    keyspace: Vec<u8>,
+    source: UpdateSource,
+    _memory: OwnedSemaphorePermit,
+}
+
+enum UpdateSource {
+    Keys(Box<Watch>),
+    Feed(Box<Feed>),
+}
+
+impl Default for FollowerMemory {
+    fn default() -> FollowerMemory {
+        let [states, values] = [API_FOLLOWERS_BYTES_MAX, API_WATCH_VALUES_BYTES_MAX].map(Semaphore::new).map(Arc::new);
+        FollowerMemory { states, values }
+    }
+}
+
+impl Followed {
+    /// The memory of the follower, without values.
+    fn bytes(&self, client: &Client) -> Result<usize, Problem> {
+        let Followed::Keys(keys) = self else {
+            let routing = client.routing();
+            let shards = routing.nodes().iter().map(|node| node.shards.map_or(1, |shards| usize::from(shards.get())));
+            return Ok(API_FEED_BYTES + API_FEED_SHARD_BYTES * shards.sum::<usize>());
+        };
+        let key_bytes: usize = keys.iter().map(Bytes::len).sum();
+        if WATCH_KEYS_MAX < keys.len() || WATCH_KEYS_BYTES_MAX < key_bytes {
+            return Err(Problem::bad_request("a watch has at most 1024 keys, with 256 KiB in total: use a prefix"));
+        }
+        // The request to each replica has a copy of its keys.
+        Ok(API_WATCH_BYTES + API_WATCH_KEY_BYTES * keys.len() + 8 * key_bytes)
+    }
+}
+
+impl Subscription {
+    pub(super) async fn begin(
+        rest: &Arc<Rest>,
+        head: &Parts,
+        keyspace: &[u8],
+        followed: Followed,
+    ) -> Result<Subscription, Problem> {
+        let (client, memory) = (rest.client(head).await?, &rest.followers);
+        let bytes = followed.bytes(&client)?.min(API_FOLLOWERS_BYTES_MAX) as u32;
+        let full = |_| Problem::busy("the node has its maximum of watches over REST and gRPC; try another node");
+        let permit = Arc::clone(&memory.states).try_acquire_many_owned(bytes).map_err(full)?;
+        let (options, values) = (Options::new().keyspace(keyspace), Arc::clone(&memory.values));
+        let source = match followed {
+            Followed::Keys(keys) => UpdateSource::Keys(Box::new(client.watch(keys, &options).share_memory(values))),
+            Followed::Feed(wanted) => {
+                UpdateSource::Feed(Box::new(client.feed(&wanted.memory(API_FEED_BYTES), &options).share_memory(values)))
+            }
+        };
+        Ok(Subscription {
+            rest: Arc::clone(rest),
+            head: head.clone(),
+            keyspace: keyspace.to_vec(),
+            source,
+            _memory: permit,
+        })
+    }
+
+    /// Waits for the next update. An error ends the subscription.
+    pub(super) async fn next(&mut self) -> Result<Update, Problem> {
+        let next = tokio::select! {
+            biased;
+            () = self.rest.stopping() => return Err(Problem::stopping()),
+            next = self.source.next() => next,
+        };
+        next.or_else(|error| match &self.source {
+            _ if error.is_retryable() => Ok(Update::Stalled(Problem::of_read(&error))),
+            UpdateSource::Feed(feed) if feed.cursor_error().is_some() => Err(bad_cursor(&error)),
+            _ => Err(self.rest.explain(Problem::of_read(&error), &self.head, Right::Read(&self.keyspace))),
+        })
+    }
+
+    /// Returns the encoded updates from `first` on. The last item is the problem that has ended them, unless the client
+    /// has stopped reading. `size_of` bounds the size of encoded values.
+    pub(super) fn into_stream(
+        mut self,
+        first: Update,
+        (size_of, encode): (EncodedSize, fn(Update) -> Bytes),
+    ) -> impl Stream<Item = Result<Bytes, Problem>> + Send {
+        let (sender, receiver) = mpsc::channel(1);
+        tokio::spawn(async move {
+            let mut next = Ok(first);
+            loop {
+                let piece = async { self.encode(next?, size_of, encode).await }.await;
+                let is_last = piece.is_err();
+                if !matches!(timeout(API_WATCH_READ_WITHIN, sender.send(piece)).await, Ok(Ok(()))) || is_last {
+                    return;
+                }
+                next = tokio::select! {
+                    next = self.next() => next,
+                    () = sender.closed() => return,
+                };
+            }
+        });
+        stream::unfold(receiver, async |mut receiver| Some((receiver.recv().await?, receiver)))
+    }
+
+    /// Encodes an update. It counts against the budget until it is sent.
+    async fn encode(
+        &mut self,
+        update: Update,
+        size_of: EncodedSize,
+        encode: fn(Update) -> Bytes,
+    ) -> Result<Bytes, Problem> {
+        let value_bytes = if let Update::Key(_, get) = &update { size_of(&get.values) } else { 0 };
+        let mut space = self.rest.budget.reservation();
+        space.add(2 * API_WRITE_BYTES + value_bytes, Instant::now() + API_WATCH_READ_WITHIN).await?;
+        Ok(piece_of(&self.head, space, encode(update)))
+    }
+}
+
+impl UpdateSource {
+    async fn next(&mut self) -> Result<Update, Error> {
+        loop {
+            return Ok(match self {
+                UpdateSource::Keys(watch) => match watch.next().await? {
+                    WatchEvent::Key { key, get } => Update::Key(key, get),
+                    WatchEvent::Current { .. } => Update::Progress(None),
+                    _ => continue,
+                },
+                UpdateSource::Feed(feed) => match feed.next().await? {
+                    FeedEvent::Key { key, get } => Update::Key(key, get),
+                    FeedEvent::Reset => Update::Reset,
+                    FeedEvent::Loaded { cursor } => Update::Loaded(cursor),
+                    FeedEvent::Progress { cursor, .. } => Update::Progress(Some(cursor)),
+                    _ => continue,
+                },
+            });
+        }
+    }
+}
+
+/// Parses a cursor; `None` if the text is empty.
+pub(super) fn parse_cursor(text: &str) -> Result<Option<FeedCursor>, Problem> {
+    (!text.is_empty()).then(|| text.parse().map_err(|reason| bad_cursor(&reason))).transpose()
+}
+
+fn bad_cursor(reason: &impl ToString) -> Problem {
+    Problem::bad(StatusCode::BAD_REQUEST, "bad_cursor", reason.to_string())
+}

@@ -1,0 +1,161 @@
+//! `rondo lock`: holds a lock while a command runs.
+//!
+//! The command is started through `rondo lock-exec`, which asks the kernel to kill it when this process ends. So even
+//! `kill -9` leaves no command running without its lock.
+
+use std::ffi::OsString;
+use std::io::{self, IsTerminal};
+use std::os::unix::process::{CommandExt, ExitStatusExt};
+use std::process::{Child, Command};
+use std::time::Duration;
+
+use rondo_client::blocking::{Client, Lock};
+use rondo_client::{Error, Options};
+use rustix::process::{Pid, Signal, getppid, kill_process, kill_process_group, set_parent_process_death_signal};
+
+use super::refusal::explain;
+use super::target::Target;
+use super::text::parse_time;
+use super::{Exit, Failure, Outcome, eprint_line};
+use crate::signals::{self, Hangup};
+
+pub(super) const HELP: &str = "Examples:
+  rondo lock nightly-report -- ./report.sh
+  rondo lock migration --wait 0s --lease 30s -- sh -c 'echo fence $RONDO_FENCE'
+
+Waits for the lock, runs the command, and releases the lock. RONDO_FENCE has a number that is greater than that of each earlier
+holder. If the lock is lost, the command gets SIGTERM and, after 0.4 s, SIGKILL.
+
+Exits with the command's code; with 3 if the lock was not acquired, and with 75 if it was lost.";
+
+/// How often the command and the lease are checked.
+const CHECK_INTERVAL: Duration = Duration::from_millis(20);
+/// The time between SIGTERM and SIGKILL. Another client can acquire a lost lock after half a second at the earliest.
+const KILL_AFTER: Duration = Duration::from_millis(400);
+
+/// `rondo lock`.
+#[derive(clap::Args, Debug)]
+pub(crate) struct LockArguments {
+    /// The name of the lock
+    name: String,
+    /// The command and its arguments
+    #[arg(last = true, required = true)]
+    command: Vec<OsString>,
+    /// A keyspace of registers
+    #[arg(long, value_name = "NAME", default_value = "registers")]
+    keyspace: String,
+    /// How long the lock outlives this process: 2s to 24h
+    #[arg(long, value_name = "TIME", value_parser = parse_time, default_value = "10s")]
+    lease: Duration,
+    /// How long to wait for another holder [default: for ever]
+    #[arg(long, value_name = "TIME", value_parser = parse_time)]
+    wait: Option<Duration>,
+    #[command(flatten)]
+    target: Target,
+}
+
+/// `rondo lock-exec`.
+#[derive(clap::Args, Debug)]
+pub(crate) struct ExecArguments {
+    /// The process that holds the lock
+    parent: i32,
+    /// The command and its arguments
+    #[arg(last = true, required = true)]
+    command: Vec<OsString>,
+}
+
+/// The running command.
+struct Running {
+    child: Child,
+    /// True if the command leads a process group. On a terminal it stays in the foreground group, so that it can read.
+    has_group: bool,
+}
+
+pub(crate) fn lock(arguments: &LockArguments) -> Outcome {
+    let client = arguments.target.connect()?;
+    let lock = acquire(&client, arguments)?;
+    let signals = signals::listen(Hangup::Ends)?;
+    let failed = |error| Failure::new(Exit::Failed, format!("cannot run the command: {error}"));
+    let mut running = Running::start(&arguments.command, lock.fence()).map_err(failed)?;
+    let status = loop {
+        if let Some(status) = running.child.try_wait().map_err(failed)? {
+            break status;
+        }
+        if !lock.is_held() {
+            running.end().map_err(failed)?;
+            return Err(Failure::new(
+                Exit::CutShort,
+                format!("the lock {:?} was lost: the command was ended", arguments.name),
+            ));
+        }
+        // The terminal sends Ctrl-C to its whole foreground group.
+        match signals.recv_timeout(CHECK_INTERVAL) {
+            Ok("SIGINT") if !running.has_group => {}
+            Ok(_) => running.signal(Signal::TERM),
+            Err(_) => {}
+        }
+    };
+    match lock.release() {
+        Ok(true) => {}
+        Ok(false) => {
+            return Err(Failure::new(
+                Exit::CutShort,
+                format!("the lock {:?} was lost as the command ended", arguments.name),
+            ));
+        }
+        Err(error) => eprint_line(format!("rondo: cannot release the lock, so it expires with its lease: {error}")),
+    }
+    crate::logging::flush();
+    std::process::exit(status.code().or(status.signal().map(|signal| 128 + signal)).unwrap_or(Exit::Failed as i32))
+}
+
+fn acquire(
+    client: &Client,
+    LockArguments { name, keyspace, lease, wait, target, .. }: &LockArguments,
+) -> Result<Lock, Failure> {
+    let options = Options::new().keyspace(keyspace).timeout(target.timeout);
+    let refused = |error: Error| match explain(&error, &client.routing(), keyspace.as_bytes(), None) {
+        Some(words) => Failure::new(Exit::Refused, format!("refused: {words}")),
+        None => Failure::of_read(&error),
+    };
+    let lock = client.lock_within(name, *lease, wait.unwrap_or(Duration::MAX), &options).map_err(refused)?;
+    lock.ok_or_else(|| Failure::new(Exit::Refused, format!("another client holds the lock {name:?}")))
+}
+
+impl Running {
+    fn start(command: &[OsString], fence: u64) -> io::Result<Running> {
+        let (mut wrapper, has_group) = (Command::new("/proc/self/exe"), !io::stdin().is_terminal());
+        wrapper.args(["lock-exec", &std::process::id().to_string(), "--"]).args(command);
+        if has_group {
+            wrapper.process_group(0);
+        }
+        Ok(Running { child: wrapper.env("RONDO_FENCE", fence.to_string()).spawn()?, has_group })
+    }
+
+    fn signal(&self, signal: Signal) {
+        let pid = Pid::from_child(&self.child);
+        // Fails only if the processes have ended.
+        let _ = if self.has_group { kill_process_group(pid, signal) } else { kill_process(pid, signal) };
+    }
+
+    /// The command is reaped last, so that its id cannot belong to another process.
+    fn end(&mut self) -> io::Result<()> {
+        self.signal(Signal::TERM);
+        std::thread::sleep(KILL_AFTER);
+        self.signal(Signal::KILL);
+        self.child.wait().map(drop)
+    }
+}
+
+/// Replaces this process with the command, which is killed when its parent ends.
+pub(crate) fn exec(ExecArguments { parent, command }: &ExecArguments) -> Outcome {
+    let is_bound = set_parent_process_death_signal(Some(Signal::KILL)).is_ok() && getppid() == Pid::from_raw(*parent);
+    if !is_bound {
+        return Err(Failure::new(Exit::Failed, "the process that holds the lock has ended"));
+    }
+    let error = Command::new(&command[0]).args(&command[1..]).exec();
+    eprint_line(format!("rondo: cannot run {}: {error}", command[0].display()));
+    crate::logging::flush();
+    // The codes of a shell.
+    std::process::exit(if error.kind() == io::ErrorKind::NotFound { 127 } else { 126 })
+}

@@ -1,0 +1,121 @@
+//! Consumers of feeds, one for each keyspace: they keep a copy, store cursors, vanish and resume.
+//!
+//! `watchers` sends their requests.
+
+use core::time::Duration;
+use std::collections::BTreeSet;
+
+use rondo_protocol::now::Instant;
+use rondo_protocol::ring::ObjectKey;
+use rondo_protocol::watch::feed::{FeedBeginning, FeedCursor, FeedFollower, FeedFollowerEvent, FeedSelection};
+
+use super::watchers::{AnyFollower, TIMEOUT, WatchOccurrence};
+use super::{Occurrence, World};
+use crate::checkers::Violation;
+use crate::random::{Permille, Random};
+
+/// The longest absence of a consumer: longer than the overlap of a scan.
+const ABSENCE_MAX: Duration = Duration::from_secs(6);
+
+#[derive(Debug)]
+pub(super) struct Consumer {
+    pub(super) follower: FeedFollower,
+    selection: FeedSelection,
+    /// The text of the stored cursor.
+    saved: Option<String>,
+    /// The keys with an event since the last reset.
+    named: BTreeSet<ObjectKey>,
+    /// When the last listing ended; `None` during a listing.
+    loaded_at: Option<Instant>,
+}
+
+impl Consumer {
+    /// Creates a consumer of the keys that begin like `key`.
+    pub(super) fn new(key: &ObjectKey, random: &mut Random) -> Consumer {
+        let tokens = FeedSelection::slice(0, 1).expect("the whole ring");
+        let selection =
+            FeedSelection { keyspace: key.keyspace().to_vec().into(), prefix: key.key()[..1].to_vec().into(), tokens };
+        let follower = follower_of(&selection, FeedBeginning::Listing, random);
+        Consumer { follower, selection, saved: None, named: BTreeSet::new(), loaded_at: None }
+    }
+
+    /// Starts again from the stored cursor.
+    fn restart(&mut self, random: &mut Random) {
+        let cursor = self.saved.as_ref().map(|text| text.parse().expect("it is the text of a cursor"));
+        self.follower =
+            follower_of(&self.selection, cursor.map_or(FeedBeginning::Listing, FeedBeginning::Cursor), random);
+    }
+}
+
+fn follower_of(selection: &FeedSelection, beginning: FeedBeginning, random: &mut Random) -> FeedFollower {
+    let wait = random.time(Duration::from_millis(100), Duration::from_millis(900));
+    // With the least memory no state is remembered, and each shard has one read in progress.
+    let memory_bytes = *random.pick(&[0, 1 << 10, 1 << 25]);
+    FeedFollower::new(selection.clone(), beginning, (wait, TIMEOUT), memory_bytes)
+}
+
+impl World {
+    /// Applies the events of the consumer `index`, and checks them.
+    pub(super) fn take_feed_events(&mut self, index: usize) -> Result<(), Violation> {
+        let (now, excuses) = (self.now(), self.watch_excuses(index));
+        let (watcher, random) = (&mut self.watchers.all[index], &mut self.watchers.random);
+        let AnyFollower::Feed(consumer) = &mut watcher.follower else { return Ok(()) };
+        let mut vanishes = false;
+        while let Some(event) = consumer.follower.next_event(now) {
+            self.trace.note(now, "feed", &[index as u64], || format!("consumer {index}: {event:?}"));
+            let mut save = |cursor: &FeedCursor| consumer.saved = Some(cursor.to_string());
+            match event {
+                FeedFollowerEvent::Key { key, answer } => {
+                    watcher.keys.get_mut(&key).into_iter().for_each(|view| view.deliver(&answer));
+                    consumer.named.insert(key);
+                    self.coverage.feed_events += 1;
+                }
+                FeedFollowerEvent::Reset => {
+                    self.coverage.feed_resets += u64::from(consumer.saved.is_some());
+                    (consumer.loaded_at, watcher.current) = (None, None);
+                    consumer.named.clear();
+                }
+                FeedFollowerEvent::Loaded(cursor) => {
+                    save(&cursor);
+                    let omitted = watcher.keys.iter_mut().filter(|(key, _)| !consumer.named.contains(*key));
+                    omitted.for_each(|(_, view)| view.omit());
+                    consumer.loaded_at = Some(now);
+                }
+                FeedFollowerEvent::Progress { cursor, current } => {
+                    // A listing that was begun must be finished, so its reset must come again.
+                    let Some(loaded_at) = consumer.loaded_at else { continue };
+                    if random.happens(Permille(800)) {
+                        save(&cursor);
+                    }
+                    vanishes |= random.happens(Permille(150));
+                    let Some(time) = current else { continue };
+                    for view in watcher.keys.values() {
+                        view.check_events()?;
+                        view.check_current(loaded_at..time, (&self.history, &self.registers.history), excuses)?;
+                    }
+                    watcher.current = Some(time);
+                }
+                FeedFollowerEvent::Stalled { .. } => vanishes |= random.happens(Permille(100)),
+                FeedFollowerEvent::Recreated => {
+                    return Err(Violation::new("feed", "the keyspace was not dropped".to_owned()));
+                }
+            }
+        }
+        if vanishes && self.has_watch_faults() {
+            self.end_consumer(index);
+            let absence = self.watchers.random.time(Duration::ZERO, ABSENCE_MAX);
+            self.schedule.after(absence, Occurrence::Watch(index, WatchOccurrence::Return));
+        }
+        Ok(())
+    }
+
+    /// Ends the consumer `index`. It resumes from its stored cursor at [`WatchOccurrence::Return`].
+    pub(super) fn end_consumer(&mut self, index: usize) {
+        let watcher = &mut self.watchers.all[index];
+        if let AnyFollower::Feed(consumer) = &mut watcher.follower {
+            consumer.restart(&mut self.watchers.random);
+            watcher.forget_requests();
+            self.coverage.feed_resumes += 1;
+        }
+    }
+}

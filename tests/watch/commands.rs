@@ -1,0 +1,139 @@
+//! `rondo watch` and `rondo lock`, and the client's features that rest on watches.
+
+use std::io::{BufRead, BufReader, Lines, Write};
+use std::net::TcpStream;
+use std::process::{Child, ChildStdout};
+use std::time::Duration;
+
+use rustix::process::Signal;
+use serde_json::Value;
+
+use crate::support::account::patient;
+use crate::support::{REGISTERS, TestCluster, end_of, eventually, metric, send, spawn};
+
+fn start(cluster: &TestCluster, arguments: &[&str]) -> (Child, Lines<BufReader<ChildStdout>>) {
+    let mut child = spawn(&[&arguments[..1], &["--addr", &cluster.addresses().join(",")], &arguments[1..]].concat());
+    let lines = BufReader::new(child.stdout.take().expect("it is piped")).lines();
+    (child, lines)
+}
+
+fn next_line(lines: &mut Lines<BufReader<ChildStdout>>) -> String {
+    lines.next().expect("another line").expect("text")
+}
+
+/// An event as `event key=value`.
+fn summary(line: &str) -> String {
+    let event: Value = serde_json::from_str(line).expect("JSON");
+    let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
+    format!("{} {}={}", text(&event["event"]), text(&event["key"]), text(&event["values"][0]["value"]))
+}
+
+#[test]
+fn the_command_prints_states_and_resumes_from_its_cursor_file() {
+    let cluster = TestCluster::start(1, 2);
+    cluster.put("user:1", "ada");
+    let (mut child, mut lines) = start(&cluster, &["watch", "user:1"]);
+    assert_eq!(summary(&next_line(&mut lines)), "key user:1=ada");
+    cluster.put("user:1", "grace");
+    assert_eq!(summary(&next_line(&mut lines)), "key user:1=grace");
+    child.kill().and_then(|()| child.wait()).expect("it is ours");
+
+    let file = cluster.directory.path().join("cursor");
+    let feed =
+        |prefix| cluster.rondo(&["watch", "--prefix", prefix, "--once", "--cursor-file", file.to_str().expect("text")]);
+    let events = || String::from_utf8_lossy(&feed("user:").stdout).lines().map(summary).collect::<Vec<_>>();
+    assert_eq!(events(), ["reset =", "key user:1=grace", "loaded ="]);
+    assert!(cluster.rondo(&["delete", "user:1"]).status.success());
+    // As an editor on Windows saves it.
+    std::fs::write(&file, format!("\u{feff}{}\r\n", std::fs::read_to_string(&file).expect("saved").trim()))
+        .expect("written");
+    assert_eq!(events(), ["key user:1="]);
+    let refusal = |prefix, words: &str| {
+        let output = feed(prefix);
+        assert!(
+            output.status.code() == Some(2) && String::from_utf8_lossy(&output.stderr).contains(words),
+            "{output:?}"
+        );
+    };
+    refusal("cart:", "another keyspace, prefix or part");
+    std::fs::write(&file, "{}").expect("written");
+    refusal("user:", "damaged");
+}
+
+#[test]
+fn a_lock_runs_one_command_at_a_time_and_its_waiter_does_not_poll() {
+    let cluster = TestCluster::start_with(1, 1, REGISTERS);
+    let count = |name| metric(cluster.nodes()[0].admin, name);
+    let script = "echo $RONDO_FENCE; read line; exit 7";
+    let (mut first, mut lines) = start(&cluster, &["lock", "job", "--lease", "1h", "--", "sh", "-c", script]);
+    assert_eq!(next_line(&mut lines), "1");
+    let (mut second, mut lines) = start(&cluster, &["lock", "job", "--", "sh", "-c", "echo $RONDO_FENCE"]);
+    assert!(eventually(|| 1.0 <= count("rondo_watch_gets_total")));
+
+    let (mut third, _) = start(&cluster, &["lock", "job", "--wait", "2s", "--", "true"]);
+    assert_eq!(end_of(&mut third).and_then(|status| status.code()), Some(3));
+    assert!(
+        count("rondo_requests_total") <= 9.0,
+        "three changes of the holder, and a change and two reads of each waiter"
+    );
+
+    drop(first.stdin.take());
+    assert_eq!(end_of(&mut first).and_then(|status| status.code()), Some(7));
+    assert_eq!(next_line(&mut lines), "2");
+    assert!(end_of(&mut second).is_some_and(|status| status.success()));
+    let (mut missing, _) = start(&cluster, &["lock", "job", "--", "/no/such/program"]);
+    assert_eq!(end_of(&mut missing).and_then(|status| status.code()), Some(127));
+}
+
+#[test]
+fn the_command_ends_when_its_lock_is_lost_or_its_holder_is_killed() {
+    let cluster = TestCluster::start_with(1, 1, REGISTERS);
+    let stubborn = "trap '' TERM; echo started; sleep 600; echo late";
+    let (mut holder, mut lines) = start(&cluster, &["lock", "job", "--lease", "4s", "--", "sh", "-c", stubborn]);
+    assert_eq!(next_line(&mut lines), "started");
+    assert!(cluster.rondo(&["delete", "job", "--keyspace", "registers"]).status.success());
+    assert_eq!(end_of(&mut holder).and_then(|status| status.code()), Some(75));
+    assert!(lines.next().is_none(), "no process of the command has the pipe");
+
+    for (signal, code) in [(Signal::TERM, Some(143)), (Signal::KILL, None)] {
+        let (mut holder, mut lines) =
+            start(&cluster, &["lock", "job", "--", "sh", "-c", "echo started; exec sleep 600"]);
+        assert_eq!(next_line(&mut lines), "started");
+        send(holder.id(), signal);
+        assert_eq!((end_of(&mut holder).map(|status| status.code()), lines.next().is_none()), (Some(code), true));
+    }
+}
+
+#[test]
+fn redis_notifications_are_refused_with_the_name_of_the_command() {
+    let cluster = TestCluster::start(1, 1);
+    for command in ["CONFIG SET notify-keyspace-events KEA", "PSUBSCRIBE __keyspace@0__:*"] {
+        let mut connection = TcpStream::connect(cluster.nodes()[0].redis).expect("the port is open");
+        connection.write_all(format!("{command}\r\n").as_bytes()).expect("sent");
+        let reply = BufReader::new(connection).lines().next().expect("a reply").expect("text");
+        assert!(reply.starts_with("-ERR") && reply.contains("`rondo watch`"), "{reply}");
+    }
+}
+
+#[test]
+fn a_watched_key_costs_one_get_for_each_change() {
+    let cluster = TestCluster::start(1, 1);
+    let (reader, writer) = (cluster.connect(), cluster.connect());
+    let cached = patient().max_staleness(Duration::from_secs(3600)).watched(true);
+    let read = || reader.get("hot", &cached).expect("read").value().cloned();
+    let requests = || metric(cluster.nodes()[0].admin, "rondo_requests_total");
+    assert_eq!(read(), None);
+    writer.put("hot", "0", &patient()).expect("stored");
+    assert!(eventually(|| read() == Some("0".into())));
+    for number in 1..=20 {
+        writer.put("hot", number.to_string(), &patient()).expect("stored");
+        assert!(eventually(|| read() == Some(number.to_string().into())));
+        assert!((0..100).all(|_| read() == Some(number.to_string().into())));
+    }
+    assert!(eventually(|| 42.0 <= requests()));
+    assert!(requests() <= 45.0, "21 puts, a get for each, and the first gets: {}", requests());
+    for number in 21..60 {
+        reader.put("hot", number.to_string(), &patient()).expect("stored");
+        assert!((0..20).all(|_| read() == Some(number.to_string().into())), "its own write");
+    }
+}

@@ -1,0 +1,134 @@
+//! Long polls and server-sent events.
+
+use std::io::BufRead;
+use std::time::{Duration, Instant};
+
+use base64::prelude::{BASE64_STANDARD, Engine};
+use serde_json::Value;
+
+use crate::support::account::patient;
+use crate::support::browser::Browser;
+use crate::support::http::Http;
+use crate::support::{TestCluster, eventually, metric, skip};
+
+/// Opens a stream. Over HTTP/1.0 its body has no chunks.
+fn open(cluster: &TestCluster, query: &str, headers: &str) -> (u16, Http) {
+    let mut http = Http::connect(cluster.nodes()[0].http);
+    http.send(format!("GET /v1/watch/{query} HTTP/1.0\r\nhost: localhost\r\n{headers}\r\n").as_bytes());
+    (http.answer(true).status, http)
+}
+
+/// The data of the next event of this name.
+fn next_event(http: &mut Http, name: &str) -> Value {
+    let lines = (&mut http.0).lines().map(|line| line.expect("text"));
+    let mut event = lines.skip_while(|line| *line != format!("event: {name}"));
+    let data = event.find_map(|line| serde_json::from_str(line.strip_prefix("data: ")?).ok());
+    data.unwrap_or_else(|| panic!("the stream has ended without {name}"))
+}
+
+#[test]
+fn a_long_poll_answers_when_the_key_differs_from_its_tag_or_its_time_is_over() {
+    let cluster = TestCluster::start(3, 1);
+    let mut http = Http::connect(cluster.nodes()[0].http);
+    let mut poll = |headers: &str, change: &dyn Fn()| {
+        let reads = || cluster.nodes().iter().map(|node| metric(node.admin, "rondo_watch_gets_total")).sum::<f64>();
+        let before = reads();
+        http.send(
+            format!("GET /v1/kv/default/key?wait_ms=600000 HTTP/1.1\r\nhost: localhost\r\n{headers}\r\n").as_bytes(),
+        );
+        assert!(eventually(|| before < reads()));
+        change();
+        http.answer(false)
+    };
+    let first = poll("", &|| cluster.put("key", "first"));
+    assert_eq!((first.status, &first.body[..]), (200, &b"first"[..]));
+    let known = |tag: Option<&str>| format!("if-none-match: {}\r\n", tag.expect("a tag"));
+    let second = poll(&known(first.header("etag")), &|| cluster.put("key", "second"));
+    assert_eq!((second.status, &second.body[..]), (200, &b"second"[..]));
+    let (known, began) = (known(second.header("etag")), Instant::now());
+    let unchanged = Http::connect(cluster.nodes()[1].http).ask("GET /v1/kv/default/key?wait_ms=300", &known, b"");
+    assert!(unchanged.status == 304 && Duration::from_millis(300) <= began.elapsed());
+    assert_eq!(poll(&known, &|| drop(cluster.rondo(&["delete", "key"]))).status, 404);
+}
+
+#[test]
+fn events_resume_from_the_last_id_and_end_when_the_right_is_revoked() {
+    let cluster = TestCluster::start(3, 1);
+    cluster.put("user:1", "a\n\ndata: b");
+    let (_, mut stream) = open(&cluster, "default?prefix=user:", "");
+    next_event(&mut stream, "reset");
+    assert_eq!(next_event(&mut stream, "key")["values"][0]["text"], "a\n\ndata: b");
+    let resume = format!("last-event-id: {}\r\n", next_event(&mut stream, "loaded")["cursor"].as_str().expect("text"));
+    cluster.put("user:2", "later");
+    let (_, mut stream) = open(&cluster, "default?prefix=user:", &resume);
+    while next_event(&mut stream, "key")["key"]["text"] != "user:2" {}
+
+    for (query, headers, status) in
+        [("default?prefix=other", &*resume, 400), ("default?cursor=x", "", 400), ("nowhere", "", 404)]
+    {
+        assert_eq!(open(&cluster, query, headers).0, status, "{query}");
+    }
+
+    cluster.log_in();
+    let order = |words: &[&str]| String::from_utf8(cluster.nodes()[0].order(words).stdout).expect("text");
+    let password = order(&["user", "create", "reader", "--read", "default"]);
+    let login = format!("authorization: Basic {}\r\n", BASE64_STANDARD.encode(format!("reader:{}", password.trim())));
+    assert!(eventually(|| open(&cluster, "default?key=user:2", &login).0 == 200));
+    let [mut stream, mut keys] =
+        ["default?prefix=user:2", "default?key=user:2"].map(|query| open(&cluster, query, &login).1);
+    for stream in [&mut stream, &mut keys] {
+        assert_eq!(next_event(stream, "key")["values"][0]["text"], "later");
+    }
+    order(&["user", "set", "reader", "--read", "carts"]);
+    for stream in [&mut stream, &mut keys] {
+        // 404 once the node hides the keyspace from a user who has no right to it.
+        let status = next_event(stream, "problem")["status"].clone();
+        assert!(status == 403 || status == 404, "{status}");
+    }
+}
+
+#[test]
+fn streams_are_limited_and_one_that_is_never_read_delays_neither_writers_nor_a_stop() {
+    let mut cluster = TestCluster::start(1, 1);
+    let mut streams = Vec::new();
+    let refused = loop {
+        assert!(streams.len() < 100, "there is no limit");
+        match open(&cluster, &format!("default?prefix=k{}", streams.len()), "") {
+            (200, stream) => streams.push(stream),
+            (status, _) => break status,
+        }
+    };
+    assert_eq!(refused, 429);
+    let (status, mut browser) = open(&cluster, "default", "accept: text/event-stream\r\n");
+    assert_eq!((status, &next_event(&mut browser, "problem")["status"]), (200, &429.into()), "it will try again");
+
+    let client = cluster.connect();
+    for number in 0..20 {
+        client.put(format!("k0-{number}"), vec![b'v'; 1 << 20], &patient()).expect("stored");
+    }
+    cluster.put("k7", "value");
+    assert_eq!(next_event(&mut streams[7], "key")["values"][0]["text"], "value");
+    let began = Instant::now();
+    cluster.node(0).stop();
+    assert!(began.elapsed() < Duration::from_secs(8), "{:?}", began.elapsed());
+    assert_eq!(next_event(&mut streams[7], "problem")["title"], "stopping");
+}
+
+#[test]
+#[ignore = "second tier: needs a browser"]
+fn an_event_source_resumes_by_itself_after_a_kill() {
+    let Some(browser) = Browser::start() else { return skip("EventSource: there is no browser") };
+    let mut cluster = TestCluster::start(3, 1);
+    cluster.put("user:1", "ada");
+    browser.open(&format!("http://{}/v1/openapi.json", cluster.nodes()[0].http));
+    browser.run(
+        "window.seen = []; const source = new EventSource('/v1/watch/default?prefix=user:');
+         for (const name of ['reset', 'loaded']) source.addEventListener(name, () => seen.push(name));
+         source.addEventListener('key', event => seen.push(JSON.parse(event.data).key.text));",
+    );
+    browser.wait_for("seen.join() == 'reset,user:1,loaded'");
+    cluster.node(0).kill();
+    cluster.put("user:2", "grace");
+    cluster.node(0).restart();
+    browser.wait_for("seen.includes('user:2') && seen.lastIndexOf('reset') == 0");
+}
