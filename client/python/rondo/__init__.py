@@ -24,7 +24,7 @@ from ._errors import (
 from ._locks import AsyncLock, Lock
 from ._native import VERSION
 from ._operations import Delete, Get, Put
-from ._results import Change, Entry, Written
+from ._results import Change, Entry, FeedEvent, KeyState, Loaded, Progress, Reset, Written
 
 __version__ = VERSION
 
@@ -36,14 +36,19 @@ __all__ = [
     "ConflictError",
     "Delete",
     "Entry",
+    "FeedEvent",
     "Get",
     "InvalidArgumentError",
+    "KeyState",
+    "Loaded",
     "Lock",
     "LockLostError",
     "LockTimeoutError",
     "NotAppliedError",
     "OutcomeUnknownError",
+    "Progress",
     "Put",
+    "Reset",
     "RondoError",
     "SiblingsError",
     "UnavailableError",

@@ -3,9 +3,10 @@
 from collections.abc import Callable, Iterable, Iterator, Mapping
 
 from ._errors import RondoError
+from ._following import events_of
 from ._locks import Lock
 from ._operations import Data, Delete, Get, K, Put, Seconds, V, key_list, pairs_of, step_of, ttl_seconds
-from ._results import Change, Entry, Written, sum_of
+from ._results import Change, Entry, FeedEvent, KeyState, Written, sum_of
 from ._settings import Settings
 
 
@@ -102,3 +103,24 @@ class Client(Settings):
         while cursor is not None:
             keys, cursor = self._calls.keys(prefix, cursor).wait()
             yield from keys
+
+    def watch(self, *keys: Data) -> Iterator[KeyState]:
+        """Yields the current state of 1 to 1,024 keys, and then their later states, with deletes and expiry.
+
+        States in between may be skipped. While too many nodes fail it logs a warning, and goes on without a gap.
+        """
+        return events_of(self._calls.watch(keys))
+
+    def feed(
+        self, prefix: Data = "", *, cursor: str | None = None, from_now: bool = False, part: tuple[int, int] = (0, 1)
+    ) -> Iterator[FeedEvent]:
+        """Yields the states of all keys that begin with `prefix`, and cursors from which a later feed resumes.
+
+        Expiry is not an event: apply `Entry.expires_at`. A cursor that does not fit raises `InvalidArgumentError`.
+
+        Args:
+            cursor: Of `Loaded` or `Progress`. Without one the feed begins with `Reset` and a listing.
+            from_now: Without a cursor, skips that listing.
+            part: `(index, count)`, counted from 0, so that several consumers can divide the keys.
+        """
+        return events_of(self._calls.feed(prefix, cursor, from_now, part))

@@ -45,6 +45,41 @@ class Change:
         return self.applied
 
 
+@dataclass(frozen=True, slots=True)
+class KeyState:
+    """A state of a key in a watch or a feed. It is never older than the key's previous one."""
+
+    key: bytes
+    entry: Entry
+
+    @property
+    def value(self) -> bytes | None:
+        """The first value, or None if the key is absent. `entry` has siblings and the expiry time."""
+        return self.entry.values[0] if self.entry else None
+
+
+@dataclass(frozen=True, slots=True)
+class Reset:
+    """A feed begins to list all keys: at its start, or because its cursor has expired."""
+
+
+@dataclass(frozen=True, slots=True)
+class Loaded:
+    """The listing has ended. Drop the keys that had no event since `Reset`, and then store the cursor."""
+
+    cursor: str
+
+
+@dataclass(frozen=True, slots=True)
+class Progress:
+    """A later cursor. Store it after the earlier events have taken effect."""
+
+    cursor: str
+
+
+FeedEvent = KeyState | Reset | Loaded | Progress
+
+
 def entry_of(values: list[bytes], context: bytes, expires_at: float | None) -> Entry:
     return Entry(values, context, None if expires_at is None else datetime.fromtimestamp(expires_at, timezone.utc))
 

@@ -21,6 +21,7 @@ class _Options(TypedDict):
     strict: bool | None
     timeout: Seconds
     max_staleness: Seconds
+    watched: bool
     repeatable: bool
 
 
@@ -54,7 +55,16 @@ class Settings:
         ca = Path(ca_file).expanduser().read_bytes() if ca_file else None
         self._connections = _native.Connections(_complete(addresses), _login(user, password), ca)
         self._set(
-            _Options(keyspace=keyspace, r=r, w=w, strict=strict, timeout=timeout, max_staleness=0, repeatable=False)
+            _Options(
+                keyspace=keyspace,
+                r=r,
+                w=w,
+                strict=strict,
+                timeout=timeout,
+                max_staleness=0,
+                watched=False,
+                repeatable=False,
+            )
         )
 
     def using(
@@ -66,12 +76,14 @@ class Settings:
         strict: bool | None = None,
         timeout: Seconds | None = None,
         max_staleness: Seconds | None = None,
+        watched: bool | None = None,
         repeatable: bool | None = None,
     ) -> C:
         """Returns a client with other options and the same connections. Omitted options stay as they are.
 
         Args:
             max_staleness: Lets gets return a cached result that was requested at most this long ago.
+            watched: Has a watch keep those results fresh, so that only a change of the key costs a request.
             repeatable: Retries a write whose outcome is unknown. Only for keys where a second write does no harm.
         """
         old, other = self._options, copy.copy(self)
@@ -83,6 +95,7 @@ class Settings:
                 strict=old["strict"] if strict is None else strict,
                 timeout=old["timeout"] if timeout is None else timeout,
                 max_staleness=old["max_staleness"] if max_staleness is None else max_staleness,
+                watched=old["watched"] if watched is None else watched,
                 repeatable=old["repeatable"] if repeatable is None else repeatable,
             )
         )
@@ -97,7 +110,12 @@ class Settings:
 
     def _set(self, options: _Options) -> None:
         r, w = (None if level is None else str(level) for level in (options["r"], options["w"]))
-        rest = (seconds(options["timeout"]), seconds(options["max_staleness"]), options["repeatable"])
+        rest = (
+            seconds(options["timeout"]),
+            seconds(options["max_staleness"]),
+            options["watched"],
+            options["repeatable"],
+        )
         self._options = options
         self._calls = _native.Keyspace(self._connections, options["keyspace"], (r, w, options["strict"]), rest)
 

@@ -7,11 +7,13 @@ use pyo3::exceptions::PyTypeError;
 use pyo3::prelude::*;
 use pyo3::types::{PyByteArray, PyBytes, PyString};
 use rondo_client::{
-    Action, Bytes, Client, Condition, Context, Error, KeysWanted, Level, Operation, Options, Outcome, QuorumKind,
+    Action, Bytes, Client, Condition, Context, Error, FeedCursor, FeedWanted, KeysWanted, Level, Operation, Options,
+    Outcome, QuorumKind,
 };
 
 use crate::call::Call;
 use crate::engine::Connections;
+use crate::following::Source;
 use crate::reply::{Failure, Reply, invalid_argument};
 
 type Data<'a, 'py> = &'a Bound<'py, PyAny>;
@@ -32,9 +34,10 @@ impl Keyspace {
         connections: Bound<'_, Connections>,
         name: &str,
         levels: (Option<String>, Option<String>, Option<bool>),
-        rest: (f64, f64, bool),
+        rest: (f64, f64, bool, bool),
     ) -> PyResult<Keyspace> {
-        let (py, (r, w, strict), (timeout, max_staleness, is_repeatable)) = (connections.py(), levels, rest);
+        let (py, (r, w, strict), (timeout, max_staleness, is_watched, is_repeatable)) =
+            (connections.py(), levels, rest);
         let level = |name: &str, level: Option<String>| {
             let level = level.map(|level| level.parse::<Level>()).transpose();
             level.map(Option::unwrap_or_default).map_err(|why| invalid_argument(py, format!("{name}: {why}")))
@@ -42,7 +45,8 @@ impl Keyspace {
         let quorum =
             strict.map_or(QuorumKind::Default, |strict| if strict { QuorumKind::Strict } else { QuorumKind::Sloppy });
         let options = Options::new().keyspace(name).quorum(quorum).timeout(duration_of(py, timeout)?);
-        let reads = options.clone().level(level("r", r)?).max_staleness(duration_of(py, max_staleness)?);
+        let reads =
+            options.clone().level(level("r", r)?).max_staleness(duration_of(py, max_staleness)?).watched(is_watched);
         Ok(Keyspace {
             connections: connections.unbind(),
             reads,
@@ -151,14 +155,25 @@ impl Keyspace {
     fn lock(&self, name: Data<'_, '_>, lease: f64, wait: f64) -> PyResult<Call> {
         let (lease, wait) = (duration_of(name.py(), lease)?, duration_of(name.py(), wait)?);
         let (name, options) = (bytes_of(name)?, self.writes.clone());
-        self.write_call(async move |client| {
-            let began = tokio::time::Instant::now();
-            let first = client.try_lock(&name, lease, &options).await?;
-            let left = wait.saturating_sub(began.elapsed());
-            if first.is_some() || left.is_zero() {
-                return Ok(Reply::Lock(first));
-            }
-            tokio::time::timeout(left, client.lock(&name, lease, &options)).await.ok().transpose().map(Reply::Lock)
+        self.write_call(async move |client| client.lock_within(&name, lease, wait, &options).await.map(Reply::Lock))
+    }
+
+    fn watch(&self, keys: Data<'_, '_>) -> PyResult<Call> {
+        let keys: Vec<Bytes> = keys.try_iter()?.map(|key| bytes_of(&key?)).collect::<PyResult<_>>()?;
+        self.read_call(async move |client, options| {
+            Ok(Reply::Events(Source::Keys(Box::new(client.watch(keys, &options)))))
+        })
+    }
+
+    fn feed(&self, prefix: Data<'_, '_>, cursor: Option<&str>, from_now: bool, part: (u16, u16)) -> PyResult<Call> {
+        let cursor = cursor.map(str::parse::<FeedCursor>).transpose();
+        let cursor = cursor.map_err(|why| invalid_argument(prefix.py(), why.to_string()))?;
+        if part.1 <= part.0 {
+            return Err(invalid_argument(prefix.py(), "part is (index, count), counted from 0".to_owned()));
+        }
+        let wanted = FeedWanted::new().prefix(bytes_of(prefix)?).cursor(cursor).from_now(from_now).part(part.0, part.1);
+        self.read_call(async move |client, options| {
+            Ok(Reply::Events(Source::Feed(Box::new(client.feed(&wanted, &options)))))
         })
     }
 }

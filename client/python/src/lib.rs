@@ -6,6 +6,7 @@
 mod asyncio;
 mod call;
 mod engine;
+mod following;
 mod handles;
 mod keyspace;
 mod reply;
@@ -17,6 +18,7 @@ mod _native {
         asyncio::{Completions, Running},
         call::Call,
         engine::Connections,
+        following::Events,
         handles::{Lock, Update},
         keyspace::Keyspace,
     };

@@ -10,6 +10,7 @@ use pyo3::{IntoPyObjectExt, intern};
 use rondo_client::{Bytes, Change, Changed, Context, Error, Get, Keys, Outcome, Written};
 
 use crate::engine::Engine;
+use crate::following::{Event, Events, Source};
 use crate::handles::{Lock, Update};
 
 pub enum Reply {
@@ -25,6 +26,10 @@ pub enum Reply {
     Keys(Keys),
     Update(Box<rondo_client::Update>),
     Lock(Option<rondo_client::Lock>),
+    Events(Source),
+    Event(Event),
+    /// Raises `InvalidArgumentError` with this text.
+    Invalid(String),
 }
 
 pub struct Failure {
@@ -96,12 +101,25 @@ pub fn into_python<'py>(
         }
         Reply::Update(update) => Update::new(engine, *update).into_bound_py_any(py),
         Reply::Lock(lock) => lock.map(|lock| Lock::new(engine, lock)).into_bound_py_any(py),
+        Reply::Events(source) => Events::new(engine, source).into_bound_py_any(py),
+        Reply::Event(Event::Key(key, get)) => {
+            let fields = (PyBytes::new(py, &key), outcome_object(py, Outcome::Get(get))?);
+            results_module(py)?.call_method1(intern!(py, "KeyState"), fields)
+        }
+        Reply::Event(Event::Mark(class, None)) => results_module(py)?.call_method0(class),
+        Reply::Event(Event::Mark(class, Some(cursor))) => results_module(py)?.call_method1(class, (cursor,)),
+        Reply::Event(Event::Stalled(reason)) => reason.into_bound_py_any(py),
+        Reply::Invalid(message) => Err(invalid_argument(py, message)),
     }
 }
 
-fn outcome_object(py: Python<'_>, outcome: Outcome) -> PyResult<Bound<'_, PyAny>> {
+fn results_module(py: Python<'_>) -> PyResult<&Bound<'_, PyModule>> {
     static RESULTS: PyOnceLock<Py<PyModule>> = PyOnceLock::new();
-    let results = RESULTS.get_or_try_init(py, || py.import("rondo._results").map(Bound::unbind))?.bind(py);
+    Ok(RESULTS.get_or_try_init(py, || py.import("rondo._results").map(Bound::unbind))?.bind(py))
+}
+
+fn outcome_object(py: Python<'_>, outcome: Outcome) -> PyResult<Bound<'_, PyAny>> {
+    let results = results_module(py)?;
     let bytes_of = |context: &Context| PyBytes::new(py, context.as_bytes());
     match outcome {
         Outcome::Get(Get { values, context, expires_at, .. }) => {
