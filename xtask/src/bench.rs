@@ -23,6 +23,7 @@ mod shards;
 pub mod storage;
 mod tails;
 mod transfer;
+mod watch;
 
 use std::io;
 use std::net::TcpStream;
@@ -88,6 +89,8 @@ enum Part {
     Python,
     /// `rondo import` and `rondo export` compared with `rondo-loadgen load`. Not part of the default run.
     Transfer,
+    /// The delay of events compared with etcd, idle watches, and the rate of a feed. Not part of the default run.
+    Watch,
     /// Two shards compared with one. Not part of the default run.
     Shards,
     /// The tail latency of gets during checkpoints and merges. Not part of the default run.
@@ -135,6 +138,7 @@ fn measure(options: &BenchOptions, report: &mut Report) -> Result<(), String> {
         Some(Part::Registers) => registers::measure(options, report),
         Some(Part::Python) => python::measure(options, report),
         Some(Part::Transfer) => transfer::measure(options, report),
+        Some(Part::Watch) => watch::measure(options, report),
         Some(Part::Shards) => shards::measure(options, report),
         Some(Part::Tails) => tails::measure(options, report),
         Some(Part::Growth) => growth::measure(options, report),

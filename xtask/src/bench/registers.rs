@@ -111,7 +111,7 @@ async fn put_for(etcd: &Etcd, depth: usize, duration: Duration) -> Result<Vec<Du
     Ok(latencies)
 }
 
-async fn connect(server: SocketAddr) -> Result<Requests, Box<dyn std::error::Error>> {
+pub(super) async fn connect(server: SocketAddr) -> Result<Requests, Box<dyn std::error::Error>> {
     let stream = TcpStream::connect(server).await?;
     stream.set_nodelay(true)?;
     let (requests, connection) = h2::client::handshake(stream).await?;
@@ -137,7 +137,7 @@ async fn converse(mut requests: Requests, first: u64, steps: u64, ends: Instant)
 }
 
 /// Calls etcd's `KV.Put` and returns the gRPC status.
-async fn put(requests: &mut Requests, message: Bytes) -> Result<String, h2::Error> {
+pub(super) async fn put(requests: &mut Requests, message: Bytes) -> Result<String, h2::Error> {
     let request = Request::post("http://localhost/etcdserverpb.KV/Put")
         .header("content-type", "application/grpc")
         .header("te", "trailers")
@@ -158,7 +158,7 @@ async fn put(requests: &mut Requests, message: Bytes) -> Result<String, h2::Erro
 }
 
 /// `PutRequest { key = 1, value = 2 }` as Protocol Buffers, in gRPC's frame.
-fn put_request(key: &[u8]) -> Bytes {
+pub(super) fn put_request(key: &[u8]) -> Bytes {
     let mut message = BytesMut::new();
     for (field, bytes) in [(1u8, key), (2, &[b'v'; VALUE_BYTES][..])] {
         message.put_u8(field << 3 | 2);

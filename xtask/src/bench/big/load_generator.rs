@@ -21,9 +21,12 @@ impl LoadGenerator {
         LoadGenerator { program: setup.loadgen.clone(), target, keys, value_bytes }
     }
 
-    /// Writes each key once.
+    /// Writes each key once, to all its replicas, so that the slowest one leaves no work to repair.
     pub(super) fn load(&self) -> Result<Value, String> {
         let mut command = self.writing("load");
+        if self.target[0] == "--addr" {
+            command.arg("--w=all");
+        }
         without_failures(result_of(command.args(["--connections=16", "--depth=32", "--retry-for=120s"]))?)
     }
 

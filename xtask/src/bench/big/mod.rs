@@ -21,6 +21,8 @@ use clap::{Args, ValueEnum, value_parser};
 use signal_hook::consts::{SIGINT, SIGTERM};
 use tempfile::TempDir;
 
+pub(super) use server::series;
+
 use super::report::Report;
 use super::{BenchOptions, VALUE_BYTES};
 use crate::proc::{dist, target};

@@ -120,7 +120,7 @@ impl LimitedServer {
 }
 
 /// The values of a metric of the node at `admin`, one for each set of labels.
-pub(super) fn series(admin: SocketAddr, name: &str) -> Vec<f64> {
+pub fn series(admin: SocketAddr, name: &str) -> Vec<f64> {
     let text = http_get(admin, "/metrics").unwrap_or_default();
     let lines = text.lines().filter_map(|line| line.strip_prefix(name)).filter(|rest| rest.starts_with([' ', '{']));
     lines.filter_map(|rest| rest.rsplit(' ').next()?.parse().ok()).collect()
