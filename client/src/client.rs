@@ -213,7 +213,7 @@ impl Client {
     /// Like [`Client::batch`], but lets the caller limit the memory that results use.
     ///
     /// `admit` gets the index and the outcome of each get, and of each change that was not made, as soon as it arrives.
-    /// If it returns false, the outcome is dropped, and the result is [`Refusal::Busy`](crate::Refusal::Busy). Values
+    /// If it returns false, the outcome is dropped, and the result is [`Refusal::Busy`]. Values
     /// are slices of a larger receive buffer, which `admit` may replace by copies.
     #[must_use = "each operation has a result of its own, which may be an error"]
     pub async fn batch_within(
