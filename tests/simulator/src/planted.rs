@@ -253,6 +253,101 @@ impl Bug {
                 profile.steps = StepWeights::of([(FaultKind::Partition, 3), (FaultKind::Crash, 1)]);
                 profile.ask_registers();
             }
+            Bug::Protocol(ProtocolBug::ListSkipsKeys) => profile.steps = StepWeights::default(),
+            Bug::Protocol(
+                ProtocolBug::CommandsOvertake
+                | ProtocolBug::TransactionUnordered
+                | ProtocolBug::TransactionAbandoned
+                | ProtocolBug::WriteLeavesNoTrace,
+            ) => {
+                profile.steps = StepWeights::of([(FaultKind::Partition, 1), (FaultKind::NewView, 3)]);
+                (profile.redis_clients, profile.loses_nothing, profile.workload.operations) = (4, true, 100);
+            }
+            // Changes are made together only if several wait at one coordinator.
+            Bug::Protocol(ProtocolBug::ToldBeforeMajority) => {
+                profile.steps = StepWeights::of([(FaultKind::Partition, 3), (FaultKind::Crash, 1)]);
+                profile.ask_registers();
+                (profile.registers.clients, profile.registers.operations) = (8, 200);
+                profile.registers.edits = Permille(0);
+            }
+            Bug::Protocol(ProtocolBug::EditMadeTwice) => {
+                profile.steps = StepWeights::of([(FaultKind::Partition, 3)]);
+                profile.ask_registers();
+                profile.registers.edits = Permille(900);
+            }
+            Bug::Protocol(ProtocolBug::ForgottenIsNew) => {
+                profile.steps = StepWeights::default();
+                profile.ask_registers();
+                (profile.registers.clients, profile.registers.operations) = (8, 250);
+                (profile.registers.new_sessions, profile.registers.late) = (Permille(1000), Permille(500));
+                profile.network.delay = Permille(0);
+            }
+            // Its client must have asked for something else, under another name, before a try comes that was late.
+            Bug::Protocol(ProtocolBug::ConflictForgotten) => {
+                profile.steps = StepWeights::default();
+                profile.ask_registers();
+                (profile.registers.clients, profile.registers.operations) = (6, 120);
+                (profile.registers.new_sessions, profile.registers.late) = (Permille(1000), Permille(500));
+            }
+            Bug::Protocol(ProtocolBug::ExpiredIsServed | ProtocolBug::ExpiresEarly) => {
+                profile.steps = StepWeights::default();
+                (profile.workload.brief, profile.workload.ttl_max) = (Permille(700), MILLI * 500);
+            }
+            Bug::Protocol(ProtocolBug::ExpiryNotAgreed) => {
+                profile.steps = StepWeights::default();
+                profile.ask_registers();
+                (profile.clock_skew, profile.registers.brief) = (MILLI * 240, Permille(700));
+            }
+            Bug::Protocol(ProtocolBug::ReadJoinsLate) => {
+                profile.steps = StepWeights::default();
+                // Everybody reads one key, again and again.
+                let workload = &mut profile.workload;
+                (workload.clients, workload.operations, workload.keys) = (24, 1500, 1);
+                (workload.writes, workload.sloppy, workload.default_level) =
+                    (Permille(150), Permille(0), Permille(1000));
+                workload.pause = MILLI / 10;
+            }
+            Bug::Protocol(ProtocolBug::RingReplacedEarly) => {
+                (profile.shards, profile.joining) = (vec![1; 5], 2);
+                profile.steps =
+                    StepWeights::of([(FaultKind::NewRing, 4), (FaultKind::Partition, 2), (FaultKind::Crash, 1)]);
+                profile.workload.default_level = Permille(1000);
+                profile.workload.sloppy = Permille(0);
+                profile.workload.keys = 6;
+            }
+            Bug::Protocol(ProtocolBug::KeeperForgetsItsPromise | ProtocolBug::ProposerIgnoresOthers) => {
+                profile.steps =
+                    StepWeights::of([(FaultKind::NewView, 8), (FaultKind::NewRing, 4), (FaultKind::Partition, 2)]);
+                profile.step_gap = MILLI * 20;
+                profile.network.drop = Permille(150);
+                profile.network.delay = Permille(300);
+                profile.network.delay_max = MILLI * 900;
+            }
+            Bug::Storage(StorageBug::DropLogEarly | StorageBug::TornManifestAccepted) => {
+                profile.steps = StepWeights::of([(FaultKind::CrashAll, 1)]);
+                profile.disk.latency = (MILLI, MILLI * 8);
+                profile.disk.kept = Permille(0);
+                profile.workload.value_bytes_max = 4000;
+                // Enough keys to fill a memtable: a checkpoint has to come.
+                profile.workload.keys = 150;
+                profile.workload.writes = Permille(900);
+                profile.workload.operations = 500;
+            }
+            Bug::Storage(StorageBug::OutdatedFilterKept | StorageBug::OutdatedCatalogueCounts) => {
+                profile.steps = StepWeights::of([(FaultKind::Crash, 1)]);
+                // Enough large values that keys leave memtable and cache.
+                profile.workload.value_bytes_max = 4000;
+                profile.workload.keys = 60;
+                profile.workload.operations = 500;
+            }
+            Bug::Storage(StorageBug::TornTailAccepted | StorageBug::SkipCrc) => {
+                profile.steps = StepWeights::of([(FaultKind::Crash, 3), (FaultKind::CrashAll, 1)]);
+                profile.disk.kept = Permille(500);
+                profile.disk.garbled = Permille(700);
+                profile.disk.piece_bytes = 512;
+                profile.disk.latency = (MILLI, MILLI * 8);
+                profile.workload.value_bytes_max = 700;
+            }
             Bug::Protocol(ProtocolBug::TailOutlivesRestart) => {
                 (profile.steps, profile.has_watchers) = (StepWeights::of([(FaultKind::CrashAll, 1)]), true);
                 (profile.step_gap, profile.workload.pause) = (MILLI * 3000, MILLI * 200);
