@@ -144,8 +144,10 @@ fn measure(options: &BenchOptions, report: &mut Report) -> Result<(), String> {
         Some(Part::Growth) => growth::measure(options, report),
         Some(Part::Kills) => kills::measure(options, report),
         Some(Part::Big) => big::measure(options, report),
-        None if let Some(other) = &options.beside => beside::measure(other, options, report),
         None => {
+            if let Some(other) = &options.beside {
+                return beside::measure(other, options, report);
+            }
             measure_echo(options, report)?;
             measure_redis(options, report)?;
             rondo::measure(options, report)?;

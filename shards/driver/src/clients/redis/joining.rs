@@ -184,10 +184,12 @@ impl RedisConnection {
             unreachable!("an answer is for a lane that was sent");
         };
         let is_get = first.is_read() || matches!(first.action, KeyAction::Delete { existed: None });
+        if let Some(error) = error_of(answer, is_get) {
+            self.fail_request(&mut lane, sent.operations, (answer, &error), out);
+            self.lanes.restore(token, lane);
+            return ended;
+        }
         match (&mut first.action, answer) {
-            _ if let Some(error) = error_of(answer, is_get) => {
-                self.fail_request(&mut lane, sent.operations, (answer, &error), out)
-            }
             (KeyAction::Delete { existed: existed @ None }, _) => {
                 *existed = Some(matches!(answer, DataReply::Found { .. }))
             }
