@@ -3,6 +3,7 @@
 
 use std::fs;
 use std::path::PathBuf;
+use std::time::{Duration, Instant};
 
 use rondo_client::blocking::Client;
 use rondo_client::{Operation, Options, Outcome};
@@ -162,17 +163,26 @@ fn nodes_without_memory_settings_share_a_machine_that_their_bounds_exceed() {
     let of_all = |name: &str| clusters.each_ref().map(|cluster| metric(cluster.nodes()[0].admin, name));
     assert_eq!(of_all("rondo_memory_bound_bytes").map(|bytes| (bytes / f64::from(1 << 20)).round()), [1024.0; NODES]);
 
-    let mut first_alone = 0.0;
-    for (index, cluster) in clusters.iter().enumerate() {
-        let (client, value) = (cluster.connect(), vec![7; LARGE_BYTES]);
-        run(&client, 0..LARGE_KEYS, |key| Operation::put(format!("key-{key}"), value.clone()));
+    let read_all = |cluster: &TestCluster| {
+        let client = cluster.connect();
         for from in (0..LARGE_KEYS).step_by(BATCH as usize) {
             let found = run(&client, from..from + BATCH, |key| Operation::get(format!("key-{key}")));
             assert_eq!(found.len() as u64, BATCH);
         }
+    };
+    let mut first_alone = 0.0;
+    for (index, cluster) in clusters.iter().enumerate() {
+        let (client, value) = (cluster.connect(), vec![7; LARGE_BYTES]);
+        run(&client, 0..LARGE_KEYS, |key| Operation::put(format!("key-{key}"), value.clone()));
+        read_all(cluster);
         if index == 0 {
             first_alone = of_all("rondo_cache_bytes")[0];
         }
+    }
+    // The first cache shrinks only as the last one grows, which is slow and needs reads.
+    let began = Instant::now();
+    while 0.85 * first_alone <= of_all("rondo_cache_bytes")[0] && began.elapsed() < Duration::from_secs(60) {
+        read_all(&clusters[NODES - 1]);
     }
     let (caches, resident) = (of_all("rondo_cache_bytes"), of_all("process_resident_memory_bytes"));
     let state = format!("caches {caches:?}, the first alone {first_alone}, resident {resident:?}");
