@@ -169,6 +169,7 @@ fn a_resume_after_a_restart_of_the_node_reads_only_later_writes() {
     cluster.node(0).restart();
     mirror.events = 0;
     mirror.resume(&client, &wanted, &patient());
+    assert!(eventually(|| 10.0 <= scanned(&cluster)));
     assert_eq!((mirror.events, scanned(&cluster)), (10, 10.0));
 }
 
@@ -183,7 +184,9 @@ fn an_expired_cursor_gives_a_reset_that_removes_deleted_keys() {
     let (sweeps, resets) = (count("rondo_swept_total"), mirror.resets);
     assert!(eventually(|| sweeps + 3.0 <= count("rondo_swept_total")));
     mirror.resume(&client, &FeedWanted::new(), &patient());
-    assert!(mirror.values == expected.values && resets < mirror.resets && 0.0 < count("rondo_feed_resets_total"));
+    assert_eq!(mirror.values, expected.values);
+    assert!(resets < mirror.resets, "the cursor has expired");
+    assert!(eventually(|| 0.0 < count("rondo_feed_resets_total")), "shards publish their counters periodically");
 }
 
 #[test]
@@ -227,5 +230,5 @@ fn a_consumer_that_stops_reading_falls_out_of_the_tail_and_misses_nothing() {
     assert!(client.batch(puts, &patient().level(Level::One)).iter().all(Result::is_ok));
     mirror.catch_up(&mut feed);
     assert_eq!((mirror.values.len(), mirror.resets), (1500, 1));
-    assert!(1000.0 < metric(cluster.nodes()[0].admin, "rondo_feed_scanned_keys_total"));
+    assert!(eventually(|| 1000.0 < metric(cluster.nodes()[0].admin, "rondo_feed_scanned_keys_total")));
 }
