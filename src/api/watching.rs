@@ -29,7 +29,7 @@ pub(super) struct FollowerMemory {
     values: Arc<Semaphore>,
 }
 
-/// What a client wants to follow.
+/// The subject of a client's stream: single keys or a feed.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Followed {
     Keys(Vec<Bytes>),

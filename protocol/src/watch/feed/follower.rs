@@ -85,7 +85,7 @@ pub struct FeedRoute<'a> {
     pub copies: u8,
 }
 
-/// What the follower keeps of the last [`FeedRoute`].
+/// The parts of the last [`FeedRoute`] that the follower still needs.
 #[derive(Clone, Copy, Debug, Default)]
 struct Routed {
     cluster_id: u64,

@@ -23,7 +23,7 @@ pub enum Watched {
     Register(usize),
 }
 
-/// What a watcher knows of one key.
+/// The state of one key as a watcher has seen it.
 #[derive(Debug)]
 pub struct KeyView {
     pub watched: Watched,
