@@ -16,7 +16,7 @@ pub(crate) fn info(node: &NodeFacts, now: u64, sections: &[String]) -> String {
     let uptime = now.saturating_sub(node.started_at) / 1000;
     let server = format!(
         "redis_version:{REDIS_VERSION}\r\nrondo_version:{}\r\nredis_mode:{}\r\nos:{}\r\narch_bits:{}\r\nprocess_id:{}\r\n\
-         run_id:{:08x}{:032x}\r\n         tcp_port:{}\r\nserver_time_usec:{}\r\nuptime_in_seconds:{uptime}\r\nuptime_in_days:{}\r\n",
+         run_id:{:08x}{:032x}\r\ntcp_port:{}\r\nserver_time_usec:{}\r\nuptime_in_seconds:{uptime}\r\nuptime_in_days:{}\r\n",
         node.version,
         node.rules.mode(),
         std::env::consts::OS,

@@ -262,6 +262,7 @@ fn a_connection_is_named_and_told_who_answers() {
     assert!(client.ask("HELLO 3").starts_with("%7 $6 server $5 rondo"));
     assert_eq!(client.ask("GET a"), "_");
     assert!(client.ask("INFO server").contains("redis_version:7.2.0"));
+    assert!(!client.ask("INFO").contains("   "), "clients do not trim the names of fields");
     assert!(client.ask("COMMAND DOCS get").contains("Returns a string."));
     assert_eq!((client.ask("RESET"), client.session.protocol()), ("+RESET".to_owned(), Protocol::Resp2));
 }
