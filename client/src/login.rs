@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use rondo_protocol::access::is_same_machine;
 use rondo_protocol::text;
+use rondo_protocol::wire::hello::CLUSTER_CERTIFICATE_ALPN;
 use rustls::client::Resumption;
 use rustls::crypto::aws_lc_rs as library;
 use rustls::pki_types::CertificateDer;
@@ -103,6 +104,16 @@ impl Login {
             .with_no_client_auth();
         config.resumption = Resumption::disabled();
         Ok(Login { tls: Some(Arc::new(config)), ..self })
+    }
+
+    /// Asks nodes that have a `tls-cert` for their other certificate, which the CA of `rondo cluster ca` has signed.
+    /// Call it after [`Login::trust_pem`]; it has no effect without TLS.
+    #[must_use]
+    pub fn request_cluster_certificate(mut self) -> Login {
+        if let Some(config) = &mut self.tls {
+            Arc::make_mut(config).alpn_protocols = vec![CLUSTER_CERTIFICATE_ALPN.to_vec()];
+        }
+        self
     }
 
     /// The user name and password; `None` if anonymous.

@@ -47,10 +47,7 @@ impl Clients {
         let connect = async || {
             let node = lifecycle.with_node(|node| node.status()).ok_or(None)?;
             let login = credentials(&head.headers).filter(|_| principal != Principal::Anonymous);
-            // An operator's certificate may not name this address, and its authority is unknown here. So the connection
-            // is plain in that case; it does not leave this machine.
-            let is_issued = !entrance.certificate.is_from_files();
-            let authorities = if is_issued { entrance.with_access(pem_of_all) } else { String::new() };
+            let authorities = entrance.with_access(pem_of_all);
             connect((node.node, node.listen), login, &authorities).await.map_err(Some)
         };
         let client = entrance.with_access(|access| self.of(principal, access));
@@ -96,7 +93,7 @@ async fn connect(
         // Without authorities the connection is plain, but the password does not leave this machine.
         Some((user, password)) => {
             let login = Login::new(user, password);
-            login.clone().trust_pem(authorities).unwrap_or(login)
+            login.clone().trust_pem(authorities).map_or(login, Login::request_cluster_certificate)
         }
         None => Login::anonymous(),
     };

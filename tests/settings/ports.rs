@@ -1,6 +1,6 @@
 //! Settings of the ports, and of access to them.
 
-use std::io::{Read, Write};
+use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::sync::Arc;
 
@@ -99,6 +99,34 @@ fn other_machines_get_in_without_a_login_only_if_that_is_set() {
     switch.at(0, || cluster.node(0).restart());
     let answer = switch.at(1, || http(cluster.node(0).http, "PUT /v1/kv/default/k", "", "v"));
     assert_eq!(answer.expect("it answers").0, 201);
+}
+
+#[test]
+#[ignore = "second tier: needs root and ip"]
+fn a_user_watches_over_http_when_the_members_have_certificates_of_the_operator() {
+    let switch = match Switch::build(3) {
+        Ok(switch) => switch,
+        Err(why) => return skip(&why),
+    };
+    let mut cluster = TestCluster::lay_out_at(&[0, 1, 2].map(Switch::address), 1);
+    let certificate = CertificateParams::new(["db.example".to_owned()]).expect("a name");
+    let (settings, _) = write_own(cluster.directory.path(), &certificate);
+    for index in 0..3 {
+        configure(&mut cluster, index, &format!("insecure-no-auth = true\n{settings}"));
+        switch.at(index, || cluster.node(index).launch());
+    }
+    switch.at(0, || {
+        cluster.init();
+        cluster.put("key", "value");
+        cluster.log_in();
+        let login = BASE64_STANDARD.encode(format!("tester:{}", cluster.password()));
+        let mut stream = TcpStream::connect(cluster.nodes()[0].http).expect("the port is open");
+        write!(stream, "GET /v1/watch/default HTTP/1.0\r\nauthorization: Basic {login}\r\n\r\n").expect("it listens");
+        // The listing is complete only after a majority of the members has answered.
+        let mut lines = BufReader::new(stream).lines().map(|line| line.expect("text"));
+        let end = lines.find(|line| line == "event: loaded" || line == "event: stalled");
+        assert_eq!(end.as_deref(), Some("event: loaded"), "{:?}", lines.next());
+    });
 }
 
 /// Settings: `tls-cert`, `tls-key`

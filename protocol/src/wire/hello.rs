@@ -35,6 +35,10 @@ const MECHANISM_PASSWORD: u8 = 1;
 /// anonymous clients, because the REST port counts its own callers.
 pub const REST_CLIENT_NAME: &str = "rondo-rest";
 
+/// The ALPN protocol name with which a client asks for the certificate that the cluster's authority has signed, even if
+/// the node has a `tls-cert`. Members use it between each other, because they do not know the operator's authority.
+pub const CLUSTER_CERTIFICATE_ALPN: &[u8] = b"rondo-cluster-ca";
+
 /// The first message of a client.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ClientHello {

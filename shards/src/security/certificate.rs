@@ -19,6 +19,7 @@ use rcgen::{
 };
 use rondo_protocol::access::Authority;
 use rondo_protocol::text;
+use rondo_protocol::wire::hello::CLUSTER_CERTIFICATE_ALPN;
 use rustls::ServerConfig;
 use rustls::crypto::aws_lc_rs as library;
 use rustls::pki_types::pem::{self, PemObject};
@@ -52,8 +53,9 @@ struct Current {
     key: KeyPair,
     authority: Option<Authority>,
     hosts: BTreeSet<String>,
-    /// If set, these files replace the certificate that the node would issue.
-    files: Option<CertificateFiles>,
+    /// The operator's certificate and its files. If set, clients get it unless they ask for the issued one.
+    operators: Option<(CertificateFiles, Arc<CertifiedKey>)>,
+    /// The certificate that the node has issued for itself.
     certificate: Arc<CertifiedKey>,
     since: SystemTime,
 }
@@ -86,7 +88,7 @@ impl ServerCertificate {
         let (key, hosts) = (KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?, hosts.into_iter().collect());
         let (certificate, since) = (issue(&key, None, &hosts)?, SystemTime::now());
         let issued =
-            Arc::new(Issued(Mutex::new(Current { key, authority: None, hosts, files: None, certificate, since })));
+            Arc::new(Issued(Mutex::new(Current { key, authority: None, hosts, operators: None, certificate, since })));
         let mut config = ServerConfig::builder_with_provider(Arc::new(cryptography()))
             .with_protocol_versions(&[&TLS13])
             .expect("the library has TLS 1.3")
@@ -136,13 +138,8 @@ impl ServerCertificate {
         }
         let mut current = self.issued.lock();
         self.expires_at.store(expires_at.map_or(0, |at| at.max(1)), Ordering::Relaxed);
-        (current.certificate, current.files) = (certificate, Some(files));
+        current.operators = Some((files, certificate));
         Ok(())
-    }
-
-    /// True if the certificate comes from the operator's files and was not issued by the node.
-    pub fn is_from_files(&self) -> bool {
-        self.issued.lock().files.is_some()
     }
 
     /// When the operator's certificate expires, in seconds since 1970. The node renews its own in time.
@@ -152,16 +149,14 @@ impl ServerCertificate {
 
     /// The faults of the operator's certificate for clients that connect to `address` (`HOST:PORT`), each with what to do.
     pub fn warnings(&self, address: &str) -> Vec<String> {
-        let current = self.issued.lock();
-        let certificate = current.files.is_some().then(|| Arc::clone(&current.certificate));
-        drop(current);
+        let certificate = self.issued.lock().operators.as_ref().map(|(_, certificate)| Arc::clone(certificate));
         let host = address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
         certificate.map(|certificate| warnings_of(&certificate.cert, host, unix_seconds())).unwrap_or_default()
     }
 
     /// Reads the files again, if there are any. After an error the current certificate stays in use.
     pub fn reload(&self) -> Result<bool, CertificateError> {
-        let files = self.issued.lock().files.clone();
+        let files = self.issued.lock().operators.as_ref().map(|(files, _)| files.clone());
         files.map_or(Ok(false), |files| self.use_files(files).map(|()| true))
     }
 
@@ -194,11 +189,20 @@ impl Issued {
 }
 
 impl Current {
-    /// Issues a new certificate, unless the operator provides one. An error leaves the current certificate in use.
-    fn renew(&mut self) {
-        if self.files.is_some() {
-            return;
+    /// Returns the certificate for a client. Renews the issued certificate first if it is old.
+    fn choose(&mut self, wants_issued: bool) -> Arc<CertifiedKey> {
+        if let Some((_, certificate)) = self.operators.as_ref().filter(|_| !wants_issued) {
+            return Arc::clone(certificate);
         }
+        // The certificate is also renewed after the clock was set back.
+        if !self.since.elapsed().is_ok_and(|age| age < CERTIFICATE_RENEWED_AFTER) {
+            self.renew();
+        }
+        Arc::clone(&self.certificate)
+    }
+
+    /// Issues a new certificate. An error leaves the current certificate in use.
+    fn renew(&mut self) {
         match issue(&self.key, self.authority.as_ref(), &self.hosts) {
             Ok(certificate) => (self.certificate, self.since) = (certificate, SystemTime::now()),
             Err(error) => tracing::error!(%error, "cannot issue a new certificate for client connections"),
@@ -207,14 +211,9 @@ impl Current {
 }
 
 impl ResolvesServerCert for Issued {
-    fn resolve(&self, _: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        let mut current = self.lock();
-        // A clock that was set back counts, too.
-        if current.since.elapsed().is_ok_and(|age| age < CERTIFICATE_RENEWED_AFTER) {
-            return Some(Arc::clone(&current.certificate));
-        }
-        current.renew();
-        Some(Arc::clone(&current.certificate))
+    fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
+        let wants_issued = hello.alpn().is_some_and(|mut names| names.any(|name| name == CLUSTER_CERTIFICATE_ALPN));
+        Some(self.lock().choose(wants_issued))
     }
 }
 
@@ -354,7 +353,7 @@ mod tests {
             fs::write(&files.key, pem("PRIVATE KEY", &key.private_key)).expect("written");
         };
         let own = ServerCertificate::new(["localhost".to_owned()]).expect("it is issued");
-        let shown = || own.issued.lock().certificate.cert[0].to_vec();
+        let shown = || own.issued.lock().choose(false).cert[0].to_vec();
         assert!(!own.reload().expect("there are no files"));
         write(&one, &one);
         own.use_files(files.clone()).expect("they fit");
