@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use rondo_protocol::limits::{KEY_BYTES_MAX, WATCH_WAIT_MAX};
+use rondo_protocol::limits::{FEED_WAIT, KEY_BYTES_MAX};
 pub use rondo_protocol::watch::feed::{CursorError, FeedCursor};
 use rondo_protocol::watch::feed::{
     FeedBeginning, FeedFollower, FeedFollowerEvent, FeedRoute, FeedSelection, RouteError,
@@ -164,7 +164,7 @@ impl Client {
             None if wanted.is_from_now => FeedBeginning::Now,
             None => FeedBeginning::Listing,
         };
-        let follower = FeedFollower::new(selection, beginning, (WATCH_WAIT_MAX, options.timeout), wanted.memory_bytes);
+        let follower = FeedFollower::new(selection, beginning, (FEED_WAIT, options.timeout), wanted.memory_bytes);
         Feed { exchange, follower, cursor_error: None }
     }
 }

@@ -42,7 +42,7 @@ pub enum WatchEvent {
         get: Get,
     },
     /// The earlier events cover all writes that a strict majority acknowledged before `as_of`. The first such event
-    /// follows the first states of all keys. On a healthy cluster the next one comes within about ten seconds.
+    /// follows the first states of all keys. On a healthy cluster the next one comes within about 20 seconds.
     Current {
         /// A time of this process's clock.
         as_of: std::time::Instant,

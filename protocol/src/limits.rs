@@ -139,7 +139,7 @@ pub const WATCH_KEYS_BYTES_MAX: usize = 256 * 1024;
 /// Longest position in a `CHANGES` request, in bytes. This version's positions have up to 41.
 pub const WATCH_POSITION_BYTES_MAX: usize = 64;
 /// Longest wait of a `CHANGES` request. The request of a client that has gone holds its memory for this long.
-pub const WATCH_WAIT_MAX: Duration = Duration::from_secs(10);
+pub const WATCH_WAIT_MAX: Duration = Duration::from_secs(20);
 /// Memory of a `CHANGES` request in progress without its keys, in bytes.
 pub const WATCH_REQUEST_OVERHEAD_BYTES: usize = 512;
 /// Memory of each key of such a request in addition to its length, in bytes: handle, index entry and notification.
@@ -201,6 +201,8 @@ pub const FEED_READS_PER_SHARD_MAX: usize = 256;
 pub const FEED_CURSOR_BEHIND_MAX: usize = 8;
 /// The shortest time between two cursors of a feed, so that a consumer can store each one.
 pub const FEED_PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
+/// The wait of a feed's `CHANGES` requests. An idle feed gets a new cursor this often.
+pub const FEED_WAIT: Duration = Duration::from_secs(10);
 /// How long the lag of a feed shows in the metrics: longer than the usual interval of scrapes.
 pub const FEED_LAG_KEPT: Duration = Duration::from_secs(20);
 

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use bytes::{BufMut, Bytes, BytesMut};
 use http::Request;
 use rondo_client::{Client, FeedCursor, FeedEvent, FeedWanted, Options, WatchEvent};
+use rondo_protocol::limits::WATCH_WAIT_MAX;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
@@ -139,19 +140,21 @@ fn watch_request() -> Bytes {
 
 async fn measure_idle(cluster: &Cluster, client: &Client, options: &BenchOptions, report: &mut Report) -> Measured<()> {
     say("idle watches");
-    let (pid, span) = (cluster.nodes[0].pid(), Duration::from_secs(2 * options.seconds()));
-    let share_of_core = async || {
+    let pid = cluster.nodes[0].pid();
+    let share_of_core = async |span: Duration| {
         let before = cpu_seconds(pid)?;
         sleep(span).await;
         Ok::<_, String>(100.0 * (cpu_seconds(pid)? - before) / span.as_secs_f64())
     };
-    let (without, memory, mut tasks) = (share_of_core().await?, resident_bytes(pid)?, JoinSet::new());
+    let without = share_of_core(Duration::from_secs(options.seconds())).await?;
+    let (memory, mut tasks) = (resident_bytes(pid)?, JoinSet::new());
     for number in 0..IDLE_WATCHES {
         let mut watch = client.watch([format!("idle-{number}")], &Options::new());
         watch.next().await?;
         tasks.spawn(async move { while watch.next().await.is_ok() {} });
     }
-    let share = share_of_core().await?;
+    // Each watch renews its requests once a wait.
+    let share = share_of_core(2 * WATCH_WAIT_MAX).await?;
     if tasks.try_join_next().is_some() {
         return Err("an idle watch has failed".into());
     }
