@@ -54,6 +54,8 @@ pub const BACKUP_RUN_BYTES_MAX: u64 = 1 << 30;
 pub const MERGE_AHEAD_BYTES: usize = 256 << 10;
 /// Bytes that a scan reads ahead in each run.
 pub const SCAN_AHEAD_BYTES: usize = 256 << 10;
+/// Size of a scan's first read of a run's summary, in bytes: about the entries of one page.
+pub const SCAN_FIRST_SUMMARY_BYTES: usize = 32 << 10;
 /// The number of scans whose read-ahead buffers are kept for their next page.
 pub const SCANS_REMEMBERED: usize = 8;
 /// The memory limit for the read-ahead buffers kept between scan pages, in bytes.

@@ -1,7 +1,7 @@
 //! K-way merge of the summaries of several runs: returns the newest entry of each key, in ring order.
 
 use super::RunDisk;
-use super::format::read_entry;
+use super::format::{entries, read_entry};
 use super::name::Tokens;
 use super::read_ahead::ReadAhead;
 use super::record::{Entry, Record};
@@ -56,6 +56,16 @@ impl Buffers {
     }
 }
 
+/// How far a merge reads ahead in each run, in bytes. It never reads beyond the token range that it is in.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Ahead {
+    pub(super) bytes_max: usize,
+    /// The size of the first read of a run's summary. Sequential reads double from there.
+    pub(super) first_summary_bytes: usize,
+    /// The size of the first read of a run's records.
+    pub(super) first_record_bytes: usize,
+}
+
 /// The read position in one run.
 struct Reader<D: RunDisk> {
     run: Arc<Run<D>>,
@@ -86,23 +96,42 @@ pub(crate) struct Merged<D: RunDisk> {
     pub(super) replaced_bytes: u64,
 }
 
+impl<D: RunDisk> Reader<D> {
+    /// Loads the summary of a stretch of `range`, and limits the read-ahead to that range.
+    fn load(&mut self, stretch: usize, range: Tokens) -> io::Result<()> {
+        let (last, behind) = (self.stretches.end - 1, self.run.stretches().get(self.stretches.end));
+        self.buffers.0.stop_at(behind.map(|behind| behind.summary_at));
+        (self.summary, self.at) = (self.run.summary(stretch, &mut self.buffers.0)?, 0);
+        // Only the summary of the last stretch tells where the records of the range end.
+        self.buffers.1.stop_at(if stretch == last {
+            let beyond = entries(&self.summary).find(|(key, _)| range.to < token_at(key));
+            beyond.map(|(_, entry)| entry.spot.offset).or(behind.map(|behind| behind.records_at))
+        } else {
+            Some(self.run.stretches()[last].records_at)
+        });
+        Ok(())
+    }
+}
+
 impl<D: RunDisk> Merged<D> {
     /// Creates a merge. `sources` that overlap must be ordered oldest first. `ahead_bytes` limits the read-ahead in
     /// each.
     pub(crate) fn new(sources: impl IntoIterator<Item = Source<D>>, ahead_bytes: usize) -> Merged<D> {
-        Merged::resume(sources, ahead_bytes, Buffers::default())
+        Merged::resume(sources, Ahead { bytes_max: ahead_bytes, ..Ahead::default() }, Buffers::default())
     }
 
     /// Like `new`, but reuses the buffers of an earlier merge.
     pub(super) fn resume(
         sources: impl IntoIterator<Item = Source<D>>,
-        ahead_bytes: usize,
+        ahead: Ahead,
         mut buffers: Buffers,
     ) -> Merged<D> {
         let open = |Source { run, tokens: mut ranges }: Source<D>| {
             ranges.reverse();
-            let fresh = || (ReadAhead::new(ahead_bytes), ReadAhead::new(ahead_bytes));
-            let buffers = buffers.0.remove(&run.name.number).unwrap_or_else(fresh);
+            let fresh = || (ReadAhead::new(ahead.bytes_max), ReadAhead::new(ahead.bytes_max));
+            let mut buffers = buffers.0.remove(&run.name.number).unwrap_or_else(fresh);
+            buffers.0.start_with(ahead.first_summary_bytes);
+            buffers.1.start_with(ahead.first_record_bytes);
             let stretches = ranges.last().map_or(0..0, |range| run.stretches_in(*range));
             Reader { run, ranges, stretches, summary: Bytes::new(), at: 0, buffers }
         };
@@ -150,8 +179,8 @@ impl<D: RunDisk> Merged<D> {
                 reader.stretches = reader.ranges.last().map_or(0..0, |range| reader.run.stretches_in(*range));
                 continue;
             };
-            match reader.run.summary(stretch, &mut reader.buffers.0) {
-                Ok(summary) => (reader.summary, reader.at) = (summary, 0),
+            match reader.load(stretch, range) {
+                Ok(()) => {}
                 Err(error) if error.kind() == io::ErrorKind::InvalidData => {
                     self.gaps.push(reader.run.lost_stretch(stretch, range, &error));
                 }

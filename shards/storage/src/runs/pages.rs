@@ -1,10 +1,10 @@
 //! Reads ranges of the store a page at a time: entries for scans, and whole records for other replicas.
 
 use super::RunDisk;
-use super::merged::{Buffers, Merged};
+use super::merged::{Ahead, Buffers, Merged};
 use super::name::Tokens;
 use super::state::{StoreState, lock};
-use crate::limits::{SCAN_AHEAD_BYTES, SCAN_BUFFERS_BYTES_MAX, SCANS_REMEMBERED};
+use crate::limits::{SCAN_AHEAD_BYTES, SCAN_BUFFERS_BYTES_MAX, SCAN_FIRST_SUMMARY_BYTES, SCANS_REMEMBERED};
 use crate::record::Lsn;
 use crate::sorted_store::{PageLimits, ScanEntry, ScanPage};
 use bytes::Bytes;
@@ -45,13 +45,16 @@ impl<D: RunDisk> StoreState<D> {
         buffers: &PageBuffers,
         tokens: Tokens,
         since: Option<Lsn>,
+        first_record_bytes: usize,
         read: impl FnOnce(&mut Merged<D>) -> io::Result<Option<u128>>,
     ) -> io::Result<Option<u128>> {
         // Held to the end, so that no holes are punched into the runs meanwhile.
         let run_set = self.run_set();
         let parts = run_set.parts.iter().filter(|part| part.counts_in(tokens) && since < Some(part.run.footer().upto));
         let sources = parts.map(|part| part.source(&[tokens]));
-        let mut merged = Merged::resume(sources, SCAN_AHEAD_BYTES, buffers.take(tokens.from));
+        let ahead =
+            Ahead { bytes_max: SCAN_AHEAD_BYTES, first_summary_bytes: SCAN_FIRST_SUMMARY_BYTES, first_record_bytes };
+        let mut merged = Merged::resume(sources, ahead, buffers.take(tokens.from));
         let next = read(&mut merged)?;
         buffers.put(next.unwrap_or(tokens.to), merged.into_buffers());
         Ok(next)
@@ -67,7 +70,7 @@ impl<D: RunDisk> StoreState<D> {
         since: Option<Lsn>,
     ) -> io::Result<ScanPage> {
         let mut page = ScanPage::default();
-        page.next = self.read_page(buffers, tokens, since, |merged| {
+        page.next = self.read_page(buffers, tokens, since, 0, |merged| {
             let (mut bytes, mut passed, mut reached, mut next) = (0, 0, None, None);
             while let Some(newest) = merged.next()? {
                 // Skipped old entries cost less, but must also count towards the page limit.
@@ -116,7 +119,7 @@ impl<D: RunDisk> StoreState<D> {
         keep: &dyn Fn(u128, &[u8]) -> bool,
     ) -> io::Result<(Bytes, Option<u128>)> {
         let mut records = Vec::new();
-        let next = self.read_page(buffers, tokens, None, |merged| {
+        let next = self.read_page(buffers, tokens, None, bytes_max, |merged| {
             let (mut bytes, mut reached) = (0, None);
             while let Some(newest) = merged.next()? {
                 if reached.replace(newest.token).is_some_and(|last| last != newest.token) && bytes_max <= bytes {

@@ -13,6 +13,10 @@ const SKIP_BYTES_MAX: u64 = 32 << 10;
 pub(crate) struct ReadAhead {
     /// The most bytes to read ahead; 0: exact reads only.
     bytes_max: usize,
+    /// The size of a read that does not continue the previous one, in bytes; 0 means no read-ahead for it.
+    first_bytes: usize,
+    /// The file offset at which read-ahead stops, if the reader knows that it needs nothing beyond it.
+    stop: Option<u64>,
     /// The file offset of the buffered `bytes`.
     at: u64,
     bytes: Bytes,
@@ -21,6 +25,16 @@ pub(crate) struct ReadAhead {
 impl ReadAhead {
     pub(crate) fn new(bytes_max: usize) -> ReadAhead {
         ReadAhead { bytes_max, ..ReadAhead::default() }
+    }
+
+    /// Reads ahead by `bytes` without waiting for evidence that the reader is sequential.
+    pub(super) fn start_with(&mut self, bytes: usize) {
+        self.first_bytes = bytes;
+    }
+
+    /// Limits read-ahead to the bytes before `offset`.
+    pub(super) fn stop_at(&mut self, offset: Option<u64>) {
+        self.stop = offset;
     }
 
     pub(super) fn memory_bytes(&self) -> usize {
@@ -32,7 +46,8 @@ impl ReadAhead {
         let buffered = self.at + self.bytes.len() as u64;
         if offset < self.at || buffered < offset.saturating_add(bytes as u64) {
             let is_sequential = !self.bytes.is_empty() && (self.at..=buffered + SKIP_BYTES_MAX).contains(&offset);
-            let ahead = if is_sequential { AHEAD_BYTES_MIN.max(2 * self.bytes.len()).min(self.bytes_max) } else { 0 };
+            let ahead = if is_sequential { AHEAD_BYTES_MIN.max(2 * self.bytes.len()) } else { 0 };
+            let (ahead, end) = (ahead.max(self.first_bytes).min(self.bytes_max), self.stop.unwrap_or(end));
             let wanted = bytes.max(end.saturating_sub(offset).min(ahead as u64) as usize);
             let read = match run_ready(file.read_at(offset, wanted)) {
                 // Retry without read-ahead: the unreadable page may be beyond the requested bytes.
