@@ -27,6 +27,10 @@ mod pair;
 #[cfg(test)]
 mod tests;
 
+/// The due time of the comparisons that follow a bulk fill. They run before further fills, so that the group serves
+/// requests early, and so that their pauses for the rate limiter overlap with the transfer.
+const FRONT_OF_QUEUE: Instant = Instant(0);
+
 /// The reason for a pull, which is also its priority. The most urgent comes first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Urgency {
@@ -213,6 +217,7 @@ impl RepairScheduler {
         let Some(place) = self.place(task.group, task.source) else {
             return self.hints_ended(task, is_pulled, now);
         };
+        let others_at = if is_pulled && self.pairs[place].is_filled { FRONT_OF_QUEUE } else { now };
         let is_wanted = self.change(place, |pair| {
             pair.is_running = false;
             pair.patience = if is_pulled { 0 } else { (pair.patience + 1).min(PULL_PATIENCE_MAX) };
@@ -238,7 +243,7 @@ impl RepairScheduler {
                 && core::mem::take(&mut pair.is_waiting)
                 && let Some((urgency, _)) = pair.queued
             {
-                self.want(other, urgency, now);
+                self.want(other, urgency, others_at);
             }
         }
     }
@@ -304,7 +309,7 @@ impl RepairScheduler {
         }
         if let Some(place) = self.place(task.group, task.source) {
             self.change(place, |pair| (pair.is_running, pair.is_filled) = (false, true));
-            self.want(place, task.urgency.min(Urgency::Asked), now);
+            self.want(place, task.urgency.min(Urgency::Asked), FRONT_OF_QUEUE);
         }
     }
 

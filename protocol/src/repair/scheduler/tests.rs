@@ -163,6 +163,19 @@ fn endless_hint_offers_do_not_prevent_comparisons() {
 }
 
 #[test]
+fn a_filled_group_is_compared_with_all_sources_before_the_next_fill() {
+    let mut rounds = settled();
+    (0..VNODES as u16).for_each(|vnode| assert!(rounds.owe(VNode(vnode), NOW)));
+    let [first, _] = [(); 2].map(|()| rounds.next(NOW).expect("the vnodes are wounded"));
+    rounds.filled(first, true, LATER);
+    for _ in 0..2 {
+        let task = rounds.next(LATER).expect("it is due");
+        assert_eq!(task.group, first.group);
+        rounds.ended(task, true, LATER);
+    }
+}
+
+#[test]
 fn a_group_is_pulled_from_one_source_at_a_time_except_silent_ones() {
     let mut rounds = settled();
     rounds.ask(None, None, NOW);
