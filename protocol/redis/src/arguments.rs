@@ -46,6 +46,7 @@ impl Arguments {
     }
 
     /// True if the argument equals `word`, ignoring case.
+    #[inline]
     pub fn is(&self, index: usize, word: &str) -> bool {
         self[index].eq_ignore_ascii_case(word.as_bytes())
     }

@@ -70,14 +70,20 @@ impl ObjectKey {
 
     /// Builds the routed form of `keyspace` and `key` with one allocation. `None` if one of them is empty or too long.
     pub fn new(keyspace: &[u8], key: &[u8]) -> Option<ObjectKey> {
-        if !are_lengths_valid(keyspace.len(), key.len()) {
-            return None;
-        }
-        let mut routed = BytesMut::with_capacity(LENGTH_BYTES + keyspace.len() + key.len());
-        routed.put_u16_le(u16::try_from(keyspace.len()).ok()?);
-        routed.put_slice(keyspace);
-        routed.put_slice(key);
-        Some(ObjectKey { token: Token::of_routed(&routed), routed: routed.freeze() })
+        are_lengths_valid(keyspace.len(), key.len()).then(|| {
+            let mut routed = BytesMut::with_capacity(LENGTH_BYTES + keyspace.len() + key.len());
+            append_routed(keyspace, key, &mut routed);
+            ObjectKey { token: Token::of_routed(&routed), routed: routed.freeze() }
+        })
+    }
+
+    /// Like [`ObjectKey::new`], but takes its memory from the spare capacity of `arena`, and keeps that buffer alive.
+    pub fn new_in(keyspace: &[u8], key: &[u8], arena: &mut BytesMut) -> Option<ObjectKey> {
+        are_lengths_valid(keyspace.len(), key.len()).then(|| {
+            arena.clear();
+            append_routed(keyspace, key, arena);
+            ObjectKey { token: Token::of_routed(arena), routed: arena.split().freeze() }
+        })
     }
 
     /// A placeholder key at `token` in `keyspace`, for requests that address a part of the ring instead of a key.
@@ -142,6 +148,13 @@ fn is_routed(routed: &[u8]) -> bool {
 
 fn are_lengths_valid(keyspace_bytes: usize, key_bytes: usize) -> bool {
     (1..=KEYSPACE_NAME_BYTES_MAX).contains(&keyspace_bytes) && (1..=KEY_BYTES_MAX).contains(&key_bytes)
+}
+
+/// Appends the routed form of a key whose lengths are valid.
+fn append_routed(keyspace: &[u8], key: &[u8], out: &mut BytesMut) {
+    out.put_u16_le(keyspace.len() as u16);
+    out.put_slice(keyspace);
+    out.put_slice(key);
 }
 
 impl Field for ObjectKey {

@@ -73,6 +73,8 @@ pub const TRANSACTION_WORK_BYTES_MAX: usize = 1024 * VALUE_BYTES_MAX;
 pub const LANE_OPERATIONS_MAX: usize = CONNECTION_IN_FLIGHT_MAX;
 /// Maximum bytes of a Redis connection's queued operations that are not sent yet: two reads from a socket.
 pub const LANE_BYTES_MAX: usize = 128 * 1024;
+/// Size of a buffer that holds the keys of consecutive `SET` commands, in bytes: enough for a typical pipeline.
+pub const KEY_ARENA_BYTES: usize = 512;
 /// Maximum operations on one key that are combined into one request: as many as one turn starts.
 pub const JOINED_OPERATIONS_MAX: usize = TURN_REQUESTS_MAX;
 /// Maximum reply bytes of the operations combined into one request; the first operation is exempt. Operations that do

@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 
+use bytes::BytesMut;
 use rondo_protocol::access::Principal;
 use rondo_protocol::now::{Instant, Now};
 use rondo_protocol::planted::{Planted, is_planted};
@@ -46,6 +47,8 @@ pub(super) struct SharedState {
     pub(super) draws: u64,
     /// Reusable buffer for the session's reply to the current command.
     pub(super) reply: Vec<u8>,
+    /// The buffer from which the keys of plain `SET` commands are allocated.
+    pub(super) keys: BytesMut,
 }
 
 impl RedisFront {

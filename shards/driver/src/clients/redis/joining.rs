@@ -131,7 +131,7 @@ fn join(lane: &Lane, now: u64, protocol: Protocol) -> Option<(DataRequest, Sent)
         }
     };
     let bytes = lane.operations.iter().take(count).map(KeyOperation::bytes).sum();
-    Some((request, Sent { operations: count, bytes, begun: now, replies }))
+    Some((request, Sent { operations: count, bytes, begun: now, replies, lone_set: None }))
 }
 
 /// Builds the put or delete that sets a key of a last-write-wins keyspace to `state`.
@@ -180,6 +180,16 @@ impl RedisConnection {
     fn settle(&mut self, token: Token, answer: &DataReply, out: &mut Vec<u8>) -> Ended {
         let mut ended = Ended::default();
         let Some(mut lane) = self.lanes.take(token) else { return ended };
+        if let Some(address) = lane.sent.as_ref().and_then(|sent| sent.lone_set) {
+            let error = error_of(answer, false);
+            ended.writes = u32::from(error.is_none());
+            self.complete(address, out, |out| match &error {
+                Some(error) => append_error(error, out),
+                None => out.extend_from_slice(b"+OK\r\n"),
+            });
+            self.lanes.restore(token, lane);
+            return ended;
+        }
         let (Some(sent), Some(first)) = (lane.sent.take(), lane.operations.front_mut()) else {
             unreachable!("an answer is for a lane that was sent");
         };

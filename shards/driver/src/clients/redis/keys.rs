@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::vec::IntoIter;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use rondo_protocol::planted::{Planted, is_planted};
 use rondo_protocol::ring::ObjectKey;
 use rondo_protocol::view::{ConflictPolicy, Keyspace};
@@ -16,7 +16,7 @@ use super::lanes::{KeyAction, KeyOperation};
 use super::replies::ReplyAddress;
 use super::texts::{SEQUENCE_FAILED, append_error, needs_register};
 use super::{Held, RedisClient};
-use crate::clients::limits::TURN_REQUESTS_MAX;
+use crate::clients::limits::{KEY_ARENA_BYTES, TURN_REQUESTS_MAX};
 
 /// The connection's latest ordered group of commands: a multi-key transaction, or an `MSET` outside one. Each command
 /// takes effect before the next.
@@ -91,7 +91,10 @@ impl RedisClient<'_> {
         };
         match request {
             KeyRequest::One(name, command) => {
-                let key = object_key(&keyspace.name, &name);
+                let key = match command.as_blind_set() {
+                    Some(_) => self.key_of_set(&keyspace.name, &name),
+                    None => object_key(&keyspace.name, &name),
+                };
                 if is_in_transaction && !self.is_next_in_sequence(&key) {
                     return self.hold(Held::Step(Step::Keys(KeyRequest::One(name, command))));
                 }
@@ -113,6 +116,16 @@ impl RedisClient<'_> {
                 }))
             }
         }
+    }
+
+    /// Builds the object key of a `SET` without an allocation of its own. The key keeps a small shared buffer alive,
+    /// which adds little to the receive buffer that the value keeps alive.
+    fn key_of_set(&mut self, keyspace: &str, key: &[u8]) -> ObjectKey {
+        let arena = &mut self.shared.keys;
+        if arena.capacity() < size_of::<u16>() + keyspace.len() + key.len() {
+            *arena = BytesMut::with_capacity(KEY_ARENA_BYTES);
+        }
+        ObjectKey::new_in(keyspace.as_bytes(), key, arena).expect("the command has checked the key")
     }
 
     /// Adds the keys of a command to their lanes, as far as their order and the limits allow.

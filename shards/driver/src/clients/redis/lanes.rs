@@ -76,6 +76,9 @@ pub(super) struct Sent {
     pub(super) begun: u64,
     /// The replies to send if the write succeeds. Only used for several operations in a last-write-wins keyspace.
     pub(super) replies: Vec<u8>,
+    /// The reply address of a single plain `SET`, which has left the lane. Freeing its memory when it is sent, and not
+    /// after the log is synced, avoids cache misses.
+    pub(super) lone_set: Option<ReplyAddress>,
 }
 
 /// The per-key operation queues of one connection, by token. Keys with the same token share a lane, which only makes
@@ -195,17 +198,24 @@ impl Lanes {
     }
 
     /// Marks the lane of [`Lanes::next_ready`] as having a request in progress.
-    pub(super) fn mark_sent(&mut self, sent: Sent) {
+    pub(super) fn mark_sent(&mut self, mut sent: Sent) {
         let Some(lane) = self.ready.pop_front().and_then(|token| self.lanes.get_mut(&token)) else { return };
         debug_assert!(lane.sent.is_none(), "a lane has one request in progress");
         self.unsent_bytes -= sent.bytes;
+        let is_plain_set =
+            |only: &KeyOperation| matches!(only.action, KeyAction::Overwrite(_)) && only.sequence.is_none();
+        if lane.operations.len() == 1 && is_plain_set(&lane.operations[0]) {
+            (sent.lone_set, sent.bytes) = (lane.pop().map(|operation| operation.address), 0);
+            lane.operations = VecDeque::new();
+        }
         lane.sent = Some(sent);
     }
 
     /// Removes a lane whose request or script has ended. [`Lanes::restore`] must follow.
     pub(super) fn take(&mut self, token: Token) -> Option<Lane> {
         let mut lane = self.lanes.remove(&token)?;
-        lane.counted = (lane.operations.len(), lane.bytes - lane.sent.as_ref().map_or(0, |sent| sent.bytes));
+        let (lone, sent_bytes) = lane.sent.as_ref().map_or((false, 0), |sent| (sent.lone_set.is_some(), sent.bytes));
+        lane.counted = (lane.operations.len() + usize::from(lone), lane.bytes - sent_bytes);
         Some(lane)
     }
 
