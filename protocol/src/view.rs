@@ -52,6 +52,7 @@ impl Keyspace {
 
     /// The effective time to live of a value that is written with `ttl`; `None` if it never expires. Fails if `ttl`
     /// exceeds the maximum.
+    #[inline]
     pub fn lifetime(&self, ttl: Option<Duration>) -> Result<Option<Duration>, Refusal> {
         let is_too_long = ttl.zip(self.ttl_max).is_some_and(|(ttl, most)| most < ttl);
         if is_too_long { Err(Refusal::BadTtl) } else { Ok(ttl.or(self.ttl).or(self.ttl_max)) }

@@ -254,6 +254,7 @@ impl InFlight {
     }
 
     /// Takes an operation that was ended right after its reply, because too many replied operations were still waiting.
+    #[inline]
     pub(crate) fn take_cut_short(&mut self) -> Option<Operation> {
         self.cut_short.pop()
     }

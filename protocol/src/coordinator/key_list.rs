@@ -271,16 +271,22 @@ pub(crate) fn view_changed(ticket: Ticket, operations: &mut InFlight, cx: &mut C
 }
 
 /// Handles this shard's queued answers to its own key listings. Returns false if there were none.
+#[inline]
 pub(crate) fn finish_event(operations: &mut InFlight, cx: &mut Context<'_>) -> bool {
-    if cx.state.key_answers.is_empty() && cx.state.key_gets.is_empty() {
-        return false;
+    let has_answers = !(cx.state.key_answers.is_empty() && cx.state.key_gets.is_empty());
+    if has_answers {
+        handle_own_answers(operations, cx);
     }
+    has_answers
+}
+
+#[inline(never)]
+fn handle_own_answers(operations: &mut InFlight, cx: &mut Context<'_>) {
     let (answers, gets) = (core::mem::take(&mut cx.state.key_answers), core::mem::take(&mut cx.state.key_gets));
     let own = PeerShard { node: cx.state.view.me, shard: cx.state.index };
     let epoch = cx.state.view.epoch;
     answers.into_iter().for_each(|(ticket, answer)| on_answer(ticket, (own, epoch), answer, operations, cx));
     gets.into_iter().for_each(|(ticket, place, reply)| decide(ticket, place, &reply, operations, cx));
-    true
 }
 
 impl KeyList {

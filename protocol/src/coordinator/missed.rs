@@ -100,6 +100,7 @@ pub(crate) fn epoch_ends(operations: &mut InFlight, cx: &mut Context<'_>) {
 
 /// Repairs the replicas missed by writes that were ended right after their reply, because too many writes were waiting
 /// for slow replicas.
+#[inline]
 pub(crate) fn finish_event(operations: &mut InFlight, cx: &mut Context<'_>) {
     while let Some(operation) = operations.take_cut_short() {
         let _ = end_if_replied(&operation, cx);

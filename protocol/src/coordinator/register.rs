@@ -321,7 +321,16 @@ impl Register {
 
 /// Runs the register work queued during the current event: counts this shard's own votes, starts the next request of
 /// each freed key, and starts Paxos rounds for keys that a pull could not merge.
+#[inline]
 pub(crate) fn finish_event(operations: &mut InFlight, cx: &mut Context<'_>) {
+    let registers = &cx.state.registers;
+    if !(registers.votes.is_empty() && registers.free.is_empty() && registers.unsettled.is_empty()) {
+        run_queued(operations, cx);
+    }
+}
+
+#[inline(never)]
+fn run_queued(operations: &mut InFlight, cx: &mut Context<'_>) {
     loop {
         if let Some((ticket, epoch, vote)) = cx.state.registers.votes.pop() {
             on_answer(ticket, (cx.state.view.me, epoch), vote, operations, cx);

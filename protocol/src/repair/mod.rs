@@ -168,6 +168,7 @@ pub(crate) fn proceed(operations: &mut InFlight, cx: &mut Context<'_>) {
 }
 
 /// Passes the current event's merge results to their pulls, and starts the read repairs that the event has queued.
+#[inline]
 pub(crate) fn finish_event(operations: &mut InFlight, cx: &mut Context<'_>) {
     if !cx.state.repair.merged.is_empty() {
         pull::merged(operations, cx);

@@ -23,6 +23,7 @@ pub enum Level {
 
 impl Level {
     /// The number of answers required from this many replicas; `None` if there are too few. `Default` means a quorum.
+    #[inline]
     pub fn required(self, replicas: u8) -> Option<u8> {
         match self {
             Level::One => Some(1),
