@@ -1,4 +1,4 @@
-//! Sets `RONDO_REVISION` to the commit of this checkout, unless the environment has it.
+//! Sets `RONDO_REVISION` to the commit of this checkout, unless the variable is already set in the environment.
 
 use std::path::Path;
 use std::process::Command;
@@ -10,12 +10,13 @@ fn main() {
 }
 
 fn commit() -> Option<String> {
-    // Sources that were unpacked inside another repository must not get its commit.
+    // Without a `.git` of its own, this source tree may be unpacked inside another repository, whose commit git would
+    // report.
     if !Path::new(".git").exists() {
         return None;
     }
-    // The reflog changes with each commit and checkout. A debug build ignores it, so that a commit does not rebuild
-    // the tests; it keeps the commit of its first build.
+    // Release builds watch the reflog, which changes with each commit and checkout. Debug builds keep the revision of
+    // their first build, so that a commit does not rebuild the tests.
     let is_release = std::env::var("PROFILE").is_ok_and(|profile| profile == "release");
     let watched = ["HEAD", "logs/HEAD"].into_iter().filter_map(|file| git(&["rev-parse", "--git-path", file]));
     for file in watched.filter(|file| is_release && Path::new(file).exists()) {
