@@ -32,7 +32,7 @@ use crate::session::Answer;
 
 /// A pending operation.
 struct Open {
-    /// Its index in the batch.
+    /// The index of the operation in the batch.
     place: usize,
     request: DataRequest,
 }
@@ -49,7 +49,8 @@ struct Chunk {
     items: Arc<[DataRequest]>,
 }
 
-/// Decides whether the outcome at this index is kept: see [`Client::batch_within`](crate::Client::batch_within).
+/// A callback that decides whether to keep the outcome of the operation at the given index. See
+/// [`Client::batch_within`](crate::Client::batch_within).
 pub(crate) type Admit<'a> = &'a mut (dyn FnMut(usize, &mut Outcome) -> bool + Send);
 
 /// Runs the operations until each has succeeded, failed permanently or timed out. Records them in the client's metrics.
@@ -129,7 +130,8 @@ async fn attempt_all(
                     }
                 }
                 let result = result.and_then(|outcome| admitted(*place, outcome, admit));
-                // Stored even if a retry follows: it is the final result unless a later one is more informative.
+                // Store the result even if a retry follows. It remains the final result unless a later one is more
+                // informative.
                 if attempt == 1 || says_more(&result, &results[*place], is_read) {
                     results[*place] = result;
                 }
@@ -156,7 +158,8 @@ async fn attempt_all(
         .collect()
 }
 
-/// Applies `admit` to an outcome. The outcome of a successful write is always kept.
+/// Asks the `admit` callback whether to keep an outcome, and returns `Busy` if not. The outcome of a successful write
+/// is always kept.
 fn admitted(index: usize, mut outcome: Outcome, admit: Admit<'_>) -> Result<Outcome, Error> {
     let has_written = matches!(outcome, Outcome::Written(_) | Outcome::Change(outcome::Change { is_made: true, .. }));
     if has_written || admit(index, &mut outcome) {
@@ -173,9 +176,9 @@ fn says_more(result: &Result<Outcome, Error>, before: &Result<Outcome, Error>, i
     !is_over && (is_read || error.changed() == Changed::Perhaps || before.changed() == Changed::Nothing)
 }
 
-/// Handles a change that was refused with `NotRemembered`: the register has evicted so many clients that it cannot tell
-/// whether the change is a duplicate. No earlier attempt can have been applied, so this reads the key and returns the
-/// request with the fresh context, which proves that it is new.
+/// Handles a change that was refused with `NotRemembered`, which means that the register has evicted too many clients
+/// to tell whether the change is a duplicate. No earlier attempt can have been applied. So this function reads the key
+/// and returns the request with the fresh context, which proves that the change is new.
 ///
 /// Returns `Err(None)` if the read failed, and `Err(Some(conflict))` if the version that the change requires has been
 /// replaced.
@@ -284,7 +287,7 @@ fn results_of(answer: Result<Answer, Error>, count: usize) -> Vec<Result<Outcome
     match answer {
         Ok(Answer::Data(result)) => vec![result],
         Ok(Answer::Batch(results)) => results,
-        // The session never returns these for a data request.
+        // The session never returns these kinds of answer for a data request.
         Ok(Answer::Pong | Answer::Topology(_) | Answer::NotUnderstood(_)) => Vec::new(),
         Err(error) => vec![Err(error); count],
     }

@@ -82,7 +82,7 @@ pub struct Feed {
     driver: Arc<Driver>,
 }
 
-/// The background I/O thread. It ends when this is dropped.
+/// A handle to the background I/O thread. Dropping the handle stops the thread.
 #[derive(Debug)]
 struct Driver {
     handle: Handle,
@@ -210,15 +210,16 @@ impl Client {
         Watch { watch: self.client.watch(keys, options), driver: Arc::clone(&self.driver) }
     }
 
-    /// Follows all keys, or those with a prefix; see [`crate::Client::feed`].
+    /// Starts a change feed for all keys of a keyspace, or for the keys with a prefix; see [`crate::Client::feed`].
     pub fn feed(&self, wanted: &FeedWanted, options: &Options) -> Feed {
         Feed { feed: self.client.feed(wanted, options), driver: Arc::clone(&self.driver) }
     }
 
-    /// Acquires a lock, unless another client holds it throughout `wait`; see [`crate::Client::lock_within`].
+    /// Acquires a lock, waiting up to `wait`. Returns `None` if another client holds the lock for all that time; see
+    /// [`crate::Client::lock_within`].
     ///
     /// # Errors
-    /// As the async method.
+    /// The errors of the async method.
     pub fn lock_within(
         &self,
         name: impl AsRef<[u8]>,
@@ -328,24 +329,25 @@ impl Feed {
         self.driver.handle.block_on(async { tokio::time::timeout(timeout, self.feed.next()).await.ok().transpose() })
     }
 
-    /// Why the cursor cannot be used, if that has ended the feed.
+    /// Returns why the feed's cursor was rejected, if the feed ended because of an unusable cursor.
     pub fn cursor_error(&self) -> Option<CursorError> {
         self.feed.cursor_error()
     }
 }
 
 impl Lock {
-    /// The fencing number: greater than that of every earlier holder of this lock.
+    /// Returns the fencing token, which is greater than the token of every earlier holder of this lock.
     pub fn fence(&self) -> u64 {
         self.fence
     }
 
-    /// False once the lease may have ended, because it could not be renewed or the key was changed.
+    /// Returns whether the lock is still held. Returns false once the lease may have expired, because it could not be
+    /// renewed or the lock's key was changed.
     pub fn is_held(&self) -> bool {
         self.lock.as_ref().is_some_and(crate::Lock::is_held)
     }
 
-    /// Releases the lock. Returns false if it was lost before.
+    /// Releases the lock. Returns false if the lock had already been lost.
     ///
     /// # Errors
     /// See [`Error`]. The lock then expires with its lease.
@@ -356,7 +358,8 @@ impl Lock {
 
 impl Drop for Lock {
     fn drop(&mut self) {
-        // Waits, because the process may end next. Inside a runtime that would panic.
+        // Block until the lock is released, because the process may exit next. Skip this inside an async runtime, where
+        // blocking would panic.
         if let Some(lock) = self.lock.take().filter(|_| Handle::try_current().is_err()) {
             let _ = self.driver.handle.block_on(lock.release());
         }
@@ -369,7 +372,7 @@ impl Driver {
         let handle = runtime.handle().clone();
         let (sender, dropped) = oneshot::channel::<()>();
         std::thread::Builder::new().name("rondo-client".to_owned()).spawn(move || {
-            // Returns an error when the sender is dropped, which is the signal to stop.
+            // Run until the sender is dropped. The resulting error is the signal to stop.
             let _ = runtime.block_on(dropped);
         })?;
         Ok(Driver { handle, _ends_when_dropped: sender })

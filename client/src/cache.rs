@@ -30,13 +30,13 @@ pub struct CacheBounds {
 }
 
 impl Default for CacheBounds {
-    /// 10,000 keys and 64 MiB.
+    /// Returns the default limits: 10,000 keys and 64 MiB.
     fn default() -> CacheBounds {
         CacheBounds { entries: CACHE_ENTRIES_MAX, bytes: CACHE_BYTES_MAX }
     }
 }
 
-/// Keyspace and key.
+/// The key of a cache entry: the keyspace name and the key.
 pub(crate) type Name = (Bytes, Bytes);
 
 /// The consistency level and quorum kind of a get.
@@ -45,14 +45,14 @@ type Strength = (Level, QuorumKind);
 /// The cache that a client and its clones share.
 #[derive(Debug, Default)]
 pub(crate) struct Cache {
-    /// Set by the first lookup. Until then, writes have nothing to invalidate and skip the lock.
+    /// Whether the cache has had its first lookup. Until then, writes have nothing to invalidate and skip the mutex.
     is_used: AtomicBool,
     slices: Mutex<Shelves>,
     pub(crate) watched: WatchedCache,
 }
 
-/// Approximate LRU with two generations. New and accessed entries go into `new`. When it is full, it replaces `old`,
-/// whose entries are evicted.
+/// An approximate LRU cache with two generations. New and accessed entries go into the `new` generation. When `new` is
+/// full, the entries of `old` are evicted and `new` takes its place.
 #[derive(Debug, Default)]
 struct Shelves {
     bounds: CacheBounds,
@@ -75,7 +75,7 @@ struct Entry {
     strength: Strength,
     /// When the get was sent. The entry's age counts from here.
     asked_at: Duration,
-    /// When the TTL of the first value ends, which invalidates the entry.
+    /// When the first of the cached values expires (TTL). The entry is invalid from then on.
     expires_at: Duration,
     get: Get,
 }
@@ -120,7 +120,7 @@ impl Cache {
         (slices.new, slices.old) = Default::default();
     }
 
-    /// Looks up `name`. `now` is the time since any fixed start.
+    /// Looks up a key in the cache. `now` is a monotonic time, measured from any fixed starting point.
     pub(crate) fn look(&self, name: Name, options: &Options, now: Duration) -> CacheLookup<'_> {
         self.is_used.store(true, Ordering::SeqCst);
         let strength = (options.level, options.quorum);
@@ -148,7 +148,7 @@ impl Cache {
         CacheLookup::Nothing(CacheMiss { cache: self, name, number, answer: sender })
     }
 
-    /// Returns a guard that invalidates `names` when the write ends.
+    /// Returns a guard to hold during a write. Dropping it invalidates the cache entries of `names`.
     pub(crate) fn writing(&self, names: Vec<Name>) -> Forgetting<'_> {
         Forgetting(self, names)
     }
@@ -237,7 +237,8 @@ fn bytes_of((keyspace, key): &Name, Entry { get, .. }: &Entry) -> usize {
     CACHE_ENTRY_BYTES + keyspace.len() + key.len() + get.context.as_bytes().len() + values
 }
 
-/// When the first value of `get` expires, in the clock of `now`. `wall` is the same moment as `now`.
+/// Returns when the first value of `get` expires, on the same monotonic clock as `now`. `wall` is the wall-clock time
+/// that corresponds to `now`.
 pub(crate) fn expiry_of(get: &Get, now: Duration, wall: SystemTime) -> Duration {
     now.saturating_add(get.expires_at.map_or(Duration::MAX, |at| at.duration_since(wall).unwrap_or_default()))
 }

@@ -18,7 +18,7 @@ impl Channel {
     /// Reads the available bytes into `session`. Returns the number of bytes read, 0 at end of stream.
     pub(crate) fn read<T>(&mut self, stream: &TcpStream, session: &mut Session<T>) -> io::Result<usize> {
         let Channel::Tls(tls) = self else { return stream.try_read_buf(session.receive_buffer(READ_BYTES)) };
-        // Allocated per read, so that an idle connection holds no such buffer.
+        // The ciphertext buffer is allocated for each read, so that an idle connection does not hold one.
         let mut sealed = Vec::with_capacity(SEALED_READ_BYTES);
         let bytes = stream.try_read_buf(&mut sealed)?;
         let received = tls.receive(&sealed, |opened| session.receive(opened));
@@ -45,7 +45,7 @@ impl Channel {
         }
     }
 
-    /// True if bytes were taken from `out` and not written.
+    /// Returns true if the TLS layer has buffered bytes that are not yet written to the socket.
     pub(crate) fn has_unsent(&self) -> bool {
         match self {
             Channel::Plain => false,

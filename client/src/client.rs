@@ -348,8 +348,8 @@ impl Client {
             if let Some(get) = told.ok().and_then(|told| told.ok()?.clone()) {
                 return Ok(get);
             }
-            // The get in progress was abandoned, perhaps because its timeout was shorter. The next reader sends its
-            // own.
+            // The in-flight get that this call waited for was abandoned, perhaps because its timeout was shorter. Loop
+            // again: the next reader sends its own get.
         }
     }
 

@@ -94,7 +94,8 @@ impl Connection {
         }
     }
 
-    /// Like `ask`, for a request of a watch. Sends nothing to a node whose version has no watches.
+    /// Sends a watch request and waits for its reply, like `ask`. Fails without sending if the node's version does not
+    /// support watches.
     pub(crate) async fn ask_watch(&self, query: FollowerQuery, deadline: Instant) -> Result<WatchReply, Error> {
         if self.version < WATCH_SINCE_VERSION {
             return Err(Error::request_refused(&self.address, "this node cannot watch keys yet: upgrade it"));
@@ -147,7 +148,7 @@ struct Opening {
     channel: Channel,
     session: Session<Waiter>,
     out: Vec<u8>,
-    /// The session's clock counts from here.
+    /// The origin of the session's clock: all its times are measured from this instant.
     began_at: Instant,
 }
 
@@ -383,12 +384,13 @@ fn hand_over(waiter: Waiter, answer: AnyAnswer, address: &Arc<str>) {
     let answer = match answer {
         AnyAnswer::Public(Answer::NotUnderstood(error)) => Err(match error.code {
             ErrorCode::PeerTooOld | ErrorCode::TooManyConnections => Error::request_refused(address, error.message),
-            // `KEYS` is the only request that is sent to a released node which may not know it.
+            // Assume that the unknown opcode is `KEYS`: it is the only request that is sent to released node versions
+            // that might not support it.
             ErrorCode::UnknownOpcode => Error::request_refused(address, "this node cannot list keys yet: upgrade it"),
             code => Error::Rejected { address: address.clone(), reason: format!("{code:?}: {}", error.message).into() },
         }),
         answer => Ok(answer),
     };
-    // Fails if the caller has stopped waiting; the reply is then dropped.
+    // The send fails if the caller has stopped waiting. The reply is then dropped.
     let _ = waiter.reply.send(answer);
 }

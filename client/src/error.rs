@@ -15,15 +15,16 @@ pub enum Error {
     /// The cluster refused the request and changed nothing.
     #[error("refused: {}", words_of(*refusal).1)]
     Refused {
-        /// The reason.
+        /// Why the request was refused.
         refusal: Refusal,
         /// How long to wait before a retry, if the server sent a hint.
         retry_after: Option<Duration>,
     },
-    /// A write reached some replica, but fewer acknowledged in time than were required. It may still appear.
+    /// A write reached at least one replica, but too few replicas acknowledged it in time. The write may still become
+    /// visible.
     #[error("unknown: {} of {} required replicas acknowledged in time; the write may still appear", receipt.answered, receipt.required)]
     Unknown {
-        /// The number of replicas that were required and that had acknowledged.
+        /// How many replicas were required, and how many had acknowledged the write.
         receipt: Receipt,
     },
     /// The request was sent and no answer came in time: a get changed nothing, a write may have happened.
@@ -79,31 +80,32 @@ pub enum Error {
 /// An invalid argument, detected by the client before it sends anything.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BadInput {
-    /// Keys have 1 to [`rondo_protocol::limits::KEY_BYTES_MAX`] bytes.
+    /// The key's length is invalid: it must be 1 to [`rondo_protocol::limits::KEY_BYTES_MAX`] bytes.
     #[error("a key must have 1 to 4096 bytes, this one has {bytes}")]
     Key {
         /// The actual length, in bytes.
         bytes: usize,
     },
-    /// Values have at most [`rondo_protocol::limits::VALUE_BYTES_MAX`] bytes.
+    /// The value is longer than [`rondo_protocol::limits::VALUE_BYTES_MAX`] bytes.
     #[error("a value must have at most 1048576 bytes, this one has {bytes}")]
     Value {
         /// The actual length, in bytes.
         bytes: usize,
     },
-    /// Keyspace names have 1 to [`rondo_protocol::limits::KEYSPACE_NAME_BYTES_MAX`] bytes.
+    /// The length of the keyspace name is invalid: it must be 1 to [`rondo_protocol::limits::KEYSPACE_NAME_BYTES_MAX`]
+    /// bytes.
     #[error("a keyspace name must have 1 to 64 bytes, this one has {bytes}")]
     Keyspace {
         /// The actual length, in bytes.
         bytes: usize,
     },
-    /// Contexts have at most [`rondo_protocol::limits::CONTEXT_BYTES_MAX`] bytes.
+    /// The causal context is longer than [`rondo_protocol::limits::CONTEXT_BYTES_MAX`] bytes.
     #[error("a context must have at most 16448 bytes, this one has {bytes}")]
     Context {
         /// The actual length, in bytes.
         bytes: usize,
     },
-    /// Timeouts are at most [`rondo_protocol::limits::REQUEST_TIMEOUT_MAX`] and not zero.
+    /// The timeout is zero or longer than [`rondo_protocol::limits::REQUEST_TIMEOUT_MAX`].
     #[error("the timeout must be greater than 0 and at most 60 s, this one is {timeout:?}")]
     Timeout {
         /// The rejected timeout.
@@ -117,14 +119,15 @@ pub enum BadInput {
     NoAddress,
 }
 
-/// Prefixes of the reason in [`Error::Rejected`]: the node refused the login, or this client refused the node. They are
-/// not separate variants because programs match the released enum exhaustively.
+/// Prefixes of the reason in [`Error::Rejected`] that mark two cases: the node refused the login, or this client
+/// refused the node. These cases are not separate variants, because existing programs match the released enum
+/// exhaustively.
 const LOGIN_REFUSED: &str = "login refused: ";
 const NODE_REFUSED: &str = "not connected: ";
-/// Prefix of the reason if a node's version is too old for the request.
+/// The prefix of the reason in `Error::Rejected` when a node's version is too old for the request.
 const REQUEST_REFUSED: &str = "refused: ";
 
-/// Why a connection could not be opened. If several nodes were tried, the greatest value is reported.
+/// Why a connection could not be opened. If several nodes were tried, the variant that sorts last is reported.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum NotOpened {
     /// The client refused this node; other nodes may be acceptable.
@@ -149,23 +152,24 @@ pub enum Changed {
 }
 
 impl Error {
-    /// The node at `address` refused the login.
+    /// Builds the error for a login that the node at `address` refused.
     pub(crate) fn login_refused(address: &Arc<str>, reason: impl Display) -> Error {
         Error::Rejected { address: address.clone(), reason: format!("{LOGIN_REFUSED}{reason}").into() }
     }
 
-    /// The client refuses the node at `address`, for example because its certificate is invalid or the password would
-    /// be sent without TLS.
+    /// Builds the error for a node that the client refuses to use, for example because its certificate is invalid or
+    /// the password would be sent without TLS.
     pub(crate) fn node_refused(address: &Arc<str>, reason: impl Display) -> Error {
         Error::Rejected { address: address.clone(), reason: format!("{NODE_REFUSED}{reason}").into() }
     }
 
-    /// The node at `address`, or a node that it needs, does not support the request. The connection stays open.
+    /// Builds the error for a request that is not supported by the node at `address`, or by another node that the
+    /// request needs. The connection stays open.
     pub(crate) fn request_refused(address: &Arc<str>, reason: impl Display) -> Error {
         Error::Rejected { address: address.clone(), reason: format!("{REQUEST_REFUSED}{reason}").into() }
     }
 
-    /// The client refuses a call that cannot work in this keyspace.
+    /// Builds the error for a call that the client refuses because it cannot work in this keyspace.
     pub(crate) fn unsuitable_keyspace(keyspace: &[u8], reason: &str) -> Error {
         Error::request_refused(&format!("keyspace {}", keyspace.escape_ascii()).into(), reason)
     }
@@ -181,7 +185,8 @@ impl Error {
         }
     }
 
-    /// Classifies a failure to connect; `None` for other errors. Nothing was sent, so another node may be tried.
+    /// Classifies a failure to connect, or returns `None` for any other error. After such a failure nothing was sent,
+    /// so the caller can try another node.
     pub(crate) fn not_opened(&self) -> Option<NotOpened> {
         match self {
             Error::Rejected { reason, .. } if reason.starts_with(LOGIN_REFUSED) => Some(NotOpened::LoginRefused),

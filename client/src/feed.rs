@@ -1,4 +1,5 @@
-//! Follows all keys of a keyspace, or those with a prefix, and resumes from a cursor.
+//! Change feeds: stream the changes of all keys of a keyspace, or of the keys with a prefix. A feed can resume from a
+//! cursor.
 
 use std::sync::Arc;
 
@@ -19,7 +20,8 @@ use crate::options::Options;
 use crate::outcome::Get;
 use crate::watch::exchange::{Exchange, shards_in, state_of};
 
-/// The keys that a [`Feed`] covers, and where it begins. By default: all keys, beginning with a listing.
+/// Selects which keys a [`Feed`] covers and where it starts. By default it covers all keys, and starts by listing their
+/// current states.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct FeedWanted {
     prefix: Bytes,
@@ -42,27 +44,30 @@ pub struct Feed {
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum FeedEvent {
-    /// A state of a key. It is never older than the key's previous one, also after a resume, but may be the same.
+    /// The state of a key. It is never older than the state last reported for that key, even after a resume, but the
+    /// same state can be reported twice.
     Key {
         /// The key, without its keyspace.
         key: Bytes,
-        /// The state, as a get returns it. It has no values if the key is absent. Expiry is not an event: apply
-        /// [`Get::expires_at`].
+        /// The state of the key, as a get returns it. It has no values if the key is absent. Expiry produces no event,
+        /// so the caller must check [`Get::expires_at`].
         get: Get,
     },
-    /// A listing of all keys begins: at the start, or because the cursor has expired.
+    /// A full listing of the keys begins, either because the feed is starting or because its cursor has expired.
     Reset,
-    /// The listing has ended. Drop the keys that had no event since the last [`FeedEvent::Reset`].
+    /// The full listing of the keys is complete. The consumer should discard every key that has had no event since the
+    /// last [`FeedEvent::Reset`].
     Loaded {
-        /// Store it after the earlier events have taken effect.
+        /// The position from which the feed can resume. Store it only after the earlier events have been applied.
         cursor: FeedCursor,
     },
-    /// A later cursor. It comes at most five times a second, and on an idle cluster about every ten seconds.
+    /// The feed has advanced to a later cursor. This event occurs at most five times a second, and about every ten
+    /// seconds on an idle cluster.
     Progress {
-        /// Store it after the earlier events have taken effect.
+        /// The position from which the feed can resume. Store it only after the earlier events have been applied.
         cursor: FeedCursor,
-        /// The earlier events cover all writes that a strict majority acknowledged before this time of this process's
-        /// clock. It does not advance while keys move between nodes.
+        /// The time, on this process's clock, up to which the feed is complete: the earlier events cover all writes
+        /// that a strict majority acknowledged before it. It does not advance while keys move between nodes.
         current: Option<std::time::Instant>,
     },
 }
@@ -80,7 +85,7 @@ impl Default for FeedWanted {
 }
 
 impl FeedWanted {
-    /// Returns the defaults.
+    /// Returns the defaults: all keys, starting with a listing of their current states.
     pub fn new() -> FeedWanted {
         FeedWanted::default()
     }
@@ -107,16 +112,16 @@ impl FeedWanted {
         self
     }
 
-    /// Skips the first listing, unless there is a cursor. The feed then covers the writes that begin after its first
-    /// [`FeedEvent::Progress`].
+    /// Skips the initial listing of the keys, so that the feed covers only the writes that begin after its first
+    /// [`FeedEvent::Progress`]. Has no effect if a cursor is set.
     #[must_use]
     pub fn from_now(mut self, is_from_now: bool) -> FeedWanted {
         self.is_from_now = is_from_now;
         self
     }
 
-    /// Sets the memory that the feed aims at, in bytes; default 32 MiB. It needs at least 40 KiB and one value for each
-    /// shard of the cluster. With less memory it is slower, and repeats more events.
+    /// Sets the feed's target memory use, in bytes. The default is 32 MiB. The feed needs at least 40 KiB plus one
+    /// value for each shard of the cluster. With less memory, a feed is slower and repeats more events.
     #[must_use]
     pub fn memory(mut self, bytes: usize) -> FeedWanted {
         self.memory_bytes = bytes;
@@ -125,11 +130,11 @@ impl FeedWanted {
 }
 
 impl Client {
-    /// Follows the keys of the keyspace of `options`. A program that applies the events of [`Feed::next`] ends with what
-    /// the cluster holds, through its own restarts, node failures and ring changes.
+    /// Starts a change feed for the keyspace of `options`. A program that applies the events of [`Feed::next`]
+    /// converges on the cluster's data, even across its own restarts, node failures and ring changes.
     ///
-    /// The client must reach all members. Of `options` it uses only the keyspace and the timeout. Invalid arguments are
-    /// reported by [`Feed::next`].
+    /// The client must be able to reach all members. Only the keyspace and the timeout of `options` are used. Invalid
+    /// arguments are reported by [`Feed::next`].
     ///
     /// ```no_run
     /// # async fn run(client: rondo_client::Client, saved: Option<String>) -> Result<(), Box<dyn std::error::Error>> {
@@ -202,12 +207,13 @@ impl Feed {
         }
     }
 
-    /// Why the cursor cannot be used, if that has ended the feed.
+    /// Returns why the feed's cursor was rejected, if the feed ended because of an unusable cursor.
     pub fn cursor_error(&self) -> Option<CursorError> {
         self.cursor_error
     }
 
-    /// Bounds the values that wait for this program; see [`Watch::share_memory`](crate::Watch::share_memory).
+    /// Limits the memory used by values that have arrived but that the program has not consumed yet; see
+    /// [`Watch::share_memory`](crate::Watch::share_memory).
     pub fn share_memory(mut self, bytes: Arc<Semaphore>) -> Feed {
         self.exchange.memory = Some(bytes);
         self

@@ -38,7 +38,7 @@ impl Default for KeysWanted {
 }
 
 impl KeysWanted {
-    /// The first 1,000 keys.
+    /// Returns the default parameters, which select the first 1,000 keys.
     pub fn new() -> KeysWanted {
         KeysWanted::default()
     }

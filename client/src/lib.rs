@@ -89,7 +89,7 @@ pub use routing::Routing;
 pub use update::Update;
 pub use watch::{Watch, WatchEvent};
 
-/// The examples of the README, as tests.
+/// Runs the examples in the README as doctests.
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]
 struct Readme;

@@ -1,13 +1,13 @@
-//! A lock with a lease that renews itself, and a fencing number.
+//! A distributed lock with an automatically renewed lease and a fencing token.
 //!
 //! The lock is a register with a TTL, whose value names its holder. Acquiring it takes three changes:
 //!
 //! 1. Put the holder's name if the register is absent.
-//! 2. Add 1 to the keyspace's counter, [`FENCE_KEY`]. The sum is the fencing number.
+//! 2. Add 1 to the keyspace's counter, [`FENCE_KEY`]. The sum is the fencing token.
 //! 3. Renew the lease if the register still has the holder's name.
 //!
 //! The third step proves that the holder had the lock throughout the second. Without it, a client that pauses after the
-//! first step until its lease expires would draw a higher number than its successor.
+//! first step until its lease expires would get a higher token than its successor.
 
 use core::time::Duration;
 use std::hash::{BuildHasher, RandomState};
@@ -33,12 +33,13 @@ pub const FENCE_KEY: &str = "rondo:fence";
 /// A lock that this process has acquired. A background task renews it until it is released or dropped.
 ///
 /// A process can be paused for longer than its lease at any point. So pass [`Lock::fence`] to the protected resource,
-/// and have that refuse numbers lower than the highest one it has seen.
+/// which should reject any fencing token lower than the highest one it has seen.
 #[derive(Debug)]
 #[must_use = "a lock is released when it is dropped"]
 pub struct Lock {
     fence: u64,
-    /// The end of the lease, less the margin. The sender is dropped when the lock is lost.
+    /// When the lease ends, minus the safety margin `LEASE_MARGIN`. The channel's sender is dropped when the lock is
+    /// lost.
     valid_until: watch::Receiver<Instant>,
     releases_when_dropped: oneshot::Sender<()>,
     renewal: JoinHandle<Result<bool, Error>>,
@@ -121,14 +122,17 @@ impl Client {
         options: &Options,
     ) -> Result<Option<Lock>, Error> {
         let lease = Lease::new(self, name.as_ref(), lease, options).await?;
-        // A task of its own, so that a lock whose caller was cancelled is released instead of left to expire.
+        // Acquire in a separate task, so that if the caller is cancelled, the lock is released instead of left to
+        // expire.
         tokio::spawn(lease.acquire()).await.unwrap_or(Err(Error::NotSent))
     }
 }
 
-/// Returns when the lock may be free. Without a working watch, as with nodes of version 0.1.0, that is after a backoff.
+/// Waits until the lock might be free. If the watch does not work, as with nodes of version 0.1.0, waits for one
+/// backoff delay instead.
 async fn until_free(watch: &mut Watch, name: &[u8], backoff: &mut Backoff) {
-    // The lock may have been taken and released since the last event, which no event would show.
+    // Force a fresh read, because the lock may have been taken and released since the last event without producing a
+    // new one.
     watch.repeat(name);
     loop {
         match watch.next().await {
@@ -140,23 +144,26 @@ async fn until_free(watch: &mut Watch, name: &[u8], backoff: &mut Backoff) {
 }
 
 impl Lock {
-    /// The fencing number: greater than that of every earlier holder of this lock.
+    /// Returns the fencing token, which is greater than the token of every earlier holder of this lock.
     pub fn fence(&self) -> u64 {
         self.fence
     }
 
-    /// False once the lease may have ended, because it could not be renewed or the key was changed.
+    /// Returns whether the lock is still held. Returns false once the lease may have expired, because it could not be
+    /// renewed or the lock's key was changed.
     pub fn is_held(&self) -> bool {
         self.valid_until.has_changed().is_ok() && Instant::now() < *self.valid_until.borrow()
     }
 
-    /// Returns when the lock is lost: a second before another client can acquire it, unless the key was deleted.
+    /// Returns a future that completes when the lock is lost. That happens one second before another client can acquire
+    /// it, unless the lock's key was deleted.
     pub fn lost(&self) -> impl Future<Output = ()> + Send + use<> {
         let mut valid_until = self.valid_until.clone();
         async move { while valid_until.changed().await.is_ok() {} }
     }
 
-    /// Releases the lock. Returns false if it was lost before. Dropping a lock releases it in the background.
+    /// Releases the lock. Returns false if the lock had already been lost. Dropping a lock releases it in the
+    /// background.
     ///
     /// # Errors
     /// See [`Error`]. The lock then expires with its lease.
@@ -180,7 +187,8 @@ impl Lease {
         if keyspace.ttl_max.is_some() {
             return unsuitable("locks need a keyspace without ttl-max, because their counter must not expire");
         }
-        // A forked process inherits the keys of `RandomState`, but has another id and time.
+        // Hash the process id and the time to make the holder's name unique, because a forked process inherits the keys
+        // of `RandomState`.
         let (process, now) = (std::process::id(), Instant::now());
         let holder = format!("pid {process} {:016x}", RandomState::new().hash_one((process, now))).into();
         let options = options.clone().context(Context::default()).ttl(duration);
@@ -212,7 +220,7 @@ impl Lease {
         sum.value.and_then(|digits| str::from_utf8(&digits).ok()?.parse().ok()).ok_or_else(wrong_kind)
     }
 
-    /// Returns until when the lock is certainly held, or `None` if it is lost.
+    /// Renews the lease. Returns the time until which the lock is certainly held, or `None` if the lock is lost.
     async fn renew(&self) -> Result<Option<Instant>, Error> {
         let sent_at = Instant::now();
         let is_held = self.change(Condition::Value(self.holder.clone()), Action::Put(self.holder.clone())).await?;

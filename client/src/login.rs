@@ -71,8 +71,8 @@ impl Login {
         Login { user: None, tls: None, client_name: CLIENT_NAME.into() }
     }
 
-    /// Sets the name by which operators find the program, for example among the clients without a login that
-    /// `rondo status` lists. At most 64 bytes of it are sent. Default: `rondo-client/VERSION`.
+    /// Sets the name that identifies this program to operators, for example in the list of clients without a login in
+    /// `rondo status`. Only the first 64 bytes are sent. Default: `rondo-client/VERSION`.
     #[must_use]
     pub fn client_name(self, name: impl AsRef<str>) -> Login {
         Login { client_name: name.as_ref().into(), ..self }

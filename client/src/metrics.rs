@@ -43,9 +43,9 @@ impl RequestKind {
 #[derive(Clone, Copy, Debug)]
 enum RequestOutcome {
     Done,
-    /// Nothing has happened, and the same request would fail again.
+    /// The request had no effect, and would fail again if repeated.
     Invalid,
-    /// Nothing has happened, and a later request may succeed.
+    /// The request had no effect, and may succeed if repeated later.
     Refused,
     /// A write that may have happened.
     Unknown,
@@ -69,9 +69,9 @@ impl RequestOutcome {
 /// The metric handles that a client and its clones share.
 #[derive(Debug)]
 pub(crate) struct ClientMetrics {
-    /// Indexed by [`RequestKind`] and [`RequestOutcome`].
+    /// The request counters, indexed by [`RequestKind`] and then by [`RequestOutcome`].
     requests: [[Counter; OUTCOMES.len()]; KINDS.len()],
-    /// Indexed by [`RequestKind`].
+    /// The latency histograms, indexed by [`RequestKind`].
     latencies: [Histogram; KINDS.len()],
     batch_latency: Histogram,
     retries: Counter,
@@ -102,7 +102,8 @@ impl ClientMetrics {
         for (kind, result) in kinds.iter().zip(results) {
             self.requests[*kind as usize][RequestOutcome::of(*kind, result) as usize].increment(1);
             if let Err(error) = result {
-                // Looked up on demand: failures are rare, and there are many reasons.
+                // The error counter is looked up on demand, because failures are rare and there are many possible
+                // reasons.
                 metrics::counter!(ERRORS, "reason" => error.kind()).increment(1);
             }
         }

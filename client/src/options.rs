@@ -122,12 +122,14 @@ impl Options {
         self
     }
 
-    /// Has the keys that are read with [`Options::max_staleness`] kept fresh by a watch. A get then costs no request, and
-    /// each change of the key costs one. A change shows within milliseconds; `max_staleness` still bounds the age if
-    /// nodes fail. Choose some seconds, because the watch asks each replica three times in that span.
+    /// Uses a watch to keep fresh the cached keys that are read with [`Options::max_staleness`]. A get then costs no
+    /// request, and each change of the key costs one. Changes become visible within milliseconds, and `max_staleness`
+    /// still bounds the age if nodes fail. Set it to a few seconds, because the watch polls each replica three times in
+    /// that period.
     ///
-    /// Up to 1,024 keys of each keyspace are watched, with 16 MiB of values, until a minute after their last get. A watch
-    /// reads a strict majority, so gets that name more than one replica, or all, are not served by it.
+    /// Up to 1,024 keys and 16 MiB of values are watched per keyspace. A key stays watched for a minute after its last
+    /// get. A watch reads a strict majority, so it does not serve gets whose level is an explicit count above one, or
+    /// all replicas.
     #[must_use]
     pub fn watched(mut self, is_watched: bool) -> Options {
         self.is_watched = is_watched;
@@ -138,7 +140,7 @@ impl Options {
     /// expiry. If unset, the keyspace's default TTL applies.
     ///
     /// Nodes use their own clocks, so the value may expire half a second earlier or later. The holder of a lock must
-    /// therefore stop a second before it expires. An addition does not extend the TTL of a counter.
+    /// therefore stop a second before it expires. Adding to a counter does not extend its TTL.
     #[must_use]
     pub fn ttl(mut self, ttl: impl Into<Option<Duration>>) -> Options {
         self.ttl = ttl.into();

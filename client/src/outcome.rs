@@ -79,11 +79,11 @@ pub struct Written {
 #[must_use = "a change is not made if the register held something else: look at `is_made`"]
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Change {
-    /// True if the change was applied. False if its condition failed or an addition was impossible; nothing was written
-    /// then.
+    /// True if the change was applied. False if its condition failed or its `Add` action was impossible; in that case
+    /// nothing was written.
     pub is_made: bool,
-    /// If an addition was applied, the sum as decimal digits. If the change was not applied, the register's current
-    /// value.
+    /// After a successful `Add` action, the sum as decimal digits. If the change was not applied, the register's
+    /// current value.
     pub value: Option<Bytes>,
     /// The context for the next write of this key.
     pub context: Context,

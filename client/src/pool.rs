@@ -23,7 +23,8 @@ use crate::retry::{RetryBudget, RetryPolicy};
 use crate::routing::{Routing, Target};
 use crate::session::Answer;
 
-/// The slot for one target's connection. The first caller opens the connection while the others wait for the lock.
+/// The slot for the connection to one target. The first caller opens the connection while the others wait for the
+/// slot's mutex.
 pub(crate) type Place = Arc<tokio::sync::Mutex<Option<Connection>>>;
 
 #[derive(Debug)]
@@ -37,7 +38,8 @@ pub(crate) struct Pool {
     /// The node that is tried first for every key.
     neighbour: Option<NodeId>,
     places: Mutex<AHashMap<Target, Place>>,
-    /// The connections for `CHANGES` requests. Each request in progress holds a reference to its slot.
+    /// The connection slots for `CHANGES` requests (the long polls of watches and feeds). Each request in progress
+    /// holds a reference to its slot.
     watch_places: Mutex<AHashMap<Target, Vec<Place>>>,
     /// Addresses that recently failed or timed out.
     shunned: Mutex<AHashMap<Arc<str>, Shunned>>,
@@ -49,17 +51,19 @@ pub(crate) struct Pool {
     pub(crate) started_at: Instant,
 }
 
-/// The penalty of a failed address, which is tried last until `until`.
+/// The penalty for an address that recently failed. Until the penalty expires, the address is tried after all others.
 #[derive(Debug)]
 struct Shunned {
     until: Instant,
     time: Duration,
-    /// Set if the login or the node was rejected. Returned instead of reconnecting until the penalty ends.
+    /// The error, if the node refused the login or the client refused the node. Until the penalty expires, this error
+    /// is returned without reconnecting.
     rejection: Option<Error>,
 }
 
 impl Pool {
-    /// Connects to the first of `seeds` that answers. With a `neighbour`, `seeds` holds that node's address.
+    /// Creates a pool by connecting to the first of `seeds` that answers. If `neighbour` (the node to try first for
+    /// every key) is set, `seeds` holds that node's address.
     pub(crate) async fn connect(
         login: Login,
         seeds: Vec<Arc<str>>,
@@ -107,8 +111,8 @@ impl Pool {
         self.routing.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Returns the targets for a token, best first: the neighbour if there is one, the preference list, then all other
-    /// nodes. Each retry rotates the list by one; `attempt` counts from 1.
+    /// Returns the targets for a token, best first: the preferred `neighbour` node if there is one, the preference
+    /// list, then all other nodes. Each retry rotates the list by one; `attempt` counts from 1.
     pub(crate) fn targets(&self, token: Token, attempt: usize) -> Vec<Target> {
         let routing = self.routing();
         let vnode = routing.ring().vnode(token);
@@ -120,7 +124,7 @@ impl Pool {
         targets
     }
 
-    /// Appends all other known nodes (any shard), then the seed addresses.
+    /// Appends fallback targets to `targets`: all other known nodes (on any shard), then the seed addresses.
     pub(crate) fn with_any_node(&self, mut targets: Vec<Target>) -> Vec<Target> {
         for address in self.routing().addresses().chain(&self.seeds) {
             if !targets.iter().any(|target| target.address == *address) {
@@ -170,8 +174,8 @@ impl Pool {
             self.refresh_later();
         }
         match &answer {
-            // A hung node still accepts requests, so every request for its keys would wait for the full timeout. It is
-            // tried last for as long as the caller waited, which limits the time lost on it to half.
+            // A hung node still accepts requests, so every request for its keys would wait for the full timeout. Try
+            // the node last for as long as this caller waited, so that at most half of the time is lost waiting for it.
             Err(Error::NoAnswer { waited, .. }) => self.shun(&target.address, (*waited).max(ADDRESS_SHUNNED), None),
             Err(Error::ConnectionLost { .. }) => self.shun(&target.address, ADDRESS_SHUNNED, None),
             Err(_) | Ok(_) => {}
@@ -194,8 +198,8 @@ impl Pool {
         if let Some(rejection) = self.rejection(&target.address) {
             return Err(rejection);
         }
-        // The previous holder of the slot has just failed to connect. If every waiting caller tried too, the last would
-        // wait for all of their timeouts.
+        // Fail fast if another caller failed to connect while this one waited for the slot. If every waiting caller
+        // tried in turn, the last one would wait for all of their timeouts.
         if !was_shunned && self.is_shunned(&target.address) {
             return Err(unreachable(&target.address, "it could not be reached a moment ago"));
         }
@@ -223,7 +227,8 @@ impl Pool {
             return place.clone();
         }
         if places.len() >= CONNECTIONS_MAX {
-            // A shard already connected forwards the request.
+            // At the connection limit, reuse a connection to another shard of the same node. That shard forwards the
+            // request.
             if let Some((_, place)) = places.iter().find(|(known, _)| known.address == target.address) {
                 return place.clone();
             }
@@ -231,8 +236,8 @@ impl Pool {
         places.entry(target.clone()).or_default().clone()
     }
 
-    /// The slot of a connection to `target` with capacity for another `CHANGES` request. At the limit of connections it
-    /// is the last one, whose queue makes the request wait.
+    /// Returns a connection slot for `target` that has capacity for another `CHANGES` (long poll) request. If all are
+    /// full and no more connections are allowed, returns the last slot, where the request waits in the queue.
     pub(crate) fn watch_place(&self, target: &Target) -> Place {
         let mut all = lock(&self.watch_places);
         let places = all.entry(target.clone()).or_default();
@@ -347,7 +352,7 @@ impl Pool {
     }
 
     /// Takes a client id and sequence number for a register change. Concurrent changes need different ids, because a
-    /// register treats a higher number as abandoning the earlier change.
+    /// register that sees a higher sequence number for an id considers that id's earlier change abandoned.
     pub(crate) fn take_changer(&self) -> (u64, u64) {
         lock(&self.changers).pop().unwrap_or_else(|| (RandomState::new().hash_one(self.started_at), 0))
     }

@@ -88,7 +88,7 @@ fn jittered(bound: Duration, random: u64) -> Duration {
     bound.mul_f64((random >> 11) as f64 / (1u64 << 53) as f64)
 }
 
-/// True if the next node may well succeed where this one failed.
+/// Returns true if the error is specific to one node, so that the next node is likely to succeed.
 fn is_the_nodes_own_trouble(error: &Error) -> bool {
     match error {
         Error::Refused { refusal, .. } => {
@@ -115,7 +115,7 @@ fn is_the_nodes_own_trouble(error: &Error) -> bool {
 /// accrue over time, so that a client with little traffic can retry.
 #[derive(Clone, Debug)]
 pub struct RetryBudget {
-    /// In thousandths of a retry, so that the arithmetic is exact.
+    /// The current balance, in thousandths of a retry so that the arithmetic is exact.
     millis_of_retries: u64,
     last_drip: Duration,
     refused: u64,
@@ -127,7 +127,8 @@ const DEPOSIT_MILLIS: u64 = 200;
 const RETRY_MILLIS: u64 = 1_000;
 /// Refill per second, in thousandths of a retry: ten retries.
 const DRIP_MILLIS_PER_SECOND: u64 = 10_000;
-/// The bucket's capacity. It is large because a node failure under full load fails all requests in flight at once.
+/// Capacity of the retry token bucket, in thousandths of a retry. It is large because a node failure under full load
+/// fails all requests in flight at the same time.
 const BUDGET_MILLIS_MAX: u64 = 4 * 1024 * RETRY_MILLIS;
 
 impl Default for RetryBudget {

@@ -71,7 +71,8 @@ impl Routing {
         self.troubles
     }
 
-    /// The version of that node's program, and the troubles of the other members as it knows them. `None` for a node of version 0.1.0.
+    /// The software version of the node that sent this topology, and the problems of other members that it knows of.
+    /// `None` if that node runs version 0.1.0.
     pub fn extras(&self) -> Option<&HelloExtras> {
         self.extras.as_ref()
     }

@@ -92,7 +92,8 @@ impl Client {
         let mut update = Update {
             client: self.clone(),
             key: Bytes::copy_from_slice(key.as_ref()),
-            // A repeated put has the same context, so it adds at most an equal sibling.
+            // Retrying the put is safe: the retry has the same context, so at worst it adds a sibling with the same
+            // value.
             options: options.clone().max_staleness(Default::default()).repeatable(true),
             is_register: policy == ConflictPolicy::Register,
             deadline,
@@ -119,7 +120,8 @@ impl Update {
     pub async fn commit(&mut self, value: Option<Bytes>) -> Result<bool, Error> {
         let options = self.remaining_options()?.context(self.context.clone());
         let action = match value {
-            // A delete without a context would cover values that were written after the get.
+            // The key was absent, so there is nothing to delete. A delete without a context would remove values that
+            // were written after the get.
             None if self.values.is_empty() => return Ok(true),
             None if !self.is_register => return self.client.delete(&self.key, &options).await.map(|_| true),
             Some(value) if !self.is_register => return self.client.put(&self.key, value, &options).await.map(|_| true),

@@ -1,6 +1,6 @@
 //! Watches keys: returns their current states, and then each later state.
 //!
-//! A [`Watch`] drives the [`Follower`] of the protocol, which decides what to ask.
+//! A [`Watch`] performs the I/O for the protocol's [`Follower`] state machine, which decides which requests to send.
 
 pub(crate) mod cached;
 pub(crate) mod exchange;
@@ -34,7 +34,7 @@ pub struct Watch {
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum WatchEvent {
-    /// The first state of a key, or a later one. States in between may be skipped.
+    /// The initial state of a watched key, or a later state. Intermediate states may be skipped.
     Key {
         /// The key, without its keyspace.
         key: Bytes,
@@ -44,7 +44,7 @@ pub enum WatchEvent {
     /// The earlier events cover all writes that a strict majority acknowledged before `as_of`. The first such event
     /// follows the first states of all keys. On a healthy cluster the next one comes within about 20 seconds.
     Current {
-        /// A time of this process's clock.
+        /// The time up to which the watch is up to date, on this process's clock.
         as_of: std::time::Instant,
     },
 }
@@ -103,25 +103,27 @@ impl Watch {
     /// Waits for the next event. The future may be dropped at any point without losing an event.
     ///
     /// # Errors
-    /// - A [retryable](Error::is_retryable) error: for the timeout of the options, requests have failed at too many
-    ///   replicas of some key. The watch goes on with the next call, and misses nothing.
-    /// - [`Error::Rejected`]: too many replicas run a version without watches, have their maximum of watches, or refuse
-    ///   the login. The watch tries again with the next call.
-    /// - [`Refusal::UnknownKeyspace`](crate::Refusal::UnknownKeyspace): the keyspace does not exist, or the user may not read it. The watch has ended,
-    ///   and returns this error from then on. The same holds for invalid arguments of [`Client::watch`].
+    /// - A [retryable](Error::is_retryable) error: requests to too many replicas of some key have been failing for as
+    ///   long as the timeout in the options. The next call continues the watch, and no change is missed.
+    /// - [`Error::Rejected`]: too many replicas run a version without watches, have reached their limit of watches, or
+    ///   refuse the login. The next call tries again.
+    /// - [`Refusal::UnknownKeyspace`](crate::Refusal::UnknownKeyspace): the keyspace does not exist, or the user is not
+    ///   allowed to read it. The watch has ended, and returns this error from then on. Invalid arguments of
+    ///   [`Client::watch`] end it in the same way.
     pub async fn next(&mut self) -> Result<WatchEvent, Error> {
         Ok(self.next_with_time().await?.0)
     }
 
-    /// Bounds the values that have arrived and wait for this program: each takes one permit of `bytes` for each of its
-    /// bytes, and is read again later if they are not free. Many watches and feeds can share one semaphore, which
-    /// should have permits for the largest value.
+    /// Limits the memory used by values that have arrived but that the program has not consumed yet. Each value holds
+    /// one permit of the semaphore `bytes` per byte. If too few permits are free, the value is read again later. Many
+    /// watches and feeds can share one semaphore, which should have enough permits for the largest value.
     pub fn share_memory(mut self, bytes: Arc<Semaphore>) -> Watch {
         self.exchange.memory = Some(bytes);
         self
     }
 
-    /// Like `next`, but also returns the time as of which the event holds, in the clock of the pool.
+    /// Like `next`, but also returns the time at which the event was known to be current, measured from the creation of
+    /// the connection pool.
     async fn next_with_time(&mut self) -> Result<(WatchEvent, Duration), Error> {
         let age = |time: now::Instant| time - now::Instant::default();
         loop {

@@ -14,7 +14,7 @@ use crate::expand_home;
 /// is the usual way to disable one. A leading `~` in a path is expanded, because shells do not expand it in
 /// `--data=~/rondo`.
 pub fn parse<P: Parser>() -> P {
-    // Flags with addresses are resolved while they are parsed.
+    // Select the name services first, because flags that hold addresses are resolved during parsing.
     #[cfg(target_env = "gnu")]
     crate::name_services::use_built_in();
     let matches =

@@ -2,7 +2,7 @@
 
 use core::time::Duration;
 
-/// Units and their lengths.
+/// The supported unit suffixes and the duration that each stands for.
 const UNITS: [(&str, Duration); 7] = [
     ("ns", Duration::from_nanos(1)),
     ("us", Duration::from_micros(1)),

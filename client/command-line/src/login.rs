@@ -14,8 +14,8 @@ const PASSWORD: &str = "RONDO_PASSWORD";
 const CA_FILE: &str = "RONDO_CACERT";
 /// Advice for the user when a node requires a login.
 pub const LOGIN_REMEDY: &str = "set RONDO_USER and RONDO_PASSWORD, and for TLS RONDO_CACERT to the path of the file that `rondo cluster ca` prints";
-/// Maximum size of a CA file, in bytes. A cluster has at most two CA certificates of less than 1 KiB each; corporate
-/// and system bundles have hundreds.
+/// Maximum size of a CA file, in bytes. A cluster has at most two CA certificates of less than 1 KiB each, but
+/// corporate and system bundles contain hundreds of certificates.
 const CA_FILE_BYTES_MAX: u64 = 4 * 1024 * 1024;
 
 /// Builds a login from `RONDO_USER`, `RONDO_PASSWORD` and `RONDO_CACERT` (the path of the CA file). Returns `None` if
@@ -48,7 +48,7 @@ fn login_of(variable: impl Fn(&str) -> Result<Option<String>, String>) -> Result
     let path_of_home = expand_home(Path::new(&path)).map_err(unfit)?;
     let file = File::open(path_of_home).map_err(|error| unfit(error.to_string()))?;
     let mut pem = Vec::new();
-    // PowerShell saves redirected output as UTF-16.
+    // `TextReader` also accepts UTF-16, which PowerShell uses when it saves redirected output.
     TextReader::new(file).take(CA_FILE_BYTES_MAX).read_to_end(&mut pem).map_err(|error| unfit(error.to_string()))?;
     login.trust_pem(pem).map(Some).map_err(|error| unfit(error.to_string()))
 }

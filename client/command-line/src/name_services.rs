@@ -1,7 +1,7 @@
-//! Restricts a static program to the name services that are built into glibc.
+//! Restricts a statically linked program to the name services that are built into glibc.
 //!
-//! Otherwise glibc loads the modules that `/etc/nsswitch.conf` names. They belong to the machine's own glibc, and can
-//! crash a program that contains another version.
+//! Otherwise glibc loads the modules listed in `/etc/nsswitch.conf`. Those modules belong to the machine's own glibc,
+//! and can crash a program that is linked with another version.
 
 use std::ffi::{c_char, c_int};
 

@@ -5,7 +5,7 @@
 
 use std::io::{self, Read};
 
-/// Bytes of UTF-16 that are decoded at once.
+/// How many bytes of UTF-16 input are decoded in one step.
 const PIECE_BYTES: usize = 8 * 1024;
 
 /// A reader that converts UTF-8 or UTF-16 input to UTF-8. Invalid UTF-8 is passed through, so that the caller can

@@ -28,7 +28,7 @@ struct Queue {
     reader: UnixStream,
 }
 
-/// The queue of one event loop.
+/// The queue of completed calls for one asyncio event loop.
 #[pyclass(frozen, module = "rondo._native")]
 pub struct Completions(Arc<Queue>);
 
@@ -59,7 +59,7 @@ impl Completions {
             let is_first = completed.len() == 1;
             drop(completed);
             if is_first {
-                // Cannot fail: the queue owns both ends, and few bytes are unread.
+                // The write cannot fail: the queue owns both ends of the socket, and only a few bytes are ever unread.
                 let _ = (&queue.writer).write(&[0]);
             }
         });
@@ -67,7 +67,7 @@ impl Completions {
     }
 
     fn deliver(&self, py: Python<'_>) -> PyResult<()> {
-        // The byte is read first, so that a result which is queued after this pass has a byte of its own.
+        // Read the wake-up byte before draining the queue, so that a result queued afterwards wakes the loop again.
         let _ = (&self.0.reader).read(&mut [0; 64]);
         let completed = core::mem::take(&mut *lock(&self.0.completed));
         let complete = |Completed { future, result, demand }| {
@@ -80,7 +80,7 @@ impl Completions {
                 Err(error) => future.call_method1(intern!(py, "set_exception"), (error.into_value(py),)).map(drop),
             }
         };
-        // An error of one future must not leave the others waiting.
+        // Complete every future even if one of them raises an error, so that none is left waiting.
         completed.into_iter().map(complete).fold(Ok(()), Result::and)
     }
 }

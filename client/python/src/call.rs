@@ -10,7 +10,7 @@ use pyo3::prelude::*;
 use crate::engine::{Engine, lock};
 use crate::reply::{Failure, Reply, into_python};
 
-/// The longest delay of Ctrl-C.
+/// How often a blocking call checks for signals. This bounds how long Ctrl-C takes to interrupt it.
 const SIGNAL_INTERVAL: Duration = Duration::from_millis(50);
 
 pub type Work = Pin<Box<dyn Future<Output = Result<Reply, Failure>> + Send>>;
@@ -33,7 +33,8 @@ impl Call {
 
 #[pymethods]
 impl Call {
-    /// Runs the request without the GIL. An exception of a signal handler abandons it.
+    /// Runs the request to completion with the GIL released. If a signal handler raises an exception, the request is
+    /// abandoned.
     fn wait<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
         let mut work = self.take_work()?;
         loop {

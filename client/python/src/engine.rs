@@ -1,11 +1,11 @@
-//! The runtime and the connections of one client in one process.
+//! The engine: the tokio runtime and the connections of one client in one process.
 //!
-//! A blocking call drives the runtime on its own thread, which saves two thread switches for each request. A
-//! background thread drives it between calls: continuously while a [`Demand`] exists, and otherwise for a moment every
+//! A blocking call drives the runtime on the calling thread, which saves two thread switches per request. Between calls
+//! a background thread drives it: continuously while a [`Demand`] exists, and otherwise briefly every
 //! [`IDLE_INTERVAL`].
 //!
-//! A forked child has the sockets and the epoll instance of its parent, but not its threads. It leaks the inherited
-//! engine, because dropping that would unregister the parent's sockets, and starts its own.
+//! A forked child inherits the sockets and the epoll instance of its parent, but not its threads. The child starts its
+//! own engine and leaks the inherited one, because dropping it would unregister the parent's sockets.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::{self, Thread};
@@ -18,24 +18,27 @@ use tokio::sync::{OnceCell, watch};
 
 use crate::reply::invalid_argument;
 
-/// Often enough for the connections' own timers, which run every 500 ms.
+/// How often the background thread drives an idle runtime. This is often enough for the connections' timers, which fire
+/// every 500 ms.
 const IDLE_INTERVAL: Duration = Duration::from_millis(200);
-/// After a pause of this length a call first checks for closed connections, so that it does not write to one.
+/// If the runtime has been idle for this long, a call first checks for closed connections, so that it does not write to
+/// one.
 const STALE_AFTER: Duration = Duration::from_millis(1);
 
-/// The settings of a client, and its engine, which starts at the first call.
+/// The settings of a client and its engine (runtime and connections), which is started by the first call.
 #[pyclass(frozen, module = "rondo._native")]
 pub struct Connections {
     addresses: Vec<String>,
     login: Login,
-    /// Locked only with the GIL, so a fork never copies it in the locked state.
+    /// The engine, once started. The mutex is locked only while the GIL is held, so a fork never copies it in the
+    /// locked state.
     engine: Mutex<Option<ProcessLocal<Arc<Engine>>>>,
 }
 
 pub struct Engine {
     pub runtime: Arc<Runtime>,
     pub connector: Arc<Connector>,
-    /// The number of demands. The background thread ends when this is dropped.
+    /// The number of live `Demand` guards. The background thread exits when this sender is dropped.
     demands: watch::Sender<usize>,
     background: Thread,
     driven_at: Mutex<Instant>,
@@ -48,7 +51,7 @@ pub struct Connector {
     client: OnceCell<Client>,
 }
 
-/// Keeps the background thread driving the runtime.
+/// A guard that makes the background thread drive the runtime continuously for as long as the guard exists.
 pub struct Demand(Arc<Engine>);
 
 /// A value that only the process that created it may use or drop.
@@ -75,7 +78,7 @@ impl Connections {
         Ok(Connections { addresses, login, engine: Mutex::new(None) })
     }
 
-    /// Drops the engine. Calls in progress and held locks keep it until they end.
+    /// Releases the engine (runtime and connections). Calls in progress and held locks keep it alive until they finish.
     fn close(&self) {
         lock(&self.engine).take();
     }
@@ -123,7 +126,7 @@ impl Engine {
         Demand(Arc::clone(self))
     }
 
-    /// Notifies the background thread only of the last demand's end.
+    /// Updates the count of `Demand` guards. Notifies the background thread only when the count reaches zero.
     fn change_demands(&self, change: impl FnOnce(usize) -> usize) {
         self.demands.send_if_modified(|count| {
             *count = change(*count);
@@ -136,7 +139,8 @@ fn drive(runtime: &Runtime, mut demands: watch::Receiver<usize>) {
     while demands.has_changed().is_ok() {
         runtime.block_on(async {
             tokio::task::yield_now().await;
-            // Fails when the engine is dropped, which also ends the loop.
+            // The wait fails when the engine is dropped. The error can be ignored, because the outer loop then exits
+            // too.
             let _ = demands.wait_for(|count| *count == 0).await;
         });
         thread::park_timeout(IDLE_INTERVAL);
@@ -172,7 +176,7 @@ impl<T> ProcessLocal<T> {
         ProcessLocal { process: std::process::id(), value: Some(value) }
     }
 
-    /// `None` in a forked child.
+    /// Returns the value, or `None` in a forked child process.
     pub fn get(&self) -> Option<&T> {
         self.value.as_ref().filter(|_| self.process == std::process::id())
     }

@@ -1,4 +1,4 @@
-//! A watch or a feed in progress.
+//! Delivers the events of a running watch or change feed to Python.
 
 use std::sync::Arc;
 
@@ -21,9 +21,9 @@ pub enum Source {
 
 pub enum Event {
     Key(Bytes, Get),
-    /// The name of a class of `rondo._results`, and its cursor.
+    /// A feed event that carries no key: the name of its class in `rondo._results`, and its feed cursor, if any.
     Mark(&'static str, Option<String>),
-    /// The text of an error after which the events go on.
+    /// The message of a retryable error. The event stream continues after it.
     Stalled(String),
 }
 

@@ -14,7 +14,8 @@ use crate::reply::{Failure, Reply, list_of};
 #[pyclass(frozen, module = "rondo._native")]
 pub struct Update(ProcessLocal<(Arc<tokio::sync::Mutex<rondo_client::Update>>, Arc<Engine>)>);
 
-/// The demand keeps the lease renewed between calls. A forked child does not hold its parent's lock.
+/// A held lock. Its `Demand` keeps the runtime running between calls, so that the lease is renewed. A forked child does
+/// not hold its parent's lock.
 #[pyclass(frozen, module = "rondo._native")]
 pub struct Lock {
     #[pyo3(get)]
@@ -59,7 +60,7 @@ impl Lock {
         lock(&self.held).get().is_some_and(|(lock, _)| lock.is_held())
     }
 
-    /// `None` if the lock was released before, or belongs to another process.
+    /// Returns a call that releases the lock, or `None` if the lock is already released or belongs to another process.
     fn release(&self) -> Option<Call> {
         let (held, demand) = lock(&self.held).take()?;
         Some(Call::new(Arc::clone(demand.engine()), async move {

@@ -125,7 +125,8 @@ impl Keyspace {
         })
     }
 
-    /// Gets and writes have different levels, so they are sent as two concurrent batches.
+    /// Builds the call for a batch. Gets and writes use different consistency levels, so they are sent as two
+    /// concurrent batches.
     fn batch(&self, steps: Vec<Step<'_>>) -> PyResult<Call> {
         let operations: Vec<Operation> = steps.into_iter().map(operation_of).collect::<PyResult<_>>()?;
         let is_get = |operation: &Operation| matches!(operation, Operation::Get { .. });
@@ -146,7 +147,8 @@ impl Keyspace {
         self.read_call(async move |client, options| client.keys(&wanted, &options).await.map(Reply::Keys))
     }
 
-    /// The get of an update uses the write level, so that one setting decides how many nodes an update needs.
+    /// Starts a read-modify-write update. Its read uses the write consistency level, so that one setting decides how
+    /// many nodes an update needs.
     fn begin_update(&self, key: Data<'_, '_>, ttl: Option<f64>) -> PyResult<Call> {
         let (options, key) = (self.write_options(key.py(), ttl, None)?, bytes_of(key)?);
         self.read_call(async move |client, _| client.begin_update(key, &options).await.map(Box::new).map(Reply::Update))
@@ -243,7 +245,7 @@ pub fn bytes_of(data: Data<'_, '_>) -> PyResult<Bytes> {
     }
 }
 
-/// Infinity becomes [`Duration::MAX`], which as a TTL means no expiry.
+/// Converts seconds to a duration. Infinity becomes [`Duration::MAX`], which as a TTL means no expiry.
 fn duration_of(py: Python<'_>, seconds: f64) -> PyResult<Duration> {
     if seconds == f64::INFINITY {
         return Ok(Duration::MAX);

@@ -16,12 +16,13 @@ use crate::handles::{Lock, Update};
 pub enum Reply {
     Flag(bool),
     Seconds(f64),
-    /// A get of which only the single value is wanted.
+    /// The result of a get whose caller wants only the value. Siblings raise an exception.
     Value(Get),
     Outcome(Outcome),
-    /// Each operation's result or exception.
+    /// The results of a batch, returned as a list with a result or an exception for each operation.
     Batch(Vec<Result<Reply, Failure>>),
-    /// Each operation's result; the worst error is raised.
+    /// The results of a batch that raises an exception if any operation failed. A write with an unknown outcome takes
+    /// precedence over other errors.
     All(Vec<Result<Reply, Failure>>),
     Keys(Keys),
     Update(Box<rondo_client::Update>),
@@ -128,7 +129,8 @@ fn outcome_object(py: Python<'_>, outcome: Outcome) -> PyResult<Bound<'_, PyAny>
             results.call_method1(intern!(py, "entry_of"), fields)
         }
         Outcome::Written(Written { context, versions, .. }) => {
-            // With other siblings, the context would let the next put replace values that the caller has not seen.
+            // Return the context only if the key has no other siblings. Otherwise it would let the next put replace
+            // values that the caller has not seen.
             let context = (versions <= 1 && !context.is_empty()).then(|| bytes_of(&context));
             results.call_method1(intern!(py, "Written"), (context, versions))
         }

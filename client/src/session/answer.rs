@@ -36,14 +36,15 @@ pub enum Answer {
     NotUnderstood(ErrorReply),
 }
 
-/// Any decoded reply. Programs match [`Answer`] exhaustively, so the replies of a watch cannot be among its variants.
+/// Any decoded reply, including the replies to watch requests. Those cannot be added to the public [`Answer`], because
+/// existing programs match it exhaustively.
 #[derive(Debug)]
 pub(crate) enum AnyAnswer {
     Public(Answer),
     Watch(WatchReply),
 }
 
-/// The successful reply to a request of a watch.
+/// The successful reply to a watch request.
 #[derive(Debug)]
 pub(crate) enum WatchReply {
     Changes(ChangesReply),

@@ -83,8 +83,9 @@ enum SessionStage {
 const OWN_ID: u32 = 0;
 
 impl<T> Session<T> {
-    /// Creates a session and appends its `HELLO`, with `client_name` and the wanted `shard` (`None`: any), to `out`.
-    /// `in_flight_max` limits the requests in flight; it is clamped to at least 1 and at most the server's limit.
+    /// Creates a session and appends its `HELLO` to `out`. The `HELLO` carries `client_name` and the wanted `shard`,
+    /// where `None` means any shard. `in_flight_max` limits the requests in flight; it is clamped between 1 and the
+    /// server's limit.
     pub fn open(in_flight_max: usize, shard: Option<ShardIndex>, client_name: &str, out: &mut Vec<u8>) -> Session<T> {
         Session::open_as(&Login::anonymous(), in_flight_max, shard, client_name, out)
     }
@@ -166,8 +167,9 @@ impl<T> Session<T> {
         self.ask(expected, tag, |id| encode_batch(id, kind, &options, items, out))
     }
 
-    /// Appends a key listing to `out`, with the deadline `until`. Programs match `Answer` exhaustively, so the reply
-    /// has no variant of its own: it is a get whose values are the keys and whose context is the next cursor.
+    /// Appends a request to list keys to `out`, with the deadline `until`. The reply is returned as a get result whose
+    /// values are the keys and whose context is the next cursor. It has no variant of its own because existing programs
+    /// match `Answer` exhaustively.
     pub(crate) fn keys(
         &mut self,
         query: &KeyQuery,
@@ -182,8 +184,8 @@ impl<T> Session<T> {
         })
     }
 
-    /// Appends a request of a watch to `out`; a read has the deadline `until`. Only [`Session::next_answer`] returns its
-    /// reply.
+    /// Appends a watch request to `out`. If the request is a read, `until` is its deadline. The reply can only be
+    /// received through [`Session::next_answer`].
     pub(crate) fn watch(
         &mut self,
         query: &FollowerQuery,
@@ -215,8 +217,8 @@ impl<T> Session<T> {
         })
     }
 
-    /// Appends a ping to `out` if the estimate of the node's clock is old. Call it about once a second: the older the
-    /// estimate, the earlier the deadlines that are sent, to allow for drift.
+    /// Appends a ping to `out` if the estimate of the node's clock is due for a refresh. Call this about once a second.
+    /// As the estimate ages, requests are sent with earlier deadlines to allow for clock drift.
     pub fn read_clock(&mut self, now: Instant, out: &mut Vec<u8>) {
         let is_old = self.clock.age(now).is_some_and(|age| CLOCK_AGE_MAX <= age);
         if is_old && !self.is_reading_clock && matches!(self.stage, SessionStage::Open(_)) {
@@ -259,8 +261,8 @@ impl<T> Session<T> {
         matches!(self.stage, SessionStage::Open(_)) && self.unanswered.len() < self.in_flight_max
     }
 
-    /// Appends a get to `out`, like [`Session::request`] but with a borrowed key. `routed` must be a key in routed form
-    /// (see [`rondo_protocol::ring::ObjectKey`]) with valid lengths. `until` is the deadline.
+    /// Appends a get to `out`, like [`Session::request`] but with a borrowed key. `routed` must be the keyspace and key
+    /// encoded as in [`rondo_protocol::ring::ObjectKey`], with valid lengths. `until` is the deadline.
     ///
     /// # Errors
     /// See [`NotEncoded`]; `out` is unchanged.
@@ -302,7 +304,7 @@ impl<T> Session<T> {
         }))
     }
 
-    /// Like [`Session::next_completed`], but also for the requests of a watch.
+    /// Like [`Session::next_completed`], but also returns the replies to watch requests.
     #[inline]
     pub(crate) fn next_answer(&mut self, now: Instant) -> Result<Option<(T, AnyAnswer)>, SessionError> {
         self.advance(now).map_err(|error| self.fail(error))

@@ -54,12 +54,12 @@ impl<T> Unanswered<T> {
         self.0.remove(self.ticket(id)?)
     }
 
-    /// Takes the requester out. The request keeps its slot until the reply arrives.
+    /// Abandons a request and returns its requester. The request keeps its slot until the reply arrives.
     pub(super) fn give_up(&mut self, id: RequestId) -> Option<T> {
         self.0.get_mut(self.ticket(id)?)?.requester.take()
     }
 
-    /// Takes out all requesters that satisfy `wants_to_leave`.
+    /// Abandons all requests whose requester satisfies `wants_to_leave`, and returns those requesters.
     pub(super) fn give_up_where(&mut self, wants_to_leave: impl Fn(&T) -> bool) -> Vec<T> {
         let asked = self.0.iter_mut().map(|(_, asked)| asked);
         asked.filter_map(|asked| asked.requester.take_if(|requester| wants_to_leave(requester))).collect()

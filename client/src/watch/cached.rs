@@ -1,7 +1,8 @@
-//! The part of the cache that watches keep fresh, for gets with [`Options::watched`].
+//! The part of the client's cache that is kept fresh by watches. It serves gets that set [`Options::watched`].
 //!
-//! One task for each keyspace watches its keys, and only its reads fill their entries. An entry is as young as the
-//! watch's last `Current`. Without that it ages, and gets ask the cluster as they do without a watch.
+//! One task per keyspace watches the cached keys, and only that task's reads fill their entries. An entry counts as
+//! fresh as of the watch's last `Current` event. If those events stop, the entry grows stale, and gets query the
+//! cluster as they would without a watch.
 
 use core::time::Duration;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -30,15 +31,15 @@ struct WatchedKeyspace {
     entries: AHashMap<Bytes, WatchedEntry>,
     key_bytes: usize,
     value_bytes: usize,
-    /// The time of the last `Current`.
+    /// The time as of which the watch was last known to be up to date, from its last `Current` event.
     current: Duration,
-    /// Wakes the task after a write of this client.
+    /// Wakes the keyspace's watch task when this client has written a watched key.
     written: Arc<Notify>,
 }
 
 #[derive(Debug)]
 struct WatchedEntry {
-    /// The state, when its read began, and when it expires.
+    /// The cached get result, the time at which its read began, and the time at which it expires.
     state: Option<(Get, Duration, Duration)>,
     stage: EntryStage,
     /// The time and the `max_staleness` of the last get.
@@ -47,16 +48,17 @@ struct WatchedEntry {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum EntryStage {
-    /// The watch does not have the key yet.
+    /// The key has not been added to the watch yet.
     New,
-    /// This client has written the key, and the watch has not been told to read it again.
+    /// This client has written the key, and a new read of it has not been requested from the watch yet.
     Written,
-    /// Reads that begin at this time or later fill the entry.
+    /// The key is being watched. Only reads that began at or after the given time can fill the entry.
     Watched(Duration),
 }
 
 impl WatchedCache {
-    /// Returns the key's state if it is recent enough. Otherwise has the key watched, if there is capacity.
+    /// Returns the cached state of the key if it is recent enough. A key that is not watched yet is queued to be
+    /// watched, if there is capacity.
     pub(crate) fn look(&self, client: &Client, key: &Bytes, options: &Options, now: Duration) -> Option<Get> {
         if matches!(options.level, Level::All | Level::Count(2..)) || !(1..=KEY_BYTES_MAX).contains(&key.len()) {
             return None;
@@ -95,7 +97,7 @@ impl WatchedCache {
     }
 
     fn lock(&self) -> MutexGuard<'_, AHashMap<Bytes, WatchedKeyspace>> {
-        // Poisoning is harmless: after a panic the entries age.
+        // Poisoning is harmless: after a panic the entries only grow stale.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -132,7 +134,8 @@ async fn keep_fresh(client: Client, name: Bytes, written: Arc<Notify>) {
 }
 
 impl WatchedKeyspace {
-    /// Has written keys read again. If `may_change`, also adds new keys to the watch and removes unused ones.
+    /// Makes the watch re-read the keys that this client has written. If `may_change` is true, also adds new keys to
+    /// the watch and removes unused ones.
     fn update_watch(&mut self, watch: &mut Watch, may_change: bool, now: Duration) {
         self.entries.retain(|key, entry| {
             let is_unused = may_change && entry.wanted.0 + WATCHED_KEY_KEPT < now;
@@ -149,7 +152,7 @@ impl WatchedKeyspace {
             entry.stage = EntryStage::Watched(now);
             true
         });
-        // An entry's age is between one and two waits.
+        // An entry can be one to two long-poll waits old, so set the wait to a third of the smallest `max_staleness`.
         let least = self.entries.values().map(|entry| entry.wanted.1).min().unwrap_or_default();
         watch.follower.set_wait((least / 3).clamp(WATCHED_WAIT_MIN, WATCH_WAIT_MAX));
     }
@@ -166,7 +169,7 @@ impl WatchedKeyspace {
 }
 
 impl WatchedEntry {
-    /// Drops the state, and returns its size.
+    /// Drops the cached result and returns its size in bytes.
     fn clear(&mut self) -> usize {
         self.state.take().map_or(0, |(get, ..)| bytes_of(&get))
     }

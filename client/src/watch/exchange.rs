@@ -1,6 +1,7 @@
-//! Drives a follower of the protocol: sends its requests, and reports their outcomes to it.
+//! Performs the I/O for a follower (the protocol's state machine for a watch or feed): sends its requests and reports
+//! their outcomes to it.
 //!
-//! Requests begin only inside [`Exchange::run`], so a program that stops reading causes no more work.
+//! Requests are started only inside [`Exchange::run`], so a program that stops reading events causes no further work.
 
 use core::num::NonZeroU16;
 use std::sync::Arc;
@@ -31,15 +32,17 @@ const UNKNOWN_KEYSPACE: Error = Error::Refused { refusal: Refusal::UnknownKeyspa
 pub(crate) struct Exchange {
     pub(crate) client: Client,
     pub(crate) options: Options,
-    /// The topology that the follower knows; `None` if it must be routed again.
+    /// The topology last given to the follower (the watch's state machine). `None` means that the follower must be
+    /// given the topology again.
     pub(crate) routing: Option<Arc<Routing>>,
     /// The error that has ended the watch.
     pub(crate) fatal: Option<Error>,
-    /// Bounds the values that wait for the program, if set.
+    /// An optional semaphore that limits the bytes of received values that the program has not consumed yet.
     pub(crate) memory: Option<Arc<Semaphore>>,
-    /// The permits of `memory` for the follower's events.
+    /// The permits taken from `memory` for the values in events that are not delivered yet.
     permits: Vec<OwnedSemaphorePermit>,
-    /// The outcomes of requests. The follower bounds the number of its requests.
+    /// The channel on which finished requests report their outcomes. It can be unbounded because the follower limits
+    /// its requests in flight.
     ended: (mpsc::UnboundedSender<EndedRequest>, mpsc::UnboundedReceiver<EndedRequest>),
     /// The latest error at each node.
     errors: AHashMap<NodeId, Error>,
@@ -59,8 +62,8 @@ impl Exchange {
         }
     }
 
-    /// The client's topology with the keyspace's N, if the follower does not know it yet. The caller routes the follower,
-    /// and then sets `routing`.
+    /// Returns the client's topology and the keyspace's replica count (N), or `None` if the follower already has that
+    /// topology. The caller must pass them to the follower and then set `routing`.
     pub(crate) async fn new_routing(&mut self) -> Result<Option<(Arc<Routing>, u8)>, Error> {
         if self.routing.as_ref().is_some_and(|known| Arc::ptr_eq(known, &self.client.routing())) {
             return Ok(None);
@@ -75,8 +78,8 @@ impl Exchange {
         Ok(Some((routing, copies)))
     }
 
-    /// Begins the requests that are due, and waits until one ends or the follower's timer does. The follower must have
-    /// no events.
+    /// Starts the follower's requests that are due, then waits until a request finishes or the follower's timer fires.
+    /// The follower must have no undelivered events.
     pub(crate) async fn run(&mut self, follower: &mut (impl Following + Send), now: now::Instant) {
         let Some(routing) = &self.routing else { return };
         self.permits.clear();
@@ -105,7 +108,8 @@ impl Exchange {
             Ok(WatchReply::Changes(reply)) => follower.on_changes(id, &reply),
             Ok(WatchReply::Read(answer)) => drop(follower.on_read(id, *answer, self.now())),
             Err(error) => {
-                // Only `CHANGES` proves that the node is not behind the client's topology.
+                // Trust "unknown keyspace" only from a `CHANGES` request. A read can also get that error from a node
+                // whose topology is older than the client's.
                 if !is_read {
                     self.end_if_unknown(&error);
                 }
@@ -123,13 +127,14 @@ impl Exchange {
         }
     }
 
-    /// The reason why the follower is stalled at `node`.
+    /// Returns the error that explains why the watch or feed is stalled at `node`.
     pub(crate) fn error_at(&self, node: NodeId) -> Error {
-        // The follower itself fails only the reads of a node whose clock is behind.
+        // If no error is recorded, the follower itself failed the read, which it does only when the node's clock is
+        // behind.
         self.errors.get(&node).cloned().unwrap_or(Error::Refused { refusal: Refusal::ClockSkew, retry_after: None })
     }
 
-    /// The current time in the follower's clock, which is that of the pool.
+    /// Returns the current time in the follower's clock, which counts from the creation of the connection pool.
     pub(crate) fn now(&self) -> now::Instant {
         now::Instant::default() + self.client.pool().age(Instant::now())
     }

@@ -1,7 +1,8 @@
-//! Sends the requests of a watch, each to the shard that the follower names.
+//! Sends the requests of a watch, each to the shard chosen by the follower (the watch's state machine).
 //!
-//! `CHANGES` waits for seconds, so it uses connections of its own and cannot delay other requests. Each request is a
-//! task that outlives its watch, because it occupies a slot of its connection until the node replies.
+//! `CHANGES` is a long poll that lasts for seconds, so it uses dedicated connections where it cannot delay other
+//! requests. Each request runs as a task that can outlive its watch, because it occupies a slot on its connection until
+//! the node replies.
 
 use core::time::Duration;
 use std::sync::Arc;
@@ -27,11 +28,12 @@ pub(super) struct EndedRequest {
     pub(super) node: NodeId,
     pub(super) is_read: bool,
     pub(super) outcome: Result<WatchReply, Error>,
-    /// The memory of the values, if it is bounded.
+    /// The semaphore permits that account for the returned values, if the watch has a memory limit.
     pub(super) permit: Option<OwnedSemaphorePermit>,
 }
 
-/// Sends `request` in the background, and its outcome to `ended`. `timeout` does not include the wait of `CHANGES`.
+/// Sends `request` from a background task, which reports the outcome to `ended`. For a `CHANGES` request, the long-poll
+/// time is added to `timeout`.
 pub(super) fn spawn(
     pool: &Arc<Pool>,
     routing: &Routing,
@@ -53,13 +55,13 @@ pub(super) fn spawn(
             Ok(_) => {}
         }
         let permit = memory.and_then(|memory| admit(&mut outcome, memory));
-        // Fails if the watch was dropped.
+        // The send fails only if the watch was dropped, so the error is ignored.
         let _ = ended.send(EndedRequest { id, node: to.node, is_read, outcome, permit });
     });
 }
 
-/// Counts the values of a read against `memory`, or replaces them with an error. They are copied, because a slice would
-/// keep the whole receive buffer.
+/// Reserves permits from `memory` for the values of a read, or replaces the outcome with `Busy` if too few are free.
+/// Admitted values are copied, because a slice would keep the whole receive buffer alive.
 fn admit(outcome: &mut Result<WatchReply, Error>, memory: Arc<Semaphore>) -> Option<OwnedSemaphorePermit> {
     let Ok(WatchReply::Read(read)) = outcome else { return None };
     let DataAnswer::Found { values, context, .. } = &mut read.answer else { return None };
@@ -81,7 +83,8 @@ async fn ask(pool: &Pool, target: &Target, query: FollowerQuery, timeout: Durati
     let connection = timeout_at(deadline, pool.connection_in(&place, target)).await;
     let connection = connection.map_err(|_| unreachable(&target.address, "no connection within the timeout"))??;
     let outcome = connection.ask_watch(query, deadline + wait).await;
-    // Further requests would keep a dead connection from noticing its silence.
+    // Stop using a connection whose long poll got no answer. Further requests would keep postponing its liveness check,
+    // so a dead connection would never be detected.
     if matches!(outcome, Err(Error::NoAnswer { .. })) && !wait.is_zero() {
         place.lock().await.take_if(|current| current.is_same(&connection));
     }
