@@ -158,7 +158,7 @@ pub(crate) struct CommonArguments {
 #[derive(Args, Clone, Debug)]
 pub(crate) struct ValueArguments {
     /// Value size in bytes: fixed (1024), a range (100-4000), or long-tailed (1000:50000, median and 99th percentile);
-    /// values below 24 bytes have no stamp and cannot be verified [default: 1024]
+    /// values below 24 bytes are too short for a checksum header and cannot be verified [default: 1024]
     #[arg(short = 's', long, value_name = "BYTES")]
     pub(crate) value_size: Option<ValueSizes>,
     /// TTL of the values; an expired key counts as missing [default: the keyspace's]
@@ -193,7 +193,7 @@ pub(crate) struct RunArguments {
     /// Warm-up time before the measurement
     #[arg(long, value_name = "TIME", value_parser = parse_duration, default_value = "1s")]
     pub(crate) warmup: Duration,
-    /// The same seed gives the same keys and values
+    /// Random seed; the same seed gives the same keys and values
     #[arg(long, default_value_t = 1)]
     pub(crate) seed: u64,
     /// An objective, such as p99=10ms, get.p99.9=20ms, put.max=1s or errors=0.01%; may be given several times

@@ -54,7 +54,7 @@ pub(crate) struct Input {
 #[derive(Debug)]
 pub(crate) struct Received<'a> {
     pub(crate) bytes: &'a [u8],
-    /// The read drained the socket.
+    /// Whether this read drained the socket.
     pub(crate) is_all: bool,
 }
 
@@ -160,7 +160,7 @@ impl Write for Sink<'_> {
 
     fn write_vectored(&mut self, slices: &[IoSlice<'_>]) -> io::Result<usize> {
         match rustix::io::retry_on_intr(|| rustix::io::writev(self.0, slices)) {
-            // It is not connected yet.
+            // The non-blocking connect has not completed yet.
             Err(Errno::NOTCONN) => Err(io::ErrorKind::WouldBlock.into()),
             written => Ok(written?),
         }

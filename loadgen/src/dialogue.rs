@@ -1,4 +1,4 @@
-//! A common interface to the session of a connection, in rondo's protocol or that of Redis.
+//! A common interface to the protocol state of a connection, for both the rondo protocol and the Redis protocol.
 
 use std::io::{self, Read, Write};
 use std::net::TcpStream;
@@ -24,7 +24,7 @@ pub(crate) enum Dialogue<T> {
 /// A get result with one value, borrowed from the receive buffer.
 #[derive(Debug)]
 pub(crate) enum Found<'a> {
-    /// The frame's checksum has not been verified yet.
+    /// A reply in the rondo protocol. Its frame checksum has not been verified yet.
     Rondo(FoundValue<'a>),
     Redis(&'a [u8]),
 }
@@ -90,7 +90,8 @@ impl<T> Dialogue<T> {
         }
     }
 
-    /// Appends a get of a key in routed form to `out`. Returns false if the session does not accept it.
+    /// Appends a get to `out`. `routed` is the key prefixed with its keyspace. Returns false if the session does not
+    /// accept the request.
     pub(crate) fn get(
         &mut self,
         routed: &[u8],

@@ -57,8 +57,8 @@ pub(crate) fn find(
     Ok(peak)
 }
 
-/// A trial passes if all objectives are met and nearly all requests were sent. Unsent requests have no latency, so the
-/// objectives alone would miss them.
+/// Decides whether a trial passed: all objectives must be met, and nearly all requests must have been sent. Unsent
+/// requests have no latency, so the objectives alone would not detect them.
 pub(crate) fn judge(rate: f64, measured: &Measured) -> Trial {
     let Measured { result, verdicts, .. } = measured;
     let mut found: Vec<String> = verdicts.iter().map(|verdict| format!("{} {}", verdict.slo, verdict.found)).collect();
@@ -81,7 +81,7 @@ pub(crate) struct Search {
     /// The lowest rate that failed twice.
     missed: Option<f64>,
     next: f64,
-    /// The rate `next` has failed once.
+    /// Whether the rate `next` has already failed once and is being tried again.
     is_second_try: bool,
     trials: usize,
 }
@@ -113,7 +113,7 @@ impl Search {
         self.next = match self.missed {
             None => self.held * 2.0,
             Some(missed) if self.held == 0.0 => missed / 2.0,
-            // The geometric mean, because the precision is relative.
+            // Bisect at the geometric mean, because the required precision is relative.
             Some(missed) => (self.held * missed).sqrt(),
         };
     }

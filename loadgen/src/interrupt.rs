@@ -1,5 +1,5 @@
-//! SIGINT and SIGTERM. The first signal ends a measurement early and publishes its result so far; a second one ends the
-//! process at once.
+//! Handles SIGINT and SIGTERM. The first signal ends a measurement early and publishes the result so far; a second one
+//! terminates the process immediately.
 //!
 //! Signals affect the whole process, so their state is global.
 
@@ -21,7 +21,8 @@ pub(crate) fn listen() -> io::Result<()> {
     }
     let is_second = Arc::<AtomicBool>::default();
     for signal in [SIGINT, SIGTERM] {
-        // In this order: the first signal finds the condition false, and then makes it true.
+        // The order of these handlers matters: the first signal must see `is_second` as false before the next handler
+        // sets it.
         flag::register_conditional_default(signal, is_second.clone())?;
         flag::register(signal, is_second.clone())?;
         flag::register_usize(signal, SIGNAL.clone(), signal as usize)?;
@@ -34,10 +35,11 @@ pub(crate) fn is_interrupted() -> bool {
     SIGNAL.load(Ordering::Relaxed) != 0
 }
 
-/// If a signal was received, terminates the process with it, so that the calling shell sees it and ends its loops too.
+/// If a signal was received, terminates the process by that signal, so that the calling shell sees it and also aborts
+/// any loop that it is running.
 pub(crate) fn end_process() {
     if is_interrupted() {
-        // Returns only for signals that do not terminate a process; SIGINT and SIGTERM do.
+        // This call does not return, because the default action of SIGINT and SIGTERM terminates the process.
         let _ = low_level::emulate_default_handler(SIGNAL.load(Ordering::Relaxed) as i32);
     }
 }

@@ -11,12 +11,13 @@ const DIGITS: usize = 12;
 /// Generates the keys of a run from their indices.
 #[derive(Debug)]
 pub(crate) struct Keys {
-    /// The common prefix of all keys in routed form: length of the keyspace name, the name, the key prefix.
+    /// The bytes that every encoded key starts with: the length of the keyspace name, the name itself, and the key
+    /// prefix.
     start: Vec<u8>,
 }
 
 impl Keys {
-    /// Keys of `keyspace` that begin with `prefix`.
+    /// Creates a generator for keys in `keyspace` that begin with `prefix`.
     pub(crate) fn new(keyspace: &str, prefix: &str) -> Result<Keys, &'static str> {
         let longest = name(prefix, u64::MAX);
         if ObjectKey::new(keyspace.as_bytes(), longest.as_bytes()).is_none() {
@@ -26,7 +27,7 @@ impl Keys {
         Ok(Keys { start: [&length, keyspace.as_bytes(), prefix.as_bytes()].concat() })
     }
 
-    /// Overwrites `routed` with key number `index` in routed form.
+    /// Overwrites `routed` with key number `index`, prefixed with its keyspace as in `ObjectKey`.
     pub(crate) fn write(&self, index: u64, routed: &mut Vec<u8>) {
         routed.clear();
         routed.extend_from_slice(&self.start);
@@ -51,7 +52,7 @@ pub(crate) fn kept(routed: &[u8]) -> ObjectKey {
     ObjectKey::from_routed(Bytes::copy_from_slice(routed)).expect("the longest key was tried at the start")
 }
 
-/// Strips the keyspace from a routed key.
+/// Strips the keyspace prefix from an encoded key.
 pub(crate) fn without_keyspace(routed: &[u8]) -> &[u8] {
     let (length, names) = routed.split_first_chunk().expect("a routed key begins with the length of its keyspace");
     &names[usize::from(u16::from_le_bytes(*length))..]

@@ -6,9 +6,11 @@ use core::time::Duration;
 pub(crate) const OUT_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// Bytes per socket read: fits the CPU cache and holds many replies.
 pub(crate) const READ_BYTES: usize = 256 * 1024;
-/// Sockets served before a thread checks for due requests; more would delay them.
+/// Maximum number of ready sockets that a thread serves before it checks for due requests. Serving more would delay
+/// those requests.
 pub(crate) const EVENTS_MAX: usize = 16;
-/// Maximum number of due requests sent with one write on one connection before the next connection is used.
+/// Maximum number of due requests that are batched into one write on a connection. Further requests use the next
+/// connection.
 pub(crate) const TOGETHER_MAX: usize = 16;
 /// Maximum delay before the first retry.
 pub(crate) const BACKOFF_FIRST: Duration = Duration::from_millis(2);
@@ -36,15 +38,16 @@ pub(crate) const ANSWERS_AFTER_INTERRUPT: Duration = Duration::from_secs(1);
 pub(crate) const REPORTS_MAX: usize = 1024;
 /// Maximum number of wrong keys listed by name; the rest are only counted.
 pub(crate) const BAD_KEYS_SHOWN: usize = 20;
-/// Writes of two runs that began within this time of each other may have been applied in either order: the usual
-/// timeout.
+/// If writes from two different runs began within this time of each other, they may have been applied in either order.
+/// The value is the usual request timeout.
 pub(crate) const CONCURRENT_WITHIN: Duration = Duration::from_secs(2);
 /// How often the exporter moves latency samples into buckets. Until then each sample takes 16 bytes.
 pub(crate) const METRICS_UPKEEP: Duration = Duration::from_secs(1);
 /// How long the threads may send no report before the run is aborted: longer than any timeout and retry.
 pub(crate) const SILENCE_MAX: Duration = Duration::from_secs(120);
 
-/// Bytes of a value's stamp: checksum, key and sequence. A shorter value cannot be checked.
+/// Size in bytes of the stamp, the header of a value that holds its checksum, key index and sequence number. A shorter
+/// value cannot be verified.
 pub(crate) const STAMP_BYTES: usize = 24;
 /// Maximum size of a workload file, in bytes. Real ones have a few lines.
 pub(crate) const WORKLOAD_BYTES_MAX: usize = 1024 * 1024;
@@ -63,8 +66,8 @@ pub(crate) const TRIALS_MAX: usize = 30;
 pub(crate) const SENT_SHARE_MIN: f64 = 0.98;
 /// Minimum fraction of the requests that must be answered in time for a trial of `step` to pass.
 pub(crate) const GOOD_SHARE_MIN: f64 = 0.98;
-/// Requests in flight per connection in the closed-loop probe that finds the search's first rate.
+/// Requests in flight per connection during the closed-loop run that determines the starting rate of a peak search.
 pub(crate) const PROBE_DEPTH: u16 = 16;
 
-/// The longest duration on the command line, about 31 years: its nanoseconds fit into 64 bits.
+/// The longest duration accepted on the command line, about 31 years. In nanoseconds it fits into 64 bits.
 pub(crate) const DURATION_MAX: Duration = Duration::from_secs(1_000_000_000);

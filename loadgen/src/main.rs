@@ -1,8 +1,9 @@
 //! Puts load on a rondo cluster, measures it, and reports whether the objectives were met.
 //!
-//! The command line becomes a plan. `measure` runs it on threads and adds up their results, which become a table and
-//! JSON. Exit status: 0 the objectives were met, 1 they were not, 2 the command line, an address or a file was wrong.
-//! An interrupted run publishes its result so far, and then ends by the signal.
+//! The command line is parsed into a plan. `measure` runs the plan on worker threads and adds up their results, which
+//! are reported as a table and as JSON. The exit status is 0 if the objectives were met, 1 if they were not, and 2 if
+//! the command line, an address or a file was invalid. An interrupted run publishes its result so far, and then
+//! terminates by the same signal.
 
 #[cfg(test)]
 #[macro_use]
@@ -49,7 +50,7 @@ use crate::measure::measure;
 use crate::plan::Plan;
 use crate::step::Step;
 
-/// The exit status where the objectives were met.
+/// The exit status when the objectives were met.
 const MET: i32 = 0;
 const NOT_MET: i32 = 1;
 const USAGE: i32 = 2;

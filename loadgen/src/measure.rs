@@ -84,7 +84,7 @@ fn meet_redis(address: &str) -> io::Result<Routing> {
 }
 
 impl Measured {
-    /// The objectives were met, and nothing is missing.
+    /// Returns true if all objectives were met, no write of `load` failed, and `verify` found no wrong key.
     pub(crate) fn is_good(&self) -> bool {
         let is_complete = match &self.plan.work {
             Work::Run(..) => true,

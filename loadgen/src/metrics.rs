@@ -1,7 +1,7 @@
 //! Serves the metrics of a running measurement to Prometheus (`--metrics-listen`).
 //!
-//! Each thread counts for itself. Once a second [`Watch`](crate::watch::Watch) publishes their sum here, so no request
-//! waits for the exporter.
+//! Each thread keeps its own counters. Once a second [`Watch`](crate::watch::Watch) publishes their sum here, so no
+//! request waits for the exporter.
 
 use std::io;
 use std::net::SocketAddr;
@@ -21,7 +21,8 @@ const BUCKETS: [f64; 33] = [
     30.0,
 ];
 
-/// Serves `/metrics` at `address` until the process ends. Further calls have no effect: a search measures many times.
+/// Serves `/metrics` at `address` until the process ends. Further calls have no effect, because a peak search calls
+/// this for every trial.
 pub(crate) fn listen(address: SocketAddr) -> io::Result<()> {
     static IS_LISTENING: OnceLock<()> = OnceLock::new();
     if IS_LISTENING.set(()).is_err() {
@@ -40,7 +41,7 @@ pub(crate) fn unobserved<T>(connect: impl FnOnce() -> T) -> T {
 /// The handles of all series except `rondo_load_failed_total`, whose labels are known only when an operation fails.
 #[derive(Debug)]
 pub(crate) struct LoadMetrics {
-    /// Indexed by [`Kind`].
+    /// Counters of completed operations, indexed by [`Kind`].
     done: [Counter; Kind::ALL.len()],
     latencies: [Histogram; Kind::ALL.len()],
     lags: Histogram,

@@ -65,8 +65,8 @@ fn cost_between((begin, first): (u64, Account), (end, last): (u64, Account)) -> 
     OwnCost { cpu, waited, busy_share: ((cpu + waited).as_secs_f64() / window.as_secs_f64()).min(1.0) }
 }
 
-/// The thread's scheduler statistics: nanoseconds running, nanoseconds waiting for a CPU, and the number of time
-/// slices. Some kernels lack this file.
+/// Path of the current thread's scheduler statistics: nanoseconds running, nanoseconds waiting for a CPU, and the
+/// number of time slices. Some kernels lack this file.
 const ACCOUNT: &str = "/proc/thread-self/schedstat";
 
 /// Reads the current thread's scheduler statistics; zeros if the kernel has none.

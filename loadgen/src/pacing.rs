@@ -13,9 +13,9 @@ use rand_distr::Exp1;
 /// The arrival process of an open loop.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
 pub(crate) enum Arrivals {
-    /// At equal intervals.
+    /// Requests arrive at equal intervals.
     Even,
-    /// At random, independent times, as from many clients.
+    /// Requests arrive at random, independent times, as if from many clients.
     Poisson,
 }
 

@@ -22,17 +22,17 @@ use crate::workload::{KeyDistribution, WorkloadFile};
 pub(crate) struct Plan {
     pub(crate) work: Work,
     pub(crate) common: CommonArguments,
-    /// `None` if the target is a Redis server.
+    /// The credentials for the rondo cluster. `None` means that the target is a Redis server.
     pub(crate) login: Option<Login>,
     pub(crate) keys: Keys,
     /// The workload file with the command line's overrides applied.
     pub(crate) workload: WorkloadFile,
-    /// `None` where nothing is written.
+    /// The options for written values. `None` if the command writes nothing.
     pub(crate) values: Option<ValueArguments>,
     pub(crate) nanos: PlanNanos,
-    /// Models callers that give up: an operation fails when its timeout, counted from its scheduled time, has passed,
-    /// and at once if all connections are full. Otherwise requests would queue in the load generator, and the server
-    /// would be blamed for that delay.
+    /// Whether to model callers that give up. If set, an operation fails once its timeout has passed, counted from its
+    /// scheduled time. It also fails immediately if all connections are full. Otherwise requests would queue in the
+    /// load generator, and the server would be blamed for that delay.
     pub(crate) callers_leave: bool,
     /// The time of the interrupt, in nanoseconds since the start. No operation is started or retried afterwards.
     pub(crate) interrupted_at: OnceLock<u64>,
@@ -124,7 +124,7 @@ impl Plan {
         self.common.threads.get()
     }
 
-    /// Requests in flight on a connection.
+    /// Returns the maximum number of requests in flight per connection.
     pub(crate) fn depth(&self) -> usize {
         let usual = match &self.work {
             Work::Run(run, _) if run.rate.is_some() => OPEN_DEPTH,

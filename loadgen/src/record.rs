@@ -21,8 +21,8 @@ const TITLE: &str = "rondo-loadgen record 1";
 pub(crate) struct KeyRecord {
     /// The latest acknowledged write.
     pub(crate) acknowledged: Option<u64>,
-    /// The latest acknowledged write and those shortly before it. They distinguish a stale value of this record from a
-    /// concurrent write of another run.
+    /// The sequence numbers of the latest acknowledged write and of those shortly before it. They distinguish a stale
+    /// value written by the recorded run from a concurrent write by another run.
     pub(crate) recent: Vec<u64>,
     /// Writes whose outcome is unknown.
     pub(crate) unknown: Vec<u64>,
@@ -73,8 +73,8 @@ impl Record {
         self.keys.values().filter(|key| key.acknowledged.is_some()).count() as u64
     }
 
-    /// Checks the values read from a key (several if it has siblings) against its recorded writes. All recorded values
-    /// have stamps, so a value without one comes from another writer.
+    /// Checks the values read from a key (several if it has siblings) against its recorded writes. Every recorded value
+    /// has a stamp (verification header), so a value without one comes from another writer.
     pub(crate) fn judge(&self, key_index: u64, values: &[Result<Option<Stamp>, Wrong>]) -> Result<(), Wrong> {
         let (mut stamps, mut is_overwritten) = (Vec::new(), false);
         for value in values {
@@ -150,7 +150,7 @@ pub(crate) fn open(path: &Path) -> io::Result<BufWriter<File>> {
 
 /// Truncates the file after its last complete line.
 fn cut_unfinished_line(file: &mut File) -> io::Result<()> {
-    // No line is longer: a letter, two numbers of at most 20 digits, two spaces.
+    // An upper bound on the length of a line, which has one letter, two numbers of at most 20 digits, and two spaces.
     const LINE_BYTES_MAX: u64 = 64;
     let length = file.metadata()?.len();
     let from = length.saturating_sub(LINE_BYTES_MAX);

@@ -1,5 +1,5 @@
-//! The protocol of one Redis connection, with the methods of rondo's session. Both get the same schedule and the same
-//! histograms.
+//! The protocol state of one Redis connection, with the same methods as rondo's session. Both servers are therefore
+//! measured with the same schedule and the same histograms.
 //!
 //! Gets become `GET`, puts become `SET`. Redis replies in request order, so a queue matches replies to requests.
 
@@ -54,7 +54,7 @@ impl<T> RedisSession<T> {
             DataRequest::Get { .. } => append_command(&[b"GET", key], out),
             DataRequest::Put { value, .. } => append_command(&[b"SET", key, value], out),
             DataRequest::Delete { .. } => append_command(&[b"DEL", key], out),
-            // No workload sends these to Redis.
+            // No workload sends these request kinds to Redis.
             DataRequest::Change { .. }
             | DataRequest::Edit { .. }
             | DataRequest::WatchGet { .. }
@@ -63,7 +63,7 @@ impl<T> RedisSession<T> {
         self.unanswered.push_back(Some(tag));
     }
 
-    /// Appends a get of a key in routed form to `out`.
+    /// Appends a `GET` command to `out`. `routed` is the key prefixed with its keyspace, which is stripped.
     pub(crate) fn get(&mut self, routed: &[u8], tag: T, out: &mut Vec<u8>) {
         append_command(&[b"GET", keys::without_keyspace(routed)], out);
         self.unanswered.push_back(Some(tag));

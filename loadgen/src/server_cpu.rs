@@ -1,5 +1,5 @@
-//! Processor time of the server processes, from `/proc`. The time per operation varies far less than the rate when
-//! other programs use the machine.
+//! Reads the CPU time of the server processes from `/proc`. When other programs share the machine, CPU time per
+//! operation varies far less than throughput.
 
 use core::time::Duration;
 use std::io;

@@ -84,7 +84,7 @@ fn parse_share(text: &str) -> Result<f64, String> {
     }
 }
 
-/// Parses a duration that can be added to the clock.
+/// Parses a duration, and rejects one that is too long to be added to a clock reading.
 pub(crate) fn parse_duration(text: &str) -> Result<Duration, String> {
     let duration = rondo_command_line::parse_duration(text)?;
     if DURATION_MAX < duration {

@@ -1,8 +1,8 @@
 //! Measures goodput under overload.
 //!
-//! An answer counts if it arrives within the timeout, measured from the planned time of the request: a later answer is
-//! of no use to the caller. A server under ten times its peak load should keep the goodput of the peak. A request that
-//! finds all connections full fails at once.
+//! An answer counts only if it arrives within the timeout, measured from the scheduled time of the request, because a
+//! later answer is useless to the caller. A server under ten times its peak load should keep the goodput of the peak. A
+//! request that finds all connections full fails immediately.
 
 use comfy_table::Table;
 use serde::Serialize;
@@ -43,7 +43,7 @@ impl Step {
     }
 }
 
-/// A trial passes if nearly all requests are answered in time and the objectives, if any, are met.
+/// Decides whether a trial passed: nearly all requests must be answered in time, and any objectives must be met.
 pub(crate) fn judge(rate: f64, measured: &Measured) -> Trial {
     let (result, timeout) = (&measured.result, measured.plan.common.timeout);
     let good = result.per_second(result.measured.done_within(timeout));

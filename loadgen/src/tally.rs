@@ -19,14 +19,14 @@ pub(crate) enum Kind {
 /// Latency histograms and counters for a period of time.
 #[derive(Debug)]
 pub(crate) struct Tally {
-    /// Indexed by [`Kind`].
+    /// The latency histograms, in nanoseconds, indexed by [`Kind`].
     latencies: [Histogram<u64>; Kind::ALL.len()],
     /// Send lag: how late requests were sent because of the load generator alone.
     lags: Histogram<u64>,
     failures: BTreeMap<(Kind, &'static str), u64>,
-    /// Gets that found nothing (they are done, not failed).
+    /// The number of gets that found no value. They count as completed, not as failed.
     pub(crate) not_found: u64,
-    /// Attempts beyond the first.
+    /// The number of retries: attempts after an operation's first.
     pub(crate) retries: u64,
     /// Replies that arrived for abandoned requests.
     pub(crate) late_answers: u64,
@@ -40,9 +40,10 @@ pub(crate) struct Tally {
     pub(crate) wrong_keys: Vec<(u64, &'static str)>,
 }
 
-/// Latencies in nanoseconds below this are counted as this.
+/// The smallest recorded latency, in nanoseconds. Smaller latencies are rounded up to it.
 const NANOS_MIN: u64 = 100;
-/// Latencies above this are counted as this: longer than any timeout and any outage worth waiting for.
+/// The largest recorded latency, in nanoseconds; larger ones are clamped to it. It exceeds any timeout and any outage
+/// worth waiting for.
 const NANOS_MAX: u64 = 600_000_000_000;
 
 /// The warning shown if most gets find nothing.
@@ -94,7 +95,7 @@ impl Tally {
         *self.failures.entry((kind, failure)).or_default() += 1;
     }
 
-    /// Adds what another thread, or another second, has measured.
+    /// Adds the measurements of another tally, such as that of another thread or another second.
     pub(crate) fn add(&mut self, other: &Tally) {
         for (sum, more) in self.latencies.iter_mut().zip(&other.latencies) {
             sum.add(more).expect("all histograms have the same bounds");

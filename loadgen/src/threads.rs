@@ -1,7 +1,8 @@
 //! The threads of the load generator. Each has its own connections and event loop; they share no mutable state.
 //!
-//! A turn of the loop sends what is due, waits for sockets until the next request is due, and processes the answers.
-//! All answers of one read are processed together, and the requests that follow from them leave with one write.
+//! Each iteration of the loop sends the due requests, waits on the sockets until the next request is due, and processes
+//! the replies. All replies from one read are processed together, and the requests that they trigger are sent with one
+//! write.
 
 use core::num::NonZeroU64;
 use core::time::Duration;
@@ -23,12 +24,12 @@ use crate::plan::Plan;
 use crate::tally::Tally;
 use crate::worker::{Recent, Worker};
 
-/// Messages of a thread to [`Watch`](crate::watch::Watch).
+/// Messages from a worker thread to [`Watch`](crate::watch::Watch), which collects the results on the main thread.
 #[derive(Debug)]
 pub(crate) enum Report {
     /// The first connection is open.
     Ready,
-    /// Sent about once a second.
+    /// The thread's results since its previous report, sent about once a second.
     Recent(Box<Recent>),
     /// The last message of a thread, with the time since the start.
     Finished {
@@ -57,7 +58,7 @@ impl Threads {
             let (plan, routing, reports, start) = (plan.clone(), routing.clone(), reports.clone(), start.clone());
             thread::Builder::new().name(format!("load-{number}")).spawn(move || {
                 let ended = Thread::new(plan, number, routing).and_then(|thread| thread.run(&reports, &start));
-                // The receiver is dropped only when the process ends.
+                // A send error can be ignored: the receiver is dropped only when the process exits.
                 let _ = reports.send(ended.unwrap_or_else(Report::Failed));
             })?;
         }
@@ -69,12 +70,12 @@ impl Threads {
 struct Thread {
     plan: Arc<Plan>,
     worker: Worker,
-    /// Indexed by the worker's lane number.
+    /// This thread's connections, indexed by lane (the worker's connection slot number).
     connections: Vec<Connection>,
     epoll: OwnedFd,
     input: Input,
     clock: ThreadClock,
-    /// The sessions' clock counts from here.
+    /// The origin of the sessions' clock: all session times are measured from this instant.
     began_at: Instant,
     /// The start of the run, once all threads are ready.
     started_at: Option<Instant>,
@@ -88,7 +89,7 @@ impl Thread {
         {
             return Err(io::Error::other(format!("cannot pin a thread to processor {id}")));
         }
-        // The default timer slack may delay a wake-up by 50 us.
+        // Minimise the timer slack, because the default can delay a wake-up by 50 us.
         rustix::thread::set_current_timer_slack(NonZeroU64::new(1))?;
         let now = Instant::now();
         Ok(Thread {
@@ -143,7 +144,7 @@ impl Thread {
         let _ = reports.send(Report::Recent(Box::new(recent)));
     }
 
-    /// Nanoseconds since the start; 0 before it.
+    /// Returns the nanoseconds since the start of the run, or 0 if the run has not started.
     fn now(&self) -> u64 {
         self.started_at.map_or(0, |started_at| started_at.elapsed().as_nanos() as u64)
     }
@@ -170,7 +171,8 @@ impl Thread {
             if self.serve(lane).is_err() {
                 self.lose(lane);
             }
-            // Only an open loop must send at once. A closed loop has no schedule and batches its writes.
+            // An open loop must send immediately to keep to its schedule. A closed loop has no schedule, so it batches
+            // its writes.
             if self.worker.is_open_loop() {
                 self.send_all();
             }
@@ -202,7 +204,7 @@ impl Thread {
         }
     }
 
-    /// Handles a readiness event of the socket of `lane`.
+    /// Handles a readiness event for the socket in connection slot `lane`.
     fn serve(&mut self, lane: usize) -> io::Result<()> {
         match &mut self.connections[lane] {
             Connection::Apart { .. } => return Ok(()),
@@ -254,7 +256,7 @@ impl Thread {
         self.worker.closed(lane, now);
     }
 
-    /// Gives a connection to each lane that has none yet.
+    /// Opens a connection for each lane (connection slot) that has none yet.
     fn open_connections(&mut self, now: Instant) {
         for lane in self.connections.len()..self.worker.lanes.len() {
             self.connections.push(Connection::apart(now));
@@ -268,7 +270,7 @@ impl Thread {
             .unwrap_or_else(|_| Connection::apart(now));
     }
 
-    /// Opens lost connections again after a pause, and gives up handshakes that take too long.
+    /// Reconnects lost connections after a delay, and aborts handshakes that have timed out.
     fn look_at_connections(&mut self) {
         let now = Instant::now();
         if now.duration_since(self.connections_looked_at) < TICK {

@@ -13,7 +13,7 @@ use crate::workload::ValueSizes;
 /// The header of a value, which identifies its write.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Stamp {
-    /// The key it was written under.
+    /// The index of the key under which the value was written.
     pub(crate) key_index: u64,
     /// The write's sequence number, which increases with each write of a key.
     pub(crate) sequence: u64,
@@ -22,21 +22,21 @@ pub(crate) struct Stamp {
 /// Why a key failed verification.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Wrong {
-    /// An acknowledged write is gone: the key holds nothing.
+    /// An acknowledged write was lost: the key has no value.
     Missing,
-    /// An acknowledged write is gone: the key holds an earlier one.
+    /// An acknowledged write was lost: the key holds the value of an earlier write.
     Stale,
-    /// A value of the load generator whose bytes have changed.
+    /// The value was written by the load generator, but its bytes are corrupted.
     Damaged,
-    /// A value that no recorded run wrote. It comes from another program, a concurrent run, or a run with values too
-    /// short for a stamp.
+    /// No recorded run wrote the value. It comes from another program, a concurrent run, or a run whose values are too
+    /// short for a stamp (verification header).
     Overwritten,
-    /// A value of another key.
+    /// The value is intact, but was written for another key.
     OfOtherKey,
 }
 
 impl Wrong {
-    /// One word for tables and JSON.
+    /// Returns a one-word name of the failure, for tables and JSON.
     pub(crate) fn name(self) -> &'static str {
         match self {
             Wrong::Missing => "missing",
@@ -48,8 +48,8 @@ impl Wrong {
     }
 }
 
-/// Generates the value for `stamp`, with a size drawn from `sizes`. A value too short for a stamp has only random
-/// bytes.
+/// Generates the value for the write that `stamp` identifies, with a size drawn from `sizes`. A value too short to hold
+/// the stamp as its header consists of random bytes only.
 pub(crate) fn value_of(stamp: Stamp, sizes: &ValueSizes) -> Vec<u8> {
     let mut random = random::stream(stamp.key_index, stamp.sequence);
     let mut value = vec![0; sizes.draw(&mut random)];
@@ -64,7 +64,8 @@ pub(crate) fn value_of(stamp: Stamp, sizes: &ValueSizes) -> Vec<u8> {
     value
 }
 
-/// Reads the stamp of a value found under `key_index`; `None` if it is too short to have one.
+/// Reads and verifies the stamp (header) of a value found under `key_index`. Returns `None` if the value is too short
+/// to have one.
 pub(crate) fn read_value(value: &[u8], key_index: u64) -> Result<Option<Stamp>, Wrong> {
     let Some(stamp) = value.first_chunk::<STAMP_BYTES>() else { return Ok(None) };
     let (numbers, _) = stamp.as_chunks::<8>();
@@ -75,8 +76,9 @@ pub(crate) fn read_value(value: &[u8], key_index: u64) -> Result<Option<Stamp>, 
     if stamp.key_index == key_index { Ok(Some(stamp)) } else { Err(Wrong::OfOtherKey) }
 }
 
-/// Guesses whether a value with a wrong checksum is a damaged value of `key_index`. It is if its stamp names that key,
-/// if only the key field is wrong, or if it begins with zeros, like a lost disk block.
+/// Guesses whether a value with a wrong checksum is a corrupted value of `key_index`, not one from another writer.
+/// Returns true if its header names that key, if only the header's key field is wrong, or if it begins with zeros like
+/// a lost disk block.
 fn was_stamped(value: &[u8], key_index: u64) -> bool {
     let (checksum, rest) = value.split_at(8);
     let mut renamed = rest.to_vec();

@@ -1,5 +1,5 @@
-//! Follows the threads during a run: shows the progress, writes the record, reads the servers' processor time, and adds
-//! up the results.
+//! Monitors the worker threads during a run: shows the progress, writes the record of acknowledged writes, reads the
+//! servers' CPU time, and adds up the results.
 
 use core::time::Duration;
 use std::fs::File;
@@ -24,7 +24,7 @@ pub(crate) struct Result {
     pub(crate) measured: Tally,
     /// The length of the measured window.
     pub(crate) took: Duration,
-    /// Processor time of the servers in that time.
+    /// The CPU time that the servers used during the measured window.
     pub(crate) server_cpu: Option<Duration>,
     /// The load generator's own CPU use.
     pub(crate) own_cost: OwnCost,
@@ -102,13 +102,13 @@ impl<'a> Watch<'a> {
             }
         }
         self.started_at = Instant::now();
-        // Set once, here.
+        // This cannot fail, because the start time is set only here.
         let _ = threads.start.set(self.started_at);
         let (mut measured, mut took, mut own_cost) = (Tally::new(), Duration::ZERO, OwnCost::default());
         let (mut finished, mut heard_at) = (0, Instant::now());
         while finished < self.plan.threads() {
             if interrupt::is_interrupted() && !self.plan.is_interrupted() {
-                // Set once, here.
+                // This cannot fail, because the interrupt time is set only here.
                 let _ = self.plan.interrupted_at.set(self.now());
             }
             self.look_at_cpu(self.now())?;

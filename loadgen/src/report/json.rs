@@ -1,4 +1,4 @@
-//! The result as JSON. Fields are added, never removed.
+//! Formats the result of a run as JSON. Fields may be added to this format, but are never removed.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -75,8 +75,8 @@ fn wrong_keys_by_kind(tally: &Tally) -> BTreeMap<&'static str, u64> {
     kinds
 }
 
-/// The latency distribution as `[rarity, microseconds]` pairs: at rarity r, one in 10^r operations takes longer. It
-/// ends where there are too few samples.
+/// Returns the latency distribution as `[r, microseconds]` pairs, where one in 10^r operations takes longer than that
+/// latency. The list ends when there are too few samples for a higher r.
 fn distribution(tally: &Tally, kind: Kind) -> Vec<(f64, f64)> {
     let rarities = (0..=50u32).map(|tenths| f64::from(tenths) / 10.0);
     let known = rarities.take_while(|rarity| 10f64.powf(*rarity) <= tally.done(kind) as f64);

@@ -17,7 +17,8 @@ use crate::record::append_line;
 use crate::tally::{Kind, Tally};
 use crate::value::{Stamp, Wrong, read_value};
 
-/// The number of attempts is unlimited; only the operation's deadline ends them.
+/// The retry policy of the load generator. The number of attempts is unlimited, so only the operation's deadline ends
+/// the retries.
 const POLICY: RetryPolicy =
     RetryPolicy { backoff_first: BACKOFF_FIRST, backoff_max: BACKOFF_MAX, attempts_max: usize::MAX };
 
@@ -27,8 +28,9 @@ pub(super) fn connection_lost() -> Error {
 }
 
 impl Worker {
-    /// Handles a get reply with one value. The value's stamp already covers its bytes and its key, so the frame's
-    /// checksum is verified only if the stamp is wrong or missing, or if a write will use the reply's context.
+    /// Handles a get reply with one value. The value's stamp (header with a checksum) already protects its bytes and
+    /// its key. So the frame's checksum is verified only if the stamp is wrong or missing, or if a write will use the
+    /// reply's context.
     ///
     /// # Errors
     /// The reply is damaged, and the connection must be closed.
@@ -44,7 +46,7 @@ impl Worker {
         Ok(())
     }
 
-    /// Handles any reply that the fast path does not.
+    /// Handles any reply that the fast path for single-value gets does not handle.
     pub(super) fn completed(&mut self, Completed { tag: operation, answer }: Completed<Operation>, now: u64) {
         match answer {
             Answer::Data(Ok(Outcome::Get(get))) => {
@@ -59,7 +61,7 @@ impl Worker {
                 self.done(operation, now);
             }
             Answer::Data(Err(error)) => self.failed(operation, &error, now),
-            // Of these, the session returns only `NotUnderstood` for a single-key request.
+            // For a single-key request, `NotUnderstood` is the only one of these answers that the session can return.
             Answer::NotUnderstood(_) | Answer::Batch(_) | Answer::Pong | Answer::Topology(_) => {
                 let error = Error::Rejected { address: "".into(), reason: "not understood".into() };
                 self.failed(operation, &error, now);

@@ -42,7 +42,8 @@ pub(crate) struct Operation {
     kind: Kind,
     /// The key index and, for a write, the sequence number.
     stamp: Stamp,
-    /// When it should have been sent first, in nanoseconds since the start: latency counts from here.
+    /// When the first attempt was scheduled to be sent, in nanoseconds since the start of the run. Latency is measured
+    /// from this time.
     intended: u64,
     /// The deadline for retries, in nanoseconds since the start.
     retry_until: u64,
@@ -63,13 +64,13 @@ pub(crate) struct Lane {
 }
 
 impl Lane {
-    /// True if the lane has `depth` requests in flight or is disconnected.
+    /// Returns true if this connection slot has `depth` requests in flight or is disconnected.
     fn is_full(&self, depth: usize) -> bool {
         self.dialogue.as_ref().is_none_or(|dialogue| dialogue.in_flight() >= depth)
     }
 
-    /// Returns the session and output buffer if the lane can accept another request: it is connected, has fewer than
-    /// `depth` in flight, and its buffer is not full.
+    /// Returns the session and output buffer if this connection slot can accept another request. It must be connected,
+    /// have fewer than `depth` requests in flight, and have space in its buffer.
     fn with_room(&mut self, depth: usize) -> Option<(&mut Dialogue<Operation>, &mut Vec<u8>)> {
         let dialogue = self.dialogue.as_mut().filter(|dialogue| dialogue.in_flight() < depth)?;
         (self.out.len() <= OUT_BYTES_MAX).then_some((dialogue, &mut self.out))
@@ -83,7 +84,7 @@ pub(crate) struct Recent {
     pub(crate) connections: usize,
     pub(crate) backlog: u64,
     pub(crate) record_lines: Vec<u8>,
-    /// The fraction of that period in which the thread was busy.
+    /// The fraction of the time since the previous report in which the thread was busy.
     pub(crate) busy_share: f64,
 }
 
@@ -95,18 +96,19 @@ pub(crate) struct Worker {
     routing: Arc<Routing>,
     routes: Routes,
     targets: Vec<Target>,
-    /// The number of lanes per target. The lanes of target `t` start at index `t * lanes_per_target`.
+    /// The number of lanes (connection slots) per target. The lanes of target `t` start at index `t *
+    /// lanes_per_target`.
     lanes_per_target: usize,
     pub(crate) lanes: Vec<Lane>,
-    /// Lanes with new output that the thread has not flushed yet.
+    /// The indices of the lanes (connection slots) with new output that the thread has not flushed yet.
     pub(crate) to_send: Vec<usize>,
-    /// Which of a target's lanes is next in an open loop.
+    /// A round-robin counter that selects which of a target's connections an open loop uses next.
     next_lane: usize,
-    /// For each target, which of its lanes is being filled in a closed loop.
+    /// For each target, the index of the connection that a closed loop is currently filling with requests.
     filled_lanes: Vec<usize>,
     source: OperationSource,
     pacing: Option<Pacing>,
-    /// Backpressure is holding back new requests. `held_until` is when that last ended.
+    /// Whether backpressure is holding back new requests. `held_until` is the time at which backpressure last ended.
     is_held: bool,
     held_until: u64,
     expiry_at: u64,
@@ -114,7 +116,7 @@ pub(crate) struct Worker {
     retries: BTreeMap<(u64, u64), Operation>,
     /// The contexts that read-modify-write operations have read, by sequence number.
     seen: AHashMap<u64, Bytes>,
-    /// Operations in flight or waiting.
+    /// The number of operations that are in flight or waiting for a retry.
     active: usize,
     begun: usize,
     /// The sequence number of the latest operation.
@@ -132,7 +134,7 @@ pub(crate) struct Worker {
     /// The result of the measured window so far, excluding `recent`.
     measured: Tally,
     pub(crate) record_lines: Vec<u8>,
-    /// Reusable buffer for the routed key of the request being sent.
+    /// Reusable buffer for the key of the request being sent, prefixed with its keyspace.
     routed: Vec<u8>,
 }
 
@@ -148,8 +150,8 @@ impl Worker {
         };
         let is_register =
             |known: &Keyspace| known.name == plan.common.keyspace && known.policy == ConflictPolicy::Register;
-        // Every run uses the same ids, because a register remembers few clients. Later runs have higher sequence
-        // numbers.
+        // Every run uses the same client ids, because a register remembers only a few clients. Reuse is safe because
+        // later runs have higher sequence numbers.
         let changer = routing.keyspaces().iter().any(is_register).then_some(thread as u64);
         let lanes_per_target = plan.connections_per_target(targets.len());
         let mut worker = Worker {
@@ -192,18 +194,19 @@ impl Worker {
         (self.clock_at_start, self.wall_clock_at_start) = (clock, wall_clock);
     }
 
-    /// Makes lanes for targets that have none.
+    /// Creates lanes (connection slots) for the targets that have none.
     fn add_lanes(&mut self) {
         self.lanes.resize_with(self.targets.len() * self.lanes_per_target, Lane::default);
         self.filled_lanes.resize(self.targets.len(), 0);
     }
 
-    /// The target of a lane.
+    /// Returns the node and shard to which connection slot `lane` connects.
     pub(crate) fn target(&self, lane: usize) -> Target {
         self.targets[lane / self.lanes_per_target].clone()
     }
 
-    /// Attaches an opened connection to `lane`. Adopts its topology if that is better, which may add lanes.
+    /// Attaches an opened connection to the slot `lane`. Adopts the topology from its handshake if that is newer or
+    /// more complete, which may add slots.
     pub(crate) fn opened(&mut self, lane: usize, dialogue: Dialogue<Operation>) {
         if let Some(routing) = dialogue.routing().filter(|routing| routing.is_better_than(&self.routing)) {
             self.routes = Routes::new(routing, !self.plan.common.unrouted, &mut self.targets);
@@ -249,7 +252,7 @@ impl Worker {
         self.pacing.as_ref().map_or(0, |pacing| pacing.backlog(now.min(end.saturating_sub(1))))
     }
 
-    /// True when all is sent and answered.
+    /// Returns true once no more operations will start and all started ones have ended.
     pub(crate) fn is_finished(&self) -> bool {
         self.is_done && self.active == 0
     }
@@ -295,8 +298,8 @@ impl Worker {
         self.begin_more(None, now);
     }
 
-    /// Processes bytes received on `lane`, then starts further operations. In a closed loop, they replace the completed
-    /// ones.
+    /// Processes the bytes received on connection slot `lane`, then starts further operations. In a closed loop, the
+    /// new operations replace the completed ones.
     ///
     /// # Errors
     /// The bytes violate the protocol; the connection must be closed.
@@ -353,7 +356,7 @@ impl Worker {
     }
 
     fn begin(&mut self, kind: Kind, key_index: u64, intended: u64, lane: Option<usize>, now: u64) {
-        // Based on the wall clock, so that later writes have higher sequence numbers across runs too.
+        // Derive the sequence number from the wall clock, so that later writes have higher numbers even across runs.
         self.sequence = (self.sequence + 1).max(self.wall_clock_at_start + now);
         self.begun += 1;
         self.active += 1;

@@ -18,7 +18,8 @@ impl Worker {
     /// Encodes an operation on the best connection that accepts it. If none does, schedules another try shortly.
     pub(super) fn send(&mut self, mut operation: Operation, preferred: Option<usize>, now: u64) {
         let timeout_at = now + self.plan.nanos.timeout;
-        // A request that left the queue late has less time than its timeout, and the server must know that.
+        // If callers give up at their timeout, a request that is sent late has less time left. Send that earlier
+        // deadline to the server.
         let until = if self.plan.callers_leave { timeout_at.min(operation.retry_until) } else { timeout_at };
         operation.overdue_at = until + ANSWER_GRACE_NANOS;
         let until_clock = Instant(self.clock_at_start.0 + until);
@@ -32,7 +33,7 @@ impl Worker {
                 dialogue.request(&request, until_clock, operation, out)
             })
         } else {
-            // Most requests are gets, and none of them allocates.
+            // Gets are the most common requests, so they take a path that does not allocate.
             self.offer(operation, Token::of_routed(&routed), preferred, |dialogue, operation, out| {
                 dialogue.get(&routed, &options, until_clock, operation, out)
             })
@@ -60,7 +61,8 @@ impl Worker {
         // An open loop limits the requests per connection; a closed loop limits their total.
         let is_open_loop = self.is_open_loop();
         let room = if is_open_loop { self.plan.depth() } else { IN_FLIGHT_MAX };
-        // Each retry, and each unrouted request, starts at the next target.
+        // Rotate the list of targets, so that each retry, and each request with `--unrouted`, starts at the next
+        // target.
         let turn = if self.plan.common.unrouted { self.begun } else { operation.attempt - 1 };
         let skipped = if turn == 0 { 0 } else { turn % groups.len().max(1) };
         for group in groups.iter().cycle().skip(skipped).take(groups.len()) {
@@ -109,8 +111,9 @@ impl Worker {
     }
 }
 
-/// Chooses the index among one target's `lanes` for the next request of a closed loop: `preferred` unless it is full.
-/// Otherwise the lanes are filled one after another, so that requests are batched as by a pipelining client.
+/// Chooses which of a target's connections (`lanes`) gets the next request of a closed loop. Returns `preferred` unless
+/// it is full. Otherwise fills the connections one after another, so that requests are batched as by a pipelining
+/// client.
 fn lane_to_fill<L>(lanes: &[L], preferred: Option<usize>, filled: &mut usize, is_full: impl Fn(&L) -> bool) -> usize {
     let has_room = |place: &usize| lanes.get(*place).is_some_and(|lane| !is_full(lane));
     preferred.filter(has_room).or(Some(*filled).filter(has_room)).unwrap_or_else(|| {

@@ -16,16 +16,18 @@ pub(super) struct OperationSource {
     random: SmallRng,
     /// The next key position, for `load` and `verify`, which visit each key once.
     cursor: u64,
-    /// The number of inserts that this thread has started. `inserted` counts up to the latest one that has ended.
+    /// The number of inserts that this thread has started. `inserted` is the number of inserts up to and including the
+    /// highest one that has ended.
     inserts: u64,
     inserted: u64,
-    /// A key has one write at a time, because writes are recorded or change registers.
+    /// Whether each key is limited to one write at a time. This is required when writes are recorded or the keyspace
+    /// holds registers.
     has_exclusive_writes: bool,
     /// Keys with a write in progress, if `has_exclusive_writes`.
     written: AHashSet<u64>,
 }
 
-/// Attempts to draw a key without a write in progress. After that many, the operation becomes a get.
+/// Maximum number of attempts to draw a key that has no write in progress. If all fail, the operation becomes a get.
 const DRAWS_MAX: usize = 16;
 
 impl OperationSource {
@@ -70,7 +72,8 @@ impl OperationSource {
             dice -= share;
         }
         if shares.insert == 0.0 {
-            // Rounding leaves a gap between the sum of the shares and 1.
+            // The workload has no inserts, so this point is reached only if rounding makes the shares add up to less
+            // than 1.
             return (Kind::Get, self.draw());
         }
         self.inserts += 1;
@@ -83,8 +86,8 @@ impl OperationSource {
         if place < count { place } else { self.new_key(place - count) }
     }
 
-    /// The index of the new key number `insert` of this thread. Threads insert disjoint keys, so that they need no
-    /// coordination.
+    /// Returns the key index for this thread's insert number `insert`. Threads insert disjoint keys, so that they need
+    /// no coordination.
     fn new_key(&self, insert: u64) -> u64 {
         let threads = self.plan.threads() as u64;
         (self.plan.workload.keys.get().div_ceil(threads) + insert) * threads + self.thread
@@ -95,7 +98,7 @@ impl OperationSource {
         let (threads, count) = (self.plan.threads() as u64, self.plan.workload.keys.get());
         for _ in 0..DRAWS_MAX {
             let drawn = self.draw();
-            // New keys belong to this thread already.
+            // Map the drawn key to one that this thread owns. Newly inserted keys already belong to this thread.
             let key_index = if drawn < count { drawn - drawn % threads + self.thread } else { drawn };
             let is_there = key_index < count || key_index == drawn;
             if is_there && self.written.insert(key_index) {
@@ -105,7 +108,8 @@ impl OperationSource {
         None
     }
 
-    /// Ends a write: the key may be written again, and a new key may be read.
+    /// Records that a write has ended. The key can then be written again, and a newly inserted key becomes eligible for
+    /// reads.
     pub(super) fn written(&mut self, key_index: u64) {
         self.written.remove(&key_index);
         if let Some(later) = key_index.checked_sub(self.new_key(0)) {

@@ -14,7 +14,8 @@ use serde::{Deserialize, Deserializer};
 use super::{KeyChoice, ValueSizes};
 use crate::limits::WORKLOAD_BYTES_MAX;
 
-/// The presets by name. E is missing: it scans, and rondo has no scans.
+/// The built-in workloads by name. YCSB workload E is missing, because it needs range scans, which rondo does not
+/// support.
 const PRESETS: [(&str, &str); 5] = [
     ("ycsb-a", include_str!("../../workloads/ycsb-a.toml")),
     ("ycsb-b", include_str!("../../workloads/ycsb-b.toml")),
@@ -45,7 +46,7 @@ pub(crate) struct Mix(pub(crate) Shares);
 #[serde(deny_unknown_fields, default)]
 pub(crate) struct Shares {
     pub(crate) get: f64,
-    /// Writes a key without having read it.
+    /// The fraction of operations that write a key without reading it first.
     pub(crate) put: f64,
     pub(crate) insert: f64,
     /// Read-modify-write: a get, then a put with its context. Counts as one operation.
@@ -64,7 +65,7 @@ impl Default for WorkloadFile {
 }
 
 impl Mix {
-    /// A mix of `share` gets; the rest are puts.
+    /// Creates a mix in which the fraction `share` of the operations are gets, and the rest are puts.
     pub(crate) fn of_reads(share: f64) -> Mix {
         Mix(Shares { get: share, put: 1.0 - share, ..Shares::default() })
     }
@@ -88,7 +89,7 @@ impl TryFrom<Shares> for Mix {
     }
 }
 
-/// `get 50%, put 50%`.
+/// Formats the mix like `get 50%, put 50%`.
 impl fmt::Display for Mix {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Shares { get, put, insert, modify } = self.0;

@@ -24,7 +24,7 @@ pub(crate) enum KeyChoice {
     Latest { theta: f64 },
     /// YCSB's zipfian: the hottest key gets 3.8 % of the requests, and hot keys are scattered.
     YcsbZipfian,
-    /// YCSB's latest.
+    /// YCSB's "latest" distribution, which favours the newest keys.
     YcsbLatest,
     /// The fraction `keys` of the keys gets the fraction `requests` of the requests.
     HotSet { keys: f64, requests: f64 },
@@ -118,7 +118,7 @@ impl KeyDistribution {
                 let rank = zipf.sample(random) as u64;
                 if *is_from_newest { keys + newer - rank } else { rank - 1 }
             }
-            // With a hot set of all keys there are no others.
+            // If the hot set contains all keys, always draw from it, because there are no cold keys.
             KeyDistribution::HotSet { hot, keys, requests } if hot == keys || random.random::<f64>() < *requests => {
                 random.random_range(0..*hot)
             }

@@ -18,7 +18,8 @@ pub(crate) enum ValueSizes {
     Fixed(usize),
     /// Uniform between these bounds, inclusive.
     Between(usize, usize),
-    /// Log-normal with this median and 99th percentile, clamped between the size of a stamp and the maximum value size.
+    /// Log-normal with this median and 99th percentile, clamped between the size of the stamp (verification header) and
+    /// the maximum value size.
     Tailed { median: usize, p99: usize, sizes: LogNormal<f64> },
 }
 
@@ -76,7 +77,7 @@ impl core::str::FromStr for ValueSizes {
     }
 }
 
-/// `1024 B`, `100-4000 B`, `1000:50000 B`.
+/// Formats the sizes like `1024 B`, `100-4000 B` or `1000:50000 B`.
 impl fmt::Display for ValueSizes {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

@@ -10,7 +10,7 @@ use rand::rngs::SmallRng;
 
 /// Zipf's exponent in all of YCSB's workloads.
 const THETA: f64 = 0.99;
-/// Items that a rank is drawn from before it is hashed.
+/// The number of items among which YCSB's zipfian distribution draws a rank, before hashing the rank onto the keys.
 const ITEMS: u64 = 10_000_000_000;
 /// Terms of the zeta sum that are added exactly; the rest are approximated by an integral.
 const TERMS_ADDED: u64 = 10_000;
@@ -33,12 +33,12 @@ pub(crate) struct YcsbKeys {
 }
 
 impl YcsbKeys {
-    /// *Zipfian* over `keys` keys.
+    /// Creates a sampler with YCSB's *zipfian* distribution over `keys` keys.
     pub(crate) fn zipfian(keys: u64) -> YcsbKeys {
         YcsbKeys { ranks: Ranks::new(ITEMS), keys, is_latest: false }
     }
 
-    /// *Latest* over `keys` keys.
+    /// Creates a sampler with YCSB's *latest* distribution over `keys` keys.
     pub(crate) fn latest(keys: u64) -> YcsbKeys {
         YcsbKeys { ranks: Ranks::new(keys), keys, is_latest: true }
     }
@@ -57,7 +57,7 @@ impl Ranks {
         Ranks { items: items as f64, zeta, eta }
     }
 
-    /// The rank for a random number from 0 to 1.
+    /// Maps a uniform random number from 0 to 1 to a Zipf-distributed rank.
     fn at(&self, random: f64) -> u64 {
         let share = random * self.zeta;
         if share < 1.0 {
@@ -75,7 +75,8 @@ fn zeta_of_two() -> f64 {
     1.0 + 0.5f64.powf(THETA)
 }
 
-/// The sum of 1 / k^theta for k from 1 to `items`, the later terms by the formula of Euler and Maclaurin.
+/// Returns the sum of 1 / k^theta for k from 1 to `items`. Terms beyond `TERMS_ADDED` are approximated with the
+/// Euler-Maclaurin formula.
 fn zeta(items: u64) -> f64 {
     let term = |k: u64| (k as f64).powf(-THETA);
     let added = items.min(TERMS_ADDED);
