@@ -1,20 +1,22 @@
-//! The checksum of a frame that ends with a value which was sent before.
+//! Computes the checksum of a frame that ends with a previously sent value, without reading the value again.
 //!
-//! The checksum of bytes that follow others is the sum of two parts: that of the bytes themselves, and that of the others, multiplied by a
-//! power that depends on the number of bytes. The first part is computed once for each value. Numbers are polynomials: additions and
-//! multiplications have no carries.
+//! The CRC of a prefix followed by a value is the sum of two parts: the CRC of the value alone, and the CRC of the
+//! prefix multiplied by a power of x that depends on the value's length. The value's part is computed once and cached.
+//! All numbers are polynomials over GF(2), so additions and multiplications have no carries.
 
 use core::sync::atomic::{AtomicU32, Ordering};
 
 use crate::powers::{ONE, PRODUCT_EXTRA, power, powers, powers_from_one};
 
-/// Shorter values are not worth it.
+/// The minimum value size, in bytes, for which caching the checksum pays off.
 pub const KEPT_BYTES_MIN: usize = 256;
-/// Longer ones cost more to copy.
+/// The maximum value size, in bytes, for which the checksum is cached. For longer values, the cost of copying
+/// dominates.
 pub const KEPT_BYTES_MAX: usize = 64 * 1024;
 
-/// The checksum of a frame that ends with `value`, of [`KEPT_BYTES_MIN`] to [`KEPT_BYTES_MAX`] bytes. `before` is the checksum of all bytes
-/// before the value. `kept` keeps the value's own part: it belongs to the value, and is 0 at first.
+/// Returns the checksum of a frame that ends with `value`, which must have [`KEPT_BYTES_MIN`] to [`KEPT_BYTES_MAX`]
+/// bytes. `before` is the checksum of all bytes before the value. `kept` caches the value's own part of the checksum;
+/// it must belong to this value and start as 0.
 pub fn joined(before: u32, value: &[u8], kept: &AtomicU32) -> u32 {
     let mut own = kept.load(Ordering::Relaxed);
     if own == 0 {
@@ -26,19 +28,20 @@ pub fn joined(before: u32, value: &[u8], kept: &AtomicU32) -> u32 {
     !(product(!before, power) ^ own)
 }
 
-/// CRC32C without the inversion of its first and last value.
+/// Returns the raw CRC32C of `bytes`, without the usual inversion of the initial and the final state.
 fn remainder(bytes: &[u8]) -> u32 {
     !crate::crc32c_append(!0, bytes)
 }
 
-/// `a * b * 2^33`, reduced.
+/// Returns `a * b * x^33` modulo the CRC32C polynomial.
 fn product(a: u32, b: u32) -> u32 {
     remainder(&crate::carryless(a, b).to_le_bytes())
 }
 
-/// For each number of single bytes.
+/// Entry `n` is the power of x that shifts a checksum by `n` bytes.
 static BYTE_POWERS: [u32; 256] = powers(ONE, power(8));
-/// For each number of blocks of 256 bytes, and without what the two products add. There is no such power for 0 blocks.
+/// Entry `n` is the power of x that shifts a checksum by `n` blocks of 256 bytes, divided by the extra factors that the
+/// two calls of `product` introduce. Entry 0 is unused.
 static BLOCK_POWERS: [u32; 1 + KEPT_BYTES_MAX / 256] =
     powers_from_one(power(8 * 256 - 2 * PRODUCT_EXTRA), power(8 * 256));
 

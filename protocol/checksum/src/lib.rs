@@ -1,8 +1,9 @@
-//! CRC32C, also of few bytes, and of values that are sent again and again.
+//! CRC32C, optimised for short inputs and for values that are sent repeatedly.
 //!
-//! The library `crc32c` is made for long input. It takes some 10 ns to begin, several times for each request, and 81 ns for a
-//! kilobyte, where 58 are enough. It serves processors that lack the instructions used here. The library `crc-fast` is slower too: 8 ns
-//! instead of 4 for 20 bytes, and 101 instead of 52 for a kilobyte.
+//! The `crc32c` crate is designed for long inputs. It has a startup cost of about 10 ns, which would be paid several
+//! times per request, and takes 81 ns for a kilobyte where 58 ns are enough. It remains the fallback for processors
+//! that lack the instructions used here. The `crc-fast` crate is also slower: 8 ns instead of 4 ns for 20 bytes, and
+//! 101 ns instead of 52 ns for a kilobyte.
 
 #![cfg_attr(
     target_arch = "x86_64",
@@ -29,7 +30,8 @@ use powers::{PRODUCT_EXTRA, power, powers_from_one};
 
 pub use kept::{KEPT_BYTES_MAX, KEPT_BYTES_MIN, joined};
 
-/// Longer input is worth three parts.
+/// The longest input, in bytes, that is checksummed as a single stream. Longer input is faster as three interleaved
+/// streams.
 #[cfg(target_arch = "x86_64")]
 const SHORT_BYTES_MAX: usize = 160;
 
@@ -39,24 +41,25 @@ pub fn crc32c(bytes: &[u8]) -> u32 {
     crc32c_append(0, bytes)
 }
 
-/// The CRC32C of bytes with the checksum `before`, and `bytes` after them.
+/// Extends the CRC32C `before` with `bytes`, and returns the checksum of the combined input.
 #[inline]
 pub fn crc32c_append(before: u32, bytes: &[u8]) -> u32 {
     #[cfg(target_arch = "x86_64")]
     if is_x86_feature_detected!("sse4.2") {
         if bytes.len() <= SHORT_BYTES_MAX {
-            // SAFETY: the processor has the instructions.
+            // SAFETY: the check above shows that the processor supports SSE 4.2.
             return unsafe { append_short(before, bytes) };
         }
         if is_x86_feature_detected!("pclmulqdq") {
-            // SAFETY: the processor has the instructions.
+            // SAFETY: the checks above show that the processor supports SSE 4.2 and PCLMULQDQ.
             return unsafe { append_in_parts(before, bytes) };
         }
     }
     crc32c::crc32c_append(before, bytes)
 }
 
-/// Computes three parts at the same time: the processor can begin a step in each cycle, but needs three cycles for it.
+/// Checksums `bytes` as three interleaved streams. The CRC instruction has a latency of three cycles, but the processor
+/// can start one in every cycle.
 #[cfg(target_arch = "x86_64")]
 #[target_feature(enable = "sse4.2,pclmulqdq")]
 fn append_in_parts(before: u32, mut bytes: &[u8]) -> u32 {
@@ -96,19 +99,19 @@ fn append_short(before: u32, bytes: &[u8]) -> u32 {
     !rest.iter().fold(state, |state, byte| _mm_crc32_u8(state, *byte))
 }
 
-/// Words in each of the three parts.
+/// The maximum number of 8-byte words in each of the three interleaved CRC streams.
 #[cfg(target_arch = "x86_64")]
 const PART_WORDS_MAX: usize = 256;
-/// For each number of words, what a product needs to shift a checksum by as many.
+/// Entry `n` is the factor by which a checksum is multiplied to shift it by `n` 8-byte words.
 #[cfg(target_arch = "x86_64")]
 static WORD_POWERS: [u32; PART_WORDS_MAX + 1] = powers_from_one(power(64 - PRODUCT_EXTRA), power(64));
 
-/// Multiplies two polynomials with the bits in reverse, without carries.
+/// Carry-less multiplication of two polynomials in bit-reversed representation.
 #[inline]
 fn carryless(a: u32, b: u32) -> u64 {
     #[cfg(target_arch = "x86_64")]
     if is_x86_feature_detected!("pclmulqdq") {
-        // SAFETY: the processor has the instruction.
+        // SAFETY: the check above shows that the processor supports PCLMULQDQ.
         return unsafe { carryless_at_once(a, b) };
     }
     carryless_in_parts(a, b)
@@ -121,7 +124,8 @@ fn carryless_at_once(a: u32, b: u32) -> u64 {
     _mm_cvtsi128_si64(_mm_clmulepi64_si128::<0>(a, b)) as u64
 }
 
-/// Only each fourth bit of a factor is multiplied at a time. Its carries end before the next one.
+/// Carry-less multiplication using ordinary integer multiplications. Each one uses only every fourth bit of the
+/// factors, so its carries cannot reach the next bit that is kept.
 fn carryless_in_parts(a: u32, b: u32) -> u64 {
     const FOURTHS: [u64; 4] =
         [0x1111_1111_1111_1111, 0x2222_2222_2222_2222, 0x4444_4444_4444_4444, 0x8888_8888_8888_8888];

@@ -1,12 +1,13 @@
-//! Powers that shift checksums: polynomials as in CRC32C, with the bits in reverse. The compiler makes tables of them.
+//! Computes, at compile time, tables of the powers of x that shift a checksum. Polynomials use the bit-reversed
+//! representation of CRC32C.
 
-/// The divisor of CRC32C, without its highest power.
+/// The CRC32C generator polynomial, bit-reversed and without its highest term.
 const DIVISOR: u32 = 0x82f6_3b78;
 pub(crate) const ONE: u32 = 1 << 31;
-/// A product of two checksums has this power too many.
+/// The exponent of the extra factor, x^33, that multiplying two checksums introduces.
 pub(crate) const PRODUCT_EXTRA: u32 = 33;
 
-/// `a * b`, reduced.
+/// Returns `a * b` modulo the CRC32C polynomial.
 const fn multiplied(mut a: u32, mut b: u32) -> u32 {
     let mut sum = 0;
     while a != 0 {
@@ -28,7 +29,7 @@ pub(crate) const fn power(exponent: u32) -> u32 {
     power
 }
 
-/// The powers from `first` on, each `step` times the one before.
+/// Builds a table of powers that starts with `first`. Each entry is the previous one multiplied by `step`.
 pub(crate) const fn powers<const COUNT: usize>(first: u32, step: u32) -> [u32; COUNT] {
     let mut powers = [first; COUNT];
     let mut at = 1;
@@ -39,7 +40,8 @@ pub(crate) const fn powers<const COUNT: usize>(first: u32, step: u32) -> [u32; C
     powers
 }
 
-/// The same behind a place that is not used: for no steps there is no power.
+/// Builds a table like `powers`, but with `first` at index 1. Index 0 is unused, because there is no power for zero
+/// steps.
 pub(crate) const fn powers_from_one<const COUNT: usize>(first: u32, step: u32) -> [u32; COUNT] {
     let mut powers = [0; COUNT];
     let (mut at, mut power) = (1, first);
