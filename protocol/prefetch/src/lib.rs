@@ -1,7 +1,7 @@
-//! Has the processor fetch values into its cache while it goes on with other work.
+//! Prefetches values into the CPU cache, so that memory latency overlaps with other work.
 //!
-//! A shard works on hundreds of requests at a time, whose objects and operations do not fit into the cache of its core. Each access to
-//! them would wait for memory.
+//! A shard works on hundreds of requests at a time, whose objects and operations do not fit into the cache of its core.
+//! Without prefetching, each access to them would stall on memory.
 //!
 //! The functions take references, so the compiler refuses a prefetch of freed memory:
 //!
@@ -18,26 +18,27 @@
 #[macro_use]
 extern crate rondo_time_limit;
 
-/// Bytes that the processor fetches at once.
+/// The size of a CPU cache line, in bytes.
 const LINE_BYTES: usize = 64;
-/// Bytes of a value that are fetched. The processor notices that the rest follows.
+/// The maximum number of bytes prefetched for one value. The hardware prefetcher detects the sequential access and
+/// fetches the rest.
 const FETCHED_BYTES_MAX: usize = 2048;
-/// The cache that is closest to the core.
+/// The prefetch target that selects the L1 cache.
 const FIRST_LEVEL: i32 = 0;
 
-/// `value` is read soon.
+/// Prefetches `value` into the CPU cache, because it is about to be read.
 #[inline]
 pub fn for_read<T: ?Sized>(value: &T) {
     lines_of(value).for_each(branches::prefetch_read_data::<u8, FIRST_LEVEL>);
 }
 
-/// `value` is changed soon.
+/// Prefetches `value` into the CPU cache, because it is about to be modified.
 #[inline]
 pub fn for_write<T: ?Sized>(value: &T) {
     lines_of(value).for_each(branches::prefetch_write_data::<u8, FIRST_LEVEL>);
 }
 
-/// The first bytes of `bytes` are read soon: as many as the head of an object has.
+/// Prefetches the first 64 bytes of `bytes` for reading, which is enough for the header of an object.
 #[inline]
 pub fn head_for_read(bytes: &[u8]) {
     for_read(&bytes[..bytes.len().min(LINE_BYTES)]);
