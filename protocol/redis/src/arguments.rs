@@ -27,7 +27,7 @@ impl Arguments {
         self.bytes.len()
     }
 
-    /// The argument at `index` without a copy. It keeps the bytes of the whole command in memory.
+    /// Returns the argument at `index` without copying it. The result keeps the buffer of the whole command alive.
     pub fn shared(&self, index: usize) -> Bytes {
         let Range { start, end } = self.places[index];
         self.bytes.slice(start as usize..end as usize)
@@ -38,7 +38,7 @@ impl Arguments {
         Bytes::copy_from_slice(&self[index])
     }
 
-    /// All arguments from `first` on.
+    /// Iterates over the arguments, starting at index `first`.
     pub fn from(&self, first: usize) -> impl ExactSizeIterator<Item = &[u8]> {
         self.places[first.min(self.places.len())..]
             .iter()

@@ -19,21 +19,21 @@ pub struct ClusterNodes {
     /// The ID of this node.
     pub me: u32,
     pub epoch: u64,
-    /// In an order that is the same on all nodes.
+    /// The nodes, in an order that every node agrees on.
     pub nodes: Vec<ClusterNode>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ClusterNode {
     pub id: u32,
-    /// The host and port for clients. `None`: the address to which the requesting client has connected.
+    /// The host and port for clients. `None` means the address to which the requesting client has connected.
     pub address: Option<(String, u16)>,
     /// The node is reachable and accepts requests. Only such nodes have slots.
     pub takes_requests: bool,
 }
 
 impl ClusterNodes {
-    /// The slots of this node.
+    /// Returns the range of Redis hash slots assigned to this node.
     pub(crate) fn own_slots(&self) -> Range<u16> {
         self.shares().find(|(node, _)| node.id == self.me).map_or(0..0, |(_, slots)| slots)
     }
@@ -101,7 +101,7 @@ pub(crate) fn cluster(
     Ok(None)
 }
 
-/// The listing of the keys in the slot with this number.
+/// Parses a hash slot number, and returns a request to list the keys in that slot.
 fn keys_in(slot: &[u8], reply: ListReply) -> Result<KeyList, CommandError> {
     let slot = integer(slot).and_then(|slot| u16::try_from(slot).ok()).filter(|slot| *slot < SLOTS);
     let slot = slot.ok_or(CommandError::BAD_SLOT)?;
@@ -154,7 +154,7 @@ fn list_nodes(cluster: &ClusterNodes, client: &ClientFacts, node: &NodeFacts) ->
             (false, false) => "master,fail",
         };
         let link = if member.takes_requests { "connected" } else { "disconnected" };
-        // Writing to a `String` cannot fail. Port 0 stands in for the Redis cluster bus.
+        // Writing to a `String` cannot fail. The `@0` is a placeholder for the port of the Redis cluster bus.
         let _ = write!(lines, "{} {host}:{port}@0 {flags} - 0 0 {} {link}", name(member.id), cluster.epoch);
         if member.takes_requests
             && let Some((_, slots)) = shares.next()

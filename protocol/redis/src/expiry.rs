@@ -7,7 +7,7 @@ use crate::commands::CommandError;
 use crate::decimal::integer;
 use crate::limits::EXPIRY_MAX;
 
-/// The default and maximum TTL of a keyspace, in milliseconds; `None`: unlimited.
+/// The default and maximum TTL of a keyspace, in milliseconds. `None` means unlimited.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Lifetimes {
     /// The TTL of a value that is written without one.
@@ -18,7 +18,7 @@ pub struct Lifetimes {
 /// The context of a command: the current time, the TTL settings of its keyspace, and a random seed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Moment {
-    /// Milliseconds of Unix time.
+    /// The current Unix time, in milliseconds.
     pub now: u64,
     pub lifetimes: Lifetimes,
     /// Seed for commands with random results; differs for each command.
@@ -91,7 +91,8 @@ impl Moment {
         Some(millis.max(0) as u64)
     }
 
-    /// Rejects times beyond the keyspace's maximum TTL. `None`: the value never expires.
+    /// Checks an expiry time, and rejects it if it exceeds the keyspace's maximum TTL. Returns `Ok(None)` for a time so
+    /// late that the value never expires.
     fn checked(&self, at: u64) -> Result<Option<u64>, CommandError> {
         match self.lifetimes.longest {
             Some(longest) if self.now.saturating_add(longest) < at => Err(CommandError::lives_too_long(longest)),
@@ -100,7 +101,8 @@ impl Moment {
     }
 }
 
-/// The bytes `start..=end` of a value, where negative numbers count from its end.
+/// Converts the inclusive byte range `start..=end` to a valid range within a value of `length` bytes. Negative numbers
+/// count from the end of the value.
 pub(crate) fn range_of(start: i64, end: i64, length: usize) -> Range<usize> {
     let length = length as i64;
     let from_start = |at: i64| if at < 0 { (length + at).max(0) } else { at };

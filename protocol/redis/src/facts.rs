@@ -13,13 +13,13 @@ pub(crate) const DATABASES: u8 = 16;
 pub struct NodeFacts {
     pub version: &'static str,
     pub port: u16,
-    /// The host and port announced to Sentinel clients. `None`: the address to which the requesting client has
+    /// The host and port announced to Sentinel clients. `None` means the address to which the requesting client has
     /// connected.
     pub advertised: Option<(String, u16)>,
     /// The names under which `SENTINEL MASTERS` lists the node.
     pub master_names: Vec<String>,
     pub process_id: u32,
-    /// Milliseconds of Unix time.
+    /// When the node started, as Unix time in milliseconds.
     pub started_at: u64,
     pub clients_max: usize,
     pub rules: RedisRules,
@@ -30,10 +30,11 @@ pub struct NodeFacts {
     pub state: Arc<NodeState>,
 }
 
-/// A recent snapshot of the node's state, over all shards. Connections and bytes include all protocols.
+/// A recent snapshot of the node's state, summed over all shards. The connection and byte counts include all protocols,
+/// not only Redis.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct NodeState {
-    /// The node has a trouble that stops writes, or reaches too few replicas.
+    /// Whether the node refuses writes, because it has a problem that stops them or can reach too few replicas.
     pub refuses_writes: bool,
     pub connected_clients: usize,
     pub connections_opened: u64,
@@ -60,20 +61,20 @@ pub struct DatabaseKeys {
 pub struct RedisRules {
     /// `FLUSHDB` and `FLUSHALL` are allowed.
     pub may_flush: bool,
-    /// A transaction may name only one key, so that every transaction on registers is atomic.
+    /// Whether transactions are restricted to one key, which makes every transaction on registers atomic.
     pub has_atomic_multi: bool,
-    /// Cluster clients are served.
+    /// Whether the node serves Redis Cluster clients.
     pub is_cluster: bool,
 }
 
 /// Facts about a connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ClientFacts {
-    /// Unique among the connections of the node.
+    /// The connection's id, unique within the node.
     pub id: i64,
     pub from: SocketAddr,
     pub to: SocketAddr,
-    /// Milliseconds of Unix time.
+    /// When the connection was opened, as Unix time in milliseconds.
     pub since: u64,
 }
 

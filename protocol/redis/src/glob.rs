@@ -1,10 +1,10 @@
 //! Matches keys against patterns such as `user:*`.
 
-/// True if `text` matches `pattern`: `*` stands for any bytes, `?` for one, `[a-c]` and `[^a]` for one of a set, and
-/// `\` takes the next byte literally.
+/// Returns true if `text` matches the glob `pattern`. `*` matches any number of bytes, `?` matches one byte, `[a-c]`
+/// and `[^a]` match one byte of a set, and `\` escapes the next byte.
 ///
-/// After a mismatch only the last star is tried again, because an earlier one could not match more. So the time is at
-/// most the product of the lengths.
+/// After a mismatch, only the last star is backtracked, because backtracking to an earlier one could not match more.
+/// The time is therefore at most the product of the two lengths.
 pub fn matches(pattern: &[u8], text: &[u8]) -> bool {
     let (mut pattern_at, mut text_at) = (0, 0);
     // The pattern position after the last star, and the first text position that the star has not consumed.
@@ -31,7 +31,8 @@ pub fn prefix(pattern: &[u8]) -> &[u8] {
     &pattern[..end.unwrap_or(pattern.len())]
 }
 
-/// Where the pattern continues if its element at `at` matches `byte`.
+/// Matches the pattern element at index `at` against `byte`. Returns the index of the next element, or `None` on a
+/// mismatch.
 fn match_one(pattern: &[u8], at: usize, byte: u8) -> Option<usize> {
     match *pattern.get(at)? {
         b'?' => Some(at + 1),

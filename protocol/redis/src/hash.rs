@@ -1,4 +1,4 @@
-//! Hashes: the fields of a value, in the order in which they were created.
+//! Redis hashes and their commands. Fields are kept in the order in which they were created.
 //!
 //! A hash is stored as one value: `u32 length | name | u32 length | value` for each field.
 
@@ -26,7 +26,7 @@ pub enum HashCommand {
         names: bool,
         values: bool,
     },
-    /// `HSCAN`. Returns all matching fields at once, with cursor 0.
+    /// `HSCAN`. Returns all matching fields in one reply, with cursor 0.
     Scan {
         pattern: Option<Bytes>,
         has_values: bool,
@@ -35,7 +35,8 @@ pub enum HashCommand {
     Exists(Bytes),
     Length(Bytes),
     Random(RandomFields),
-    /// `HSET` replies with the number of new fields, `HMSET` (`says_ok`) with `OK`.
+    /// Sets fields. `HSET` replies with the number of new fields; `HMSET`, for which `says_ok` is true, replies with
+    /// `OK`.
     Set {
         fields: Vec<(Bytes, Bytes)>,
         says_ok: bool,
@@ -69,7 +70,7 @@ impl HashCommand {
         }
     }
 
-    /// Bytes of its arguments.
+    /// Returns the total size of the command's arguments, in bytes.
     pub(crate) fn size(&self) -> usize {
         match self {
             HashCommand::GetMany(names) | HashCommand::Delete(names) | HashCommand::GetAndDelete(names) => {
@@ -170,7 +171,7 @@ impl HashCommand {
     }
 }
 
-/// Names and values. Parts of the stored value are not copied.
+/// The field names and values of a hash. They are slices of the stored value, not copies.
 struct Fields(Vec<(Bytes, Bytes)>);
 
 impl Fields {
@@ -189,7 +190,8 @@ impl Fields {
         }
     }
 
-    /// The values of these fields, if they fit a reply. A name may be repeated.
+    /// Returns the values of the named fields, or an error if they are too large for one reply. A name may occur more
+    /// than once.
     fn get_many(&self, names: &[Bytes]) -> Result<Vec<Option<Bytes>>, CommandError> {
         let indexes = self.indexes(names.iter());
         let values: Vec<_> = names.iter().map(|name| indexes[&name[..]].map(|index| self.0[index].1.clone())).collect();
@@ -197,7 +199,7 @@ impl Fields {
         if COMMAND_BYTES_MAX < bytes { Err(CommandError::REPLY_TOO_LONG) } else { Ok(values) }
     }
 
-    /// Returns how many of the fields are new.
+    /// Sets the given fields, and returns how many of them did not exist before.
     fn set_many(&mut self, new: &[(Bytes, Bytes)]) -> usize {
         let (mut indexes, before) = (self.indexes(new.iter().map(|(name, _)| name)), self.0.len());
         for (name, value) in new {
@@ -212,7 +214,8 @@ impl Fields {
         self.0.len() - before
     }
 
-    /// The indexes of the fields with these names, found in one pass: both the command and the hash may have thousands.
+    /// Finds the indexes of the named fields in a single pass, because both the command and the hash may have thousands
+    /// of fields.
     fn indexes<'a>(&self, names: impl Iterator<Item = &'a Bytes>) -> BTreeMap<&'a [u8], Option<usize>> {
         let mut indexes: BTreeMap<&[u8], Option<usize>> = names.map(|name| (&name[..], None)).collect();
         for (index, (name, _)) in self.0.iter().enumerate() {
@@ -233,7 +236,8 @@ impl Fields {
         Ok(deleted)
     }
 
-    /// Replaces the value of the key. A hash without fields does not exist.
+    /// Writes the fields back as the key's value. Deletes the key if no field is left, because Redis has no empty
+    /// hashes.
     fn store(self, moment: &Moment, state: &mut KeyState) -> Result<(), CommandError> {
         if self.0.is_empty() {
             state.delete();
@@ -246,12 +250,12 @@ impl Fields {
     }
 }
 
-/// The value to store for a hash with these fields. `None`: it exceeds the limit for values.
+/// Encodes a hash with these fields as a stored value. Returns `None` if it exceeds the maximum value size.
 pub fn value_of_hash(fields: &[(Bytes, Bytes)]) -> Option<Bytes> {
     encode_fields(fields).map(|fields| stored::encode_hash(&fields))
 }
 
-/// The fields of the hash in a stored value. `None`: the value is not a hash.
+/// Decodes the fields of the hash in a stored value. Returns `None` if the value is not a hash.
 pub fn hash_of(value: &Bytes) -> Option<Vec<(Bytes, Bytes)>> {
     decode_fields(value.slice_ref(stored::fields_of(value)?))
 }

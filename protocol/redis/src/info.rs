@@ -9,9 +9,9 @@ use crate::glob::matches;
 use crate::reply::Reply;
 use crate::slots::SLOTS;
 
-/// The version of Redis whose commands are imitated. Clients choose commands by it.
+/// The Redis version that rondo reports and emulates. Clients use it to decide which commands to send.
 pub(crate) const REDIS_VERSION: &str = "7.2.0";
-/// The text of `INFO`. No `sections`: all of them.
+/// Returns the reply text of `INFO`. If `sections` is empty, all sections are included.
 pub(crate) fn info(node: &NodeFacts, now: u64, sections: &[String]) -> String {
     let uptime = now.saturating_sub(node.started_at) / 1000;
     let server = format!(
@@ -74,7 +74,8 @@ pub(crate) fn info(node: &NodeFacts, now: u64, sections: &[String]) -> String {
 /// A line for each existing database. Unlike in Redis, empty ones are included: the counts are a few seconds old, and a
 /// tool that copies databases must not miss one.
 fn keyspace_lines(node: &NodeFacts) -> String {
-    // Cluster clients add up the counts of all nodes, as with `DBSIZE`.
+    // In cluster mode, report only this node's share of the keys, because cluster clients add up the counts of all
+    // nodes, as with `DBSIZE`.
     let slots = if node.rules.is_cluster { node.cluster.own_slots().len() as u64 } else { SLOTS.into() };
     let line = |database: &u8| {
         let counts = node.state.databases[usize::from(*database)];

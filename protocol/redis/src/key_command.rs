@@ -13,7 +13,7 @@ use crate::strings;
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum KeyCommand {
     Get,
-    /// Part of an `MGET`: values of other types count as missing.
+    /// The get of one key within an `MGET`. A value that is not a string counts as missing.
     GetAmongMany,
     Exists,
     Length,
@@ -31,16 +31,18 @@ pub enum KeyCommand {
     /// Deletes the value if it equals the given one (`true`) or differs from it (`false`).
     DeleteIf(Bytes, bool),
     GetAndDelete,
-    /// Returns the value and gives it this expiry.
+    /// `GETEX`: returns the value and sets its expiry time, as Unix time in milliseconds. `None` means that it never
+    /// expires.
     GetAndExpire(Option<u64>),
-    /// Expires the value at a time in milliseconds; `None`: never.
+    /// Sets the value's expiry time, as Unix time in milliseconds, if the condition holds. `None` means that it never
+    /// expires.
     ExpireAt(Option<u64>, ExpireCondition),
     Persist,
     Add(i64),
     /// `INCRBYFLOAT`, with the increment as the client's text.
     AddFloat(Bytes),
     Append(Bytes),
-    /// Overwrites the value from an offset on.
+    /// `SETRANGE`: overwrites part of the value, starting at the given offset.
     Overwrite(usize, Bytes),
     Hash(Box<HashCommand>),
 }
@@ -49,7 +51,7 @@ pub enum KeyCommand {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Set {
     pub value: Bytes,
-    /// The expiry time in milliseconds of Unix time; `None`: never.
+    /// The expiry time, as Unix time in milliseconds. `None` means that the value never expires.
     pub expires_at: Option<u64>,
     /// `KEEPTTL`: the expiry of the current value is kept, if there is one.
     pub keeps_expiry: bool,
@@ -70,15 +72,15 @@ pub enum SetCondition {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum SetReply {
-    /// `OK`, or null if the condition does not hold.
+    /// Reply with `OK`, or with null if the condition does not hold.
     Ok,
-    /// The previous value.
+    /// Reply with the previous value.
     Old,
-    /// 1 if the value was set, otherwise 0.
+    /// Reply with 1 if the value was set, otherwise with 0.
     Flag,
 }
 
-/// `NX`, `XX`, `GT` and `LT` of `EXPIRE`.
+/// The conditions `NX`, `XX`, `GT` and `LT` of the `EXPIRE` command.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct ExpireCondition {
     pub(crate) is_absent: bool,
@@ -88,7 +90,7 @@ pub struct ExpireCondition {
 }
 
 impl KeyCommand {
-    /// True if it never changes the key.
+    /// Returns true if the command never changes the key.
     pub fn is_read(&self) -> bool {
         match self {
             KeyCommand::Get
@@ -154,7 +156,7 @@ impl KeyCommand {
         }
     }
 
-    /// Bytes of its arguments.
+    /// Returns the total size of the command's arguments, in bytes.
     pub fn size(&self) -> usize {
         match self {
             KeyCommand::Set(set) => match &set.condition {
@@ -170,9 +172,9 @@ impl KeyCommand {
         }
     }
 
-    /// Changes `state`, and appends the reply. After an error the state is as before.
+    /// Applies the command to `state`, and appends the reply. After an error the state is unchanged.
     ///
-    /// Returns whether the key was written, which `WATCH` notices even if the key holds the same as before.
+    /// Returns whether the key was written. `WATCH` notices a write even if it leaves the value the same.
     pub fn apply(&self, moment: &Moment, state: &mut KeyState, reply: &mut Reply<'_>) -> bool {
         if state.expires_at.is_some_and(|at| at <= moment.now) {
             state.delete();
@@ -187,7 +189,8 @@ impl KeyCommand {
         }
     }
 
-    /// True for a write that may leave the same buffer and expiry: all empty strings are the same buffer.
+    /// Returns true for a write that comparing the buffer address and expiry could miss, because it may leave both
+    /// unchanged. For example, all empty strings share one buffer.
     fn rewrites(&self, state: &KeyState) -> bool {
         match self {
             KeyCommand::Set(set) => set.condition.holds(state).unwrap_or(false),
@@ -285,7 +288,8 @@ impl SetCondition {
 }
 
 impl ExpireCondition {
-    /// True if the new expiry may replace the current one. No expiry counts as the latest.
+    /// Returns true if the condition allows the new expiry time to replace the current one. Having no expiry counts as
+    /// later than any time.
     fn holds(self, present: Option<u64>, new: Option<u64>) -> bool {
         let (before, after) = (present.unwrap_or(u64::MAX), new.unwrap_or(u64::MAX));
         (!self.is_absent || present.is_none())

@@ -10,7 +10,7 @@ use crate::stored::{encode_hash, encode_string, fields_of, text_of};
 pub struct KeyState {
     /// The value in its stored encoding.
     pub value: Option<Bytes>,
-    /// When the value expires, in milliseconds of Unix time; `None`: never.
+    /// When the value expires, as Unix time in milliseconds. `None` means that it never expires.
     pub expires_at: Option<u64>,
 }
 
@@ -39,12 +39,12 @@ impl KeyState {
         Ok(Some(value.slice_ref(fields)))
     }
 
-    /// Replaces the hash. The expiry stays.
+    /// Replaces the value with a hash of these encoded fields. The expiry time is unchanged.
     pub(crate) fn put_hash(&mut self, fields: &[u8]) {
         self.value = Some(encode_hash(fields));
     }
 
-    /// Replaces the string. The expiry stays.
+    /// Replaces the value with a string. The expiry time is unchanged.
     pub(crate) fn put_text(&mut self, text: impl Into<Bytes>) {
         self.value = Some(encode_string(text.into()));
     }
@@ -55,8 +55,8 @@ impl KeyState {
         (self.value.as_ref().map(|value| (value.as_ptr(), value.len())), self.expires_at)
     }
 
-    /// The time at which to evaluate a command that began at `now`, clamped to before the value's expiry. The replicas
-    /// have returned the value as live, and only they may decide that it has expired.
+    /// Returns the time at which to evaluate a command that began at `now`, clamped to just before the value's expiry.
+    /// The replicas returned the value as live, and only they are allowed to decide that it has expired.
     pub fn time_of_reading(&self, now: u64) -> u64 {
         self.expires_at.map_or(now, |at| now.min(at.saturating_sub(1)))
     }

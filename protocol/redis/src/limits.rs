@@ -1,32 +1,34 @@
 //! Limits on what a client may send.
 
-/// Bytes of one command, including the length prefixes of its arguments. Equal to the frame limit of the binary
-/// protocol.
+/// Maximum size of one command in bytes, including the length prefixes of its arguments. Equal to the frame limit of
+/// the binary protocol.
 pub const COMMAND_BYTES_MAX: usize = 8 * 1024 * 1024;
-/// Arguments of one command, its name included.
+/// Maximum number of arguments of one command, including its name.
 pub const ARGUMENTS_MAX: usize = 65_536;
-/// Bytes of an inline command, which is sent as one line.
+/// Maximum size in bytes of an inline command, which is sent as one line.
 pub const INLINE_BYTES_MAX: usize = 64 * 1024;
-/// Bytes of the length line before an array or argument. The longest valid number has 8 digits.
+/// Maximum size in bytes of the length line before an array or argument. The longest valid number has 8 digits.
 pub const COUNT_LINE_BYTES_MAX: usize = 32;
-/// Arguments of a command before the client has logged in, where a login is needed.
+/// Maximum number of arguments of a command from a client that must log in and has not done so yet.
 pub const ARGUMENTS_BEFORE_LOGIN_MAX: usize = 10;
-/// Bytes of one command before the client has logged in, where a login is needed.
+/// Maximum size in bytes of a command from a client that must log in and has not done so yet.
 pub const COMMAND_BYTES_BEFORE_LOGIN_MAX: usize = 16 * 1024;
-/// Bytes of a stored value.
+/// Maximum size of a stored value, in bytes.
 pub const VALUE_BYTES_MAX: usize = 1024 * 1024;
-/// Bytes of a key.
+/// Maximum size of a key, in bytes.
 pub const KEY_BYTES_MAX: usize = 4096;
-/// Bytes of a name that a client gives itself or its library: a host name of 253 bytes with service, process and
-/// thread.
+/// Maximum size in bytes of the name that a client gives itself or its library. It is enough for a host name of 253
+/// bytes plus service, process and thread names.
 pub const CLIENT_NAME_BYTES_MAX: usize = 1024;
-/// Channels or patterns that one connection may subscribe to. A Sentinel has about 30 events.
+/// Maximum number of channels or patterns that one connection can subscribe to. A Redis Sentinel has about 30 event
+/// channels.
 pub const SUBSCRIPTIONS_MAX: usize = 64;
-/// Bytes of the commands between `MULTI` and `EXEC`, as they are sent: some 150,000 `DEL`.
+/// Maximum total size in bytes of the commands between `MULTI` and `EXEC`, as sent. It is enough for about 150,000
+/// `DEL` commands.
 pub const TRANSACTION_BYTES_MAX: usize = COMMAND_BYTES_MAX;
-/// Bytes of a script.
+/// Maximum size of a script's source, in bytes.
 pub const SCRIPT_BYTES_MAX: usize = 64 * 1024;
-/// Bytes of the arguments of a script; equal to the script's whole memory limit.
+/// Maximum total size of a script's arguments, in bytes. Equal to the memory limit of the whole script.
 pub const SCRIPT_ARGUMENT_BYTES_MAX: usize = 1024 * 1024;
 /// The latest expiry time, in milliseconds of Unix time. Later times mean that the value never expires.
 pub const EXPIRY_MAX: u64 = (1 << 48) - 1;

@@ -25,7 +25,7 @@ pub struct Parser {
     places: Vec<Range<u32>>,
     /// The unquoted words of an inline command.
     words: Option<Bytes>,
-    /// The client must log in first, so its commands must be short.
+    /// Whether the client still has to log in. Until it does, only short commands are accepted.
     is_restricted: bool,
 }
 
@@ -43,12 +43,13 @@ pub enum ProtocolError {
     LineTooLong,
     /// Too many arguments or bytes for a client that has not logged in.
     BeforeLogin,
-    /// An HTTP request. A web page must not be able to send commands, so it gets no reply.
+    /// The input is an HTTP request. It gets no reply, because a web page must not be able to send commands.
     Http,
 }
 
 impl ProtocolError {
-    /// The last reply on the connection; `None`: close it without one.
+    /// Returns the error reply to send before closing the connection. `None` means that the connection is closed
+    /// without a reply.
     pub fn reply(self) -> Option<String> {
         let what = match self {
             ProtocolError::ArrayLength => "invalid multibulk length",
@@ -67,13 +68,14 @@ impl ProtocolError {
 }
 
 impl Parser {
-    /// Sets whether the client must log in first, so that its commands must be short.
+    /// Sets whether the client still has to log in. Until it does, only short commands are accepted.
     pub fn restrict(&mut self, is_restricted: bool) {
         self.is_restricted = is_restricted;
     }
 
-    /// The length of the command at the beginning of `input`, or `None` if it is incomplete. Until it is complete,
-    /// `input` must begin with the same bytes at each call. Then [`Parser::take`] returns its arguments.
+    /// Parses the command at the start of `input` and returns its length, or `None` if it is incomplete. Until the
+    /// command is complete, each call must pass input that starts with the same bytes. Once it is complete,
+    /// [`Parser::take`] returns its arguments.
     pub fn next(&mut self, input: &[u8]) -> Result<Option<usize>, ProtocolError> {
         if self.missing.is_none() {
             match input.first() {
@@ -117,7 +119,8 @@ impl Parser {
         Ok(Some(self.read))
     }
 
-    /// The arguments of the complete command, whose bytes are `command`.
+    /// Returns the arguments of the command that was just parsed, and resets the parser. `command` must hold that
+    /// command's bytes.
     pub fn take(&mut self, command: Bytes) -> Arguments {
         (self.missing, self.read) = (None, 0);
         let bytes = self.words.take().unwrap_or(command);
@@ -234,8 +237,8 @@ fn split(line: &[u8], places: &mut Vec<Range<u32>>) -> Option<Bytes> {
     }
 }
 
-/// Reads a `GET` of one key at the beginning of `input`: the key, and the length of the command. `None`: it is another
-/// command, or incomplete.
+/// Fast path: parses a `GET` at the start of `input`, and returns its key and the length of the command. Returns `None`
+/// if the command is incomplete or is not a `GET`.
 #[inline]
 pub fn read_get(input: &[u8]) -> Option<(&[u8], usize)> {
     let (before, name) = (b"*2\r\n$3\r\n", input.get(8..11)?);

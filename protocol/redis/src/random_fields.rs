@@ -9,10 +9,11 @@ use crate::reply::Reply;
 /// The number and form of the fields that `HRANDFIELD` returns.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct RandomFields {
-    /// `None`: one field, not in an array. Negative: fields may repeat.
+    /// The number of fields to return. `None` means a single field, not wrapped in an array. A negative count allows
+    /// fields to repeat.
     pub(crate) count: Option<i64>,
     pub(crate) has_values: bool,
-    /// Equal commands with equal seeds draw the same fields.
+    /// The random seed. The same command with the same seed draws the same fields.
     pub(crate) seed: u64,
 }
 

@@ -1,6 +1,6 @@
 //! Encodes replies in RESP2 or RESP3.
 
-/// The version of the replies. Clients choose it with `HELLO`.
+/// The RESP version in which replies are encoded. Clients choose it with `HELLO`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Protocol {
     #[default]
@@ -20,7 +20,7 @@ impl<'a> Reply<'a> {
         Reply { out, protocol }
     }
 
-    /// Bytes in the buffer.
+    /// Returns the number of bytes in the output buffer.
     pub fn size(&self) -> usize {
         self.out.len()
     }
@@ -34,7 +34,8 @@ impl<'a> Reply<'a> {
         self.line(b'+', text.as_bytes());
     }
 
-    /// An error. Its first word is the kind by which clients tell errors apart. Line ends become spaces.
+    /// Appends an error reply. Clients tell errors apart by the first word of `message`. Line breaks are replaced with
+    /// spaces.
     pub fn error(&mut self, message: &str) {
         self.out.push(b'-');
         self.out.extend(message.bytes().map(|byte| if byte == b'\r' || byte == b'\n' { b' ' } else { byte }));
@@ -87,7 +88,7 @@ impl<'a> Reply<'a> {
         }
     }
 
-    /// The header of an array of pairs. [`Reply::pair`] must follow for each, with two replies.
+    /// Appends the header of an array of pairs. For each pair, call [`Reply::pair`] and then append two replies.
     pub(crate) fn pairs(&mut self, pairs: usize) {
         self.array(if self.protocol == Protocol::Resp3 { pairs } else { 2 * pairs });
     }

@@ -27,19 +27,19 @@ pub enum ScriptTask {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Script {
     pub source: ScriptSource,
-    /// The only key that it may use.
+    /// The only key that the script is allowed to access, if any.
     pub key: Option<Bytes>,
     pub arguments: Vec<Bytes>,
-    /// It must not change the key.
+    /// Whether the script is forbidden to change its key.
     pub is_read_only: bool,
 }
 
-/// A transaction on one key with scripts in it.
+/// A single-key transaction that contains scripts.
 #[derive(Clone, PartialEq, Debug)]
 pub struct ScriptTransaction {
     pub key: Bytes,
     pub queued: Vec<Queued>,
-    /// The version that the key must have; `None`: any.
+    /// The version that the key must still have, from `WATCH`. `None` means that any version is accepted.
     pub watched: Option<[u64; 2]>,
 }
 
@@ -53,19 +53,19 @@ pub enum ScriptSource {
 /// The key of a running script.
 #[derive(Clone, Debug, Default)]
 pub struct ScriptKey {
-    /// `None`: the script may use no key.
+    /// The key that the script is allowed to access. `None` means that it cannot access any key.
     pub key: Option<Bytes>,
     /// The current state of the key, which the script's commands change.
     pub state: KeyState,
     pub moment: Moment,
-    /// The error for commands that write; `None`: they are allowed.
+    /// The error to return for commands that write. `None` means that writes are allowed.
     pub write_error: Option<CommandError>,
     /// A command of the script has written the key, even if the value is unchanged.
     pub is_written: bool,
 }
 
 impl ScriptTask {
-    /// The only key that it may use.
+    /// Returns the only key that the task is allowed to access, if any.
     pub fn key(&self) -> Option<&Bytes> {
         match self {
             ScriptTask::Run(script) => script.key.as_ref(),
@@ -79,12 +79,12 @@ impl ScriptTask {
         matches!(self, ScriptTask::Run(script) if script.is_read_only)
     }
 
-    /// The version that the key must have; `None`: any.
+    /// Returns the version that the key must still have, from `WATCH`. `None` means that any version is accepted.
     pub fn watched(&self) -> Option<[u64; 2]> {
         if let ScriptTask::Transaction(transaction) = self { transaction.watched } else { None }
     }
 
-    /// Bytes that it keeps in memory.
+    /// Returns the number of bytes of memory that this task occupies.
     pub fn size(&self) -> usize {
         match self {
             ScriptTask::Run(script) => {
@@ -144,8 +144,8 @@ impl ScriptKey {
 }
 
 impl KeyRequest {
-    /// Applies all commands to `state`, and appends the reply. They must all name the key of that state. Returns
-    /// whether the key was written.
+    /// Applies all commands of the request to `state`, and appends the reply. Every command must name the key that
+    /// `state` belongs to. Returns whether the key was written.
     pub fn apply(&self, moment: &Moment, state: &mut KeyState, protocol: Protocol, out: &mut Vec<u8>) -> bool {
         match self {
             KeyRequest::One(_, command) => command.apply(moment, state, &mut Reply::new(out, protocol)),

@@ -1,7 +1,7 @@
 //! Sentinel emulation: answers clients that ask for the address of the master.
 //!
-//! Every node accepts writes, so each names itself as the master. Clients that list several nodes as Sentinels fail
-//! over to another one when theirs is down, or names no master because it refuses writes.
+//! Every node accepts writes, so each names itself as the master. A node that refuses writes names no master. A client
+//! that lists several nodes as Sentinels fails over to another node when its current one is down or names no master.
 
 use crate::arguments::Arguments;
 use crate::commands::CommandError;

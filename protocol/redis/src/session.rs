@@ -32,7 +32,7 @@ pub struct Session {
     /// The client name, library name and library version.
     names: [Bytes; 3],
     reads_own_copy: bool,
-    /// Authentication is required, so `RESET` logs the client out.
+    /// Whether the node requires a login. If it does, `RESET` logs the client out.
     is_closed: bool,
     /// The client has not logged in: only `AUTH`, `HELLO`, `QUIT` and `RESET` are allowed.
     needs_login: bool,
@@ -42,7 +42,7 @@ pub struct Session {
 }
 
 impl Session {
-    /// Creates the session of a new connection. `is_closed`: the client must log in first.
+    /// Creates the session of a new connection. If `is_closed` is true, the client must log in first.
     pub fn new(facts: ClientFacts, is_closed: bool) -> Session {
         Session {
             facts,
@@ -71,7 +71,7 @@ impl Session {
         &self.keyspace
     }
 
-    /// True after `READONLY`: one copy is enough for reads.
+    /// Returns true after `READONLY`, which allows reads to be answered from a single replica.
     pub fn reads_own_copy(&self) -> bool {
         self.reads_own_copy
     }
@@ -80,12 +80,13 @@ impl Session {
         self.needs_login
     }
 
-    /// True if reads are executed immediately, so that the caller may answer one without [`Session::handle`].
+    /// Returns true if the session currently executes reads immediately. The caller can then answer a read without
+    /// calling [`Session::handle`].
     pub fn takes_plain_reads(&self) -> bool {
         !self.needs_login && self.transaction.is_none() && !self.is_subscriber()
     }
 
-    /// Bytes of an open transaction.
+    /// Returns the size of the open transaction in bytes, or 0 if there is none.
     pub fn transaction_bytes(&self) -> usize {
         self.transaction.as_ref().map_or(0, |transaction| transaction.size())
     }
@@ -95,7 +96,8 @@ impl Session {
         self.transaction = None;
     }
 
-    /// True if the command must wait for all earlier ones: it depends on their results, or ends their session.
+    /// Returns true if the command must wait until all earlier commands have completed, because it depends on their
+    /// results or ends the session in which they run.
     pub fn waits_for_all(&self, arguments: &Arguments) -> bool {
         let is_among = |names: &[&str]| !arguments.is_empty() && names.iter().any(|name| arguments.is(0, name));
         if self.transaction.is_some() {
@@ -108,8 +110,8 @@ impl Session {
     /// Handles a command, which has at least one argument. Appends the reply to `out` if the step is [`Step::Replied`],
     /// [`Step::Quit`] or [`Step::Reset`].
     ///
-    /// `is_allowed` tells whether the user may use a keyspace. It is asked for the commands of a transaction while they
-    /// are queued; the caller checks all others.
+    /// `is_allowed` returns whether the user may use a keyspace. It is called only for the commands of a transaction,
+    /// as they are queued. The caller must check the permissions of all other commands.
     pub fn handle(
         &mut self,
         arguments: &Arguments,

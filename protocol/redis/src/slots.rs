@@ -2,10 +2,10 @@
 
 use core::ops::Range;
 
-/// Hash slots of a cluster.
+/// The number of hash slots in a Redis cluster.
 pub(crate) const SLOTS: u16 = 16_384;
 
-/// The remainders of CRC-16/XMODEM for each byte.
+/// The lookup table of CRC-16/XMODEM, with one entry for each byte value.
 const REMAINDERS: [u16; 256] = {
     let (mut remainders, mut byte) = ([0; 256], 0);
     while byte < 256 {
@@ -32,7 +32,7 @@ pub fn slot_of(key: &[u8]) -> u16 {
     tag.unwrap_or(key).iter().fold(0, add) % SLOTS
 }
 
-/// The slots of the node at index `place` among `nodes` nodes with equal shares.
+/// Divides the hash slots evenly among `nodes` nodes, and returns the range of the node at index `place`.
 pub(crate) fn share(place: usize, nodes: usize) -> Range<u16> {
     let begin = |place: usize| (place * usize::from(SLOTS) / nodes) as u16;
     begin(place)..begin(place + 1)

@@ -1,14 +1,15 @@
 //! The encoding of Redis strings and hashes as rondo values.
 //!
-//! A string is stored as it is, so that the other protocols read it. Values of other types begin with [`MARK`], a byte
-//! for the type and one for its version; a string that begins with [`MARK`] gets the type `00` in front.
+//! A string is stored unchanged, so that clients of the other protocols can read it. A value of another type begins
+//! with a header: [`MARK`], a type byte and a version byte. A string that itself begins with [`MARK`] gets such a
+//! header too, with type and version 0.
 
 use bytes::{Bytes, BytesMut};
 
 const MARK: &[u8] = b"\xffrondo";
 const STRING: &[u8] = &[0, 0];
 const HASH: &[u8] = &[1, 0];
-/// Bytes before the content of a typed value.
+/// The size in bytes of the header (mark, type and version) that precedes the content of a typed value.
 pub(crate) const HEADER_BYTES: usize = MARK.len() + HASH.len();
 
 /// The value to store for a string.
@@ -23,7 +24,7 @@ pub fn encode_string(text: Bytes) -> Bytes {
     value.freeze()
 }
 
-/// The string in a stored value. `None`: it is of another type.
+/// Returns the string in a stored value, or `None` if the value has another type.
 #[inline]
 pub fn text_of(value: &[u8]) -> Option<&[u8]> {
     match value.strip_prefix(MARK) {
@@ -37,7 +38,7 @@ pub(crate) fn encode_hash(fields: &[u8]) -> Bytes {
     [MARK, HASH, fields].concat().into()
 }
 
-/// The fields in a stored value. `None`: it is of another type.
+/// Returns the encoded hash fields in a stored value, or `None` if the value is not a hash.
 pub(crate) fn fields_of(value: &[u8]) -> Option<&[u8]> {
     value.strip_prefix(MARK)?.strip_prefix(HASH)
 }

@@ -9,14 +9,14 @@ use crate::commands::CommandError;
 use crate::limits::SUBSCRIPTIONS_MAX;
 use crate::reply::Reply;
 
-/// The events of a Sentinel that do not begin with `+` or `-`.
+/// Prefixes of the Sentinel event names that do not begin with `+` or `-`.
 const EVENTS: [&[u8]; 4] = [b"failover-", b"no-good-slave", b"selected-slave", b"switch-master"];
 
 /// `SUBSCRIBE`, `PSUBSCRIBE`, `UNSUBSCRIBE` or `PUNSUBSCRIBE`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Subscription {
     pub(crate) begins: bool,
-    /// The names are patterns.
+    /// Whether `names` holds glob patterns instead of channel names.
     pub(crate) has_patterns: bool,
     /// The channels or patterns. Empty means unsubscribe from all.
     pub(crate) names: Vec<Bytes>,

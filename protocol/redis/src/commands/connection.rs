@@ -16,13 +16,14 @@ use crate::subscriptions::Subscription;
 pub enum ConnectionCommand {
     Ping(Option<Bytes>),
     Echo(Bytes),
-    /// A database number or a keyspace name.
+    /// `SELECT`, with a database number or a keyspace name.
     Select(String),
     Quit,
     Reset,
     Time,
     Role,
-    /// `READONLY` (`true`): reads use this node's copy. `READWRITE` (`false`): they use the keyspace's settings.
+    /// `READONLY` (`true`) makes reads use this node's copy. `READWRITE` (`false`) makes them use the keyspace's
+    /// settings.
     ReadOnly(bool),
     Hello(Hello),
     Auth(Login),
@@ -33,7 +34,7 @@ pub enum ConnectionCommand {
     Sentinel(Arguments),
     /// `CLUSTER`, with its arguments.
     Cluster(Arguments),
-    /// Sent by clients after a redirection. Has no effect: every node accepts every key.
+    /// `ASKING`, which clients send after a redirection. It has no effect, because every node accepts every key.
     Asking,
     ConfigGet(Vec<Bytes>),
     Info(Vec<String>),
@@ -72,7 +73,8 @@ pub enum ClientCommand {
     Id,
     Info,
     List,
-    /// Accepted without effect: rondo has no eviction, and so no LRU order for reads to change.
+    /// `CLIENT NO-EVICT` or `CLIENT NO-TOUCH`. Both are accepted without effect, because rondo has no eviction and
+    /// therefore no LRU order.
     NoEffect,
 }
 
@@ -99,8 +101,8 @@ fn connection(command: ConnectionCommand) -> Parsed {
 }
 
 impl Login {
-    /// Parses credentials. A single word may be `USER:PASSWORD`, as in the other protocols; otherwise it is the
-    /// password of the user `default`.
+    /// Parses the credentials of `AUTH` or `HELLO`. A single word is either `USER:PASSWORD`, as in rondo's other
+    /// protocols, or the password of the user `default`.
     fn of(words: &[&[u8]]) -> Option<Login> {
         let (user, password) = match words {
             [password] => match text(password).split_once(':') {
@@ -245,7 +247,7 @@ pub(super) fn watch(arguments: &Arguments, _: &Moment) -> Parsed {
     connection(ConnectionCommand::Watch(keys.collect::<Result<_, _>>()?))
 }
 
-/// `SUBSCRIBE`, `PSUBSCRIBE`, `UNSUBSCRIBE` and `PUNSUBSCRIBE`.
+/// Parses `SUBSCRIBE`, `PSUBSCRIBE`, `UNSUBSCRIBE` and `PUNSUBSCRIBE`.
 pub(super) fn subscribe(arguments: &Arguments, _: &Moment) -> Parsed {
     connection(ConnectionCommand::Subscribe(Subscription {
         begins: arguments.is(0, "SUBSCRIBE") || arguments.is(0, "PSUBSCRIBE"),

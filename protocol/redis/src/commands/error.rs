@@ -11,8 +11,8 @@ use crate::limits::{COMMAND_BYTES_MAX, VALUE_BYTES_MAX};
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct CommandError {
     text: Cow<'static, str>,
-    /// Within `MULTI`, the error is sent immediately and `EXEC` runs nothing. Other errors are items in the reply to
-    /// `EXEC`.
+    /// Whether this error aborts a `MULTI` transaction. If so, it is sent immediately and `EXEC` runs nothing.
+    /// Otherwise it becomes an item in the reply to `EXEC`.
     aborts_transaction: bool,
 }
 
@@ -55,8 +55,9 @@ impl CommandError {
         CommandError { text: text.into(), aborts_transaction: false }
     }
 
-    /// An error that aborts a transaction. Used for commands that Redis would not queue either, and for those that only
-    /// rondo refuses, so that the other commands do not take effect without them.
+    /// Creates an error that aborts a transaction. It is used for commands that Redis would also refuse to queue. It is
+    /// also used for commands that only rondo refuses, so that the rest of the transaction does not take effect without
+    /// them.
     pub(crate) fn aborting(text: String) -> CommandError {
         CommandError::new(text).into_aborting()
     }
@@ -69,7 +70,7 @@ impl CommandError {
         self.aborts_transaction
     }
 
-    /// The user lacks a permission for the selected keyspace.
+    /// Returns the error for a user who lacks the permission `need` in the selected keyspace.
     pub fn no_right(need: KeyAccess) -> CommandError {
         CommandError::aborting(match need {
             KeyAccess::Read => "NOPERM this user has no right to read this keyspace".to_owned(),
@@ -94,7 +95,7 @@ impl CommandError {
         CommandError::lives_too_long(moment.lifetimes.longest.unwrap_or_default())
     }
 
-    /// A command of a script names a key that is not in its `KEYS`.
+    /// Returns the error for a script that uses a key which is not in its `KEYS`.
     pub(crate) fn other_key(key: &[u8]) -> CommandError {
         let key = key[..key.len().min(128)].escape_ascii();
         CommandError::new(format!("CROSSSLOT a script may use one key in rondo, the one in its KEYS, and not '{key}'"))
@@ -112,7 +113,7 @@ impl fmt::Display for CommandError {
     }
 }
 
-/// A client-supplied name for error texts: truncated, in lower case and escaped.
+/// Formats a client-supplied name for an error message: truncates it, converts it to lower case and escapes it.
 pub(super) fn lower(name: &[u8]) -> String {
     name[..name.len().min(128)].to_ascii_lowercase().escape_ascii().to_string()
 }

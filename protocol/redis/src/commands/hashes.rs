@@ -40,13 +40,13 @@ pub(super) fn read(arguments: &Arguments, _: &Moment) -> Parsed {
     )
 }
 
-/// `HSCAN`. All fields are returned at once, so the cursor is only validated.
+/// Parses `HSCAN`. All fields are returned in one reply, so the cursor is validated but not used.
 pub(super) fn scan(arguments: &Arguments, _: &Moment) -> Parsed {
     let ScanOptions { pattern, has_values, .. } = scan_options(arguments, 2)?;
     one(arguments, HashCommand::Scan { pattern, has_values })
 }
 
-/// `HSET` and `HMSET`.
+/// Parses `HSET` and `HMSET`.
 pub(super) fn set(arguments: &Arguments, _: &Moment) -> Parsed {
     if !arguments.len().is_multiple_of(2) {
         return Err(CommandError::arity(&arguments[0]));
@@ -64,7 +64,7 @@ pub(super) fn delete(arguments: &Arguments, _: &Moment) -> Parsed {
     one(arguments, HashCommand::Delete(names(arguments)))
 }
 
-/// `HGETDEL key FIELDS number field …`.
+/// Parses `HGETDEL key FIELDS number field …`.
 pub(super) fn get_and_delete(arguments: &Arguments, _: &Moment) -> Parsed {
     let error = |text: &str| Err(CommandError::new(text.to_owned()));
     if !arguments.is(2, "FIELDS") {
@@ -82,7 +82,7 @@ pub(super) fn get_and_delete(arguments: &Arguments, _: &Moment) -> Parsed {
     }
 }
 
-/// `HRANDFIELD key [count [WITHVALUES]]`.
+/// Parses `HRANDFIELD key [count [WITHVALUES]]`.
 pub(super) fn random(arguments: &Arguments, moment: &Moment) -> Parsed {
     let has_values = arguments.len() == 4 && arguments.is(3, "WITHVALUES");
     let count = if 2 < arguments.len() { Some(number(arguments, 2)?) } else { None };

@@ -12,7 +12,7 @@ use crate::limits::KEY_BYTES_MAX;
 
 type Parsed = Result<Request, CommandError>;
 
-/// The key at `index`, checked for its length.
+/// Returns the argument at `index` as a key, or an error if it is empty or too long.
 pub(super) fn key_of(arguments: &Arguments, index: usize) -> Result<Bytes, CommandError> {
     match arguments[index].len() {
         0 => Err(CommandError::aborting("ERR keys of rondo have at least one byte".to_owned())),
@@ -23,12 +23,13 @@ pub(super) fn key_of(arguments: &Arguments, index: usize) -> Result<Bytes, Comma
     }
 }
 
-/// A command on the first key.
+/// Builds a request that applies `command` to the key in the first argument.
 fn one(arguments: &Arguments, command: KeyCommand) -> Parsed {
     Ok(Request::Keys(KeyRequest::One(key_of(arguments, 1)?, command)))
 }
 
-/// The same command on all keys.
+/// Builds a request that applies `command` to every key in the arguments. `joined` determines how the replies are
+/// combined.
 fn each(arguments: &Arguments, command: &KeyCommand, joined: Joined) -> Parsed {
     if arguments.len() == 2 && joined == Joined::Sum {
         return one(arguments, command.clone());
@@ -58,7 +59,7 @@ pub(super) fn mget(arguments: &Arguments, _: &Moment) -> Parsed {
     each(arguments, &KeyCommand::GetAmongMany, Joined::Array)
 }
 
-/// `EXISTS` and `TOUCH`.
+/// Parses `EXISTS` and `TOUCH`.
 pub(super) fn exists(arguments: &Arguments, _: &Moment) -> Parsed {
     each(arguments, &KeyCommand::Exists, Joined::Sum)
 }
@@ -134,7 +135,7 @@ pub(super) fn set(arguments: &Arguments, moment: &Moment) -> Parsed {
     one(arguments, KeyCommand::Set(Box::new(set_of(arguments, moment)?)))
 }
 
-/// `SETEX` and `PSETEX`.
+/// Parses `SETEX` and `PSETEX`.
 pub(super) fn set_expiring(arguments: &Arguments, moment: &Moment) -> Parsed {
     let expires_at = moment.expiry(arguments, 2, unit_of(arguments))?;
     one(arguments, KeyCommand::Set(Box::new(plain_set(value_of(arguments, 3)?, expires_at))))
@@ -170,12 +171,12 @@ pub(super) fn get_and_expire(arguments: &Arguments, moment: &Moment) -> Parsed {
     one(arguments, expiry.map_or(KeyCommand::Get, KeyCommand::GetAndExpire))
 }
 
-/// `DELIFEQ key value`.
+/// Parses `DELIFEQ key value`.
 pub(super) fn delete_if_equal(arguments: &Arguments, _: &Moment) -> Parsed {
     one(arguments, KeyCommand::DeleteIf(arguments.shared(2), true))
 }
 
-/// `DELEX key [IFEQ value | IFNE value]`.
+/// Parses `DELEX key [IFEQ value | IFNE value]`.
 pub(super) fn delete_if(arguments: &Arguments, _: &Moment) -> Parsed {
     match arguments.len() {
         2 => one(arguments, KeyCommand::Delete),

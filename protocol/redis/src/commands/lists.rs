@@ -20,28 +20,28 @@ const PAGE_KEYS: u16 = 10;
 pub struct KeyList {
     /// The cursor from the previous page; 0 for the first page.
     pub cursor: u64,
-    /// Only keys that match this glob pattern. `None`: all keys.
+    /// A glob pattern that the listed keys must match. `None` means all keys.
     pub pattern: Option<Bytes>,
-    /// Only keys with these hash slots. `None`: all keys.
+    /// The hash slots to which the listing is restricted. `None` means all slots.
     pub slots: Option<Range<u16>>,
-    /// The most keys of one page.
+    /// The maximum number of keys in one page.
     pub keys_max: u16,
-    /// Only keys with values of this type, see [`KeyState::type_name`](crate::KeyState::type_name).
+    /// If set, lists only keys whose values have this type; see [`KeyState::type_name`](crate::KeyState::type_name).
     pub type_name: Option<String>,
     pub reply: ListReply,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ListReply {
-    /// One page, and the cursor of the next one.
+    /// Reply with one page of keys and the cursor of the next page.
     Page,
-    /// All keys.
+    /// Reply with all matching keys.
     All,
-    /// At most this many keys.
+    /// Reply with at most this many keys.
     First(usize),
-    /// The number of keys.
+    /// Reply with the number of matching keys.
     Count,
-    /// One arbitrary key.
+    /// Reply with one arbitrary key.
     Any,
 }
 
@@ -50,7 +50,7 @@ pub enum ListReply {
 pub enum Flushed {
     /// The selected keyspace.
     Selected,
-    /// All databases that `SELECT` names by number.
+    /// All numbered databases, that is, those that `SELECT` accepts by number.
     Databases,
 }
 
@@ -163,7 +163,7 @@ pub(super) fn count(_: &Arguments, _: &Moment) -> Parsed {
     })
 }
 
-/// `FLUSHDB` and `FLUSHALL`. Both reply only after the keys are deleted, even with `ASYNC`.
+/// Parses `FLUSHDB` and `FLUSHALL`. Both reply only after the keys are deleted, even with `ASYNC`.
 pub(super) fn flush(arguments: &Arguments, _: &Moment) -> Parsed {
     let is_plain = arguments.len() == 1;
     if !is_plain && !(arguments.len() == 2 && (arguments.is(1, "ASYNC") || arguments.is(1, "SYNC"))) {

@@ -32,7 +32,7 @@ pub enum Request {
     Connection(ConnectionCommand),
 }
 
-/// A command for one key, or the same for several.
+/// A command on one key, or the same kind of command on each of several keys.
 #[derive(Clone, PartialEq, Debug)]
 pub enum KeyRequest {
     One(Bytes, KeyCommand),
@@ -53,7 +53,7 @@ pub enum Joined {
     Array,
     /// The sum of the integer replies.
     Sum,
-    /// `OK`.
+    /// A single `OK`, if the command succeeded for every key.
     Ok,
 }
 
@@ -65,7 +65,8 @@ pub(crate) fn parse(arguments: &Arguments, moment: &Moment) -> Result<Request, C
 }
 
 impl Joined {
-    /// Appends the reply to a command on `count` keys. `append` appends the one for the key at an index.
+    /// Appends the combined reply of a command on `count` keys to `out`. The callback `append` appends the reply for
+    /// the key at a given index.
     pub fn join(
         self,
         count: usize,
@@ -112,7 +113,7 @@ impl KeyRequest {
         if self.items().all(|(_, command)| command.is_read()) { KeyAccess::Read } else { KeyAccess::Write }
     }
 
-    /// Bytes that it keeps in memory.
+    /// Returns the number of bytes of memory that this request occupies.
     pub fn size(&self) -> usize {
         self.items().map(|(key, command)| key.len() + command.size() + size_of::<(Bytes, KeyCommand)>()).sum()
     }

@@ -7,7 +7,7 @@ use crate::arguments::Arguments;
 use crate::expiry::{Moment, TimeUnit};
 use crate::key_command::{Set, SetCondition, SetReply};
 
-/// `SET key value` with the options that follow from the fourth argument on.
+/// Parses `SET key value` and its options, which start at the fourth argument.
 pub(super) fn set_of(arguments: &Arguments, moment: &Moment) -> Result<Set, CommandError> {
     let (mut condition, mut expiry, mut keeps_expiry, mut reply) = (None, None, false, SetReply::Ok);
     let mut at = 3;
@@ -49,7 +49,8 @@ pub(super) fn plain_set(value: Bytes, expires_at: Option<u64>) -> Set {
     Set { value, expires_at, keeps_expiry: false, condition: SetCondition::Always, reply: SetReply::Ok }
 }
 
-/// The expiry that the options of `GETEX` give; `None`: there are none.
+/// Parses the options of `GETEX` into the new expiry time. Returns `None` if there are no options, and `Some(None)` for
+/// `PERSIST`.
 pub(super) fn getex_expiry(arguments: &Arguments, moment: &Moment) -> Result<Option<Option<u64>>, CommandError> {
     match arguments.len() {
         2 => Ok(None),
@@ -63,7 +64,7 @@ pub(super) fn getex_expiry(arguments: &Arguments, moment: &Moment) -> Result<Opt
     }
 }
 
-/// The value at `index`, checked for its length.
+/// Returns the argument at `index` as a value, or an error if it is too long.
 pub(super) fn value_of(arguments: &Arguments, index: usize) -> Result<Bytes, CommandError> {
     let value = arguments.shared(index);
     if crate::limits::VALUE_BYTES_MAX < value.len() { Err(CommandError::TOO_LONG.into_aborting()) } else { Ok(value) }

@@ -172,7 +172,8 @@ pub(super) fn is_lacking(name: &[u8]) -> bool {
     LACKING.iter().any(|(_, names)| names.contains(&lower(name).as_str()))
 }
 
-/// The error for a command that is not in the table. It begins as in Redis, because clients recognise it.
+/// Returns the error for an unknown or unsupported command. The message starts like that of Redis, because clients
+/// recognise that prefix.
 pub(super) fn unknown(arguments: &Arguments) -> CommandError {
     let name = lower(&arguments[0]);
     if let Some((why, _)) = LACKING.iter().find(|(_, names)| names.contains(&name.as_str())) {

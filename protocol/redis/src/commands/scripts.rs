@@ -18,7 +18,7 @@ fn task(task: ScriptTask) -> Parsed {
     Ok(Request::Connection(ConnectionCommand::Script(task)))
 }
 
-/// Checks a command of a running script.
+/// Parses and validates a command that a running script has called.
 pub(crate) fn parse_in_script(arguments: &Arguments, moment: &Moment) -> Parsed {
     match find(&arguments[0]) {
         Some(info) if info.check_arity(arguments).is_err() => {
@@ -31,7 +31,7 @@ pub(crate) fn parse_in_script(arguments: &Arguments, moment: &Moment) -> Parsed 
     }
 }
 
-/// `EVAL`, `EVALSHA` and their read-only variants.
+/// Parses `EVAL`, `EVALSHA` and their read-only variants.
 pub(super) fn eval(arguments: &Arguments, _: &Moment) -> Parsed {
     let keys = integer(&arguments[2]).ok_or(CommandError::NO_INTEGER)?;
     let key = match usize::try_from(keys) {

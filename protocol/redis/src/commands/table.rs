@@ -7,9 +7,9 @@ use crate::expiry::Moment;
 /// A command, as `COMMAND` describes it.
 #[derive(Debug)]
 pub(crate) struct CommandInfo {
-    /// In lower case.
+    /// The command name, in lower case.
     pub(crate) name: &'static str,
-    /// See [`number_of`].
+    /// The name packed into an integer for fast lookup; see [`number_of`].
     number: u128,
     /// The number of arguments, including the name; -n means at least n.
     pub(crate) arity: i32,
@@ -35,7 +35,7 @@ impl CommandInfo {
     }
 }
 
-/// Bytes of the longest name.
+/// The maximum length of a command name, in bytes.
 const NAME_BYTES_MAX: usize = 16;
 
 /// Packs a lower-cased name into an integer, which is faster to compare and sorts in the same order.
@@ -50,7 +50,7 @@ const fn number_of(name: &[u8]) -> u128 {
 
 /// Looks up a command by name, ignoring case.
 pub(crate) fn find(name: &[u8]) -> Option<&'static CommandInfo> {
-    // Names are padded with zero bytes, so one that ends with them would match a shorter name.
+    // Reject a name that ends with a zero byte. Packed names are padded with zeros, so it would match a shorter name.
     if NAME_BYTES_MAX < name.len() || name.last() == Some(&0) {
         return None;
     }

@@ -17,7 +17,7 @@ pub enum Queued {
     Script(Arc<ScriptTask>),
 }
 
-/// The part of a command that the caller must execute.
+/// The work that remains for the caller after the session has handled a command.
 #[derive(Debug)]
 pub enum Step {
     /// Nothing to do: the reply has been appended.
@@ -34,10 +34,10 @@ pub enum Step {
     Select(String),
     /// Check the login, then call [`Session::log_in`](crate::Session::log_in) or reply with an error.
     Login(Login, Option<Hello>),
-    /// The session was reset to its initial state, without a login.
+    /// `RESET` returned the session to its initial state, in which the client is not logged in.
     Reset,
     List(KeyList),
-    /// Delete these keys, and reply `OK`. Begin no later command before that.
+    /// Delete all keys of these databases, and reply `OK`. Later commands must not start until that is done.
     Flush(Flushed),
     /// Run this task in the interpreter, and reply.
     Script(Arc<ScriptTask>),
@@ -46,7 +46,7 @@ pub enum Step {
 }
 
 impl Queued {
-    /// Bytes that it keeps in memory.
+    /// Returns the number of bytes of memory that this queued command occupies.
     pub fn size(&self) -> usize {
         size_of::<Queued>()
             + match self {
@@ -58,7 +58,7 @@ impl Queued {
 }
 
 impl Step {
-    /// Bytes that it keeps in memory.
+    /// Returns the number of bytes of memory that this step occupies.
     pub fn size(&self) -> usize {
         match self {
             Step::Keys(request) => request.size(),

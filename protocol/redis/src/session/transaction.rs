@@ -20,7 +20,7 @@ use crate::reply::{Protocol, Reply};
 pub struct Transaction {
     /// The queued commands, each encoded as a RESP array.
     commands: Vec<u8>,
-    /// Bytes of the commands that the iterator has returned.
+    /// The iterator's position in `commands`, in bytes.
     taken: usize,
     count: usize,
     scope: TransactionScope,
@@ -29,7 +29,7 @@ pub struct Transaction {
     changes_session: bool,
     has_scripts: bool,
     watch: Watch,
-    /// A command was refused, so `EXEC` refuses all.
+    /// Whether a command was refused while being queued, which makes `EXEC` fail the whole transaction.
     is_aborted: bool,
 }
 
@@ -85,7 +85,7 @@ impl Transaction {
         }
     }
 
-    /// Ends the queueing with `EXEC`.
+    /// Handles `EXEC`: stops queueing and attaches the `WATCH` state. Fails if the transaction was aborted.
     pub(super) fn close(mut self: Box<Self>, watch: Watch) -> Result<Box<Transaction>, CommandError> {
         debug_assert!(!watch.is_being_read(), "EXEC waits for the version");
         if self.is_aborted {
@@ -118,7 +118,7 @@ impl Transaction {
         self.has_scripts
     }
 
-    /// Bytes that it keeps in memory.
+    /// Returns the number of bytes of memory that the queued commands occupy.
     pub fn size(&self) -> usize {
         self.commands.len()
     }
@@ -144,7 +144,8 @@ impl Transaction {
         }
     }
 
-    /// Like `note`, for a connection command. Returns the access to the selected database that it needs.
+    /// Checks that a connection command is allowed in a transaction, and records what it uses. Returns the access to
+    /// the selected database that the command needs.
     fn note_other(
         &mut self,
         command: &ConnectionCommand,

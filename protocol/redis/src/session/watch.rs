@@ -13,16 +13,16 @@ pub enum Watch {
     Reading { keyspace: Arc<str>, key: Bytes, number: u32 },
     /// The watched key. `version` is opaque, and stays equal while the key is unchanged.
     Key { keyspace: Arc<str>, key: Bytes, version: [u64; 2] },
-    /// More than one key. `EXEC` is refused.
+    /// More than one key is watched, so `EXEC` is refused.
     Several,
-    /// The version could not be read. `EXEC` runs nothing, because a pipelining client may have sent it before seeing
-    /// the error.
+    /// The watched key's version could not be read. `EXEC` then runs nothing, because a pipelining client may have sent
+    /// it before seeing the error of `WATCH`.
     Failed,
 }
 
 impl Watch {
-    /// Adds the keys of the `WATCH` with this number. Returns the key whose version is to be read for
-    /// [`Watch::finish`].
+    /// Adds the keys of the `WATCH` command identified by `number`. If a key is returned, the caller must read its
+    /// version and pass it to [`Watch::finish`].
     pub fn add<'a>(&mut self, keyspace: &Arc<str>, keys: &'a [Bytes], number: u32) -> Option<&'a Bytes> {
         let first = keys.first()?;
         let is_another = self.key().is_some_and(|watched| watched != (keyspace, first));
@@ -31,7 +31,7 @@ impl Watch {
             _ if is_another || keys.iter().any(|key| key != first) => *self = Watch::Several,
             Watch::Reading { .. } | Watch::Key { .. } => {}
             Watch::Nothing => {
-                // A copy, because the key would keep a whole receive buffer in memory.
+                // Copy the key, because a slice would keep the whole receive buffer alive.
                 *self = Watch::Reading { keyspace: Arc::clone(keyspace), key: Bytes::copy_from_slice(first), number };
                 return Some(first);
             }
