@@ -13,11 +13,11 @@ use crate::encoding::{DecodeError, Field, Reader, fields, newtypes, optional};
 use crate::limits::{ACCESS_BYTES_MAX, USER_KEYSPACES_MAX, USER_NAME_BYTES_MAX, USERS_MAX};
 use crate::planted::{Planted, is_planted};
 
-/// The name by which a right covers all keyspaces.
+/// The wildcard keyspace name that makes a right apply to all keyspaces.
 pub const ALL_KEYSPACES: &str = "*";
 
-/// The identity on whose behalf a request is made. It is set by the first message of a connection, and each request
-/// carries it to the core that admits the request.
+/// The identity on whose behalf a request is made. The first message of a connection sets it, and each request carries
+/// it to the shard core that admits the request.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub enum Principal {
     /// A client that has not logged in.
@@ -66,7 +66,7 @@ pub struct Rights {
     pub keyspaces: Vec<KeyspaceRight>,
 }
 
-/// The right to read the keys of a keyspace.
+/// A user's right to read, and optionally write, the keys of a keyspace.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct KeyspaceRight {
     /// The name of the keyspace, or [`ALL_KEYSPACES`].
