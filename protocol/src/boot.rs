@@ -9,7 +9,8 @@ use crate::ring::TokenRange;
 use crate::ticket::Lsn;
 use crate::view::ClusterView;
 
-/// The state with which a core starts.
+/// The initial state of a shard's core (its protocol state machine): identity, what was recovered from disk, and
+/// limits.
 #[derive(Clone, Debug)]
 pub struct Boot {
     pub shard: ShardIndex,
@@ -19,8 +20,8 @@ pub struct Boot {
     pub actor: ActorId,
     /// The upper bound of the hybrid logical clock, as recovered from disk.
     pub hlc_bound: Hlc,
-    /// Any number that differs between starts, such as a time or a random number. Tickets begin with it, so that late
-    /// answers to the previous run match no request of this one.
+    /// Any number that differs between starts, such as a time or a random number. It seeds the tickets (operation IDs),
+    /// so that late replies to the previous run of the process match no request of this run.
     pub salt: u64,
     /// The last record in the log. All records up to it are durable, and the next append follows it.
     pub recovered: Lsn,
@@ -28,8 +29,8 @@ pub struct Boot {
     pub wounded: Vec<TokenRange>,
     /// Token ranges that are repaired, but in which this replica does not vote on registers yet.
     pub non_voting: Vec<TokenRange>,
-    /// The result of [`crate::ShardCore::saved_cursors`] in an earlier run. Empty if this shard has since had a wound
-    /// that is missing from `wounded`.
+    /// The repair cursors that [`crate::ShardCore::saved_cursors`] returned before the restart. Empty if this shard has
+    /// since had a wound (a range with lost data) that is not listed in `wounded`.
     pub cursors: bytes::Bytes,
     /// The limits on the resources that repair may use.
     pub repair: RepairLimits,

@@ -1,15 +1,15 @@
-//! The deadlines of requests between nodes, in the clock of the receiver.
+//! Deadlines of requests between nodes, expressed in the receiver's clock.
 //!
-//! A request may be delayed in the network for any time. With a timeout, the receiver could only count from the
-//! arrival, and might execute a write whose client has given up and written something newer. So a request carries a
-//! deadline in the receiver's monotonic clock, which the sender knows from the handshake and from later messages. Such
-//! a reading is never too late, because the message took some time to arrive.
+//! A request may be delayed in the network for any length of time. With a relative timeout, the receiver could only
+//! count from the arrival. It might then execute a write whose client has given up and written something newer. So a
+//! request carries a deadline in the receiver's monotonic clock, which the sender estimates from the handshake and from
+//! later messages. The estimate is never ahead of the real clock, because each message took some time to arrive.
 
 use core::time::Duration;
 
 use crate::now::Instant;
 
-/// A time of a node's monotonic clock, in milliseconds. Only the low 32 bits are sent. 0: no deadline.
+/// A deadline on a node's monotonic clock, in milliseconds. Only the low 32 bits are sent. 0 means no deadline.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Deadline(pub u32);
 
@@ -19,12 +19,12 @@ impl Deadline {
 
     /// The deadline at `instant` of the receiver's clock.
     pub fn at(instant: Instant) -> Deadline {
-        // 0 has another meaning, so one millisecond in 49 days is rounded up.
+        // 0 means "no deadline", so a time that wraps to 0 (once in 49 days) is rounded up by one millisecond.
         Deadline((instant.millis() as u32).max(1))
     }
 
-    /// The full time, in the receiver's clock, which shows `now`; `None` if there is no deadline. Valid for deadlines
-    /// within 24 days of `now`.
+    /// Expands the 32-bit deadline to a full instant, given the current time `now` on the receiver's clock. Returns
+    /// `None` if there is no deadline. Valid for deadlines within 24 days of `now`.
     pub fn instant(self, now: Instant) -> Option<Instant> {
         if self == Deadline::UNSAID {
             return None;
@@ -34,10 +34,11 @@ impl Deadline {
     }
 }
 
-/// A lower bound for the monotonic clock of another node.
+/// An estimate of another node's monotonic clock, which is never ahead of the real value.
 ///
-/// Each message carries the sender's clock, which has moved on since, so the message with the shortest delay gives the
-/// best bound. The two clocks may run at different rates, so a reading loses precision with its age.
+/// Each message carries the sender's clock, which has advanced by the time the message arrives. So the message with the
+/// shortest delay gives the best estimate. The two clocks may run at different rates, so a reading loses precision with
+/// age.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct RemoteClock {
     /// The remote clock minus the local clock, in nanoseconds, and the local time of that reading.
@@ -62,7 +63,8 @@ impl RemoteClock {
         self.ahead(ours).map(|ahead| Instant(ours.0.wrapping_add_signed(ahead)))
     }
 
-    /// Converts the local deadline `end` to the remote clock; `UNSAID` if no message has arrived.
+    /// Converts the local deadline `end` to the remote clock. Returns `UNSAID` (no deadline) if no message has arrived
+    /// from that node.
     pub fn deadline(&self, end: Instant) -> Deadline {
         self.when(end).map_or(Deadline::UNSAID, Deadline::at)
     }

@@ -38,7 +38,7 @@ pub enum Effect {
     /// Send a message to a shard of another node. The core tolerates the loss of any message.
     Send {
         to: PeerShard,
-        /// The epoch in which the message was planned, for its envelope. Never a later one.
+        /// The topology epoch in which the message was planned. The envelope must carry this epoch, never a later one.
         epoch: u64,
         message: PeerMessage,
     },
@@ -56,8 +56,8 @@ pub enum Effect {
         ranges: Vec<TokenRange>,
         /// Read full objects, not only their digests.
         whole: bool,
-        /// If set, only the key names of this keyspace are needed, without digests. The catalogue lists a small
-        /// keyspace without reading other keyspaces.
+        /// If set, the scan needs only the key names of this keyspace, without digests. For a small keyspace, the
+        /// catalogue (an index of key names) can list them without reading other keyspaces.
         keyspace: Option<Bytes>,
     },
     /// Like `Scan`, but only for objects written by log records after `since`. Objects from bulk fills are never
@@ -74,24 +74,25 @@ pub enum Effect {
         /// The chunks of records to import, sorted and disjoint.
         chunks: Vec<RecordChunk>,
     },
-    /// Delete these token ranges from the sorted store, unless the store has a record after `upto` by then. Answered
-    /// like [`Effect::Ingest`].
+    /// Delete these token ranges from the sorted store, unless the store has meanwhile received a log record later than
+    /// `upto`. Answered like [`Effect::Ingest`].
     DropRanges {
         /// The token ranges to drop, sorted and disjoint.
         ranges: Vec<TokenRange>,
         upto: Lsn,
     },
-    /// Read the stored records of these keyspaces from the beginning of a range, except keys that the memtable has.
-    /// Answered by [`crate::Event::Exported`].
+    /// Read one page of the stored records of these keyspaces, starting at the beginning of `tokens`. Keys that are in
+    /// the memtable are skipped. Answered by [`crate::Event::Exported`].
     Export {
         ticket: Ticket,
         tokens: Box<TokenRange>,
         keyspaces: Vec<String>,
-        /// The page size in bytes. The record that reaches it is the last of the page.
+        /// The page size in bytes. The page ends with the record that reaches this size.
         bytes_max: usize,
     },
-    /// Delete the persisted list of wounds (lost ranges), because this node lacks nothing that another node has. If
-    /// `votes` is false, keep on record that this replica does not vote on all its registers yet.
+    /// Delete the persisted list of wounds (ranges with lost data), because this node has everything that the other
+    /// nodes have. If `votes` is false, keep a persistent note that this replica does not vote on all its registers
+    /// yet.
     Healed { votes: bool },
     /// Append a record to the log, and insert it into the memtable at once so that later loads see it.
     Append { lsn: Lsn, record: Record },
@@ -103,13 +104,13 @@ pub enum Effect {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Holding {
     pub node: NodeId,
-    /// The replica's answer. `None` if it is unreachable or timed out; only a digest if the object did not arrive in
-    /// time.
+    /// The replica's answer, or `None` if it is unreachable or timed out. The answer is only a digest if the full
+    /// object did not arrive in time.
     pub answer: Option<FetchAnswer>,
 }
 
-/// The timestamps of a request in the core that answers it, in order. Each interval is the wait for one resource, and
-/// zero if there was no wait.
+/// The timestamps that a request passes in the shard that answers it, in chronological order. Each interval between
+/// them is the wait for one resource, and is zero if there was no wait.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct RequestTimings {
     /// When execution began. Until then the request waited for the core, for other writers of the key, or for the load
@@ -132,7 +133,8 @@ impl RequestTimings {
 pub enum Record {
     /// The complete object of a key, which replaces the stored one.
     Object { key: ObjectKey, object: EncodedObject },
-    /// Removes the key from this node, such as a hint that all replicas have, or a key of a dropped keyspace.
+    /// Removes the key from this node. Used, for example, for a hint that all replicas have received, or for a key of a
+    /// dropped keyspace.
     Removed { key: ObjectKey },
     /// The upper bound of the hybrid logical clock. After a restart the clock starts no earlier.
     HlcBound(Hlc),

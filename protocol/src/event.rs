@@ -15,7 +15,8 @@ use crate::wire::request::DataRequest;
 use core::num::NonZeroU16;
 use std::sync::Arc;
 
-/// An input to a shard core. The enum is deliberately exhaustive: each place that matches it must consider a new kind.
+/// An input to a shard core. The enum is deliberately exhaustive, so that adding a variant forces every `match` on it
+/// to be reviewed.
 #[derive(Clone, Debug)]
 pub enum Event {
     /// A client's request for a key whose virtual node this shard owns.
@@ -53,14 +54,15 @@ pub enum Event {
     Exported {
         ticket: Ticket,
         records: bytes::Bytes,
-        /// The first token that `records` does not cover; `None` at the end of the range.
+        /// The first token that `records` does not cover, or `None` if the export has reached the end of the range.
         next: Option<Token>,
     },
     /// The answer to an [`crate::Effect::Ingest`], [`crate::Effect::Import`] or [`crate::Effect::DropRanges`].
     Ingested {
-        /// True if all objects are durable in the sorted store. If false, only some may be.
+        /// True if all ingested objects are durable in the sorted store. If false, only some of them may have been
+        /// stored.
         is_whole: bool,
-        /// The number of imported records, and the latest time in them.
+        /// The number of imported records, and the latest timestamp among them.
         imported: (u64, Hlc),
     },
     /// The stored data in these token ranges are lost.
@@ -83,8 +85,8 @@ pub enum Event {
         /// The last durable log record. Never later than the last appended record.
         upto: Lsn,
     },
-    /// The kinds of writes that the disk accepts have changed. Records that are already appended stay uncertain until
-    /// `Durable` covers them, which may take long.
+    /// The disk's state has changed, and with it the kinds of writes that it accepts. Records that are already appended
+    /// are not known to be durable until a `Durable` event covers them, which may take a long time.
     DiskChanged {
         state: DiskState,
     },
@@ -112,7 +114,7 @@ pub struct ClientRequest {
     /// Identifies the requester; returned with the reply.
     pub origin: Origin,
     pub principal: Principal,
-    /// When the request's frame was read. The default timeout starts there.
+    /// When the request's frame was read from the connection. The default timeout counts from this time.
     pub arrived: Instant,
     pub request: DataRequest,
 }
@@ -133,7 +135,7 @@ pub enum DiskState {
 pub struct ScannedPage {
     /// The scanned objects, sorted by token.
     pub objects: Vec<ScannedObject>,
-    /// All keys up to this token were scanned; `None`: the whole range.
+    /// The token up to which all keys were scanned. `None` means that the whole range was scanned.
     pub upto: Option<Token>,
     /// Bytes read for this page.
     pub bytes: u64,
@@ -144,9 +146,10 @@ pub struct ScannedPage {
 #[derive(Clone, Debug)]
 pub struct ScannedObject {
     pub key: ObjectKey,
-    /// See [`EncodedObject::digest`].
+    /// The hash of the encoded object; see [`EncodedObject::digest`].
     pub digest: u64,
-    /// See [`EncodedObject::gone`]; 0 for `None`.
+    /// The time from which the deleted or expired object can be purged, or 0 if it has a value that never expires. See
+    /// [`EncodedObject::gone`].
     pub gone: Hlc,
     /// The log record that wrote the object; 0 if it came from a bulk fill.
     pub lsn: Lsn,
@@ -164,7 +167,7 @@ pub enum LoadResult {
         /// The log record of the object; `Lsn(0)` if it is in the sorted store and thus durable.
         lsn: Lsn,
     },
-    /// An object was stored, but its bytes are lost for good.
+    /// An object was stored under the key, but its bytes are permanently lost.
     Lost,
     /// The store cannot read the key at present.
     Unreadable,

@@ -1,16 +1,16 @@
-//! Finds the keys that are requested most often, with little memory.
+//! Finds the most frequently requested keys, using little memory.
 //!
 //! The core counts requests for a limited number of keys. When the table is full, all counts are reduced by the same
-//! amount, and keys without a count are removed. So rare keys disappear, and frequent ones stay. This is the sketch of
-//! Misra and Gries, with the reductions of Anderson et al., "A High-Performance Algorithm for Identifying Frequent
-//! Items in Data Streams", 2017. In addition the counts decay, so that they describe the last minute.
+//! amount, and keys whose count reaches zero are removed. So rare keys disappear, and frequent ones stay. This is the
+//! sketch of Misra and Gries, with the reductions of Anderson et al., "A High-Performance Algorithm for Identifying
+//! Frequent Items in Data Streams", 2017. In addition the counts decay, so that they describe the last minute.
 //!
-//! **Error.** A count is never too high. It is too low by at most one K-th of all requests, K being [`KEYS_MAX`],
-//! because each reduction takes the same amount from K keys. So each key with more than two K-ths of the requests is
-//! reported, and none with less than one K-th. A busy core samples its requests. That adds a random error in both
-//! directions: for a key with a tenth of all requests, half a percent of them (one standard deviation).
+//! **Error.** A count is never too high. With K = [`KEYS_MAX`], it is too low by at most 1/K of all requests, because
+//! each reduction takes the same amount from K keys. So every key with more than 2/K of the requests is reported, and
+//! no key with less than 1/K. A busy core samples its requests, which adds a random error in both directions. For a key
+//! with 10 % of all requests, the standard deviation is 0.5 % of all requests.
 //!
-//! **Cost.** Up to 250 requests a second, each costs a lookup in a small map, and at worst every three hundredth a
+//! **Cost.** Up to 250 requests a second, each request costs a lookup in a small map, and at worst one in 300 causes a
 //! reduction. Above that rate a request costs less. **Memory**: 17 KB, and at most 540 KB for the names of frequent
 //! keys.
 //!
@@ -29,16 +29,17 @@ pub const KEYS_MAX: usize = 128;
 const CUT: usize = 320;
 /// Maximum number of counted keys: the capacity of a map with 512 slots.
 const TALLIES_MAX: usize = KEYS_MAX + CUT;
-/// The weight of a request halves in this time. After a minute a sixteenth is left.
+/// The half-life of a request's weight, in seconds. After a minute, a sixteenth of the weight is left.
 const HALF_LIFE_SECONDS: f64 = 15.0;
 /// The exponential decay constant of the counts, per second.
 const FADING: f64 = core::f64::consts::LN_2 / HALF_LIFE_SECONDS;
-/// The interval at which the counts decay, in nanoseconds. In between, new requests get a higher weight instead.
+/// The interval at which the decay is applied to the counts, in nanoseconds. Between two such updates, new requests get
+/// a higher weight instead.
 const FADE_AFTER: u64 = 1_000_000_000;
 /// The time window that the reported rates describe.
 pub const WINDOW: Duration = Duration::from_secs(60);
-/// The target number of samples per second. If a second has twice as many, the sampling rate is halved in the next one,
-/// and so on.
+/// The target number of sampled requests per second. The sampling rate adapts each second: for example, it is halved
+/// after a second with twice as many samples.
 const LOOKS: u32 = 128;
 /// The largest mean number of requests between two samples.
 const GAP_MAX: u32 = 1024;
@@ -56,23 +57,24 @@ pub struct HotKey {
 /// The hottest keys of a core, and its total request rate.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct Hottest {
-    /// The rate of all requests.
+    /// The shard's total request rate over all keys, in requests per second.
     pub requests_per_second: f64,
-    /// The keys that certainly have more than one [`KEYS_MAX`]-th of the requests, hottest first.
+    /// The keys that certainly receive more than 1/[`KEYS_MAX`] of all requests, hottest first.
     pub keys: Vec<HotKey>,
 }
 
 #[derive(Debug)]
 pub struct HotKeys {
     tallies: HashMap<Token, Tally, BuildHasherDefault<LowBits>>,
-    /// An upper bound for the number of tallies that store their key.
+    /// An upper bound on the number of counters in `tallies` that hold a copy of their key.
     names: usize,
-    /// The total weight of all requests, and of the time in which they arrived. Both decay alike, so their ratio is a
-    /// rate.
+    /// The decayed count of all requests. `seconds` is the elapsed time with the same decay, so their ratio is the
+    /// request rate.
     requests: f64,
     seconds: f64,
     faded_at: Instant,
-    /// The number of requests until the next sample, and since the last one.
+    /// The number of requests left until the next sample. `gap` is the total number of requests between the previous
+    /// sample and the next.
     left: u32,
     gap: u32,
     gap_mean: u32,
@@ -84,7 +86,8 @@ pub struct HotKeys {
 #[derive(Debug, Default)]
 struct Tally {
     requests: f64,
-    /// The key, once it may be reported. It is a copy, because a slice would keep the request's whole buffer in memory.
+    /// The key, stored once it is hot enough to be reported. It is a copy, because a slice would keep the request's
+    /// whole buffer in memory.
     name: Option<Box<ObjectKey>>,
 }
 
@@ -127,7 +130,7 @@ impl HotKeys {
         if self.requests * kept < REQUESTS_MIN {
             return Hottest::default();
         }
-        // In the first second after the start there is no rate yet.
+        // Divide by at least one second, because there is no meaningful rate in the first second after the start.
         let per_second = kept / seconds.max(1.0);
         let hot = self.tallies.values().filter(|tally| tally.is_hot(self.requests));
         let hot_key = |tally: &Tally| {
@@ -151,7 +154,7 @@ impl HotKeys {
         if self.faded_at.0 + FADE_AFTER <= now.0 {
             self.fade(now);
         }
-        // The weight as of the last decay.
+        // Scale the sample's weight up to the time of the last decay, to which all counts refer.
         let since = now.0.saturating_sub(self.faded_at.0) as f64 / FADE_AFTER as f64;
         let weight = f64::from(self.gap) * (1.0 + FADING * since);
         self.requests += weight;
@@ -167,8 +170,8 @@ impl HotKeys {
         if self.tallies.len() == TALLIES_MAX {
             self.cut();
         }
-        // The distance is random. Otherwise a client that requests sixteen keys in turn might always be sampled at the
-        // same one.
+        // Choose a random gap to the next sample. With a fixed gap, a client that cycles through sixteen keys might
+        // always be sampled at the same key.
         self.chance ^= self.chance << 13;
         self.chance ^= self.chance >> 7;
         self.chance ^= self.chance << 17;
@@ -192,7 +195,7 @@ impl HotKeys {
         });
     }
 
-    /// Keeps the names only of keys that may be reported, which are fewer than [`KEYS_MAX`].
+    /// Drops the stored copies of all keys that are not hot. Fewer than [`KEYS_MAX`] keys remain.
     #[cold]
     fn forget_names(&mut self) {
         self.names = 0;
@@ -217,7 +220,8 @@ impl HotKeys {
         self.looks = 0;
     }
 
-    /// The decay factor since the counts last decayed, and the weighted time in seconds that the counts describe.
+    /// Returns the factor by which the counts have decayed since their last update, and the decayed length of time that
+    /// they cover, in seconds.
     fn faded(&self, now: Instant) -> (f64, f64) {
         let since = (now - self.faded_at).as_secs_f64();
         let kept = 0.5_f64.powf(since / HALF_LIFE_SECONDS);

@@ -1,13 +1,15 @@
-//! Serializes the writers of a key: load, merge, append. Writers that arrive during the load queue behind it.
+//! Serializes the writers of a key, each of which loads, merges and appends. Writers that arrive during a load queue
+//! behind it.
 //!
 //! ```text
 //! begin ──key is not loading, no load needed──► applied at once
 //!   │ ╲──key is not loading──► the key is loaded ──► all queued writers are applied in turn, each on the last one's object
 //!   ╰──key is loading──► queued (bounded)
 //! ```
-//! The caller may know what the key holds. Then nothing is loaded.
+//! If the caller already knows the key's stored object, nothing is loaded.
 //!
-//! Only the load takes time. An append is visible to later loads at once, so the key is free again directly after it.
+//! Only the load takes time. An append is immediately visible to later loads, so the key is free again right after the
+//! append.
 
 use crate::coordinator::context::Context;
 use crate::coordinator::in_flight::{InFlight, Operation};
@@ -18,7 +20,7 @@ use crate::ring::{ObjectKey, Token};
 use crate::ticket::Ticket;
 use crate::wire::reply::Refusal;
 
-/// A load in progress, and the writers that wait for it in order of arrival.
+/// A load of a key from the store that is in progress, and the writers that are waiting for it, in order of arrival.
 #[derive(Debug)]
 pub(crate) struct KeyLoad {
     token: Token,
@@ -26,7 +28,7 @@ pub(crate) struct KeyLoad {
     others: Vec<Ticket>,
 }
 
-/// Applies the writer of `ticket`, or queues it behind a load of its key.
+/// Runs the write operation of `ticket` immediately, or queues it until its key is loaded.
 pub(crate) fn begin(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
     begin_knowing(ticket, None, operations, cx);
 }
@@ -54,7 +56,7 @@ pub(crate) fn begin_knowing(
     }
 }
 
-/// Applies all writers that waited for `load`.
+/// Handles a completed `load` of a key by applying all writes that were waiting for it, in order.
 pub(crate) fn loaded(load: Ticket, mut found: LoadResult, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(Operation::KeyLoad(KeyLoad { token, first, others })) = operations.remove(load) else { return };
     cx.state.loading.remove(&token);
@@ -95,7 +97,8 @@ fn enqueue(load: Ticket, ticket: Ticket, operations: &mut InFlight, cx: &mut Con
     operations.settle(ticket, progress);
 }
 
-/// Applies a writer. `current` is what the key holds, and is updated. It is `None` if the writer does not need it.
+/// Applies the write operation of `ticket`. `current` is the key's stored state and is updated in place; it is `None`
+/// if the write does not depend on it.
 fn apply(ticket: Ticket, current: Option<&mut LoadResult>, operations: &mut InFlight, cx: &mut Context<'_>) {
     let progress = match operations.get_mut(ticket) {
         Some(Operation::Put(put)) => put.apply(ticket, current, cx),

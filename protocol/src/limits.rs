@@ -15,23 +15,28 @@ pub const NODE_NAME_BYTES_MAX: usize = 64;
 pub const CONTEXT_BYTES_MAX: usize = 16 * 1024 + 64;
 /// Maximum number of actors in one version vector. A write that needs more is refused.
 pub const ACTORS_MAX: usize = 1000;
-/// Longest body of a client's frame, in bytes: a batch with one largest value and some margin.
+/// Maximum body size of a client's frame, in bytes. It fits a batch with one value of the maximum size, plus some
+/// margin.
 pub const FRAME_BODY_BYTES_MAX: usize = 8 * 1024 * 1024;
-/// Longest body of a frame between nodes, in bytes: the largest object.
+/// Maximum body size of a frame between nodes, in bytes. It fits the largest object with its key.
 pub const PEER_BODY_BYTES_MAX: usize = OBJECT_BYTES_MAX + KEY_BYTES_MAX + 1024;
-/// Largest object with all siblings, in bytes. With context and receipt it fits into a client's frame.
+/// Maximum size of an object including all its siblings, in bytes. A reply with such an object, its context and its
+/// receipt still fits into a client's frame.
 pub const OBJECT_BYTES_MAX: usize = 7 * 1024 * 1024;
-/// Largest object that a put may create, in bytes. Two siblings of the largest value fit. The merge of what three
-/// separated replicas have accepted is still a valid object.
+/// Maximum size of an object that a put may create, in bytes. Two siblings of the maximum value size fit. Merging such
+/// objects from three partitioned replicas still gives a valid object.
 pub const OBJECT_PUT_BYTES_MAX: usize = OBJECT_BYTES_MAX / 3;
 pub const BATCH_ITEMS_MAX: usize = 1024;
 /// The number of siblings of a key above which a warning is counted.
 pub const SIBLINGS_WARN: usize = 25;
-/// Maximum number of siblings that writes may create for a key. A write that would add more is refused.
+/// Maximum number of siblings (concurrent versions) that writes may create for a key. A write that would add more is
+/// refused.
 pub const SIBLINGS_MAX: usize = 100;
-/// Maximum number of siblings of a stored object: all that the largest set of replicas can accept while partitioned.
+/// Maximum number of siblings of a stored object. It allows for the maximum number of replicas, each accepting the
+/// maximum number of siblings while partitioned.
 pub const SIBLINGS_STORED_MAX: usize = SIBLINGS_MAX * REPLICAS_MAX;
-/// Bytes by which the arena of encoded objects grows. An object larger than a quarter of it has its own allocation.
+/// The chunk size of the arena for encoded objects, in bytes. An object larger than a quarter of a chunk gets its own
+/// allocation.
 pub const ARENA_CHUNK_BYTES: usize = 64 * 1024;
 pub const REPLICAS_MAX: usize = 16;
 /// Maximum number of steps in the plan of a ring change. The rest is planned afterwards. Removing half of 100 nodes
@@ -42,13 +47,13 @@ pub const REQUESTS_IN_FLIGHT_MAX: usize = 16 * 1024;
 /// The number of operations in progress above which writes are refused. If the disk hangs and writes pile up, there is
 /// still capacity for reads.
 pub const WRITES_IN_FLIGHT_MAX: usize = REQUESTS_IN_FLIGHT_MAX / 4 * 3;
-/// Maximum bytes of writes in progress in one core. Above it the reply is `Busy`. There is space for four of the
-/// largest objects, or for thousands of usual size, so that a disk that hangs does not fill the memory.
+/// Maximum total size of the writes in progress in one core, in bytes; further writes get `Busy`. The limit keeps a
+/// hanging disk from filling the memory. It allows four objects of the maximum size, or thousands of typical ones.
 pub const WRITE_BYTES_IN_FLIGHT_MAX: usize = 4 * OBJECT_BYTES_MAX;
-/// Maximum number of answered writes that still wait for acknowledgements of further replicas. Above it a write ends
-/// with its reply.
+/// Maximum number of answered writes that keep waiting for acknowledgements from the remaining replicas. Further writes
+/// stop waiting as soon as they have replied.
 pub const REPLIED_IN_FLIGHT_MAX: usize = REQUESTS_IN_FLIGHT_MAX / 4;
-/// Timeout of a peer's fetch or replication. Clients wait as long by default.
+/// Timeout for serving a peer's fetch or replication request. It equals the default timeout of client requests.
 pub const PEER_WAIT_MAX: Duration = REQUEST_TIMEOUT_DEFAULT;
 /// Timeout of an inspection of a key. It is short because an operator waits.
 pub const KEY_INSPECTION_WITHIN: Duration = Duration::from_secs(1);
@@ -71,10 +76,11 @@ pub const HLC_BOUND_AHEAD: Duration = Duration::from_millis(400);
 /// A disk counts as slow if a clock bound takes longer than this to become durable: writes would wait for each new
 /// bound.
 pub const HLC_BOUND_LATE_AFTER: Duration = Duration::from_millis(200);
-/// Maximum extra lead of the clock bound on a slow disk: two syncs of a disk that does not count as stalled yet. After
-/// a crash the shard coordinates no writes for at most this time.
+/// Maximum extra time added to the clock's durable bound on a slow disk. It covers two syncs of the slowest disk that
+/// does not count as stalled. After a crash, the shard may be unable to coordinate writes for up to this time.
 pub const HLC_BOUND_LEAD_MAX: Duration = Duration::from_secs(2);
-/// A disk is reported as slow if each clock bound takes this long to become durable, for [`DISK_SLOW_FOR`].
+/// A disk is reported as slow if, throughout [`DISK_SLOW_FOR`], every clock bound written to the log takes at least
+/// this long to become durable.
 pub const DISK_SLOW_LAG: Duration = Duration::from_millis(400);
 /// How long a disk must be slow before it is reported. This is longer than the stalls that a checkpoint or another
 /// program causes on a healthy disk.
@@ -91,16 +97,17 @@ pub const READ_HEDGES_SAVED_MAX: u32 = 10;
 /// The half-life of the latency samples that decide which reads are slow enough to hedge.
 pub const READ_TIMES_KEPT: Duration = Duration::from_secs(60);
 
-/// Maximum number of clients whose last change is stored with a register, and of requests that one attempt serves. A
-/// retry of an older change may end as unknown.
+/// Maximum number of clients whose last change a register's record remembers. It is also the maximum number of requests
+/// in one Paxos attempt. A retry of an older change may end with an unknown outcome.
 pub const REGISTER_CLIENTS_MAX: usize = 64;
-/// Longest time for which a coordinator works on a register request. Clients can retry, and the change is applied once.
-/// After this time no coordinator relies on promises that a replica made before a loss of data.
+/// Maximum time that a coordinator spends on a register request. Clients can retry safely, because a change is applied
+/// only once. After this time, no coordinator still relies on promises that a replica made before it lost data.
 pub const REGISTER_TRY_MAX: Duration = Duration::from_secs(1);
-/// Maximum bytes of the answers that a coordinator keeps for one edit of a register, one for each ballot under which it
-/// was sent. Above it the edit is not tried again, and its outcome is unknown.
+/// Maximum total size of the answers that a coordinator keeps for one edit of a register, in bytes. It keeps one answer
+/// for each ballot under which the edit was sent. Above the limit the edit is not retried, and its outcome is unknown.
 pub const EDIT_ANSWERS_BYTES_MAX: usize = 4 * VALUE_BYTES_MAX;
-/// Maximum number of additional client outcomes that a coordinator remembers for a register that it writes repeatedly.
+/// Maximum number of client outcomes that a coordinator keeps in memory after they were evicted from the record of a
+/// register that it writes repeatedly.
 pub const REGISTER_OLDER_MAX: usize = 2048;
 /// Maximum number of requests queued on one register; further ones get `Busy`. Requests are served
 /// [`REGISTER_CLIENTS_MAX`] at a time, so the last one waits for 16 attempts.
@@ -112,18 +119,19 @@ pub const REGISTER_LEADS_MAX: usize = 16 * 1024;
 pub const REGISTER_LEADS_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// Size of the largest register record that a coordinator caches, in bytes.
 pub const REGISTER_LEAD_BYTES_MAX: usize = 16 * 1024;
-/// Maximum first backoff of a coordinator after a conflict with another coordinator, unless its attempt took longer. It
-/// is doubled up to four times.
+/// Upper limit of a coordinator's first random backoff after a Paxos conflict with another coordinator. If the attempt
+/// took longer, its duration is the limit instead. The limit doubles with each retry, up to four times.
 pub const REGISTER_PAUSE: Duration = Duration::from_millis(4);
 
 /// Maximum number of keys in one page of a key listing. Documented for users.
 pub const KEY_PAGE_KEYS_MAX: usize = 10_000;
-/// Bytes of keys after which a shard ends its part of a page. The parts of 64 shards fit into a client's frame.
+/// The total key size, in bytes, at which a shard ends its part of a key listing page. The parts of 64 shards fit into
+/// a client's frame.
 pub const KEY_LIST_BYTES_MAX: usize = 64 * 1024;
 /// Maximum number of store entries, of any keyspace, that a replica reads for one answer of a key listing. This takes
 /// some milliseconds.
 pub const KEY_LIST_ENTRIES_MAX: usize = 10_000;
-/// Maximum number of virtual nodes in one key listing request to a replica. They take 1 KiB.
+/// Maximum number of virtual nodes in one key listing request to a replica. Their IDs take 1 KiB.
 pub const KEY_LIST_VNODES_MAX: usize = 512;
 /// Maximum number of keys per listing answer that are read individually because the replicas disagree on them.
 pub const KEY_LIST_DOUBTS_MAX: usize = 64;
@@ -136,74 +144,88 @@ pub const KEY_LIST_SILENT_AFTER: Duration = Duration::from_millis(250);
 pub const WATCH_KEYS_MAX: usize = 1024;
 /// Maximum total length of the keys of one watch, in bytes. Each request repeats them. Documented for users.
 pub const WATCH_KEYS_BYTES_MAX: usize = 256 * 1024;
-/// Longest position in a `CHANGES` request, in bytes. This version's positions have up to 41.
+/// Maximum length of the resume position in a watch's `CHANGES` request, in bytes. This version creates positions of up
+/// to 41 bytes.
 pub const WATCH_POSITION_BYTES_MAX: usize = 64;
-/// Longest wait of a `CHANGES` request. The request of a client that has gone holds its memory for this long.
+/// Maximum time that a watch's `CHANGES` request (a long poll) waits for a change. The request of a disconnected client
+/// holds its memory for this long.
 pub const WATCH_WAIT_MAX: Duration = Duration::from_secs(20);
-/// Memory of a `CHANGES` request in progress without its keys, in bytes.
+/// The memory accounted for a `CHANGES` request in progress, excluding its keys, in bytes.
 pub const WATCH_REQUEST_OVERHEAD_BYTES: usize = 512;
-/// Memory of each key of such a request in addition to its length, in bytes: handle, index entry and notification.
+/// The memory accounted for each key of a `CHANGES` request, in addition to the key's length, in bytes. It covers the
+/// handle, index entry and notification.
 pub const WATCH_KEY_OVERHEAD_BYTES: usize = 256;
 /// Maximum memory of a shard's `CHANGES` requests in progress, in bytes.
 pub const WATCH_BYTES_MAX: usize = 16 * 1024 * 1024;
-/// The part of [`WATCH_BYTES_MAX`] above which new watches are refused: 18,000 watches of one short key. The rest keeps
-/// new watches from displacing existing ones between two of their requests.
+/// The memory use, in bytes, above which new watches are refused: enough for 18,000 watches of one short key. The rest
+/// of [`WATCH_BYTES_MAX`] is reserved, so that new watches cannot displace existing ones between two of their requests.
 pub const WATCH_BYTES_NEW_MAX: usize = WATCH_BYTES_MAX / 8 * 7;
-/// Maximum number of writes in a shard's tail, 16 bytes each. A client that is further behind gets all its keys listed.
+/// Maximum number of entries in a shard's tail (its list of recent writes, for watches), at 16 bytes each. A client
+/// that is further behind is notified of all its keys.
 pub const WATCH_TAIL_WRITES_MAX: usize = 64 * 1024;
-/// How long a shard records its writes after the last `CHANGES` request.
+/// How long a shard keeps recording its writes for watches after the last `CHANGES` request.
 pub const WATCH_TAIL_KEPT: Duration = Duration::from_secs(60);
 /// Upper bound of a shard's memory for watches, in bytes.
 pub const WATCH_MEMORY_BYTES: usize =
     WATCH_BYTES_MAX + WATCH_TAIL_WRITES_MAX * size_of::<u128>() + FEED_TAIL_BYTES_MAX + FEED_WAITING_BYTES_MAX;
 /// Maximum number of loads in progress for a shard's `CHANGES` requests, so that they do not delay the loads of gets.
 pub const WATCH_LOADS_MAX: usize = 16;
-/// Maximum number of reads that one follower has in progress at one shard.
+/// Maximum number of reads that one follower (the client side of a watch) has in progress at one shard.
 pub const WATCH_READS_PER_SHARD_MAX: usize = 16;
-/// The time after which a follower may replace a read by one at another replica that has sent a notification.
+/// The time after which a watch client may replace a slow read with a read at another replica that has sent a
+/// notification.
 pub const WATCH_READ_SLOW_AFTER: Duration = Duration::from_millis(250);
-/// A follower's first backoff after a failed request. It doubles with each further failure.
+/// The first backoff of a watch client after a failed request. It doubles with each further failure.
 pub const WATCH_RETRY_AFTER: Duration = Duration::from_millis(10);
-/// Upper limit of that backoff, and so of the time for which a follower ignores a node that has recovered.
+/// Maximum backoff of a watch client after failed requests. It also bounds how long the client ignores a node that has
+/// recovered.
 pub const WATCH_RETRY_AFTER_MAX: Duration = Duration::from_secs(1);
-/// Longest time for which a follower does not read a value that expires. It limits the effect of a wrong clock.
+/// Maximum time before a watch client reads an expiring value again. It limits the effect of a wrong clock.
 pub const WATCH_EXPIRY_READ_WITHIN: Duration = Duration::from_secs(600);
 
-/// How far a scan for a feed reaches back before its watermark. It covers the clock of a new data directory.
+/// How far before its watermark (resume time) a scan for a change feed starts. The overlap allows for the differing
+/// clock of a new data directory.
 pub const FEED_OVERLAP: Duration = Duration::from_secs(2);
-/// The shortest time between two samples of a shard's timeline.
+/// Minimum time between two samples in a shard's timeline, the index from arrival times to log records that feeds use.
 pub const FEED_SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
-/// Maximum number of samples in a timeline. With them a resume after a day repeats at most a quarter of it.
+/// Maximum number of samples in a shard's timeline (its index from arrival times to log records). With this many, a
+/// feed that resumes after a day repeats at most a quarter of that day.
 pub const FEED_SAMPLES_MAX: usize = 128;
-/// The age of the clock's durable bound from which a feed's request renews it. That costs one sync of the log.
+/// A feed request renews the clock's durable bound if the bound is older than this, so that the feed's watermark can
+/// advance. A renewal costs one sync of the log.
 pub const FEED_WATERMARK_STALE_AFTER: Duration = Duration::from_secs(1);
-/// Maximum memory of a shard's tail for feeds, in bytes: 25,000 short keys. A feed that is further behind gets a scan.
+/// Maximum memory of a shard's tail (its list of recent writes) for feeds, in bytes: enough for 25,000 short keys. A
+/// feed that is further behind is served by a store scan.
 pub const FEED_TAIL_BYTES_MAX: usize = 4 * 1024 * 1024;
-/// Memory of a write in that tail in addition to its key, in bytes, with the spare capacity of the queue.
+/// The memory accounted for each entry in a shard's list of recent writes for feeds, in addition to its key, in bytes.
+/// It includes the queue's spare capacity.
 pub const FEED_TAIL_ENTRY_BYTES: usize = 144;
-/// Maximum memory of the requests of feeds that wait at a shard, in bytes: 4,000 with short prefixes.
+/// Maximum memory of the feed requests that are waiting at a shard, in bytes: enough for 4,000 requests with short
+/// prefixes.
 pub const FEED_WAITING_BYTES_MAX: usize = 2 * 1024 * 1024;
-/// Maximum number of different lengths among their prefixes. Each length costs each write one lookup.
+/// Maximum number of distinct prefix lengths among the feed requests that are waiting at a shard. Each distinct length
+/// adds one lookup to every write.
 pub const FEED_PREFIX_LENGTHS_MAX: usize = 64;
-/// Maximum number of pages that a shard reads for feeds at a time, so that they do not delay gets.
+/// Maximum number of store pages that a shard reads concurrently for feeds, so that feeds do not delay gets.
 pub const FEED_SCANS_MAX: usize = 8;
-/// Memory of a notification in a follower in addition to its key, in bytes.
+/// The memory accounted for each notification in a feed's client, in addition to its key, in bytes.
 pub const FEED_NOTIFICATION_BYTES: usize = 256;
-/// Maximum size of a reply to a feed, by the cost of its notifications: 1,000 short keys.
+/// Maximum size of a reply to a feed request, in bytes, counted as the memory of its notifications: enough for 1,000
+/// short keys.
 pub const FEED_REPLY_BYTES_MAX: usize = 256 * 1024;
-/// The least size that a follower asks for, however many shards share its memory.
+/// The smallest reply size that a feed's client requests, in bytes, however many shards share its memory budget.
 pub const FEED_REPLY_BYTES_MIN: usize = 4 * 1024;
-/// Memory of a key's last state in a follower, in bytes.
+/// The memory that a feed's client needs to remember the last state of one key, in bytes.
 pub const FEED_STATE_BYTES: usize = 96;
-/// Maximum number of reads that a feed's follower has in progress at one shard.
+/// Maximum number of reads that a feed's client has in progress at one shard.
 pub const FEED_READS_PER_SHARD_MAX: usize = 256;
-/// Maximum number of members with a watermark of their own in a cursor.
+/// Maximum number of lagging members for which a feed cursor stores a separate watermark (resume time).
 pub const FEED_CURSOR_BEHIND_MAX: usize = 8;
-/// The shortest time between two cursors of a feed, so that a consumer can store each one.
+/// Minimum time between two cursors that a feed emits, so that a consumer has time to store each one.
 pub const FEED_PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
 /// The wait of a feed's `CHANGES` requests. An idle feed gets a new cursor this often.
 pub const FEED_WAIT: Duration = Duration::from_secs(10);
-/// How long the lag of a feed shows in the metrics: longer than the usual interval of scrapes.
+/// How long a feed's lag stays visible in the metrics. It is longer than the usual scrape interval.
 pub const FEED_LAG_KEPT: Duration = Duration::from_secs(20);
 
 /// Target number of objects in a leaf of the hash tree, unless memory is short. A leaf is the smallest token range with
@@ -216,10 +238,11 @@ pub const FINGERPRINT_BYTES_MAX: usize = 32 * 1024 * 1024;
 /// Hash tree leaves that no comparison has used for this time may be evicted. A running comparison uses them every few
 /// seconds.
 pub const LEAVES_UNUSED_AFTER: Duration = Duration::from_secs(60);
-/// Maximum number of hash tree leaves that a comparison sums in one turn. This takes some tenths of a millisecond.
+/// Maximum number of hash tree leaves that a comparison sums in one turn of the event loop. This takes a few tenths of
+/// a millisecond.
 pub const LEAVES_SUMMED_MAX: usize = 16 * 1024;
-/// Maximum number of hash tree leaves whose fingerprints a comparison computes from the store in one step. Each takes
-/// 96 bytes meanwhile.
+/// Maximum number of hash tree leaves whose fingerprints a comparison computes from the store in one step. Each leaf
+/// takes 96 bytes of memory during the step.
 pub const LEAVES_READ_MAX: usize = 1024;
 /// Maximum memory of all repair comparisons of a shard, in bytes: the cached hash tree leaves, plus the leaves that
 /// each scan is reading.
@@ -231,49 +254,52 @@ pub const PULLS_MAX: usize = 4;
 /// Maximum number of concurrent repair scans that a shard runs for its peers. Further requests get `Busy`.
 pub const SURVEYS_MAX: usize = 64;
 /// Maximum number of concurrent repair scans for one shard of a peer, so that no peer takes all capacity. It is twice
-/// the peer's number of pulls, because the peer may have abandoned some.
+/// the peer's limit of concurrent pulls, because the peer may have abandoned some of them.
 pub const SURVEYS_PEER_MAX: usize = 2 * PULLS_MAX;
-/// Maximum bytes of objects held by all repair scans for peers: a few of the largest objects, or a full answer for each
-/// of many peers. Above it a peer must retry.
+/// Maximum total size of the objects that repair scans for peers hold in memory, in bytes. It fits a few objects of the
+/// maximum size, or one full answer for each of many peers. Above the limit a peer must retry.
 pub const SURVEYS_BYTES_MAX: usize = 4 * OBJECT_BYTES_MAX;
 /// Maximum number of parts (token ranges) in one comparison request. The answer has 68 bytes for each.
 pub const COMPARE_PARTS_MAX: usize = 512;
 /// A part (token range) that differs between replicas is fetched if it has at most this many objects. Larger parts are
 /// split and compared again.
 pub const FEW_OBJECTS: u32 = 16;
-/// Approximate number of objects in one request of a pull. Merging them takes some tenths of a millisecond, in which
-/// client requests wait.
+/// Approximate number of objects that a repair pull requests at a time. Merging them takes a few tenths of a
+/// millisecond, during which client requests wait.
 pub const WANTED_OBJECTS: u32 = 32;
-/// Maximum number of objects in a pull's answer if the receiver merges them one by one.
+/// Maximum number of objects in an answer to a repair pull, if the receiver merges them one by one rather than filling
+/// in bulk.
 pub const MERGED_OBJECTS_MAX: u16 = 2 * WANTED_OBJECTS as u16;
-/// Maximum number of hashes of recent objects in one request of an incremental (cursor) pull: two pages of a scan.
+/// Maximum number of hashes of recently written objects in one request of an incremental repair pull. It equals two
+/// pages of a store scan.
 pub const NAMED_CHANGES: usize = 1024;
-/// A scan of recent objects is answered after this time, however far it has come: well before [`PULL_ANSWER_MIN`].
+/// Time limit of a repair scan for recently written objects, after which it returns a partial result. It is well below
+/// the requester's timeout, [`PULL_ANSWER_MIN`].
 pub const CHANGE_SCAN_TIME_MAX: Duration = Duration::from_millis(250);
-/// The interval of incremental pulls for each pair (replica group and source replica) that has a cursor. After a
-/// restart only the keys written within that interval are listed.
+/// The interval between incremental repair pulls of a replica group from a source replica for which there is a repair
+/// cursor. After a restart, only the keys written within the last interval need to be listed.
 pub const CURSOR_INTERVAL: Duration = Duration::from_secs(60);
-/// The number of its earlier starts whose cursors a shard still accepts. A replica that has missed more restarts
-/// compares everything.
+/// The number of a shard's earlier process runs whose repair cursors it still accepts. A replica that has missed more
+/// restarts must do a full comparison.
 pub const FORMER_RUNS_MAX: usize = 16;
 /// Maximum number of repair cursors that are saved across a restart. Each takes 50 bytes, and all must fit into 1 MiB.
-/// Pairs without a saved cursor are compared in full.
+/// Without a saved cursor, a replica group is compared in full with that source replica.
 pub const SAVED_PAIRS_MAX: usize = 20_000;
 /// Maximum number of parts (token ranges) in one request of a pull.
 pub const WANTED_PARTS_MAX: usize = 256;
 /// The answer to a pull is sent once its objects exceed this many bytes. A single object may be larger.
 pub const OBJECTS_ANSWER_BYTES: usize = 1024 * 1024;
-/// Approximate number of objects in one request of a bulk fill, which needs no merges. This takes some tenths of a
-/// millisecond too.
+/// Approximate number of objects in one request of a bulk fill, which stores them without merging. Processing them
+/// takes a few tenths of a millisecond.
 pub const FILL_OBJECTS: u32 = 256;
 /// Maximum number of objects in one answer to a pull. It is more than a pull requests, because the object counts of
 /// parts are estimates.
 pub const OBJECTS_ANSWER_MAX: usize = 2 * FILL_OBJECTS as usize;
-/// Bytes of objects that are written to the sorted store at once, bypassing the log. As many may be collected
-/// meanwhile.
+/// The size of a batch of objects that a bulk fill writes directly to the sorted store, bypassing the log, in bytes.
+/// Another batch of this size can be collected during the write.
 pub const INGEST_BYTES: usize = 16 * 1024 * 1024;
-/// A bulk fill requests adjacent parts as one range of records, up to this many objects. The limit exists because for
-/// each page the source lists its memtable's keys in the whole range.
+/// Maximum number of objects in adjacent token ranges that a bulk fill combines into one request. The limit exists
+/// because, for each page, the source lists its memtable's keys in the whole combined range.
 pub const FILL_RANGE_OBJECTS: u32 = 8192;
 /// Maximum bytes of stored records in one message of a bulk fill.
 pub const RECORDS_BYTES_MAX: usize = PEER_BODY_BYTES_MAX - 256;
@@ -285,42 +311,45 @@ pub const DROP_VNODES_AFTER: Duration = Duration::from_millis(500);
 pub const INGEST_AFTER: Duration = Duration::from_secs(1);
 /// The pause of a bulk fill when the store cannot keep up.
 pub const INGEST_PAUSE: Duration = Duration::from_millis(20);
-/// Maximum number of objects that a pull accepts for one part. Larger parts are compared further, so only an invalid
-/// source exceeds it.
+/// Maximum number of objects that a repair pull accepts for one part (token range). Larger parts are split and compared
+/// again, so only a misbehaving source exceeds this limit.
 pub const PART_OBJECTS_MAX: usize = LIST_ITEMS_MAX / 2;
 /// Maximum number of token ranges in one page of a scan.
 pub const SCAN_RANGES_MAX: usize = 512;
-/// Timeout for the first answer of a pull. It doubles after each failure, because the source may have to read much. The
-/// source keeps the computed fingerprints.
+/// Initial timeout for an answer to a repair pull. It doubles after each failure, because the source may have a lot to
+/// read. The source keeps the fingerprints that it has computed for the retry.
 pub const PULL_ANSWER_MIN: Duration = Duration::from_secs(1);
 /// Maximum number of times that the timeout of a pull doubles. A lost request is retried after at most 8 seconds.
 pub const PULL_PATIENCE_MAX: u8 = 3;
-/// Longest duration of a pull. It is then restarted. The merged objects stay, and a source that always has more does
-/// not block others.
+/// Maximum duration of a repair pull, after which it is restarted. The objects already merged are kept. The limit keeps
+/// a source that always has more objects from blocking other pulls.
 pub const PULL_TIME_MAX: Duration = Duration::from_secs(600);
 /// The pause before a failed pull is retried.
 pub const PULL_AGAIN_AFTER: Duration = Duration::from_millis(250);
-/// The pause before a pull is retried that failed because the disk was full.
+/// The pause before retrying a repair pull that failed because the disk was full.
 pub const FULL_DISK_PAUSE: Duration = Duration::from_secs(2);
-/// The longest time in which no other pull is started from a source that has not answered.
+/// Maximum time for which new repair pulls avoid a source replica that has not answered.
 pub const SILENT_SOURCE_PAUSE_MAX: Duration = Duration::from_secs(4);
-/// The pause before a source that lacked data or did not answer is pulled from again, if nothing more urgent is due.
-/// Deleted objects stay until every source was pulled from while it lacked nothing.
+/// The pause before repair pulls again from a source that lacked data or did not answer, unless something more urgent
+/// is due. Tombstones are kept until there has been a pull from every source at a time when it lacked nothing.
 pub const HEAR_WHOLE_AFTER: Duration = Duration::from_secs(2);
-/// The delay between losing contact with a replica and comparing with the remaining replicas. The lost replica's last
-/// writes have arrived by then.
+/// The delay between losing contact with a replica and comparing data with the remaining replicas. It gives the lost
+/// replica's last writes time to arrive.
 pub const COMPARE_AFTER_LOSS: Duration = Duration::from_secs(1);
-/// The default time between two sweeps. A deleted object is removed by the third.
+/// The default interval between sweeps (cluster-wide rounds of tombstone expiry). A deleted object is purged by the
+/// third sweep after its deletion.
 pub const SWEEP_INTERVAL: Duration = Duration::from_secs(3600);
-/// The interval of full comparisons for each pair (replica group and source replica) that has no cursor.
+/// The interval between full Merkle tree comparisons of a replica group with a source replica for which there is no
+/// repair cursor.
 pub const REPAIR_INTERVAL: Duration = Duration::from_secs(3600);
 /// The default rate at which a shard reads and merges for repair, in bytes a second: about a tenth of a core's time.
 pub const REPAIR_BYTES_A_SECOND: NonZeroU64 = NonZeroU64::new(32 * 1024 * 1024).expect("it is more than 0");
 /// The cost that the repair rate limiter charges for reading an object, in addition to its bytes: the equivalent of a
 /// few microseconds.
 pub const READ_COST_BYTES: u64 = 1024;
-/// The cost that the repair rate limiter charges for reading only the digest of an object, in addition to the bytes of
-/// its key: its entry in a summary. A shard that is not busy lists some 350,000 keys a second by default.
+/// The cost that the repair rate limiter charges for reading only an object's digest, in addition to the bytes of its
+/// key. It is the size of the object's entry in a summary. By default, a shard that is not busy lists about 350,000
+/// keys a second.
 pub const LIST_COST_BYTES: u64 = 64;
 /// The cost that the repair rate limiter charges for merging an object, in addition to its bytes: lookup, log and
 /// memtable take 25 microseconds.
@@ -332,11 +361,13 @@ pub const REMOVE_COST_BYTES: u64 = 1024;
 pub const INGEST_COST_BYTES: u64 = 1024;
 /// The longest stretch of repair work without a pause. Client requests wait meanwhile.
 pub const PACE_AHEAD: Duration = Duration::from_millis(10);
-/// Above this load of a core requests begin to queue, and repair slows down.
+/// The load of a core, in percent, above which repair slows down, because client requests start to queue.
 pub const BUSY_PERCENT: u8 = 80;
-/// Repair keeps at least one part in this many of its rate under any load, so that a lost disk is refilled in the end.
+/// Under any load, repair keeps at least its configured rate divided by this number, so that a lost disk is eventually
+/// refilled.
 pub const PACE_LEAST_SHARE: u64 = 4;
-/// The number of load measurements over which repair returns to its full rate. They take some seconds.
+/// The number of load measurements over which throttled repair ramps back up to its full rate. Together they take a few
+/// seconds.
 pub const PACE_STEPS: u64 = 32;
 /// The hints of one virtual node may take at most the hint space divided by this number, so that one failed replica
 /// cannot use it all.
@@ -345,7 +376,8 @@ pub const HINT_VNODE_PART: u64 = 16;
 pub const HINT_BYTES_SHARD_MAX: u64 = 1024 * 1024 * 1024;
 /// The interval at which a node offers its stored hints to the replicas that they are meant for.
 pub const HINT_OFFER_INTERVAL: Duration = Duration::from_secs(10);
-/// Maximum number of hint offers that wait to be pulled. Further offers are dropped, and their senders repeat them.
+/// Maximum number of queued hint offers (notices that another node holds hints for this shard). Further offers are
+/// dropped, and their senders repeat them.
 pub const HINT_OFFERS_MAX: usize = 4096;
 /// Maximum number of corrupt objects that a shard tracks until they are replaced. Further ones are detected again
 /// later.
@@ -359,20 +391,23 @@ pub const LIST_ITEMS_MAX: usize = 64 * 1024;
 
 /// Time between two heartbeats on a link.
 pub const LINK_ALIVE_INTERVAL: Duration = Duration::from_millis(500);
-/// The phi value from which on a silent shard is suspected. It is wrong for one in a hundred million heartbeats.
+/// The phi value at which the failure detector suspects a silent shard. It gives a false alarm for one in a hundred
+/// million heartbeats.
 pub const PHI_SUSPECTED: f64 = 8.0;
-/// Number of intervals between heartbeats from which the next one is predicted: those of the last minute.
+/// The number of recent heartbeat intervals from which the failure detector predicts the next one. They cover about the
+/// last minute.
 pub const PHI_INTERVALS_MAX: usize = 100;
 /// Minimum number of recorded heartbeat intervals before a shard can be suspected, because nodes are busiest just after
 /// their start.
 pub const PHI_INTERVALS_MIN: usize = 8;
-/// The least standard deviation that is assumed for heartbeat intervals. It allows for a group commit, a merge, or
-/// another program on the machine.
+/// The minimum standard deviation that the failure detector assumes for heartbeat intervals. It allows for delays from
+/// a group commit, a merge, or another program on the machine.
 pub const PHI_DEVIATION_MIN: Duration = Duration::from_millis(150);
-/// A link without any data for this time is broken, whatever phi says. That is six lost heartbeats.
+/// A link that receives no data for this long is closed, regardless of the failure detector's phi. This equals six
+/// missed heartbeats.
 pub const LINK_SILENCE_MAX: Duration = Duration::from_secs(3);
-/// If a shard checks its links later than this after the last check, it has itself stalled. It then does not blame
-/// peers for the silence.
+/// If more than this time passes between two checks of a shard's links, the shard itself has stalled. It then does not
+/// suspect peers because of their silence.
 pub const LINK_LOOK_INTERVAL_MAX: Duration = Duration::from_millis(250);
 /// Unused links between shards without common vnodes are closed after this time. Gossip opens such a link in every
 /// round, and each link costs heartbeats.
@@ -383,15 +418,15 @@ pub const LINK_NOTICE_AFTER: Duration = Duration::from_secs(1);
 /// The first pause before an unreachable shard is dialled again. It doubles up to [`LINK_PAUSE_MAX`].
 pub const LINK_PAUSE_MIN: Duration = Duration::from_millis(50);
 pub const LINK_PAUSE_MAX: Duration = Duration::from_secs(1);
-/// Failed dials in a row after which a shard counts as long gone: about seven seconds, or less while its node is looked
-/// for at several addresses.
+/// The number of consecutive failed dials after which a shard counts as down for a long time. They take about seven
+/// seconds, or less while several addresses are being tried for its node.
 pub const LINK_FAILURES_LONG: u32 = 10;
-/// How long an address is not dialled after another node has answered there. It doubles with each attempt, because the
-/// owner of the address logs each one.
+/// The initial time for which an address is skipped after the wrong node has answered there. It doubles with each
+/// attempt, because the node at that address logs every attempt.
 pub const ADDRESS_REST_MIN: Duration = Duration::from_secs(10);
 pub const ADDRESS_REST_MAX: Duration = Duration::from_secs(600);
-/// The additional time that the higher of two shards waits before it dials: a few round trips, so that both seldom dial
-/// at once.
+/// The extra delay before the shard with the higher `PeerShard` ID dials its peer. It covers a few round trips, so that
+/// the two sides rarely dial at the same time.
 pub const LINK_HEAD_START: Duration = Duration::from_millis(200);
 /// Maximum bytes of the messages that wait for links to open. Further messages are dropped.
 pub const LINKS_WAITING_BYTES_MAX: usize = 4 * 1024 * 1024;
@@ -409,8 +444,8 @@ pub const GOSSIP_NEWS_MAX: usize = 256;
 /// Maximum number of unreachable shards that a member reports: enough for all its peers in a rack, unless nodes have
 /// many cores.
 pub const GOSSIP_SILENT_MAX: usize = 64;
-/// The fan-out of urgent gossip. Each receiver forwards to as many members, and about one member in a hundred gets the
-/// news only a round later.
+/// The fan-out of urgent gossip: each receiver forwards the news to this many members. About one member in a hundred is
+/// missed, and gets the news in the next regular round.
 pub const GOSSIP_URGENT_TARGETS: usize = 5;
 /// Maximum number of member states in one urgent gossip message. If a whole rack fails, the rest follow in the next
 /// message.
@@ -422,32 +457,33 @@ pub const GOSSIP_ACCUSERS_MIN: usize = 2;
 
 /// The number of keepers (members that vote on topology changes), if there are enough racks. Two of them may fail.
 pub const MEMBERS_KEEPING_MAX: usize = 5;
-/// The time after which keepers that have not answered are asked again.
+/// The time after which a topology proposal is sent again to the keepers (voting members) that have not answered.
 pub const AGREE_AGAIN_AFTER: Duration = Duration::from_millis(300);
-/// Longest pause of a proposer after a conflict with another one.
+/// Maximum backoff of a node that proposes a topology change, after a conflict with another proposer.
 pub const AGREE_PAUSE_MAX: Duration = Duration::from_millis(200);
-/// The timeout of a topology change for its requester.
+/// How long the requester of a topology change waits for the members to agree on it.
 pub const AGREE_WITHIN: Duration = Duration::from_secs(5);
-/// The time after which another node is asked for a later topology.
+/// The time after which an unanswered request for a newer topology is sent to another node.
 pub const TOPOLOGY_ASK_AGAIN_AFTER: Duration = Duration::from_millis(200);
-/// Maximum number of members to which a new topology is pushed at once. The other members see the new epoch and request
-/// the topology.
+/// Maximum number of members to which a new topology is pushed directly. The other members notice the new epoch and
+/// request the topology themselves.
 pub const TOPOLOGY_TOLD_MAX: usize = 16;
-/// Maximum number of votes on the next topology that wait for the disk. Above it a proposer must ask again.
+/// Maximum number of votes on the next topology that are waiting to become durable. Above the limit, a proposer must
+/// repeat its request.
 pub const AGREE_ANSWERS_MAX: usize = 32;
 
 /// The time after which a client may retry after `Busy`: a few group commits.
 pub const BUSY_RETRY_AFTER: Duration = Duration::from_millis(20);
 /// A peer's clock is compared with ours only if a message has arrived from it within this time.
 pub const CLOCK_HEARD_WITHIN: Duration = Duration::from_secs(10);
-/// A peer's clock offset is taken from the message with the least delay in this time. It is long enough to contain one
-/// that was not queued.
+/// The time window for estimating a peer's clock offset, which is taken from the window's least delayed message. The
+/// window is long enough to contain a message that was not queued.
 pub const CLOCK_WINDOW: Duration = Duration::from_millis(500);
 /// Maximum number of peers whose clocks are compared with this node's: enough for large clusters.
 pub const CLOCK_PEERS_MAX: usize = 1024;
-/// Longest echo of a ping, in bytes.
+/// Maximum size of the payload that a ping asks to have echoed, in bytes.
 pub const PING_BYTES_MAX: usize = 64;
-/// Longest body of the first frame, in bytes. It is small because the client is not authenticated yet.
+/// Maximum body size of a client's first frame, in bytes. It is small because the client is not authenticated yet.
 pub const HELLO_BODY_BYTES_MAX: usize = 4 * 1024;
 /// Longest body of a handshake between nodes, in bytes.
 pub const PEER_HELLO_BODY_BYTES_MAX: usize = 8 * 1024;
@@ -455,16 +491,19 @@ pub const PEER_HELLO_BODY_BYTES_MAX: usize = 8 * 1024;
 pub const CLIENT_NAME_BYTES_MAX: usize = 64;
 /// Longest text of an error or rejection, in bytes.
 pub const MESSAGE_BYTES_MAX: usize = 1024;
-/// Longest name or address in a message, in bytes. Its length is one byte.
+/// Maximum length of a name or address in a message, in bytes. The length is encoded as a single byte.
 pub const TEXT_BYTES_MAX: usize = 255;
-/// Longest admin request or answer between two nodes, in bytes. It shares its link with data.
+/// Maximum size of an admin request or answer between two nodes, in bytes. It is limited because such messages share
+/// their link with data traffic.
 pub const CALL_BODY_BYTES_MAX: usize = 256 * 1024;
 pub const NODES_MAX: usize = 4096;
-/// After a recovery, in which the members decide in place of lost keepers, the epoch jumps to a multiple of this.
+/// After a topology recovery, the epoch jumps to a multiple of this number. In a recovery, the remaining members decide
+/// in place of lost keepers (voting members).
 pub const RECOVERY_EPOCHS: u64 = 1 << 48;
-/// If the members give copied data directories their votes back, the next epoch is a multiple of this. That is far more
-/// than the number of epochs that keepers decide meanwhile, and far less than [`RECOVERY_EPOCHS`]: copies of
-/// directories that were given up cannot restore each other's votes in a later epoch.
+/// When the members restore the votes of copied data directories, the epoch jumps to a multiple of this number. It is
+/// far larger than the number of epochs that the keepers (voting members) decide in the meantime. It is far smaller
+/// than [`RECOVERY_EPOCHS`], so that copies of abandoned directories cannot restore each other's votes in a later
+/// epoch.
 pub const READMISSION_EPOCHS: u64 = 1 << 24;
 /// The largest valid epoch. No cluster reaches it, and no multiple of [`RECOVERY_EPOCHS`] fits above it. Messages with
 /// later epochs are ignored.
@@ -472,7 +511,7 @@ pub const EPOCH_MAX: u64 = u64::MAX - RECOVERY_EPOCHS;
 pub const KEYSPACES_MAX: usize = 1024;
 
 pub const USERS_MAX: usize = 1024;
-/// Maximum number of keyspaces in one user's rights. The wildcard `*` covers more.
+/// Maximum number of keyspaces named in one user's rights. To grant access to more, use the wildcard `*`.
 pub const USER_KEYSPACES_MAX: usize = 64;
 pub const USER_NAME_BYTES_MAX: usize = 64;
 /// Longest password, in bytes. The passwords that rondo generates are shorter.
@@ -484,7 +523,7 @@ pub const ACCESS_BYTES_MAX: usize = 512 * 1024;
 const _: () = assert!(VALUE_BYTES_MAX + KEY_BYTES_MAX + CONTEXT_BYTES_MAX < FRAME_BODY_BYTES_MAX / 4);
 const _: () = assert!(2 * VALUE_BYTES_MAX + CONTEXT_BYTES_MAX < OBJECT_PUT_BYTES_MAX);
 const _: () = assert!(OBJECT_BYTES_MAX + CONTEXT_BYTES_MAX + 1024 < FRAME_BODY_BYTES_MAX);
-// The object's 16-bit fields can count the versions in a merge of all replicas' objects.
+// The object header's 16-bit count must hold the number of versions in a merge of all replicas' objects.
 const _: () = assert!(SIBLINGS_STORED_MAX * REPLICAS_MAX <= u16::MAX as usize);
 // The largest gossip message fits into a frame.
 const _: () =

@@ -13,7 +13,7 @@ pub struct NodeId(pub u32);
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct ShardIndex(pub u16);
 
-/// One shard of a node. Links connect such shards.
+/// Identifies one shard of a node. It is the endpoint of a link between nodes.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct PeerShard {
     pub node: NodeId,

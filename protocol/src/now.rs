@@ -8,7 +8,7 @@ use crate::encoding::newtypes;
 
 const MILLI_NANOS: u64 = 1_000_000;
 
-/// A time of the shard's monotonic clock, in nanoseconds since a fixed start.
+/// A point in time on the shard's monotonic clock, in nanoseconds since a fixed origin.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct Instant(pub u64);
 

@@ -4,141 +4,160 @@
 /// The protocol bugs that tests can inject.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Planted {
-    /// A replica, or the coordinator for its own copy, acknowledges before its record is durable.
+    /// Planted bug: a replica, or the coordinator for its local copy, acknowledges a write before its log record is
+    /// durable.
     AckBeforeDurable,
-    /// A get or fetch is answered at once from memory with an object that is not durable.
+    /// Planted bug: the fast read path answers a get or fetch from memory with an object that is not durable yet.
     CopyServedBeforeDurable,
-    /// A put succeeds with W-1 acknowledgements.
+    /// Planted bug: a put succeeds with only W-1 acknowledgements.
     AckOneShort,
-    /// The incarnation is not renewed after an unclean restart, and dots repeat.
+    /// Planted bug: a node keeps its incarnation after an unclean restart, so it reuses dots (write IDs).
     DotReuseAfterRestart,
-    /// The clock restarts from the wall clock alone, below its durable bound.
+    /// Planted bug: after a restart the hybrid clock starts from the wall clock alone, below its durable bound.
     HlcBackwards,
-    /// A put ignores the context it carries.
+    /// Planted bug: a put ignores its causal context.
     ContextIgnored,
-    /// Merge keeps only the left side where it should keep both.
+    /// Planted bug: a merge keeps only the left object where it should keep the siblings of both.
     MergeNotCommutative,
-    /// Wall clock times are whole milliseconds.
+    /// Planted bug: the hybrid clock truncates the wall clock to whole milliseconds.
     CoarseClock,
-    /// A late answer is delivered to a newer operation that reuses the slot of its ticket.
+    /// Planted bug: a late answer to a finished operation is delivered to a newer operation that reuses its slot.
     StaleTicketAnswered,
-    /// A request's timeout starts when it arrives, however long it was delayed in the network.
+    /// Planted bug: a request's timeout starts when it arrives, however long it was delayed in the network.
     DeadlineIgnored,
-    /// A hint counts like a replica's copy in a strict quorum.
+    /// Planted bug: a hint on a fallback node counts towards a strict quorum like a replica's copy.
     HintCountsAsStrict,
-    /// A replica answers reads in ranges whose data it has lost.
+    /// Planted bug: a replica answers reads in ranges whose data it has lost.
     WoundedAnswers,
-    /// A range counts as repaired after one replica was asked.
+    /// Planted bug: a range with lost data counts as repaired after only one other replica was asked.
     HealedAfterOne,
-    /// Hints are removed when the first replica has them.
+    /// Planted bug: hints are deleted as soon as the first replica has them, instead of all replicas.
     HintsGoEarly,
-    /// Pulled data count as stored before they are durable: other nodes remove their hints, and a wound is closed.
+    /// Planted bug: data fetched by repair count as stored before they are durable. Other nodes then delete their
+    /// hints, and a range with lost data counts as repaired.
     PulledBeforeSync,
-    /// The objects of a bulk fill count as stored before the store has written them.
+    /// Planted bug: the objects of a bulk fill count as stored before the store has written them.
     FilledBeforeStored,
-    /// During a ring change, a quorum of the current ring is enough.
+    /// Planted bug: during a ring change, a request needs a quorum only in the current ring, not also in the next one.
     NextRingIgnored,
-    /// A new replica counts as complete although its source lacked data.
+    /// Planted bug: a new replica counts as complete although the replica that it copied from lacked data.
     WoundedSourceCounts,
-    /// The ring is replaced before the new replicas are complete.
+    /// Planted bug: the next ring takes over before its new replicas have received their data.
     RingReplacedEarly,
-    /// A keeper accepts a ballot that it has promised to refuse.
+    /// Planted bug: a keeper (a member that votes on topology changes) accepts a ballot that it has promised to refuse.
     KeeperForgetsItsPromise,
-    /// A keeper still votes with lost keepers after it has agreed to a recovery without them.
+    /// Planted bug: a keeper (a member that votes on topology changes) still votes together with lost keepers after it
+    /// has agreed to a recovery without them.
     LostKeepersDecide,
-    /// A proposer ignores proposals that were accepted before.
+    /// Planted bug: the proposer of a topology change ignores proposals that were accepted earlier.
     ProposerIgnoresOthers,
-    /// The remaining objects of a wounded range are not given to other replicas.
+    /// Planted bug: a replica that has lost data in a range does not send the range's remaining objects to other
+    /// replicas.
     WoundedGivesNothing,
-    /// A node that has handed over its hints writes as if it had never created dots for them.
+    /// Planted bug: a fallback node keeps its actor ID after it has handed off and deleted its hints, so its new writes
+    /// appear to supersede those hints.
     FallbackForgetsItsDots,
-    /// A read shares the answer of another one that had asked the replicas before the read arrived.
+    /// Planted bug: a read shares the answer of an earlier read that had already asked the replicas when it arrived.
     ReadJoinsLate,
-    /// A pull overwrites objects instead of merging them.
+    /// Planted bug: repair overwrites local objects instead of merging the fetched ones into them.
     PullOverwrites,
-    /// A replica that has lost objects asks only for those that are newer than its cursors.
+    /// Planted bug: a replica that has lost objects keeps its repair cursors, and so fetches only objects newer than
+    /// them.
     CursorOutlivesWound,
-    /// A source accepts cursors from before a bulk fill, whose objects have no record numbers.
+    /// Planted bug: a repair source accepts cursors from before a bulk fill, although the filled objects have no log
+    /// sequence numbers.
     CursorOutlivesFill,
-    /// The next ballot of a register is used without a prepare phase, although a later one was chosen since.
+    /// Planted bug: a register's coordinator skips the prepare phase for its next ballot, although a later ballot has
+    /// been chosen since.
     BallotTwice,
-    /// A register is written under any ballot without a prepare phase.
+    /// Planted bug: a register is written under an arbitrary ballot without a prepare phase.
     NotAskedFirst,
-    /// A retried change of a register is applied as a new one.
+    /// Planted bug: a retried change of a register is applied again, as if it were new.
     RetryIsNew,
-    /// A retried register change that may have been applied, but whose outcome is forgotten, is applied as a new one.
+    /// Planted bug: a retried register change whose outcome is forgotten is applied as if it were new, although it may
+    /// already have taken effect.
     ForgottenIsNew,
-    /// An edit of a register is applied again under the next ballot, although the previous ballot has applied it.
+    /// Planted bug: an edit of a register is applied again under the next ballot, although the previous ballot has
+    /// applied it.
     EditMadeTwice,
-    /// In a batch of register changes, only the reply to the first waits for a majority.
+    /// Planted bug: in a batch of register changes, only the first reply waits for a majority to accept the record.
     ToldBeforeMajority,
-    /// The commands of a Redis connection on one key are sent without waiting for each other.
+    /// Planted bug: the commands of a Redis connection on one key are sent without waiting for each other, so they can
+    /// be reordered.
     CommandsOvertake,
-    /// The commands of a Redis transaction on several keys are sent together.
+    /// Planted bug: the commands of a Redis transaction on several keys are sent concurrently instead of in order.
     TransactionUnordered,
-    /// The rest of a Redis transaction is dropped when its client has gone.
+    /// Planted bug: the rest of a Redis transaction is dropped when its client disconnects.
     TransactionAbandoned,
-    /// `WATCH` misses a value that was set and deleted again.
+    /// Planted bug: the Redis command `WATCH` misses a value that was set and then deleted again.
     WriteLeavesNoTrace,
-    /// A key listing skips keys that did not fit into a replica's answer.
+    /// Planted bug: a key listing skips keys that did not fit into a replica's answer.
     ListSkipsKeys,
-    /// Replicas that have missed a change of a register are not repaired.
+    /// Planted bug: replicas that have missed a change of a register are not repaired.
     MissedChangeForgotten,
-    /// A register does not remember that a change was refused because of its condition.
+    /// Planted bug: a register does not remember that a change was refused because its condition failed.
     ConflictForgotten,
-    /// A read of a register returns a record that only some replicas have, and does not write it to a majority.
+    /// Planted bug: a read of a register returns a record that only some replicas have, without writing it back to a
+    /// majority.
     ReadLeavesDoubt,
-    /// A replica sends a promise before it is durable.
+    /// Planted bug: a replica sends a Paxos promise before the promise is durable.
     PromiseBeforeDurable,
-    /// A pull overwrites a register in spite of a higher promise.
+    /// Planted bug: repair overwrites a register's record although the replica has promised a higher ballot.
     CopyBreaksPromise,
-    /// A pulled register record counts as merged although the replica refused it.
+    /// Planted bug: a register record fetched by repair counts as merged although the replica refused it.
     RefusedCopyCounts,
-    /// An expired value is returned.
+    /// Planted bug: reads return expired values.
     ExpiredIsServed,
-    /// A value expires after half of its lifetime.
+    /// Planted bug: a value expires after half of its time to live.
     ExpiresEarly,
-    /// A coordinator reports an expired register as absent without an agreement of the replicas.
+    /// Planted bug: a coordinator reports an expired register as absent before the replicas have agreed on the expiry.
     ExpiryNotAgreed,
-    /// A deleted object is purged too early, by the first sweep.
+    /// Planted bug: a deleted object is purged too early, by the first sweep (round of tombstone expiry).
     GoneAtFirstSweep,
-    /// Deleted objects are removed while a member still keeps hints.
+    /// Planted bug: deleted objects are purged while a member still holds hints.
     HintsHoldUpNoSweep,
-    /// Objects that a loss of data has brought back are kept, although other replicas have removed them.
+    /// Planted bug: a replica keeps objects that were resurrected by a loss of data, although other replicas have
+    /// purged them.
     DoubtIgnored,
-    /// A node without any credentials may join the cluster.
+    /// Planted bug: a node without any credentials can join the cluster.
     StrangerAdmitted,
-    /// A removed member is sent passwords and the keys of authorities.
+    /// Planted bug: passwords and the keys of certificate authorities are sent to a member that was removed.
     SecretsTold,
-    /// The clock bound stays 400 ms ahead, however long the disk takes to make it durable.
+    /// Planted bug: the clock's durable bound is always set 400 ms ahead, however long the disk takes to sync it.
     BoundIgnoresSlowDisk,
-    /// A node that reaches too few replicas does not report it.
+    /// Planted bug: a node that reaches too few replicas for a quorum does not report that.
     MissingQuorumUnreported,
-    /// The status ignores which members cannot reach each other.
+    /// Planted bug: the cluster status ignores network partitions between members.
     PartitionUnreported,
-    /// A watch's position from before a restart, a wound or a view change counts as up to date.
+    /// Planted bug: a watch's position counts as up to date although it predates a restart, a loss of data or a
+    /// topology change.
     TailOutlivesRestart,
-    /// A follower reads a key at any replica, not at the one that sent the notification.
+    /// Planted bug: a watch client reads a changed key at any replica, instead of the replica that sent the
+    /// notification.
     GetAnywhere,
-    /// A watch get returns versions that only a minority may hold.
+    /// Planted bug: a read for a watch skips the write-back, and so returns versions that only a minority may hold.
     NoWriteBack,
-    /// A write-back counts the answers to its read as acknowledgements.
+    /// Planted bug: the write-back after a quorum read treats the read's replies as write acknowledgements.
     WriteBackCountsReads,
-    /// A follower counts replies of any epoch, and those during a move, towards `Current`.
+    /// Planted bug: a watch client reports a key as `Current` based on replies from different epochs, or from a time
+    /// when keys were moving.
     CurrentAcrossEpochs,
-    /// A feed's position from before a restart, a wound or a ring change counts as up to date.
+    /// Planted bug: a feed's position counts as up to date although it predates a restart, a loss of data or a ring
+    /// change.
     FeedTailOutlivesRestart,
-    /// A scan for a feed skips the objects that came without a log record.
+    /// Planted bug: a store scan for a feed skips objects that arrived without a log record, as in a bulk fill.
     FillNeverNotifies,
-    /// A scan for a feed takes its watermark and its position after the last page.
+    /// Planted bug: a store scan for a feed takes its watermark (resume time) and position after its last page instead
+    /// of its first.
     WatermarkAtScanEnd,
-    /// A feed's cursor advances before the notified keys are read.
+    /// Planted bug: a feed's cursor advances before the keys in the notifications have been read.
     CursorBeforeEvents,
-    /// A feed's cursor omits the members that are behind.
+    /// Planted bug: a feed's cursor omits the separate resume times of members that lag behind.
     CursorForgetsAbsent,
-    /// A shard serves a cursor although tombstones after it may be purged.
+    /// Planted bug: a shard resumes a feed from a cursor that is so old that later tombstones may have been purged.
     NoReset,
-    /// A watermark is the wall time, whatever the durable bound of the clock.
+    /// Planted bug: a feed's watermark (resume time) is the wall clock time, even if that exceeds the clock's durable
+    /// bound.
     WatermarkNotDurable,
 }
 
@@ -149,7 +168,7 @@ mod switch {
 
     std::thread_local!(static ACTIVE: Cell<Option<Planted>> = const { Cell::new(None) });
 
-    /// Plants `bug`, or none, for this thread.
+    /// Activates `bug` for the current thread. `None` deactivates the planted bug.
     pub fn plant(bug: Option<Planted>) {
         ACTIVE.set(bug);
     }
@@ -166,7 +185,7 @@ mod switch {
         assert_eq!(bug, None, "planted bugs need the feature `planted`");
     }
 
-    /// Always false in this build.
+    /// Always returns false, because this build lacks the feature `planted` and cannot inject bugs.
     #[inline(always)]
     pub fn is_planted(_bug: super::Planted) -> bool {
         false

@@ -3,8 +3,8 @@
 use crate::encoding::{DecodeError, Field, Reader, newtypes};
 use crate::node::NodeId;
 
-/// The generation number of a node as a writer. It is renewed, and made durable before the node serves requests,
-/// whenever the node may have forgotten dots that it has created.
+/// The generation number of a node as a writer. It is renewed whenever the node may have forgotten dots (write IDs)
+/// that it has created. The new number is made durable before the node serves requests.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct Incarnation(pub u32);
 

@@ -3,10 +3,10 @@
 use super::{ActorId, Dot};
 use crate::encoding::fields;
 
-/// The Paxos ballot of one attempt to write a register. Ballots of a key are ordered by the epoch first, because
-/// promises of an older epoch do not count. They are unique, as dots are.
+/// The Paxos ballot of one attempt to write a register. The ballots of a key are unique, like dots. They are ordered by
+/// topology epoch first, because promises from an older epoch do not count.
 ///
-/// The default is lower than every ballot of an attempt.
+/// The default value is lower than the ballot of any attempt.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct Ballot {
     pub epoch: u64,
@@ -24,9 +24,9 @@ impl Ballot {
         self
     }
 
-    /// The version of values that were written under this ballot and replaced in the same attempt. No register ever has
-    /// it. It is later than all versions before the attempt, because no other actor of the same node has created a dot at
-    /// that time.
+    /// Returns a version for intermediate values, which were written under this ballot and overwritten within the same
+    /// attempt. No register ever stores this version. It sorts after all versions from before the attempt, because no
+    /// other actor of the same node has created a dot with that timestamp.
     #[must_use]
     pub(crate) fn replaced(mut self) -> Ballot {
         self.dot.actor = ActorId::from_u64(self.dot.actor.to_u64().saturating_sub(1));

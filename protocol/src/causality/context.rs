@@ -1,7 +1,8 @@
-//! The context of a key: what a client has seen, as opaque bytes that it sends with its next write.
+//! The causal context of a key: opaque bytes that record which writes a client has seen. The client sends them with its
+//! next write.
 //!
-//! The context contains the low half word of the key's token, to detect a mix-up of keys, and a checksum, to detect
-//! damage. Neither protects against forgery.
+//! The context contains the low 32 bits of the key's token, to detect a mix-up of keys, and a checksum, to detect
+//! corruption. Neither protects against forgery.
 
 use bytes::Bytes;
 
@@ -55,7 +56,7 @@ pub fn decode_context(bytes: &Bytes, token: Token) -> Result<VersionVector, Cont
     Ok(VersionVector::from_checked(bytes.slice(HEADER_BYTES..body.len())))
 }
 
-/// Appends a context with these encoded entries; nothing if there are none.
+/// Appends a causal context with the encoded version vector `entries` to `out`. Appends nothing if `entries` is empty.
 pub(crate) fn append(token_low: u32, entries: &[u8], out: &mut Vec<u8>) {
     if entries.is_empty() {
         return;
@@ -70,7 +71,7 @@ pub(crate) fn append(token_low: u32, entries: &[u8], out: &mut Vec<u8>) {
     out.extend_from_slice(&checksum.to_le_bytes());
 }
 
-/// Checks the context of a register's key and returns its content; `None` if it is empty.
+/// Validates the context of a register and returns its payload, or `None` if the context is empty.
 ///
 /// Bytes: `u8 version = 2 | u32 token_low | what was seen | u32 CRC32C of all before`.
 pub(crate) fn open_register(bytes: &Bytes, token: Token) -> Result<Option<Bytes>, ContextError> {

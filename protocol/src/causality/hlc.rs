@@ -1,8 +1,9 @@
-//! A hybrid logical clock. It follows the wall clock while that moves forward, and otherwise counts on from its last
-//! time, so that it respects causality.
+//! A hybrid logical clock. It follows the wall clock while that moves forward, and otherwise increments its last
+//! timestamp, so that it respects causality.
 //!
-//! The clock has two limits. It never runs further ahead of the wall clock than the cluster tolerates. And it never
-//! passes a bound that is already durable: after a restart it continues from that bound, so that no time occurs twice.
+//! The clock has two limits. It never runs further ahead of the wall clock than the cluster tolerates. It also never
+//! passes an upper bound that is stored on disk: after a restart it continues from that bound, so that no timestamp is
+//! issued twice.
 //!
 //! This module is pure: time is an argument, and the core writes the bound to the log.
 
@@ -18,10 +19,10 @@ const MILLI_NANOS: u32 = 1_000_000;
 /// The last millisecond that fits into 48 bits.
 const MILLIS_MAX: u64 = u64::MAX >> FRACTION_BITS;
 
-/// A hybrid logical time: Unix time in units of 2^-16 ms (15 ns). The upper 48 bits are whole milliseconds.
+/// A hybrid logical timestamp: Unix time in units of 2^-16 ms (15 ns). The upper 48 bits are whole milliseconds.
 ///
-/// The unit is so small that of two successive writes at nodes with equal clocks the later one has the later time. The
-/// clock uses the same unit to count on while the wall clock stands still.
+/// The unit is fine enough to order two successive writes correctly, even on different nodes, if their clocks agree.
+/// While the wall clock does not advance, each tick adds one unit.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct Hlc(pub u64);
 
@@ -41,8 +42,8 @@ impl Hlc {
         Hlc(whole.0 + (nanos << FRACTION_BITS) / u64::from(MILLI_NANOS))
     }
 
-    /// The expiry time for `ttl`, counted from this time and rounded up to a whole millisecond. `None` (never expires)
-    /// if it exceeds 48 bits.
+    /// Returns the expiry time `ttl` after this time, rounded up to a whole millisecond. Returns `None`, meaning that
+    /// the value never expires, if the milliseconds exceed 48 bits.
     pub fn expiry_after(self, ttl: Duration) -> Option<Hlc> {
         let millis = u64::try_from(ttl.as_nanos().div_ceil(MILLI_NANOS.into())).unwrap_or(u64::MAX);
         let expiry = millis.saturating_add(self.0.div_ceil(1 << FRACTION_BITS));
@@ -101,7 +102,7 @@ impl HybridClock {
     pub fn tick(&mut self, now: Now) -> Result<Hlc, ClockError> {
         let next = self.next(now);
         check_skew(now, next)?;
-        // At the largest time `next` stands still, and no time may be returned twice.
+        // `next` saturates at the largest timestamp. Fail in that case too, because no timestamp may be returned twice.
         if next > self.bound || next == self.last {
             return Err(ClockError::BoundReached);
         }
@@ -109,11 +110,11 @@ impl HybridClock {
         Ok(next)
     }
 
-    /// Makes later ticks later than `seen`. Fails without a change if `seen` is more than [`CLOCK_SKEW_MAX`] ahead of
-    /// the wall clock.
+    /// Advances the clock so that all future ticks are later than `seen`. Fails, leaving the clock unchanged, if `seen`
+    /// is more than [`CLOCK_SKEW_MAX`] ahead of the wall clock.
     ///
     /// Before the tick for a put, the core observes the stored object ([`EncodedObject::latest`]) and the writer's
-    /// context. The bound does not cover observed times, so after a restart the clock may be before them.
+    /// context. The durable bound does not cover observed times, so after a restart the clock may be behind them.
     ///
     /// [`EncodedObject::latest`]: crate::object::EncodedObject::latest
     pub fn observe(&mut self, now: Now, seen: Hlc) -> Result<(), ClockError> {
@@ -122,8 +123,8 @@ impl HybridClock {
         Ok(())
     }
 
-    /// Makes later ticks later than `seen`, however far ahead it is. If it is too far ahead, ticks fail until the wall
-    /// clock has caught up.
+    /// Advances the clock so that all future ticks are later than `seen`, without checking for clock skew. If `seen` is
+    /// too far ahead, ticks fail until the wall clock has caught up.
     pub fn pass(&mut self, seen: Hlc) {
         self.last = self.last.max(seen);
     }
@@ -132,10 +133,12 @@ impl HybridClock {
     /// Always `Some` after `BoundReached`.
     pub fn bound_wanted(&self, now: Now) -> Option<Hlc> {
         let next = self.next(now);
-        // Limited as in `tick`, so that a node that restarts at its bound can write after a millisecond.
+        // Cap the new bound at the tolerated clock skew, as `tick` does, so that a node that restarts at its bound can
+        // write again after a millisecond.
         let wanted = next.plus(HLC_BOUND_AHEAD).min(latest_tolerated(now)).plus(self.lead);
         let is_low = self.bound < next.plus(HLC_BOUND_AHEAD / 2 + self.lead);
-        // Close to that limit each put could raise the bound a little. The clock waits until that is worth a record.
+        // Near the clock skew limit, every put could raise the bound slightly. Wait until the increase is worth a log
+        // record.
         let is_worth_it = self.bound < next || self.bound.plus(HLC_BOUND_AHEAD / 4) <= wanted;
         (is_low && is_worth_it && self.bound < wanted).then_some(wanted)
     }
@@ -180,7 +183,7 @@ fn check_skew(now: Now, time: Hlc) -> Result<(), ClockError> {
     if time <= latest_tolerated(now) { Ok(()) } else { Err(ClockError::TooFarAhead) }
 }
 
-// `BoundReached` must always be recoverable: the bound wanted is later than the next time.
+// `BoundReached` must always be recoverable, so `bound_wanted` must return a bound later than the next tick.
 const _: () = assert!(HLC_BOUND_AHEAD.as_millis() < CLOCK_SKEW_MAX.as_millis());
 const _: () = assert!(HLC_BOUND_AHEAD.as_millis() >= 4);
 

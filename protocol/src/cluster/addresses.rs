@@ -1,19 +1,20 @@
-//! The address at which each other member is dialled.
+//! Chooses the address at which to dial each other member.
 //!
-//! The members agree on an address for each of them. If all of them move at once (new leases, another network), they
-//! cannot agree on the new addresses before they have found each other. So a member that does not answer at its agreed
-//! address is also looked for at the addresses in `join`, one after the other. A link opens only if the right node
-//! answers there.
+//! The members agree on an address for each member. If all of them move at the same time (new leases, another network),
+//! they cannot agree on the new addresses until they have found each other. So if a member does not answer at its
+//! agreed address, the seed addresses in the setting `join` are tried too, one after the other. A link opens only if
+//! the right node answers.
 //!
 //! ```text
 //! agreed ──failed──► first of `join` ──failed──► agreed ──► second ──► agreed ──► …
 //!                            ╰──the member answers──► found: dialled there until that fails, or the members agree on another address
 //! ```
-//! The agreed address is tried every other time, because a member that was unreachable for a moment is still there, and
-//! dead addresses take seconds each.
+//! Every second dial goes to the agreed address, because a member that was briefly unreachable is still there, and each
+//! dead address costs seconds.
 //!
-//! The dials to all shards of a member share one search, and may overlap. Only the first failure of each step moves the
-//! search on: a second failure at the agreed address would start it anew, and it would never reach the later addresses.
+//! The dials to all shards of a member share one search, and may overlap. Only the first failure of each step advances
+//! the search. Otherwise a second failure at the agreed address would restart the search, which would never reach the
+//! later addresses.
 //!
 //! Each shard keeps its own state here, and uses it only to choose the address to dial.
 
@@ -29,9 +30,9 @@ use crate::view::ClusterView;
 /// The configured addresses: this node's own, and the seed addresses.
 #[derive(Clone, Debug, Default)]
 pub struct KnownAddresses {
-    /// The peer address of this node. No other member is searched for there.
+    /// This node's own peer address, which the search for other members skips.
     pub own: Option<Arc<str>>,
-    /// The seed addresses from the setting `join`, at which members are searched for.
+    /// The seed addresses from the setting `join`. They are tried when a member does not answer at its agreed address.
     pub named: Arc<[Arc<str>]>,
 }
 
@@ -54,13 +55,13 @@ struct Search {
     found: Option<Arc<str>>,
     /// An address that is dialled once more before any other.
     repeated: Option<Arc<str>>,
-    /// The position in `named` that is tried next, counted from 1. 0: the search has not begun.
+    /// The 1-based position of the next seed address to try. 0 means that the search has not started.
     next: usize,
-    /// True if the agreed address is tried before the next address of `named`.
+    /// True if the next dial goes to the member's agreed address, before the next seed address is tried.
     is_agreed_due: bool,
     step: SearchStep,
-    /// For each position in `named` at which a different node answered: how often that happened, and until when the
-    /// address is skipped.
+    /// The seed addresses at which the wrong node answered, keyed by position. The value says how often that happened,
+    /// and until when the address is skipped.
     refusals: BTreeMap<usize, (u32, Instant)>,
 }
 
@@ -83,7 +84,8 @@ impl Addresses {
         Addresses { known, members: BTreeMap::new() }
     }
 
-    /// Takes the agreed addresses of `view`. A member whose agreed address has changed is dialled there first.
+    /// Updates the members' agreed addresses from `view`. If a member's address has changed, the next dial goes to the
+    /// new one.
     pub(super) fn adopt(&mut self, view: &ClusterView) {
         self.members.retain(|node, _| view.ring.node(*node).is_some());
         for node in view.ring.nodes().iter().filter(|node| node.id != view.me) {
@@ -94,8 +96,8 @@ impl Addresses {
         }
     }
 
-    /// The address at which `node` is dialled next, and whether it is a further step of the current search. An address
-    /// at which another member has answered is skipped while that member `is_linked`.
+    /// Returns the next address to dial for `node`, and whether that dial continues a search in progress. Skips an
+    /// address at which another member has answered, as long as `is_linked` is true for that member.
     pub(super) fn choose(&self, node: NodeId, is_linked: impl Fn(NodeId) -> bool, now: Instant) -> (Arc<str>, bool) {
         let Some(search) = self.members.get(&node) else { return ("".into(), false) };
         if let Some(repeated) = &search.repeated {
@@ -121,7 +123,7 @@ impl Addresses {
         }
     }
 
-    /// The search step of a dial to `node` that begins now.
+    /// Returns the current step of the address search for `node`, to be remembered by a dial that starts now.
     pub(super) fn step(&self, node: NodeId) -> SearchStep {
         self.members.get(&node).map(|search| search.step).unwrap_or_default()
     }
@@ -148,8 +150,10 @@ impl Addresses {
         }
     }
 
-    /// Records a failed dial to `node` at `address`; `is_refused` means that a different node answered. Returns true if
-    /// `node` had answered there before and its agreed address differs: it has probably moved to the agreed address.
+    /// Records a failed dial to `node` at `address`. `is_refused` means that a different node answered.
+    ///
+    /// Returns true if `node` has probably moved to its agreed address: it used to answer at `address`, and the agreed
+    /// address is a different one.
     pub(super) fn failed(
         &mut self,
         node: NodeId,

@@ -1,8 +1,8 @@
-//! The counterparts of a shard: the shards of other nodes that own the same slices of the ring.
+//! Computes the counterparts of a shard: the shards of other nodes that own the same slices of the ring.
 //!
-//! Every node deals the virtual nodes to its shards in turn. So if two nodes have equally many shards, each shard has
-//! exactly one counterpart there. Otherwise it has a few: between nodes of 16 and 12 shards, each shard communicates
-//! with every fourth one of the other node.
+//! Every node assigns the virtual nodes to its shards round-robin. So if two nodes have the same number of shards, each
+//! shard has exactly one counterpart on the other node. Otherwise it has a few: between nodes of 16 and 12 shards, each
+//! shard communicates with every fourth shard of the other node.
 
 use core::num::NonZeroU16;
 use std::collections::BTreeMap;
@@ -11,8 +11,9 @@ use crate::node::{NodeId, PeerShard, ShardIndex};
 use crate::ring::{Copies, ReplicaGroup, VNode, shard_of};
 use crate::view::ClusterView;
 
-/// All counterparts of `own`, one of this node's `shards` shards. The value is true if both nodes are replicas of a
-/// virtual node that the two shards share.
+/// Returns the counterparts of the local shard `own`: the shards of other nodes that own the same slices of the ring.
+/// `shards` is this node's shard count. The map's value is true if both nodes are replicas of a virtual node that the
+/// two shards share.
 pub(super) fn counterparts(
     view: &ClusterView,
     own: ShardIndex,

@@ -30,7 +30,7 @@ pub use suspects::{MemberView, Standing};
 /// Messages to be sent, each with its receiver.
 pub type Letters = Vec<(NodeId, GossipMessage)>;
 
-/// The latest reports of all members that this node knows, its own included.
+/// The gossip state of this node: the latest known status report of every member, including its own.
 #[derive(Debug)]
 pub struct Gossip {
     epoch: u64,
@@ -38,12 +38,12 @@ pub struct Gossip {
     members: Vec<Member>,
     places: BTreeMap<NodeId, usize>,
     me: usize,
-    /// Indices of all other members, in an order that changes with each draw.
+    /// Indices of all other members. Each random selection of gossip targets reshuffles them.
     others: Vec<usize>,
     random: u64,
     next_round: Instant,
-    /// Indices of the members whose reports are urgent and do not wait for a round. They are sent from `next_urgent`
-    /// on.
+    /// Indices of the members whose reports are urgent. These reports are sent once `next_urgent` is reached, without
+    /// waiting for the next gossip round.
     urgent: BTreeSet<usize>,
     next_urgent: Instant,
 }
@@ -64,8 +64,9 @@ struct Heard {
 }
 
 impl Gossip {
-    /// Begins without any reports. `seed` should differ from node to node. `first` should be later than all versions
-    /// before a restart, so that the first report counts as news.
+    /// Creates a gossip state without any reports. `seed` should differ from node to node. `first`, this node's initial
+    /// report version, should be later than all its versions before a restart, so that peers accept the first report as
+    /// new.
     pub fn new(view: &ClusterView, seed: u64, first: Version, now: Instant) -> Gossip {
         let mut gossip = Gossip {
             epoch: 0,
@@ -126,7 +127,8 @@ impl Gossip {
         let answer = if epoch == self.epoch {
             self.answer(&versions, &wanted, now)
         } else {
-            // The indices refer to another list of members. The only useful news is that one side has another epoch.
+            // The sender is in another epoch, so its indices refer to a different member list. Reply with only this
+            // node's own report, which reveals that the epochs differ.
             let own = (!versions.is_empty()).then(|| self.news_of(self.me, now)).flatten();
             GossipMessage { news: own.into_iter().collect(), ..GossipMessage::default() }
         };
@@ -141,7 +143,7 @@ impl Gossip {
         Some(&heard.state)
     }
 
-    /// Time between two rounds. It grows with the number of members, because the messages do too.
+    /// The interval between two gossip rounds. It grows with the number of members, because the message size does too.
     pub fn round(&self) -> Duration {
         (GOSSIP_ROUND_PER_NODE * self.members.len() as u32).max(GOSSIP_ROUND_MIN)
     }
@@ -160,7 +162,7 @@ impl Gossip {
         }
     }
 
-    /// Handles the report of a member, which another one may have passed on.
+    /// Processes a member's status report, received directly or relayed by another member.
     fn learn(&mut self, news: News, now: Instant) {
         let News { node, version, age, mut state } = news;
         state.silent.truncate(GOSSIP_SILENT_MAX);
@@ -169,12 +171,12 @@ impl Gossip {
         if let Some(Heard { state: known, .. }) = &mut member.heard
             && known.life == state.life
         {
-            // Members with earlier versions of the protocol pass on reports without the fields that they do not know, and others may
-            // still bring those.
+            // Members on an older protocol version drop unknown fields when they relay a report. Keep such fields if
+            // they are already known, and accept them if another member delivers them later.
             let known_addr = known.details.as_ref().and_then(|details| details.redis_addr.clone());
             match &mut state.details {
                 Some(details) => {
-                    // The address does not change during one run of the process.
+                    // Keep the known Redis address, which cannot change while the member's process runs.
                     details.redis_addr = details.redis_addr.take().or(known_addr);
                     if version == member.version {
                         known.details = Some(details.clone());
@@ -187,8 +189,8 @@ impl Gossip {
             return;
         }
         if place == self.me {
-            // A report from before the restart of this node, or an invented one. The current state needs a later
-            // version.
+            // This report about the local node predates its restart, or is bogus. Give the current state a later
+            // version, so that it supersedes the report.
             self.members[place].version = version.next();
             self.urgent.insert(place);
             return;
@@ -210,7 +212,7 @@ impl Gossip {
     /// never urgent.
     fn is_urgent(&self, place: usize, state: &NodeState, now: Instant) -> bool {
         let Some(Heard { state: before, .. }) = &self.members[place].heard else { return false };
-        // The first report of a new epoch is enough.
+        // A new epoch is urgent only in the first report that mentions it.
         let mut heard = self.members.iter().filter_map(|member| member.heard.as_ref());
         let is_new_epoch = before.epoch < state.epoch && heard.all(|heard| heard.state.epoch < state.epoch);
         let is_news = (before.complete, before.settled) < (state.complete, state.settled);
@@ -240,7 +242,7 @@ impl Gossip {
         let mut answer = GossipMessage::default();
         let asked_for = wanted.iter().filter_map(|place| self.news_of(place.0.into(), now));
         answer.news.extend(asked_for.take(GOSSIP_NEWS_MAX));
-        // Begins at a random member, so that a full message does not always leave out the same ones.
+        // Start at a random member, so that a reply that reaches its size limit does not always omit the same members.
         let begin = self.draw() as usize % self.members.len();
         for place in (begin..self.members.len()).chain(0..begin) {
             let (Some(theirs), ours) = (versions.get(place), self.members[place].version) else { continue };

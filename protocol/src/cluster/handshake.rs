@@ -1,7 +1,7 @@
 //! Decides whether a node may connect as a peer.
 //!
-//! Nodes of other clusters and nodes that are no members are refused, with a reason that tells the operator what to do.
-//! Members may be in different epochs: the one that is behind learns the later one.
+//! Nodes of other clusters and nodes that are not members are refused, with a reason that tells the operator what to
+//! do. Members may be in different topology epochs: the member that is behind learns the later epoch.
 
 use crate::access::PeerCredentials;
 use crate::node::PeerShard;
@@ -23,12 +23,15 @@ pub fn hello(greeting: PeerGreeting, target: PeerShard, view: &ClusterView, clus
     }
 }
 
-/// Checks `hello`, which was sent to this node of `cluster`, and returns the protocol version of the link. The caller's
-/// key may differ from the agreed key of the member that it claims to be: a member that lost its data directory returns
-/// with a new key, on which the members agree later. Such a caller must qualify like a new node.
+/// Validates a peer's handshake message `hello` against this node and its `cluster`, and returns the protocol version
+/// for the link.
+///
+/// The caller's key may differ from the agreed key of the member that it claims to be. This happens when a member
+/// returns with a new key after losing its data directory; the members agree on that key later. Such a caller must pass
+/// the same checks as a new node.
 ///
 /// # Errors
-/// The reason why there is no link.
+/// The reason why the connection is rejected.
 pub fn judge(
     hello: &PeerHello,
     credentials: &PeerCredentials,

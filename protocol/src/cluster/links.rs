@@ -1,22 +1,23 @@
-//! The links of one shard to shards of other nodes: which to dial, which to keep, and which to give up.
+//! The links (connections) from one shard to shards of other nodes: which to dial, which to keep, and which to close.
 //!
-//! There is one link between two shards that communicate, and either side may dial it. If both dial at once, the link
-//! that the lower [`PeerShard`] has dialled stays, and the other one is drained. Links between shards that share
-//! virtual nodes stay open. Other links open when there is a message, and close after some seconds without use.
+//! There is one link between two shards that communicate, and either side may dial it. If both dial at the same time,
+//! the link that the lower [`PeerShard`] has dialled is kept, and the other one is drained. Links between shards that
+//! share virtual nodes stay open. Other links open when there is a message, and close after some seconds without use.
 //!
 //! ```text
 //! no link ──shared vnodes, or a message──► dialling ──opened by either side──► link ──unused for 10 s──► no link
 //!    ▲                                        │ failed                          │ broken, silent for 3 s
 //!    └───────── or no longer needed ──────────┴──► unreachable: dialled again after 50 ms … 1 s ◄──┘
 //! ```
-//! A shard counts as reachable until a failure is known, and then until a link to it is open again. This holds for each
-//! shard alone: if one core of a node stalls, its other shards stay reachable.
+//! A shard counts as reachable until a failure is known. It then counts as unreachable until a link to it is open
+//! again. Each shard is tracked separately: if one core of a node stalls, its other shards stay reachable.
 //!
-//! Both sides of a link send a heartbeat twice a second. A shard whose silence is too improbable is *suspected*: it
-//! counts as unreachable at once, but its link stays, and its next message ends the suspicion. A shard that was
-//! unreachable is notified that it may have missed messages.
+//! Both sides of a link send a heartbeat twice a second. A shard that is silent for improbably long is *suspected*. It
+//! counts as unreachable immediately, but its link stays open, and its next message ends the suspicion. A shard that
+//! was unreachable is notified that it may have missed messages.
 //!
-//! This module is pure: the caller owns addresses, sockets and greetings, and executes the [`LinkAction`]s in their order.
+//! This module is pure: the caller owns addresses, sockets and greetings, and executes the [`LinkAction`]s in their
+//! order.
 
 use core::num::NonZeroU16;
 use std::collections::BTreeMap;
@@ -57,7 +58,7 @@ pub enum LinkAction {
     Dial {
         to: PeerShard,
         address: Arc<str>,
-        /// The timestamp for the greeting, however long connecting takes.
+        /// The timestamp to send in the handshake greeting, regardless of how long it takes to connect.
         at: Instant,
     },
     Say {
@@ -68,7 +69,7 @@ pub enum LinkAction {
     },
     /// Flush the queued messages, shut down the sending side of the link, and read until the peer closes.
     Drain { link: Ticket },
-    /// Close the link at once. Its state is already removed.
+    /// Close the link immediately, without flushing. The state machine has already forgotten the link.
     Break { link: Ticket },
     Changed {
         peer: PeerShard,
@@ -123,7 +124,7 @@ struct Node {
     life: Option<u64>,
     clock: RemoteClock,
     client_addr: Option<Arc<str>>,
-    /// See [`Links::has_refused_plain`].
+    /// True if the node has refused a dial without TLS; see [`Links::has_refused_plain`].
     has_refused: bool,
 }
 
@@ -175,7 +176,8 @@ impl Links {
         self.lay_routes(now, actions);
     }
 
-    /// Sends heartbeats, dials what is due, and gives up silent links. To be called a few times a second.
+    /// Does the periodic work: sends heartbeats, starts the dials that are due, and closes silent links. Call it a few
+    /// times a second.
     pub fn look(&mut self, now: Instant, actions: &mut Vec<LinkAction>) {
         self.attention.look(now);
         let epoch = self.view.epoch;
@@ -244,7 +246,7 @@ impl Links {
         }
     }
 
-    /// Sends a message on a link, unless the peer's version does not know it.
+    /// Sends a message on a link, or drops it if the peer's protocol version does not support it.
     fn say(&mut self, link: Ticket, epoch: u64, message: PeerMessage, actions: &mut Vec<LinkAction>) {
         if message.since() <= self.version(link) {
             actions.push(LinkAction::Say { link, epoch, message });
@@ -253,7 +255,7 @@ impl Links {
         }
     }
 
-    /// The protocol version of a link; the lowest one if the link is gone.
+    /// The protocol version of a link, or the lowest supported version if the link is closed.
     pub fn version(&self, link: Ticket) -> PeerVersion {
         self.open.get(link).map_or(PeerVersion::LOWEST, |link| link.version)
     }
@@ -286,7 +288,8 @@ impl Links {
         }
     }
 
-    /// Suspects shards that are silent for too long. They count as unreachable, and their links stay.
+    /// Marks shards that have been silent for too long as suspected. They count as unreachable, but their links stay
+    /// open.
     fn suspect_the_silent(&mut self, actions: &mut Vec<LinkAction>) {
         let listened = self.attention.at_last_look();
         for (peer, route) in self.routes.iter_mut().filter(|(_, route)| !route.is_suspected) {
@@ -300,8 +303,9 @@ impl Links {
     }
 }
 
-/// Notifies a peer that was unreachable that it may have missed messages. The peer may not know: if it only stalled, or
-/// only one direction was cut, the old link was open on its side until the new one was.
+/// Builds the action that notifies a previously unreachable peer that it may have missed messages. The peer may not
+/// have noticed the outage: if it only stalled, or only one direction was cut, it saw the old link as open until the
+/// new one opened.
 fn missed(link: Ticket, epoch: u64) -> LinkAction {
     LinkAction::Say { link, epoch, message: PeerMessage::Missed }
 }

@@ -1,7 +1,7 @@
-//! Connections that have not identified themselves.
+//! Limits the number of pending connections: those that have not finished their handshake.
 //!
-//! Their number is limited. A new connection is always admitted. If the limit is reached, it replaces the oldest
-//! connection of the source that has the most. So many connections from one address can only replace each other.
+//! Within the rate limit, a new connection is always admitted. If there are already too many, it evicts the oldest
+//! connection of the source address that has the most. So a flood from one address evicts only its own connections.
 //!
 //! This module is pure: the caller closes connections, and reports when one has identified itself or is gone.
 
@@ -20,7 +20,7 @@ pub struct PendingLimits {
     pub room: usize,
     /// Maximum time for which a connection may be pending.
     pub stay: Duration,
-    /// Maximum number of new connections in a second. One source may use half of them.
+    /// Maximum number of new connections per second. A single source address may use at most half of this limit.
     pub rate: u32,
 }
 
@@ -44,7 +44,7 @@ pub struct PendingConnections {
     here: Slab<PendingConnection>,
     second: u64,
     arrived: u32,
-    /// New connections in this second, by source. [`PendingLimits::rate`] bounds them.
+    /// The number of new connections in the current second, by source address. Limited by [`PendingLimits::rate`].
     arrived_from: BTreeMap<Source, u32>,
 }
 
@@ -74,7 +74,7 @@ impl PendingConnections {
         PendingConnections { limits, here, second: 0, arrived: 0, arrived_from }
     }
 
-    /// Decides on a new connection from `address`.
+    /// Decides whether to admit a new connection from `address`.
     pub fn arrive(&mut self, address: IpAddr, now: Instant) -> Admission {
         let source = Source::of(address);
         if !self.count(source, now) {
@@ -114,7 +114,7 @@ impl PendingConnections {
         true
     }
 
-    /// Removes the oldest connection of the source that has the most.
+    /// Evicts the oldest pending connection of the source address that has the most pending connections.
     fn evict(&mut self) -> Option<Ticket> {
         let mut crowds: BTreeMap<Source, (u32, Instant, Ticket)> = BTreeMap::new();
         for (pending, PendingConnection { source, since }) in self.here.iter_mut() {

@@ -1,11 +1,13 @@
-//! The φ accrual failure detector: the suspicion of a silent peer, as a number.
+//! The φ accrual failure detector, which expresses the suspicion of a silent peer as a number.
 //!
-//! φ compares a silence with the usual intervals between the peer's heartbeats. At 8, one in a hundred million of them
-//! would come as late.
+//! φ compares the current silence with the usual intervals between the peer's heartbeats. φ = 8 means that only one in
+//! a hundred million heartbeats would arrive this late.
 //!
-//! After Hayashibara, Défago, Yared and Katayama, "The φ accrual failure detector" (2004), with intervals that are normally distributed.
+//! Follows Hayashibara, Défago, Yared and Katayama, "The φ accrual failure detector" (2004), and assumes normally
+//! distributed intervals.
 //!
-//! This module is pure: time is an argument. [`Links`](super::Links) decides which peers are measured, and what follows from suspicion.
+//! This module is pure: time is an argument. [`Links`](super::Links) decides which peers are measured, and what happens
+//! to a suspected peer.
 
 use core::f64::consts::{LN_10, PI};
 use core::time::Duration;
@@ -37,8 +39,8 @@ impl PhiAccrual {
         self.sum_of_squares = self.sum_of_squares + newest * newest - oldest * oldest;
     }
 
-    /// -log10 of the probability that a healthy peer is silent for so long. 0 while too few intervals are known, or
-    /// while the silence is not longer than usual.
+    /// Returns the suspicion level: -log10 of the probability that a healthy peer stays silent for `silence`. Returns 0
+    /// if too few intervals are known, or if the silence is not longer than usual.
     pub(super) fn phi(&self, silence: Duration) -> f64 {
         if self.recorded < PHI_INTERVALS_MIN {
             return 0.0;
@@ -52,10 +54,12 @@ impl PhiAccrual {
     }
 }
 
-/// -log10 of the chance that a normally distributed value lies so many deviations above its mean, or more.
+/// Returns -log10 of the probability that a normally distributed value is at least `deviations` standard deviations
+/// above its mean.
 fn surprise(deviations: f64) -> f64 {
-    // Density over tail is close to (x + √(x² + 8/π)) / 2: 6 % off at 1, and ever less beyond. The tail itself, as 1 minus
-    // something near 1, would be lost to rounding from 8 deviations on.
+    // Approximate the ratio of the normal density to its tail probability by (x + √(x² + 8/π)) / 2. The error is 6 % at
+    // x = 1 and shrinks as x grows. Computing the tail directly, as 1 minus a value near 1, would lose it to rounding
+    // at 8 or more standard deviations.
     let density_over_tail = (deviations + (deviations * deviations + 8.0 / PI).sqrt()) / 2.0;
     (deviations * deviations / 2.0 + (2.0 * PI).sqrt().ln() + density_over_tail.ln()) / LN_10
 }

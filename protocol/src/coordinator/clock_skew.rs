@@ -1,8 +1,8 @@
 //! Detects that this node's wall clock is wrong, by comparing it with the clocks in its peers' messages.
 //!
-//! A message can only arrive late, so a peer's clock always appears slightly behind. The least delayed message of a
-//! short window gives the best estimate. If most peers differ from this node by too much, this node's clock is the
-//! wrong one. It then creates no versions, because they would win or lose conflicts unjustly.
+//! Network delay makes a peer's clock always appear slightly behind, so the least delayed message of a short window
+//! gives the best estimate. If most peers differ from this node by too much, this node's clock is the wrong one. The
+//! node then creates no versions, because their wrong timestamps would decide conflicts incorrectly.
 
 use crate::causality::Hlc;
 use crate::limits::{CLOCK_HEARD_WITHIN, CLOCK_PEERS_MAX, CLOCK_SKEW_MAX, CLOCK_WINDOW};
@@ -13,7 +13,8 @@ use crate::now::{Instant, Now};
 #[derive(Debug)]
 struct PeerClock {
     node: NodeId,
-    /// The peer's clock minus this node's, in milliseconds: the maximum in the current window and in the previous one.
+    /// The peer's clock minus this node's, in milliseconds: the maximum seen in the current time window.
+    /// `offset_millis_before` holds the maximum of the previous window.
     offset_millis: i64,
     offset_millis_before: i64,
     window_start: Instant,
@@ -68,9 +69,9 @@ impl ClockSkew {
         self.peers.retain(|peer| is_member(peer.node));
     }
 
-    /// How far this node's clock is ahead of its peers', in milliseconds: the median over the peers heard from
-    /// recently. Of two middle values the one closer to zero is used, so that one wrong clock among two peers has no
-    /// effect.
+    /// How far this node's clock is ahead of its peers' clocks, in milliseconds: the median over the peers heard from
+    /// recently. With an even number of peers, the middle value closer to zero is used, so that one wrong clock among
+    /// two peers has no effect.
     pub(crate) fn ahead_millis(&self, now: Now) -> i64 {
         let heard = self.peers.iter().filter(|peer| now.instant <= peer.heard + CLOCK_HEARD_WITHIN);
         let mut offsets: Vec<i64> = heard.map(|peer| peer.offset_millis.max(peer.offset_millis_before)).collect();
@@ -81,13 +82,15 @@ impl ClockSkew {
         middle.min_by_key(|offset| offset.unsigned_abs()).map_or(0, |offset| -offset)
     }
 
-    /// The peers heard from recently whose clocks differ so much that they and this node may refuse each other's versions.
+    /// The recently heard peers with so much clock skew against this node that either side may refuse the other's
+    /// versions.
     pub(crate) fn far_peers(&self, now: Now) -> Vec<NodeId> {
         let heard = self.peers.iter().filter(|peer| now.instant <= peer.heard + CLOCK_HEARD_WITHIN);
         heard.filter(|peer| peer.is_far()).map(|peer| peer.node).collect()
     }
 
-    /// True if the clocks of most recently heard peers differ too much from this node's clock.
+    /// True if this node's clock is probably wrong: it differs too much from the clocks of a majority of the recently
+    /// heard peers.
     pub(crate) fn is_ours_off(&self, now: Now) -> bool {
         let mut heard = 0;
         let mut far = 0;

@@ -1,6 +1,7 @@
-//! The state and operations that all requests of a shard share: time, view, log position, clock and effects.
+//! The state and helper methods that all requests of a shard share: time, cluster view, log position, clock and
+//! effects.
 //!
-//! Requests know this context, but not each other.
+//! Requests have access to this context, but not to each other.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -50,7 +51,8 @@ pub(crate) struct CoreState {
     pub(crate) hedging: Hedging,
     /// Buffer from which new objects are allocated.
     pub(crate) arena: BytesMut,
-    /// The key loads in progress for writes, by token. If two keys share a token, their writes merely share a queue.
+    /// The operations that are loading a key for queued writes, by the key's token. If two keys have the same token,
+    /// their writes merely share a queue.
     pub(crate) loading: BTreeMap<Token, Ticket>,
     pub(crate) repair: RepairState,
     pub(crate) sharing: Sharing,
@@ -62,7 +64,7 @@ pub(crate) struct CoreState {
     pub(crate) key_gets: Vec<(Ticket, u32, DataReply)>,
     pub(crate) watches: Watches,
     pub(crate) feeds: Feeds,
-    /// Queued until the end of the current event.
+    /// Steps of write-backs (which copy a read's result to a majority), queued until the end of the current event.
     pub(crate) write_backs: Vec<WriteBackStep>,
     pub(crate) hot_keys: HotKeys,
     pub(crate) stats: Stats,
@@ -116,12 +118,12 @@ impl Context<'_> {
         self.effects.push(Effect::Send { to, epoch: self.state.view.epoch, message });
     }
 
-    /// Loads `key` for the operation of `ticket`.
+    /// Requests a load of `key` from the local store. The result goes to the operation identified by `ticket`.
     pub(crate) fn load(&mut self, ticket: Ticket, key: &ObjectKey) {
         self.effects.push(Effect::Load { ticket, key: key.clone() });
     }
 
-    /// Requests a scan of `ranges` in the store for the operation of `ticket`.
+    /// Requests a scan of `ranges` in the local store. The result goes to the operation identified by `ticket`.
     pub(crate) fn scan(&mut self, ticket: Ticket, ranges: Vec<TokenRange>, whole: bool) {
         self.effects.push(Effect::Scan { ticket, ranges, whole, keyspace: None });
     }
@@ -207,7 +209,7 @@ impl Context<'_> {
         }
     }
 
-    /// Replies to a request that has not become an operation, so it has no timings to report.
+    /// Replies to a request that was answered without starting an operation, and therefore has no timings to report.
     pub(crate) fn answer(&mut self, requester: Requester, reply: DataReply) {
         let now = self.now.instant;
         self.answer_after(now, Some(now), requester, reply);

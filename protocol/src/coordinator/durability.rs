@@ -83,7 +83,7 @@ impl Durability {
         self.parked.pop_front().map(|(_, waiter)| waiter)
     }
 
-    /// The queued waiter that has `others` waiters ahead of it.
+    /// Returns the waiter at index `others` of the queue, without removing it.
     #[inline]
     pub(crate) fn waiter_behind(&self, others: usize) -> Option<Waiter> {
         self.parked.get(others).map(|(_, waiter)| *waiter)

@@ -1,5 +1,5 @@
-//! Forwards a write from a node whose own copy does not count. The target is the first reachable replica. If there is
-//! none and the quorum may be sloppy, it is the first fallback, which may be this node.
+//! Forwards a write from a node that has no usable copy of the key. The target is the first reachable replica. If there
+//! is none and a sloppy quorum is allowed, the target is the first fallback node, which may be this node.
 //!
 //! ```text
 //! forwarded ──reply──► passed on to the client
@@ -7,7 +7,8 @@
 //!    │  ╲──refused, and the view has changed──► restarted
 //!    ╰──deadline, or link down──► unknown (it may have been written)
 //! ```
-//! The target may have executed the write. So no other node gets it unless the target says that nothing happened.
+//! A target may have executed the write. So the write is sent to another node only if the target replies that it had no
+//! effect.
 
 use super::context::Context;
 use super::in_flight::{InFlight, Operation, Progress};
@@ -31,7 +32,7 @@ pub(crate) struct Forward {
     begun: Instant,
 }
 
-/// Forwards `request`, or refuses it.
+/// Forwards the write `request` to a node that can coordinate it, or refuses the request.
 pub(crate) fn start(
     requester: Requester,
     mut request: DataRequest,
@@ -42,7 +43,8 @@ pub(crate) fn start(
     let origin = match requester {
         Requester::Client(origin) if plan.is_possible(cx) => origin,
         Requester::Client(_) => return cx.refuse(requester, Refusal::NotEnoughReplicas),
-        // The peer did not know that this replica is recovering. The write is not forwarded a second time.
+        // The peer forwarded the write without knowing that this replica is recovering. Refuse it, because a write is
+        // never forwarded twice.
         Requester::Peer { .. } if plan.is_recovering => return cx.refuse(requester, Refusal::Unreadable),
         Requester::Peer { .. } => return stand_in(requester, request, plan, operations, cx),
         Requester::KeyList { .. } | Requester::Watcher(_) => unreachable!("lists and watches forward no write"),
@@ -69,7 +71,8 @@ fn hand_on(ticket: Ticket, refusal: Refusal, operations: &mut InFlight, cx: &mut
             stand_in(Requester::Client(origin), request, plan, operations, cx);
         }
         ForwardTarget::Nobody => {
-            // `Unreadable` is the reason of one replica. Of several it says only that too few are available.
+            // `Unreadable` describes a single replica. If the key has several replicas, report that too few are
+            // available instead.
             let is_one_of_many = refusal == Refusal::Unreadable && 1 < forward.plan.quorum.copies();
             let refusal = if is_one_of_many { Refusal::NotEnoughReplicas } else { refusal };
             cx.refuse(Requester::Client(forward.origin), refusal);
@@ -78,7 +81,7 @@ fn hand_on(ticket: Ticket, refusal: Refusal, operations: &mut InFlight, cx: &mut
     }
 }
 
-/// Coordinates the write on this node as a fallback, if the quorum allows it.
+/// Coordinates the write on this node as a fallback for unavailable replicas, if a sloppy quorum is allowed.
 fn stand_in(
     requester: Requester,
     request: DataRequest,

@@ -1,4 +1,5 @@
-//! Coordinates a get: one replica sends the full object, the others digests; objects are merged if the digests differ.
+//! Coordinates a get: one replica sends the full object, and the others send digests. If the digests differ, full
+//! objects are fetched and merged.
 //!
 //! ```text
 //! asking ──R agree, one of them in full──────────────────────────────► replied ──► stale replicas are repaired
@@ -6,12 +7,12 @@
 //!    │──answers differ──► merging: R in full, merged ────────────────────────────╯
 //!    ╰──too few left, or the deadline──► refused (a read changes nothing)
 //! ```
-//! The own copy is asked first, and counts as an answer once it is durable. In a sloppy quorum fallbacks are asked in
-//! place of failed replicas: they contribute versions, but cannot prove that a key is absent. Concurrent gets of one
-//! key can share an answer: see [`super::sharing`].
+//! The local copy is read first, and counts as an answer once it is durable. In a sloppy quorum, fallback nodes are
+//! asked in place of failed replicas: they contribute versions, but cannot prove that a key is absent. Concurrent gets
+//! of one key can share an answer: see [`super::sharing`].
 //!
-//! A watch get waits for the own copy even if the others make a quorum. If its answers differ, it continues as a
-//! [`super::write_back`].
+//! A get on behalf of a watch waits for the local copy even if the other replicas form a quorum. If the answers differ,
+//! it continues as a [`super::write_back`].
 
 mod asking;
 
@@ -43,7 +44,8 @@ pub(crate) struct Get {
     joined: Vec<Requester>,
     key: ObjectKey,
     pub(super) plan: Plan,
-    /// The replicas that were asked for a digest or an object (`asked`), and for the full object (`asked_whole`).
+    /// The replicas that were asked for either a digest or the full object. `asked_whole` is the subset that was asked
+    /// for the full object.
     asked: ReplicaSet,
     asked_whole: ReplicaSet,
     /// The replicas that have sent their full object, or have answered that they lack the key.
@@ -64,7 +66,7 @@ pub(crate) struct Get {
     has_hedged: bool,
     /// The replicas that had not answered when the get was hedged.
     silent: ReplicaSet,
-    /// The reason that the most recent failed replica gave.
+    /// The refusal reason of the replica that failed most recently.
     refusal: Refusal,
 }
 
@@ -119,7 +121,8 @@ impl Get {
         let (ours, theirs) = (&self.plan.options, &plan.options);
         let is_alike = (ours.level, ours.quorum, self.plan.epoch) == (theirs.level, theirs.quorum, plan.epoch);
         let is_in_time = self.begun == now || is_planted(Planted::ReadJoinsLate);
-        // The shared answer comes before the other deadline, and a shared timeout at most this much before it.
+        // A get may join only if its deadline is equal or slightly later. The shared answer then arrives before its
+        // deadline, and a shared timeout is at most `READ_DEADLINES_APART_MAX` early.
         let deadlines = self.plan.deadline..=self.plan.deadline + READ_DEADLINES_APART_MAX;
         is_in_time && self.key == *key && is_alike && deadlines.contains(&plan.deadline)
     }
@@ -133,7 +136,8 @@ impl Get {
             LoadResult::Object { object, lsn } if cx.state.durability.is_durable(lsn) => {
                 self.on_object(usize::from(me), Some(object), cx);
             }
-            // It may become durable later, but other replicas can answer at once.
+            // The disk is failing, so count the local copy as failed. Its record may become durable later, but other
+            // replicas can answer immediately.
             LoadResult::Object { .. } if cx.state.durability.is_failing() => {
                 self.on_refusal(usize::from(me), Refusal::DiskFailed);
             }
@@ -179,12 +183,14 @@ impl Get {
         self.advance(ticket, cx)
     }
 
-    /// Asks further replicas once, if the hedging budget allows it; gives up at the deadline.
+    /// Handles the get's timer. Sends hedged requests to further replicas (at most once, if the hedging budget allows
+    /// it), or gives up at the deadline.
     pub(crate) fn woken(&mut self, ticket: Ticket, cx: &mut Context<'_>) -> Progress {
         if self.plan.deadline <= cx.now.instant {
             return self.give_up(Refusal::NotEnoughReplicas, cx);
         }
-        // It waits for a slow disk or peer, and must not keep the buffer in which it came for so long.
+        // The get is waiting for a slow disk or peer. Copy the key, so that it does not pin the request's receive
+        // buffer for that long.
         self.key = self.key.copied();
         let others = self.plan.quorum.replicas();
         if !core::mem::replace(&mut self.has_hedged, true) && self.next_to_ask(others, cx).is_some() {
@@ -284,8 +290,8 @@ impl Get {
             self.ask_enough(ticket, cx);
         }
         if !self.plan.quorum.can_still_be_reached() {
-            // The reason of a single replica is more informative than `NotEnoughReplicas`, and so does an epoch
-            // mismatch.
+            // Report the replica's own reason if there is only one replica, or if the reason is an epoch mismatch. Both
+            // are more informative than `NotEnoughReplicas`.
             let is_telling = self.plan.quorum.copies() == 1 || self.refusal == Refusal::EpochTooOld;
             let refusal = if is_telling { self.refusal } else { Refusal::NotEnoughReplicas };
             return self.give_up(refusal, cx);
@@ -293,7 +299,8 @@ impl Get {
         Progress::Waits
     }
 
-    /// Replies if the majority has agreed, and otherwise queues a write-back.
+    /// Finishes a get on behalf of a watch. Replies if the majority of replicas agreed, and otherwise queues a
+    /// write-back of the merged object.
     fn finish_watch_get(&mut self, cx: &mut Context<'_>) -> Progress {
         let requesters: Vec<Requester> = self.joined.drain(..).chain([self.requester]).collect();
         let needs_write_back = self.is_merging && !is_planted(Planted::NoWriteBack);
@@ -357,12 +364,13 @@ impl Get {
             object if !receipt.strict && object.as_ref().is_none_or(EncodedObject::is_deleted) => {
                 DataReply::Refused { refusal: Refusal::NotEnoughReplicas, retry_after: None }
             }
-            // Versions that replicas took in separately may together exceed the limits of a reply.
+            // Versions that different replicas accepted separately may exceed the limits of a reply once they are
+            // merged.
             Some(object) if object.check_limits().is_err() => {
                 DataReply::Refused { refusal: Refusal::TooManySiblings, retry_after: None }
             }
             Some(object) if !object.is_deleted() => DataReply::Found { receipt, token_low, object },
-            // The context of a register comes from a majority.
+            // Return no causal context for a register, because its context must come from a majority.
             _ if self.plan.policy == ConflictPolicy::Register => {
                 DataReply::NotFound { receipt, token_low, object: None }
             }

@@ -1,8 +1,8 @@
-//! Decides when a get asks further replicas, and how many gets may do so.
+//! Hedged reads: decides when a slow get asks further replicas, and how many gets may do so.
 //!
-//! A hedge helps if an answer takes longer than nearly all others. If the whole cluster is slow, hedges only add load.
-//! So each get earns a twentieth of a hedge, and at most ten are saved up. A hedge that overtakes a silent replica is
-//! refunded: one slow replica can then be bypassed by all gets.
+//! A hedge helps if one answer takes longer than nearly all others. If the whole cluster is slow, hedges only add load.
+//! So hedges have a budget: each get earns a twentieth of a hedge, and at most ten hedges accumulate. A hedge that
+//! overtakes a silent replica is refunded, so that all gets can bypass a single slow replica.
 
 use core::time::Duration;
 

@@ -1,9 +1,11 @@
-//! All operations in progress in one core, by ticket, with their wake times.
+//! The table of all operations in progress in one shard, indexed by ticket (operation ID), with their wake-up times.
 //!
-//! The wake times have an array of their own. A linear scan over it (eight bytes each, at most once a millisecond and
-//! usually every few seconds) is cheaper than keeping them sorted, because nearly all operations end long before they
-//! are woken. The bytes that each write holds in memory are in a second array. They are released as soon as the
-//! requester is answered.
+//! The wake-up times are in a separate array, which is scanned linearly (eight bytes per entry, at most once a
+//! millisecond and usually every few seconds). That is cheaper than keeping them sorted, because nearly all operations
+//! end long before their wake-up time.
+//!
+//! A second array tracks the bytes that each write holds in memory. They are released as soon as the requester is
+//! answered.
 
 use super::context::Context;
 use super::forward::Forward;
@@ -30,13 +32,13 @@ use crate::ticket::Ticket;
 use crate::watch::feed::scan::FeedScan;
 use crate::wire::reply::Refusal;
 
-/// An operation that waits for the disk, a peer or time.
+/// An operation in progress, which is waiting for the disk, a peer or a timer.
 #[derive(Debug)]
 pub(crate) enum Operation {
     Get(Get),
     /// A put or delete that this core coordinates.
     Put(Put),
-    /// A put or delete that another node coordinates.
+    /// A put or delete that this shard has forwarded to another node to coordinate.
     Forward(Forward),
     ServeFetch(ServeFetch),
     /// Merges a peer's version into the store.
@@ -57,15 +59,15 @@ pub(crate) enum Operation {
     KeyScan(Box<KeyScan>),
     /// A client's request for a register, or a Paxos round that repair has started.
     Register(Box<Register>),
-    /// A register change that was answered, but that some replicas have not acknowledged.
+    /// A register change that was reported to the client, but that some replicas have not acknowledged yet.
     Outstanding(Box<Outstanding>),
     /// A Paxos request that this shard serves as an acceptor of a register.
     Voting(Voting),
-    /// Writes the result of a watch get to a majority.
+    /// Writes the result of a watch's quorum read back to a majority of the replicas.
     WriteBack(Box<WriteBack>),
-    /// Loads a key for the `CHANGES` request of this ticket.
+    /// Loads a key for a watch. The ticket identifies the `CHANGES` request that needs the key.
     WatchLoad(Ticket),
-    /// Reads a page of the store for a feed.
+    /// Reads one page of objects from the store for a change feed.
     FeedScan(Box<FeedScan>),
 }
 
@@ -74,8 +76,8 @@ pub(crate) enum Operation {
 #[must_use]
 pub(crate) enum Progress {
     Waits,
-    /// The requester has its reply. The operation keeps waiting for the remaining replicas, unless
-    /// [`REPLIED_IN_FLIGHT_MAX`] operations already do.
+    /// The reply has been sent. The operation keeps waiting for the remaining replicas, unless
+    /// [`REPLIED_IN_FLIGHT_MAX`] operations are already waiting in this state.
     Replied,
     Settled,
 }
@@ -99,7 +101,8 @@ pub(crate) struct InFlight {
     earliest: Instant,
     write_bytes: usize,
     replied: usize,
-    /// Operations that were ended right after their reply, because too many replied operations were still waiting.
+    /// Operations that stopped waiting for slow replicas right after their reply, because too many other answered
+    /// operations were already waiting.
     cut_short: Vec<Operation>,
 }
 
@@ -168,8 +171,8 @@ impl Operation {
 }
 
 impl InFlight {
-    /// Creates an empty table. The ticket `salt` must differ between starts, because peers may still answer requests
-    /// from before the restart.
+    /// Creates an empty table. `salt` seeds the tickets (operation IDs). It must differ between starts, because peers
+    /// may still answer requests from before the restart.
     pub(crate) fn new(salt: u64) -> InFlight {
         let (wake, room) = (Vec::new(), Vec::new());
         InFlight {
@@ -205,14 +208,14 @@ impl InFlight {
             self.wake.push(NEVER);
             self.room.push(Room::default());
         }
-        // At most the size of the largest object, which fits.
+        // The cast cannot truncate: `write_bytes` is at most the size of the largest object.
         self.room[index] = Room { write_bytes: write_bytes as u32, has_replied: false };
         self.write_bytes += write_bytes;
         self.wake_at(ticket, wake.unwrap_or(NEVER));
         ticket
     }
 
-    /// Prefetches the operation of `ticket`, which is resumed soon.
+    /// Prefetches the operation of `ticket` into the CPU cache, because it is about to be resumed.
     #[inline]
     pub(crate) fn prefetch(&self, ticket: Ticket) {
         self.operations.prefetch(ticket);
@@ -229,7 +232,8 @@ impl InFlight {
         Some(operation)
     }
 
-    /// Applies the outcome of a step of the operation of `ticket`.
+    /// Updates the table after the operation of `ticket` has made a step: keeps it, marks it as replied, or removes it,
+    /// according to `progress`.
     #[inline]
     pub(crate) fn settle(&mut self, ticket: Ticket, progress: Progress) {
         let ticket = self.named(ticket);
@@ -253,7 +257,8 @@ impl InFlight {
         }
     }
 
-    /// Takes an operation that was ended right after its reply, because too many replied operations were still waiting.
+    /// Removes and returns an operation that stopped waiting for slow replicas right after its reply, because too many
+    /// other answered operations were already waiting.
     #[inline]
     pub(crate) fn take_cut_short(&mut self) -> Option<Operation> {
         self.cut_short.pop()
@@ -264,8 +269,8 @@ impl InFlight {
         self.get_mut(ticket).map(|known| core::mem::replace(known, operation))
     }
 
-    /// Returns `ticket` unchanged. With the simulator's planted bug, returns the ticket of whichever operation is in
-    /// its slot.
+    /// Returns `ticket` unchanged, except when the simulator has planted the bug `StaleTicketAnswered`. Then it returns
+    /// the ticket of whichever operation now occupies the same slot.
     #[inline]
     fn named(&self, ticket: Ticket) -> Ticket {
         if is_planted(Planted::StaleTicketAnswered) {

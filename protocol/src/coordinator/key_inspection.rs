@@ -89,7 +89,7 @@ impl KeyInspection {
         self.on_answer(ticket, cx.state.view.me, own, cx)
     }
 
-    /// Records a replica's answer; `None` if there will be none.
+    /// Records a replica's answer. `None` means that the replica will not answer.
     pub(crate) fn on_answer(
         &mut self,
         ticket: Ticket,

@@ -1,4 +1,4 @@
-//! Lists the keys of this shard's virtual nodes, from a position on.
+//! Lists the keys of this shard's virtual nodes, starting at a given position.
 //!
 //! ```text
 //!  ╭───────────────more virtual nodes, if there were few keys───────────────╮
@@ -7,8 +7,8 @@
 //!  │ ▲
 //!  ╰─╯ a replica refuses or does not answer: another one is asked
 //! ```
-//! For each virtual node as many replicas are asked as for a get. A key that all of them hold exists. Every other key may
-//! be written or deleted at this time, so a get decides.
+//! For each virtual node, the listing asks as many replicas as a get would. A key exists if all of them hold it. Any
+//! other key may be in the middle of a write or delete, so a get decides whether it exists.
 
 use bytes::Bytes;
 
@@ -43,21 +43,21 @@ pub(crate) struct KeyList {
     /// The listing's progress: all keys before this position are in `keys`.
     position: KeyCursor,
     keys: Vec<ObjectKey>,
-    /// The number of virtual nodes in the next round. It grows with each round, and faster while few keys are found:
-    /// most of them may be empty.
+    /// The number of virtual nodes to list in the next round of requests. It grows with each round. It grows faster
+    /// while few keys are found, because most virtual nodes may be empty.
     span: usize,
     round: Round,
     /// Nodes that have not answered in time, or cannot list keys.
     silent: Vec<NodeId>,
-    /// Replicas that have refused a virtual node.
+    /// The replicas that have refused to list a virtual node, each with that virtual node.
     refusing: Vec<(NodeId, VNode)>,
-    /// The reason that the most recent refusing replica gave.
+    /// The reason for the most recent refusal by a replica.
     refusal: Refusal,
     /// A node whose software version is too old to list keys.
     too_old: Option<NodeId>,
 }
 
-/// One round of requests to the replicas of some virtual nodes.
+/// One round of a key listing: the requests to the replicas of a batch of virtual nodes, and their results.
 #[derive(Debug, Default)]
 struct Round {
     epoch: u64,
@@ -115,7 +115,8 @@ pub(super) fn start(
     ask(Box::new(list), operations, cx);
 }
 
-/// Starts a round of requests to replicas. Each round has a new ticket, so late answers to earlier rounds are ignored.
+/// Starts a round of key listing requests to replicas. Each round has a new ticket (operation ID), so late answers to
+/// earlier rounds are ignored.
 fn ask(mut list: Box<KeyList>, operations: &mut InFlight, cx: &mut Context<'_>) {
     if let Err(refusal) = list.plan(cx) {
         return list.refuse(refusal, cx);
@@ -215,7 +216,7 @@ fn decide(ticket: Ticket, place: u32, reply: &DataReply, operations: &mut InFlig
     }
 }
 
-/// Ends a round: replies, or asks for more virtual nodes.
+/// Finishes a round of the key listing: either replies to the client, or starts a round for the next virtual nodes.
 fn conclude(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(mut list) = take(ticket, operations) else { return };
     let Round { end, is_cut, found, receipt, .. } = core::mem::take(&mut list.round);
@@ -261,7 +262,7 @@ pub(crate) fn peer_too_old(ticket: Ticket, peer: PeerShard, operations: &mut InF
     ask(list, operations, cx);
 }
 
-/// Repeats the round after a view change.
+/// Restarts the current round of a key listing if the topology epoch has changed.
 pub(crate) fn view_changed(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
     if let Some(Operation::KeyList(list)) = operations.get_mut(ticket)
         && list.round.epoch != cx.state.view.epoch

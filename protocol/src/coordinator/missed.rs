@@ -1,8 +1,9 @@
-//! Repairs replicas that lack a write which others have.
+//! Repairs replicas that have missed a write.
 //!
-//! A replica may refuse a write (it has another epoch, does not vote, has no space) or never receive it. Only the
-//! coordinator knows. So a write does not end with its reply, but when every replica has answered or at its deadline.
-//! Then each replica that lacks it is sent the name of a node that has it, and fetches it.
+//! A replica may never receive a write, or may refuse it (because it is in another epoch, does not vote, or has no
+//! space). Only the coordinator knows this. So a write operation continues after its reply, until every replica has
+//! answered or the deadline passes. Then each replica that lacks the write is sent the name of a node that has it, and
+//! fetches it from there.
 
 use super::context::Context;
 use super::in_flight::{InFlight, Operation, Progress};
@@ -87,8 +88,8 @@ pub(crate) fn notify(plan: &Plan, key: &ObjectKey, cx: &mut Context<'_>) {
     }
 }
 
-/// Ends all writes that have already replied, before a view change. Replicas with the new view refuse writes of the old
-/// epoch, and later acknowledgements would not count.
+/// Ends all writes that have already replied and only wait for slow replicas. Called before a topology change: replicas
+/// with the new view refuse writes of the old epoch, and later acknowledgements would not count.
 pub(crate) fn epoch_ends(operations: &mut InFlight, cx: &mut Context<'_>) {
     for index in 0..operations.places() {
         let Some(ticket) = operations.ticket_at(index) else { continue };
@@ -98,8 +99,8 @@ pub(crate) fn epoch_ends(operations: &mut InFlight, cx: &mut Context<'_>) {
     }
 }
 
-/// Repairs the replicas missed by writes that were ended right after their reply, because too many writes were waiting
-/// for slow replicas.
+/// Starts repair for the writes that stopped waiting for slow replicas right after their reply, because too many writes
+/// were already waiting. The replicas that have not acknowledged such a write are told to fetch it.
 #[inline]
 pub(crate) fn finish_event(operations: &mut InFlight, cx: &mut Context<'_>) {
     while let Some(operation) = operations.take_cut_short() {

@@ -1,8 +1,8 @@
-//! Coordinates the requests of clients until they are answered.
+//! Coordinates client requests until they are answered.
 //!
-//! Each kind of request has its own module with a drawing of its states. A request is first turned into a `plan`
-//! (which replicas, how many answers, which deadline). Whatever can be refused is refused there, before any work. All
-//! requests share the state in `context`.
+//! Each kind of request has its own module with a state diagram. A request is first turned into a `plan` (which
+//! replicas, how many answers, which deadline). Planning also refuses as many requests as possible, before any work is
+//! done. All requests share the state in `context`.
 
 pub(crate) mod clock_skew;
 pub(crate) mod context;
@@ -42,16 +42,17 @@ use context::Context;
 use in_flight::{InFlight, Operation};
 use plan::{Access, Plan};
 
-/// The receiver of the reply.
+/// The originator of a request, which receives the reply.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Requester {
     /// A client of this node.
     Client(Origin),
-    /// A client of this node whose get must include this node's copy, and return only what a majority holds.
+    /// A client of this node that reads on behalf of a watch. Its get must include this node's copy, and may return
+    /// only what a majority of replicas holds.
     Watcher(Origin),
     /// A peer that forwards a request of its client.
     Peer { peer: PeerShard, ticket: Ticket },
-    /// A key listing on this shard, for the key at index `place`.
+    /// A key listing on this shard, which uses a get to check whether the key at index `place` exists.
     KeyList { ticket: Ticket, place: u32 },
 }
 
@@ -72,7 +73,8 @@ pub(crate) fn request(request: ClientRequest, operations: &mut InFlight, cx: &mu
         DataRequest::Delete { .. } => stats.deletes += 1,
     }
     if !cx.state.view.access.allows(principal, action_of(&request)) {
-        // Clients of all versions know this refusal, and its text names both reasons.
+        // Report denied access as `UnknownKeyspace`. Clients of all versions know this refusal, and its message names
+        // both possible causes.
         return cx.refuse(Requester::Client(origin), Refusal::UnknownKeyspace);
     }
     if !matches!(request, DataRequest::ListKeys { .. }) {
@@ -84,7 +86,8 @@ pub(crate) fn request(request: ClientRequest, operations: &mut InFlight, cx: &mu
     }
 }
 
-/// Starts a watch get as a get of a strict majority for a [`Requester::Watcher`].
+/// Starts a get on behalf of a watch ([`Requester::Watcher`]). It runs as an ordinary get with a strict majority
+/// quorum.
 #[cold]
 fn begin_watch_get(
     origin: Origin,
@@ -113,7 +116,7 @@ fn action_of(request: &DataRequest) -> Action<'_> {
     }
 }
 
-/// Starts a write that a peer forwards.
+/// Starts a write that a peer has forwarded to this node.
 pub(crate) fn forwarded_request(
     question: PeerRequest,
     request: DataRequest,
@@ -131,7 +134,7 @@ pub(crate) fn forwarded_request(
         | DataRequest::ListKeys { .. } => {
             cx.refuse(requester, Refusal::BadRequest);
         }
-        // A forwarded write must carry a deadline, because the time that it has spent on the way is unknown.
+        // A forwarded write must carry a deadline, because its time in transit is unknown.
         DataRequest::Put { options, .. } | DataRequest::Delete { options, .. }
             if options.deadline == Deadline::UNSAID =>
         {
@@ -143,7 +146,8 @@ pub(crate) fn forwarded_request(
     }
 }
 
-/// Restarts the request of `ticket` from planning, as after a view change. The request must have had no effect yet.
+/// Restarts the request of `ticket` with a new plan, for example after a topology change. The request must have had no
+/// effect yet.
 pub(crate) fn start_over(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
     let restarted = match operations.remove(ticket) {
         Some(Operation::Get(get)) => Some(get.into_request()),
@@ -200,9 +204,9 @@ fn admit(arrived: Instant, request: &DataRequest, operations: &InFlight, cx: &Co
     let (access, value_bytes) = match request {
         DataRequest::Get { .. } | DataRequest::WatchGet { .. } | DataRequest::ListKeys { .. } => (Access::Read, 0),
         DataRequest::Put { value, .. } => (Access::Write, value.len()),
-        // The wire decoder has checked the sizes in a change.
+        // The wire decoder has already checked the value sizes in a `Change` request.
         DataRequest::Change { .. } => (Access::Write, 0),
-        // The length of the new value is known only once the edit is made.
+        // The length of the new value cannot be checked until the edit is applied.
         DataRequest::Edit { .. } => (Access::Write, 0),
         DataRequest::Delete { .. } => (Access::Write, 0),
     };
@@ -213,7 +217,8 @@ fn admit(arrived: Instant, request: &DataRequest, operations: &InFlight, cx: &Co
     if plan.deadline <= cx.now.instant {
         return Err(Refusal::DeadlinePassed);
     }
-    // A get that shares another one's answer takes no slot, but counts as in flight.
+    // Check the request counter too: a get that shares another get's answer takes no slot in `operations`, but still
+    // counts as in flight.
     if !operations.has_room() || (REQUESTS_IN_FLIGHT_MAX as u64) < cx.state.stats.in_flight {
         return Err(Refusal::Busy);
     }

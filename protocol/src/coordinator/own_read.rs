@@ -1,19 +1,19 @@
-//! The fast read: decides which gets, and which fetches of peers, this shard answers at once from memory.
+//! The fast read path: decides which gets, and which fetches from peers, this shard answers immediately from memory.
 //!
 //! An ordinary get (`get`) becomes an operation, with a plan, a ticket, events and effects. A get that needs one copy
 //! and finds it in memory waits for nothing, so the driver skips all that:
 //!
 //! - `plan_own_read` checks the request, and computes its receipt without a `Plan`. For a fetch, `may_answer_fetch`
 //!   checks the epoch and the copy.
-//! - The driver looks the key up in memory. It rejects a result that a loss of data makes doubtful.
+//! - The driver looks the key up in memory. It rejects a result that may be wrong because data were lost.
 //! - `is_served_as_stored` checks the object, if there is one.
 //! - The driver replies, and calls `count_own_read` for a get or `on_clock` for a fetch.
 //!
-//! If a check fails, the request takes the ordinary path. The fast read itself refuses nothing.
+//! If a check fails, the request takes the ordinary path. The fast path itself refuses nothing.
 //!
 //! Returning any object found in memory would be wrong. The memtable receives a write before the log is synced, so a
-//! crash could undo a value that a client has read. A wounded replica could report a lost key as absent. While keys
-//! move, even R = 1 needs an answer in both rings.
+//! crash could undo a value that a client has read. A wounded replica (one that has lost data) could report a lost key
+//! as absent. While keys move, even R = 1 needs an answer in both rings.
 //!
 //! Invariants:
 //!
@@ -21,10 +21,10 @@
 //!    `shards/driver/tests/own_copies.rs` compares the replies.
 //! 2. A get is answered only if this node is a replica, one answer is enough, and both rings have the same replicas.
 //!    The same assertion checks that this copy makes the quorum.
-//! 3. A returned object is durable. The simulator's checker `shown` detects the planted `CopyServedBeforeDurable`.
+//! 3. A returned object is durable. The simulator's checker `shown` detects the planted bug `CopyServedBeforeDurable`.
 //! 4. A replica does not answer in a wounded range, unless the key has no other replica (checker `acknowledged`).
 //! 5. A returned object has only values that never expire. Tombstones and expiry are left to the ordinary path, which
-//!    applies the clock and the sweep horizon (checkers `expiry` and `deleted`).
+//!    applies the clock and the horizon of tombstone expiry (checkers `expiry` and `deleted`).
 //! 6. A get reads a register here only if it accepts any copy. All other gets of registers stay linearizable (checkers
 //!    `versions` and `linearizable`).
 
@@ -44,8 +44,8 @@ use crate::wire::request::RequestOptions;
 use core::time::Duration;
 
 impl ShardCore {
-    /// Returns the receipt for a get that arrives now, if the local copy is enough to answer it. Avoids building a
-    /// `Plan`, most of which such a get would not use.
+    /// Returns the receipt (the quorum details of the reply) for a get that arrives now, if the local copy is enough to
+    /// answer it. Avoids building a `Plan`, most of which such a get would not use.
     #[inline]
     pub fn plan_own_read(
         &self,
@@ -83,7 +83,8 @@ impl ShardCore {
         Some(receipt)
     }
 
-    /// The receipt that the get would have on the ordinary path. Used to check the fast path in debug builds.
+    /// Computes the receipt (the quorum details of the reply) that the get would have on the ordinary path. Debug
+    /// builds use it to check the fast path.
     fn receipt_as_planned(&self, now: Now, key: KeyRef<'_>, options: RequestOptions) -> Option<Receipt> {
         let mut plan = Plan::new(key, Access::Read, options, now.instant, self.state(), now).ok()?;
         plan.quorum.record_answer(plan.me?.into());
@@ -106,7 +107,7 @@ impl ShardCore {
         epoch == state.view.epoch && state.owns(key) && state.place(key).is_some_and(|(_, group)| is_complete(group))
     }
 
-    /// Notes the clock of a peer whose message is not passed to [`ShardCore::handle`].
+    /// Records a peer's wall clock for skew detection, from a message that bypasses [`ShardCore::handle`].
     #[inline]
     pub fn on_clock(&mut self, now: Now, from: PeerShard, stamp: Stamp) {
         self.state_mut().clock_skew.on_clock(from.node, stamp.wall, now);

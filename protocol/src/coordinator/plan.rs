@@ -16,14 +16,17 @@ use crate::view::{ClusterView, ConflictPolicy, Keyspace};
 use crate::wire::reply::{Receipt, Refusal};
 use crate::wire::request::{Level, QuorumKind, RequestOptions};
 
-/// How a request is carried out. A plan is valid in one epoch; after a view change the request is planned again.
+/// The execution plan of a request: its replicas, quorum and deadline. A plan is valid in one topology epoch; after a
+/// topology change the request is planned again.
 #[derive(Clone, Debug)]
 pub(crate) struct Plan {
     pub(crate) policy: ConflictPolicy,
     pub(crate) group: ReplicaGroup,
-    /// This node's index in the preference list, if its copy counts towards the quorum: it is a replica that is not
-    /// recovering this key, or a fallback that was asked. `None` for a write on a node that is a replica only in the
-    /// next ring, because that node may not know the versions that the write replaces.
+    /// This node's index in the preference list, if its copy counts towards the quorum. It counts if the node is a
+    /// replica that is not recovering this key, or a fallback that was asked.
+    ///
+    /// `None` for a write on a node that becomes a replica only in the next ring, because that node may not know the
+    /// versions that the write replaces.
     pub(crate) me: Option<u8>,
     /// True if this node is a replica, but may lack data for the key until repair is done.
     pub(crate) is_recovering: bool,
@@ -70,7 +73,8 @@ impl Plan {
             return Err(Refusal::BadQuorum);
         }
         let level = level(access, &options, keyspace);
-        // A count refers to the current ring. The next ring may have fewer replicas.
+        // An explicit replica count refers to the current ring. Cap it for the next ring, which may have fewer
+        // replicas.
         let next_level = match level {
             Level::Count(count) => Level::Count(count.min(placement.next.count())),
             Level::Default | Level::One | Level::Quorum | Level::All => level,

@@ -1,16 +1,17 @@
-//! Coordinates a put or delete on a replica: creates the version with its dot, then appends it to the log and sends it
-//! to the other replicas at the same time.
+//! Coordinates a put or delete on a replica: creates the new version with its dot (unique write ID), then appends it to
+//! the log and sends it to the other replicas in parallel.
 //!
 //! ```text
 //! waiting (for the key queue, a load, a clock bound) ──► storing ──W copies durable──► replied ──N answers, or the deadline──► over
 //!    ╰──deadline, too few reachable, disk, ...──► refused    │ ╰──deadline, too few left──► unknown
 //!                                                            ╰──a replica fails, or 100 ms──► fallbacks are asked
 //! ```
-//! Before the append nothing has happened, and a refusal says so. After it the outcome is W acknowledgements or
-//! unknown. A delete is a put of a tombstone.
+//! Before the append the write has had no effect, and a refusal guarantees that. After the append, the write either
+//! gets W acknowledgements or has an unknown outcome. A delete is a put of a tombstone.
 //!
-//! In a sloppy quorum one fallback may stand in for each missing copy. A write that a fallback coordinates is reported
-//! as sloppy, even if enough replicas acknowledge it. Which replicas lack the write is known only after the reply.
+//! In a sloppy quorum one fallback node may stand in for each missing copy. A write that a fallback coordinates is
+//! reported as sloppy, even if enough replicas acknowledge it. The coordinator learns only after the reply which
+//! replicas lack the write.
 
 mod version;
 
@@ -93,8 +94,8 @@ pub(crate) fn start(
     }
 }
 
-/// Handles a view change for an appended write: replicates it again with a new plan and a new ticket, because
-/// acknowledgements of the old epoch do not count in the new one.
+/// Handles a topology change for a write that is already in the log. Replicates it again with a new plan and a new
+/// ticket (operation ID), because acknowledgements from the old epoch do not count in the new one.
 pub(crate) fn view_changed(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(Operation::Put(Put { requester, plan, key, stage })) = operations.remove(ticket) else { return };
     let Ok(plan) = Plan::new(key.borrowed(), Access::Write, plan.options, cx.now.instant, cx.state, cx.now) else {
@@ -140,8 +141,9 @@ impl Put {
         Some((&self.key, self.needs_load(seen)))
     }
 
-    /// True if the stored object must be loaded before the write. A last-write-wins write without a context needs no
-    /// load: its dot is later than all that this shard has stored, so it replaces any stored object.
+    /// True if the stored object must be loaded before the write. A last-write-wins write without a causal context
+    /// needs no load: its timestamp is later than everything that this shard has stored, so it replaces any stored
+    /// object.
     fn needs_load(&self, seen: &VersionVector) -> bool {
         !seen.is_empty() || self.plan.policy != ConflictPolicy::Lww
     }
@@ -157,7 +159,7 @@ impl Put {
             }
             Err(refusal) => return self.refuse(refusal, cx),
         };
-        // From here on nothing of the request is kept, and its buffer can receive the next ones.
+        // Copy the key, so that nothing refers to the request's receive buffer any more and the buffer can be reused.
         self.key = cx.copy_key(&self.key);
         let lsn = cx.append(self.plan.group, &self.key, &object);
         note_hint(self.plan.group, current.as_deref(), &object, cx);
@@ -181,12 +183,12 @@ impl Put {
         if cx.await_durable(lsn, ticket) {
             return self.durable(ticket, cx);
         }
-        // If this node has no copy, all answers may already be in.
+        // If this node holds no copy, the outcome may already be decided without waiting for the local disk.
         self.conclude(ticket, cx)
     }
 
-    /// Sends the write to fallbacks until W copies are possible, and to at least `more` fallbacks if there are that
-    /// many.
+    /// Sends the write to further fallback nodes until the write quorum is attainable. Sends it to at least `more`
+    /// fallbacks, if that many are available.
     fn ask_fallbacks(&mut self, ticket: Ticket, mut more: u8, cx: &mut Context<'_>) {
         let PutStage::Storing { object, .. } = &self.stage else { return };
         while !self.plan.quorum.can_still_be_reached() || 0 < more {
@@ -241,7 +243,8 @@ impl Put {
         self.conclude(ticket, cx)
     }
 
-    /// Asks fallbacks for slow replicas, or ends the write at its deadline. Also returns the next wake time.
+    /// Handles the write's timer: sends the write to fallback nodes in place of slow replicas, or ends it at its
+    /// deadline. Also returns the next wake-up time.
     pub(crate) fn woken(&mut self, ticket: Ticket, cx: &mut Context<'_>) -> (Progress, Instant) {
         if cx.now.instant < self.plan.deadline {
             let is_storing = matches!(self.stage, PutStage::Storing { .. });
@@ -288,7 +291,7 @@ impl Put {
             if let PutStage::Storing { object, begun, own_at, .. } =
                 core::mem::replace(&mut self.stage, PutStage::Replied)
             {
-                // The context in the reply is read from it.
+                // Prefetch the object, because the reply's causal context is read from it.
                 rondo_prefetch::head_for_read(object.bytes());
                 let stored = DataReply::Stored { receipt, token_low, object };
                 let reply = if is_reached { stored } else { DataReply::Unknown { receipt } };

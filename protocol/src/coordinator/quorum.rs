@@ -95,7 +95,8 @@ impl Quorum {
         self.lacking(answers) == 0
     }
 
-    /// The replicas of those rings in which `answers` is short of a quorum.
+    /// Returns the replicas whose answers could still help: those of each ring (current or next) in which `answers` is
+    /// not yet a quorum.
     pub fn wanted(&self, answers: ReplicaSet) -> ReplicaSet {
         let wanted = |side: Side| if self.lacks(side, answers) == 0 { ReplicaSet::NONE } else { side.replicas };
         wanted(self.ring).or(wanted(self.next))
@@ -109,7 +110,7 @@ impl Quorum {
 
     #[inline]
     fn lacks(&self, side: Side, answers: ReplicaSet) -> u8 {
-        // Nothing need be counted if all have answered.
+        // Skip the counting if all replicas of this ring have answered.
         if answers.and(side.replicas) == side.replicas {
             return 0;
         }

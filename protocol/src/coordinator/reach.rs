@@ -33,7 +33,8 @@ impl Reach {
             if !is_up {
                 return false; // The shard belonged to an earlier run of the node.
             }
-            // The node has restarted with another number of shards, so their old states are invalid.
+            // The node has restarted with a different number of shards, so the recorded states of its shards are
+            // invalid.
             *node = fresh();
         }
         if let Some(known) = node.is_up.get_mut(usize::from(peer.shard.0)) {

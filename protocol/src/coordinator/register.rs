@@ -70,7 +70,8 @@ pub(crate) use rounds::{link_down, on_answer};
 
 #[derive(Debug)]
 pub(crate) struct Register {
-    /// The requests that this operation serves as one batch. A get is batched only once it has queued for the key.
+    /// The requests that this operation serves as one batch. A get is batched with other requests only if it has had to
+    /// queue for the key.
     requests: Vec<RegisterRequest>,
     key: ObjectKey,
     /// The plan of the current attempt, with the attempt's deadline. Each request also has its own deadline.
@@ -81,18 +82,18 @@ pub(crate) struct Register {
     /// The ballot of the first attempt that sent the changes to the replicas. Once it is set, the changes may take
     /// effect.
     first_sent: Option<Ballot>,
-    /// The client outcomes that were evicted from the record of the current attempt.
+    /// The outcomes of earlier client changes that the current attempt has evicted from the register's record.
     older: Option<OlderOutcomes>,
     /// True if the last round was an accept round, so some replicas may have the record and others not.
     is_spreading: bool,
-    /// The highest ballot that a replica has reported as promised when it rejected this attempt.
+    /// The highest ballot that a replica has reported when it rejected this attempt because of an earlier promise.
     outbid: Option<Ballot>,
     /// The replicas that had not answered when a read was hedged.
     silent: ReplicaSet,
     pauses: u32,
     /// When the current ballot was chosen.
     bid_at: Instant,
-    /// The reason that the most recent refusing replica gave.
+    /// The reason for the most recent refusal by a replica.
     refusal: Refusal,
 }
 
@@ -100,8 +101,8 @@ pub(crate) struct Register {
 enum RegisterStage {
     /// Waiting in the key's queue, for the end of a backoff, or for a higher clock bound.
     Waiting,
-    /// Reading from the replicas. `newest` is the highest accepted ballot so far, and `holders` the replicas that have
-    /// it. If `is_first`, only as many replicas are asked as the quorum needs.
+    /// The operation is reading from the replicas. `newest` is the highest accepted ballot so far, and `holders` are
+    /// the replicas that have it. If `is_first` is true, only as many replicas are asked as the quorum needs.
     Reading {
         is_first: bool,
         newest: Ballot,
@@ -153,7 +154,8 @@ pub(crate) fn start(
     begin(purpose, key, plan, operations, cx);
 }
 
-/// Runs a no-op Paxos round so that the replicas of `key` agree, and notifies `pull` of the outcome.
+/// Runs a no-op Paxos round so that the replicas of `key` agree. Reports the outcome to the repair operation `pull`, if
+/// there is one.
 pub(crate) fn settle(pull: Option<Ticket>, key: ObjectKey, operations: &mut InFlight, cx: &mut Context<'_>) {
     let plan = Plan::new(key.borrowed(), Access::Write, Default::default(), cx.now.instant, cx.state, cx.now);
     match plan.and_then(|plan| if operations.has_room() { Ok(plan) } else { Err(Refusal::Busy) }) {
@@ -166,7 +168,8 @@ fn begin(purpose: Purpose, key: ObjectKey, mut plan: Plan, operations: &mut InFl
     let now = cx.now.instant;
     let is_get = matches!(purpose, Purpose::Get(_));
     let attempt_end = plan.deadline.min(now + attempt_time(&plan));
-    // Clients retry a change, at another node if necessary. An edit is never retried by its requester.
+    // A change gets the time of one attempt, because its client retries it, at another node if necessary. An edit keeps
+    // its full deadline, because its requester never retries it.
     let deadline = if matches!(purpose, Purpose::Edit(..)) { plan.deadline } else { attempt_end };
     plan.deadline = attempt_end;
     let register = Box::new(Register {
@@ -191,8 +194,9 @@ fn begin(purpose: Purpose, key: ObjectKey, mut plan: Plan, operations: &mut InFl
     enter(ticket, operations, cx);
 }
 
-/// The time limit of one Paxos attempt. It guards against a replica that loses its promise while the others keep
-/// voting. A coordinator that is the only replica has no such risk, so it may wait longer for a slow disk.
+/// The time limit of one Paxos attempt. The limit guards against a replica that loses its promise while the others keep
+/// voting. If the coordinator is the only replica, there is no such risk, so the limit is longer, to allow for a slow
+/// disk.
 fn attempt_time(plan: &Plan) -> Duration {
     let is_alone = plan.me.is_some() && plan.quorum.replicas().count() == 1;
     if is_alone { REQUEST_TIMEOUT_MAX } else { REGISTER_TRY_MAX }
@@ -246,7 +250,8 @@ pub(crate) fn view_changed(ticket: Ticket, operations: &mut InFlight, cx: &mut C
     if let Err(refusal) = replan(register, cx) {
         return give_up(ticket, refusal, operations, cx);
     }
-    // A read gets a new ticket, so a queue in which it waits skips the old one.
+    // Restart a read under a new ticket (operation ID). If it was waiting in the key's queue, the queue skips the old
+    // ticket.
     if register.requests.iter().any(RegisterRequest::is_get)
         && let Some(register) = take(ticket, operations)
     {
@@ -309,8 +314,8 @@ impl Register {
         }
     }
 
-    /// A random backoff after a conflict with another coordinator. One coordinator must finish before the other
-    /// retries, so the backoff grows with the duration of the last attempt. A hash of key, time and node id serves as
+    /// Returns a random backoff after a conflict with another coordinator. One coordinator must finish before the other
+    /// retries, so the backoff grows with the duration of the last attempt. A hash of key, time and node ID serves as
     /// the random number.
     fn pause(&self, now: Instant) -> Duration {
         let dice = xxhash_rust::xxh3::xxh3_64_with_seed(self.key.routed(), now.0 ^ u64::from(self.plan.coordinator.0));
@@ -319,8 +324,8 @@ impl Register {
     }
 }
 
-/// Runs the register work queued during the current event: counts this shard's own votes, starts the next request of
-/// each freed key, and starts Paxos rounds for keys that a pull could not merge.
+/// Runs the register work that was queued during the current event. Counts this shard's own votes, starts the next
+/// queued request of each key that became free, and starts Paxos rounds for keys that repair could not merge.
 #[inline]
 pub(crate) fn finish_event(operations: &mut InFlight, cx: &mut Context<'_>) {
     let registers = &cx.state.registers;

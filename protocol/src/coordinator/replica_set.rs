@@ -31,7 +31,7 @@ impl ReplicaSet {
 
     #[inline]
     pub fn count(self) -> u8 {
-        // At most 32 bits, which fits.
+        // The count is at most 32, so it fits in a `u8`.
         self.0.count_ones() as u8
     }
 

@@ -1,14 +1,16 @@
-//! The clock from which a shard takes its dots, limited by a bound in the log.
+//! The clock from which a shard takes the timestamps of its dots (write IDs), limited by an upper bound in the log.
 //!
-//! The clock never passes the last durable bound. After a crash it starts at that bound, so it never gives the same
+//! The clock never passes the last durable bound. After a crash it starts at that bound, so it never issues the same
 //! time twice.
 //!
-//! A bound is 400 ms ahead of the wall clock. On a disk whose syncs take longer, each bound would have passed when it
-//! becomes durable, and no write would ever get a dot. So the clock measures that lag. While it is long:
+//! A bound is 400 ms ahead of the wall clock. If disk syncs took longer than that, each bound would already be in the
+//! past when it became durable, and no write would ever get a dot. So the clock measures the sync lag. While the lag is
+//! long:
 //!
-//! 1. Bounds are further ahead by twice the lag, because a record may wait for the sync before its own.
-//! 2. Each durable bound is followed by the next. Writes then never wait for this disk before they are sent to the other
-//!    replicas, and the first quick sync ends the slow mode.
+//! 1. Bounds are further ahead by twice the lag, because a record may have to wait for the previous sync before its
+//!    own.
+//! 2. The next bound is appended as soon as the previous one is durable. Writes then never wait for this disk before
+//!    they are sent to the other replicas, and the first fast sync ends the slow mode.
 
 use core::time::Duration;
 
@@ -23,18 +25,18 @@ pub(crate) struct ShardClock {
     actor: ActorId,
     /// True if this shard has switched to an actor id other than the one that the node has persisted.
     is_renamed: bool,
-    /// True if hints with dots of the current actor id were handed off and deleted from this shard.
+    /// True if this shard has handed off and deleted hints that contain writes made under its current actor ID.
     has_handed_over: bool,
     clock: HybridClock,
     /// The highest bound appended to the log, durable or not.
     bound_appended: Hlc,
-    /// The bound whose lag is being measured, and when it was appended.
+    /// The clock bound whose time to become durable is being measured, and when it was appended to the log.
     timed: Option<(Hlc, Instant)>,
     /// How long the last measured clock bound took to become durable.
     lag: Duration,
     /// The start of the current period in which every clock bound took at least [`DISK_SLOW_LAG`] to become durable.
     slow_since: Option<Instant>,
-    /// Writes that wait for a bound to become durable.
+    /// The writes that are waiting for a higher clock bound to become durable.
     waiting: Vec<Ticket>,
     /// The number of dots issued. Used only by the simulator's planted bug that reuses dots after a restart.
     given: u64,
@@ -61,10 +63,11 @@ impl ShardClock {
         self.actor
     }
 
-    /// Switches to a new actor id, because this shard may have lost versions of the old one. Otherwise later versions
-    /// would appear to have seen the lost ones. The new incarnation is never persisted. It cannot collide with a
-    /// persisted one: those count seconds and stay below bit 31, while this one is the low bits of the clock with bit
-    /// 31 set.
+    /// Switches to a new actor ID, because this shard may have lost versions that it wrote under the old one. Without
+    /// the switch, later versions would appear to have seen the lost ones.
+    ///
+    /// The new incarnation is the low bits of the clock with bit 31 set, and is never persisted. It cannot collide with
+    /// a persisted incarnation, because those count seconds and stay below bit 31.
     pub(crate) fn renew_actor(&mut self, now: Now) {
         self.actor.incarnation = Incarnation(1 << 31 | now.wall.0 as u32);
         (self.is_renamed, self.has_handed_over) = (true, false);
@@ -76,8 +79,8 @@ impl ShardClock {
         self.has_handed_over = !is_planted(Planted::FallbackForgetsItsDots);
     }
 
-    /// Prepares to create a version as a fallback: renews the actor id if hints were handed off, so that the new
-    /// version does not appear to have seen them.
+    /// Prepares this shard to create a version as a fallback node. Renews the actor ID if hints were handed off, so
+    /// that the new version does not appear to supersede the versions in those hints.
     pub(crate) fn stand_in(&mut self, now: Now) {
         if self.has_handed_over {
             self.renew_actor(now);
@@ -104,7 +107,7 @@ impl ShardClock {
         dot.actor == self.actor && dot.hlc <= self.clock.bound() && self.clock.observe(now, dot.hlc).is_ok()
     }
 
-    /// The durable bound. After a restart the clock begins no earlier.
+    /// The durable upper bound of the clock. After a restart the clock starts no earlier than this.
     pub(crate) fn bound(&self) -> Hlc {
         self.clock.bound()
     }
@@ -131,8 +134,8 @@ impl ShardClock {
         let wanted = self.clock.bound_wanted(now).unwrap_or_default();
         let reached = self.clock.last().max(now.wall);
         let is_short = self.bound_appended <= reached;
-        // If no bound is being written, any higher one is appended, because a put may wait for it. Otherwise only a
-        // much higher one is.
+        // If no clock bound is being written, append any higher one, because a put may be waiting for it. If one is
+        // being written, append only a much higher one.
         let is_on_its_way = self.clock.bound() < self.bound_appended;
         let step_millis = if is_on_its_way { HLC_BOUND_AHEAD.as_millis() as u64 / 2 } else { 0 };
         let is_news = self.bound_appended < wanted && self.bound_appended.millis() + step_millis <= wanted.millis();
@@ -168,12 +171,12 @@ impl ShardClock {
         self.slow_since.is_some_and(|since| DISK_SLOW_FOR + self.lag <= now - since)
     }
 
-    /// Queues the write of `ticket` until the next bound is durable.
+    /// Queues the write of `ticket` until the next clock bound is durable.
     pub(crate) fn await_bound(&mut self, ticket: Ticket) {
         self.waiting.push(ticket);
     }
 
-    /// Removes and returns the writes that wait for a bound, in the order in which they came.
+    /// Removes and returns the writes that are waiting for a higher clock bound, in arrival order.
     pub(crate) fn take_waiting(&mut self) -> Vec<Ticket> {
         core::mem::take(&mut self.waiting)
     }

@@ -44,7 +44,7 @@ impl Sharing {
         }
     }
 
-    /// Notes the get of `ticket` as the latest one of `key`.
+    /// Records `ticket` as the latest get of `key`, so that other gets can share its answer.
     pub(super) fn note(&mut self, key: &ObjectKey, ticket: Ticket) {
         self.0[place(key)] = Some(ticket);
     }

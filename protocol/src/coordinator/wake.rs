@@ -105,7 +105,7 @@ pub(crate) fn view_changed(operations: &mut InFlight, cx: &mut Context<'_>) {
     for index in 0..operations.places() {
         let Some(ticket) = operations.ticket_at(index) else { continue };
         match operations.get_mut(ticket) {
-            // Already restarted in this loop, in a later slot.
+            // This loop has already restarted the operation, which moved it to a later slot.
             Some(operation) if operation.plan().is_some_and(|plan| plan.epoch == cx.state.view.epoch) => {}
             Some(Operation::Put(put)) if !put.is_waiting() => put::view_changed(ticket, operations, cx),
             Some(Operation::Get(_) | Operation::Put(_)) => start_over(ticket, operations, cx),
@@ -120,8 +120,8 @@ pub(crate) fn view_changed(operations: &mut InFlight, cx: &mut Context<'_>) {
     }
 }
 
-/// Handles the loss of stored data that the operation of `ticket` may depend on. Appended writes end as unknown, and
-/// gets and writes that have had no effect are restarted.
+/// Handles the loss of stored data that the operation of `ticket` may depend on. A write that is already in the log
+/// ends with an unknown outcome. Gets, and writes that have had no effect yet, are restarted.
 pub(crate) fn lost(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
     let progress = match operations.get_mut(ticket) {
         Some(Operation::Put(put)) if !put.is_waiting() => put.give_up(cx),
@@ -146,7 +146,7 @@ pub(crate) fn woken(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<
             progress
         }
         Some(Operation::Forward(forward)) => forward.woken(cx),
-        // The key was not loaded, or the record not durable, in time.
+        // Timeout: the disk did not load the key, or make the record durable, in time.
         Some(
             operation @ (Operation::ServeFetch(_) | Operation::Merge(_) | Operation::Voting(_) | Operation::KeyScan(_)),
         ) => operation.refuse(Refusal::DiskFailed, cx),

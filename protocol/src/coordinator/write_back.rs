@@ -1,11 +1,13 @@
-//! Writes the result of a watch get to a majority before the reply, if the replicas have answered differently.
+//! Write-back for a watch's get: if the replicas gave different answers, writes the merged result to a majority before
+//! replying.
 //!
 //! ```text
 //! merging into the own log ──durable──► replicating ──a majority has acknowledged──► replied
 //!    ╰──refused, too few left, view change, deadline──► refused
 //! ```
-//! The own log comes first. A replica that acknowledges and then loses its disk is repaired from the others, so one of
-//! them must already hold the object. For the same reason the other replicas' answers to the read do not count.
+//! The local log is written first. A replica that acknowledges and then loses its disk is repaired from the others, so
+//! one of them must already hold the object. For the same reason, the other replicas' answers to the read do not count
+//! as acknowledgements.
 
 use super::Requester;
 use super::context::{Context, refused};
@@ -25,7 +27,7 @@ use crate::wire::reply::{DataReply, Refusal};
 pub(crate) struct WriteBack {
     pub(super) requesters: Vec<Requester>,
     pub(super) key: ObjectKey,
-    /// The plan of the read.
+    /// The plan (replicas, quorum and deadline) of the read that triggered this write-back.
     pub(super) plan: Plan,
     /// The merge of the replicas' answers.
     pub(super) object: EncodedObject,
@@ -37,11 +39,11 @@ pub(crate) struct WriteBack {
 #[derive(Debug)]
 pub(crate) enum WriteBackStep {
     Begin(Box<WriteBack>),
-    /// The merge into the own log is durable, or was refused.
+    /// The write-back's merge into the local log has become durable, or was refused.
     Merged(Ticket, Result<(), Refusal>),
 }
 
-/// Performs the steps that were queued during the current event.
+/// Performs the write-back steps that were queued during the current event.
 #[inline]
 pub(crate) fn finish_event(operations: &mut InFlight, cx: &mut Context<'_>) {
     while let Some(step) = cx.state.write_backs.pop() {
@@ -128,7 +130,8 @@ impl WriteBack {
         }
     }
 
-    /// Refuses the gets. Like a read repair, the write-back has at most copied existing versions.
+    /// Refuses the gets that are waiting for this write-back. That is safe because, like a read repair, it has at most
+    /// copied existing versions.
     pub(crate) fn refuse(&mut self, refusal: Refusal, cx: &mut Context<'_>) -> Progress {
         self.answer(&refused(refusal), cx)
     }

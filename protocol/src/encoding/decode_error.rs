@@ -40,8 +40,8 @@ pub enum DecodeError {
 }
 
 impl DecodeError {
-    /// True if the rest of the stream cannot be decoded, so that the connection ends after the error reply. That is so
-    /// for all errors except an unknown opcode.
+    /// True if the rest of the stream cannot be decoded, so the connection must be closed after the error reply. This
+    /// holds for all errors except an unknown opcode.
     pub fn ends_connection(&self) -> bool {
         !matches!(self, DecodeError::UnknownOpcode { .. })
     }

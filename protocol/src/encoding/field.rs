@@ -1,8 +1,8 @@
-//! The encoding of each type, defined once for both directions.
+//! The `Field` trait and its macros, which define each type's encoding and decoding in one place.
 //!
-//! Most messages are their fields in order, so a list of the names is enough: [`fields`] generates both directions from
-//! it. [`numbered`] does so for an enum whose variants are encoded as numbers, and [`kinds`] for one whose variants
-//! have data. Some bodies that are read for every client request are written by hand, because that is faster.
+//! Most messages are just their fields in order, so [`fields`] generates both directions from a list of field names.
+//! [`numbered`] does the same for an enum whose variants are encoded as numbers, and [`kinds`] for an enum whose
+//! variants carry data. Some bodies that are read for every client request are written by hand, because that is faster.
 
 use bytes::Bytes;
 use core::num::NonZeroU16;
@@ -12,12 +12,12 @@ use std::sync::Arc;
 use super::{DecodeError, Reader};
 use crate::limits::{LIST_ITEMS_MAX, TEXT_BYTES_MAX};
 
-/// A type that can be part of a body.
+/// A type that can be encoded into, and decoded from, a message body.
 pub(crate) trait Field: Sized {
     /// Appends the encoded value.
     fn append(&self, out: &mut Vec<u8>);
 
-    /// Reads the value. `what` names it in errors.
+    /// Decodes a value from `reader`. `what` is the field's name for error messages.
     fn read(reader: &mut Reader, what: &'static str) -> Result<Self, DecodeError>;
 }
 
@@ -29,8 +29,8 @@ pub(crate) fn read_body<T: Field>(body: Bytes, what: &'static str) -> Result<T, 
     Ok(thing)
 }
 
-/// Encodes a struct as its fields, in this order. `+ n` adds n zero bytes behind a field. Fields after a semicolon are
-/// left out.
+/// Implements `Field` for a struct by encoding the listed fields in order. `+ n` adds n zero bytes after a field. A
+/// field after a semicolon is not encoded, and is decoded as its default.
 macro_rules! fields {
     ($name:ident: $($field:ident $(+ $zeros:literal)?),* $(; $absent:ident)?) => {
         impl $crate::encoding::Field for $name {
@@ -139,7 +139,8 @@ macro_rules! newtypes {
     )*};
 }
 
-/// Encodes an `Option` of each of these types: `u8 0`, or 1 and the value.
+/// Implements `Field` for an `Option` of each listed type. `None` is encoded as the byte 0, and `Some` as the byte 1
+/// followed by the value.
 macro_rules! optional {
     ($($thing:ty),*) => {$(
         impl $crate::encoding::Field for Option<$thing> {
@@ -286,8 +287,8 @@ impl Field for Option<Duration> {
     }
 }
 
-/// Encoded as `u8 length | text`. The configuration limits the length of names and addresses. Other texts are for
-/// display, and may be truncated.
+/// Encoded as `u8 length | text`, truncated if too long. Names and addresses always fit, because the configuration
+/// limits their length. Other strings are only for display.
 impl Field for String {
     fn append(&self, out: &mut Vec<u8>) {
         let text = &self[..self.floor_char_boundary(TEXT_BYTES_MAX)];

@@ -1,6 +1,7 @@
-//! The encoding of fields as bytes, which messages and stored records share.
+//! The binary encoding of fields, shared by network messages and stored records.
 //!
-//! Each type implements [`Field`] in the file that defines it. Those of other crates are in `field`.
+//! Each type implements [`Field`] in the file that defines it. The implementations for types of other crates are in
+//! `field`.
 
 mod decode_error;
 mod field;

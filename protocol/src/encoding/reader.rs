@@ -58,7 +58,8 @@ impl Reader {
         self.bytes(length, what)
     }
 
-    /// Reads a text of at most `max` bytes. It is copied, because texts are few and short.
+    /// Reads a UTF-8 string of `length` bytes, which must not exceed `max`. The string is copied, because strings are
+    /// few and short.
     pub(crate) fn text(&mut self, length: usize, max: usize, what: &'static str) -> Result<String, DecodeError> {
         if length > max {
             return Err(DecodeError::TooLong { what, found: length, max });
@@ -82,7 +83,7 @@ impl Reader {
         Ok(())
     }
 
-    /// Reads `count` elements, at most `max`.
+    /// Reads a list of `count` elements. Fails if `count` exceeds `max`.
     pub(crate) fn list<T>(
         &mut self,
         count: usize,
@@ -93,7 +94,8 @@ impl Reader {
         if count > max {
             return Err(DecodeError::TooLong { what, found: count, max });
         }
-        // Each element takes at least one byte, so a false count reserves little memory.
+        // Cap the capacity at the remaining bytes, so that a bogus count cannot reserve much memory. Each element takes
+        // at least one byte.
         let mut things = Vec::with_capacity(count.min(self.remaining()));
         for _ in 0..count {
             things.push(read(self)?);

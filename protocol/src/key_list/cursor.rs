@@ -38,7 +38,7 @@ impl KeyCursor {
         Token(u128::from(self.0) << CUT_BITS)
     }
 
-    /// The position of `token`, which other tokens may share.
+    /// Returns the cursor position of `token`. Tokens with the same top 63 bits share a position.
     pub fn at(token: Token) -> KeyCursor {
         KeyCursor((token.0 >> CUT_BITS) as u64)
     }
@@ -49,7 +49,7 @@ impl KeyCursor {
     }
 }
 
-/// Can a page end between keys with these tokens?
+/// True if the two tokens have different cursor positions, so that a page can end between their keys.
 pub(crate) fn are_apart(first: Token, second: Token) -> bool {
     first.0 >> CUT_BITS != second.0 >> CUT_BITS
 }

@@ -4,13 +4,13 @@
 //! client ──cursor──► any node ──a part for each shard──► coordinators ──► as many replicas as a get asks
 //!        ◄─keys, next cursor──    merges the parts    ◄──   merge    ◄──
 //! ```
-//! A [`KeyCursor`] is a position on the ring. No node keeps a state for it, so it is valid on every node, and during
+//! A [`KeyCursor`] is a position on the ring. No node keeps state for it, so it is valid on every node, and across
 //! restarts and ring changes. A key that exists during the whole listing is listed exactly once.
 //!
-//! - [`cursor`] and [`page`] are what the requester needs: positions, the requests to all shards, and their merged
+//! - [`cursor`] and [`page`] serve the requester: positions, the requests to all shards, and the merge of their
 //!   answers.
-//! - `coordinator/key_list` merges what the replicas of some virtual nodes hold.
-//! - `replica` scans the own store.
+//! - `coordinator/key_list` merges the key lists of the replicas of some virtual nodes.
+//! - `replica` scans the local store.
 
 pub mod cursor;
 pub mod page;

@@ -1,7 +1,7 @@
-//! The requests for one page of a list, and their merged answers.
+//! Builds the per-shard requests for one page of a key listing, and merges their answers.
 //!
-//! Each shard of a node lists the keys of its own virtual nodes, which lie between those of the other shards. So all
-//! shards are asked, and the page ends where the first of them has stopped.
+//! Each shard of a node lists the keys of its own virtual nodes, which are interleaved with those of the other shards.
+//! So all shards are asked, and the page ends at the earliest position at which one of them has stopped.
 
 use core::num::NonZeroU16;
 
@@ -20,10 +20,10 @@ pub struct KeyQuery {
     pub keyspace: Bytes,
     pub options: RequestOptions,
     pub cursor: KeyCursor,
-    /// Only keys with this prefix are listed. The replicas still read the other keys.
+    /// Only keys with this prefix are listed. It is only a filter: the replicas still scan all other keys.
     pub prefix: Bytes,
-    /// The page ends after this many keys, 1 to [`KEY_PAGE_KEYS_MAX`]. It may end earlier, and even be empty, before the
-    /// end of the list.
+    /// The maximum number of keys in the page, from 1 to [`KEY_PAGE_KEYS_MAX`]. A page may be shorter, or even empty,
+    /// although more keys follow.
     pub keys_max: u16,
 }
 
@@ -31,7 +31,7 @@ pub struct KeyQuery {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct KeyPage {
     pub receipt: Receipt,
-    /// Where the next page begins; [`KeyCursor::is_end`] if there is none.
+    /// The cursor of the next page. On the last page, [`KeyCursor::is_end`] is true for it.
     pub next: KeyCursor,
     /// The keys of the page, sorted by token.
     pub keys: Vec<ObjectKey>,
@@ -45,7 +45,8 @@ impl KeyQuery {
             && self.prefix.len() <= KEY_BYTES_MAX
     }
 
-    /// The requests to the shards of a node, at most one for each. None if the keyspace's name is invalid.
+    /// Builds the requests for this page, at most one for each shard of the node. The result is empty if the keyspace
+    /// name is invalid.
     pub fn requests(&self, bits: VNodeBits, shards: NonZeroU16) -> Vec<DataRequest> {
         let (position, count) = (self.cursor.token(), bits.count() as u32);
         let begun = bits.vnode(position);
@@ -59,10 +60,10 @@ impl KeyQuery {
         first.filter_map(request).collect()
     }
 
-    /// Merges the answers to [`KeyQuery::requests`], in any order.
+    /// Merges the shards' answers to [`KeyQuery::requests`] into one page. The answers may be in any order.
     ///
     /// # Errors
-    /// The answer of a shard that has listed nothing.
+    /// The first answer that is not a key list, such as a refusal.
     pub fn merge<'a>(&self, answers: impl IntoIterator<Item = &'a DataReply>) -> Result<KeyPage, DataReply> {
         let mut page = KeyPage { receipt: Receipt::default(), next: KeyCursor::START, keys: Vec::new() };
         for answer in answers {

@@ -60,7 +60,8 @@ fields!(HeldKeys: keys, next);
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct HeldKey {
     pub key: ObjectKey,
-    /// False if the value may have been deleted, or expire, at about this time.
+    /// True if the key certainly has a live value. False if its deletion or expiry time is too close to the current
+    /// time to tell.
     pub is_sure: bool,
 }
 
@@ -83,7 +84,7 @@ pub(crate) struct KeyScan {
     held: HeldKeys,
     /// Total size of the keys collected so far, in bytes.
     bytes: usize,
-    /// Entries of the store that were read.
+    /// The number of store entries that the scan has read so far.
     entries: usize,
 }
 
@@ -122,7 +123,8 @@ fn admit(asker: KeyAsker, ask: &KeyAsk, operations: &InFlight, cx: &mut Context<
         let group = ReplicaGroup { vnode: *vnode, copies };
         !repair.is_recovering_in(group) && (!is_register || repair.votes(group, bits.tokens(*vnode).first))
     };
-    // The coordinator requests the remaining vnodes afterwards, and then asks another replica.
+    // List only the leading vnodes that are readable. The coordinator requests the remaining ones afterwards, and then
+    // turns to another replica.
     let readable = ask.vnodes.iter().take_while(|vnode| is_readable(vnode)).last();
     let readable = readable.ok_or(Refusal::Unreadable)?;
     debug_assert!(first <= readable && readable <= last);
@@ -155,7 +157,7 @@ pub(crate) fn scanned(ticket: Ticket, page: ScannedPage, operations: &mut InFlig
 }
 
 impl KeyScan {
-    /// Processes a page. Returns true if the answer is complete.
+    /// Collects the matching keys from one page of the store scan. Returns true if the answer is complete.
     fn take(&mut self, page: ScannedPage, cx: &Context<'_>) -> bool {
         let bits = cx.state.view.ring.bits();
         self.entries += page.objects.len() + page.skipped;
@@ -171,13 +173,15 @@ impl KeyScan {
             if self.ends_before(key.token()) {
                 return true;
             }
-            // A deletion has the time of the hybrid clock, which may be ahead of the wall clock.
+            // Allow for clock skew: a deletion is timestamped by the hybrid clock, which may be ahead of the wall
+            // clock.
             let is_sure = lasts || wall.plus(CLOCK_SKEW_MAX) < found.gone;
             self.bytes += key.routed().len();
             self.held.keys.push(HeldKey { key, is_sure });
         }
         let Some(upto) = page.upto else {
-            // Unreadable vnodes may follow the readable ones.
+            // The scan is finished, but it may have stopped before requested vnodes that are unreadable. If so, return
+            // a cursor that points to them.
             let is_all = self.ask.vnodes.last().is_some_and(|last| bits.tokens(*last).last <= self.rest.last);
             self.held.next = if is_all { KeyCursor::START } else { KeyCursor::behind(self.rest.last) };
             return true;
@@ -187,7 +191,7 @@ impl KeyScan {
         }
         let next = KeyCursor::at(upto);
         if KEY_LIST_ENTRIES_MAX <= self.entries && self.ask.from < next {
-            // The keys at this position are read again.
+            // Drop the keys at the cursor's position, because the next request reads them again.
             self.held.keys.retain(|held| held.key.token() < next.token());
             self.held.next = next;
             return true;
@@ -196,7 +200,8 @@ impl KeyScan {
         false
     }
 
-    /// Ends the answer if it has enough keys and a cursor can distinguish the last one from `token`.
+    /// Ends the answer before `token` and returns true, if the answer has enough keys and `token` has a different
+    /// cursor position than its last key.
     fn ends_before(&mut self, token: Token) -> bool {
         let is_full = usize::from(self.ask.keys_max) <= self.held.keys.len() || KEY_LIST_BYTES_MAX <= self.bytes;
         let last = self.held.keys.last().map(|held| held.key.token()).filter(|last| is_full && are_apart(*last, token));

@@ -16,7 +16,7 @@ fn wrong<T>(what: &'static str, at: usize) -> Result<T, ObjectDecodeError> {
     Err(ObjectDecodeError { what, at })
 }
 
-/// Checks order, lengths, coverage and limits of all `bytes`.
+/// Validates an encoded object: sort order, lengths, size limits, and that the version vector covers every sibling.
 pub(super) fn check(bytes: &[u8]) -> Result<(), ObjectDecodeError> {
     let counts = check_header(bytes)?;
     let siblings_start = HEADER_BYTES + counts.actors * ENTRY_BYTES;
@@ -64,7 +64,7 @@ fn check_header(bytes: &[u8]) -> Result<Counts, ObjectDecodeError> {
     Ok(counts)
 }
 
-/// Checks the sibling at the offset `at`, and returns its dot and its end.
+/// Validates the encoded sibling at offset `at`. Returns its dot (write ID) and its end offset.
 fn check_sibling(bytes: &[u8], at: usize) -> Result<(Dot, usize), ObjectDecodeError> {
     let Some(header) = bytes[at..].first_chunk::<SIBLING_HEADER_BYTES>() else {
         return wrong("a truncated sibling", bytes.len());

@@ -15,15 +15,17 @@ use crate::encoding::{DecodeError, Field, ObjectDecodeError, Reader};
 use crate::limits::{ACTORS_MAX, CLOCK_SKEW_MAX, OBJECT_BYTES_MAX, SIBLINGS_STORED_MAX};
 use crate::register::record::{self, RegisterRecord};
 
-/// The time from which an object can be removed, given its canonical bytes. `None` if it has a value that does not
-/// expire. It can be removed once sweeps have ensured that no node knows anything older than that time.
+/// Returns the time from which a deleted or expired object can be purged, given its canonical bytes. Returns `None` if
+/// it has a value that never expires. The object is purged once sweeps (rounds of tombstone expiry) have ensured that
+/// no node holds anything older than that time.
 pub fn gone(object: &[u8]) -> Option<Hlc> {
     let is_whole = HEADER_BYTES <= object.len() && vector_place(object).end <= object.len();
     let is_for_ever = |sibling: Sibling<'_>| sibling.kind.value().is_some() && sibling.kind.expires_at().is_none();
     if !is_whole || siblings_of(object).any(is_for_ever) {
         return None;
     }
-    // Sweeps use hybrid clocks, which may be ahead of the wall clocks that decide about expiry.
+    // Add the maximum clock skew to the expiry time, because sweeps (rounds of tombstone expiry) use hybrid clocks,
+    // which may be ahead of the wall clocks that decide expiry.
     let expiry = siblings_of(object).filter_map(|sibling| sibling.kind.expires_at()).max();
     let expired = expiry.and_then(|expiry| expiry.expiry_after(CLOCK_SKEW_MAX)).max(expiry);
     Some(touched(object)).max(expired)
@@ -35,7 +37,7 @@ fn touched(object: &[u8]) -> Hlc {
     {
         return record.promised.dot.hlc.max(record.accepted.dot.hlc);
     }
-    // The vector covers the siblings, so none of them is later.
+    // The version vector covers all siblings, so its latest entry is the latest time in the object.
     EncodedVector::from_checked(&object[vector_place(object)]).entries().map(|(_, hlc)| hlc).max().unwrap_or_default()
 }
 
@@ -49,23 +51,24 @@ fn vector_place(object: &[u8]) -> Range<usize> {
     HEADER_BYTES..HEADER_BYTES + Counts::read(object).actors * ENTRY_BYTES
 }
 
-/// An object in its canonical bytes, which were checked when they arrived.
+/// An object in its canonical encoding. The bytes were validated when they arrived.
 ///
 /// Layout (little-endian): `u8 version = 1 | u8 flags = 0 | u16 vector entries | u16 siblings | u16 zero |`
 /// `entries x (u64 actor, u64 hlc), strictly ascending by actor, no hlc of 0 |`
 /// `siblings x (u64 hlc, u64 actor, u8 kind, 3 zero bytes, u32 length, bytes), strictly ascending by dot`.
 ///
-/// The kinds are 1 for a value, 2 for a tombstone, and 3 for a value that expires, which has `u64 milliseconds of Unix
+/// The kinds are 1 for a value, 2 for a tombstone, and 3 for an expiring value, which has `u64 milliseconds of Unix
 /// time` between length and bytes. The vector covers the dot of every sibling. Equal objects have equal bytes. There is
-/// at least one sibling, unless forged contexts have let two writes replace each other. A register (version 2) begins
-/// in the same way, and has more data behind it: see [`RegisterRecord::encode`].
+/// at least one sibling, unless forged contexts have let two writes replace each other. A register (version 2) starts
+/// in the same way and is followed by more data: see [`RegisterRecord::encode`].
 ///
-/// The bytes may be a slice of a larger allocation (see [`EncodedObject::put`]). Copy them to keep a few objects for
-/// long.
+/// The bytes may be a slice of a larger allocation (see [`EncodedObject::put`]). Copy them if you keep a few objects
+/// for a long time.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct EncodedObject(pub(super) Bytes);
 
-/// The object would exceed a limit, and nothing has changed. A put with a context merges siblings, and may help.
+/// The error for an object that would exceed a size limit. Nothing has changed. A put with a causal context may help,
+/// because it replaces the siblings that it has seen.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ObjectTooLarge {
     /// More than [`crate::limits::SIBLINGS_MAX`] versions (after a merge: [`SIBLINGS_STORED_MAX`]).
@@ -76,13 +79,15 @@ pub enum ObjectTooLarge {
 }
 
 impl EncodedObject {
-    /// Checks order, lengths, coverage and limits of all `bytes`, and wraps them without a copy.
+    /// Validates `bytes` as an encoded object (sort order, lengths, limits, version vector coverage), and wraps them
+    /// without a copy.
     pub fn decode(bytes: Bytes) -> Result<EncodedObject, ObjectDecodeError> {
         EncodedObject::check(&bytes)?;
         Ok(EncodedObject(bytes))
     }
 
-    /// Checks order, lengths, coverage and limits of all `bytes`.
+    /// Validates `bytes` as an encoded object: sort order, lengths, size limits, and that the version vector covers
+    /// every sibling.
     pub fn check(bytes: &Bytes) -> Result<(), ObjectDecodeError> {
         match bytes.first() {
             Some(&record::LAYOUT) => RegisterRecord::check(bytes),
@@ -128,7 +133,7 @@ impl EncodedObject {
         self.counts().siblings
     }
 
-    /// True if all versions are tombstones. An expired value does not count as one here.
+    /// True if all versions are tombstones. An expired value does not count as a tombstone here.
     pub fn is_deleted(&self) -> bool {
         self.siblings().all(|sibling| sibling.kind.value().is_none())
     }
@@ -140,7 +145,7 @@ impl EncodedObject {
         self.sibling_count() != 0 && self.siblings().all(is_lasting)
     }
 
-    /// The time from which the object can be removed: see [`gone`].
+    /// The time from which the deleted or expired object can be purged; see [`gone`].
     pub fn gone(&self) -> Option<Hlc> {
         gone(&self.0)
     }
@@ -157,9 +162,9 @@ impl EncodedObject {
         self.siblings().filter_map(|sibling| sibling.kind.expires_at()).min()
     }
 
-    /// The object at the time `now`: expired values become tombstones with the same dots. It is encoded again, so check
-    /// [`EncodedObject::expires_at`] first. Not for registers, whose replicas must agree on an expiry as on every
-    /// change.
+    /// Returns the object as of the time `now`, with expired values replaced by tombstones that have the same dots.
+    /// This re-encodes the object, so check [`EncodedObject::expires_at`] first. Do not use it for registers, whose
+    /// replicas must agree on an expiry like on any other change.
     pub fn at(&self, now: Hlc, arena: &mut BytesMut) -> EncodedObject {
         let siblings = self.siblings().map(|sibling| sibling.at(now));
         let draft = Draft { vector: self.vector().entries(), siblings };
@@ -167,10 +172,10 @@ impl EncodedObject {
         EncodedObject(draft.write(size, arena))
     }
 
-    /// The latest time in the object. A clock must observe it before it creates the next dot of the key.
+    /// The latest timestamp in the object. A clock must observe it before it timestamps the next write to the key.
     #[inline]
     pub fn latest(&self) -> Hlc {
-        // The vector covers the siblings, so none of them is later.
+        // The version vector covers all siblings, so its latest entry is the latest time in the object.
         self.vector().entries().map(|(_, hlc)| hlc).max().unwrap_or_default()
     }
 
@@ -184,7 +189,8 @@ impl EncodedObject {
         VersionVector::from_checked(self.0.slice(vector_place(&self.0)))
     }
 
-    /// Appends the context for a client (see [`crate::causality::decode_context`]). Only `out` allocates.
+    /// Appends the object's causal context, as sent to clients, to `out` (see [`crate::causality::decode_context`]).
+    /// Allocates only to grow `out`.
     pub fn append_context(&self, token_low: u32, out: &mut Vec<u8>) {
         if let Some(record) = RegisterRecord::of_bytes(&self.0) {
             return record.version().append_context(token_low, out);
@@ -192,9 +198,9 @@ impl EncodedObject {
         context::append(token_low, &self.0[vector_place(&self.0)], out);
     }
 
-    /// Is the object small enough to be stored and sent? The result of a put always is. A merge cannot be refused, and
-    /// versions that several replicas have accepted separately may exceed the limits together, so check its result
-    /// before storing it.
+    /// Checks that the object is small enough to be stored and sent. The result of a put always is. Check the result of
+    /// a merge before storing it: a merge cannot be refused, and versions that replicas accepted separately may
+    /// together exceed the limits.
     pub fn check_limits(&self) -> Result<(), ObjectTooLarge> {
         let counts = self.counts();
         if SIBLINGS_STORED_MAX < counts.siblings {

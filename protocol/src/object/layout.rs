@@ -17,7 +17,8 @@ pub(super) const SIBLING_HEADER_BYTES: usize = 24;
 pub(crate) const KIND_VALUE: u8 = 1;
 /// The kind byte of a tombstone.
 pub(crate) const KIND_TOMBSTONE: u8 = 2;
-/// The kind byte of a value that expires. It has [`EXPIRY_BYTES`] more between header and value.
+/// The kind byte of an expiring value. Such a sibling has its expiry time ([`EXPIRY_BYTES`] bytes) between header and
+/// value.
 pub(crate) const KIND_EXPIRING: u8 = 3;
 /// Size of a sibling's expiry time, which is stored as Unix milliseconds.
 pub(super) const EXPIRY_BYTES: usize = 8;
@@ -105,7 +106,7 @@ impl<'a> Iterator for Siblings<'a> {
     }
 }
 
-/// The vector and the versions of a new object, in canonical order, before they are written.
+/// A new object that is not encoded yet: iterators over its version vector and its siblings, in canonical order.
 #[derive(Clone, Debug)]
 pub(super) struct Draft<V, S> {
     pub(super) vector: V,
@@ -129,10 +130,11 @@ where
         (counts, bytes)
     }
 
-    /// Writes the object, given the result of [`Draft::measure`].
+    /// Encodes the object into `arena`, given the result of [`Draft::measure`].
     ///
     /// # Panics
-    /// If a count does not fit its field. Merges of at most [`crate::limits::REPLICAS_MAX`] objects within limits fit.
+    /// If a count does not fit its 16-bit field. That cannot happen in a merge of at most
+    /// [`crate::limits::REPLICAS_MAX`] objects that are each within the limits.
     pub(super) fn write(self, (counts, bytes): (Counts, usize), arena: &mut BytesMut) -> Bytes {
         let count = |count: usize| u16::try_from(count).expect("objects are within limits before they are merged");
         let mut out = room(arena, bytes);
@@ -164,9 +166,10 @@ fn write_sibling(out: &mut BytesMut, sibling: Sibling<'_>) {
     out.put_slice(value);
 }
 
-/// An empty buffer of exactly this many `bytes`, split off `arena`.
+/// Returns an empty buffer with a capacity of exactly `bytes`, split off `arena` unless it is large.
 fn room(arena: &mut BytesMut, bytes: usize) -> BytesMut {
-    // A large object would waste the rest of a chunk, and keep small objects in memory as long as itself.
+    // Allocate a large object separately. In the arena it would waste the rest of a chunk, and keep the chunk's small
+    // objects in memory for as long as it lives.
     if ARENA_CHUNK_BYTES / 4 < bytes {
         return BytesMut::with_capacity(bytes);
     }
@@ -175,7 +178,8 @@ fn room(arena: &mut BytesMut, bytes: usize) -> BytesMut {
         arena.reserve(ARENA_CHUNK_BYTES);
     }
     let mut rest = arena.split_off(bytes);
-    // The next object is likely to be as large, and a chunk is seldom in the cache.
+    // Prefetch the space for the next object, which is likely to have the same size. A chunk is rarely in the CPU
+    // cache.
     let next = rest.spare_capacity_mut();
     rondo_prefetch::for_write(&next[..bytes.min(next.len())]);
     core::mem::replace(arena, rest)

@@ -15,8 +15,9 @@ use crate::planted::{Planted, is_planted};
 use crate::register::RegisterRecord;
 
 impl EncodedObject {
-    /// Merges two objects. If the result equals an argument, it is a cheap clone of that one; under last-write-wins it
-    /// always does. Check [`EncodedObject::check_limits`] before storing the result.
+    /// Merges two objects of the same key. If the result equals one of the inputs, as it always does under
+    /// last-write-wins, it is a cheap clone of that input. Call [`EncodedObject::check_limits`] before storing the
+    /// result.
     pub fn merge(&self, other: &EncodedObject, policy: ConflictPolicy, arena: &mut BytesMut) -> EncodedObject {
         match policy {
             ConflictPolicy::Lww => self.later_of(other).clone(),
@@ -57,7 +58,8 @@ impl EncodedObject {
     }
 }
 
-/// The siblings that neither of two objects has replaced, in dot order.
+/// An iterator over the siblings that survive a merge of two objects, because neither object has superseded them.
+/// Yields them in dot order.
 #[derive(Clone)]
 struct Survivors<'a> {
     left: Peekable<Siblings<'a>>,
@@ -87,7 +89,8 @@ impl<'a> Iterator for Survivors<'a> {
                 (Some(left), Some(right)) if left.dot == right.dot => {
                     self.left.next();
                     self.right.next();
-                    // The same version. If its bytes ever differed, all replicas must still choose the same ones.
+                    // Both objects have this version. Choose deterministically, so that all replicas agree even if its
+                    // bytes ever differed.
                     return Some(if left.kind < right.kind { right } else { left });
                 }
                 (Some(left), right) if right.is_none_or(|right| left.dot < right.dot) => {

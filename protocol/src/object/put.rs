@@ -19,14 +19,16 @@ pub struct PutOutcome {
 }
 
 impl EncodedObject {
-    /// Applies a new version with `dot`, written by a client that has seen `context`, to `current`. The object is
-    /// encoded once, into a slice of `arena`, which the caller owns and reuses so that most writes do not allocate.
+    /// Returns the object that results from writing a new version with `dot` on top of `current`, for a client that has
+    /// seen `context`. The object is encoded once, into a slice of `arena`. The caller owns and reuses the arena, so
+    /// that most writes do not allocate.
     ///
     /// `dot` must come from a clock that has observed [`EncodedObject::latest`] of `current` and
-    /// [`VersionVector::latest`] of `context`. The context may cover versions of other replicas that `current` has not
-    /// seen. These are replaced too when they are merged with the result.
+    /// [`VersionVector::latest`] of `context`. The context may cover versions on other replicas that `current` has not
+    /// seen. Those versions are also replaced when they are merged with the result.
     ///
-    /// An object that exceeds the limits already accepts puts that increase neither its siblings nor its bytes.
+    /// An object that already exceeds the limits still accepts puts that increase neither its sibling count nor its
+    /// size.
     pub fn put(
         current: Option<&EncodedObject>,
         policy: ConflictPolicy,
@@ -39,7 +41,7 @@ impl EncodedObject {
         let context = if is_planted(Planted::ContextIgnored) { &nothing_seen } else { context };
         let sibling = Sibling { dot, kind };
         match policy {
-            // Registers have a record of their own, and are never put to.
+            // Registers never reach this code: they have their own record format and are not written by puts.
             ConflictPolicy::Lww | ConflictPolicy::Register => Ok(put_lww(current, sibling, context, arena)),
             ConflictPolicy::Siblings => {
                 let object = put_siblings(current, sibling, context, arena)?;
@@ -76,7 +78,8 @@ fn put_siblings(
     arena: &mut BytesMut,
 ) -> Result<EncodedObject, ObjectTooLarge> {
     let own = core::iter::once((sibling.dot.actor, sibling.dot.hlc));
-    // Siblings that have expired by all clocks are dropped. Otherwise writers without a context would pile them up.
+    // Drop siblings that have expired on every node's clock, allowing for skew. Otherwise writes without a causal
+    // context would pile them up.
     let long_ago = Hlc::from_millis(sibling.dot.hlc.millis().saturating_sub(CLOCK_SKEW_MAX.as_millis() as u64));
     let is_over = move |kept: &Sibling<'_>| kept.kind.expires_at().is_some_and(|expiry| expiry < long_ago);
     let seen = join(context.entries(), own);
@@ -85,7 +88,7 @@ fn put_siblings(
         .into_iter()
         .flat_map(|current| current.siblings())
         .filter(move |kept| !context.covers(kept.dot) && kept.dot != sibling.dot && !is_over(kept));
-    // In dot order. The new dot is the latest one, unless the clock has failed.
+    // Insert the new sibling in dot order. It normally comes last, unless the clock has failed.
     let earlier = kept.clone().take_while(move |kept| kept.dot < sibling.dot);
     let later = kept.skip_while(move |kept| kept.dot < sibling.dot);
     let siblings = earlier.chain(core::iter::once(sibling)).chain(later);

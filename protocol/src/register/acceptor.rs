@@ -34,7 +34,7 @@ pub(crate) enum Ask {
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Asker {
     Peer(PeerRequest),
-    /// The coordinator on this same shard, with the ticket and the epoch of its request.
+    /// The request comes from the coordinator on this same shard. Holds the request's ticket (operation ID) and epoch.
     Own(Ticket, u64),
 }
 
@@ -123,7 +123,8 @@ impl Voting {
 
     /// Decides the vote, and appends the register's record to the log if the request changes it.
     pub(crate) fn apply(&mut self, ticket: Ticket, current: Option<&mut LoadResult>, cx: &mut Context<'_>) -> Progress {
-        // Epoch and voting rights may have changed while the key was loaded.
+        // Check the epoch and this replica's right to vote again, because both may have changed while the key was being
+        // loaded.
         if let Err(refusal) = self.asker.check_epoch(cx) {
             return self.refuse(refusal, cx);
         }
@@ -188,7 +189,7 @@ impl Ask {
             }
             Ask::Accept(given) => match RegisterRecord::of(given) {
                 None => (Vote::Refused(Refusal::BadRequest), None),
-                // The request was repeated, or a pull has brought the record.
+                // The replica already has this record, from a duplicate request or from repair.
                 Some(offered) if offered.accepted == record.accepted => (Vote::Taken, None),
                 Some(offered) if record.promised <= offered.accepted => (Vote::Taken, Some(given.clone())),
                 Some(_) => (Vote::Promised(record.promised), None),

@@ -1,8 +1,8 @@
-//! Edits: changes of a register that a node computes from what the register holds.
+//! Edits: read-modify-write changes of a register, which the coordinator computes from the register's current content.
 //!
 //! An edit exists only inside its coordinator. The other replicas receive the resulting record, so a new kind of edit
-//! needs no message format. A record remembers one entry for the edits of a coordinator: the ballot under which the last
-//! of them were made. The coordinator keeps the answers of each ballot that it has tried.
+//! needs no message format. For each coordinator, a record remembers the ballot under which its latest edits were
+//! applied. The coordinator keeps the answers for each ballot that it has tried.
 
 use core::cmp::Ordering;
 use core::fmt::Debug;
@@ -16,8 +16,9 @@ use crate::causality::{Ballot, Hlc};
 use crate::limits::VALUE_BYTES_MAX;
 use crate::planted::{Planted, is_planted};
 
-/// The value of `sum` in a coordinator's remembered outcome if none of its edits has written. Zero is reserved for
-/// coordinators that do not record write times.
+/// The marker in the `sum` field of a coordinator's remembered outcome if none of its edits has written a value.
+/// Otherwise the field holds the time of the last write. Zero is reserved for coordinators that do not record write
+/// times.
 const NEVER_WRITTEN: i64 = -1;
 
 /// The content of a register, as an edit receives and returns it.
@@ -25,11 +26,13 @@ const NEVER_WRITTEN: i64 = -1;
 pub struct Held {
     /// The register's value, of at most [`VALUE_BYTES_MAX`] bytes; `None` if it has none.
     pub value: Option<Bytes>,
-    /// When the value expires, in whole milliseconds; `None`: never.
+    /// When the value expires, in whole milliseconds. `None` means that it never expires.
     pub expires_at: Option<Hlc>,
-    /// The version of the value; the default if there is none. An edit cannot set it: the returned field is ignored. An
-    /// edit may compare it with a version from a get, but must not put it in its answer, because a value that is
-    /// replaced in the same attempt gets another version.
+    /// The version of the value, or the default ballot if there is no value. It is read-only: the field that an edit
+    /// returns is ignored.
+    ///
+    /// An edit may compare it with a version from a get. It must not put the version in its answer, because a value
+    /// that is overwritten in the same Paxos attempt gets a different version.
     pub version: Ballot,
     /// A number that changes with each write: see [`RegisterRecord::write_trace`]. Set only while there is no value,
     /// because otherwise the version is more precise. An edit cannot set it.
@@ -40,12 +43,12 @@ pub struct Held {
 
 /// An atomic read-modify-write operation on a register.
 pub trait Edit: Debug + Send + Sync {
-    /// Returns what the register holds afterwards, and the answer for the requester. `now` is the coordinator's wall
-    /// clock; `held` has not expired by then.
+    /// Applies the edit to the content `held`. Returns the register's new content and the answer for the requester.
+    /// `now` is the coordinator's wall clock; `held` has not expired at that time.
     ///
-    /// A returned value that is the same buffer with the same expiry is no change, and keeps its version, unless
-    /// [`Held::is_written`] is set. An expiry that is not later than `now` deletes the value. A value that is too long is
-    /// refused, and changes nothing.
+    /// Returning the same buffer with the same expiry counts as no change and keeps the version, unless
+    /// [`Held::is_written`] is set. An expiry that is not later than `now` deletes the value. A value that is too long
+    /// is refused, and changes nothing.
     ///
     /// The edit may be applied again to another state, so it must not keep anything between calls.
     fn apply(&self, now: Hlc, held: Held) -> (Held, Bytes);
@@ -76,8 +79,8 @@ pub(crate) struct Edited {
 pub(crate) struct EditId(pub(crate) Ballot);
 
 impl EditId {
-    /// The client id under which records remember this coordinator's edits. It is a hash, because real clients choose
-    /// their ids at random.
+    /// The pseudo client ID under which records remember this coordinator's edits. It is a hash of the actor ID, so
+    /// that it is distributed like the random IDs that real clients choose.
     fn editor(self) -> u64 {
         xxh3_64_with_seed(b"edits", self.0.dot.actor.to_u64())
     }
@@ -92,7 +95,8 @@ impl RegisterRecord {
     /// The ballot under which the batch of edits `id` was applied; `None` if it was not applied.
     pub(crate) fn find_edit(&self, id: EditId) -> Result<Option<Ballot>, Rejection> {
         let Some(last) = self.remembered.iter().find(|outcome| outcome.client == id.editor()) else {
-            // The outcome of an attempt has the ballot of the first one or a later one.
+            // The record has no outcome for this coordinator. An outcome of this batch would have the first attempt's
+            // ballot or a later one, so the batch was not applied unless such a ballot is already forgotten.
             return if self.forgotten < id.0 { Ok(None) } else { Err(Rejection::NotRemembered) };
         };
         match last.number.cmp(&id.number()) {
@@ -116,7 +120,7 @@ impl RegisterRecord {
         if value.as_ref().is_some_and(|value| VALUE_BYTES_MAX < value.len()) {
             return Err(Rejection::TooLong);
         }
-        // Records have whole milliseconds.
+        // Truncate the expiry time, because records store it in whole milliseconds.
         let expires_at = expires_at.filter(|_| value.is_some()).map(|expiry| Hlc::from_millis(expiry.millis()));
         let place = |value: &Option<Bytes>| value.as_ref().map(|value| (value.as_ptr(), value.len()));
         let is_written = is_written || place(&value) != place(&self.value) || expires_at != self.expires_at;
@@ -128,8 +132,8 @@ impl RegisterRecord {
         Ok(Edited { answer, is_written })
     }
 
-    /// Records that the batch of edits `id` was applied under `ballot`. Edits have no sum, so the outcome's `sum` field
-    /// stores the time of the last ballot under which an edit of this coordinator wrote.
+    /// Records that the batch of edits `id` was applied under `ballot`. The outcome's `sum` field, which edits do not
+    /// otherwise need, stores the time of the last ballot under which an edit of this coordinator wrote a value.
     pub(crate) fn remember_edits(&mut self, id: EditId, ballot: Ballot, is_written: bool, older: &mut OlderOutcomes) {
         let (client, number) = (id.editor(), id.number());
         let sum = match self.remembered.iter().find(|outcome| outcome.client == client) {
@@ -140,11 +144,11 @@ impl RegisterRecord {
         self.remember(Remembered { client, number, ballot, verdict: Verdict::Done, sum }, older);
     }
 
-    /// A number that changes with each write, also with one that leaves no value and therefore no version. It is 0 for a
-    /// register that was never written, or whose record a sweep has removed.
+    /// Returns a number that changes with each write, even a write that leaves no value and therefore no version. It is
+    /// 0 for a register that was never written, or whose record was purged after a deletion.
     ///
-    /// Reads and edits that only read leave it as it is. It may change without a write: with a client's change that
-    /// fails, and when an outcome is forgotten.
+    /// Reads and read-only edits do not change it. It may change without a write, when a client's change fails or when
+    /// an outcome is evicted from the record.
     pub fn write_trace(&self) -> u64 {
         let traces = self.remembered.iter().filter_map(|outcome| {
             outcome.written_at().map(|time| xxh3_64_with_seed(&time.to_le_bytes(), outcome.client))

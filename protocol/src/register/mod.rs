@@ -1,15 +1,15 @@
 //! Registers: keys whose replicas agree on one order of changes, so that operations are linearizable and each change
 //! takes effect once.
 //!
-//! The protocol is Paxos without a leader, run for each key. A coordinator chooses a ballot higher than all before. A
-//! majority promises to accept nothing lower and returns its current record. The coordinator then sends the changed
-//! record, which is agreed on once a majority has stored it. Two majorities always share a replica, so no coordinator
-//! can miss an agreed record.
+//! The protocol is leaderless Paxos, run separately for each key. A coordinator chooses a ballot higher than all
+//! earlier ones. A majority promises to accept nothing lower and returns its current record. The coordinator then sends
+//! the changed record, which is agreed once a majority has stored it. Two majorities always share a replica, so no
+//! coordinator can miss an agreed record.
 //!
-//! - [`record`] is what a replica stores, and ensures that a repeated change is made once.
-//! - [`edit`] is a change that its coordinator computes from what the register holds.
-//! - `acceptor` is the role of the replica, which answers once its answer is durable.
-//! - `coordinator/register` is the role of the coordinator.
+//! - [`record`] defines what a replica stores, and ensures that a retried change is applied only once.
+//! - [`edit`] defines changes that the coordinator computes from the register's current content.
+//! - `acceptor` implements the replica's role. A replica answers only once its state is durable.
+//! - `coordinator/register` implements the coordinator's role.
 
 pub(crate) mod acceptor;
 mod as_object;

@@ -1,7 +1,8 @@
-//! Outcomes of changes that were evicted from a record, but that its coordinator still remembers.
+//! Outcomes of changes that were evicted from a register's record, but that its coordinator still remembers.
 //!
-//! A record remembers few clients. More of them may wait for one key, so the outcome of a client's last change is often
-//! gone when its next one comes. The coordinator that has written the record since then knows what it has removed.
+//! A record remembers only a few clients. If more clients use the key, the outcome of a client's last change is often
+//! evicted before its next change arrives. A coordinator that has made all writes since then knows which outcomes it
+//! has evicted.
 
 use std::collections::BTreeMap;
 
@@ -19,7 +20,7 @@ pub struct OlderOutcomes {
 }
 
 impl OlderOutcomes {
-    /// An empty set, for a record that has forgotten the outcomes up to this ballot.
+    /// Creates an empty set for a record that has evicted outcomes up to the ballot `forgotten`.
     pub fn since(forgotten: Ballot) -> OlderOutcomes {
         OlderOutcomes { since: forgotten, outcomes: BTreeMap::new() }
     }

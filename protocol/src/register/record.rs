@@ -1,7 +1,8 @@
-//! The record that a replica stores for a register: value, promise, and the outcomes of recent changes.
+//! The record that a replica stores for a register: value, Paxos promise, and the outcomes of recent changes.
 //!
-//! It is stored as an ordinary object, so log, store, fingerprints and pulls treat it like any other. Fingerprints
-//! therefore cover the promise too. A pull may take over a higher promise, which does no harm.
+//! It is stored as an ordinary object, so the log, the store and repair treat it like any other. Merkle tree
+//! fingerprints therefore cover the promise too. Repair may copy a higher promise from another replica, which is
+//! harmless.
 
 use core::cmp::Ordering;
 
@@ -71,8 +72,8 @@ fields!(Remembered: client, number, ballot, verdict + 7, sum);
 pub struct Version {
     /// The version of the value.
     pub written: Ballot,
-    /// A ballot that precedes the client's next change. A forgotten outcome up to this ballot cannot belong to that
-    /// change.
+    /// A ballot that is known to precede the client's next change. An evicted outcome with this ballot or a lower one
+    /// therefore cannot belong to that change.
     pub seen: Ballot,
 }
 
@@ -111,8 +112,8 @@ impl RegisterRecord {
         self.expires_at.is_some_and(|expiry| expiry <= now) && !is_planted(Planted::ExpiredIsServed)
     }
 
-    /// Deletes a value that has expired by `now`, as part of an agreed change. After that the clocks of other nodes do
-    /// not matter.
+    /// Deletes the value if it has expired by `now`. The deletion is part of a change on which the replicas agree, so
+    /// afterwards the clocks of other nodes do not matter.
     pub fn expire(&mut self, now: Hlc) {
         if self.has_expired(now) {
             (self.value, self.expires_at, self.written) = (None, None, Ballot::default());
@@ -120,7 +121,7 @@ impl RegisterRecord {
     }
 
     /// Applies `change` under `ballot` unless it was applied before, and returns its outcome. A new value expires at
-    /// `expiry`. An addition to a value keeps that value's expiry.
+    /// `expiry`. An increment of an existing value keeps that value's expiry.
     pub fn make(
         &mut self,
         ballot: Ballot,
@@ -211,9 +212,9 @@ impl RegisterRecord {
         core::str::from_utf8(value).ok()?.parse().ok()
     }
 
-    /// Returns the merge of this record with another replica's `offered` record. `None` if that would break this
-    /// replica's promise: the replicas must then run a new Paxos round. A replica that does not vote is not bound by
-    /// promises.
+    /// Merges this record with the record that another replica has `offered`. Returns `None` if that would break this
+    /// replica's promise; the replicas must then run a new Paxos round. If `votes` is false, the replica is not bound
+    /// by promises.
     pub(crate) fn meet(&self, offered: &RegisterRecord, votes: bool) -> Option<RegisterRecord> {
         let promised = self.promised.max(offered.promised);
         let newer = if self.accepted < offered.accepted { offered } else { self };

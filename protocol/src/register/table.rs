@@ -23,12 +23,14 @@ pub(crate) struct Registers {
     pub(crate) votes: Vec<(Ticket, u64, Vote)>,
     /// The keys whose active request has ended, so that the next queued request can start.
     pub(crate) free: Vec<ObjectKey>,
-    /// The keys whose records a pull could not merge, each with the pull to notify. They need a new Paxos round.
+    /// The keys whose records repair could not merge, each with the ticket (ID) of the repair operation to notify. They
+    /// need a new Paxos round.
     pub(crate) unsettled: Vec<(Option<Ticket>, ObjectKey)>,
 }
 
 impl Registers {
-    /// Queues the change of `ticket`. True if it can start at once, `None` if the queue is full.
+    /// Queues the change of `ticket` for its key. Returns `Some(true)` if it can start immediately, `Some(false)` if it
+    /// must wait, and `None` if the queue is full.
     pub(crate) fn enter(&mut self, key: &ObjectKey, ticket: Ticket) -> Option<bool> {
         let Some(line) = self.lines.get_mut(&key.token()) else {
             self.lines.insert(key.token(), VecDeque::new());
@@ -87,7 +89,8 @@ impl Leads {
         if REGISTER_LEAD_BYTES_MAX < lead.record_bytes() {
             return;
         }
-        // Slices would keep whole buffers of requests in memory, beyond what is counted here.
+        // Copy the key and the value. Slices would keep whole request buffers in memory, which the cache's size limit
+        // does not count.
         lead.key = key.borrowed().to_owned();
         lead.record.value = record.value.as_deref().map(Bytes::copy_from_slice);
         self.bytes += lead.bytes();

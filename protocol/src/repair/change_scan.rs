@@ -1,11 +1,11 @@
-//! Scans the objects of a replica group that were written after a given log record, for an incremental pull (a pull by
-//! cursor).
+//! Scans the objects of a replica group that were written after a given log record, for incremental repair (a pull with
+//! a repair cursor).
 //!
 //! ```text
 //! requester: naming its own recent objects ──hashes──► source: listing its recent objects ──► reading those not named
 //! ```
-//! The source lists digests first, because it usually has to send nothing. A scan ends early when its result is large
-//! or it has taken long, and then returns the token at which the next one begins.
+//! The source reads only digests first, because it usually has nothing to send. A scan ends early if its result is
+//! large or it has taken too long. It then returns the token at which the next scan must start.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -94,7 +94,8 @@ impl ChangeScan {
                 let Some(object) = found.object.filter(|_| !is_known) else { return true };
                 let keyed = KeyedObject { key: found.key, object };
                 *bytes += keyed.bytes();
-                // The largest object and a second one exceed the size of a message.
+                // End the answer before the object that overflows it, because an object of the maximum size plus
+                // another one would not fit into a message.
                 let is_full = OBJECTS_ANSWER_BYTES < *bytes || usize::from(MERGED_OBJECTS_MAX) <= objects.len();
                 let has_room = (objects.is_empty() || !is_full) && take_room(keyed.bytes());
                 objects.extend(has_room.then_some(keyed));

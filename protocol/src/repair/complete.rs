@@ -1,9 +1,11 @@
 //! Tracks whether this shard has received the data that it must hold in the next ring.
 //!
-//! The ring may only be replaced when the next one has every acknowledged write. So a replica of the next ring pulls
-//! each group whose replicas change from more than half of its replicas in the current ring, and counts itself if it is
-//! one of them. That includes every write at a quorum. Only sources that were not wounded when they answered count, and
-//! only pulls of the current epoch: a source that has adopted the epoch takes no writes of older ones.
+//! The next ring may take over only when it has every acknowledged write. So for each replica group whose replicas
+//! change, a replica of the next ring pulls from a majority of the group's current replicas, counting itself if it is
+//! one. That covers every write that was acknowledged by a quorum.
+//!
+//! A source counts only if it had no wound (range with lost data) when it answered. A pull counts only if it ran in the
+//! current epoch, because a source that has adopted the epoch accepts no more writes from older ones.
 
 use super::RepairState;
 use crate::ring::{ReplicaGroup, VNode};

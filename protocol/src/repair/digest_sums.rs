@@ -1,8 +1,8 @@
 //! Computes the digests of some Merkle tree nodes (parts) of a replica group, in steps of bounded time and memory.
 //!
-//! A step adds up known leaves and names the ranges of the unknown ones. The scan reads those and passes their objects
-//! here, and then the next step follows. The leaves may be replaced between steps, so progress is kept as a position in
-//! the virtual node.
+//! Each step adds up the leaves with cached fingerprints, and returns the token ranges of the other leaves. The store
+//! scan reads those ranges and passes their objects to this module before the next step. The leaves may be replaced
+//! between steps, so progress is kept as a position in the virtual node.
 
 use std::collections::VecDeque;
 
@@ -62,8 +62,8 @@ impl DigestSums {
                 let place = from >> leaf_span.ilog2();
                 self.covered = end.min((place + 1) * leaf_span);
                 let leaf = tree.leaves[place as usize];
-                // A leaf that is larger than a child of the part does not determine the child's fingerprint, unless it
-                // is empty.
+                // A cached leaf can be used only if it fits within one child of the tree node, or is empty. A larger
+                // leaf does not determine the child's fingerprint.
                 let is_summand = leaf_span <= child_span && self.covered - from == leaf_span;
                 if leaf.is_known(view) && (is_summand || leaf.objects == 0) {
                     digest.parts[((from - first) >> child_span.ilog2()) as usize] ^= leaf.fingerprint;
@@ -108,10 +108,11 @@ impl DigestSums {
         is_split
     }
 
-    /// Adds the hash `mark` of a scanned object to its digest and its leaf. For `gone`, see
-    /// [`crate::event::ScannedObject::gone`].
+    /// Adds the hash `mark` of a scanned object to the digest and the leaf that contain its token. `gone` is the time
+    /// from which the object can be purged; see [`crate::event::ScannedObject::gone`].
     pub(super) fn add(&mut self, token: Token, mark: u64, gone: Hlc, bits: VNodeBits) {
-        // The page after which the leaves were fitted may reach into the next step, which reads these objects again.
+        // Skip objects beyond the current step, because the next step reads them again. They occur in the page that
+        // caused the leaves to be resized.
         if self.covered <= place_of(token, bits, PART_LEVEL_MAX) {
             return;
         }

@@ -1,10 +1,12 @@
 //! Removes the keys of dropped keyspaces.
 //!
-//! Each shard lists the keys of one dropped keyspace after the other, as the rate limiter of repair allows, and removes them. A small
-//! keyspace is listed by the catalogue, at the cost of its own size. The name is free again only when all members have done that, so a new
-//! keyspace never contains keys of a former one.
+//! Each shard processes one dropped keyspace at a time. It lists and removes the keys as fast as the repair rate
+//! limiter allows. A small keyspace is listed from the catalogue (an index of key names), at a cost proportional to its
+//! own size. A keyspace's name can be reused only when all members have finished, so a new keyspace never contains keys
+//! of a former one.
 //!
-//! The removals go through the log, because incremental backups need them: a keyspace of the same name may follow.
+//! The removals go through the log, because incremental backups need them: a keyspace of the same name may be created
+//! later.
 
 use std::collections::BTreeSet;
 
@@ -86,7 +88,7 @@ pub(super) fn found(key: &ObjectKey, cx: &mut Context<'_>) {
     if cx.state.durability.check_append(true).is_ok() {
         cx.remove(nowhere(cx.state.view.ring.vnode(key.token())), key);
     } else {
-        // The keyspace is listed again when the disk accepts deletes.
+        // The disk does not accept deletes at the moment, so queue the keyspace to be scanned again.
         let dropped = &mut cx.state.repair.dropped_keyspaces;
         dropped.owed.extend(dropped.begun.clone());
     }

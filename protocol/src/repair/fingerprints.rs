@@ -1,11 +1,11 @@
 //! Caches the Merkle tree leaves of the local objects in memory, so that a comparison reads each object once.
 //!
-//! A leaf is a part of about [`LEAF_OBJECTS`] objects, with their fingerprint. A write marks its leaf as unknown. That
-//! costs one store to memory, and no read of the old object. Reading the objects of the leaf restores the fingerprint,
-//! unless another write came meanwhile.
+//! A leaf is a token range with about [`LEAF_OBJECTS`] objects, and holds their fingerprint. A write marks its leaf as
+//! unknown. That costs one memory write, and no read of the old object. Reading the objects of the leaf restores the
+//! fingerprint, unless another write has arrived meanwhile.
 //!
-//! All leaves of a shard take at most [`FINGERPRINT_BYTES_MAX`]. A group that needs more first displaces unused trees,
-//! and then gets larger leaves, which only cost more reads.
+//! All leaves of a shard take at most [`FINGERPRINT_BYTES_MAX`]. If a replica group needs more, unused trees are
+//! evicted first. If that is not enough, the group gets larger leaves, which only cause more reads.
 
 use core::num::NonZeroU16;
 
@@ -32,7 +32,8 @@ pub(super) struct Leaf {
     pub(super) objects: u32,
     /// The number of writes to the leaf. A recomputed fingerprint is discarded if this number changed during the read.
     pub(super) writes: u32,
-    /// The earliest time at which a sweep may remove one of the leaf's objects; 0 if never.
+    /// The earliest time from which one of the leaf's objects can be purged as deleted or expired. 0 means that there
+    /// is no such object.
     pub(super) gone: Hlc,
 }
 
@@ -82,7 +83,8 @@ impl Fingerprints {
         }
     }
 
-    /// Prefetches the leaves of these tokens, which will be written.
+    /// Prefetches the Merkle tree leaves of these tokens into the CPU cache, because their keys are about to be
+    /// written.
     pub(crate) fn prefetch(&self, tokens: impl Iterator<Item = Token> + Clone) {
         for (_, trees) in &self.trees {
             for token in tokens.clone() {
@@ -101,7 +103,7 @@ impl Fingerprints {
         let (bits, place) = (self.bits, usize::from(vnode.0 / self.shards));
         for tree in self.trees.iter_mut().filter_map(|(_, trees)| trees.get_mut(place)) {
             if range == bits.tokens(vnode) {
-                // The next comparison fits the leaves to the number of objects again.
+                // Drop the whole tree, so that the next comparison sizes its leaves for the new number of objects.
                 self.bytes -= tree.clear();
             } else if !tree.leaves.is_empty() {
                 let place = |token| place_of(token, bits, tree.level) as usize;
@@ -131,7 +133,8 @@ impl Fingerprints {
         sums.step(tree, view)
     }
 
-    /// Stores the fingerprint of a leaf that was read to its end, unless it was written to meanwhile.
+    /// Caches the fingerprint of a leaf whose objects have all been read, unless the leaf was written to during the
+    /// read.
     pub(super) fn read(&mut self, group: ReplicaGroup, reading: &Reading) {
         let tree = self.tree(group).filter(|tree| tree.generation == reading.generation);
         if let Some(leaf) = tree.and_then(|tree| tree.leaves.get_mut(reading.place as usize))
@@ -206,8 +209,8 @@ impl Leaf {
         (self.objects, self.writes) = (UNKNOWN, self.writes.wrapping_add(1));
     }
 
-    /// True if the cached fingerprint is valid: the leaf was not written since, and no sweep has expired one of its
-    /// objects. Digests omit swept objects.
+    /// True if the cached fingerprint is valid: the leaf has not been written to since, and none of its tombstones has
+    /// become purgeable. Digests omit purgeable objects.
     pub(super) fn is_known(&self, view: &ClusterView) -> bool {
         self.objects != UNKNOWN && !view.is_gone(self.gone)
     }

@@ -1,11 +1,11 @@
-//! Hints: objects that this shard keeps for replicas that were unreachable.
+//! Hinted handoff. Hints are objects that this shard keeps for replicas that were unreachable.
 //!
 //! A hint is an ordinary object in the store of a node that is not a replica of its key. The replicas are notified of
-//! their hints and pull them. Hints are removed when the last replica has them, and never earlier: a hint may be one of
-//! the copies that a client was promised.
+//! their hints and pull them. Hints are removed only when all replicas have them, because a hint may be one of the
+//! copies that a client was promised.
 //!
-//! The copy of a virtual node that has moved away counts as hints too. The store drops it as a range, and only the keys
-//! in the memtable are removed one by one.
+//! The local data of a virtual node that has moved to other nodes also count as hints. The store drops them as a whole
+//! range, and only the keys in the memtable are removed one by one.
 
 use core::num::NonZeroU16;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -179,7 +179,8 @@ pub(super) fn offer(operations: &mut InFlight, cx: &mut Context<'_>) {
         offers.extend(reachable.map(|to| (to, PeerMessage::HintsHeld { group: *group, bytes: held.bytes })));
     }
     offers.into_iter().for_each(|(to, offer)| cx.send_back(to, offer));
-    // Hints are usually removed when the last replica has them. This is for those that could not be removed then.
+    // Retry the removal of hints that all replicas have pulled. They are normally removed right after the last pull,
+    // but that can fail.
     let held: Vec<ReplicaGroup> = cx.state.repair.hints.held.keys().copied().collect();
     held.into_iter().for_each(|group| let_go(group, operations, cx));
 }
@@ -208,7 +209,7 @@ fn is_foreign(vnode: VNode, view: &ClusterView) -> bool {
 pub(super) fn drop_former_copies(cx: &mut Context<'_>) {
     let (view, repair) = (&cx.state.view, &mut cx.state.repair);
     let hints = &mut repair.hints;
-    // Hints that are not counted yet are not handed over.
+    // Wait until the startup scan has counted the stored hints, because uncounted hints have not been handed off.
     if repair.ingest.is_under_way()
         || hints.drop_at.take_if(|at| *at <= cx.now.instant).is_none()
         || hints.count != Count::Done
@@ -247,7 +248,7 @@ pub(crate) fn handed_over(
 ) {
     let state = &mut *cx.state;
     let hints = &mut state.repair.hints;
-    // A replica cannot have hints that were not taken yet.
+    // Ignore an impossible `mark`: one from before this shard's restart, or one beyond the hints stored so far.
     let is_possible = mark.life == hints.mark.life && mark.taken <= hints.mark.taken;
     let counts = is_possible && state.view.replicas(group).any(|replica| replica == from);
     let Some(held) = hints.held.get_mut(&group).filter(|_| counts) else { return };
@@ -256,8 +257,8 @@ pub(crate) fn handed_over(
     let_go(group, operations, cx);
 }
 
-/// Removes a hint that every replica has. Returns false, which stops the removal of the group's hints, if a new hint
-/// has arrived or the disk takes no writes.
+/// Removes a hint that every replica has pulled. Returns false if a new hint has arrived or the disk accepts no writes;
+/// the caller then stops removing the group's hints.
 pub(super) fn forget(group: ReplicaGroup, key: &ObjectKey, cx: &mut Context<'_>) -> bool {
     let can_write = cx.state.durability.check_append(true).is_ok();
     let Some(held) = cx.state.repair.hints.held.get_mut(&group) else { return false };
@@ -295,12 +296,13 @@ pub(super) fn surveyed(group: ReplicaGroup, task: &Task, cx: &mut Context<'_>) {
     }
 }
 
-/// Begins to count the hints in the store, once after a start.
+/// Starts the scan that counts the hints in the store. It runs only once after each start of the shard.
 pub(super) fn count_once(operations: &mut InFlight, cx: &mut Context<'_>) {
     let count = &mut cx.state.repair.hints.count;
     if *count == Count::Owed {
         *count = Count::Begun;
-        // A loss in vnodes that no other node has copies of affects only hints, so there may be no wound to repair.
+        // Check whether recovery is already complete. Data lost in vnodes that no other node replicates were only
+        // hints, so there may be no wound (lost range) to repair.
         wounds::conclude(cx);
         store_scan::begin(
             ScanRequester::Own,

@@ -1,17 +1,19 @@
-//! The history of a shard's records, to which the cursors of other replicas refer.
+//! The history of a shard's log, which validates the repair cursors that other replicas hold.
 //!
-//! A replica with a [`RepairCursor`] has merged everything that this shard had in a virtual node up to a record. It
-//! then needs only the objects with later record numbers. That is right as long as these invariants hold:
+//! A replica with a [`RepairCursor`] has merged everything that this shard had in a virtual node up to some log record.
+//! It then needs only the objects with later record numbers. That is correct as long as these invariants hold:
 //!
-//! 1. **A record number has one meaning.** After a crash, and even more in a restored copy of the directory, numbers
-//!    are given again that a former run had given. So each run has a name of its own, and the next one remembers how far
-//!    the two certainly agree. A cursor of a former run counts up to there, and one of an unknown run is void.
-//! 2. **Each object that arrives gets a new record number.** Bulk fills do not give one, and a keyspace that changes
-//!    its N brings old records into another replica group. So each virtual node has a lineage, which is drawn anew
-//!    before either can happen: at a wound, and when the ring changes. No cursor is given out until the fill has ended.
+//! 1. **A record number has one meaning.** After a crash, and even more so in a restored copy of the directory, a shard
+//!    reuses numbers from an earlier run of the process. So each run has a unique name, and the next run remembers up
+//!    to which record the two logs certainly agree. A cursor from an earlier run is valid up to that record, and a
+//!    cursor from an unknown run is invalid.
+//! 2. **Each object that arrives gets a new record number.** There are two exceptions: bulk fills assign no number, and
+//!    a change of a keyspace's N moves old records into another replica group. So each virtual node has a lineage ID,
+//!    which is regenerated before either can happen: when data are lost, and when the ring changes. No cursor is issued
+//!    until the fill has ended.
 //!
-//! The history is saved with the cursors ([`super::saved`]). If it is lost, all cursors are void, which costs a
-//! comparison and nothing else.
+//! The history is saved with the cursors ([`super::saved`]). If it is lost, all cursors become invalid, which only
+//! costs a full comparison.
 
 use core::num::NonZeroU16;
 
@@ -23,7 +25,8 @@ use crate::planted::{Planted, is_planted};
 use crate::ring::VNode;
 use crate::ticket::Lsn;
 
-/// A run of the shard (from one start to the next), and the log record up to which later runs share its log.
+/// An earlier run of the shard's process (from one start to the next), and the last log record that it has in common
+/// with later runs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct FormerRun {
     pub(super) name: u64,
@@ -39,17 +42,17 @@ struct VNodeHistory {
     written: Lsn,
 }
 
-/// The data that validates other replicas' repair cursors: the shard's runs (one per start), and the lineage id of each
-/// vnode.
+/// The data that validates other replicas' repair cursors: the IDs of the shard's process runs (one per start), and a
+/// lineage ID (generation) for each vnode.
 #[derive(Debug)]
 pub(crate) struct History {
     run: u64,
-    /// The shard's earlier runs, oldest first.
+    /// The earlier process runs of the shard, oldest first.
     former: Vec<FormerRun>,
     shards: NonZeroU16,
     /// The history of each vnode of the shard, in vnode order.
     vnodes: Vec<VNodeHistory>,
-    /// The number of lineage ids generated since the shard started.
+    /// The number of lineage IDs (vnode generations that invalidate repair cursors) created since the shard started.
     drawn: u64,
 }
 
@@ -61,7 +64,8 @@ impl History {
         History { run: boot.salt, former: Vec::new(), shards: boot.shards, vnodes, drawn: 0 }
     }
 
-    /// Restores the saved runs and lineage ids, so that cursors from before the restart stay valid.
+    /// Restores the saved process runs and the vnodes' lineage IDs, so that repair cursors from before the restart stay
+    /// valid.
     pub(super) fn resume(&mut self, runs: Vec<FormerRun>, lineages: impl Iterator<Item = (VNode, u64)>) {
         self.former = runs;
         for (vnode, lineage) in lineages {
@@ -69,8 +73,8 @@ impl History {
         }
     }
 
-    /// The runs to save for the next start: the most recent earlier runs, and the current run up to log record
-    /// `durable`.
+    /// Returns the list of process runs to save for the next start: the most recent earlier runs, and the current run
+    /// up to log record `durable`.
     pub(super) fn runs(&self, durable: Lsn) -> Vec<FormerRun> {
         let former = &self.former[self.former.len().saturating_sub(FORMER_RUNS_MAX - 1)..];
         [former, &[FormerRun { name: self.run, upto: durable }]].concat()

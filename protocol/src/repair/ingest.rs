@@ -1,15 +1,15 @@
-//! Changes the sorted store in bulk, bypassing log and memtable: fills empty parts, and drops virtual nodes that have
-//! moved away.
+//! Changes the sorted store in bulk, bypassing log and memtable: fills empty token ranges, and drops virtual nodes that
+//! have moved away.
 //!
-//! Where a wounded or new replica has nothing, objects need no merge. They are written to the sorted store some megabytes
-//! at a time; RocksDB calls that ingestion. They arrive as stored records, or as objects if the source runs an older
-//! version or lacks something itself.
+//! In ranges where a new or recovering replica has no data, objects need no merge. They are written to the sorted store
+//! some megabytes at a time; RocksDB calls that ingestion. They arrive as stored records, or as objects if the source
+//! runs an older version or lacks data itself.
 //!
 //! ```text
 //! pull: records of empty parts ──► batch ──some megabytes, or a second──► ingested ──► the same pull again, which merges
 //! ```
-//! No client reads the range before the second pull has ended. That pull finds what was lost on the way, and what was
-//! not written because the key had an object already. The store makes one bulk change at a time.
+//! No client reads the range until the second pull has ended. That pull fetches objects that were lost in transit, or
+//! that were not written because their key already had an object. The store makes one bulk change at a time.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -43,7 +43,7 @@ struct Batch {
     chunks: Vec<RecordChunk>,
     bytes: usize,
     vnodes: BTreeSet<VNode>,
-    /// The only vnode that may add a large bulk fill to this batch.
+    /// The vnode whose large bulk fill has claimed this batch. Large fills of other vnodes must wait for a later batch.
     large: Option<VNode>,
     /// Pulls to repeat when the batch is in the store.
     tasks: Vec<PullTask>,
@@ -91,8 +91,8 @@ impl Ingest {
     }
 
     /// Backpressure for bulk fills: true if a pull that has `received` this many bytes may request more records. A pull
-    /// waits while the store cannot keep up. Large fills also take turns, so that a batch is one token range, which the
-    /// store writes as a finished run.
+    /// waits while the store cannot keep up. Only one large fill adds to a batch, so that the batch is one token range,
+    /// which the store can write as a finished run (sorted file).
     pub(super) fn admit(&mut self, vnode: VNode, received: usize, now: Instant) -> bool {
         if INGEST_BYTES <= self.gathered.bytes && self.under_way.is_some() {
             return false;
@@ -113,8 +113,8 @@ impl Ingest {
         self.under_way.is_some()
     }
 
-    /// True if pulls must wait, because the store is dropping vnodes that this node may replicate again. A pull would
-    /// count objects as present that are about to be dropped.
+    /// True if repair pulls must wait, because the store is dropping vnodes that this node may replicate again. A pull
+    /// would otherwise skip objects that are present now but about to be dropped.
     pub(super) fn delays_pulls(&self) -> bool {
         self.under_way.as_ref().is_some_and(|write| write.is_drop && write.is_outdated)
     }
@@ -124,7 +124,7 @@ impl Ingest {
         if self.under_way.is_some() { None } else { self.leaves_at }
     }
 
-    /// Discards the batch after a change of the cluster view. The groups are compared again.
+    /// Discards the batch after a change of the cluster view. Its replica groups are compared again later.
     pub(super) fn forget(&mut self) {
         (self.gathered, self.leaves_at) = (Batch::default(), None);
         if let Some(write) = &mut self.under_way {

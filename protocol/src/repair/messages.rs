@@ -17,8 +17,9 @@ pub struct SourceState {
     pub is_whole: bool,
     /// The sequence number of the latest hint that the source had stored.
     pub hints: HintMark,
-    /// The cursor that the requester may keep once it has merged everything the source had at that time. Only unwounded
-    /// replicas of the current ring provide one, and only on links of protocol version 4, where it ends the message.
+    /// The repair cursor that the requester may keep once it has merged everything that the source had when it started
+    /// reading. Only replicas of the current ring that have lost no data provide one. It is sent only on links of
+    /// protocol version 4, as the last field of the message.
     pub cursor: Option<RepairCursor>,
 }
 
@@ -27,7 +28,7 @@ fields!(SourceState: incarnation, is_whole, hints; cursor);
 /// A position in a source replica's log, for incremental repair of one virtual node. Opaque to all other nodes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct RepairCursor {
-    /// Identifies the start of the source's shard during which the cursor was issued.
+    /// Identifies the process run of the source's shard (from one start to the next) that issued the cursor.
     pub run: u64,
     /// The virtual node's lineage id. It changes, invalidating the cursor, whenever objects may arrive without a new
     /// log record.
@@ -91,7 +92,7 @@ fields!(Wanted: part, known);
 /// A position in the sequence of hints that a shard has stored since it started.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct HintMark {
-    /// Identifies the shard's start, so that a mark from before a restart is recognised.
+    /// Identifies the shard's current process run, so that a mark from before a restart is recognised.
     pub life: u64,
     /// The number of hints stored since the shard started.
     pub taken: u64,

@@ -6,12 +6,12 @@
 //!                                        ▼               │
 //!                                      store_scan: reads the store, here and at the source
 //! ```
-//! Every repair is a *pull* by the replica that lacks something; the source keeps no session. A pull asks for what the
-//! source has written since a *cursor*, which the previous pull has left. Without a valid cursor it compares Merkle trees,
-//! whose fingerprints are computed from the store.
+//! Every repair is a *pull*: the replica that lacks data fetches it from a source replica, which keeps no session. A
+//! pull asks for what the source has written since a *cursor*, the log position that the previous pull reached. Without
+//! a valid cursor, it compares Merkle trees whose fingerprints are computed from the store.
 //!
-//! A *wound* is a range of tokens in which this replica may lack something that it had. A *hint* is an object at a node
-//! that is not a replica of its key. `docs/adr/0017` gives the rules.
+//! A *wound* is a range of tokens in which this replica may have lost data. A *hint* is an object at a node that is not
+//! a replica of its key. `docs/adr/0017` gives the rules.
 
 mod change_scan;
 mod command;
@@ -76,15 +76,17 @@ pub(crate) struct RepairState {
     pub(crate) ingest: Ingest,
     pub(crate) incomplete: Incomplete,
     pub(crate) dropped_keyspaces: DroppedKeyspaces,
-    /// Results of merges for pulls during the current event.
+    /// The results of merges that repair pulls have requested, each with the pull's ticket (ID). Queued until the end
+    /// of the current event.
     pub(crate) merged: Vec<(Ticket, Result<(), Refusal>)>,
-    /// The operations that were in progress at the last view change. They may hold objects that a sweep would remove.
+    /// The operations that were in progress at the last topology change. They may still hold objects that a sweep
+    /// (round of tombstone expiry) would purge.
     pub(crate) begun_before: Vec<Ticket>,
     /// The stale replicas that reads and writes have detected during the current event.
     pub(crate) findings: Vec<Finding>,
     /// Number of pulls in progress.
     pub(crate) pulls: usize,
-    /// Store scans for peers in progress.
+    /// The store scans that this shard is running for its peers' repair requests.
     pub(crate) surveys: Vec<PeerSurvey>,
     rate_limiter: RepairRateLimiter,
     /// The rate limiter for the records that bulk fills send and receive.
@@ -125,14 +127,15 @@ impl RepairState {
         repair
     }
 
-    /// Stops this replica from voting on the registers of a vnode in which it lost data, because it may have lost Paxos
-    /// promises. No proposer relies on such a promise after [`REGISTER_TRY_MAX`], so pulls that begin later fetch
-    /// everything that was agreed.
+    /// Stops this replica from voting on the registers of a vnode in which it has lost data, because it may have lost
+    /// Paxos promises. No proposer relies on such a promise after [`REGISTER_TRY_MAX`], so repair pulls that start
+    /// after that time fetch everything that was agreed.
     fn mute(&mut self, vnode: VNode, now: Instant) {
         self.rounds.mute(vnode, now + REGISTER_TRY_MAX);
     }
 
-    /// Marks ranges as wounded: this replica does not answer for them until it has pulled them from every other replica.
+    /// Marks `ranges` as wounded (having lost data). This replica does not answer requests in them until it has pulled
+    /// them from every other replica.
     pub(crate) fn wound(&mut self, view: &ClusterView, ranges: &[TokenRange], now: Instant) {
         let bits = view.ring.bits();
         let has_registers = view.keyspaces.iter().any(|keyspace| keyspace.policy == ConflictPolicy::Register);
@@ -154,7 +157,7 @@ impl RepairState {
     }
 }
 
-/// Begins the pulls that are due, up to [`PULLS_MAX`], and the other repair work that is due.
+/// Starts the repair pulls that are due, up to [`PULLS_MAX`] concurrent ones, and any other repair work that is due.
 pub(crate) fn proceed(operations: &mut InFlight, cx: &mut Context<'_>) {
     hints::count_once(operations, cx);
     dropped_keyspaces::remove_once(operations, cx);
@@ -205,7 +208,8 @@ pub(crate) fn view_changed(before: &ClusterView, operations: &mut InFlight, cx: 
         }
         return;
     }
-    // This node may become a replica of keys whose hints it has handed over. Its new versions must not claim to have seen those.
+    // This node may become a replica of keys whose hints it has handed off. Renew its actor ID if needed, so that its
+    // new versions do not appear to supersede those hints.
     cx.state.clock.stand_in(cx.now);
     end_all(operations, cx, |_| true);
     cx.state.repair.ingest.forget();
@@ -219,7 +223,7 @@ pub(crate) fn view_changed(before: &ClusterView, operations: &mut InFlight, cx: 
     wounds::conclude(cx);
 }
 
-/// Ends the pulls for whose group `concerns` returns true. They are retried later.
+/// Aborts the repair pulls of all replica groups for which `concerns` returns true. They are retried later.
 pub(crate) fn end_all(operations: &mut InFlight, cx: &mut Context<'_>, concerns: impl Fn(ReplicaGroup) -> bool) {
     for index in 0..operations.places() {
         let Some(ticket) = operations.ticket_at(index) else { continue };

@@ -8,12 +8,13 @@
 //!   ╰──────────────────────────────parts are left to compare or fetch──────────────────────────╯
 //! any state ──timeout, refusal, new incarnation or epoch──► failed, retried later
 //! ```
-//! Either way, a pull that ends has merged everything that the source had at its first answer, and keeps the cursor of
-//! that answer. A comparison that an operator has asked for follows the pull by cursor, and counts what that has missed.
+//! With or without a repair cursor, a successful pull has merged everything that the source had at its first answer,
+//! and keeps the cursor of that answer. If an operator has requested a comparison, it runs after the incremental phase
+//! and counts the objects which that phase has missed.
 //!
-//! Parts that are empty here, or almost, are filled in bulk (`ingest`) instead of merged; then the group is pulled once
-//! more. A pull pauses when the rate limiter demands it. Merging never overwrites, so neither the order of objects nor
-//! concurrent writes matter.
+//! Token ranges that are empty or nearly empty locally are filled in bulk (`ingest`) instead of merged; then the group
+//! is pulled once more. A pull pauses when the rate limiter requires it. Merging never overwrites, so neither the order
+//! of objects nor concurrent writes matter.
 
 use super::messages::SourceState;
 use super::scheduler::{PullTask, Urgency};
@@ -52,14 +53,15 @@ impl SourceState {
     pub(super) fn of(group: ReplicaGroup, cx: &Context<'_>) -> SourceState {
         let repair = &cx.state.repair;
         let is_whole = !repair.wounds.touch(group.vnode);
-        // A peer is answered when all records that are appended now are durable.
+        // The cursor can point to the last appended record, because the peer is answered only once all records appended
+        // so far are durable.
         let is_settled = is_whole && cx.state.view.is_present(group) && !repair.ingest.has(group.vnode);
         let cursor = is_settled.then(|| repair.history.cursor(group.vnode, cx.state.durability.appended()));
         SourceState { incarnation: cx.state.clock.actor().incarnation, is_whole, hints: repair.hints.mark(), cursor }
     }
 }
 
-/// A pull in progress.
+/// A repair pull in progress, which fetches the objects that this replica lacks from one source replica.
 #[derive(Debug)]
 pub(crate) struct Pull {
     task: PullTask,
@@ -77,14 +79,15 @@ pub(crate) struct Pull {
     is_caught_up: bool,
     /// For each object in the source's latest answer: true if the incremental phase should already have fetched it.
     covered: Vec<bool>,
-    /// The value of [`PullPosition::own`](super::scheduler::PullPosition::own) to save for the next pull.
+    /// The local log position after which the next pull lists its recently written objects. It is saved as
+    /// [`PullPosition::own`](super::scheduler::PullPosition::own).
     own: Lsn,
     /// The Merkle tree nodes that are still to be compared.
     parts: Vec<TreeNode>,
     /// The stack of Merkle tree nodes whose objects are still to be fetched.
     wanted_nodes: Vec<WantedNode>,
-    /// The Merkle tree nodes with locally damaged objects, which are fetched last. No comparison finds them: an
-    /// object's digest is stored apart from its record, and stays correct when the record is corrupted.
+    /// The Merkle tree nodes that contain locally corrupt objects. They are fetched last. A comparison cannot find
+    /// them, because an object's digest is stored apart from its record and stays correct when the record is corrupted.
     damaged: Vec<WantedNode>,
     /// The stack of Merkle tree nodes that are still to be filled in bulk.
     fills: Vec<WantedNode>,
@@ -121,8 +124,8 @@ enum PullStage {
         fills: bool,
     },
     FetchingRecords,
-    /// Deleting local objects that were resurrected here after other replicas removed them. `objects` are merged
-    /// afterwards.
+    /// The pull is deleting local objects that were resurrected here after other replicas purged them. The fetched
+    /// `objects` are merged afterwards.
     Doubting {
         objects: Vec<KeyedObject>,
     },
@@ -171,7 +174,8 @@ pub(super) fn begin(task: PullTask, operations: &mut InFlight, cx: &mut Context<
 fn go_on(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(Operation::Pull(pull)) = operations.get_mut(ticket) else { return };
     if pull.end < cx.now.instant {
-        // A comparison keeps its fingerprints for the next try, and a pull by cursor would begin again.
+        // The pull has run out of time, so fall back to a Merkle tree comparison. A comparison keeps its fingerprints
+        // for the next try, whereas an incremental pull would start from scratch.
         pull.give_up_cursor(cx);
         return fail(ticket, operations, cx);
     }
@@ -213,7 +217,7 @@ fn go_on(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
     }
 }
 
-/// Ends a pull when everything that it has merged is durable.
+/// Completes a repair pull. Called once everything that the pull has merged is durable.
 pub(crate) fn end(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
     if matches!(operations.get_mut(ticket), Some(Operation::Pull(pull)) if pull.refusal.is_some()) {
         return fail(ticket, operations, cx);
@@ -245,8 +249,8 @@ pub(crate) fn end(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_
     }
 }
 
-/// Continues a pull after a pause, or fails it after a timeout. If the source has not answered, its other pulls are
-/// delayed so that other sources come first.
+/// Handles a pull's timer: continues the pull after a pause, or fails it after a timeout. If the source has not
+/// answered, other pulls from that source are delayed, so that other sources are tried first.
 pub(crate) fn woken(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(Operation::Pull(pull)) = operations.get_mut(ticket) else { return };
     match pull.stage {
@@ -283,7 +287,8 @@ pub(crate) fn peer_too_old(ticket: Ticket, from: PeerShard, operations: &mut InF
     }
 }
 
-/// The pull of `ticket`, if `from` is its source. Unsolicited answers affect neither pulls nor other operations.
+/// Returns the pull of `ticket` if `from` is its source. The check keeps unsolicited answers from affecting pulls or
+/// other operations.
 fn pull_from(from: PeerShard, ticket: Ticket, operations: &mut InFlight) -> Option<&mut Pull> {
     match operations.get_mut(ticket) {
         Some(Operation::Pull(pull)) if pull.source == from => Some(pull),
@@ -296,7 +301,7 @@ pub(crate) fn fail(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'
     let Some(Operation::Pull(pull)) = operations.remove(ticket) else { return };
     cx.state.repair.pulls -= 1;
     cx.state.stats.pulls_failed += 1;
-    // While the disk is full no pull can succeed.
+    // Pause before the retry if the disk is full, because no pull can succeed until there is space.
     let pause = if pull.refusal == Some(Refusal::DiskFull) { FULL_DISK_PAUSE } else { Duration::ZERO };
     cx.state.repair.rounds.ended(pull.task, false, cx.now.instant + pause);
     cx.state.repair.rounds.came(pull.task, false, cx.now.instant + pause);
@@ -316,7 +321,8 @@ impl Pull {
         PULL_ANSWER_MIN * (1 << self.task.patience)
     }
 
-    /// True if the source's answer is valid: of the same epoch, and from a source that has lost nothing since its first answer.
+    /// True if an answer from the source is valid: it has the pull's epoch, and the source has lost no data since its
+    /// first answer.
     fn accept_answer(&mut self, epoch: u64, source_state: SourceState) -> bool {
         let first = *self.source_state.get_or_insert(source_state);
         epoch == self.epoch && source_state.incarnation == first.incarnation

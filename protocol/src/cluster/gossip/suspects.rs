@@ -1,7 +1,8 @@
-//! Failure suspicion: a shard is suspected if two members report it as silent, or all live members if there are fewer.
+//! Failure suspicion from gossip: a shard is suspected if two members report it as silent. With fewer than two live
+//! members, all of them must report it.
 //!
-//! A member that hears nothing may have the fault itself. So members report the shards that do not answer them, and
-//! each counts the reports.
+//! A member that gets no answer may itself be the faulty one. So members report the shards that do not answer them, and
+//! each member counts these reports.
 
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
@@ -52,7 +53,7 @@ pub struct MemberView {
 }
 
 impl MemberView {
-    /// The troubles in the member's latest report, plus [`Trouble::Behind`] if the member lacks data.
+    /// The troubles (health problems) in the member's latest report, plus [`Trouble::Behind`] if the member lacks data.
     pub fn troubles(&self) -> Troubles {
         let Some((_, state)) = &self.said else { return Troubles::default() };
         state.troubles().and((!state.is_whole()).then_some(Trouble::Behind).into_iter().collect())
@@ -91,9 +92,9 @@ impl Gossip {
         accusers.into_iter().filter(|(_, count)| needed <= *count).map(|(shard, _)| shard).collect()
     }
 
-    /// True if a change in the silent shards that a member reports must be gossiped at once. A new suspicion is not
-    /// urgent once enough members share it. A withdrawn one always is, because a shard is trusted again only when all
-    /// members have withdrawn theirs.
+    /// True if a change in the list of silent shards that a member reports must be gossiped immediately. A new
+    /// suspicion is not urgent if enough members already share it. A withdrawn suspicion is always urgent, because a
+    /// shard is trusted again only when all members have withdrawn theirs.
     pub(super) fn changes_suspicion(&self, place: usize, before: &NodeState, state: &NodeState, now: Instant) -> bool {
         let is_back = before.silent.iter().any(|shard| !state.silent.contains(shard));
         let mut added = state.silent.iter().filter(|shard| !before.silent.contains(shard));
@@ -118,7 +119,7 @@ impl Gossip {
 
     /// The state in a member's latest report, unless that is too old to be relied on.
     fn speaking<'a>(&self, member: &'a Member, now: Instant) -> Option<&'a NodeState> {
-        // Members repeat their reports, and twenty rounds are enough for nearly all of them to arrive.
+        // Allow one repeat interval plus twenty gossip rounds, which is enough for nearly every report to arrive.
         let silence_max = self.say_again_after() + self.round() * 20;
         let Heard { said, state } = member.heard.as_ref()?;
         (now - *said <= silence_max).then_some(state)

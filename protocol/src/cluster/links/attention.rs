@@ -14,8 +14,8 @@ pub(super) struct Attention {
     looked: Instant,
     /// The time for which this shard has run without stalling, up to `looked`.
     listened: Duration,
-    /// The listening time from which peers may be suspected again. After a stall their messages may still be in the
-    /// kernel or in transit.
+    /// The reading of this clock (run time without stalls) from which peers may be suspected again. Right after a
+    /// stall, their messages may still be in the kernel or in transit.
     judges_from: Duration,
 }
 

@@ -1,5 +1,5 @@
-//! Takes links out of use. A shard whose link closes cleanly stays reachable; one whose link breaks does not, because
-//! messages may be lost.
+//! Closes links to peers. A peer's shard stays reachable if its link closes cleanly. If the link breaks, the shard
+//! counts as unreachable, because messages may be lost.
 
 use super::link::Link;
 use super::{LinkAction, Links};
@@ -17,7 +17,8 @@ impl Links {
         if !is_draining {
             drain(&mut self.open, link, actions);
         }
-        // The peer closes the link because it is idle. Messages that were sent a moment ago are still read there, and answered.
+        // A link that is not permanent is closed by the peer when it is idle. The peer still reads and answers messages
+        // that were just sent.
         match self.routes.get_mut(&peer).filter(|route| !route.is_kept && route.link == Some(link)) {
             Some(route) => route.link = None,
             None => self.leave(link, peer, true, now, actions),
@@ -31,20 +32,21 @@ impl Links {
         }
     }
 
-    /// Breaks the link to a peer's shard that has sent invalid data. A new link is opened later.
+    /// Closes the link to a peer's shard immediately, because the shard has sent invalid data. A new link is opened
+    /// later.
     pub fn disconnect(&mut self, peer: PeerShard, now: Instant, actions: &mut Vec<LinkAction>) {
         let link = self.routes.get(&peer).and_then(|route| route.link);
         link.into_iter().for_each(|link| self.break_off(link, now, actions));
     }
 
-    /// Takes a link out of use. Unless it closed cleanly, messages may be lost.
+    /// Stops sending on a link. Unless the link closed cleanly, messages may be lost.
     fn leave(&mut self, link: Ticket, peer: PeerShard, is_in_order: bool, now: Instant, actions: &mut Vec<LinkAction>) {
         let Some(route) = self.routes.get_mut(&peer).filter(|route| route.link == Some(link)) else { return };
         route.link = None;
-        // Half the time, because the two sides do not measure from the same moment.
+        // Use half the idle timeout, because the two sides start their idle timers at different moments.
         let is_farewell = route.is_idle_for(LINK_IDLE_AFTER / 2, now);
-        // If this side is dialling too, the peer may have ended the link because of that dial. The answer to the dial
-        // will show that.
+        // If this side is dialling too, the peer may have closed the link in favour of that dial. Wait for the dial's
+        // outcome before treating the peer as unreachable.
         if !(is_farewell || is_in_order && route.dialling.is_some()) {
             self.lose(peer, now, actions);
         }

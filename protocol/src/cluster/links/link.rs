@@ -1,4 +1,4 @@
-//! One connection to a shard of a peer: its heartbeats, and which of two connections stays.
+//! One link (connection) to a peer's shard: its heartbeats, and the rule for which of two duplicate links is kept.
 
 use core::time::Duration;
 
@@ -8,7 +8,8 @@ use crate::node::PeerShard;
 use crate::now::Instant;
 use crate::wire::PeerVersion;
 
-/// The state of a link. There are several links to one shard only while all but one are drained.
+/// The state of one connection to a peer's shard. If there are several links to the same shard, all but one are being
+/// drained.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Link {
     pub(super) peer: PeerShard,
@@ -17,8 +18,8 @@ pub(super) struct Link {
     pub(super) is_dialled_here: bool,
     /// The peer's clock when it dialled or accepted this link.
     pub(super) greeted: Instant,
-    /// When data last arrived. This field and `heard_alive` are in the shard's listening time (`Attention`), which
-    /// excludes stalls.
+    /// When data last arrived on the link. Like `heard_alive`, it is measured on the `Attention` clock, which stops
+    /// while this shard stalls.
     heard: Duration,
     /// When the last heartbeat arrived.
     heard_alive: Duration,
@@ -30,7 +31,8 @@ pub(super) struct Link {
 }
 
 impl Link {
-    /// A link that opens `now`, at the listening time `listened`.
+    /// Creates the state of a link that opens `now`. `listened` is the current reading of the `Attention` clock, which
+    /// excludes this shard's stalls.
     pub(super) fn new(
         (peer, version): (PeerShard, PeerVersion),
         is_dialled_here: bool,
@@ -52,12 +54,15 @@ impl Link {
         }
     }
 
-    /// True if this link stays, and `new` is drained. Both sides come to the same result.
+    /// Decides between two links to the same peer: true if this link is kept and `new` is drained. Both sides reach the
+    /// same result.
     pub(super) fn outlives(&self, new: &Link, own: PeerShard) -> bool {
-        // A shard that has a link does not dial.
+        // A shard dials only when it has no link, so a new dial shows that the dialling side has lost the existing
+        // link.
         let is_lost = if new.is_dialled_here { self.is_dialled_here } else { self.is_lost_to_peer(new) };
-        // Otherwise both sides have dialled at once, and the link that the lower one dialled stays. Or the new link is
-        // an old dial that was given up, and arrives late.
+        // If the existing link is not lost, either both sides have dialled at the same time, or the new link is an
+        // abandoned dial that arrives late. In the first case, keep the link that the lower `PeerShard` dialled. In the
+        // second, keep the existing link.
         let is_preferred = self.is_dialled_here == (own < self.peer) || self.is_dialled_here == new.is_dialled_here;
         !self.is_outdated && !is_lost && is_preferred
     }
@@ -83,12 +88,12 @@ impl Link {
         self.habits.phi(listened.saturating_sub(self.heard))
     }
 
-    /// True if the link has been silent for so long that it has to be broken.
+    /// True if the link has been silent for so long that it must be closed.
     pub(super) fn is_silent(&self, listened: Duration) -> bool {
         LINK_SILENCE_MAX <= listened.saturating_sub(self.heard)
     }
 
-    /// True if a heartbeat is due. The caller then sends it.
+    /// Returns true if a heartbeat is due, and restarts the heartbeat timer. The caller must then send the heartbeat.
     pub(super) fn says_alive(&mut self, now: Instant) -> bool {
         let is_due = !self.is_draining && LINK_ALIVE_INTERVAL <= now - self.alive_said;
         if is_due {

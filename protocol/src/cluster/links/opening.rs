@@ -1,5 +1,5 @@
-//! Dials shards, and takes new links into use. Both sides may dial, so a shard can get a second link: one of the two is
-//! drained.
+//! Dials the shards of peers and activates new links. Both sides may dial, so there can be two links to the same shard.
+//! One of the two is then drained.
 
 use core::num::NonZeroU16;
 use std::sync::Arc;
@@ -18,8 +18,8 @@ use crate::wire::PeerGreeting;
 use crate::wire::peer::{PeerMessage, Stamp};
 
 impl Links {
-    /// Registers a link that a peer has opened to this shard. Returns the link's ticket, which the appended actions
-    /// already use.
+    /// Registers a link that a peer has opened to this shard. Returns the link's ticket (handle), which the actions
+    /// appended to `actions` already refer to.
     pub fn accept(&mut self, (greeting, version): Caller, now: Instant, actions: &mut Vec<LinkAction>) -> Ticket {
         self.open((greeting, version), false, now, actions)
     }
@@ -45,7 +45,8 @@ impl Links {
         let has_moved = dial.is_some_and(|dial| self.note_failure(to.node, dial, failure, now));
         let Some(route) = self.routes.get_mut(&to) else { return };
         if route.link.is_none() && route.is_reachable() && has_moved {
-            // Messages wait for this link: the shard is not given up before the agreed address was tried.
+            // The node has probably moved. Keep the queued messages, and try its agreed address before marking the
+            // shard unreachable.
             self.dial(to, now, actions);
         } else if route.link.is_none() {
             self.lose(to, now, actions);
@@ -54,17 +55,19 @@ impl Links {
                 route.rests_until = now + LINK_PAUSE_MIN;
             }
         } else {
-            // It was to replace an outdated link, which stays in use.
+            // The failed dial was meant to replace an outdated link. Keep using that link, and retry later.
             route.rests_until = now + LINK_PAUSE_MAX;
         }
     }
 
-    /// Chooses the address and the encryption of the next dial to `node`. Returns true if the node has probably moved to its agreed address.
+    /// Records a failed dial to `node`, which determines the address of the next dial and whether it uses TLS. Returns
+    /// true if the node has probably moved to its agreed address.
     fn note_failure(&mut self, node: NodeId, dial: PendingDial, failure: DialFailure, now: Instant) -> bool {
         if failure == DialFailure::Refused {
             self.nodes.get_mut(&node).into_iter().for_each(|node| node.has_refused = !dial.follows_refusal);
             if !dial.follows_refusal {
-                // The node is probably there, and wants TLS. A search would come back to this address only after all others.
+                // The node is probably at this address but requires TLS. Retry the address next, because the search
+                // would return to it only after all others.
                 self.addresses.repeat(node, dial.address);
                 return false;
             }
@@ -72,16 +75,17 @@ impl Links {
         self.addresses.failed(node, (&dial.address, dial.step), failure != DialFailure::Unanswered, now)
     }
 
-    /// The address at which a node is dialled next, and whether the node is being searched for.
+    /// Returns the next address to dial for `node`, and whether a search for its address is in progress.
     fn address_of(&self, node: NodeId, now: Instant) -> (Arc<str>, bool) {
         let is_linked = |node| self.states_of(node).any(|state| state.link.is_some());
         self.addresses.choose(node, is_linked, now)
     }
 
-    /// Dials a shard that has a route.
+    /// Starts a dial to the shard `to`, which must have an entry in `routes`.
     pub(super) fn dial(&mut self, to: PeerShard, now: Instant, actions: &mut Vec<LinkAction>) {
         if self.routes.get(&to).is_some_and(Route::is_reachable) {
-            // Another shard of the node may be looked for elsewhere. As long as no dial to this one has failed, it is where it was.
+            // A failed dial to another shard of the node may have started an address search. No dial to this shard has
+            // failed, so assume that its address is unchanged.
             self.addresses.end_search(to.node);
         }
         let (address, _) = self.address_of(to.node, now);
@@ -121,8 +125,9 @@ impl Links {
         link
     }
 
-    /// Makes `link` the active link to a peer's shard. The peer is notified if it may have missed messages: because it
-    /// was unreachable, or because it `has_missed` messages on a link that seemed to work on this side.
+    /// Makes `link` the active link to a peer's shard, and notifies the peer if it may have missed messages. That is
+    /// the case if the peer was unreachable, or if `has_missed` says that it lost a link that seemed to work on this
+    /// side.
     fn take_into_use(
         &mut self,
         link: Ticket,
@@ -142,7 +147,7 @@ impl Links {
         actions.extend(was_away.then(|| missed(link, self.view.epoch)));
     }
 
-    /// Records a node's details from its greeting. If the node has restarted, its old links are broken. If its shard
+    /// Records a node's details from its handshake greeting, and closes its old links if it has restarted. If its shard
     /// count differs from the assumed one, returns the messages that were queued for its shards.
     fn meet(&mut self, greeting: PeerGreeting, now: Instant, actions: &mut Vec<LinkAction>) -> Vec<(u64, PeerMessage)> {
         let id = greeting.from.node;
@@ -159,7 +164,8 @@ impl Links {
             let waiting = self.take_waiting(id);
             self.lay_routes(now, actions);
             if is_owed {
-                // It is unknown which of its shards has missed something.
+                // With the new shard count it is unknown which of the node's shards missed a message, so notify all of
+                // them.
                 for shard in (0..greeting.shards.get()).map(ShardIndex) {
                     let route = self.route(PeerShard { node: id, shard }, now);
                     route.into_iter().for_each(|route| route.owes_notice = Some(now));
@@ -170,7 +176,7 @@ impl Links {
         Vec::new()
     }
 
-    /// Removes the messages that wait for shards of a node, and returns them.
+    /// Removes and returns the messages that are queued for any shard of `node`.
     fn take_waiting(&mut self, node: NodeId) -> Vec<(u64, PeerMessage)> {
         let routes = self.routes.iter_mut().filter(|(peer, _)| peer.node == node);
         routes.flat_map(|(_, route)| route.waiting.take()).collect()
@@ -189,7 +195,7 @@ impl Links {
         for (epoch, message) in waiting {
             match message.vnode(&self.view.ring).map(|vnode| shard_of(vnode, shards)) {
                 Some(shard) => self.send(PeerShard { node, shard }, epoch, message, now, actions),
-                // An answer to a shard that does not exist.
+                // The message is a reply to a shard that does not exist, so drop it.
                 None => self.dropped += 1,
             }
         }

@@ -1,5 +1,5 @@
-//! The routes to the shards of peers, with a link or without. They outlast links, so that a failure is remembered and the
-//! next dial waits longer.
+//! Routes: the connection state for each shard of a peer, whether or not a link is open. A route outlives its links, so
+//! that failures are remembered and the next dial backs off.
 
 use core::num::NonZeroU16;
 use core::time::Duration;
@@ -33,7 +33,8 @@ pub(super) struct Route {
     /// Number of links opened to this peer so far.
     pub(super) opened: u64,
     pub(super) waiting: Waiting,
-    /// Set when a notice was lost: the time from which the shard is to be notified that it has missed messages.
+    /// The time at which to tell the peer that it has missed messages. Set when a notice (one-way message) to the peer
+    /// was lost.
     pub(super) owes_notice: Option<Instant>,
     /// The state last reported to the shard core: the shard count of the peer's node, or `None` if the peer is
     /// unreachable.
@@ -76,7 +77,7 @@ impl Route {
         self.link.is_some() || self.dialling.is_some()
     }
 
-    /// True if the link need not be kept, and no message has used it for `time`.
+    /// True if the link is not a permanent one and has carried no message for `time`.
     pub(super) fn is_idle_for(&self, time: Duration, now: Instant) -> bool {
         !self.is_kept && time <= now - self.used
     }
@@ -93,15 +94,15 @@ impl Route {
         self.rests_until = now + pause.min(LINK_PAUSE_MAX);
     }
 
-    /// Reports a change to the shard core: `peer` is reachable and its node has `shards` shards, or `peer` is
-    /// unreachable (`None`). Waiting messages were planned for the former state, so they are dropped. Returns their
-    /// number.
+    /// Reports a change in the reachability of `peer` to the shard core. `shards` is the shard count of the peer's
+    /// node, or `None` if the peer is unreachable. Drops the queued messages, which were planned for the previous
+    /// state, and returns their number.
     pub(super) fn notify(&mut self, peer: PeerShard, shards: Option<NonZeroU16>, actions: &mut Vec<LinkAction>) -> u64 {
         let before = core::mem::replace(&mut self.told, shards);
         if before == shards && shards.is_some() {
             return 0;
         }
-        // A new number of shards replaces the old one: nothing became unreachable.
+        // If only the shard count has changed, report the new count without first reporting the peer as down.
         let change = |is_up| move |shards| LinkAction::Changed { peer, shards, is_up };
         actions.extend(shards.map(change(true)).or(before.map(change(false))));
         let waiting = self.waiting.take();
@@ -113,7 +114,7 @@ impl Route {
 }
 
 impl Links {
-    /// Computes to which shards there are routes, and which of their links are kept open.
+    /// Recomputes which shards of peers this shard needs routes to, and which of their links stay open permanently.
     pub(super) fn lay_routes(&mut self, now: Instant, actions: &mut Vec<LinkAction>) {
         let nodes = &self.nodes;
         let shards_of = |node| nodes.get(&node).map_or(self.shards, |node| node.shards);
@@ -142,14 +143,15 @@ impl Links {
             {
                 actions.push(missed(link, epoch));
             }
-            // The lower side may dial first, so that both seldom dial at once.
+            // Give the lower `PeerShard` a head start, so that the two sides rarely dial at the same time.
             let head_start = if self.own < *peer { Duration::ZERO } else { LINK_HEAD_START };
             let link = route.link.and_then(|link| self.open.get(link));
             let is_outdated = link.is_some_and(|link| link.is_outdated) && route.dialling.is_none();
             let is_wanted = route.is_kept || !route.is_reachable() || route.owes_notice.is_some();
             if route.owes_notice.is_none() && route.is_idle_for(LINK_IDLE_AFTER, now) {
                 route.link.take().into_iter().for_each(|link| drain(&mut self.open, link, actions));
-                // If the shard was unreachable, the next message for it finds out whether it still is.
+                // Clear the failures of an idle route. If the shard was unreachable, the next message to it tests that
+                // again.
                 route.forgive();
                 self.dropped += route.notify(*peer, self.nodes.get(&peer.node).map(|node| node.shards), actions);
             } else if (is_outdated || is_wanted && !route.has_way()) && route.rests_until + head_start <= now {
@@ -159,7 +161,8 @@ impl Links {
         due.into_iter().for_each(|to| self.dial(to, now, actions));
     }
 
-    /// The route to a shard, marked as used; `None` if there is no such shard.
+    /// Returns the route to `peer`, creating it if needed, and marks it as used. Returns `None` if there is no such
+    /// shard.
     pub(super) fn route(&mut self, peer: PeerShard, now: Instant) -> Option<&mut Route> {
         let is_there = self.nodes.get(&peer.node).is_some_and(|node| peer.shard.0 < node.shards.get());
         let route = is_there.then(|| self.routes.entry(peer).or_insert_with(|| Route::new(now)))?;

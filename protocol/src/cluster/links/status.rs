@@ -17,8 +17,8 @@ pub struct LinkState {
     pub link: Option<Ticket>,
     /// True if the link works, or if none is needed and no failure is known.
     pub is_up: bool,
-    /// The failure detector's suspicion level. The peer is suspected from [`crate::limits::PHI_SUSPECTED`] on. 0
-    /// without a link.
+    /// The failure detector's suspicion level, or 0 if there is no link. The peer is suspected once this reaches
+    /// [`crate::limits::PHI_SUSPECTED`].
     pub phi: f64,
     /// Number of links opened to this peer so far.
     pub opened: u64,
@@ -52,13 +52,13 @@ impl Links {
         self.states_of(node).map(|state| state.phi).fold(0.0, f64::max)
     }
 
-    /// The shards that share virtual nodes with this one, and are unreachable.
+    /// The unreachable shards of peers that share virtual nodes with this shard.
     pub fn silent(&self) -> impl Iterator<Item = PeerShard> {
         let is_silent = |(_, route): &(&PeerShard, &Route)| route.is_kept && !route.is_reachable();
         self.routes.iter().filter(is_silent).map(|(peer, _)| *peer)
     }
 
-    /// The state of each shard of a peer that this one communicates with.
+    /// The connection state of every remote shard that this shard communicates with.
     pub fn states(&self) -> impl Iterator<Item = LinkState> {
         self.routes.iter().map(|(peer, route)| self.state(*peer, route))
     }

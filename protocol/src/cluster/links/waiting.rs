@@ -1,4 +1,5 @@
-//! Messages that wait for a link. They are not encoded yet, because their deadlines are sent in the receiver's clock.
+//! Messages that are queued until a link opens. They are not encoded yet, because their deadlines must be converted to
+//! the receiver's clock first.
 
 use crate::key_list::replica::KeyAnswer;
 use crate::register::vote::Vote;
@@ -17,7 +18,7 @@ impl Waiting {
         self.messages.push((epoch, message));
     }
 
-    /// Memory of the messages, in bytes.
+    /// The memory used by the queued messages, in bytes.
     pub(super) fn bytes(&self) -> usize {
         self.bytes
     }
@@ -29,7 +30,7 @@ impl Waiting {
     }
 }
 
-/// True for notices: they have no answer, so their sender would not see that one was lost.
+/// True if `message` is a notice: a one-way message, whose loss the sender cannot detect from a missing reply.
 pub(super) fn is_notice(message: &PeerMessage) -> bool {
     matches!(message, PeerMessage::Stale { .. } | PeerMessage::Missed)
 }

@@ -1,8 +1,8 @@
 //! Selects the replicas that a get asks, and which of them send the full object.
 //!
-//! A get asks as few replicas as make up the quorum: the own copy first, and one of them for the full object. It asks
-//! more if one of these fails, if hedging is due, or if the answers differ and full objects are needed. Fallbacks come
-//! last and always send full objects.
+//! A get asks only as many replicas as the quorum needs, starting with the local copy. One of them is asked for the
+//! full object. The get asks more replicas if one fails, if hedging is due, or if the answers differ and full objects
+//! are needed. Fallback nodes are asked last and always send full objects.
 
 use super::Get;
 use crate::coordinator::context::Context;
@@ -18,7 +18,8 @@ impl Get {
             let Some(place) = self.next_to_ask(wanted, cx).or_else(|| self.plan.add_fallback(cx)) else { return };
             self.ask(place, !self.is_whole_coming(), ticket, cx);
         }
-        // Only digests can still arrive, because the replica asked for the full object has failed.
+        // If the replica that was asked for the full object has failed, only digests can still arrive. Ask another
+        // replica for the object.
         if !self.is_whole_coming()
             && let Some(place) = self.next_to_tell_whole(self.plan.quorum.replicas(), cx)
         {

@@ -1,4 +1,5 @@
-//! Turns a write into a version: checks that the write is allowed, assigns its dot, and builds the key's new object.
+//! Turns a write into a version: checks that the write is allowed, assigns its dot (unique write ID), and builds the
+//! key's new object.
 
 use super::{Put, PutStage};
 use crate::causality::{ClockError, Dot, VersionVector};
@@ -23,7 +24,8 @@ pub(super) fn check_possible(plan: &Plan, is_tombstone: bool, cx: &Context<'_>) 
 }
 
 impl Put {
-    /// Assigns a dot and builds the key's new object. `None` if the write must wait for a higher clock bound.
+    /// Assigns the write its dot (unique write ID) and builds the key's new object. Returns `None` if the write must
+    /// wait until a higher clock bound is durable.
     pub(super) fn make(
         &self,
         current: Option<&LoadResult>,

@@ -30,7 +30,7 @@ pub(super) fn enter(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<
     }
 }
 
-/// Starts the next request in the queue of a key whose active one has ended.
+/// Starts the next queued operation of `key`, after the key's active operation has ended.
 pub(super) fn next_turn(key: &ObjectKey, operations: &mut InFlight, cx: &mut Context<'_>) {
     while let Some(next) = cx.state.registers.leave(key) {
         if let Some(register) = get_mut(next, operations) {
@@ -96,7 +96,8 @@ pub(super) fn bid(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_
         Ok(dot) => {
             let ballot = Ballot { epoch, dot };
             let Some(mut register) = take(ticket, operations) else { return };
-            // The sweep may have removed a record with the outcomes of earlier changes.
+            // Treat outcomes from before the tombstone expiry horizon as forgotten, because a sweep (tombstone cleanup)
+            // may have removed the record that held them.
             let forgotten = Ballot { epoch: cx.state.view.sweeps.horizon.epoch, ..Ballot::default() };
             register.stage =
                 RegisterStage::Preparing { ballot, record: RegisterRecord { forgotten, ..RegisterRecord::default() } };
@@ -149,7 +150,7 @@ impl Register {
     /// Applies the batched requests to `record` in order. Rejected requests are answered and removed from the batch.
     fn apply(&mut self, ballot: Ballot, record: &mut RegisterRecord, mut older: OlderOutcomes, cx: &mut Context<'_>) {
         let edits_made: EditsMade = self.first_sent.map_or(Ok(None), |first| record.find_edit(EditId(first)));
-        // The last request that has written.
+        // `writer` is the index of the last request in the batch that has written a value.
         let (mut writer, mut place) = (None, 0);
         while let Some(request) = self.requests.get_mut(place) {
             let effect = match request.apply((record, &mut older), ballot, edits_made, cx.now) {
@@ -160,7 +161,7 @@ impl Register {
                     continue;
                 }
             };
-            // At once, so that the next edit of the attempt finds the trace of a write.
+            // Record the edit immediately, so that the next edit of this attempt can see that a write has happened.
             if request.is_edit() && effect != Effect::Nothing {
                 let id = EditId(self.first_sent.unwrap_or(ballot));
                 record.remember_edits(id, ballot, effect == Effect::Written, &mut older);

@@ -35,11 +35,12 @@ pub(super) fn agreed(
 /// change runs a prepare phase, and advances the clock, so that the next ballot is higher than `ballot`.
 pub(super) fn give_way(key: &ObjectKey, ballot: Ballot, cx: &mut Context<'_>) {
     cx.state.registers.take_lead(key);
-    // If this time is too far ahead, the next ballot is refused there again, and later ones are not.
+    // If `ballot` is too far ahead, the clock stays unchanged. The replica then rejects the next ballot too, but
+    // accepts later ones.
     let _ = cx.state.clock.observe(cx.now, ballot.dot.hlc);
 }
 
-/// Replies to all batched requests once a majority has `record`, and frees the key.
+/// Replies to all batched requests once a majority has accepted `record`, and releases the key for the next operation.
 pub(super) fn succeed(ticket: Ticket, record: &RegisterRecord, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(register) = take_ended(ticket, operations, cx) else { return };
     let receipt = register.plan.receipt();

@@ -47,8 +47,8 @@ pub(super) fn read_again(ticket: Ticket, operations: &mut InFlight, cx: &mut Con
     }
 }
 
-/// Evaluates the answers of a majority. The newest record is returned only if a majority holds it. Otherwise it is
-/// first written to a majority, because the next reader might miss it.
+/// Evaluates a register read after a majority has answered. The newest record is returned only if a majority holds it.
+/// Otherwise it is first written back to a majority, because the next reader might miss it.
 pub(super) fn conclude_read(
     ticket: Ticket,
     newest: Ballot,
@@ -72,7 +72,8 @@ pub(super) fn conclude_read(
         if is_over && is_planted(Planted::ExpiryNotAgreed) {
             (record.value, record.expires_at) = (None, None);
         } else if is_over || cx.state.clock_skew.is_ours_off(cx.now) {
-            // Clocks differ, so the replicas must agree on the expiry before it is reported to a client.
+            // Clocks differ between nodes, so the replicas must agree that the value has expired before a client sees
+            // that. Queue the get for a Paxos round.
             register.stage = RegisterStage::Waiting;
             let wake = register.wake();
             let ticket = operations.insert(Operation::Register(register), Some(wake));

@@ -37,13 +37,13 @@ pub(super) enum Purpose {
     Get(Requester),
     Change(Requester, Box<Change>, Version),
     Edit(Requester, Arc<dyn Edit>, EditAnswers),
-    /// A no-op change that makes the replicas agree on a record that a pull could not merge. Holds the ticket of the
-    /// pull to notify.
+    /// A no-op change that makes the replicas agree on a record that repair could not merge. Holds the ticket (ID) of
+    /// the repair operation to notify.
     Settle(Option<Ticket>),
 }
 
-/// The answer that an edit produced in each attempt, by the attempt's ballot. A later attempt may find that any of
-/// these ballots took effect.
+/// The answers that an edit (a read-modify-write function) produced, one for each Paxos attempt, with the attempt's
+/// ballot. All are kept, because a later attempt may find that any of them took effect.
 pub(super) type EditAnswers = Vec<(Ballot, Bytes)>;
 
 /// The outcome that a request reports if a majority accepts the record of the current attempt.
@@ -77,7 +77,7 @@ impl RegisterRequest {
         RegisterRequest { purpose, lifetime: plan.lifetime, begun: now, deadline, outcome: Outcome::Holds }
     }
 
-    /// True if the request is a change or an edit, and so may modify the value.
+    /// True if the request is a `Change` or an `Edit`, either of which may modify the value.
     pub(super) fn is_change(&self) -> bool {
         matches!(self.purpose, Purpose::Change(..) | Purpose::Edit(..))
     }
@@ -153,7 +153,7 @@ impl RegisterRequest {
     }
 
     /// Gives this request's write a version other than `ballot`, because a later request of the same batch has
-    /// overwritten the value. Otherwise two clients would know different values by the same version.
+    /// overwritten the value. Otherwise two clients would see different values with the same version.
     pub(super) fn lose_version(&mut self, record: &mut RegisterRecord, ballot: Ballot) {
         if let (Purpose::Change(_, change, _), Outcome::Changed(version, _)) = (&self.purpose, &mut self.outcome)
             && *version == ballot
@@ -222,7 +222,8 @@ impl Failure {
     /// Converts a `rejection` into a request's failure. `is_out` is true if an earlier attempt has sent the request.
     pub(super) fn of(rejection: Rejection, is_out: bool) -> Failure {
         match rejection {
-            // A later change of the client was made, so this one may have been made earlier.
+            // A later change from the same client has been applied, so this change may have been applied before it. Its
+            // outcome is unknown.
             Rejection::GoneOn => Failure { refusal: Refusal::NotRemembered, is_out: true },
             Rejection::NotRemembered => Failure { refusal: Refusal::NotRemembered, is_out },
             Rejection::TooLong => Failure { refusal: Refusal::ValueTooLarge, is_out },
@@ -234,8 +235,8 @@ fn answers_bytes(answers: &EditAnswers) -> usize {
     answers.iter().map(|entry| size_of_val(entry) + entry.1.len()).sum()
 }
 
-/// Reports the outcome of a no-op Paxos round to the pull that requested it. If there is no such pull and the round
-/// failed, schedules repair of the key's replica group.
+/// Reports the outcome of a no-op Paxos round to `pull`, the repair operation that requested it. If there is no such
+/// operation and the round failed, schedules repair of the key's replica group.
 pub(super) fn settled(pull: Option<Ticket>, key: &ObjectKey, outcome: Result<(), Refusal>, cx: &mut Context<'_>) {
     match pull {
         Some(pull) => cx.state.repair.merged.push((pull, outcome)),

@@ -32,7 +32,8 @@ pub(super) fn accept(
     ask(register, all, |_| Ask::Accept(object.clone()), operations, cx);
 }
 
-/// Starts a round under a new ticket: sends a request to each replica in `asked`. All other replicas count as failed.
+/// Starts a Paxos round under a new ticket (operation ID), by sending a request to each replica in `asked`. All other
+/// replicas count as failed.
 pub(super) fn ask(
     mut register: Box<Register>,
     asked: ReplicaSet,
@@ -88,8 +89,8 @@ pub(crate) fn on_answer(
         let progress = change.on_answer((from, epoch), vote == Vote::Taken, cx);
         return operations.settle(ticket, progress);
     }
-    // After a stall the core handles old answers all at once. The replica may have lost since then what it answered, and
-    // requests may have passed their deadlines.
+    // Handle expired timers before counting the vote. After a stall the core processes a backlog of old answers: the
+    // replica may have lost the state behind its answer since, and requests may have passed their deadlines.
     if get_mut(ticket, operations).is_some_and(|register| register.wake() <= cx.now.instant) {
         woken(ticket, operations, cx);
     }
@@ -139,7 +140,8 @@ pub(super) fn advance(ticket: Ticket, operations: &mut InFlight, cx: &mut Contex
     let refusal = register.refusal;
     match register.outbid {
         Some(ballot) if register.has_turn => {
-            // Makes the next ballot higher. If this time is too far ahead, the choice of the ballot fails.
+            // Advance the clock, so that the next ballot is higher than the competing one. This fails if that ballot's
+            // time is too far ahead.
             let _ = cx.state.clock.observe(cx.now, ballot.dot.hlc);
             pause(ticket, operations, cx);
         }
@@ -162,7 +164,8 @@ pub(crate) fn link_down(ticket: Ticket, node: NodeId, operations: &mut InFlight,
 }
 
 impl Register {
-    /// True if this is the read of a watch get, which must include this node's record, and that has not answered.
+    /// True if this operation is reading for a watch and the local replica has not answered. Such a read must include
+    /// this node's record.
     fn lacks_own_vote(&self) -> bool {
         matches!(self.stage, RegisterStage::Reading { .. })
             && self.requests.iter().any(RegisterRequest::is_watch_get)
@@ -201,7 +204,8 @@ impl Register {
                     *record = told;
                 }
             }
-            // A replica that was asked twice may have accepted a higher ballot since.
+            // Ignore records at or above this ballot: a replica that received the prepare request twice may have
+            // accepted a higher ballot in between.
             RegisterStage::Preparing { ballot, record } => {
                 if let Some(told) = told.filter(|told| record.accepted < told.accepted && told.accepted < *ballot) {
                     *record = told;

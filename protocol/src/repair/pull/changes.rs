@@ -49,7 +49,7 @@ impl ChangePull {
     }
 
     /// Advances past an answer that ends before `next`, or that covers the whole request if `next` is `None`. Returns
-    /// whether tokens are left; `None` if the answer makes no progress.
+    /// whether part of the token range remains to be fetched, or `None` if the answer made no progress.
     fn advance(&mut self, next: Option<Token>) -> Option<bool> {
         let (_, last) = *self.named.as_ref()?;
         match next {
@@ -73,7 +73,7 @@ pub(crate) fn on_changes(
     cx: &mut Context<'_>,
 ) {
     let Some(pull) = pull_from(from, ticket, operations) else { return };
-    // A message may arrive twice, and the first copy may have moved the pull on.
+    // Ignore a duplicate message, whose first copy may already have advanced the pull.
     let PullStage::FetchingChanges { first } = pull.stage else { return };
     if answer.as_ref().is_some_and(|answer| answer.first != first) {
         return;
@@ -91,7 +91,8 @@ pub(crate) fn on_changes(
     }
     let Some(changes) = &mut pull.changes else { return };
     if is_behind {
-        // The source is going to fetch the objects that were named here, and they get new records there.
+        // Keep the old local position, so that the next pull lists the same local objects again. The source is about to
+        // fetch them, which gives them new log records there.
         pull.own = changes.position.own;
     }
     match changes.advance(next) {
@@ -111,7 +112,7 @@ impl Pull {
         }
     }
 
-    /// The position that the pull has reached when all its merges are durable; `None` if the source gives no cursor.
+    /// The repair position to save once all the pull's merges are durable. `None` if the source provides no cursor.
     pub(super) fn reached(&self) -> Option<PullPosition> {
         Some(PullPosition { cursor: self.source_state?.cursor?, own: self.own })
     }

@@ -14,8 +14,9 @@ use crate::repair::tree_node::{CHILDREN, NodeDigest, TreeNode};
 use crate::ticket::Ticket;
 use crate::wire::peer::PeerMessage;
 
-/// A tree node is filled in bulk if the source has at least this many times as many objects in it as this replica. A
-/// new replica takes writes before it gets older objects, so its ranges are seldom empty.
+/// A Merkle tree node is filled in bulk if the source's object count in it is at least this multiple of the local
+/// count. A ratio is needed because a new replica accepts writes before it receives older objects, so its ranges are
+/// rarely empty.
 const FILL_OVER: u32 = 3;
 
 /// Continues a pull with the result of its scan of the local store.
@@ -75,8 +76,9 @@ fn compare(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
     let (parts, own, theirs) = (core::mem::take(parts), core::mem::take(own), core::mem::take(theirs));
     pull.has_objects |= own.iter().chain(&theirs).any(|summary| summary.parts != [0; CHILDREN]);
     let (bits, vnode) = (cx.state.view.ring.bits(), pull.task.group.vnode);
-    // Only pulls write to a wounded range, and no request reads it. A future replica takes writes already. A write that
-    // looks for an older object before the bulk fill brings it hides that object; the second pull finds it.
+    // A bulk fill is safe in two cases. In a wounded range (one with lost data), only pulls write and no request reads.
+    // On a future replica, which already accepts writes, a write can hide an older object that the fill brings later,
+    // but the second pull finds that object.
     let is_coming = !cx.state.view.is_present(pull.task.group);
     let is_recovering = cx.state.repair.wounds.cover(bits, &bits.tokens(vnode));
     let may_fill = pull.task.may_fill && (is_recovering || is_coming);
@@ -88,9 +90,9 @@ fn compare(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
 }
 
 impl Pull {
-    /// True if the pull should delete old local objects that the source does not have. Old means unchanged since the
-    /// second-last sweep. An unwounded source had all objects of that time, so an object that it lacks was replaced or
-    /// removed since, and a data loss has resurrected it on this replica.
+    /// True if the pull should delete old local objects that the source does not have. "Old" means unchanged since the
+    /// second-to-last sweep (round of tombstone expiry). A source without data loss had all objects of that time. If it
+    /// lacks one, that object has since been replaced or purged, and a data loss has resurrected it on this replica.
     pub(super) fn has_doubts(&self, cx: &Context<'_>) -> bool {
         let placement = cx.state.view.placement(self.task.group);
         let is_wounded = cx.state.repair.wounds.touch(self.task.group.vnode);
@@ -99,9 +101,9 @@ impl Pull {
         is_wounded && is_judge && is_whole && !is_planted(Planted::DoubtIgnored)
     }
 
-    /// Queues the differing children of the tree node `part`: small ones for fetching, large ones for further
-    /// comparison. If `may_fill`, children that are nearly empty locally are filled in bulk, because duplicates cost
-    /// less than finding the missing objects.
+    /// Queues the children of the tree node `part` whose digests differ: small ones for fetching, large ones for
+    /// further comparison. If `may_fill` is true, children that are nearly empty locally are filled in bulk, because
+    /// receiving duplicates costs less than finding the missing objects.
     fn compare_digests(
         &mut self,
         part: TreeNode,
@@ -114,7 +116,8 @@ impl Pull {
         let objects = theirs.objects.max(doubted).div_ceil(CHILDREN as u32);
         let has_little = !has_doubts && own.objects <= theirs.objects / FILL_OVER;
         for (index, (own_mark, their_mark)) in own.parts.iter().zip(&theirs.parts).enumerate() {
-            // Where the source has nothing there is nothing to fetch, but there may be something to remove.
+            // Skip children that are equal or empty at the source. With `has_doubts`, an empty one is still visited,
+            // because local objects may need to be removed.
             if own_mark == their_mark || *their_mark == 0 && !has_doubts {
                 continue;
             }
@@ -125,7 +128,7 @@ impl Pull {
             }
             let is_small = objects <= FEW_OBJECTS || (*own_mark == 0 && objects <= WANTED_OBJECTS);
             if is_small || child.level() == PART_LEVEL_MAX {
-                // If the source has far fewer objects, receiving all of them costs less than listing the own ones.
+                // If the source has far fewer objects, receiving all of them costs less than listing the local ones.
                 let names_own = *own_mark != 0 && (has_doubts || own.objects / 4 <= theirs.objects);
                 self.wanted_nodes.push(WantedNode { part: child, objects, names_own });
             } else {
