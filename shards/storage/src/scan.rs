@@ -1,10 +1,10 @@
-//! Scans ranges of tokens, a page at a time. The store thread reads a page of the sorted store, and the shard merges
-//! the newer entries of its memtables into it.
+//! Scans token ranges, a page at a time. The store thread reads a page from the sorted store, and the shard merges the
+//! newer entries of its memtables into it.
 //!
 //! ```text
 //! Scan ──► store worker: one page ──► Scanned ──► ShardStore::scanned: merge the memtables ──► caller
 //! ```
-//! The caller decides how to handle differences and wounds.
+//! The caller decides how to handle differences and wounds (ranges with lost data).
 
 use crate::catalogue::keyspace_of;
 use crate::gone::gone;
@@ -31,8 +31,8 @@ pub struct Scan {
     /// If set, the scan returns only the key names of this keyspace; the entries may lack digests and LSNs. Not allowed
     /// with `whole`.
     pub keyspace: Option<Bytes>,
-    /// The page's limit in bytes of keys, and of objects if requested; the page ends with the token that reaches the
-    /// limit. Capped at [`SCAN_BYTES_MAX`]; the memtables may add as much again.
+    /// The page's size limit, in bytes of keys and of any requested objects. The page ends with the token that reaches
+    /// the limit. The limit is capped at [`SCAN_BYTES_MAX`], and entries from the memtables can double the page's size.
     pub bytes_max: usize,
     /// The page's limit in keys; capped at [`SCAN_ENTRIES_MAX`].
     pub entries_max: usize,
@@ -45,14 +45,16 @@ pub struct Scanned {
     pub entries: Vec<ScanEntry>,
     /// The last token that the page covers; `None` if the scan is complete.
     pub upto: Option<u128>,
-    /// Keys whose objects are damaged. There is a wound for each; the damage lasts until the key is overwritten.
+    /// Keys whose objects are damaged. Each gets a wound (a record of lost data), and stays damaged until it is
+    /// overwritten.
     pub unreadable: Vec<(u128, Bytes)>,
     /// Bytes of keys and objects that were read from the sorted store.
     pub bytes: u64,
     /// The number of keys read but left out: keys of other keyspaces, and an estimate of those older than
     /// [`Scan::since`].
     pub skipped: usize,
-    /// Wounds for the data that could not be read. Their time of discovery is unset: there is no clock here.
+    /// Wounds (ranges with lost data) for everything that the scan could not read. Their discovery time is left unset,
+    /// because this code has no clock.
     pub wounds: Vec<Wound>,
     /// The LSN up to which the sorted store held all records when the page was read.
     durable: Lsn,
@@ -76,13 +78,14 @@ impl Scan {
 }
 
 impl Scanned {
-    /// The page of an empty store.
+    /// Returns the result of `scan` on an empty store: a final page with no entries.
     pub(crate) fn of_nothing(scan: Scan) -> Scanned {
         let (entries, unreadable, wounds) = (Vec::new(), Vec::new(), Vec::new());
         Scanned { scan, entries, upto: None, unreadable, bytes: 0, skipped: 0, wounds, durable: Lsn(0) }
     }
 
-    /// The page of a failed store whose last record is `durable`: no entries, and a wound for each range.
+    /// Returns the result of `scan` on a failed store: no entries, and a wound (record of lost data) for each range.
+    /// `durable` is the store's last LSN.
     pub(crate) fn of_lost(scan: Scan, durable: Lsn, what: &str) -> Scanned {
         let wounds = scan.ranges.iter().map(|&range| Wound::of_store(range, durable, None, what, 0)).collect();
         Scanned { wounds, durable, ..Scanned::of_nothing(scan) }
@@ -98,8 +101,8 @@ impl Scanned {
     /// Merges memtable entries into the page. `newer` must contain all memtable entries within the covered ranges, each
     /// key once.
     pub(crate) fn with_newer(mut self, mut newer: Vec<&Entry>) -> Scanned {
-        // If a memtable entry is too old for the scan, so is the stored one that it replaces. It matters only if that
-        // is damaged.
+        // If a memtable entry is too old for the scan, the stored entry that it replaces is too old as well. Keep such
+        // a memtable entry only if the stored one is damaged.
         let is_damaged = |entry: &Entry| self.unreadable.iter().any(|(token, _)| *token == entry.token);
         newer.retain(|entry| self.scan.wants(entry.lsn) || is_damaged(entry));
         newer.retain(|entry| self.scan.wants_key(&entry.routed));
@@ -163,10 +166,10 @@ fn bound(entries: &mut Vec<&Entry>, limits: PageLimits) -> Option<u128> {
     None
 }
 
-/// Reads the first page of `scan` from a store whose last record is `durable`.
+/// Reads the first page of `scan` from `store`, whose last LSN is `durable`.
 ///
 /// # Errors
-/// The store as a whole fails.
+/// The whole store has failed.
 pub(crate) fn read_page(store: &dyn SortedStore, scan: &Scan, durable: Lsn) -> Result<Scanned, SortedStoreError> {
     let mut page = Scanned { durable, ..Scanned::of_nothing(scan.clone()) };
     let mut left = scan.limits();
@@ -186,7 +189,7 @@ pub(crate) fn read_page(store: &dyn SortedStore, scan: &Scan, durable: Lsn) -> R
         let entries = found.entries.len() + found.unreadable.len() + SCAN_RANGE_ENTRIES;
         left.entries_max = left.entries_max.saturating_sub(entries);
         if scan.since.is_some() && found.next.is_some() && 0 < left.bytes_max {
-            // The page has ended early, among older entries.
+            // The page ended early because the store skipped many entries older than `since`. Estimate their number.
             page.skipped += left.entries_max * SCAN_OLD_ENTRIES_COST;
         }
         page.skipped += found.entries.extract_if(.., |entry| !scan.wants_key(&entry.routed)).count();

@@ -25,7 +25,8 @@ pub struct SetAside {
 }
 
 impl SetAside {
-    /// Parses a file name without directory; `None` if it is not that of a set-aside file.
+    /// Parses a file name that has no directory part. Returns `None` if it is not the name of a set-aside (quarantined)
+    /// file.
     pub fn parse(name: &str) -> Option<SetAside> {
         let (before, after) = name.split_once(MARK)?;
         let (seconds, reason) = after.split_once('-')?;
@@ -44,13 +45,14 @@ pub(crate) fn directories_of(shard: &Path) -> [PathBuf; 3] {
     [shard.to_owned(), shard.join(WAL_DIR), shard.join(STORE_DIR)]
 }
 
-/// Durably renames the file or directory at `path` so that it is never opened again, and returns its new path. `reason`
-/// is a few lower-case words joined by hyphens. After an error it has either the old or the new name.
+/// Quarantines the file or directory at `path` by durably renaming it, so that it is never opened again. Returns the
+/// new path. `reason` is a few lower-case words joined by hyphens. After an error, the file has either its old or its
+/// new name.
 pub async fn set_aside<D: Disk>(disk: &D, path: &str, reason: &str, unix_seconds: u64) -> Result<String, StorageError> {
     let (dir, name) = path.rsplit_once('/').unwrap_or(("", path));
     let taken = disk.list(dir).await.map_err(StorageError::io("list", dir))?;
     let wanted = format!("{name}{MARK}{unix_seconds}-{reason}");
-    // The same name twice in one second: the second one gets a number.
+    // If the same name is set aside twice within one second, append a number to keep the new names distinct.
     let numbered = (2..SET_ASIDE_NAMES_MAX).map(|number| format!("{wanted}-{number}"));
     let free = core::iter::once(wanted.clone()).chain(numbered).find(|name| !taken.contains(name));
     let free = free.unwrap_or(wanted);
@@ -60,7 +62,7 @@ pub async fn set_aside<D: Disk>(disk: &D, path: &str, reason: &str, unix_seconds
     Ok(target)
 }
 
-/// The current time in seconds since 1970, for set-aside names and wounds.
+/// The current Unix time in seconds, used to timestamp quarantined files and wounds (records of lost data).
 pub(crate) fn unix_seconds() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs()
 }

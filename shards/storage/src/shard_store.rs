@@ -4,9 +4,9 @@
 //! append ──► active ──freeze──► waiting ──committed──► writing ──checkpointed──► settling ──► cache
 //!              └──► pending ──take_batch──► the log
 //! ```
-//! A read looks in the active table, the frozen one, the cache and the sorted store, in this order. It skips the sorted
-//! store if the filter excludes the key. The cache holds only keys that neither table has. A frozen table is handed out
-//! when all of it is durable in the log, so the sorted store never runs ahead of the log.
+//! A read searches the active memtable, the frozen memtable, the cache and the sorted store, in this order. It skips
+//! the sorted store if the filter excludes the key. The cache holds only keys that are in neither memtable. A frozen
+//! memtable is checkpointed only once all of it is durable in the log, so the sorted store never gets ahead of the log.
 
 mod bulk;
 mod checkpoint;
@@ -33,7 +33,7 @@ pub use reads::{Delivery, Kept, Present};
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-/// The in-memory state of one shard's store. It is not async: the shard calls it within a turn.
+/// The in-memory state of one shard's store. Its methods are synchronous, and the shard calls them from its event loop.
 #[derive(Debug)]
 pub struct ShardStore {
     limits: StoreLimits,
@@ -61,15 +61,16 @@ pub struct ShardStore {
     wounds: Wounds,
     /// Checks that an object is well-formed. See [`ShardStore::check_objects`].
     check: fn(&Bytes) -> bool,
-    /// Log bytes since the last freeze; after a start, the size of the existing log files.
+    /// The bytes logged since a memtable was last frozen. After a restart, it starts at the size of the existing log
+    /// files.
     log_bytes: u64,
     stats: StoreStats,
 }
 
 impl ShardStore {
-    /// An empty store that continues after record `last_lsn`; all records up to it are durable in the sorted store.
-    /// `sorted_is_empty`: the sorted store is known to be empty, so a key that memory lacks is absent. The ring has
-    /// `2^vnode_bits` virtual nodes.
+    /// Creates an empty in-memory state that continues after `last_lsn`. All records up to that LSN must be durable in
+    /// the sorted store. If `sorted_is_empty` is true, the sorted store is known to be empty, so any key that is not in
+    /// memory is absent. The ring has `2^vnode_bits` virtual nodes.
     pub fn new(
         limits: StoreLimits,
         vnode_bits: u8,
@@ -113,8 +114,8 @@ impl ShardStore {
         self.filter = filter;
     }
 
-    /// True if the sorted store has a newer filter, and waits for this one to be dropped: send
-    /// [`crate::StoreRequest::Filter`].
+    /// True if the sorted store has a newer key filter, and is waiting for the shard to drop the current one. The
+    /// caller should then send [`crate::StoreRequest::Filter`].
     pub fn is_filter_outdated(&self) -> bool {
         self.filter.is_outdated()
     }
@@ -189,8 +190,8 @@ impl ShardStore {
         &self.wounds
     }
 
-    /// Adds newly found wounds, and clears the cache because its objects may be outdated. Also drops an already
-    /// checkpointed memtable: objects in memory would hide that the sorted store has lost them.
+    /// Adds newly found wounds (ranges with lost data), and clears the cache because its objects may be outdated. Also
+    /// drops an already checkpointed memtable, whose objects would hide that the sorted store has lost them.
     pub fn add_wounds(&mut self, wounds: impl IntoIterator<Item = Wound>) {
         let before = self.wounds.clone();
         self.wounds.extend(wounds);
@@ -202,17 +203,20 @@ impl ShardStore {
         }
     }
 
-    /// Clears the wounds that the other replicas have repaired. With `has_single_copies`, wounds of lost data stay,
-    /// because some keys have no other copy. If `votes` is false (the replica may not vote on registers yet),
-    /// `Promises` wounds replace the cleared ones. Returns true if anything has changed; the change must then be saved
-    /// ([`Wounds::note`]), or the next start finds the old wounds.
+    /// Clears the wounds (ranges with lost data) that have been repaired from other replicas.
+    ///
+    /// If `has_single_copies` is true, wounds of lost data stay, because some keys have no other copy. If `votes` is
+    /// false, the replica is not yet allowed to vote on registers, and `Promises` wounds replace the cleared ones.
+    ///
+    /// Returns true if anything changed. The caller must then save the change ([`Wounds::note`]), or the next startup
+    /// finds the old wounds.
     pub fn clear_wounds(&mut self, has_single_copies: bool, votes: bool) -> bool {
         let left = self.wounds.healed(has_single_copies, votes);
         core::mem::replace(&mut self.wounds, left) != self.wounds
     }
 
-    /// Prepares objects from other replicas for ingestion into the sorted store, bypassing the log. `objects`: tokens,
-    /// routed keys and canonical bytes.
+    /// Prepares objects from other replicas for ingestion into the sorted store, bypassing the log. Each item of
+    /// `objects` is a token, a routed key and the object's canonical encoding.
     pub fn ingest<'a>(&mut self, objects: impl Iterator<Item = (u128, &'a [u8], Bytes)>) -> Arc<FrozenTable> {
         self.sorted_is_empty = false;
         let mut table = Table::default();
@@ -249,7 +253,7 @@ impl ShardStore {
         (batch.records() != 0).then_some(batch)
     }
 
-    /// True if records wait for a batch.
+    /// True if some appended records have not been taken into a log batch yet.
     pub fn has_pending(&self) -> bool {
         !self.pending.is_empty()
     }

@@ -24,7 +24,8 @@ pub struct ShardSizes {
     pub log_disk_bytes: u64,
     /// Bytes of damaged files that were set aside.
     pub set_aside_bytes: u64,
-    /// Bytes of plain files that are to be encrypted, those set aside included; 0 without cluster keys.
+    /// Bytes of plaintext files that still need to be encrypted, including quarantined files. 0 if the cluster has no
+    /// encryption keys.
     pub unencrypted_bytes: u64,
 }
 

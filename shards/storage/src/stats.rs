@@ -24,7 +24,8 @@ pub struct StoreStats {
     pub cold_total: u64,
     /// Counter: disk reads that the executor has issued for lookups in the sorted store.
     pub device_reads_total: u64,
-    /// Counter: lookups that the store thread has repeated on the slow path, through the summaries.
+    /// Counter: lookups that the store thread has retried on the slow path, which searches the runs' summaries (key
+    /// indexes).
     pub slow_gets_total: u64,
     /// Counter: lookups of absent keys that the filter answered without a disk read.
     pub filter_denied_total: u64,

@@ -19,8 +19,9 @@ impl StoreJob {
         StoreJob(Box::new(work))
     }
 
-    /// A job that tells the store that its shard has durably recorded these wounds ([`Wounds::note`]). If the store has
-    /// found further losses meanwhile, it reports them, and the shard sends this job again.
+    /// Creates a job that tells the store that its shard has durably recorded these wounds, or ranges with lost data
+    /// ([`Wounds::note`]). If the store has found more losses in the meantime, it reports them, and the shard sends
+    /// this job again.
     pub fn losses_noted(noted: Wounds) -> StoreJob {
         StoreJob::new(move |store| {
             let are_noted = store.losses().iter().all(|loss| noted.include(loss));
@@ -30,8 +31,8 @@ impl StoreJob {
         })
     }
 
-    /// Stores a value that the next start finds in [`crate::Recovered::values`]. Empty bytes remove it. The job syncs a
-    /// file.
+    /// Creates a job that persists a named value, which the next startup finds in [`crate::Recovered::values`]. An
+    /// empty value removes the entry. The job syncs a file.
     pub fn keep_value(name: &'static str, value: Bytes) -> StoreJob {
         StoreJob::new(move |store| {
             store.catalogue().into_iter().for_each(|store| store.keep_value(name, value.clone()))

@@ -24,12 +24,14 @@ pub struct StoreThread {
 }
 
 impl StoreThread {
-    /// Starts the thread `name`, pinned to `core` if given. `store` has to be open already, and this must be called
-    /// from a thread that is not pinned: a store opened by a pinned thread would pin its own threads too.
+    /// Starts the store thread under the name `name`, pinned to `core` if one is given. `store` must already be open.
+    /// Open it and call this function from an unpinned thread, because new threads inherit the CPU affinity of their
+    /// parent.
     pub fn spawn(name: String, store: Box<dyn SortedStore>, core: Option<usize>) -> io::Result<StoreThread> {
         let (request_sender, requests) = flume::bounded(STORE_QUEUE_MAX);
         let (answer_sender, answers) = flume::bounded(STORE_QUEUE_MAX);
-        // Spawn it before the store thread is pinned, because a thread inherits its CPU affinity.
+        // Spawn the flush thread before the store thread is pinned, because a thread inherits its parent's CPU
+        // affinity.
         let (tasks, done) = start_flush_thread(format!("{name}-flush"))?;
         let mut turns = Turns { requests, answers: answer_sender, tasks, done, is_alone: false };
         let body = move || {
@@ -61,7 +63,7 @@ type Flushed = Result<(), SortedStoreError>;
 
 /// Starts the thread that runs the worker's flush tasks. It exits when the task channel closes.
 fn start_flush_thread(name: String) -> io::Result<(Sender<FlushTask>, Receiver<Flushed>)> {
-    // The worker never has a second task before the first is done.
+    // A capacity of 1 suffices, because the worker starts a task only after the previous one has finished.
     let (tasks, given) = flume::bounded::<FlushTask>(1);
     let (finished, done) = flume::bounded(1);
     let work = move || {
@@ -138,8 +140,8 @@ impl Turns {
         }
     }
 
-    /// Waits for the next event; does not block while work is due. Requests have priority. While the worker still has a
-    /// request queued, further ones stay in the bounded channel, which gives the shard backpressure.
+    /// Waits for the next event, without blocking if work is already due. Requests have priority. While the worker has
+    /// a request queued, further requests stay in the bounded channel, which applies backpressure to the shard.
     fn wait(&self, wait: Option<Duration>, is_free: bool) -> Moment {
         if wait == Some(Duration::ZERO) {
             let asked = if is_free { self.requests.try_recv().ok() } else { None };

@@ -57,8 +57,8 @@ pub enum StoreRequest {
     Ingest(BulkChange),
     /// Run this job when there is nothing more urgent.
     Run(StoreJob),
-    /// Finish the earlier requests, then stop. Scans are abandoned. A failed checkpoint is not retried; the log still
-    /// has its records.
+    /// Finishes the earlier requests, then stops the worker. Scans are abandoned. A failed checkpoint is not retried,
+    /// because the log still has its records.
     Stop,
 }
 
@@ -73,14 +73,16 @@ pub enum StoreAnswer {
     /// One page of a scan; pass it to [`crate::ShardStore::scanned`].
     Scanned(Scanned),
     Exported(ExportedPage),
-    /// The table is durable in the sorted store. The shard must write the manifest, then call
+    /// The checkpointed memtable is durable in the sorted store. The shard must write the manifest, then call
     /// [`crate::ShardStore::checkpointed`].
     Applied(Arc<FrozenTable>),
-    /// The [`BulkChange`] has ended. If `is_whole`, the whole change is durable; otherwise only a part of it may be.
+    /// The [`BulkChange`] has finished. If `is_whole` is true, all of it is durable. Otherwise it may have been applied
+    /// only in part.
     Ingested {
         is_whole: bool,
     },
-    /// Compaction has found these ranges unreadable, and waits for [`StoreJob::losses_noted`].
+    /// Compaction has found these token ranges unreadable. It waits until the shard confirms, with
+    /// [`StoreJob::losses_noted`], that it has recorded the loss.
     Lost(Vec<Wound>),
     /// The checkpoint failed for this reason, and will be retried.
     Down(String),
@@ -196,7 +198,8 @@ impl StoreWorker {
         if self.scans.is_empty() { self.next_piece(now) } else { Some(Duration::ZERO) }
     }
 
-    /// Like `next_step`, for checkpoints, bulk changes and jobs only.
+    /// The time until the next checkpoint, bulk change or job is due. Unlike `next_step`, it ignores requests and
+    /// scans.
     fn next_piece(&self, now: Duration) -> Option<Duration> {
         match &self.checkpoint {
             _ if self.is_ingesting => None,
@@ -216,7 +219,8 @@ impl StoreWorker {
             && self.checkpoint.as_ref().is_none_or(Checkpoint::rests)
     }
 
-    /// Sends the filter to the shard if it has changed: merges replace runs at any time.
+    /// Sends the store's key filter to the shard if it has changed. Compaction can replace runs, and with them the
+    /// filter, at any time.
     fn tell_filter(&mut self) {
         let filter = self.store.filter();
         if !filter.is_same(&self.filter) && !is_planted(Planted::OutdatedFilterKept) {
@@ -253,8 +257,9 @@ impl StoreWorker {
         }
     }
 
-    /// Serves cold reads. A read error is returned as an answer, and does not affect writes. Large results are split
-    /// into several answers, so that the shard can forward the first objects before the last are in memory.
+    /// Serves gets that missed in memory (cold reads). A read error is returned as an answer, and does not affect
+    /// writes. Large results are split into several answers, so that the shard can forward the first objects before the
+    /// last ones are read.
     fn serve(&mut self, reads: Vec<ColdRead>) {
         let (mut answers, mut bytes) = (Vec::with_capacity(reads.len()), 0);
         let mut reads = reads.into_iter();
@@ -287,11 +292,12 @@ impl StoreWorker {
             self.is_ingesting = true;
             self.task = Some(change.begin(&mut *self.store, self.upto));
         } else if let Some(job) = self.jobs.pop_front() {
-            // After a panic, the job's owner notices that its channel has closed.
+            // Catch a panic in the job. The job's owner learns of the failure because its reply channel closes.
             if let Err(panic) = catch_unwind(AssertUnwindSafe(|| job.perform(&mut *self.store))) {
                 tracing::error!(panic = panic_text(&*panic), "a job on the sorted store panicked");
             }
-            // Report losses after each job; the shard sends one every few seconds.
+            // Report the store's data losses after each job. The shard sends a job every few seconds, so losses are
+            // reported regularly.
             self.answers.extend(Some(self.store.losses()).filter(|losses| !losses.is_empty()).map(StoreAnswer::Lost));
         }
     }

@@ -1,9 +1,10 @@
 //! The memtable: the newest object or removal of each key that the sorted store does not have yet.
 //!
-//! Entries are stored in a vector in insertion order, with a hash index. So freezing a table is a move, the store
-//! thread does the sorting, and afterwards the table is emptied entry by entry from the end. The ring is divided into
-//! *stripes*, each with a linked list of its entries. Comparing a virtual node with its replicas therefore visits a few
-//! dozen entries instead of all.
+//! Entries are stored in a vector in insertion order, with a hash index. Freezing a memtable is therefore just a move,
+//! and the store thread does the sorting. After the checkpoint, the memtable is emptied entry by entry from the end.
+//!
+//! The ring is divided into token ranges called *stripes*, each with a linked list of its entries. Comparing a virtual
+//! node with its replicas therefore visits a few dozen entries instead of all.
 
 use crate::catalogue::keyspace_of;
 use crate::gone::{Purgeable, gone};
@@ -23,8 +24,8 @@ use xxhash_rust::xxh3::xxh3_64;
 /// of two allocations.
 pub(crate) const ENTRY_OVERHEAD_BYTES: usize = 2 * size_of::<Entry>() + 64;
 
-/// The number of leading token bits that select a stripe. A full table of 1 KB objects has about ten entries per
-/// stripe.
+/// The number of leading token bits that select a stripe (a token range with its own list of entries). A full memtable
+/// of 1 KB objects has about ten entries per stripe.
 const STRIPE_BITS: u32 = 12;
 
 /// Marks the end of a stripe's linked list.
@@ -34,7 +35,7 @@ fn stripe_of(token: u128) -> usize {
     (token >> (u128::BITS - STRIPE_BITS)) as usize
 }
 
-/// Hashes a keyspace to one of 64 bits.
+/// Hashes a keyspace name to a 64-bit mask with exactly one bit set.
 fn keyspace_bit(keyspace: &[u8]) -> u64 {
     1 << (xxh3_64(keyspace) % 64)
 }
@@ -50,7 +51,8 @@ impl TokenHash {
         TokenHash((seeds.hash_one(token) >> 32) as u32)
     }
 
-    /// Repeats the hash in both halves, because the index uses the highest and the lowest bits.
+    /// Widens the hash to 64 bits for the hash index. It is repeated in both halves, because the index uses both the
+    /// highest and the lowest bits.
     fn for_index(self) -> u64 {
         u64::from(self.0) << 32 | u64::from(self.0)
     }
@@ -80,7 +82,7 @@ pub(crate) struct Entry {
     pub(crate) token: u128,
     pub(crate) hash: TokenHash,
     pub(crate) routed: Arc<[u8]>,
-    /// `None` if the key was removed.
+    /// The encoded object, or `None` if the key was removed.
     pub(crate) object: Option<Bytes>,
     pub(crate) lsn: Lsn,
     /// Link to the previously inserted entry of the same stripe.
@@ -134,7 +136,8 @@ impl Entry {
     }
 }
 
-/// Copies `object` into the memory of the one that it replaces, if that has the same size and no reader refers to it.
+/// Returns a copy of `object`. Reuses the allocation of `replaced` if it has the same size and no reader still refers
+/// to it.
 fn copy_over(replaced: Option<Bytes>, object: &[u8]) -> Bytes {
     let fitting = replaced.filter(|replaced| replaced.len() == object.len());
     let Some(Ok(mut memory)) = fitting.map(Bytes::try_into_mut) else { return Bytes::copy_from_slice(object) };
@@ -153,9 +156,10 @@ struct Slot {
 pub(crate) struct Table {
     entries: Vec<Entry>,
     index: HashTable<Slot>,
-    /// The head of each stripe's list: its most recently inserted entry.
+    /// For each stripe (token range), the head of its linked list: the index of its most recently inserted entry.
     stripes: Box<[u32]>,
-    /// The [`keyspace_bit`]s of the entries of each stripe: a listing skips the stripes that have only other keyspaces.
+    /// For each stripe (token range), the union of the [`keyspace_bit`]s of its entries. Listing a keyspace skips the
+    /// stripes that hold only other keyspaces.
     keyspaces: Box<[u64]>,
     bytes: usize,
     /// Totals over all objects with a purge time that were put into this table.
@@ -185,7 +189,7 @@ impl Table {
         }
     }
 
-    /// Resets an emptied table for reuse. Freeing its memory would also take a millisecond.
+    /// Resets an emptied memtable so that its allocations can be reused. Freeing them would take about a millisecond.
     pub(crate) fn into_room(mut self) -> Table {
         assert_eq!(self.len(), 0, "a table that holds something is not reused");
         // Removing the entries one by one has left deletion markers in the index, which would count towards its load.
@@ -342,13 +346,13 @@ impl FrozenTable {
         FrozenTable { table, last_lsn, hlc_bound, leftover: Mutex::new(leftover) }
     }
 
-    /// An empty table, whose checkpoint only advances the store's last record to `upto`.
+    /// Creates an empty memtable. Checkpointing it only advances the sorted store's durable LSN to `upto`.
     pub(crate) fn of_nothing(upto: Lsn) -> Arc<FrozenTable> {
         Arc::new(FrozenTable::new(Table::default(), upto, 0, None))
     }
 
-    /// The entries in ring order, for the sorted store. Also drops the remainder of the previous table, off the shard's
-    /// thread.
+    /// Returns the entries in ring order, for writing to the sorted store. Also frees what is left of the previous
+    /// frozen memtable, so that the shard's thread does not have to.
     pub(crate) fn in_ring_order(&self) -> impl Iterator<Item = SortedEntry<'_>> {
         drop(self.leftover.lock().unwrap_or_else(PoisonError::into_inner).take());
         self.table.sorted().into_iter().map(|place| {

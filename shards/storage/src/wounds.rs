@@ -27,7 +27,7 @@ pub enum WoundCause {
     StoreRot,
     /// The sorted store as a whole could not be used.
     StoreLost,
-    /// The metadata was lost, so the extent of the store and the log is unknown.
+    /// The shard's manifest was lost, so it is unknown how much data the store and the log should hold.
     ManifestLost,
     /// The directory is new or restored from a backup: it lacks data that the other replicas have.
     NewDirectory,
@@ -92,7 +92,7 @@ pub struct Wound {
 }
 
 impl Wound {
-    /// A wound for unreadable data of the sorted store in the token range `from..=to`.
+    /// Creates a wound (record of lost data) for unreadable data of the sorted store in the token range `from..=to`.
     pub(crate) fn of_store(
         (from, to): (u128, u128),
         upto: Lsn,
@@ -103,7 +103,8 @@ impl Wound {
         Wound { from, to, upto, keys, cause: WoundCause::StoreRot, what: what.to_owned(), found_at_unix }
     }
 
-    /// The wound of a new or restored directory: any absent key may exist on the other replicas.
+    /// Creates the wound (record of missing data) for a new or restored data directory. Any key that is absent here may
+    /// exist on the other replicas.
     pub fn of_new_directory(found_at_unix: u64) -> Wound {
         let what = "the directory was made without what the replicas have";
         let lost = Wound::of_store((0, u128::MAX), Lsn(0), None, what, found_at_unix);
@@ -124,21 +125,22 @@ impl Wound {
 
 const AND_MORE: &str = " (and more)";
 
-/// All wounds of a shard, sorted by first token.
+/// All wounds (token ranges with lost data) of a shard, sorted by first token.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(from = "Vec<Wound>", into = "Vec<Wound>")]
 pub struct Wounds {
     wounds: Vec<Wound>,
-    /// The running maximum of the wounds' last tokens, which bounds the search for a token.
+    /// For each index in `wounds`, the highest end token of all wounds up to that index. It bounds the search for the
+    /// wounds that cover a token.
     reach: Vec<u128>,
 }
 
 impl Wounds {
-    /// Adds a wound. Beyond [`WOUNDS_MAX`], the two closest wounds are merged into one that also covers the gap between
-    /// them.
+    /// Adds a wound (a range with lost data). If that exceeds [`WOUNDS_MAX`], the two closest wounds are merged into
+    /// one that also covers the gap between them.
     pub fn add(&mut self, mut wound: Wound) {
         wound.what.truncate(wound.what.floor_char_boundary(WOUND_TEXT_BYTES_MAX));
-        // A repeated recovery finds the same wound again.
+        // Skip duplicates, because each repeated recovery reports the same loss again.
         let is_same = |known: &Wound| {
             let of = |wound: &Wound| (wound.from, wound.to, wound.upto, wound.keys, wound.cause);
             of(known) == of(&wound) && known.what == wound.what
@@ -158,7 +160,7 @@ impl Wounds {
         self.reach = reaches.collect();
     }
 
-    /// True if one wound covers both the token range and the records of `loss`.
+    /// True if a single known wound covers both the token range and the LSNs of `loss`.
     pub(crate) fn include(&self, loss: &Wound) -> bool {
         self.wounds.iter().any(|known| known.from <= loss.from && loss.to <= known.to && loss.upto <= known.upto)
     }
@@ -171,8 +173,8 @@ impl Wounds {
         self.wounds[closest].merge(later);
     }
 
-    /// Returns the wound with the highest `upto` among those that cover `token`; `None` if there is none. Fast if there
-    /// are no wounds.
+    /// Returns the wound (range with lost data) that covers `token`, or `None` if there is none. Among several, returns
+    /// the one with the highest `upto`. Fast if there are no wounds.
     pub fn covers(&self, token: u128) -> Option<&Wound> {
         self.around(token).max_by_key(|wound| wound.upto)
     }
@@ -183,8 +185,8 @@ impl Wounds {
         candidates.filter(move |wound| token <= wound.to && wound.cause != WoundCause::Promises)
     }
 
-    /// True if the object that record `lsn` wrote under `token` may be outdated because of a loss. Pass `Lsn(0)` for an
-    /// absent key. A new directory does not count as a loss.
+    /// True if the object written at `lsn` under `token` may be outdated because a later write was lost. Pass `Lsn(0)`
+    /// for an absent key. A new data directory does not count as a loss.
     pub fn doubt(&self, token: u128, lsn: Lsn) -> bool {
         let is_loss = |wound: &&Wound| wound.cause.is_loss() && lsn <= wound.upto;
         !self.wounds.is_empty() && self.around(token).any(|wound| is_loss(&wound))
@@ -195,9 +197,9 @@ impl Wounds {
         self.iter().filter(|wound| wound.cause.is_loss()).cloned().collect::<Vec<_>>().into()
     }
 
-    /// The wounds that remain after a repair from the other replicas. The losses remain if some keys have no other copy
-    /// (`has_single_copies`). If `votes` is false (the replica may not vote on registers yet), each range also keeps a
-    /// `Promises` wound.
+    /// Returns the wounds (ranges with lost data) that remain after a repair from the other replicas. Actual losses
+    /// remain if `has_single_copies` is true, because some keys then have no other copy. If `votes` is false, the
+    /// replica is not yet allowed to vote on registers, and each range also keeps a `Promises` wound.
     pub(crate) fn healed(&self, has_single_copies: bool, votes: bool) -> Wounds {
         let mut left = if has_single_copies { self.losses() } else { Wounds::default() };
         if !votes {
@@ -249,16 +251,17 @@ impl Extend<Wound> for Wounds {
 pub(crate) const FILE: MirroredFile = MirroredFile { format: CheckedJson::new("wounds", 2), growth_bytes: None };
 
 impl Wounds {
-    /// Reads the wounds of the shard in `disk`; none if there is no file.
+    /// Reads a shard's list of wounds (ranges with lost data) from `disk`. The list is empty if there is no file.
     ///
     /// # Errors
-    /// [`StorageError::Damaged`] if neither file is good, [`StorageError::Foreign`] if they are of another version.
+    /// [`StorageError::Damaged`] if both copies of the file are damaged, [`StorageError::Foreign`] if another version
+    /// wrote them.
     pub async fn read<D: Disk>(disk: &D) -> Result<Wounds, StorageError> {
         let remedy = "Start the node: it then treats all data that it cannot verify as lost";
         Ok(Wounds::read_copies(disk).await?.or_damaged(remedy)?.unwrap_or_default())
     }
 
-    /// Reads both copies, and reports any damage in them.
+    /// Reads both copies of the `wounds` file, and reports any damage in them.
     pub(crate) async fn read_copies<D: Disk>(disk: &D) -> Result<Choice<Wounds>, StorageError> {
         FILE.read(disk).await
     }
@@ -267,9 +270,9 @@ impl Wounds {
         FILE.write(disk, self).await
     }
 
-    /// Durably saves the wounds of a running shard. `self` must be the complete list, which is empty after a repair.
-    /// `manifest` is the current manifest, and is updated to record whether there are wounds. The caller must not write
-    /// another manifest meanwhile.
+    /// Durably saves the wounds (ranges with lost data) of a running shard. `self` must be the complete list, which is
+    /// empty after a repair. `manifest` is the current manifest, and is updated to record whether there are wounds. The
+    /// caller must not write another manifest concurrently.
     pub async fn note<D: Disk>(&self, disk: &D, manifest: &mut Manifest) -> Result<(), StorageError> {
         manifest.count_wounds(disk).await?;
         self.write(disk).await?;
@@ -282,11 +285,12 @@ impl Wounds {
         Ok(())
     }
 
-    /// Accepts the losses of a stopped shard: reads of its keys are answered again from the remaining data. Returns the
-    /// cleared wounds.
+    /// Accepts the data loss of a stopped shard by clearing its wounds, so that reads are answered from the remaining
+    /// data again. Returns the cleared wounds.
     ///
     /// # Errors
-    /// As [`Manifest::read`] and [`Wounds::read`]; after an error some or all of it may be accepted already.
+    /// The same as for [`Manifest::read`] and [`Wounds::read`]. After an error, some or all of the wounds may already
+    /// be cleared.
     pub async fn accept<D: Disk>(disk: &D) -> Result<Wounds, StorageError> {
         let choice = Wounds::read_copies(disk).await?;
         let wounds = choice.value.unwrap_or_default();

@@ -1,4 +1,4 @@
-//! K-way merge of the summaries of several runs: returns the newest entry of each key, in ring order.
+//! K-way merge of the summaries (key indexes) of several runs. Returns the newest entry of each key, in ring order.
 
 use super::RunDisk;
 use super::format::{entries, read_entry};
@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BinaryHeap};
 use std::io;
 use std::sync::Arc;
 
-/// A run, and the ascending ranges of tokens to read from it.
+/// An input of a merge: a run (sorted file), and the token ranges to read from it, in ascending order.
 pub(crate) struct Source<D: RunDisk> {
     pub(crate) run: Arc<Run<D>>,
     pub(crate) tokens: Vec<Tokens>,
@@ -34,7 +34,7 @@ impl<D: RunDisk> Clone for Source<D> {
     }
 }
 
-/// The newest entry of a key.
+/// An item returned by a merge: a key and its newest entry among the merged runs.
 pub(crate) struct Newest {
     pub(crate) token: u128,
     pub(crate) key: Bytes,
@@ -71,7 +71,7 @@ struct Reader<D: RunDisk> {
     run: Arc<Run<D>>,
     /// The token ranges still to read, in reverse order.
     ranges: Vec<Tokens>,
-    /// The stretches of the next range that are not loaded yet.
+    /// The indexes of the summary blocks (stretches) that remain to be loaded for the next token range.
     stretches: Range<usize>,
     summary: Bytes,
     at: usize,
@@ -84,13 +84,13 @@ type Head = (Reverse<(u128, Bytes)>, usize, Entry);
 
 pub(crate) struct Merged<D: RunDisk> {
     readers: Vec<Reader<D>>,
-    /// The readers that have not started, as first token and index, in reverse order. Starting them lazily means that
-    /// only runs that overlap the current token take memory.
+    /// The first token and the index of each reader that has not started yet, in descending order. Readers start
+    /// lazily, so that only runs that overlap the current token use memory.
     waiting: Vec<(u128, usize)>,
     heads: BinaryHeap<Head>,
     /// The indexes of exhausted readers. Their buffers are freed after the caller has read the current record.
     ended: Vec<usize>,
-    /// Ranges in which neither entries nor records can be read: some keys are missing.
+    /// Token ranges in which neither the index entries nor the records are readable, so the merge misses some keys.
     pub(crate) gaps: Vec<Wound>,
     /// Bytes of the records that were skipped in favour of a newer one.
     pub(super) replaced_bytes: u64,
@@ -114,8 +114,8 @@ impl<D: RunDisk> Reader<D> {
 }
 
 impl<D: RunDisk> Merged<D> {
-    /// Creates a merge. `sources` that overlap must be ordered oldest first. `ahead_bytes` limits the read-ahead in
-    /// each.
+    /// Creates a merge of `sources`. Overlapping sources must be ordered oldest first. `ahead_bytes` limits the
+    /// read-ahead for each source.
     pub(crate) fn new(sources: impl IntoIterator<Item = Source<D>>, ahead_bytes: usize) -> Merged<D> {
         Merged::resume(sources, Ahead { bytes_max: ahead_bytes, ..Ahead::default() }, Buffers::default())
     }
@@ -207,7 +207,7 @@ impl<D: RunDisk> Merged<D> {
         reader.run.object(&newest.key, newest.entry.spot, &mut reader.buffers.1)
     }
 
-    /// Fails if some keys could not be read.
+    /// Returns an error if the merge has skipped keys because they were unreadable.
     pub(crate) fn none_missing(&self) -> io::Result<()> {
         let missing = |gap: &Wound| Err(io::Error::other(format!("keys cannot be read: {}", gap.what)));
         self.gaps.first().map_or(Ok(()), missing)

@@ -72,6 +72,6 @@ pub(crate) use writer::RunWriter;
 #[cfg(any(test, feature = "testing"))]
 pub(crate) use {record::write_record, transfer::imported_records};
 
-/// A disk that several threads may use.
+/// A `Disk` that can be shared between threads, along with its files.
 pub trait RunDisk: Disk<File: Send + Sync> + Send + Sync {}
 impl<D: Disk<File: Send + Sync> + Send + Sync> RunDisk for D {}

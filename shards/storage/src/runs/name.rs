@@ -1,4 +1,4 @@
-//! The name of a run: the tokens and positions that it covers.
+//! The file name of a run, which encodes the token range and the positions that the run covers.
 //!
 //! ```text
 //! run-FIRST-LAST-NUMBER[-BITS-OF-REST-UPTO][.FROM-TO]
@@ -35,7 +35,7 @@ impl Tokens {
         (from <= to).then_some(Tokens { from, to })
     }
 
-    /// The parts of this range outside `ranges`, which ascend and are disjoint.
+    /// Returns the parts of this range that are not covered by `ranges`, which must be sorted and disjoint.
     pub(crate) fn without(self, ranges: &[Tokens]) -> Vec<Tokens> {
         let (mut rest, mut from) = (Vec::new(), Some(self.from));
         for range in ranges.iter().filter_map(|range| range.and(self)) {
@@ -95,12 +95,12 @@ impl fmt::Display for RunName {
 }
 
 impl RunName {
-    /// The name of a run for the whole ring whose position is its number.
+    /// The name of a run that covers the whole ring, with `position` as both its position and its sequence number.
     pub(crate) fn at(position: u32) -> RunName {
         RunName { area: Area::at(position), number: position, shared: None }
     }
 
-    /// Parses the name of a file; `None` if it is not a run's.
+    /// Parses a file name. Returns `None` if it is not the name of a run.
     pub(crate) fn parse(name: &str) -> Option<RunName> {
         let (numbers, tokens) = match name.split_once('.') {
             None => (name, Tokens::ALL),
@@ -121,7 +121,7 @@ impl RunName {
         };
         let area = Area { first: first as u32, last: last as u32, tokens };
         let run = RunName { area, number: number as u32, shared };
-        // Rejects numbers that were truncated, and surplus ones.
+        // Formatting the name again detects numbers that the casts truncated, and extra numbers in the name.
         let is_canonical = run.to_string() == name;
         (is_canonical && 0 < area.first && area.first <= area.last && tokens.from <= tokens.to).then_some(run)
     }

@@ -1,4 +1,5 @@
-//! The outline of a run: its fences and its histogram of purge times, and their file format.
+//! The outline of a run, and its file format. An outline holds the run's fences (sparse index) and a histogram of the
+//! times at which its objects can be purged.
 //!
 //! ```text
 //!  0  "RONDOOUT" | u16 version | u16 buckets | u32 fences | u64 identity of the run | u64 end of the records
@@ -40,7 +41,7 @@ impl Outline {
         bytes
     }
 
-    /// The offset of the checksum in a file, according to its head.
+    /// Computes the offset of the checksum in an outline file from the counts in its header.
     pub(super) fn checksum_at(bytes: &[u8]) -> Option<usize> {
         let head = bytes.get(..HEAD_BYTES)?;
         Some(HEAD_BYTES + usize::from(u16_at(head, 10)) * BUCKET_BYTES + u32_at(head, 12) as usize * FENCE_BYTES)
@@ -78,7 +79,7 @@ impl Outline {
     }
 }
 
-/// Builds the outline of a run from its entries, in their order.
+/// Builds a run's outline (sparse index and purge-time histogram) from the run's entries, added in sorted order.
 pub(super) struct OutlineBuilder {
     fences: FenceBuilder,
     purgeable: Vec<(u64, u32)>,
@@ -95,12 +96,13 @@ impl OutlineBuilder {
         self.purgeable.extend((entry.gone != 0).then_some((entry.gone, entry.spot.bytes)));
     }
 
-    /// Skips records whose entries are unknown.
+    /// Tells the fence builder that records are being skipped because their index entries are unknown.
     pub(super) fn skip(&mut self) {
         self.fences.skip();
     }
 
-    /// Completes the outline. `run`: the identity of the run. `summary_at`: the offset of its summary.
+    /// Completes the outline. `run` is the run's identity hash, and `summary_at` is the file offset of its summary (key
+    /// index).
     pub(super) fn finish(self, run: u64, summary_at: u64) -> Outline {
         Outline { run, fences: self.fences.finish(summary_at), expiry: Expiry::of(self.purgeable) }
     }

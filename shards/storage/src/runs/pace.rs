@@ -14,28 +14,30 @@ use core::time::Duration;
 
 /// The compaction pressure (backlog, from 0 to 2) at which compaction stops pausing.
 pub(super) const FULL_SPEED: f64 = 1.0;
-/// At the highest pressure, compaction writes this many bytes for each byte of a checkpoint: more than it needs to keep
-/// up.
+/// At the highest compaction pressure, a checkpoint waits long enough for compaction to write this many bytes per
+/// checkpoint byte. That is more than compaction needs to keep up.
 const MERGED_BYTES_EACH: f64 = 8.0;
 /// The longest delay that compaction backpressure imposes on one checkpoint.
 const CHECKPOINT_DELAY_MAX: Duration = Duration::from_secs(5);
 
-/// How far compaction is behind, from 0 to 2. `depth` is the most runs that may hold one key; `weight` has the live and
-/// dead bytes of the whole store.
+/// Measures how far compaction is behind, on a scale from 0 to 2. `depth` is the largest number of runs that may hold
+/// one key. `weight` gives the live and dead bytes of the whole store.
 pub(super) fn pressure(depth: usize, weight: Weight, limits: &RunLimits) -> f64 {
     let by_runs = (depth as f64 / limits.runs_merged as f64 - 1.5) / 1.75;
-    // Full speed when half of a large store is dead, the highest pressure at two thirds.
+    // In a large store, compaction reaches full speed when half of the bytes are dead, and the highest pressure when
+    // two thirds are.
     let by_space = weight.dead as f64 / (weight.live + 8 * limits.piece_bytes) as f64;
     by_runs.max(by_space).clamp(0.0, 2.0)
 }
 
-/// The length of a compaction pause, as a multiple of the preceding work time. `is_read`: gets have read from the disk
-/// meanwhile.
+/// Returns how long compaction pauses, as a multiple of the time that it has just worked. `is_read` is true if gets
+/// have read from the disk during that time.
 pub(super) fn rest(pressure: f64, is_read: bool) -> f64 {
     (FULL_SPEED - pressure).max(0.0) * if is_read { 3.0 } else { 1.0 }
 }
 
-/// How long a checkpoint of `bytes` bytes waits, if compaction takes `seconds_a_byte`.
+/// Returns how long to delay a checkpoint of `bytes` bytes so that compaction can catch up. `seconds_a_byte` is the
+/// time that compaction takes per byte.
 pub(super) fn checkpoint_delay(pressure: f64, bytes: u64, seconds_a_byte: f64) -> Duration {
     let seconds = (pressure - FULL_SPEED).max(0.0) * MERGED_BYTES_EACH * bytes as f64 * seconds_a_byte;
     Duration::from_secs_f64(seconds.min(CHECKPOINT_DELAY_MAX.as_secs_f64()))

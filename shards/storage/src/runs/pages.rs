@@ -12,8 +12,8 @@ use std::collections::VecDeque;
 use std::io;
 use std::sync::Mutex;
 
-/// The read-ahead buffers of recent scan pages, the oldest first, each with the token at which its page ended. Several
-/// scans interleave, and each moves forward.
+/// Saves the read-ahead buffers of recent scan pages for reuse, oldest first, each with the token at which its page
+/// ended. Several scans can interleave, and each one moves forward through the tokens.
 #[derive(Debug, Default)]
 pub(super) struct PageBuffers(Mutex<VecDeque<(u128, Buffers)>>);
 
@@ -22,7 +22,8 @@ impl PageBuffers {
     fn take(&self, token: u128) -> Buffers {
         let mut kept = lock(&self.0);
         let closest = (0..kept.len()).filter(|at| kept[*at].0 <= token).max_by_key(|at| kept[*at].0);
-        // Another scan may still need them, so take them only if they continue this scan or all slots are in use.
+        // Another scan may still need these buffers, so take them only if this page continues theirs or all slots are
+        // in use.
         let closest = closest.filter(|at| token - kept[*at].0 <= 1 || kept.len() == SCANS_REMEMBERED);
         closest.and_then(|at| kept.remove(at)).map(|(_, buffers)| buffers).unwrap_or_default()
     }
@@ -48,7 +49,7 @@ impl<D: RunDisk> StoreState<D> {
         first_record_bytes: usize,
         read: impl FnOnce(&mut Merged<D>) -> io::Result<Option<u128>>,
     ) -> io::Result<Option<u128>> {
-        // Held to the end, so that no holes are punched into the runs meanwhile.
+        // Hold the snapshot of the runs until the page is read, so that compaction punches no holes into their files.
         let run_set = self.run_set();
         let parts = run_set.parts.iter().filter(|part| part.counts_in(tokens) && since < Some(part.run.footer().upto));
         let sources = parts.map(|part| part.source(&[tokens]));
@@ -60,7 +61,8 @@ impl<D: RunDisk> StoreState<D> {
         Ok(next)
     }
 
-    /// See [`crate::SortedStore::scan_since`]; without `since`, all entries.
+    /// Reads one page of the entries written after `since`, or of all entries if it is `None`. See
+    /// [`crate::SortedStore::scan_since`].
     pub(super) fn scan(
         &self,
         buffers: &PageBuffers,
@@ -88,7 +90,7 @@ impl<D: RunDisk> StoreState<D> {
                 let record = if whole { merged.object(&newest) } else { Ok(None) };
                 match record.and_then(|record| Ok((record, entry.digest()?))) {
                     Ok((record, digest)) => {
-                        // Copies, so that an entry does not keep a buffer alive.
+                        // Copy the key and the object, so that the entry does not keep a whole read buffer alive.
                         let routed = Bytes::copy_from_slice(&newest.key[size_of::<u128>()..]);
                         let object = record.map(|record| Bytes::copy_from_slice(&record.object()));
                         let object_bytes = entry.spot.object_bytes(&newest.key);
@@ -103,14 +105,14 @@ impl<D: RunDisk> StoreState<D> {
                     Err(error) => return Err(error),
                 }
             }
-            // The readers run ahead, so leave out gaps beyond this page.
+            // The merge reads ahead, so it may have found gaps (unreadable ranges) beyond this page. Leave those out.
             page.gaps = merged.gaps.extract_if(.., |gap| gap.from <= next.unwrap_or(tokens.to)).collect();
             Ok(next)
         })?;
         Ok(page)
     }
 
-    /// See [`crate::SortedStore::export`].
+    /// Reads one page of whole encoded records for another replica. See [`crate::SortedStore::export`].
     pub(super) fn export(
         &self,
         buffers: &PageBuffers,
@@ -126,7 +128,8 @@ impl<D: RunDisk> StoreState<D> {
                     return Ok(Some(newest.token));
                 }
                 bytes += newest.entry.spot.bytes as usize;
-                // Within a gap the record may be outdated: the unreadable stretch may hold a newer one.
+                // A record inside a gap (an unreadable token range) may be outdated, because the unreadable block may
+                // hold a newer one.
                 let is_doubtful = merged.gaps.iter().any(|gap| (gap.from..=gap.to).contains(&newest.token));
                 if is_doubtful || !keep(newest.token, &newest.key[size_of::<u128>()..]) {
                     continue;

@@ -6,12 +6,13 @@ use std::io;
 
 /// The initial read-ahead size, in bytes. It doubles with each further sequential read.
 const AHEAD_BYTES_MIN: usize = 16 << 10;
-/// A reader that skips fewer bytes than this still counts as sequential: a second read would cost more.
+/// A read that skips fewer bytes than this still counts as sequential, because a separate read would cost more than
+/// reading the skipped bytes.
 const SKIP_BYTES_MAX: u64 = 32 << 10;
 
 #[derive(Debug, Default)]
 pub(crate) struct ReadAhead {
-    /// The most bytes to read ahead; 0: exact reads only.
+    /// The maximum number of bytes to read ahead. 0 disables read-ahead.
     bytes_max: usize,
     /// The size of a read that does not continue the previous one, in bytes; 0 means no read-ahead for it.
     first_bytes: usize,

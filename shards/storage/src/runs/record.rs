@@ -21,7 +21,7 @@ const KEY_BYTES_MAX: usize = TOKEN_BYTES + ROUTED_BYTES_MAX;
 const RECORD_BYTES_MAX: usize = HEAD_BYTES + KEY_BYTES_MAX + OBJECT_BYTES_MAX;
 /// Size of an encoded `Spot`.
 const SPOT_BYTES: usize = 13;
-/// The size of a summary entry without a purge time. The next constant is the size with one.
+/// The size in bytes of a summary entry that has no purge time. `MORTAL_ENTRY_BYTES` is the size of one that has.
 const ENTRY_BYTES: usize = SPOT_BYTES + 16;
 const MORTAL_ENTRY_BYTES: usize = ENTRY_BYTES + 8;
 /// The flag in an entry's kind byte that marks an entry with a purge time.
@@ -60,7 +60,7 @@ pub(crate) struct Entry {
     pub(crate) lsn: Lsn,
     /// XXH3-64 of the object.
     pub(crate) digest: u64,
-    /// The purge time of the object; 0: never.
+    /// The time at which the object can be purged. 0 means never.
     pub(crate) gone: u64,
 }
 
@@ -90,7 +90,8 @@ impl Entry {
         numbers[..2 + usize::from(is_mortal)].iter().for_each(|number| out.extend_from_slice(&number.to_le_bytes()));
     }
 
-    /// Decodes the entry at the start of `bytes`, and returns its length; `None` if there is none.
+    /// Decodes the entry at the start of `bytes`, and returns it with its encoded length. Returns `None` if there is no
+    /// valid entry.
     pub(super) fn decode(bytes: &[u8]) -> Option<(Entry, usize)> {
         let is_mortal = bytes.first()? & MORTAL != 0;
         let length = if is_mortal { MORTAL_ENTRY_BYTES } else { ENTRY_BYTES };
@@ -102,7 +103,7 @@ impl Entry {
 }
 
 impl Spot {
-    /// Size of the object in the record of this stored key.
+    /// Returns the size in bytes of the object in this record, given the record's stored key.
     pub(super) fn object_bytes(self, key: &[u8]) -> u32 {
         self.bytes.saturating_sub((HEAD_BYTES + key.len()) as u32)
     }
@@ -114,7 +115,8 @@ impl Spot {
         bytes
     }
 
-    /// Decodes the spot at the start of `bytes`, with the given kind; `None` if it is invalid.
+    /// Decodes the record position at the start of `bytes`, using `kind` as its kind byte. Returns `None` if it is
+    /// invalid.
     pub(super) fn decode(kind: u8, bytes: &[u8]) -> Option<Spot> {
         let spot = Spot { kind: Kind::of(kind)?, bytes: u32_at(bytes, 1), offset: u64_at(bytes, 5) };
         (spot.bytes as usize <= RECORD_BYTES_MAX).then_some(spot)
@@ -151,7 +153,7 @@ impl Record {
     }
 }
 
-/// Appends a record to `out`, and returns its entry. `base`: the offset in the run at which `out` begins.
+/// Appends a record to `out`, and returns its index entry. `base` is the offset in the run file at which `out` starts.
 pub(crate) fn write_record(out: &mut Vec<u8>, base: u64, key: &[u8], lsn: Lsn, kind: Kind, object: &[u8]) -> Entry {
     assert!((TOKEN_BYTES..=KEY_BYTES_MAX).contains(&key.len()), "a stored key of {} bytes", key.len());
     assert!(object.len() <= OBJECT_BYTES_MAX, "an object of {} bytes", object.len());
@@ -173,7 +175,7 @@ pub(super) fn damaged(what: String) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, what)
 }
 
-/// The length of the record at the start of `bytes`, according to its head.
+/// Returns the length of the record at the start of `bytes`, according to its header.
 pub(crate) fn length_of(bytes: &[u8]) -> io::Result<usize> {
     let Some(head) = bytes.get(..HEAD_BYTES) else {
         return Err(damaged(format!("{} bytes are too few for a record", bytes.len())));
@@ -191,7 +193,7 @@ pub(crate) fn key_of(record: &[u8]) -> &[u8] {
     &record[HEAD_BYTES..HEAD_BYTES + usize::from(u16_at(record, 18))]
 }
 
-/// Verifies the record at the start of `bytes`, and returns its kind, number and object.
+/// Verifies the record at the start of `bytes`, and returns its kind, LSN and object.
 ///
 /// # Errors
 /// `InvalidData` describes the damage.

@@ -1,7 +1,7 @@
-//! Estimates how much of each run newer records have replaced, and keeps these counts in a file. Compaction selects
-//! runs by them.
+//! Estimates how many bytes of each run are superseded by newer records, and saves the estimates in a file. Compaction
+//! uses them to select runs.
 //!
-//! Finding the predecessor of a record costs a read, so only a sample of each new run is looked up.
+//! Finding the older record that a record supersedes costs a read, so only a sample of each new run is looked up.
 
 use super::RunDisk;
 use super::lookup::Lookup;
@@ -25,7 +25,7 @@ const ENTRY_BYTES: u64 = 72;
 /// The bytes of superseded records in each run, keyed by run name.
 pub(super) type Replaced = BTreeMap<String, u64>;
 
-/// Reads the saved counts; empty if the file is missing or damaged.
+/// Reads the saved counts of superseded bytes per run. Returns an empty map if the file is missing or damaged.
 pub(super) fn read_replaced<D: RunDisk>(disk: &D) -> Replaced {
     let Ok(Some(bytes)) = read_side_file(disk, REPLACED) else { return Replaced::new() };
     FORMAT.decode(&bytes).unwrap_or_else(|_| {
@@ -50,14 +50,14 @@ impl<D: RunDisk> StoreState<D> {
         if name.area.first == 1 && name.shared.is_none() {
             return Ok(());
         }
-        // On a full disk every byte matters, so all records are looked up.
+        // On a full disk every byte matters, so look up all records instead of a sample.
         let records = (footer.directory_at - footer.summary_at) / ENTRY_BYTES;
         let each = if self.is_full() { 1 } else { (records / SAMPLE_RECORDS).max(1) };
         let mut merged = Merged::new([part.source(&[Tokens::ALL])], MERGE_AHEAD_BYTES);
         let (mut lookup, mut own_bytes) = (Lookup::new(run_set), 0);
         while let Some(newest) = merged.next()? {
             own_bytes += u64::from(newest.entry.spot.bytes);
-            // Each run samples other keys, so that the errors cancel out.
+            // Mix in the run's identity, so that each run samples different keys and the sampling errors cancel out.
             let hash = (newest.token as u64 ^ (newest.token >> 64) as u64 ^ part.run.identity).to_le_bytes();
             if !xxhash_rust::xxh3::xxh3_64(&hash).is_multiple_of(each) {
                 continue;
@@ -70,7 +70,7 @@ impl<D: RunDisk> StoreState<D> {
             }
         }
         if name.shared.is_some() {
-            // The records of other shards count as replaced.
+            // In a run shared between shards, the records of the other shards count as dead bytes.
             let mut usage = part.run.usage();
             usage.dead_bytes += usage.bytes().saturating_sub(own_bytes);
         }

@@ -1,18 +1,19 @@
-//! Decides which filters and fences stay in memory when not all of them fit.
+//! Decides which filters and fences (sparse indexes) stay in memory when not all of them fit.
 //!
-//! The store drops, run by run and in this order:
-//! 1. the filters of the oldest runs: only a get of an absent key costs a read more;
-//! 2. every second fence, up to [`THINNING_MAX`] times: reads get longer;
-//! 3. the other filters, the oldest first: each costs gets of older keys a read, until a merge joins the run with the
-//!    oldest one;
-//! 4. the remaining fences: the store thread searches the summaries.
+//! The store drops the following, run by run and in this order:
+//! 1. The filters of the oldest runs. Only a get of an absent key then costs an extra read.
+//! 2. Every second fence, up to [`THINNING_MAX`] times. Reads then get longer.
+//! 3. The other filters, oldest first. Each dropped filter adds a read to gets of older keys, until compaction merges
+//!    the run with the oldest one.
+//! 4. The remaining fences. The store thread then searches the summaries.
 
 use super::fences::FENCE_BYTES;
 
-/// The most times that fences are halved. A get then reads about 64 KiB.
+/// The maximum number of times that a run's fences (sparse index) are halved to save memory. At this limit a get reads
+/// about 64 KiB.
 const THINNING_MAX: u8 = 4;
 
-/// The bytes that a run needs for its whole filter and for all of its fences.
+/// The memory, in bytes, that a run needs to load its whole filter and all of its fences (sparse index).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct IndexNeed {
     pub(super) filter: usize,
@@ -21,11 +22,11 @@ pub(super) struct IndexNeed {
     pub(super) is_oldest: bool,
 }
 
-/// The indexes that a run has in memory.
+/// Describes which of a run's indexes (filter and fences) are kept in memory.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Residency {
     pub(super) has_filter: bool,
-    /// How many times the fences are halved; `None`: no fences.
+    /// How many times the fences (sparse index) are halved. `None` means that no fences are in memory.
     pub(super) thinning: Option<u8>,
 }
 

@@ -7,13 +7,13 @@
 use crate::disk::DiskSpace;
 use crate::limits::{PAGE_BYTES, RunLimits};
 
-/// Bytes that a merge leaves free while the disk accepts puts, in addition to the size of its output. With less, a node
-/// refuses puts.
+/// The disk space, in bytes, that a merge leaves free while the disk accepts puts, in addition to the size of its
+/// output. A node refuses puts when less than this is free.
 const MERGE_FREE_BYTES: u64 = 256 << 20;
-/// On a small disk, the free space that a merge leaves is the disk size divided by this number, as for the node's own
-/// limit.
+/// On a small disk, a merge leaves the disk size divided by this number free. The node's own free-space limit uses the
+/// same fraction.
 const FREE_PART: u64 = 8;
-/// The least free space, in bytes, at which a merge on a full disk writes a partial output run: each run has an
+/// The minimum free space, in bytes, that a merge on a full disk needs to write a partial output run. Each run has an
 /// overhead of several pages.
 const CUT_FREE_BYTES_MIN: u64 = 256 << 10;
 /// The fixed overhead of a run file in bytes, including the encryption header.
@@ -29,13 +29,14 @@ pub(super) enum Fit {
     None,
 }
 
-/// Decides how much of a merge fits on the disk. `bytes`: the estimated size of the output. `space`: `None` if the file
-/// system does not report it.
+/// Decides how much of a merge's output fits on the disk. `bytes` is the estimated size of the output. `space` is
+/// `None` if the file system does not report its free space.
 pub(super) fn fit(bytes: u64, space: Option<DiskSpace>, is_full: bool, limits: &RunLimits) -> Fit {
     let Some(DiskSpace { free_bytes, total_bytes }) = space else { return Fit::Whole };
     let Some(free) = free_bytes.checked_sub(HEAD_BYTES) else { return Fit::None };
     let (whole_max, piece, piece_min) = match is_full {
-        // Deletes and the other shards on this disk need space, too.
+        // A partial output takes only half of the free space, because deletes and the other shards on this disk need
+        // space too.
         true => (free, free_bytes / 2, CUT_FREE_BYTES_MIN / 2),
         false => {
             let half = free.saturating_sub(MERGE_FREE_BYTES.min(total_bytes / FREE_PART)) / 2;

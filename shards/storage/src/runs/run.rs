@@ -1,7 +1,8 @@
 //! Reads a run: an immutable file of records in ring order.
 //!
-//! The directory of a run is in memory (less than half a byte per key). A search without fences reads one stretch of
-//! the summary, which gives the position of the record. A damaged stretch is rebuilt from its records.
+//! A run's summary (key index) is divided into blocks called stretches. The directory of these blocks stays in memory,
+//! at less than half a byte per key. A search without fences reads one stretch, which gives the position of the record.
+//! A damaged stretch is rebuilt from its records.
 
 use super::RunDisk;
 use super::expiry::Expiry;
@@ -45,10 +46,10 @@ pub(crate) struct Run<D: RunDisk> {
     file: D::File,
     footer: Footer,
     stretches: Box<[Stretch]>,
-    /// See [`identity_of`].
+    /// The hash that identifies this run, computed from its footer and directory. See [`identity_of`].
     pub(super) identity: u64,
-    /// The memory that the run's filter (this field) and its fences (the next) need, in bytes. Both are estimates until
-    /// first loaded.
+    /// The memory that the run's filter needs, in bytes. Like `fence_bytes`, it is an estimate until the index is first
+    /// loaded.
     filter_bytes: AtomicUsize,
     fence_bytes: AtomicUsize,
     expiry: OnceLock<Expiry>,
@@ -74,11 +75,12 @@ impl<D: RunDisk> Run<D> {
         }
     }
 
-    /// Opens the file `label`, which holds the run `name`. Footer and directory exist twice; one good copy of each
-    /// suffices.
+    /// Opens the file `label`, which holds the run `name`. The file stores its footer and its directory twice, and one
+    /// intact copy of each suffices.
     ///
     /// # Errors
-    /// `InvalidData` if there is no good copy, `Unsupported` if another version wrote the file; others are the disk's.
+    /// `InvalidData` if there is no intact copy, and `Unsupported` if another version wrote the file. Other errors come
+    /// from the disk.
     pub(crate) fn open(disk: &D, label: &str, name: RunName) -> io::Result<Run<D>> {
         let mut file = run_ready(disk.open(label))?;
         file.use_direct_io();
@@ -141,10 +143,11 @@ impl<D: RunDisk> Run<D> {
         self.expiry.get()
     }
 
-    /// Reads the record of a key at `spot`; `None` if the key was removed.
+    /// Reads the record of `key` at the location `spot`. Returns `None` if the key was removed.
     ///
     /// # Errors
-    /// `InvalidData` if it is damaged, or was before it was copied to this run; others are the disk's.
+    /// `InvalidData` if the record is damaged, or was already damaged before it was copied to this run. Other errors
+    /// come from the disk.
     pub(crate) fn object(&self, key: &[u8], spot: Spot, buffer: &mut ReadAhead) -> io::Result<Option<Record>> {
         match spot.kind {
             Kind::Object => self.read(key, spot, buffer).map(Some).map_err(as_damage),
@@ -156,7 +159,7 @@ impl<D: RunDisk> Run<D> {
     /// Reads the record at the location `spot`, and checks that it belongs to `key`.
     ///
     /// # Errors
-    /// `InvalidData` if it is not; others are the disk's.
+    /// `InvalidData` if the record is damaged or is not the expected one. Other errors come from the disk.
     pub(crate) fn read(&self, key: &[u8], spot: Spot, buffer: &mut ReadAhead) -> io::Result<Record> {
         let Spot { kind, bytes, offset } = spot;
         let record = read_record(buffer.read(&self.file, offset, bytes as usize, self.footer.summary_at)?)?;
@@ -187,7 +190,7 @@ impl<D: RunDisk> Run<D> {
         Tokens { from: self.stretches[at].token, to }
     }
 
-    /// The entries of a stretch that belong to this shard, to be read with [`entries`].
+    /// Reads the summary block (stretch) `at`, keeping only this shard's entries. Decode the result with [`entries`].
     ///
     /// # Errors
     /// `InvalidData` if both the entries and their records are damaged.
@@ -214,7 +217,8 @@ impl<D: RunDisk> Run<D> {
         checked_summary(buffer.read(&self.file, stretch.summary_at, bytes, self.footer.directory_at)?, stretch)
     }
 
-    /// The wound for a stretch that cannot be read: unknown keys among `tokens` are missing.
+    /// Creates the wound (record of lost data) for the unreadable summary block `at`. It marks that unknown keys within
+    /// `tokens` are missing.
     pub(crate) fn lost_stretch(&self, at: usize, tokens: Tokens, error: &io::Error) -> Wound {
         let Tokens { from, to } = self.tokens_of(at).and(tokens).unwrap_or(tokens);
         Wound::of_store((from, to), self.footer.upto, None, &format!("{}: {error}", self.label), unix_seconds())
@@ -232,7 +236,8 @@ impl<D: RunDisk> Run<D> {
     }
 
     fn record_at(&self, offset: u64) -> io::Result<Record> {
-        // Most records fit into a page; otherwise the head tells the length.
+        // Read one page first, which holds most records whole. For a longer record, the header gives the length to
+        // read.
         let mut bytes = run_ready(self.file.read_at(offset, PAGE_BYTES))?;
         let length = length_of(&bytes)?;
         if length > bytes.len() {

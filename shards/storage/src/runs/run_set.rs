@@ -60,7 +60,7 @@ impl<D: RunDisk> Part<D> {
 pub(super) struct RunSet<D: RunDisk> {
     /// The live runs. Runs that share a token are ordered oldest first.
     pub(super) parts: Vec<Part<D>>,
-    /// Runs whose files are missing, until empty runs take their place.
+    /// The names of runs whose files are missing. They stay listed until empty runs replace them.
     pub(super) lost: Vec<RunName>,
     /// Maps token ranges to their live runs, as indexes into `parts`.
     pub(super) layout: Arc<Layout>,
@@ -140,7 +140,8 @@ impl<D: RunDisk> RunSet<D> {
         self.parts.iter().map(|part| part.run.footer().upto).max().unwrap_or_default()
     }
 
-    /// The areas of lost runs, each with the highest LSN that the lost run may have held.
+    /// Returns the areas (position and token ranges) of lost runs, each with the highest LSN that the lost run may have
+    /// held.
     pub(super) fn gaps(&self) -> Vec<(Area, Lsn)> {
         let run = |index: u32| &self.parts[index as usize].run;
         let gaps = self.layout.gaps(|index| run(index).name.area, self.last_position());
@@ -155,7 +156,7 @@ impl<D: RunDisk> RunSet<D> {
         })
     }
 
-    /// The runs that may have a key with this token, the newest first, with their indexes.
+    /// Returns the runs that may hold a key with this token, newest first, each with its index in `parts`.
     pub(super) fn with(&self, token: u128) -> impl Iterator<Item = (usize, &Arc<Run<D>>)> {
         self.view.runs_with(token).map(|index| (index, &self.parts[index].run))
     }

@@ -10,7 +10,7 @@ use crate::record::Lsn;
 use bytes::Bytes;
 use rkyv::util::AlignedVec;
 
-/// A footer with a value in every field.
+/// Returns an encoded sample run footer, with a value in every field.
 pub(crate) fn footer() -> Vec<u8> {
     let (since, upto, directory_crc) = (Lsn(3), Lsn(9), 5);
     let purgeable = Purgeable { count: 1, bytes: 100, latest: 7 };
@@ -19,7 +19,7 @@ pub(crate) fn footer() -> Vec<u8> {
         .to_vec()
 }
 
-/// Reads a footer and writes it again.
+/// Decodes a run footer and encodes it again, for round-trip tests.
 pub(crate) fn read_footer(bytes: &[u8]) -> Option<Vec<u8>> {
     Some(Footer::decode(bytes.get(..FOOTER_BYTES)?, 1 << 40).ok()?.encode().to_vec())
 }
@@ -30,7 +30,7 @@ pub(crate) fn record() -> Vec<u8> {
     bytes
 }
 
-/// Reads a record and writes it again.
+/// Decodes a run record and encodes it again, for round-trip tests.
 pub(crate) fn read_record(bytes: &[u8]) -> Option<Vec<u8>> {
     let record = record::read_record(Bytes::copy_from_slice(bytes)).ok()?;
     let mut written = Vec::new();
@@ -38,7 +38,8 @@ pub(crate) fn read_record(bytes: &[u8]) -> Option<Vec<u8>> {
     Some(written)
 }
 
-/// An encoded sample filter: keys in the first slice, one slice that matches every key, and the other slices empty.
+/// Returns an encoded sample filter. Of its slices (parts of the token range), the first holds keys, one matches every
+/// key, and the others are empty.
 pub(crate) fn filter() -> Vec<u8> {
     let mut filter = FilterBuilder::default();
     (0..40).for_each(|key| filter.add((key << 64) | (key * 0x9E37_79B9_7F4A_7C15)));
@@ -65,7 +66,7 @@ pub(crate) fn read_filter(bytes: &[u8]) -> Option<Vec<u8>> {
     Some(written)
 }
 
-/// An outline with some fences and buckets.
+/// Returns an encoded sample outline, with a few fences (sparse index entries) and purge-time buckets.
 pub(crate) fn outline() -> Vec<u8> {
     let mut outline = OutlineBuilder::new(Tokens { from: 1 << 100, to: 9 << 100 });
     for key in 1..=9 {
@@ -94,7 +95,7 @@ pub(crate) fn name() -> Vec<u8> {
         .into()
 }
 
-/// Parses the name of a run and writes it again.
+/// Parses the file name of a run and formats it again, for round-trip tests.
 pub(crate) fn read_name(bytes: &[u8]) -> Option<Vec<u8>> {
     Some(super::RunName::parse(core::str::from_utf8(bytes).ok()?)?.to_string().into())
 }

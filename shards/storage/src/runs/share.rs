@@ -16,7 +16,7 @@ pub(crate) fn shard_of(token: u128, vnode_bits: u8, shards: u16) -> u16 {
 /// Upper bound of the number of virtual nodes.
 const VNODES_MAX: u32 = 1 << 16;
 
-/// The virtual nodes whose number modulo `of` is `rest`.
+/// A shard's part of a run that several shards share: the virtual nodes whose number modulo `of` equals `rest`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Share {
     /// The ring has `2^vnode_bits` virtual nodes; 1 to 16.
@@ -42,7 +42,7 @@ impl Share {
 
     /// The intersection of both shares; `None` if it is empty.
     pub(crate) fn and(&self, other: &Share) -> Option<Share> {
-        // Any common multiple will do; the search finds the smallest one.
+        // Any common multiple of the two moduli works. This search finds the smallest one.
         let of = (1..VNODES_MAX).find(|of| of % self.of == 0 && of % other.of == 0).unwrap_or(VNODES_MAX);
         let rest = (0..of.min(1 << self.vnode_bits)).find(|&vnode| self.has(vnode) && other.has(vnode))?;
         Some(Share { of, rest, ..*self })
@@ -55,7 +55,7 @@ impl Share {
         vnodes.map(move |vnode| (u128::from(vnode) << shift, (u128::from(vnode) << shift) | ((1 << shift) - 1)))
     }
 
-    /// The entries of a summary that belong to the share.
+    /// Returns the encoded entries of `summary` (a run's key index) whose tokens belong to this share.
     pub(super) fn filter(&self, summary: &[u8]) -> Vec<u8> {
         let mut own = Vec::with_capacity(summary.len());
         let is_own = |key: &[u8]| self.has_token(token_at(key));

@@ -47,7 +47,7 @@ pub(super) fn write_side_file<D: RunDisk>(disk: &D, name: &str, bytes: &[u8]) ->
         run_ready(disk.rename(&new, name))
     };
     write().inspect_err(|_| {
-        // An incomplete one would only take space.
+        // Remove the incomplete temporary file, which would only waste space.
         let _ = remove_file(disk, &new);
     })
 }

@@ -48,14 +48,14 @@ pub(super) struct StoreState<D: RunDisk> {
     pub(super) horizon: AtomicU64,
     /// True if the disk is full and accepts no puts.
     pub(super) is_full: AtomicBool,
-    /// Ranges in which a merge could read neither entries nor records, and whether the shard has recorded that loss.
-    /// Until it has, merges over them fail.
+    /// Token ranges in which a merge could read neither index entries nor records, each with a flag that is true once
+    /// the shard has recorded the loss. Until then, merges over the range fail.
     pub(super) unreadable: Mutex<Vec<(Wound, bool)>>,
     /// The counts of replaced records, as last saved to disk.
     pub(super) replaced: Mutex<Replaced>,
 }
 
-/// Replaced sets and runs that readers may still use.
+/// Superseded run sets and runs, kept because readers may still be using them.
 struct Retired<D: RunDisk> {
     /// Earlier snapshots of the run set, oldest first.
     sets: Vec<Arc<RunSet<D>>>,
@@ -79,7 +79,7 @@ pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl<D: RunDisk> StoreState<D> {
-    /// Opens the runs on `disk`. `is_paced`: compaction has its own thread, which pauses between its steps.
+    /// Opens the runs on `disk`. `is_paced` is true if compaction has its own thread, which pauses between steps.
     pub(super) fn open(
         disk: D,
         limits: RunLimits,
@@ -89,7 +89,8 @@ impl<D: RunDisk> StoreState<D> {
         let replaced = read_replaced(&disk);
         let (run_set, newest) = open_runs(&disk, replaced.keys().filter_map(|name| RunName::parse(name)))?;
         for Part { run, live, .. } in &run_set.parts {
-            // The saved count refers to the live part of the run. Compaction repeats a measurement that fails.
+            // The saved count of dead bytes applies to the run's live ranges, so measure those first. If that fails,
+            // compaction measures them again later.
             if let (Ok(()), Some(bytes)) = (run.measure(live), replaced.get(&run.name.to_string())) {
                 let mut usage = run.usage();
                 (usage.dead_bytes, usage.is_counted) = (*bytes, true);
@@ -128,7 +129,7 @@ impl<D: RunDisk> StoreState<D> {
         self.is_full.load(Ordering::Relaxed)
     }
 
-    /// True if there is space for `bytes`, or if the file system does not report it.
+    /// True if the disk has `bytes` bytes free, or if the file system does not report its free space.
     pub(super) fn has_room(&self, bytes: u64) -> bool {
         self.disk.space().is_none_or(|space| bytes <= space.free_bytes)
     }
@@ -146,7 +147,7 @@ impl<D: RunDisk> StoreState<D> {
         Ok(None)
     }
 
-    /// Calls `write` with a writer of the temporary file `name`, and removes any such file afterwards.
+    /// Calls `write` with a run writer for the temporary file `name`, then removes that file if it still exists.
     pub(super) fn write_run<T>(&self, name: &str, write: impl FnOnce(RunWriter<D>) -> io::Result<T>) -> io::Result<T> {
         let outcome = RunWriter::create(&self.disk, name, &self.limits).and_then(write);
         if let Err(error) = remove_file(&self.disk, name) {
@@ -196,7 +197,8 @@ impl<D: RunDisk> StoreState<D> {
         self.write_index_file(|disk| write_outline(disk, &run, &outline));
         run_ready(self.disk.rename(name, &run.name.to_string()))?;
         if let Err(error) = run_ready(self.disk.sync_dir("")) {
-            // A later run may take a part of its positions, and the next start must not find both.
+            // Remove the unpublished run. A later run may reuse some of its positions (age ranks), and the next startup
+            // must not find both.
             let _ = remove_file(&self.disk, &run.name.to_string());
             return Err(error);
         }
@@ -248,8 +250,8 @@ impl<D: RunDisk> StoreState<D> {
         is_done
     }
 
-    /// Fails unless the shard has recorded the loss of all unreadable ranges in `gaps`. Unrecorded ones are remembered,
-    /// to be reported to the shard.
+    /// Returns an error unless the shard has recorded every unreadable range in `gaps` as lost data. Remembers the
+    /// unrecorded ranges, so that they can be reported to the shard.
     pub(super) fn check_recorded(&self, gaps: &[Wound]) -> io::Result<()> {
         let mut unreadable = lock(&self.unreadable);
         let mut outcome = Ok(());
@@ -267,8 +269,8 @@ impl<D: RunDisk> StoreState<D> {
         outcome
     }
 
-    /// Called when the shard has recorded all losses. Replaces lost runs with empty ones, and lets merges skip
-    /// unreadable ranges.
+    /// Replaces lost runs with empty ones, and lets merges skip unreadable ranges. Call this once the shard has
+    /// recorded all data losses.
     pub(super) fn forget_losses(&self) -> io::Result<()> {
         const NAME: &str = "new-gap";
         lock(&self.unreadable).iter_mut().for_each(|(_, is_recorded)| *is_recorded = true);

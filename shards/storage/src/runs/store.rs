@@ -34,7 +34,7 @@ use std::time::Instant;
 const NICE: i32 = 5;
 /// Delay before compaction checks again whether readers have released replaced runs.
 const READERS_LOOK_INTERVAL: Duration = Duration::from_millis(50);
-/// Delay before work that failed or lacked space is tried again: other processes may have freed some.
+/// Delay before retrying compaction that failed or ran out of disk space. Other processes may have freed space by then.
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 /// Temporary name of the run that a checkpoint writes.
 const NEW_RUN: &str = "new-run";
@@ -97,13 +97,14 @@ impl<D: RunDisk> RunStore<D> {
         RunStore { path, state, buffers: PageBuffers::default(), delayed_micros: Arc::default(), background }
     }
 
-    /// Opens the store on any kind of disk, without a thread: [`compact`](RunStore::compact) does its work. For tests
-    /// and tools.
+    /// Opens the store on any kind of disk, for tests and tools. No compaction thread is started, so call
+    /// [`compact`](RunStore::compact) to compact.
     pub fn on(disk: D) -> io::Result<RunStore<D>> {
         RunStore::with_limits(disk, RunLimits::default(), usize::MAX)
     }
 
-    /// Like `on`, with other limits. `index_bytes`: memory for directories, filters and fences.
+    /// Like `RunStore::on`, but with custom limits. `index_bytes` is the memory limit for the runs' directories,
+    /// filters and fences.
     pub fn with_limits(disk: D, limits: RunLimits, index_bytes: usize) -> io::Result<RunStore<D>> {
         Ok(RunStore::new(STORE_DIR.into(), Arc::new(StoreState::open(disk, limits, index_bytes, false)?), None))
     }
@@ -151,15 +152,15 @@ impl<D: RunDisk> RunStore<D> {
         })
     }
 
-    /// Writes a memtable as a run. `is_ingest`: the objects bypass the log, and only those of keys without an object
-    /// are written.
+    /// Returns a task that writes a memtable as a new run. If `is_ingest` is true, the objects have bypassed the log,
+    /// and the task skips keys that already have an object.
     fn write(&self, table: &Arc<FrozenTable>, is_ingest: bool) -> FlushTask {
         let (table, delayed_micros) = (table.clone(), self.delayed_micros.clone());
         self.task(move |state| {
             if table.is_empty() && table.last_lsn() <= state.run_set().upto() {
                 return Ok(());
             }
-            // An incomplete run would only take space that the log needs.
+            // Fail early if the run cannot fit, because a partial run would only use up space that the log needs.
             if !state.has_room(table.bytes()) {
                 return Err(io::Error::new(io::ErrorKind::StorageFull, "there is no room for another run"));
             }
@@ -196,7 +197,7 @@ impl<D: RunDisk> SortedStore for RunStore<D> {
             true => SortedStoreError::Unreadable { what: error.to_string() },
             false => self.failed(&error),
         })?;
-        // A copy, so that the cache does not keep the pages around the object.
+        // Copy the object, so that the cache does not keep the surrounding disk pages in memory.
         Ok(record.map(|record| Stored { object: Bytes::copy_from_slice(&record.object()), lsn: record.lsn() }))
     }
 
@@ -270,8 +271,8 @@ impl<D: RunDisk> SortedStore for RunStore<D> {
         }
     }
 
-    /// Reports missing runs and unreadable ranges as wounds. The keys of a missing run are unknown, so its wound covers
-    /// its whole token range.
+    /// Reports missing runs and unreadable ranges as wounds (records of lost data). The keys of a missing run are
+    /// unknown, so its wound covers the run's whole token range.
     fn losses(&self) -> Vec<Wound> {
         let what = "a file of the sorted store is gone, or its ends are damaged";
         let wound = |tokens: Tokens, upto| Wound::of_store((tokens.from, tokens.to), upto, None, what, unix_seconds());
@@ -287,7 +288,7 @@ impl<D: RunDisk> SortedStore for RunStore<D> {
     fn sizes(&self) -> StoreSizes {
         let (run_set, horizon) = (self.state.run_set(), self.state.horizon.load(Ordering::Relaxed));
         let sum = |of: &dyn Fn(&Part<D>) -> u64| run_set.parts.iter().map(of).sum::<u64>();
-        // The live fraction of a file is taken to be that of its records.
+        // Assume that the live fraction of the whole file equals the live fraction of its records.
         let live_bytes = |Part { run, .. }: &Part<D>| {
             let records = run.footer().summary_at.saturating_sub(PAGE_BYTES as u64).max(1);
             (run.file_bytes() as f64 * run.weight(Tokens::ALL, 0).live as f64 / records as f64) as u64

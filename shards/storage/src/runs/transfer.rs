@@ -1,7 +1,8 @@
-//! Changes whole ranges of the store without the log: imports the records of another replica, and drops ranges that
-//! have moved away.
+//! Changes whole token ranges of the store, bypassing the log: imports records from another replica, and drops ranges
+//! that have moved to other nodes.
 //!
-//! Both rewrite their range over all positions, so the result is one finished run that compaction need not touch.
+//! Both operations replace the runs of every age within their range. The result is one run that needs no further
+//! compaction.
 
 use super::RunDisk;
 use super::merge::{copy_record, records_of};
@@ -17,7 +18,7 @@ use crate::sorted_store::token_at;
 use bytes::Bytes;
 use std::io;
 
-/// Temporary name of the run that is written.
+/// Temporary file name of a run while an import or a range drop writes it.
 const NEW_RANGE: &str = "new-range";
 /// The most attempts to rewrite a range whose runs compaction replaces concurrently.
 const ATTEMPTS_MAX: usize = 16;
@@ -25,7 +26,8 @@ const ATTEMPTS_MAX: usize = 16;
 /// Decides whether an imported object is accepted: see [`crate::SortedStore::import`].
 pub type Accept = Box<dyn FnMut(u128, &[u8], &Bytes) -> bool + Send>;
 
-/// The lowest and the highest token in the output of [`crate::SortedStore::export`]. Checks nothing but the lengths.
+/// Returns the lowest and the highest token in the output of [`crate::SortedStore::export`]. Validates only the record
+/// lengths.
 pub fn token_span(chunks: &[Bytes]) -> Option<(u128, u128)> {
     let tokens = chunks.iter().flat_map(|chunk| {
         let mut rest = &chunk[..];
@@ -57,7 +59,7 @@ pub(crate) fn imported_records(chunks: &[Bytes], accept: &mut Accept) -> io::Res
 }
 
 impl<D: RunDisk> StoreState<D> {
-    /// Adds `records`, which must be ascending, with LSN 0. Keys that have an object keep it.
+    /// Imports `records`, which must be sorted by key, with LSN 0. Keys that already have an object keep it.
     pub(super) fn import(&self, records: &[Record]) -> io::Result<()> {
         let (Some(first), Some(last)) = (records.first(), records.last()) else { return Ok(()) };
         let tokens = Tokens { from: token_at(first.key()), to: token_at(last.key()) };
@@ -65,10 +67,12 @@ impl<D: RunDisk> StoreState<D> {
         if !self.has_room(2 * bytes) {
             return Err(io::Error::new(io::ErrorKind::StorageFull, "there is no room for another run"));
         }
-        // Few records, or few among many stored ones, are not worth a range of their own.
+        // Rewriting the token range pays off only if the import is large, and at least as large as the data already
+        // stored there.
         if self.limits.piece_bytes / 64 <= bytes && stored_bytes(&self.run_set(), tokens) <= bytes {
             if self.run_set().parts.is_empty() {
-                // An empty run gives the other tokens their first position.
+                // In an empty store, first add an empty run, so that tokens outside the imported range also have a run
+                // at position 1.
                 self.write_run(NEW_RANGE, |writer| self.add(NEW_RANGE, writer, Lsn(0)))?;
             }
             return self.rewrite(tokens, &[tokens], records);
@@ -97,7 +101,8 @@ impl<D: RunDisk> StoreState<D> {
         let (ranges, run_set) = (disjoint(ranges), self.run_set());
         let mut groups: Vec<(Tokens, u64)> = Vec::new();
         for range in ranges.iter().filter(|range| has_records(&run_set, **range)) {
-            // Copying a few records between two ranges is cheaper than one more file.
+            // Rewrite nearby ranges together, because copying the few records between them is cheaper than creating
+            // another file.
             let between =
                 groups.last().and_then(|(group, _)| Tokens { from: group.to + 1, to: range.from - 1 }.and(Tokens::ALL));
             let more = between.map_or(0, |between| stored_bytes(&run_set, between));
@@ -161,7 +166,7 @@ fn stored_bytes<D: RunDisk>(run_set: &RunSet<D>, tokens: Tokens) -> u64 {
     run_set.parts.iter().filter(|part| part.counts_in(tokens)).map(|part| part.run.weight(tokens, 0).total()).sum()
 }
 
-/// False if the runs certainly have no record with these tokens.
+/// True if the runs may have a record in the token range `tokens`. False means that they certainly have none.
 fn has_records<D: RunDisk>(run_set: &RunSet<D>, tokens: Tokens) -> bool {
     let sources = run_set.parts.iter().filter(|part| part.counts_in(tokens)).map(|part| part.source(&[tokens]));
     let mut merged = Merged::new(sources, 0);

@@ -15,13 +15,13 @@ const PAGE: u64 = PAGE_BYTES as u64;
 
 #[derive(Clone, Debug)]
 pub(super) struct Usage {
-    /// The ranges in which the run is live, each with the offsets of its records.
+    /// The token ranges in which the run is live, each with the byte range of its records in the file.
     extents: Vec<(Tokens, Range<u64>)>,
     /// The estimated bytes of this run's records that newer runs have superseded.
     pub(super) dead_bytes: u64,
     /// True once the records that this run supersedes have been added to the `dead_bytes` of older runs.
     pub(super) is_counted: bool,
-    /// The ranges that were live when holes were last punched.
+    /// The token ranges that were live the last time holes were punched into the run's file.
     unpunched: Vec<Tokens>,
     pub(super) punched_bytes: u64,
 }
@@ -38,7 +38,7 @@ impl Usage {
     }
 }
 
-/// Bytes of records: live ones, and dead ones that a merge would drop.
+/// The size of a set of records, split into live bytes and dead bytes that compaction would drop.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) struct Weight {
     pub(super) live: u64,
@@ -62,7 +62,8 @@ fn scaled(bytes: u64, part: u64, whole: u64) -> u64 {
 }
 
 impl<D: RunDisk> Run<D> {
-    /// Locates the records of the `live` ranges, and scales `dead_bytes` to them, assuming an even distribution.
+    /// Finds the byte ranges of the records in the `live` token ranges. Scales `dead_bytes` to the new size, assuming
+    /// that dead records are evenly distributed.
     pub(super) fn measure(&self, live: &[Tokens]) -> io::Result<()> {
         let extents = self.extents_of(live)?;
         let mut usage = self.usage();
@@ -81,7 +82,8 @@ impl<D: RunDisk> Run<D> {
         live.iter().map(extent).collect()
     }
 
-    /// The byte range of the records within `tokens`; slightly wider where a summary is damaged.
+    /// Returns the byte range of the records within `tokens`. The range is slightly too wide where a summary block is
+    /// damaged.
     fn records_of(&self, tokens: Tokens) -> io::Result<Range<u64>> {
         let stretches = self.stretches_in(tokens);
         if stretches.is_empty() {
@@ -121,7 +123,7 @@ impl<D: RunDisk> Run<D> {
             end.min(records.end).saturating_sub(start.max(records.start))
         };
         let bytes: u64 = extents.iter().take_while(|(extent, _)| extent.from <= tokens.to).map(bytes_of).sum();
-        // Records fill whole pages.
+        // Round up to whole pages, because the records section of the file is padded to a page boundary.
         let purgeable = self.expiry().map_or(0, |expiry| expiry.due(horizon).bytes).next_multiple_of(PAGE);
         let purgeable = scaled(purgeable, bytes, self.footer().summary_at.saturating_sub(PAGE));
         let dead = bytes.min(scaled(usage.dead_bytes, bytes, usage.bytes()) + purgeable);

@@ -1,7 +1,7 @@
-//! Writes one run, from its first record to its footer.
+//! Writes one run (sorted file), from its first record to its footer.
 //!
-//! The file has a temporary name until all of it is durable. A writer dropped earlier leaves a file that the next
-//! writer replaces.
+//! The file has a temporary name until all of it is durable. A writer that is dropped before it finishes leaves the
+//! file behind, and the next writer replaces it.
 
 use super::RunDisk;
 use super::format::{FOOTER_BYTES, Footer, Stretch, encode_directory, entries, identity_of, write_entry};
@@ -19,9 +19,10 @@ use crate::record::Lsn;
 use crate::sorted_store::token_at;
 use std::io;
 
-/// The size of one write, in bytes: a get that queues behind it waits for about a millisecond.
+/// The size of one disk write, in bytes. A get that queues behind a write of this size waits about a millisecond.
 const WRITE_BYTES: usize = 512 << 10;
-/// Bytes between two syncs: few enough that a sync of the log does not wait long for the cache of the disk.
+/// The number of bytes written between two syncs of a run file. It is small enough that a log sync does not wait long
+/// for the disk to flush its cache.
 const SYNC_BYTES: u64 = 4 << 20;
 
 /// A finished run that is durable, but still has its temporary name.
@@ -43,7 +44,7 @@ pub(crate) struct RunWriter<D: RunDisk> {
     disk: D,
     file: D::File,
     stretch_bytes: usize,
-    /// The file offset at which `pending` will be written. The next field is the offset at which the next sync is due.
+    /// The file offset at which `pending` will be written. The next sync is due when it reaches `sync_at`.
     at: u64,
     sync_at: u64,
     pending: Vec<u8>,
@@ -77,13 +78,14 @@ impl<D: RunDisk> RunWriter<D> {
         })
     }
 
-    /// Marks the run as the oldest for its tokens, which gives it a smaller filter: a false positive then costs a read
-    /// only for absent keys.
+    /// Marks the run as the oldest one for its tokens, which gives it a smaller filter. In the oldest run, false
+    /// positives cost an extra read only for absent keys.
     pub(super) fn set_oldest(&mut self) {
         self.filter = FilterBuilder::small();
     }
 
-    /// The fill ratio (1 is full) that the run would have with `more` bytes, given a limit of `bytes_max`.
+    /// Returns how full the run would be after adding `more` bytes, as a fraction of the limit `bytes_max` (1 means
+    /// full).
     pub(crate) fn fill(&self, more: u32, bytes_max: u64) -> f64 {
         let bytes = self.at - PAGE_BYTES as u64 + (self.pending.len() + self.summary.len()) as u64 + u64::from(more);
         (bytes as f64 / bytes_max as f64).max(self.summary.len() as f64 / RUN_SUMMARY_BYTES_MAX as f64)
@@ -130,7 +132,7 @@ impl<D: RunDisk> RunWriter<D> {
         }
     }
 
-    /// Writes the whole pages of the pending bytes.
+    /// Writes the complete pages in `pending` to the file, and keeps the remainder buffered.
     fn write_pages(&mut self) -> io::Result<()> {
         let bytes = self.pending.len() / PAGE_BYTES * PAGE_BYTES;
         self.write_at(&self.pending[..bytes], self.at)?;
@@ -165,7 +167,7 @@ impl<D: RunDisk> RunWriter<D> {
         Ok(offset)
     }
 
-    /// Writes summary, directory and footers, and makes the file durable except for its name.
+    /// Writes the run's summary, directory and footers, and syncs the file. The file's name is not yet durable.
     pub(crate) fn finish(mut self, since: Lsn, upto: Lsn) -> io::Result<WrittenRun<D>> {
         self.end_stretch();
         let summary = core::mem::take(&mut self.summary);

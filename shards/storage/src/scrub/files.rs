@@ -1,4 +1,5 @@
-//! Scrubs the files of a shard outside its sorted store: manifest, wounds, and closed log segments.
+//! Scrubs the files of a shard outside its sorted store: the manifest, the list of wounds (lost data), and closed log
+//! segments.
 
 use super::Scrubbed;
 use crate::cluster_keys::Keyring;
@@ -16,7 +17,7 @@ use std::path::Path;
 use std::thread;
 use std::time::Instant;
 
-/// Checks both copies of the manifest and of the wounds. Blocks.
+/// Verifies both copies of the shard's manifest and of its list of wounds (lost data). Blocks the calling thread.
 pub fn check_shard_files(shard_path: &Path, keyring: &Keyring) -> Scrubbed {
     let mut found = Scrubbed::default();
     let place = |name: &str| shard_path.join(name).display().to_string();
@@ -42,7 +43,8 @@ pub fn check_shard_files(shard_path: &Path, keyring: &Keyring) -> Scrubbed {
     found
 }
 
-/// Checks the closed segments of the log. After each one, sleeps `rest_times` as long as its check took. Blocks.
+/// Verifies the closed segments of the log. After each segment, sleeps for `rest_times` times the duration of its
+/// check. Blocks the calling thread.
 pub fn check_shard_log(shard_path: &Path, keyring: &Keyring, rest_times: u32, is_cancelled: &AtomicBool) -> Scrubbed {
     let mut found = Scrubbed::default();
     let ids = match open_disk(shard_path, keyring).and_then(|disk| run_ready(segment_ids(&disk))) {
@@ -52,7 +54,7 @@ pub fn check_shard_log(shard_path: &Path, keyring: &Keyring, rest_times: u32, is
             return found;
         }
     };
-    // The last one is being written.
+    // Check each segment against its successor. This skips the last segment, which is still being written.
     for pair in ids.windows(2) {
         if is_cancelled.load(Ordering::Acquire) {
             break;

@@ -33,7 +33,7 @@ pub struct Scrubbed {
     pub damaged: u64,
     /// Details of the first [`BACKUP_LOSSES_MAX`] findings.
     pub damage: Vec<Damage>,
-    /// Wounds for the damaged data, to be passed to [`crate::ShardStore::add_wounds`].
+    /// Wounds (ranges with lost data) for the damage found. Pass them to [`crate::ShardStore::add_wounds`].
     #[serde(skip)]
     pub wounds: Vec<Wound>,
     /// Why the scrub stopped early, if it did. The unchecked data may be damaged too.
@@ -62,7 +62,7 @@ impl Scrubbed {
     }
 }
 
-/// The ratio of sleep time to work time at which a scrub works `share_percent` (1 to 100) of the time.
+/// Converts a scrub's duty cycle, `share_percent` (1 to 100), into the ratio of its sleep time to its work time.
 pub fn rest_times(share_percent: u8) -> u32 {
     let share = u32::from(share_percent.clamp(1, 100));
     (100 - share).div_ceil(share)

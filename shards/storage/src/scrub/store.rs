@@ -16,8 +16,9 @@ use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::Instant;
 
-/// Verifies every record in the store of a shard, which may be running. After each stretch, sleeps `rest_times` as long
-/// as its check took. Damage that `known` covers is counted, but yields no new wound. Blocks.
+/// Verifies every record in a shard's sorted store, which may be in use. After each summary block (stretch), sleeps for
+/// `rest_times` times the duration of its check. Damage that the wounds in `known` already cover is counted, but yields
+/// no new wound. Blocks the calling thread.
 pub fn check_shard_store(
     shard_path: &Path,
     keyring: &Keyring,
@@ -32,7 +33,7 @@ pub fn check_shard_store(
         let names = standing(&disk)?;
         for (place, (name, _)) in (0..).zip(&names) {
             let run = match Run::open(&disk, &name.to_string(), *name) {
-                // Compaction has merged the run meanwhile, and thereby read it.
+                // The file is gone because compaction has merged the run in the meantime, and so has already read it.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
                 Err(error) if error.kind() == io::ErrorKind::InvalidData => {
                     found.note(path.join(name.to_string()).display().to_string(), error.to_string());
@@ -41,7 +42,8 @@ pub fn check_shard_store(
                 run => run?,
             };
             found.files += 1;
-            // Only the live ranges are checked; the rest may be holes. The lock prevents further holes.
+            // Lock the file, so that no more holes are punched into it. Check only its live ranges, because the rest
+            // may already be holes.
             run.keep_whole();
             let live = standing(&disk)?.into_iter().find(|(other, _)| other == name).map(|(_, live)| live);
             let mut check = StretchCheck::new(&run, path.join(name.to_string()));
@@ -74,7 +76,7 @@ fn has_newer(disk: &StdDisk, key: &[u8], lsn: Lsn) -> bool {
     look(disk).is_ok_and(|sources| sources.iter().filter(counts).any(is_newer))
 }
 
-/// Checks the stretches of one run, in ascending order.
+/// Verifies the summary blocks (stretches) of one run and their records, in ascending order.
 pub(crate) struct StretchCheck<'a, D: RunDisk> {
     run: &'a Run<D>,
     file: PathBuf,

@@ -1,4 +1,5 @@
-//! Keeps the memory of a shard consistent with changes of whole ranges in its sorted store ([`crate::bulk`]).
+//! Keeps a shard's memtables and cache consistent when whole token ranges are imported into or dropped from its sorted
+//! store ([`crate::bulk`]).
 
 use super::ShardStore;
 use super::checkpoint::Frozen;
@@ -27,7 +28,8 @@ impl ShardStore {
         (self.sorted_is_empty, self.importing) = (false, ranges);
     }
 
-    /// Ends the import. Drops cached absences, because those keys may have objects now.
+    /// Ends a bulk import. Evicts the cache entries that mark keys in the imported ranges as absent, because those keys
+    /// may now exist.
     pub fn imported(&mut self) {
         self.cache.forget_absences(&core::mem::take(&mut self.importing));
         self.drop_settling_table();
@@ -39,8 +41,8 @@ impl ShardStore {
         self.drop_settling_table();
     }
 
-    /// Drops a table that is already checkpointed: it would keep answering reads and filling the cache with stale
-    /// entries.
+    /// Drops the frozen memtable if it is already checkpointed. Otherwise it would keep answering reads and filling the
+    /// cache with stale entries.
     fn drop_settling_table(&mut self) {
         if let Frozen::Settling(_) = self.frozen {
             self.frozen = Frozen::None;

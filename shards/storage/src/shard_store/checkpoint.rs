@@ -46,9 +46,11 @@ impl ShardStore {
         }
     }
 
-    /// Returns the table that a checkpoint must write. `None` while an earlier checkpoint is unfinished, while some
-    /// records are not durable in the log (call again after [`committed`](ShardStore::committed)), or if there is
-    /// nothing to write. May be called before a checkpoint is due, for example at shutdown.
+    /// Freezes the active memtable, and returns it for a checkpoint to write. It can be called before a checkpoint is
+    /// due, for example at shutdown.
+    ///
+    /// Returns `None` if an earlier checkpoint is unfinished, if there is nothing to write, or if some records are not
+    /// yet durable in the log. In the last case, call it again after [`committed`](ShardStore::committed).
     pub fn freeze(&mut self) -> Option<Arc<FrozenTable>> {
         if !self.frozen.is_owed() {
             self.rotate();
@@ -104,7 +106,7 @@ impl ShardStore {
     /// Moves a few entries of the checkpointed memtable into the cache, skipping those that were never read.
     pub(super) fn settle(&mut self) {
         let Frozen::Settling(frozen) = &mut self.frozen else { return };
-        // The store thread may still hold a reference; then the next append tries again.
+        // If the store thread still holds a reference to the memtable, try again on the next append.
         let Some(frozen) = Arc::get_mut(frozen) else { return };
         for _ in 0..SETTLE_ENTRIES {
             let Some(entry) = frozen.table.pop() else {
@@ -126,12 +128,14 @@ impl ShardStore {
         is_behind || is_forgotten || self.pending_bytes >= self.limits.pending_bytes_max
     }
 
-    /// The fill ratio of the active memtable while the frozen one awaits or undergoes its checkpoint; otherwise 0.
+    /// Returns how full the active memtable is (1 means full) while a frozen memtable is not yet checkpointed. Returns
+    /// 0 at all other times.
     pub fn fill_beside_checkpoint(&self) -> f64 {
         if self.frozen.is_owed() { self.active.bytes() as f64 / self.limits.memtable_bytes_max as f64 } else { 0.0 }
     }
 
-    /// True if both tables together are at their limit: after a recovery the frozen one may be larger than usual.
+    /// True if the active and frozen memtables together have reached their combined size limit. After a recovery, the
+    /// frozen one may be larger than usual.
     fn tables_are_full(&self) -> bool {
         let frozen = self.frozen.table().map_or(0, Table::bytes);
         self.active.bytes() + frozen >= 2 * self.limits.memtable_bytes_max
@@ -141,15 +145,17 @@ impl ShardStore {
         self.active.bytes() >= self.limits.memtable_bytes_max || self.log_bytes >= self.limits.log_bytes_max
     }
 
-    /// For the recovery of a log larger than memory: returns the active table if it is full. It must be written to the
-    /// sorted store at once. The table may grow to the size of two memtables, so that everything that was in memory
-    /// before the restart fits. The first checkpoint then writes it while the shard serves, which is faster than
-    /// writing it during startup.
+    /// During log replay, takes the active memtable if it is full, so that a log larger than memory can be recovered.
+    /// The caller must write it to the sorted store immediately.
+    ///
+    /// Here, full means twice the normal memtable size, so that everything that was in memory before the restart fits.
+    /// The first checkpoint then writes that data while the shard serves requests, which is faster than writing it
+    /// during startup.
     pub(crate) fn spill_if_full(&mut self) -> Option<FrozenTable> {
         (2 * self.limits.memtable_bytes_max <= self.active.bytes()).then(|| self.spill())
     }
 
-    /// Like [`ShardStore::spill_if_full`], regardless of the table's size.
+    /// Takes the active memtable during log replay, regardless of its size. See [`ShardStore::spill_if_full`].
     pub(crate) fn spill(&mut self) -> FrozenTable {
         let table = core::mem::take(&mut self.active);
         self.frozen_upto = self.last_lsn;
@@ -158,9 +164,9 @@ impl ShardStore {
         FrozenTable::new(table, self.last_lsn, self.hlc_bound, None)
     }
 
-    /// Counts `bytes` of existing log files towards the next checkpoint. Each start leaves a log file, full or not,
-    /// which the next start must read completely. After several starts in a row this makes a checkpoint due, even with
-    /// little data.
+    /// Counts `bytes` of existing log files towards the next checkpoint. Each startup leaves a log file behind, full or
+    /// not, which the next startup must read completely. Counting them makes a checkpoint due after several restarts in
+    /// a row, even with little data.
     pub(crate) fn count_log_files(&mut self, bytes: u64) {
         if self.last_lsn != self.frozen_upto {
             self.log_bytes = self.log_bytes.max(bytes);

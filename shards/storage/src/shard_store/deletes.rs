@@ -1,8 +1,8 @@
 //! Writes deletes ahead of their checkpoint, to free space on a full disk.
 //!
-//! A deleted value leaves the disk when the sorted store knows of the delete. If there is no space for a whole
-//! checkpoint, only the deletes are written, because they are small. They also stay in memory and in the log, so
-//! nothing depends on that copy.
+//! A deleted value's disk space can be freed only after the delete has reached the sorted store. If there is no space
+//! for a whole checkpoint, only the deletes are written, because they are small. They also stay in memory and in the
+//! log, so nothing depends on this early copy.
 
 use super::ShardStore;
 use crate::limits::SEGMENT_BYTES;
@@ -11,15 +11,15 @@ use crate::table::{FrozenTable, Table};
 use std::sync::Arc;
 
 impl ShardStore {
-    /// True if there are deletes after record `since` that the sorted store lacks, or if a checkpoint would free whole
-    /// log segments.
+    /// True if flushing could free disk space: either the memtables hold deletes after LSN `since` that the sorted
+    /// store lacks, or a checkpoint would free whole log segments.
     pub fn would_free_room(&self, since: Lsn) -> bool {
         since < self.tables().map(|table| table.last_delete).max().unwrap_or_default()
             || SEGMENT_BYTES <= self.log_bytes
     }
 
-    /// Returns the deletes after record `since`, for [`SortedStore::write_deletes`], and the last durable record;
-    /// `None` if there are none.
+    /// Returns a table of the deletes after LSN `since`, for [`SortedStore::write_deletes`], together with the last
+    /// durable LSN. Returns `None` if there are no such deletes.
     ///
     /// [`SortedStore::write_deletes`]: crate::SortedStore::write_deletes
     pub fn deletes_since(&self, since: Lsn) -> Option<(Arc<FrozenTable>, Lsn)> {

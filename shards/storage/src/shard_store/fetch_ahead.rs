@@ -39,8 +39,8 @@ impl ShardStore {
             };
         }
         let objects = || objects.iter().take(tokens.len()).flatten();
-        // A clone or drop changes the reference count, which is in another allocation. `is_unique` is the only way to
-        // load it.
+        // Also load each object's reference count, which a clone or drop will change. It is in a separate allocation,
+        // and `is_unique` is the only way to load it.
         core::hint::black_box(objects().filter(|object| object.is_unique()).count());
         match purpose {
             Purpose::Read => objects().for_each(|object| rondo_prefetch::for_read(&object[..])),

@@ -1,5 +1,5 @@
-//! The read path of a shard: looks up objects in memory, and merges them with reads from the sorted store. An object in
-//! memory is the newer one, because the sorted store receives it later.
+//! The read path of a shard: looks up objects in memory, and merges them with reads from the sorted store. If both have
+//! a key, the object in memory wins, because writes reach memory before the sorted store.
 
 use super::checkpoint::Frozen;
 use super::{ShardStore, bulk};
@@ -49,7 +49,8 @@ pub struct Present<'a> {
     pub kept: Option<Kept<'a>>,
 }
 
-/// A checksum and a digest that readers may cache beside an object. Both are 0 initially and after each change.
+/// A checksum and a digest that readers can cache alongside an object. Both start at 0, and are reset to 0 whenever the
+/// object changes.
 #[derive(Clone, Copy, Debug)]
 pub struct Kept<'a> {
     pub sum: &'a AtomicU32,
@@ -84,15 +85,16 @@ fn is_ingesting<T>(ingest: &Option<(T, KeyFilter)>, importing: &[(u128, u128)], 
 }
 
 impl ShardStore {
-    /// Finds the newest object of a key without blocking. `None`: only the sorted store can tell; call
-    /// [`ShardStore::begin_get`].
+    /// Looks up the newest object of a key in memory, without blocking. `None` means that the sorted store must be
+    /// read, which [`ShardStore::begin_get`] starts.
     pub fn lookup(&mut self, token: u128, routed: &[u8]) -> Option<Delivery> {
         let found = self.in_memory(token, routed);
         self.stats.cold_total += u64::from(found.is_none());
         found
     }
 
-    /// Like `lookup`, for callers that do not fall back on the sorted store. A miss is not counted.
+    /// Looks up a key in memory like `lookup`, but does not count a miss in the statistics. For callers that do not
+    /// fall back on the sorted store.
     #[inline]
     pub fn in_memory(&mut self, token: u128, routed: &[u8]) -> Option<Delivery> {
         self.present(token, routed).map(|present| present.found)
@@ -108,7 +110,7 @@ impl ShardStore {
         }
         if let Some(known) = self.cache.get(&key) {
             self.stats.cache_hits_total += 1;
-            // Doubtful objects are not cached.
+            // A cache hit is never doubtful, because objects that may have lost a newer version are not cached.
             return Some(Present {
                 found: Delivery::of(known.object.clone(), Lsn(0), false),
                 kept: Some(Kept { sum: &known.sum, digest: &known.digest }),
@@ -122,14 +124,15 @@ impl ShardStore {
         None
     }
 
-    /// Looks up a key in the cache only, for test checkers. `None`: not cached; `Some(None)`: cached as absent.
+    /// Looks up a key in the cache only, for use by tests. `None` means that the key is not cached, and `Some(None)`
+    /// that it is cached as absent.
     #[cfg(any(test, feature = "testing"))]
     pub fn cached(&self, token: u128, routed: &[u8]) -> Option<Option<Bytes>> {
         self.cache.peek(&HashedKey::new(&self.seeds, token, routed)).map(|known| known.object.clone())
     }
 
-    /// Begins a get that reads from the runs on disk. After [`ColdStep::Done`], or after the store thread has answered
-    /// a get that returned [`ColdStep::Slow`], call [`ShardStore::loaded`].
+    /// Starts a get that reads from the runs on disk. The caller must pass the result to [`ShardStore::loaded`]. The
+    /// result comes from [`ColdStep::Done`], or from the store thread if the get returned [`ColdStep::Slow`].
     pub fn begin_get(&mut self, read: ColdRead) -> (ColdGet, ColdStep) {
         let mut get = ColdGet::new(read, self.filter.clone());
         let step = get.next_run();
@@ -157,9 +160,10 @@ impl ShardStore {
         step
     }
 
-    /// Caches the result of a read from the sorted store, and returns the result for the caller. Read results and
-    /// checkpoints must be handled in the order in which the store thread sent them. Then anything written after the
-    /// read is still in a table here, and an outdated object cannot enter the cache.
+    /// Caches the result of a read from the sorted store, and returns the answer for the reader.
+    ///
+    /// Read results and checkpoint completions must be handled in the order in which the store thread sent them. That
+    /// ensures that any later write is still in a memtable, so an outdated object cannot enter the cache.
     pub fn loaded(&mut self, token: u128, routed: &[u8], found: ColdFound) -> Delivery {
         let key = HashedKey::new(&self.seeds, token, routed);
         if let Some(newer) = newest(&self.active, &self.frozen, &key) {

@@ -49,20 +49,20 @@ pub trait SortedStore: Send {
         bytes_max: usize,
         keep: &dyn Fn(u128, &[u8]) -> bool,
     ) -> Result<(Bytes, Option<u128>), SortedStoreError>;
-    /// Like [`SortedStore::ingest`], for the output of [`SortedStore::export`]. The task verifies each record, and
-    /// fails if one is damaged. It imports the records for which `accept` returns true, given token, routed key and
-    /// object.
+    /// Returns a task that imports the output of [`SortedStore::export`], by the same rules as [`SortedStore::ingest`].
+    /// The task verifies each record, and fails if one is damaged. It imports the records for which `accept` returns
+    /// true, given their token, routed key and object.
     fn import(&mut self, chunks: Vec<Bytes>, accept: Accept) -> FlushTask;
-    /// Removes all entries in these token ranges, bounds included, without reading them. The task is run like that of a
-    /// checkpoint.
+    /// Returns a task that removes all entries in these inclusive token ranges, without reading them. Run it in the
+    /// same way as a checkpoint's task.
     fn drop_ranges(&mut self, ranges: &[(u128, u128)]) -> FlushTask;
     /// Starts writing a frozen memtable, whose entries replace older ones. A removal is kept as an entry without an
     /// object. The returned task does the slow part and may run on another thread while this store is read; nothing
     /// else may be written until the task has ended. The entries are then durable, and the store's durable LSN has
     /// advanced to the table's last record. After an error the whole table must be written again.
     fn checkpoint(&mut self, table: &Arc<FrozenTable>) -> FlushTask;
-    /// Like [`SortedStore::checkpoint`], for objects that bypass the log. A key that has an object keeps it, even a
-    /// damaged one, because that may be newer, and memory may still hold it.
+    /// Like [`SortedStore::checkpoint`], but for objects that bypass the log. An existing object is never overwritten,
+    /// even if it is damaged, because it may be newer and may still be held in memory.
     fn ingest(&mut self, table: &Arc<FrozenTable>) -> FlushTask;
     /// Writes deletes ahead of their checkpoint, without advancing the store's durable LSN, so that the space of the
     /// deleted objects can be freed. The deletes stay in memory and in the log, and their checkpoint writes them again.
@@ -74,10 +74,10 @@ pub trait SortedStore: Send {
     }
     /// The last LSN of the last successful checkpoint; `Lsn(0)` if there was none.
     fn durable_upto(&self) -> Result<Lsn, SortedStoreError>;
-    /// Allows the store to purge the objects whose [`ScanEntry::gone`] is at most the given horizon.
+    /// Allows the store to purge objects whose purge time ([`ScanEntry::gone`]) is at or before the given horizon.
     fn set_horizon(&mut self, _horizon: u64) {}
-    /// Tells the store whether the disk is full. While it is, the store frees as much space as the remaining space
-    /// allows.
+    /// Tells the store whether the disk is full. On a full disk, the store reclaims as much space as it can, working
+    /// within the little that is still free.
     fn set_full(&mut self, _is_full: bool) {}
     /// The data losses that the store has detected and the shard has not recorded yet.
     fn losses(&self) -> Vec<Wound> {
@@ -88,13 +88,14 @@ pub trait SortedStore: Send {
         Ok(())
     }
     fn sizes(&self) -> StoreSizes;
-    /// Gives access to the store's catalogue; `None` if the store has none.
+    /// Gives access to the store's catalogue (its index of key names). Returns `None` if the store has none.
     fn catalogue(&self) -> Option<&CataloguedStore> {
         None
     }
 }
 
-/// The stored key: token (16 bytes, big-endian), then the routed key. Ring order is byte order.
+/// Builds the key under which an object is stored: the token (16 bytes, big-endian), then the routed key. Sorting these
+/// keys bytewise gives ring order.
 pub fn stored_key(token: u128, routed: &[u8]) -> Vec<u8> {
     let mut key = Vec::with_capacity(16 + routed.len());
     key.extend_from_slice(&token.to_be_bytes());
@@ -102,7 +103,7 @@ pub fn stored_key(token: u128, routed: &[u8]) -> Vec<u8> {
     key
 }
 
-/// The inverse of [`stored_key`]; `None` if the bytes are too few.
+/// Splits a [`stored_key`] into its token and its routed key. Returns `None` if `key` is too short.
 pub fn split_stored_key(key: &[u8]) -> Option<(u128, &[u8])> {
     let (token, routed) = key.split_first_chunk::<16>()?;
     Some((u128::from_be_bytes(*token), routed))

@@ -11,8 +11,8 @@ use std::path::Path;
 /// The name of the sorted store's directory inside the shard's directory.
 pub const STORE_DIR: &str = "runs";
 
-/// An engine for the [`crate::catalogue`]. Objects are stored in runs whatever the engine, so another one can rebuild
-/// the catalogue.
+/// The storage engine behind the [`crate::catalogue`], the index of key names. Objects are always stored in runs, so a
+/// different engine can rebuild the catalogue from them.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Engine {
@@ -50,7 +50,7 @@ impl fmt::Display for Engine {
     }
 }
 
-/// Why a name selects no engine.
+/// The error returned when a name does not match any engine in this build.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum UnknownEngine {
     #[error("unknown engine {0:?}; choose \"sled\", \"lsm\" or \"rocksdb\"")]
@@ -84,8 +84,8 @@ pub struct StoreConfig {
     pub keyring: Keyring,
 }
 
-/// Opens or creates the store in the directory of a shard. Call it from a thread that is not pinned: the store's own
-/// threads inherit its affinity.
+/// Opens or creates the sorted store in a shard's directory. Call it from a thread that is not pinned to a core,
+/// because the store's threads inherit the caller's CPU affinity.
 pub fn open_store(shard_path: &Path, config: &StoreConfig) -> Result<Box<dyn SortedStore>, SortedStoreError> {
     Ok(Box::new(RunStore::open(&shard_path.join(STORE_DIR), config)?))
 }

@@ -1,4 +1,4 @@
-//! Entries of a sorted store, single and in pages.
+//! Types for the entries of a sorted store, and for the pages of entries that scans return.
 
 use crate::record::Lsn;
 use crate::wounds::Wound;
@@ -37,7 +37,7 @@ pub struct ScanEntry {
     pub object_bytes: u32,
     /// The LSN of the log record that wrote the entry.
     pub lsn: Lsn,
-    /// The purge time of the object ([`crate::set_purge_rule`]); 0: never.
+    /// The time at which the object can be purged ([`crate::set_purge_rule`]). 0 means never.
     pub gone: u64,
 }
 
@@ -63,7 +63,7 @@ pub struct ScanPage {
     pub entries: Vec<ScanEntry>,
     /// Stored keys whose objects are damaged.
     pub unreadable: Vec<Vec<u8>>,
-    /// Ranges in which not even the keys can be read. The scan has skipped them.
+    /// Token ranges that the scan skipped because even their keys are unreadable.
     pub gaps: Vec<Wound>,
     /// The token at which the next page begins; `None` at the end of the range.
     pub next: Option<u128>,
@@ -78,7 +78,7 @@ pub struct StoreSizes {
     /// Bytes written since the store was opened.
     pub written_bytes_total: u64,
     pub runs: u64,
-    /// The most runs that may hold one key.
+    /// The largest number of runs (sorted files) that may hold the same key.
     pub runs_per_key: u64,
     /// True while compaction has work to do.
     pub is_compacting: bool,

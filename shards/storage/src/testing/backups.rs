@@ -1,4 +1,4 @@
-//! Chains of backups on any disk, without manifests: for the simulator.
+//! Backup chains for the simulator. They work on any `Disk` implementation, and write no manifests.
 
 use crate::backup::{CopyTarget, ShardPart, copy_records};
 use crate::record::Lsn;
@@ -50,7 +50,7 @@ impl<D: RunDisk> BackupChain<D> {
     }
 }
 
-/// The file and the offset of the newest record of a key, if that is an object.
+/// Returns the file name and the offset of a key's newest record. Returns `None` unless that record holds an object.
 pub fn locate<D: RunDisk>(store: &RunStore<D>, token: u128, routed: &[u8]) -> Option<(String, u64)> {
     let key = crate::sorted_store::stored_key(token, routed);
     let mut counting =

@@ -1,4 +1,5 @@
-//! A bucket in memory, with small parts and runs, whose writes can be made to fail.
+//! An in-memory object storage bucket for tests. It uses small upload parts and run files, and can inject write
+//! failures.
 
 use crate::backup::{Bucket, ListedFile, MultipartUpload};
 use bytes::Bytes;
@@ -25,7 +26,8 @@ struct Upload {
 }
 
 impl MemoryBucket {
-    /// With `Some(n)`, all writes fail after the next `n`.
+    /// Injects write failures: with `Some(n)`, the next `n` writes succeed and all later ones fail. `None` turns this
+    /// off.
     pub fn fail_after_writes(&self, writes: Option<usize>) {
         self.state().writes_left = writes;
     }

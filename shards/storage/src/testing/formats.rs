@@ -32,7 +32,7 @@ pub enum Format {
     Manifest,
     /// A node's `identity`.
     Identity,
-    /// A shard's `wounds`.
+    /// A shard's `wounds` file, which lists the ranges with lost data.
     Wounds,
     /// The footer of a run.
     RunFooter,
@@ -40,7 +40,7 @@ pub enum Format {
     RunRecord,
     /// The file with the filter of a run.
     RunFilter,
-    /// The file with the fences of a run.
+    /// The outline file of a run, which holds its fences (sparse index).
     RunOutline,
     /// The name of a run's file.
     RunName,
@@ -95,7 +95,7 @@ impl Format {
         }
     }
 
-    /// Writes valid checksums into `bytes`, if they are long enough to have any.
+    /// Writes valid checksums into `bytes`, if the buffer is long enough to hold them.
     pub fn seal(self, bytes: &mut Vec<u8>) {
         match self {
             Format::RunFooter => put_crc(bytes, 76, |bytes| rondo_checksum::crc32c(&bytes[..76])),
@@ -210,8 +210,8 @@ fn sample_backup() -> BackupManifest {
     }
 }
 
-/// Builds a segment with one batch of `records` records and valid checksums, which a fuzzer would not guess. `payload`
-/// is the directory and the bodies, padded with zeros if it is too short.
+/// Builds a log segment with one batch of `records` records and valid checksums, which a fuzzer could not guess.
+/// `payload` supplies the batch's directory and record bodies, and is padded with zeros if it is too short.
 pub fn segment_around(payload: &[u8], records: u8) -> Vec<u8> {
     let head = BATCH_HEADER_BYTES + RECORD_HEAD_BYTES * usize::from(records);
     let used = head.max(BATCH_HEADER_BYTES + payload.len());

@@ -34,12 +34,13 @@ impl Kept {
 #[derive(Clone, Debug, Default)]
 struct Platter {
     durable: BTreeMap<Vec<u8>, Kept>,
-    /// Applied since the last flush ended.
+    /// The entries written since the last completed flush, which a crash may lose.
     changed: BTreeMap<Vec<u8>, Kept>,
     upto: Lsn,
 }
 
-/// A map with an explicit durable point: [`MemorySortedStore::crash`] forgets what was not flushed.
+/// An in-memory sorted store for tests that tracks which entries are durable. [`MemorySortedStore::crash`] discards
+/// those that were not flushed.
 #[derive(Debug, Default)]
 pub struct MemorySortedStore {
     seen: BTreeMap<Vec<u8>, Kept>,
@@ -74,8 +75,8 @@ impl MemorySortedStore {
         lock(&self.platter)
     }
 
-    /// Simulates a power cut: unflushed entries are lost unless `keep` returns true. It is called once for each stored
-    /// key changed since the last flush, in key order.
+    /// Simulates a power cut. `keep` is called, in key order, for each stored key that has changed since the last
+    /// flush. The change is lost unless `keep` returns true.
     pub fn crash(&mut self, mut keep: impl FnMut(&[u8]) -> bool) {
         let mut platter = self.platter();
         let mut changed = core::mem::take(&mut platter.changed);
@@ -89,7 +90,7 @@ impl MemorySortedStore {
         self.platter = Arc::new(Mutex::new(left));
     }
 
-    /// Makes a stored object unreadable; false if there is none.
+    /// Makes a stored object unreadable. Returns false if the key is not stored.
     pub fn damage(&mut self, token: u128, routed: &[u8]) -> bool {
         let key = stored_key(token, routed);
         let mut platter = lock(&self.platter);

@@ -17,7 +17,8 @@ use crate::sorted_store::SortedEntry;
 use crate::table::{FrozenTable, HashedKey, Table};
 use std::sync::Arc;
 
-/// Builds the frozen table for a checkpoint up to `upto`. Of two entries for one key, the later one wins.
+/// Builds a frozen memtable from `entries`, for a checkpoint up to the LSN `upto`. If a key occurs twice, the later
+/// entry wins.
 pub fn table_of<'a>(entries: impl IntoIterator<Item = SortedEntry<'a>>, upto: Lsn) -> Arc<FrozenTable> {
     let (mut table, seeds) = (Table::default(), ahash::RandomState::new());
     for SortedEntry { token, routed, object, lsn } in entries {

@@ -1,7 +1,7 @@
 //! Batches of records for the log.
 //!
-//! A batch shares its objects with the requests that have brought them. Their bytes are copied once, into the disk's
-//! buffer, when the batch is written.
+//! A batch shares the memory of its objects with the requests that they came from. The bytes are copied only once, into
+//! the disk buffer, when the batch is written.
 
 use super::format::{self, BATCH_HEADER_BYTES, RECORD_HEAD_BYTES};
 use crate::limits::PAGE_BYTES;

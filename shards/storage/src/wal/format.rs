@@ -1,10 +1,11 @@
-//! Encoding and decoding of the log. `docs/spec/disk.md` has the tables.
+//! Encoding and decoding of the log. `docs/spec/disk.md` specifies the byte layouts.
 //!
-//! All numbers are little-endian. A batch consists of a header, a directory with a head for each record, and the bodies
-//! of the records. The batch's checksum covers header and directory, each record's checksum its own head and body.
-//! Damage in one object therefore loses only that object, and the directory tells its key. Each checksum also covers
-//! the segment's salt, so that bytes of another segment, or a client's value shaped like a batch, never pass as a batch
-//! of this one.
+//! All numbers are little-endian. A batch consists of a batch header, a directory with one header per record, and the
+//! record bodies. The batch's checksum covers the batch header and the directory. Each record's checksum covers its own
+//! header and body. Damage in one object therefore loses only that object, and the directory identifies its key.
+//!
+//! Each checksum also covers the segment's salt. Bytes from another segment, or a client's value that looks like a
+//! batch, therefore never pass as a batch of this segment.
 
 use super::batch::PendingRecord;
 use crate::bytes_at::{u16_at, u32_at, u64_at, u128_at};
@@ -90,7 +91,8 @@ fn batch_crc(salt: u64, after_crc: &[u8]) -> u32 {
     rondo_checksum::crc32c_append(rondo_checksum::crc32c(&salt.to_le_bytes()), after_crc)
 }
 
-/// The checksum of a record. Covers salt and LSN, the head (which contains the key's own checksum) and the object.
+/// Computes the checksum of a log record. It covers the salt, the LSN, the record header (which contains the key's own
+/// checksum) and the object.
 pub(crate) fn record_crc(salt: u64, lsn: Lsn, head: &[u8], object: &[u8]) -> u32 {
     let mut start = [0; 16 + HEAD_CHECKED_BYTES];
     start[0..8].copy_from_slice(&salt.to_le_bytes());
@@ -99,7 +101,8 @@ pub(crate) fn record_crc(salt: u64, lsn: Lsn, head: &[u8], object: &[u8]) -> u32
     rondo_checksum::crc32c_append(rondo_checksum::crc32c(&start), object)
 }
 
-/// Encodes one record: its head for the directory, and its body. Both slices must have the exact length.
+/// Encodes one log record, writing its directory entry to `head` and its content to `body`. Both slices must have
+/// exactly the right length.
 pub(crate) fn encode_record(record: &PendingRecord, salt: u64, lsn: Lsn, head: &mut [u8], body: &mut [u8]) {
     head.fill(0);
     let routed_bytes = match record {
@@ -131,7 +134,8 @@ pub(crate) fn encode_record(record: &PendingRecord, salt: u64, lsn: Lsn, head: &
     head[HEAD_CHECKED_BYTES..].copy_from_slice(&crc.to_le_bytes());
 }
 
-/// Writes the header of a batch. `head` is header and directory; the directory must be complete.
+/// Writes the header of a batch, including its checksum. `head` is the buffer for the header and the directory, and the
+/// directory must already be filled in.
 pub(crate) fn seal_batch(salt: u64, first_lsn: Lsn, records: usize, body_bytes: usize, head: &mut [u8]) {
     head[0..4].copy_from_slice(&BATCH_MAGIC.to_le_bytes());
     head[8..12].copy_from_slice(&(body_bytes as u32).to_le_bytes());
@@ -143,8 +147,8 @@ pub(crate) fn seal_batch(salt: u64, first_lsn: Lsn, records: usize, body_bytes: 
 }
 
 impl BatchHeader {
-    /// Decodes a header and checks only its bounds; the error describes the fault. `bytes` extends to the end of the
-    /// segment.
+    /// Decodes a batch header and checks its bounds, but not its checksum. `bytes` must extend to the end of the
+    /// segment. The error describes what is wrong.
     pub(crate) fn decode(bytes: &[u8]) -> Result<BatchHeader, String> {
         let Some(header) = bytes.get(..BATCH_HEADER_BYTES) else {
             return Err(format!("{} bytes are too few for a batch header", bytes.len()));

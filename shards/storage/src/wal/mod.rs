@@ -26,13 +26,13 @@ use crate::record::Lsn;
 pub const WAL_DIR: &str = "wal";
 /// The path of a segment that is being created; the file is renamed when its header is durable.
 pub(crate) const NEW_PATH: &str = "wal/new";
-/// The path of the spare: an old segment that is kept for reuse.
+/// The path of the spare segment: an old log segment that is kept for reuse.
 pub(crate) const SPARE_PATH: &str = "wal/spare";
 /// The path of the reserve: a segment preallocated for use on a full disk.
 pub const RESERVE_PATH: &str = "wal/reserve";
 
-/// Identifies a segment by its first record and the number of the attempt to begin a segment with that record. A later
-/// attempt replaces an earlier one, of which nothing was acknowledged.
+/// Identifies a log segment by its first LSN and an attempt number, which counts the segments started at that LSN. A
+/// later attempt replaces an earlier one, none of whose records were acknowledged.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct SegmentId {
     pub first: Lsn,

@@ -1,6 +1,7 @@
-//! Removes old segments, except for one that is kept for reuse.
+//! Removes old log segments, keeping one as a spare for reuse.
 //!
-//! On a full disk no segment is kept, and the reserve shrinks if there is no space for the files of a checkpoint.
+//! On a full disk no spare is kept. If there is no space for the files of a checkpoint, the reserve (space preallocated
+//! for the log) shrinks too.
 
 use super::{RESERVE_PATH, SPARE_PATH, SegmentId, WAL_DIR, WalWriter, make_reserve};
 use crate::disk::Disk;
@@ -9,14 +10,14 @@ use crate::limits::{PAGE_BYTES, RESERVE_KEPT_PART};
 use crate::record::Lsn;
 
 impl<D: Disk> WalWriter<D> {
-    /// Sets whether a segment that is removed from now on may be kept for reuse (as the *spare*). Initially true.
+    /// Sets whether an obsolete log segment can be kept as a spare for reuse instead of being deleted. Applies to later
+    /// removals, and defaults to true.
     pub fn keep_spare(&mut self, is_kept: bool) {
         self.keeps_spare = is_kept;
     }
 
-    /// Frees disk space by deleting the spare segment, or, if there is none and `lends_reserve` is set, by halving the
-    /// reserve. If there is none and `lends_reserve`, frees half of the reserve. Returns true if the reserve has
-    /// shrunk.
+    /// Frees disk space by deleting the spare log segment. If there is no spare and `lends_reserve` is true, halves the
+    /// log's preallocated reserve instead. Returns true if the reserve has shrunk.
     pub async fn give_room(&mut self, lends_reserve: bool) -> Result<bool, StorageError> {
         if core::mem::take(&mut self.has_spare) {
             self.disk.remove(SPARE_PATH).await.map_err(StorageError::io("remove", SPARE_PATH))?;
@@ -47,14 +48,14 @@ impl<D: Disk> WalWriter<D> {
         }
         if removable > 0 {
             self.disk.sync_dir(WAL_DIR).await.map_err(StorageError::io("sync", WAL_DIR))?;
-            // Not earlier: until the directory is synced, a power cut may restore the old name, and the file must still
-            // have its old content then.
+            // Allow reuse of the spare only after the directory is synced. Until then a power cut can restore the
+            // file's old name, so the file must keep its old content.
             self.has_spare |= is_spared;
         }
         Ok(removable)
     }
 
-    /// Deletes a segment, or renames it to the spare. Returns true if it has become the spare.
+    /// Deletes a log segment, or renames it to keep it as the spare for reuse. Returns true if it became the spare.
     async fn let_go(&mut self, id: SegmentId, wants_spare: bool) -> Result<bool, StorageError> {
         let path = id.path();
         let filled = self.filled.iter().position(|filled| *filled == id).map(|at| self.filled.swap_remove(at));

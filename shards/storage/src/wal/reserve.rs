@@ -4,8 +4,9 @@ use super::{RESERVE_PATH, WAL_DIR};
 use crate::disk::{Disk, DiskFile};
 use crate::error::{DiskTrouble, StorageError};
 
-/// Preallocates a reserve of `bytes`, in place of any existing one. Returns false if there is no space. Then, and after
-/// an error, there is no reserve (or a shorter one, which the next start removes).
+/// Preallocates the log's reserve file with `bytes` bytes, replacing any existing one. Returns false if there is no
+/// space. In that case, or after an error, no reserve remains, except possibly a shorter file that the next startup
+/// removes.
 pub(crate) async fn make_reserve<D: Disk>(disk: &D, bytes: u64) -> Result<bool, StorageError> {
     let Err(error) = make(disk, bytes).await else { return Ok(true) };
     // Best effort: the incomplete file only takes space.
@@ -20,13 +21,13 @@ async fn make<D: Disk>(disk: &D, bytes: u64) -> Result<(), StorageError> {
         file.sync_data().await.map_err(StorageError::io("sync", RESERVE_PATH))
     };
     let outcome = outcome.await;
-    // Nothing was written that closing could lose.
+    // Ignore errors from closing the file, because it holds no data that could be lost.
     let _ = file.close().await;
     outcome?;
     disk.sync_dir(WAL_DIR).await.map_err(StorageError::io("sync the directory of", RESERVE_PATH))
 }
 
-/// Creates a file in place of one that an earlier attempt has left behind.
+/// Creates the file at `path`, replacing any file that an earlier attempt left there.
 pub(crate) async fn create_anew<D: Disk>(disk: &D, path: &str) -> Result<D::File, StorageError> {
     match disk.create(path).await {
         Err(error) if error.kind() == std::io::ErrorKind::AlreadyExists => {

@@ -94,7 +94,7 @@ impl<'a> SegmentReader<'a> {
         Ok(records)
     }
 
-    /// A planted bug for tests: accepts whatever parses at the torn end, once.
+    /// Planted bug, for tests: accepts, once, any records that can be parsed from the torn end of the segment.
     fn accept_torn(&mut self, rest: &'a [u8]) -> Option<Vec<(Lsn, LogRecord<'a>)>> {
         if !is_planted(Planted::TornTailAccepted) {
             return None;
@@ -115,7 +115,7 @@ impl<'a> SegmentReader<'a> {
             return SegmentEnd::Clean;
         }
         let (what, offset) = (self.fault.clone().unwrap_or_default(), self.offset as u64);
-        // A batch with some bad records may be the one that was being written.
+        // Do not count a partly damaged batch at the current position as a later batch: it may be the torn final write.
         let is_later = |&(at, header): &(usize, BatchHeader)| at != self.offset || header.first_lsn != self.next_lsn;
         match self.later_batches().into_iter().find(is_later) {
             Some((later, _)) => {
@@ -125,8 +125,8 @@ impl<'a> SegmentReader<'a> {
         }
     }
 
-    /// The batches from the current offset on that have a valid header and directory, ordered by record number. Every
-    /// page boundary is tried.
+    /// Searches every page boundary from the current offset on for batches with a valid header and directory. Returns
+    /// them with their offsets, ordered by LSN.
     pub(crate) fn later_batches(&self) -> Vec<(usize, BatchHeader)> {
         let places = (self.offset..self.bytes.len()).step_by(PAGE_BYTES);
         let found = places.filter_map(|at| {

@@ -24,7 +24,8 @@ use crate::limits::{AHEAD_BATCH_BYTES_MAX, AHEAD_BYTES, PAGE_BYTES, WalLimits};
 use crate::planted::{Planted, is_planted};
 use crate::record::Lsn;
 
-/// The position at which a log continues. Recovery passes it to the writer, which may use another disk.
+/// The state that a writer needs to continue a log. Recovery produces it, and the writer may use it with a different
+/// `Disk`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct WalPosition {
     /// The shard that the segments belong to.
@@ -34,11 +35,11 @@ pub struct WalPosition {
     pub next_lsn: Lsn,
     /// The segments on disk, ascending.
     pub segments: Vec<SegmentId>,
-    /// Size of the reserve; 0 if there is none.
+    /// The size in bytes of the reserve, a file preallocated for use on a full disk. 0 if there is none.
     pub reserve_bytes: u64,
 }
 
-/// A batch that is not durable, returned so that it can be written again.
+/// The error of a failed log write. It returns the batch, which is not durable, so that the caller can retry it.
 #[derive(Debug, thiserror::Error)]
 #[error("{error}")]
 pub struct WriteFailure {
@@ -62,8 +63,8 @@ pub(super) struct OpenSegment<F> {
 }
 
 impl<F> OpenSegment<F> {
-    /// The number of zeros to write after a batch. In a reused file they mark the end, in a new one they are written
-    /// ahead.
+    /// Returns how many zero bytes to write after a batch. In a recycled segment, the zeros mark the end of the log. In
+    /// a new segment, they initialize blocks ahead of time, which speeds up later syncs.
     fn zeros_behind(&self, batch_bytes: u64) -> usize {
         let end = self.offset + batch_bytes;
         let wanted = if self.is_reused {
@@ -84,15 +85,16 @@ pub struct WalWriter<D: Disk> {
     pub(super) limits: WalLimits,
     pub(super) position: WalPosition,
     pub(super) open: Option<OpenSegment<D::File>>,
-    /// Segments of the standard length that this writer has filled without errors. Only these may become the spare.
+    /// Segments of the standard length that this writer has filled without errors. Only these are eligible to be kept
+    /// as the spare for reuse.
     pub(super) filled: Vec<SegmentId>,
     /// True if a spare segment durably exists at [`SPARE_PATH`].
     pub(super) has_spare: bool,
     pub(super) keeps_spare: bool,
     /// True if a segment was abandoned after an error, so that the next segment replaces its tail.
     replaces: bool,
-    /// True while a write is in progress. If this is still set at the next write, the future was dropped, and its batch
-    /// with it.
+    /// True while a write is in progress. If it is still set when the next write starts, the previous write's future
+    /// was dropped, and its batch was lost.
     is_writing: bool,
 }
 
@@ -207,7 +209,8 @@ impl<D: Disk> WalWriter<D> {
             }
         };
         if outcome.is_err() {
-            // The file may have been renamed already; otherwise it only takes space.
+            // Remove the temporary file, which would only waste space. Ignore errors, because it may already have been
+            // renamed.
             let _ = self.disk.remove(NEW_PATH).await;
         }
         outcome
@@ -225,7 +228,8 @@ impl<D: Disk> WalWriter<D> {
         let first = self.position.next_lsn;
         let same_first = self.position.segments.last().filter(|last| last.first == first);
         let id = SegmentId { first, attempt: same_first.map_or(0, |last| last.attempt.wrapping_add(1)) };
-        // Segments of one writer must have different salts, too: the second may reuse the file of the first.
+        // Give each segment its own salt, even within one writer, because a later segment may reuse the file of an
+        // earlier one.
         let salt = self.position.salt.wrapping_add(first.0).wrapping_add(u64::from(id.attempt) << 48);
         let (shard, replaces) = (self.position.shard, self.replaces);
         let header = SegmentHeader { shard, first_lsn: first, salt, bytes, replaces, is_reused };
@@ -238,7 +242,7 @@ impl<D: Disk> WalWriter<D> {
         file.sync_data().await.map_err(StorageError::io("sync", path))?;
         let name = id.path();
         self.disk.rename(path, &name).await.map_err(StorageError::io("name", &name))?;
-        // The name is taken from here on, even if the next steps fail.
+        // Register the segment immediately: its file name is now in use, even if the next steps fail.
         self.position.segments.push(id);
         if !is_planted(Planted::SkipDirSync) {
             self.disk.sync_dir(WAL_DIR).await.map_err(StorageError::io("sync the directory of", &name))?;
@@ -248,8 +252,8 @@ impl<D: Disk> WalWriter<D> {
         Ok(())
     }
 
-    /// Preallocates the reserve if it is missing or too small. Returns whether there is one; lack of space is not an
-    /// error.
+    /// Preallocates the log's reserve for a full disk, if it is missing or too small. Returns true if a reserve exists
+    /// afterwards. Lack of space is not an error.
     pub async fn refill_reserve(&mut self) -> Result<bool, StorageError> {
         let bytes = self.limits.reserve_bytes;
         if bytes == 0 || self.position.reserve_bytes >= bytes {
