@@ -12,7 +12,7 @@ use super::{Admin, refusal};
 /// Characters of base64 in a line of a PEM file (RFC 7468).
 const PEM_LINE: usize = 64;
 
-/// `GET /admin/ca`.
+/// Handles `GET /admin/ca`: returns the cluster's CA certificates in PEM format.
 pub(super) async fn show(State(admin): State<Admin>) -> Response {
     let pem: String = admin.entrance.with_access(|access| access.authorities.iter().map(pem_of).collect());
     if pem.is_empty() {

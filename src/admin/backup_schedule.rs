@@ -26,7 +26,8 @@ pub(crate) enum ScheduleOrder {
         to: Location,
         every_seconds: u64,
         keep_seconds: u64,
-        /// The time of day of one backup, in seconds since midnight UTC.
+        /// The time of day at which one of the backups runs, in seconds since midnight UTC. The others follow at the
+        /// interval.
         #[serde(default)]
         at_seconds: u64,
         full_every_seconds: Option<u64>,
@@ -34,13 +35,13 @@ pub(crate) enum ScheduleOrder {
     Off,
 }
 
-/// `GET /admin/backup/schedule`.
+/// Handles `GET /admin/backup/schedule`: returns the backup schedule and the state of the backups.
 pub(super) async fn show(State(admin): State<Admin>) -> Response {
     let record = admin.jobs.backup_record().get();
     admin.ask_shards(move |node| schedule_json(node, &record).map(Json)).await
 }
 
-/// `POST /admin/backup/schedule`.
+/// Handles `POST /admin/backup/schedule`: sets or removes the backup schedule.
 pub(super) async fn change(State(admin): State<Admin>, Order(order): Order<ScheduleOrder>) -> Response {
     admin.lifecycle.recovered().await;
     let (lifecycle, record) = (admin.lifecycle.clone(), admin.jobs.backup_record().get());
@@ -76,7 +77,8 @@ fn checked(lifecycle: &Lifecycle, order: ScheduleOrder) -> Result<Option<BackupS
     Ok(Some(BackupSchedule { to, every_seconds, offset_seconds, full_every_seconds, keep_seconds, since_millis }))
 }
 
-/// Version 0.1.0 cannot read a topology with a schedule, so all members have to answer before the first one is set.
+/// Checks that the members can write backups to `to`. All members must answer before the first schedule is set, because
+/// version 0.1.0 cannot read a topology that contains one.
 fn check_members(lifecycle: &Lifecycle, to: &Location) -> Result<(), Refusal> {
     // This node checks first, so that only one member initialises a new repository.
     check_target(lifecycle, to.clone()).map_err(|why| refusal(why.status(), why))?;

@@ -1,4 +1,5 @@
-//! `/keys` and `/values`, the data source of the page's key browser. The guard checks the right to read the keyspace.
+//! `/keys` and `/values`: the endpoints behind the key browser of the web page. The access guard checks that the caller
+//! is allowed to read the keyspace.
 
 use axum::Json;
 use axum::extract::State;
@@ -19,7 +20,7 @@ pub(super) async fn keys(State(admin): State<Admin>, head: Parts) -> Result<Json
 
 pub(super) async fn values(State(admin): State<Admin>, head: Parts) -> Result<Response, Refusal> {
     let query = Query::parse(&head.uri, &["key"])?;
-    // An object may have several MiB, so one is read at a time.
+    // Serve one of these requests at a time, because an object can be several MiB in size.
     let _turn = std::sync::Arc::clone(&admin.values_turn).lock_owned().await;
     let found = get_values(&admin.client(&head).await?, &query).await?;
     let needs_objects = 1 < found.values.len() && found.expires_at.is_some();

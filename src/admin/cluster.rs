@@ -33,10 +33,10 @@ pub(crate) use recovery::RecoveryOrder;
 
 /// The path for cluster-wide commands.
 pub(crate) const CLUSTER_PATH: &str = "/admin/cluster";
-/// How long a command waits for members to answer, or to report that they know the decided epoch.
+/// How long an admin command waits for members to become reachable, or to report that they know the new topology epoch.
 const KNOWN_WITHIN: Duration = Duration::from_secs(3);
 const KNOWN_LOOK_INTERVAL: Duration = Duration::from_millis(10);
-/// Interval between two availability checks of a command while nodes are unreachable.
+/// How often an admin command repeats its availability check while some nodes are unreachable.
 const ANSWER_LOOK_INTERVAL: Duration = Duration::from_millis(200);
 
 #[derive(Serialize, Deserialize, Clone, Debug)]
@@ -52,7 +52,8 @@ pub(crate) enum ClusterOrder {
     },
     SetRack(RackOrder),
     Replace(ReplaceOrder),
-    /// Continues without permanently lost members that included most keepers or most replicas of some keys.
+    /// Forces the cluster to continue without permanently lost members. Needed when they included a majority of the
+    /// keepers (the members that vote on the topology), or of the replicas of some keys.
     Recover(RecoveryOrder),
     /// Reports whether the cluster needs another node. Changes nothing.
     Advise,
@@ -77,7 +78,7 @@ pub(crate) enum ClusterOrder {
 pub(crate) struct RackOrder {
     /// The name of the member
     name: String,
-    /// Its new rack (availability zone)
+    /// The member's new rack (availability zone)
     rack: String,
     /// Apply the change instead of only showing the plan
     #[arg(long = "yes")]
@@ -103,13 +104,13 @@ pub(crate) struct ReplaceOrder {
     commit: bool,
 }
 
-/// `GET /admin/cluster`.
+/// Handles `GET /admin/cluster`: returns the topology and the state of each member.
 pub(super) async fn show(State(admin): State<Admin>) -> Response {
     let tell = |node: &Node| node.topology().map(|topology| Json(cluster_json(&topology, &node.status())));
     admin.ask_shards(move |node| tell(node).ok_or_else(silent)).await
 }
 
-/// `POST /admin/cluster`.
+/// Handles `POST /admin/cluster`: plans or executes a cluster-wide command.
 pub(super) async fn change(State(admin): State<Admin>, Order(order): Order<ClusterOrder>) -> Response {
     admin.ask_shards(move |node| obey(node, order).map(Json)).await
 }
@@ -175,7 +176,7 @@ fn obey(node: &Node, order: ClusterOrder) -> Result<Value, Refusal> {
     propose(node, &topology, change, json!({}), true)
 }
 
-/// Plans the moves to `goal`, and starts them if `commit` is set.
+/// Plans the key moves that lead to the ring layout `goal`, and starts them if `commit` is set.
 fn move_keys(node: &Node, topology: &Topology, goal: Goal, commit: bool) -> Result<Value, Refusal> {
     let said = moves_json(topology, &goal, &node.status())?;
     if said["steps"] == 0 {
@@ -184,8 +185,8 @@ fn move_keys(node: &Node, topology: &Topology, goal: Goal, commit: bool) -> Resu
     propose(node, topology, Change::Begin { epoch: topology.epoch, goal }, said, commit)
 }
 
-/// Adds the fault tolerance after `change` to the response `said`. With `commit`, also proposes the change to the
-/// members.
+/// Adds to the JSON response `said` how many failures the cluster would tolerate after `change`. If `commit` is true,
+/// also proposes the change to the members.
 fn propose(node: &Node, topology: &Topology, change: Change, mut said: Value, commit: bool) -> Result<Value, Refusal> {
     let then = topology.amended(&change).map_err(conflict)?;
     said["can_lose"] = can_lose_json(&judge_patiently(node, topology, &then)?);
@@ -195,8 +196,8 @@ fn propose(node: &Node, topology: &Topology, change: Change, mut said: Value, co
     Ok(said)
 }
 
-/// Like [`judge`], but gives recently started nodes some time to connect. Until this node has reached the others, any
-/// change would appear harmless.
+/// Checks the effect of a topology change on availability, like [`judge`], but first gives recently started nodes time
+/// to connect. Until this node has reached the others, any change would appear harmless.
 fn judge_patiently(node: &Node, topology: &Topology, then: &Topology) -> Result<Availability, Refusal> {
     let began = Instant::now();
     loop {
@@ -247,7 +248,7 @@ pub(super) fn decide(node: &Node, change: Change) -> Result<u64, Refusal> {
 
 fn cluster_json(topology: &Topology, status: &NodeStatus) -> Value {
     let copies = topology.keyspaces.iter().map(|keyspace| keyspace.replicas).max().unwrap_or(1);
-    // The shard's own view may still be of an older epoch.
+    // Compute the shares from `topology`, because the view in `status` may still be from an older epoch.
     let shares = topology.view(status.view.me).map_or_else(|_| Vec::new(), |view| view.ring.shares(copies.into()));
     let keepers = topology.keepers();
     let members = topology.members.iter().map(|member| {

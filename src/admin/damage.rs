@@ -1,4 +1,5 @@
-//! `/admin/damage`: the data that this node lacks, the replicas that it waits for, and the command to stop waiting.
+//! `/admin/damage`: shows the data that this node has lost and the replicas that it needs to restore it. Also offers
+//! the command to accept the loss and stop waiting for them.
 
 use std::collections::BTreeSet;
 
@@ -17,16 +18,16 @@ use super::{Admin, Order, Refusal, conflict, silent};
 #[derive(Serialize, Deserialize, Debug, Default)]
 #[serde(deny_unknown_fields)]
 pub(super) struct AcceptOrder {
-    /// Defaults to all virtual nodes that wait for an unreachable node.
+    /// The virtual nodes whose data loss is accepted. Defaults to all whose repair is waiting for an unreachable node.
     vnodes: Option<Vec<u16>>,
 }
 
-/// `GET /admin/damage`.
+/// Handles `GET /admin/damage`: lists the virtual nodes with lost data, and the replicas that their repair waits for.
 pub(super) async fn list(State(admin): State<Admin>) -> Response {
     admin.ask_shards(damage_json).await
 }
 
-/// `POST /admin/damage/accept`.
+/// Handles `POST /admin/damage/accept`: accepts the loss of data that only unreachable nodes could restore.
 pub(super) async fn accept(State(admin): State<Admin>, Order(order): Order<AcceptOrder>) -> Response {
     admin.ask_shards(move |node| accept_at(node, order)).await
 }
@@ -58,10 +59,10 @@ fn accept_at(node: &Node, order: AcceptOrder) -> Result<Json<Value>, Refusal> {
     Ok(Json(json!({ "accepted": accepted, "served": served, "still_filled": accepted.len() - served })))
 }
 
-/// The wounded virtual nodes, which wait for repair.
+/// The virtual nodes that have lost data on this node and are waiting for repair.
 struct Waiting {
     all: BTreeSet<VNode>,
-    /// The subset that waits for an unreachable node.
+    /// The virtual nodes whose repair is waiting for an unreachable node.
     for_absent: BTreeSet<VNode>,
 }
 

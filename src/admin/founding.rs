@@ -1,4 +1,4 @@
-//! `/admin/cluster/init`: founds a cluster from nodes that wait for one.
+//! `/admin/cluster/init`: creates a new cluster from nodes that are waiting to join one.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use super::{Admin, Refusal, conflict, health, refusal};
 use crate::supervisor::LifecycleStage;
 
-/// `POST /admin/cluster/init`.
+/// Handles `POST /admin/cluster/init`: creates a new cluster, and returns its name and members.
 pub(super) async fn found(State(admin): State<Admin>) -> Result<Json<Value>, Refusal> {
     admin.lifecycle.look(|stage| match stage {
         LifecycleStage::Starting(StartStep::Joining | StartStep::Unfounded) => Ok(()),
@@ -23,7 +23,7 @@ pub(super) async fn found(State(admin): State<Admin>) -> Result<Json<Value>, Ref
         LifecycleStage::Starting(_) | LifecycleStage::Stopped => Err(health::readiness(stage)),
     })?;
     let failed = |why: &str| refusal(StatusCode::SERVICE_UNAVAILABLE, why);
-    // Founding blocks while the node contacts the others.
+    // Create the cluster on a blocking thread, because the call blocks while this node contacts the others.
     let lifecycle = Arc::clone(&admin.lifecycle);
     let founded = tokio::task::spawn_blocking(move || lifecycle.found()).await.ok().flatten();
     let founded = founded.ok_or_else(|| failed("the node did not respond; check `rondo status`"))?;

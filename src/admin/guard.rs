@@ -17,7 +17,7 @@ use crate::http_server::{Arrival, Caller, HttpEntrance, LOGIN_SCHEME, log_comman
 use crate::limits::{ADMIN_REQUEST_WITHIN, ADMIN_REQUESTS_MAX, ORDER_BYTES_MAX};
 use crate::page::Query;
 
-/// The guard of one route.
+/// The state of the access-control middleware for one route.
 #[derive(Clone)]
 pub(super) struct RouteGuard {
     pub(super) guard: Arc<Guard>,
@@ -30,7 +30,7 @@ pub(super) struct Guard {
     places: Semaphore,
 }
 
-/// The command of a request as its handler parsed it, for the audit log. Stored in the request's extensions.
+/// The admin command as its handler parsed it, serialized for the audit log. Stored in the request's extensions.
 #[derive(Clone, Default, Debug)]
 pub(super) struct UnderstoodOrder(pub(super) Arc<OnceLock<String>>);
 
@@ -67,7 +67,7 @@ pub(super) async fn pass(State(at): State<RouteGuard>, request: Request, next: N
     {
         return refusal(status, text).into_response();
     }
-    // The handler refuses a query that cannot be parsed.
+    // Ignore parse errors in the query here, because the handler rejects such a request.
     let query =
         (needed == Needed::Read).then(|| Query::parse(&head.uri, &["key", "prefix", "cursor"]).unwrap_or_default());
     let action = match (needed, &query) {
@@ -87,7 +87,7 @@ pub(super) async fn pass(State(at): State<RouteGuard>, request: Request, next: N
     if let Some(caller) = &caller {
         head.extensions.insert(caller.clone());
     }
-    // The limit covers processing, not the wait for the body.
+    // Read the body before taking a concurrency permit, so that the limit covers only processing and not slow uploads.
     let Ok(Ok(body)) = timeout(ADMIN_REQUEST_WITHIN, to_bytes(body, ORDER_BYTES_MAX)).await else {
         let text = format!(
             "an admin request must have at most {ORDER_BYTES_MAX} bytes and arrive within {ADMIN_REQUEST_WITHIN:?}"

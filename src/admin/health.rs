@@ -48,7 +48,7 @@ pub(crate) fn is_ready(stage: &LifecycleStage) -> bool {
     readiness(stage).0 == StatusCode::OK
 }
 
-/// The response to a caller that waits until this node is in sync.
+/// Builds the response of `/health/in-sync`, which reports whether this node has caught up with the other replicas.
 pub(super) fn in_sync(stage: &LifecycleStage) -> (StatusCode, String) {
     let LifecycleStage::Serving(node) = stage else { return readiness(stage) };
     let status = node.status();
@@ -76,8 +76,8 @@ fn disk_trouble(shard: &ShardStatus) -> Option<String> {
     }
 }
 
-/// The reason why a running node is not ready. Unreachable peers do not count: the node accepts requests for every key
-/// without them.
+/// Returns the reason why a running node is not ready, or `None` if it is ready. Unreachable peers are not a reason,
+/// because the node accepts requests for every key without them.
 pub(crate) fn reason_of(status: &NodeStatus) -> Option<String> {
     match status.phase {
         Phase::Draining => return Some("draining".to_owned()),
@@ -122,7 +122,7 @@ pub(crate) fn summary<'a>(status: &'a NodeStatus) -> Summary {
     summary
 }
 
-/// True if this trouble blocks the transfer of keys to or from the node.
+/// True if this health problem on a node blocks the transfer of keys to or from it.
 fn holds_up_moves(trouble: Trouble) -> bool {
     match trouble {
         Trouble::ShardSilent
@@ -165,9 +165,11 @@ fn peer_report(peer: &PeerStatus, missing: &MissingReplicas<'_>) -> Option<Membe
     let Some(MemberSaid { clock_ahead_millis, wounded_vnodes, pairs_behind, troubles, .. }) = peer.said else {
         return Some(MemberReport::default());
     };
-    // While a node is unreachable, all others have comparisons with it pending. That does not count against them.
+    // While any node is unreachable, all others have repair comparisons with it pending. Ignore those, so that healthy
+    // nodes are not reported as behind.
     let comparisons_left = if missing.nodes.is_empty() { pairs_behind } else { 0 };
-    // An older version reports only its clock.
+    // Peers of an older version report no health problems, only their clock offset, so derive the clock problem from
+    // that.
     let is_apart = CLOCK_SKEW_MAX.as_millis() < clock_ahead_millis.unsigned_abs().into();
     Some(MemberReport {
         troubles: troubles.unwrap_or_else(|| is_apart.then_some(Trouble::ClockApart).into_iter().collect()),

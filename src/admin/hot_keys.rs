@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use super::{Admin, Refusal, silent};
 
-/// `GET /hotkeys`.
+/// Handles `GET /hotkeys`: lists the keys that receive the most requests on this node.
 pub(super) async fn list(State(admin): State<Admin>) -> Response {
     admin.ask_shards(hot_keys_json).await
 }

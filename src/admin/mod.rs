@@ -1,6 +1,6 @@
-//! The admin port: HTTP for probes, Prometheus and operators.
+//! The admin port: an HTTP server for health probes, Prometheus and operators.
 //!
-//! It has its own thread and reads what the shards publish, so that a scrape takes no time of a shard.
+//! It runs on its own thread and reads the state that the shards publish, so a scrape costs the shards no time.
 //!
 //! The same routes are served on a Unix socket in the data directory ([`socket`]), where callers need no login.
 
@@ -69,10 +69,10 @@ struct Admin {
     /// The number of connections closed to admit new ones.
     evicted: Arc<AtomicU64>,
     memory: Arc<Mutex<Memory>>,
-    /// The clients of the page's key browser.
+    /// The database clients that the web page's key browser uses.
     clients: Arc<Clients>,
     values_turn: Arc<tokio::sync::Mutex<()>>,
-    /// The start of the process, approximately.
+    /// The approximate time at which the process started.
     started: SystemTime,
 }
 
@@ -199,7 +199,7 @@ pub(crate) fn refusal(status: StatusCode, why: impl Display) -> Refusal {
     (status, format!("{why}\n"))
 }
 
-/// The request contradicts the state of the node or of the cluster.
+/// Builds a 409 Conflict response, for a request that contradicts the state of the node or of the cluster.
 fn conflict(why: impl Display) -> Refusal {
     refusal(StatusCode::CONFLICT, why)
 }
@@ -209,7 +209,7 @@ pub(crate) fn silent() -> Refusal {
     refusal(StatusCode::SERVICE_UNAVAILABLE, "a shard is not responding; try again")
 }
 
-/// The JSON body of a POST. A request with another body is answered with 400 and the reason.
+/// Extracts an admin command from the JSON body of a POST request. An invalid body is answered with 400 and the reason.
 struct Order<T>(T);
 
 impl<S: Send + Sync, T: DeserializeOwned + Serialize> FromRequest<S> for Order<T> {
@@ -228,7 +228,7 @@ impl<S: Send + Sync, T: DeserializeOwned + Serialize> FromRequest<S> for Order<T
 }
 
 impl Admin {
-    /// Handler state without a running node.
+    /// Creates handler state for tests, without a running node.
     #[cfg(test)]
     fn for_tests(entrance: &Arc<HttpEntrance>) -> Admin {
         let lifecycle = Arc::new(Lifecycle::starting());
@@ -247,7 +247,7 @@ impl Admin {
         }
     }
 
-    /// Samples the node every [`HISTORY_INTERVAL`].
+    /// Samples the node's status every [`HISTORY_INTERVAL`], for the history that `/overview` returns.
     async fn remember(self) {
         let mut turns = tokio::time::interval(HISTORY_INTERVAL);
         turns.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -267,8 +267,9 @@ impl Admin {
         })
     }
 
-    /// Calls an `answer` that blocks on shards. It runs on its own thread, so that probes and scrapes are not delayed.
-    /// Waits for shard recovery, so that a script can send commands right after it founds or restarts a node.
+    /// Calls `answer` with the running node, for handlers that block on shards. `answer` runs on a separate thread, so
+    /// that health probes and scrapes are not delayed. First waits for the shards to recover, so that a script can send
+    /// commands right after it creates a cluster or restarts a node.
     async fn ask_shards<T: IntoResponse>(self, answer: impl FnOnce(&Node) -> T + Send + 'static) -> Response {
         self.lifecycle.recovered().await;
         let answered = tokio::task::spawn_blocking(move || self.ask_node(answer)).await;

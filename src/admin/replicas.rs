@@ -22,7 +22,7 @@ pub(crate) struct MissingReplicas<'a> {
     pub(super) are_awaited: bool,
 }
 
-/// The replicas that answer for each virtual node at this moment, as this node sees it.
+/// Determines which replicas are currently available for each virtual node, from this node's point of view.
 #[derive(Debug)]
 pub(crate) struct Answering<'a> {
     own: NodeId,

@@ -30,15 +30,16 @@ pub(super) struct RestoreOrder {
     /// A part of the [`ClusterSettings`] in base64. It has secrets, so it stays out of the audit log.
     #[serde(skip_serializing)]
     settings: String,
-    /// Existing keyspaces and authorities are replaced. Existing users never are.
+    /// If true, the restore replaces existing keyspace settings and certificate authorities. It never replaces existing
+    /// users.
     #[serde(default)]
     replaces: bool,
-    /// True for the last part, which determines whether clients need a login.
+    /// True for the last request of a restore, which also settles whether clients need a login.
     #[serde(default)]
     is_last: bool,
 }
 
-/// `POST /admin/restore`.
+/// Handles `POST /admin/restore`: applies one part of a backup's cluster settings.
 pub(super) async fn restore(State(admin): State<Admin>, Order(order): Order<RestoreOrder>) -> Response {
     admin.ask_shards(move |node| obey(node, &order).map(Json)).await
 }
@@ -68,8 +69,9 @@ fn obey(node: &Node, order: &RestoreOrder) -> Result<Value, Refusal> {
     Ok(answer)
 }
 
-/// Returns true if the keyspace was created or altered. A keyspace with another conflict policy is left unchanged: the
-/// restore checks whether its keys fit.
+/// Restores the settings of one keyspace, and returns true if it was created or altered. An existing keyspace with a
+/// different conflict policy is left unchanged; the restore checks separately whether the backup's keys are compatible
+/// with it.
 fn restore_keyspace(node: &Node, wanted: Keyspace, replaces: bool) -> Result<bool, Refusal> {
     if !is_keyspace_name(&wanted.name) {
         let why = format!("{:?} is not a valid keyspace name; use the characters a-z 0-9 _ -", wanted.name);

@@ -8,7 +8,8 @@ use rondo_protocol::access::Action;
 pub(super) enum Needed {
     /// Nothing: the answer is public.
     Nothing,
-    /// No right, but callers without the right to monitor the cluster get only the HTTP status and one word.
+    /// A health probe, which needs no right. Callers without the right to monitor the cluster get only the HTTP status
+    /// and a one-word body.
     Probe,
     Right(Action<'static>),
     /// The right to read the keyspace that the query names.
@@ -18,7 +19,7 @@ pub(super) enum Needed {
 const MONITOR: Needed = Needed::Right(Action::Monitor);
 const ADMINISTER: Needed = Needed::Right(Action::Administer);
 
-/// All routes with their methods. `HEAD` needs the same as `GET`.
+/// The right that each combination of method and route requires. `HEAD` requires the same right as `GET`.
 const TABLE: &[(Method, &str, Needed)] = &[
     (Method::GET, "/", MONITOR),
     (Method::GET, "/metrics", MONITOR),
@@ -28,7 +29,7 @@ const TABLE: &[(Method, &str, Needed)] = &[
     (Method::GET, "/status", MONITOR),
     (Method::GET, "/ring", MONITOR),
     (Method::GET, "/overview", MONITOR),
-    // These two routes reveal keys.
+    // `/key` and `/hotkeys` reveal key names, so they require the admin right.
     (Method::GET, "/key", ADMINISTER),
     (Method::GET, "/hotkeys", ADMINISTER),
     (Method::GET, "/keys", Needed::Read),
@@ -53,8 +54,8 @@ const TABLE: &[(Method, &str, Needed)] = &[
     (Method::GET, "/admin/ca", Needed::Nothing),
 ];
 
-/// The right that a request needs: all rights if it is not in the table. `route` is the pattern that its path matches,
-/// if any does.
+/// Returns the right that a request requires. A request that is not in the table requires the admin right. `route` is
+/// the pattern that the request's path matches, if any.
 pub(super) fn needed(method: &Method, route: Option<&str>) -> Needed {
     listed(method, route).unwrap_or(ADMINISTER)
 }

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use crate::config::keys::KeyspaceKeys;
 
-/// The response body. `owners` has one entry for each vnode, an index into `nodes`.
+/// Builds the JSON body of `/ring`. Its `owners` array has one entry per virtual node, which is an index into `nodes`.
 pub(super) fn ring_json(status: &NodeStatus) -> Value {
     let ring = &status.view.ring;
     let (vnodes, shares) = (ring.bits().count(), ring.shares(1));

@@ -20,11 +20,11 @@ const NAME: &str = "admin.sock";
 #[derive(Debug)]
 pub(crate) struct AdminSocket {
     path: PathBuf,
-    /// Device and inode. Another process may have replaced the file.
+    /// The device and inode of the socket file, used to detect whether another process has replaced it.
     file: (u64, u64),
 }
 
-/// Why there is no admin socket.
+/// The reason why the admin socket could not be opened.
 #[derive(Debug, thiserror::Error)]
 enum SocketError {
     #[error("another process is listening on it: is this node running already?")]
@@ -41,7 +41,7 @@ impl AdminSocket {
     /// Listens in the data directory, which is created if it is absent. On failure, logs the reason and returns `None`:
     /// the node runs without the socket.
     pub(crate) fn open(data: &Path, keyring: &Keyring) -> Option<(UnixListener, AdminSocket)> {
-        // The node's startup reports why the directory is unusable.
+        // If the data directory is unusable, return silently: the node's startup reports the reason.
         if !is_fit(data, keyring) {
             return None;
         }
@@ -68,8 +68,8 @@ impl Drop for AdminSocket {
     }
 }
 
-/// True if a node can start in this directory. Assigns a new directory its disk number, as the node's startup would. A
-/// new directory that contains foreign files is unusable.
+/// True if a node can start in this data directory. A new directory gets its disk number (a random ID) here, as it
+/// would during startup. A new directory that contains unrelated files is unusable.
 fn is_fit(data: &Path, keyring: &Keyring) -> bool {
     match read_topology(data, keyring) {
         Ok(Some(_)) => true,

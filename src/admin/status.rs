@@ -1,4 +1,5 @@
-//! `/status`: the node as one JSON object. docs/reference.md describes the fields: they may be added, not removed.
+//! `/status`: the node's status as one JSON object. docs/reference.md describes the fields. New fields can be added,
+//! but existing ones must not be removed.
 
 use std::path::Path;
 use std::time::Duration;

@@ -13,11 +13,12 @@ use serde_json::{Value, json};
 use super::cluster::decide;
 use super::{Admin, Order, Refusal, conflict, refusal, silent};
 
-/// Authorities that a cluster has while clients learn of a new one.
+/// The maximum number of certificate authorities: the old and the new one, while clients switch over during a rotation.
 const AUTHORITIES_MAX: usize = 2;
-/// The characters of passwords: 32, so each has 5 bits. `l`, `o`, `0` and `1` are missing, because they look like others.
+/// The alphabet of generated passwords. It has 32 characters, so each carries 5 bits. `l`, `o`, `0` and `1` are left
+/// out because they are easily confused.
 const PASSWORD_CHARACTERS: &[u8; 32] = b"abcdefghijkmnpqrstuvwxyz23456789";
-/// 160 bits.
+/// The length of a generated password in characters, which gives 160 random bits.
 const PASSWORD_LENGTH: usize = 32;
 
 #[derive(Serialize, Deserialize, Clone, Debug)]
@@ -27,18 +28,19 @@ pub(super) enum UserOrder {
     Create(RightsOrder),
     /// Replaces the rights of a user.
     Set(RightsOrder),
-    /// Removes a user, or the access of clients without a login.
+    /// Removes a user, or disables anonymous access.
     Remove {
         name: String,
-        /// Required to remove the access of clients without a login.
+        /// The confirmation that is required to disable anonymous access.
         #[serde(default)]
         yes: bool,
     },
-    /// Adds an authority beside the one that signs. If there are two, removes the older one, and the newer one signs from then on.
+    /// Advances a CA rotation. If there is one certificate authority, adds a second. If there are two, removes the
+    /// older one, so that the newer one signs from then on.
     RenewCa,
-    /// Adds an authority beside the one that signs, unless there are two.
+    /// Adds a second certificate authority alongside the one that signs. Does nothing if there are already two.
     AddCa,
-    /// Removes the older of two authorities. The newer one signs from then on.
+    /// Removes the older of the two certificate authorities. The newer one signs from then on.
     RetireCa,
 }
 
@@ -59,13 +61,13 @@ pub(super) struct RightsOrder {
     write: Vec<String>,
 }
 
-/// `GET /admin/users`.
+/// Handles `GET /admin/users`: lists the users and their rights.
 pub(super) async fn list(State(admin): State<Admin>) -> Response {
     let tell = |node: &Node| node.topology().map(|topology| Json(access_json(&topology.access)));
     admin.ask_shards(move |node| tell(node).ok_or_else(silent)).await
 }
 
-/// `POST /admin/users`.
+/// Handles `POST /admin/users`: changes a user or the certificate authorities.
 pub(super) async fn change(State(admin): State<Admin>, Order(order): Order<UserOrder>) -> Response {
     admin.ask_shards(move |node| obey(node, order)).await
 }
@@ -85,7 +87,8 @@ fn obey(node: &Node, order: UserOrder) -> Result<Response, Refusal> {
     Ok(Json(answer).into_response())
 }
 
-/// Closing a cluster stops all programs without a login, so it has to be confirmed.
+/// True if the command would disable anonymous access but lacks confirmation. Confirmation is required because the
+/// change locks out all programs that have no login.
 fn is_unconfirmed(order: &UserOrder, access: &Access) -> bool {
     matches!(order, UserOrder::Remove { name, yes: false } if name == ANONYMOUS) && access.allows_anonymous
 }
@@ -102,7 +105,8 @@ fn confirmation_json(access: &Access) -> Value {
     json
 }
 
-/// The number of clients that each member has seen without a login in the last hour; `null` if it does not tell.
+/// The number of anonymous clients that each member has seen in the last hour, or `null` for a member that does not
+/// report it.
 fn clients_without_login(status: &NodeStatus) -> Value {
     let own = json!({ "node": status.name, "clients": status.anonymous_clients.len() });
     let others = status.peers.iter().map(
@@ -111,7 +115,8 @@ fn clients_without_login(status: &NodeStatus) -> Value {
     std::iter::once(own).chain(others).collect()
 }
 
-/// The access after an order, and what the caller is told.
+/// Applies a user command to a copy of the access settings. Returns the new settings and the JSON response for the
+/// caller.
 fn changed(topology: &Topology, order: UserOrder) -> Result<(Access, Value), Refusal> {
     let mut access = topology.access.clone();
     let unknown = |name: &str| {
@@ -152,7 +157,7 @@ fn changed(topology: &Topology, order: UserOrder) -> Result<(Access, Value), Ref
                 }
                 (_, true) => access.authorities.push(authority()?),
                 (UserOrder::AddCa, false) => {}
-                // Clients know the newer one by now.
+                // Remove the older certificate authority. By this step of the rotation, clients trust the newer one.
                 (_, false) => drop(access.authorities.remove(0)),
             }
             json!({ "authorities": access.authorities.len() })
@@ -166,7 +171,8 @@ fn authority() -> Result<Authority, Refusal> {
 }
 
 fn rights_of(order: &RightsOrder, topology: &Topology) -> Result<Rights, Refusal> {
-    // The keyspace of a Redis database is created by its first command, which needs the right.
+    // Also accept the keyspace of a Redis database that does not exist yet. Its first command creates it, and already
+    // needs the right.
     let is_known = |name: &String| {
         name == ALL_KEYSPACES
             || rondo_shards::database_of(name).is_some()
@@ -185,7 +191,7 @@ fn rights_of(order: &RightsOrder, topology: &Topology) -> Result<Rights, Refusal
     Ok(Rights { admin: order.admin, monitor: order.monitor, keyspaces })
 }
 
-/// Makes a password that can be typed, and selected by a double click.
+/// Generates a random password that is easy to type and can be selected with a double click.
 fn new_password() -> Result<String, Refusal> {
     let mut random = [0; PASSWORD_LENGTH];
     getrandom::fill(&mut random).map_err(|error| refusal(StatusCode::INTERNAL_SERVER_ERROR, error))?;

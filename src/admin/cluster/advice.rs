@@ -1,5 +1,5 @@
-//! Advises whether the cluster needs another node, from the load of the node that is asked, and estimates the effect of
-//! one.
+//! Advises whether the cluster needs another node, based on the load of the node that receives the request. Also
+//! estimates the effect of adding a node.
 
 use std::collections::BTreeSet;
 use std::thread;
@@ -20,8 +20,8 @@ use crate::metrics::shard_threads;
 const NEWCOMER: &str = "another-node";
 /// Placeholder name of a rack without members.
 const NEW_RACK: &str = "another-rack";
-/// Utilisation of a core or disk from which another node is advised. The rest is headroom for the load of a failed
-/// node.
+/// The CPU or disk utilisation at or above which adding a node is advised. The remaining capacity is headroom for
+/// taking over the load of a failed node.
 const FULL: f64 = 0.7;
 /// Removing a node is advised if the utilisation stays below this afterwards.
 const IDLE: f64 = 0.2;
@@ -63,7 +63,7 @@ pub(super) fn advise(topology: &Topology, status: &NodeStatus) -> Result<Value, 
         let goal = balanced(&joined, joined.goal());
         Ok((rack.to_owned(), joined, goal))
     };
-    // The best rack minimises the share of the most loaded node.
+    // Choose the rack for the new node that leaves the most loaded node with the fewest virtual nodes.
     let fullest = |(_, joined, goal): &(String, Topology, Goal)| {
         joined.plan(goal).shares.iter().map(|share| share.held_after).max()
     };

@@ -18,7 +18,7 @@ use crate::config::keyspaces::{
 /// The settings of a keyspace, written as in the configuration file.
 #[derive(Serialize, Deserialize, clap::Args, Clone, Debug)]
 pub(crate) struct KeyspaceOrder {
-    /// The name of the keyspace: 1 to 64 of a-z 0-9 _ -
+    /// The name of the keyspace: 1 to 64 characters from a-z 0-9 _ -
     pub(crate) name: String,
     /// How concurrent writes are resolved: lww (the last write wins), siblings (all are kept until a client merges
     /// them) or register (a majority agrees on their order: for counters, locks and compare-and-set) [default: lww]
@@ -39,7 +39,7 @@ pub(crate) struct KeyspaceOrder {
     /// Time to live of values written without one: 30s, 12h, 90d or never [default: the maximum]
     #[arg(long, value_name = "TIME")]
     pub(crate) ttl: Option<String>,
-    /// Maximum time to live, in the same format [default: never]
+    /// Maximum time to live of a value: 30s, 12h, 90d or never [default: never]
     #[arg(long, value_name = "TIME")]
     pub(crate) ttl_max: Option<String>,
 }
@@ -64,7 +64,8 @@ pub(super) fn keyspaces_json(topology: &Topology) -> Vec<Value> {
     keyspaces.map(keyspace_json).collect()
 }
 
-/// Builds the keyspace that `order` describes. Omitted settings come from `known`, or else from the defaults.
+/// Builds a keyspace from the settings in the request `order`. Omitted settings come from the existing keyspace
+/// `known`, or else from the defaults.
 pub(super) fn keyspace_of(order: &KeyspaceOrder, known: Option<&Keyspace>) -> Result<Keyspace, Refusal> {
     if !is_keyspace_name(&order.name) {
         let why = format!("the name is {:?}: use 1 to 64 of a-z 0-9 _ -", order.name);
@@ -93,7 +94,7 @@ pub(super) fn keyspace_of(order: &KeyspaceOrder, known: Option<&Keyspace>) -> Re
     Ok(keyspace)
 }
 
-/// Parses `said` into `value`, if it is present.
+/// Parses the text `said` and stores the result in `value`. Leaves `value` unchanged if `said` is `None`.
 fn set<T, E: Display>(
     value: &mut T,
     what: &str,

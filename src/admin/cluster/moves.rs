@@ -12,7 +12,8 @@ use crate::admin::replicas::Answering;
 use crate::admin::{Refusal, conflict};
 use crate::quorums::{can_lose, refused_default};
 
-/// Plans the steps to the weights, racks and Ns of `aim`, moving as few copies as balance allows.
+/// Plans the rebalancing steps that reach the weights, racks and replica counts in `aim`, moving as few copies as an
+/// even distribution allows.
 pub(super) fn balanced(topology: &Topology, aim: Goal) -> Goal {
     let steps = topology.plan(&aim).steps;
     if steps.is_empty() { Goal { steps: vec![topology.owners.clone()], ..aim } } else { Goal { steps, ..aim } }
@@ -25,7 +26,7 @@ pub(super) fn moves_json(topology: &Topology, goal: &Goal, status: &NodeStatus) 
     let name = |place: u16| topology.members[usize::from(place)].name.as_str();
     let (now, then) = (shares(topology, &topology.standing())?, shares(topology, goal)?);
 
-    // Assumes that all copies are about as large as those on this node.
+    // Estimate the sizes by assuming that each copy of a virtual node is about as large as the copies on this node.
     let bytes: u64 = status.shards.iter().map(|shard| shard.store.live_bytes + shard.store.memtable_bytes).sum();
     let own = topology.members.iter().position(|member| member.name == status.name);
     let own_copies = own.map_or(1, |own| now[own].held.max(1)) as u64;
@@ -34,7 +35,7 @@ pub(super) fn moves_json(topology: &Topology, goal: &Goal, status: &NodeStatus) 
     moves.iter().for_each(|moved| *flows.entry((moved.from, moved.to)).or_default() += 1);
     let received = |to: u16| flows.iter().filter(|((_, other), _)| *other == to).map(|(_, copies)| copies).sum();
     let most: u64 = (0..topology.members.len() as u16).map(received).max().unwrap_or(0);
-    // The receiver is assumed to have the settings of this node.
+    // Estimate the transfer rate by assuming that the receiving node has the same settings as this node.
     let fill_rate: u64 = status.shards.iter().map(|shard| shard.stats.fill_bytes_a_second).sum();
 
     let members = topology.members.iter().enumerate().map(|(place, member)| {
@@ -64,11 +65,12 @@ pub(super) fn moves_json(topology: &Topology, goal: &Goal, status: &NodeStatus) 
     }))
 }
 
-/// Computes the availability of all keys under the topology `then`, with the nodes that are reachable now.
+/// Computes the availability of all keys under the proposed topology `then`, given the nodes that are currently
+/// reachable.
 ///
 /// # Errors
-/// Fails if, at some step, keys would lose their quorum, or requests at the default level that succeed now would be
-/// refused.
+/// Fails if any step of the change would leave keys without a quorum, or would refuse requests at the default
+/// consistency level that currently succeed.
 pub(super) fn judge(topology: &Topology, then: &Topology, status: &NodeStatus) -> Result<Availability, Refusal> {
     let answering = Answering::of(status);
     // During and after a move, quorums must also be reached in the next ring.
@@ -103,7 +105,7 @@ pub(super) fn judge(topology: &Topology, then: &Topology, status: &NodeStatus) -
     Ok(found)
 }
 
-/// The fault tolerance after a command, for its response.
+/// Describes as JSON how many failures the cluster tolerates after an admin command, for the command's response.
 pub(super) fn can_lose_json(found: &Availability) -> Value {
     json!({
         "nodes": found.spare_nodes, "any_rack": found.has_spare_rack, "text": can_lose(found),
@@ -111,7 +113,8 @@ pub(super) fn can_lose_json(found: &Availability) -> Value {
     })
 }
 
-/// The virtual nodes that each member owns, and those that it keeps copies of, in the last ring of `goal`.
+/// Counts, for each member, the virtual nodes that it owns and that it holds copies of once all steps of `goal` are
+/// complete.
 fn shares(topology: &Topology, goal: &Goal) -> Result<Vec<RingShare>, Refusal> {
     let (ring, keyspaces) = last_ring(topology, goal)?;
     let copies = keyspaces.iter().map(|keyspace| keyspace.replicas).max().unwrap_or(1);

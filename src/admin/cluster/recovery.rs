@@ -1,4 +1,5 @@
-//! Continues without members that are lost for good, when too few keepers are left to decide.
+//! Recovers a cluster from the permanent loss of members, when too few keepers (the members that vote on the topology)
+//! remain to agree on a change.
 
 use rondo_protocol::node::NodeId;
 use rondo_protocol::ring::VNode;
@@ -20,7 +21,8 @@ pub(crate) struct RecoveryOrder {
     #[arg(long)]
     #[serde(default)]
     write_off: bool,
-    /// Proceed although at most half of the members are left; all others must be named, and must stay switched off
+    /// Proceed even if half of the members or fewer are left; all the others must be listed as lost, and must stay
+    /// switched off
     #[arg(long)]
     #[serde(default)]
     force: bool,
@@ -30,7 +32,7 @@ pub(crate) struct RecoveryOrder {
     pub(super) commit: bool,
 }
 
-/// Returns the change to propose, and its consequences as JSON.
+/// Plans a recovery from lost members. Returns the topology change to propose, and its consequences as JSON.
 pub(super) fn plan(
     topology: &Topology,
     order: &RecoveryOrder,
@@ -38,7 +40,7 @@ pub(super) fn plan(
 ) -> Result<(Change, Value), Refusal> {
     for name in &order.lost {
         place_of(topology, name)?;
-        // A node that answers with an empty directory has lost its previous one.
+        // A reachable node still counts as lost if it runs on a new, empty data directory.
         let is_as_ever = |peer: &PeerStatus| peer.name == *name && peer.is_up && !has_other_disk(topology, peer);
         if *name == status.name || status.peers.iter().any(is_as_ever) {
             return Err(conflict(format!("{name} is reachable, so it is not lost: use `rondo cluster leave` instead")));
