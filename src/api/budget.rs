@@ -32,24 +32,24 @@ use crate::limits::{
     API_SPACE_LOOK_INTERVAL, API_VALUES_BYTES_MAX,
 };
 
-/// The free memory of the port, and the transfers that hold the rest.
+/// The memory budget of the REST and gRPC port: its free memory, and the client transfers that hold the rest.
 #[derive(Clone)]
 pub(super) struct Budget(Arc<Pools>);
 
 struct Pools {
     requests: Arc<Semaphore>,
     values: Arc<Semaphore>,
-    /// A single permit for the whole reserve.
+    /// Guards the reserve, the fallback memory pool that one waiting request at a time can use. It has a single permit.
     reserve: Arc<Semaphore>,
     /// Queues the requests that wait for memory, in order of arrival.
     queue: Mutex<()>,
     transfers: Transfers,
-    /// A transfer older than this may be cancelled.
+    /// The age at which a transfer counts as slow, and can be cancelled to free its memory.
     slow_after: Duration,
     totals: Arc<RestTotals>,
 }
 
-/// The memory of one request for its operations, results and answer.
+/// The memory that one request has reserved for its operations, their results and its response.
 pub(super) struct Reservation {
     budget: Budget,
     used: usize,
@@ -71,15 +71,16 @@ impl Budget {
         Budget(Arc::new(Pools { requests, values, reserve, queue, transfers, slow_after, totals }))
     }
 
-    /// Reserves the memory for the head and the task of a request.
+    /// Reserves memory for a request's headers and for the task that serves it.
     pub(super) async fn admit(&self, head: &Parts) -> Result<OwnedSemaphorePermit, Problem> {
         let headers = head.headers.iter().map(|(name, value)| API_HEADER_BYTES + name.as_str().len() + value.len());
-        // The path is decoded into a key, which the client copies.
+        // Count the path three times, because it is also decoded into a key, which the internal client then copies.
         let path = 3 * head.uri.path_and_query().map_or(0, |path| path.as_str().len());
         self.take(Pool::Requests, API_REQUEST_BYTES + path + headers.sum::<usize>()).await
     }
 
-    /// Takes memory without waiting for other requests.
+    /// Takes `bytes` from a memory pool without queueing behind other requests. If the pool is short, disconnects slow
+    /// clients to free memory, or fails as busy.
     pub(super) async fn take(&self, pool: Pool, bytes: usize) -> Result<OwnedSemaphorePermit, Problem> {
         if let Some(permit) = self.try_take(pool, bytes) {
             return Ok(permit);
@@ -96,18 +97,19 @@ impl Budget {
         Reservation { budget: self.clone(), used: 0, values: self.no_values(), reserve: None }
     }
 
-    /// A permit for no bytes, into which others can be merged.
+    /// Returns an empty permit of the values pool, into which other permits can be merged.
     pub(super) fn no_values(&self) -> OwnedSemaphorePermit {
         self.try_take(Pool::Values, 0).expect("the pools are never closed")
     }
 
-    /// Registers a transfer in which `bytes` of a pool wait for the client of this request.
+    /// Registers that `bytes` of `pool` are held until this request's client completes a transfer, so that a slow
+    /// client can be disconnected.
     pub(super) fn transfer(&self, head: &Parts, pool: Pool, bytes: usize) -> UnderWay {
-        // Requests in tests have no connection.
+        // Fall back on a default connection handle, because requests in tests have none.
         self.0.transfers.begin(head.extensions.get().cloned().unwrap_or_default(), pool, bytes)
     }
 
-    /// Holds the share of an admitted request while its answer is sent.
+    /// Keeps `share`, the memory reserved when the request was admitted, until its response has been sent.
     pub(super) fn hold_for_client(&self, head: &Parts, share: OwnedSemaphorePermit) -> ClientHold {
         let transfer = self.transfer(head, Pool::Requests, share.num_permits());
         ClientHold { _permits: [Some(share), None], _transfers: [Some(transfer), None] }
@@ -141,7 +143,8 @@ impl Reservation {
         if self.try_add(bytes) { Ok(()) } else { Err(busy()) }
     }
 
-    /// Reserves `bytes` more without using the reserve, and without waiting for other requests.
+    /// Reserves `bytes` more from the shared values pool. Never uses the fallback reserve, and does not queue behind
+    /// other requests.
     pub(super) async fn add_shared(&mut self, bytes: usize) -> Result<(), Problem> {
         self.values.merge(self.budget.take(Pool::Values, bytes).await?);
         self.used += bytes;
@@ -157,7 +160,8 @@ impl Reservation {
         fits
     }
 
-    /// Waits until `bytes` more fit, this request holds the reserve, or the deadline passes.
+    /// Waits until `bytes` more are available, this request has acquired the fallback reserve, or the deadline `until`
+    /// passes.
     pub(super) async fn wait_for(&mut self, bytes: usize, until: Instant) {
         let total = self.used + bytes;
         if self.reserve.is_some() || self.try_fit(total) {

@@ -1,5 +1,5 @@
-//! The clients through which the port calls its own node: one for each user, so that the node checks the rights of each
-//! request.
+//! The internal clients through which the HTTP port calls its own node. There is one for each user, so that the node
+//! checks each request against that user's rights.
 
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -22,9 +22,9 @@ pub(crate) struct Clients(Mutex<Kept>);
 
 #[derive(Default)]
 struct Kept {
-    /// The authorities that the clients trust.
+    /// The certificate authorities that the cached clients trust.
     authorities: Vec<Authority>,
-    /// At most [`REST_CLIENTS_MAX`], the least recently used one first.
+    /// The cached clients, least recently used first. There are at most [`REST_CLIENTS_MAX`].
     clients: Vec<UserClient>,
 }
 
@@ -54,8 +54,9 @@ impl Clients {
         client.get_or_try_init(connect).await.cloned()
     }
 
-    /// Returns the client of a user. Drops the clients, and so the connections, of users that `access` does not
-    /// contain. Drops all clients when the authorities change, because the node then has a new certificate.
+    /// Returns the cached client of a user. Evicts the clients of users that are no longer in `access`, which closes
+    /// their connections. Evicts all clients when the certificate authorities change, because the node then has a new
+    /// certificate.
     fn of(&self, principal: Principal, access: &Access) -> Arc<OnceCell<Client>> {
         let mut kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let Kept { authorities, clients } = &mut *kept;
@@ -90,7 +91,7 @@ async fn connect(
 ) -> Result<Client, Error> {
     let address = reachable(listen).to_string();
     let login = match login {
-        // Without authorities the connection is plain, but the password does not leave this machine.
+        // Without certificate authorities the connection is unencrypted, but the password never leaves this machine.
         Some((user, password)) => {
             let login = Login::new(user, password);
             login.clone().trust_pem(authorities).map_or(login, Login::request_cluster_certificate)

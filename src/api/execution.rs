@@ -21,12 +21,12 @@ use crate::operations::is_read;
 
 pub(super) type OperationResult = Result<Outcome, Error>;
 
-/// An upper bound of the bytes that these values of one key take in an answer.
+/// A function that returns an upper bound, in bytes, on the encoded size of one key's values in a response.
 pub(super) type EncodedSize = fn(&[Bytes]) -> usize;
 
 const BUSY: Error = Error::Refused { refusal: Refusal::Busy, retry_after: None };
 
-/// The connection, the deadline and the memory of one request.
+/// The execution context of one API request: its client, its memory reservation and its deadline.
 pub(super) struct Execution {
     pub(super) client: Client,
     pub(super) space: Reservation,
@@ -45,7 +45,7 @@ impl Execution {
         Execution { client, space: budget.reservation(), until: Instant::now() + timeout }
     }
 
-    /// Runs one operation. Its result counts against `space`.
+    /// Runs one operation, and charges its result to the request's memory reservation.
     pub(super) async fn run_one(
         &mut self,
         operation: Operation,
@@ -55,8 +55,8 @@ impl Execution {
         self.run(&[operation], options, size_of).await.pop().expect("each operation has a result")
     }
 
-    /// Runs operations whose order does not matter, and that are all reads or all writes. `encode` gets the index and
-    /// the result of each.
+    /// Runs a group of operations and appends their encoded results to `answer`. The operations must be all reads or
+    /// all writes, and their order must not matter. `encode` receives the index and the result of each one.
     pub(super) async fn run_group(
         &mut self,
         operations: &[Operation],
@@ -76,8 +76,8 @@ impl Execution {
         }
     }
 
-    /// Lists one page of keys and returns the output of `encode`: the bytes, which count against `space`, and an extra
-    /// value.
+    /// Fetches one page of keys and encodes it with `encode`, which returns the encoded bytes and an extra value. The
+    /// bytes are charged to the request's memory reservation.
     pub(super) async fn list<T>(
         &mut self,
         wanted: &KeysWanted,
@@ -117,7 +117,8 @@ impl Execution {
         results
     }
 
-    /// Runs the operations once. Returns the results, and the index and size of each result that did not fit.
+    /// Runs the operations once. Returns their results, and the index and size of each result that was dropped because
+    /// it exceeded the memory budget.
     async fn attempt(
         &mut self,
         operations: Vec<Operation>,
@@ -130,13 +131,13 @@ impl Execution {
         };
         let admit = |index, outcome: &mut Outcome| {
             let (values, context) = parts_of(outcome);
-            // As text a context is a third longer.
+            // Count the causal context twice, because it grows by a third when encoded as text.
             let bytes = size_of(values) + 2 * context.as_bytes().len();
             if !self.space.try_add(bytes) {
                 dropped.push((index, bytes));
                 return false;
             }
-            // A slice would keep the whole receive buffer in memory.
+            // Copy the values, because a slice would keep the whole receive buffer in memory.
             values.iter_mut().for_each(|value| *value = Bytes::copy_from_slice(value));
             *context = Context::from_bytes(context.as_bytes().to_vec());
             true
@@ -187,7 +188,7 @@ impl BatchAnswer {
     }
 }
 
-/// The size of values that are sent without encoding.
+/// The memory, in bytes, that `values` occupy in a response that sends them unencoded.
 pub(super) fn raw_size(values: &[Bytes]) -> usize {
     values.iter().map(|value| size_of::<Bytes>() + value.len()).sum()
 }

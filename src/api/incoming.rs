@@ -1,7 +1,7 @@
-//! Receives the body of a request within the limits of memory and time.
+//! Receives the body of a request, within memory and time limits.
 //!
-//! Bytes count against the budget when they arrive, not when they are announced. So a client cannot tie up memory by
-//! announcing a large body.
+//! Bytes count against the memory budget when they arrive, not when their length is announced. A client therefore
+//! cannot tie up memory by announcing a large body.
 
 use std::future::poll_fn;
 use std::pin::Pin;
@@ -22,11 +22,11 @@ use crate::limits::{
 /// The body of a request, as it arrives.
 pub(super) struct Incoming {
     body: Body,
-    /// True once reading has begun, which answers `Expect: 100-continue`.
+    /// True once the first read of the body has started. That read also sends the response to `Expect: 100-continue`.
     is_begun: bool,
 }
 
-/// A complete body. It counts against the budget until `counted` is dropped.
+/// A fully received request body. It counts against the memory budget until the permit `counted` is dropped.
 pub(super) struct Received {
     pub(super) bytes: Vec<u8>,
     pub(super) counted: OwnedSemaphorePermit,
@@ -56,7 +56,8 @@ impl Incoming {
         self.read_announced(rest, head, bytes_max, |_| length).await
     }
 
-    /// Like `read`, but `announced` derives the body's length from its first bytes.
+    /// Reads the whole body like `read`, but takes the expected length from `announced`, which derives it from the
+    /// body's first bytes.
     pub(super) async fn read_announced(
         &mut self,
         rest: &Rest,
@@ -69,8 +70,8 @@ impl Incoming {
         let read = async {
             let (mut bytes, mut counted) = (Vec::new(), rest.budget.no_values());
             loop {
-                // Also checked before the first read, so that a client that sent `Expect: 100-continue` need not send
-                // the body.
+                // Check the announced length even before the first read, so that a client that sent `Expect:
+                // 100-continue` is refused before it sends the body.
                 let expected = announced(&bytes);
                 if expected.is_some_and(|expected| bytes_max < expected) {
                     return Err(too_large(bytes_max));
@@ -107,7 +108,7 @@ impl Incoming {
         }
     }
 
-    /// The next piece; `None` at the end. Trailers are skipped.
+    /// Returns the next chunk of the body, or `None` at its end. Skips trailers.
     pub(super) async fn next_data(&mut self) -> Option<Result<Bytes, axum::Error>> {
         self.is_begun = true;
         loop {
@@ -122,10 +123,10 @@ impl Incoming {
         }
     }
 
-    /// Discards the rest of the body. Reads it first, up to a limit: many clients read the answer only after sending
-    /// everything, and lose it if the connection closes earlier.
+    /// Reads and discards the rest of the request body, up to a limit. Many clients read the response only after
+    /// sending the whole request, and lose it if the connection closes earlier.
     pub(super) async fn discard(&mut self, headers: &HeaderMap) {
-        // A client that sent `Expect` learns from the answer that it need not go on.
+        // Skip draining if the client sent `Expect` and is still waiting: the response tells it not to send the body.
         let is_awaited = !self.body.is_end_stream() && (self.is_begun || !headers.contains_key(header::EXPECT));
         if is_awaited {
             let leftover = async {
@@ -136,7 +137,7 @@ impl Incoming {
                     bytes += data.len();
                 }
             };
-            // The answer is sent even after a timeout.
+            // Ignore a timeout while draining the body, because the response is sent either way.
             let _ = timeout(REST_LEFTOVER_WITHIN, leftover).await;
         }
         self.body = Body::empty();

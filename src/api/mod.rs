@@ -1,10 +1,10 @@
-//! The port for keys and values over HTTP: REST for `curl` and scripts, and gRPC.
+//! The HTTP port for keys and values: REST for `curl` and scripts, and gRPC.
 //!
 //! head ──admission──► path, query, headers ──► body, within the memory limit ──► node, via the client ──► answer
 //!
-//! The port uses the Rust client inside the node's process, as the user of the request, with the same connections,
-//! deadlines, rights and limits as any other client, so it adds no work to a shard. One thread serves it, apart from
-//! that of the admin port: a flood of requests delays no probe.
+//! The port calls the node through the Rust client, in the node's own process, logged in as the request's user. The
+//! same connections, deadlines, rights and limits apply as for any other client, so the port adds no work to a shard.
+//! It runs on one thread, separate from the admin port's, so that a flood of requests does not delay health probes.
 
 mod budget;
 mod clients;
@@ -48,20 +48,21 @@ pub(crate) use totals::RestTotals;
 
 #[derive(Debug)]
 pub(crate) struct RestPort {
-    /// Dropping it closes the port.
+    /// Keeps the port open. Dropping this sender closes the port.
     is_open: watch::Sender<()>,
-    /// Carries no messages; disconnects when all requests are answered.
+    /// A channel that carries no messages, and disconnects once all requests have been answered.
     ended: flume::Receiver<()>,
 }
 
 /// The timeouts of the port for slow clients.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Patience {
-    /// Time from the start of a connection, or its last answer, to the end of the next request's head.
+    /// The time allowed for a request's headers to arrive, counted from the start of the connection or from its last
+    /// response.
     pub(crate) head: Duration,
-    /// Time from the end of the head to the end of the body.
+    /// The time allowed for a request's body to arrive, counted from the end of its headers.
     pub(crate) body: Duration,
-    /// Time to transfer a body or an answer, if other requests need its memory.
+    /// The time allowed for transferring a request or response body when other requests need its memory.
     pub(crate) in_need: Duration,
 }
 
@@ -80,11 +81,11 @@ struct Rest {
     followers: watching::FollowerMemory,
     totals: Arc<RestTotals>,
     patience: Patience,
-    /// Its sender is dropped when the port closes.
+    /// Signals shutdown: the channel's sender is dropped when the port closes.
     port: watch::Receiver<()>,
 }
 
-/// The state of REST, and the services of gRPC.
+/// The router state of the HTTP port: the shared REST state and the gRPC services.
 #[derive(Clone)]
 struct Interfaces {
     rest: Arc<Rest>,
@@ -145,8 +146,8 @@ async fn answer(State(Interfaces { rest, grpc }): State<Interfaces>, request: Re
             rest.respond(answer)
         }
         Err(problem) => {
-            // This request holds no memory share. Only HTTP/1, with one request per connection, bounds how many such
-            // requests wait.
+            // The refused request is not counted in the memory budget, so drain its body only over HTTP/1. There, one
+            // request per connection bounds how many such requests can wait.
             if head.version < Version::HTTP_2 {
                 body.discard(&head.headers).await;
             }
@@ -207,7 +208,8 @@ impl Rest {
     async fn serve(self: &Arc<Rest>, head: &mut Parts, body: &mut Incoming) -> Result<Response, Problem> {
         self.admit(head)?;
         let head = &*head;
-        // An unread body would stay in the buffers of HTTP/2 while the request waits for the node.
+        // Discard an unused body now. Otherwise it would stay in the HTTP/2 buffers while the request waits for the
+        // node.
         if !matches!(head.method, Method::PUT | Method::POST) {
             body.discard(&head.headers).await;
         }
@@ -239,8 +241,8 @@ impl Rest {
         })
     }
 
-    /// Refines an "unknown keyspace" error, which the node also returns to users without the right. Reports the missing
-    /// right, or lists the keyspaces that the user may read.
+    /// Adds detail to an "unknown keyspace" error, which the node also returns to users who lack access to the
+    /// keyspace. Reports the missing right, or lists the keyspaces that the user can read.
     fn explain(&self, problem: Problem, head: &Parts, action: Action<'_>) -> Problem {
         let (Action::Read(keyspace) | Action::Write(keyspace)) = action else { return problem };
         let (true, Some(caller)) = (problem.is_unknown_keyspace(), head.extensions.get::<Caller>()) else {

@@ -1,6 +1,7 @@
-//! Bodies of answers that count against the budget until their last byte is sent.
+//! Response bodies that count against the memory budget until their last byte is sent.
 //!
-//! HTTP/2 drops a body as soon as it has buffered the last piece. So the pieces hold the memory, too.
+//! HTTP/2 drops a body as soon as it has buffered the last chunk. Each chunk therefore also keeps the memory
+//! reservation alive.
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
@@ -22,30 +23,30 @@ struct Pieces {
     trailers: Option<HeaderMap>,
 }
 
-/// A body, or a piece of one, with the memory that it holds.
+/// A response body, or a chunk of one, together with the memory reservation that it keeps alive.
 struct Counted<T> {
     content: T,
     hold: Arc<ClientHold>,
 }
 
-/// Builds a body from `pieces`, for which `space` was reserved.
+/// Builds a response body from the chunks `pieces`. Their memory stays reserved in `space` until the body is sent.
 pub(super) fn body_of(head: &Parts, space: Reservation, pieces: Vec<Bytes>, trailers: Option<HeaderMap>) -> Body {
     let hold = space.hold_for_client(head, pieces.iter().map(Bytes::len).sum());
     counted(Body::new(Pieces { pieces: pieces.into(), trailers }), hold)
 }
 
-/// Wraps one piece of a stream, for which `space` was reserved.
+/// Wraps one chunk of a streamed response, so that its memory stays reserved in `space` until the chunk is sent.
 pub(super) fn piece_of(head: &Parts, space: Reservation, content: Bytes) -> Bytes {
     let hold = Arc::new(space.hold_for_client(head, content.len()));
     Bytes::from_owner(Counted { content, hold })
 }
 
-/// Keeps `hold` until `content` is sent or dropped.
+/// Wraps a response body, so that the memory reservation `hold` lasts until the body is sent or dropped.
 pub(super) fn counted(content: Body, hold: ClientHold) -> Body {
     Body::new(Counted { content, hold: Arc::new(hold) })
 }
 
-/// Removes spare capacity, which the budget would not count.
+/// Converts a buffer to `Bytes` and frees its spare capacity, which the memory budget would not count.
 pub(super) fn exact(bytes: impl Into<Vec<u8>>) -> Bytes {
     bytes.into().into_boxed_slice().into()
 }
@@ -89,7 +90,8 @@ impl HttpBody for Pieces {
         self.pieces.iter().all(Bytes::is_empty) && self.trailers.is_none()
     }
 
-    /// An answer with trailers gets no `Content-Length`, at which some proxies would end it.
+    /// Reports the exact size only if there are no trailers. With a `Content-Length`, some proxies would end the
+    /// response before its trailers.
     fn size_hint(&self) -> SizeHint {
         match self.trailers {
             Some(_) => SizeHint::new(),

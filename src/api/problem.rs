@@ -25,7 +25,7 @@ pub(super) struct Problem {
     pub(super) changed: Changed,
     /// The retry delay that the cluster requests. Without it, a transient error gets the minimum delay.
     pub(super) retry_after: Option<Duration>,
-    /// The context of a read that found nothing, or of a conditional write that was not applied.
+    /// The key's causal context, set if a read found nothing or a conditional write was not applied.
     context: Option<String>,
 }
 
@@ -40,13 +40,15 @@ impl Problem {
         Problem::bad(StatusCode::BAD_REQUEST, "bad_request", detail)
     }
 
-    /// The key has no value. `context` is for the next write to it.
+    /// Creates the 404 response for a key that has no value. `context` is the causal context that the client should
+    /// send with its next write.
     pub(super) fn not_found(context: &Context) -> Problem {
         let problem = Problem::bad(StatusCode::NOT_FOUND, "not_found", "key not found");
         Problem { context: Some(context_text(context)), ..problem }
     }
 
-    /// The condition of a request is not met. `context` is that of the key's current state.
+    /// Creates the 412 response for a request whose precondition failed. `context` is the causal context of the key's
+    /// current state.
     pub(super) fn conflict(context: Context) -> Problem {
         let detail = "the key does not match the precondition; get it and retry with its ETag";
         let problem = Problem::bad(StatusCode::PRECONDITION_FAILED, "conflict", detail);
@@ -76,7 +78,8 @@ impl Problem {
 
     pub(super) fn of_write(error: &Error) -> Problem {
         let (problem, changed) = (Problem::of_read(error), error.changed());
-        // Clients and proxies repeat a request after 503, so it must mean that nothing happened.
+        // Clients and proxies retry after a 503, so that status must mean that nothing was written. Use 504 if the
+        // write may have taken effect.
         let is_unknown = changed == Changed::Perhaps && problem.status == StatusCode::SERVICE_UNAVAILABLE;
         Problem { changed, status: if is_unknown { StatusCode::GATEWAY_TIMEOUT } else { problem.status }, ..problem }
     }
@@ -137,7 +140,7 @@ impl IntoResponse for Problem {
         headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/problem+json"));
         let is_transient = matches!(self.status, StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE);
         if let Some(wait) = self.retry_after.or(is_transient.then_some(Duration::ZERO)) {
-            // In whole seconds.
+            // `Retry-After` is in whole seconds, so round up to at least 1.
             headers.insert(RETRY_AFTER, (wait.as_millis().div_ceil(1000).max(1) as u64).into());
         }
         if self.status == StatusCode::UNAUTHORIZED {

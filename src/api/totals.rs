@@ -1,4 +1,4 @@
-//! Counts the answers and evictions of the REST port for `/metrics`.
+//! Counts the responses and the evicted connections of the REST port, for `/metrics`.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -8,7 +8,7 @@ use axum::http::StatusCode;
 #[derive(Debug, Default)]
 pub(crate) struct RestTotals {
     pub(super) evicted: AtomicU64,
-    /// Indexed by status class, from 2xx to 5xx.
+    /// The number of responses in each HTTP status class, from 2xx to 5xx.
     answers: [AtomicU64; 4],
 }
 
@@ -23,7 +23,7 @@ impl RestTotals {
         self.evicted.load(Ordering::Relaxed)
     }
 
-    /// Answers by class of their status.
+    /// Returns the number of responses in each HTTP status class, labelled `2xx` to `5xx`.
     pub(crate) fn answers(&self) -> [(&'static str, u64); 4] {
         let [success, redirection, client, server] = &self.answers;
         [("2xx", success), ("3xx", redirection), ("4xx", client), ("5xx", server)]

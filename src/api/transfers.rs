@@ -1,7 +1,7 @@
-//! Transfers between the node and HTTP clients that hold memory.
+//! Tracks the request and response bodies in transit to or from HTTP clients, and the memory that they hold.
 //!
-//! Slow transfers continue as long as there is memory. When another request needs some, the connections whose slow
-//! transfers hold most are closed first.
+//! Slow transfers continue as long as memory is available. When another request needs memory, the connections whose
+//! slow transfers hold the most are closed first.
 
 use std::cmp::Reverse;
 use std::collections::HashMap;
@@ -47,8 +47,8 @@ impl Transfers {
         UnderWay { transfers: self.clone(), ticket }
     }
 
-    /// Frees `bytes` of `pool` by closing connections with transfers older than `slow_after`, and returns how many it
-    /// closed. If those transfers hold less in total, closes none and returns `None`.
+    /// Frees `bytes` of `pool` by closing connections whose transfers are older than `slow_after`. Returns the number
+    /// of closed connections. If those transfers hold less than `bytes` in total, closes nothing and returns `None`.
     pub(super) fn evict(&self, pool: Pool, bytes: usize, slow_after: Duration) -> Option<u64> {
         let (mut transfers, now) = (self.lock(), Instant::now());
         let mut connections = HashMap::<usize, (usize, Vec<Ticket>)>::new();

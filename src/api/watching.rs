@@ -1,7 +1,8 @@
-//! Runs watches and feeds for REST and gRPC, within the memory that they share.
+//! Runs watches and feeds for REST and gRPC, within a shared memory limit.
 //!
-//! The follower runs in this node, as the user of the request, and connects to the client ports of the members. Each
-//! stream is a task, so that a client that stops reading loses its follower after a while.
+//! Each stream has a *follower*: a client-side watch or feed that runs in this node, logged in as the request's user,
+//! and connects to the members' client ports. Each stream runs in its own task, which drops the follower after a
+//! timeout if the HTTP client stops reading.
 
 use std::sync::Arc;
 
@@ -23,13 +24,13 @@ use crate::limits::{
     API_WATCH_READ_WITHIN, API_WATCH_VALUES_BYTES_MAX, API_WRITE_BYTES,
 };
 
-/// The free memory of all followers of the port.
+/// The memory pools that all watches and feeds of the HTTP port share.
 pub(super) struct FollowerMemory {
     states: Arc<Semaphore>,
     values: Arc<Semaphore>,
 }
 
-/// The subject of a client's stream: single keys or a feed.
+/// Selects what a watch stream follows: a list of keys, or a feed of the changes under a key prefix.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Followed {
     Keys(Vec<Bytes>),
@@ -41,9 +42,9 @@ pub(super) enum Update {
     Key(Bytes, Get),
     Reset,
     Loaded(FeedCursor),
-    /// A watch of keys has no cursor.
+    /// Reports the stream's progress with a resume cursor. The cursor is `None` for a watch of specific keys.
     Progress(Option<FeedCursor>),
-    /// Too many nodes fail. The stream goes on.
+    /// The stream is stalled because too many nodes are failing. It stays open.
     Stalled(Problem),
 }
 
@@ -69,7 +70,7 @@ impl Default for FollowerMemory {
 }
 
 impl Followed {
-    /// The memory of the follower, without values.
+    /// Estimates the memory, in bytes, that this watch or feed needs, excluding values.
     fn bytes(&self, client: &Client) -> Result<usize, Problem> {
         let Followed::Keys(keys) = self else {
             let routing = client.routing();
@@ -80,7 +81,7 @@ impl Followed {
         if WATCH_KEYS_MAX < keys.len() || WATCH_KEYS_BYTES_MAX < key_bytes {
             return Err(Problem::bad_request("a watch has at most 1024 keys, with 256 KiB in total: use a prefix"));
         }
-        // The request to each replica has a copy of its keys.
+        // Count the key bytes several times, because the request to each replica holds its own copy of the keys.
         Ok(API_WATCH_BYTES + API_WATCH_KEY_BYTES * keys.len() + 8 * key_bytes)
     }
 }
@@ -126,8 +127,9 @@ impl Subscription {
         })
     }
 
-    /// Returns the encoded updates from `first` on. The last item is the problem that has ended them, unless the client
-    /// has stopped reading. `size_of` bounds the size of encoded values.
+    /// Converts the subscription into a stream of encoded updates, starting with `first`. The last item is the error
+    /// that ended the stream, unless the client stopped reading. `size_of` gives an upper bound on the encoded size of
+    /// values.
     pub(super) fn into_stream(
         mut self,
         first: Update,
@@ -151,7 +153,7 @@ impl Subscription {
         stream::unfold(receiver, async |mut receiver| Some((receiver.recv().await?, receiver)))
     }
 
-    /// Encodes an update. It counts against the budget until it is sent.
+    /// Encodes an update. The result counts against the memory budget until it is sent.
     async fn encode(
         &mut self,
         update: Update,

@@ -12,8 +12,8 @@ use crate::api::{Incoming, Problem, Rest};
 
 pub(super) const PREFIX_BYTES: usize = 5;
 
-/// Receives the body of a call with one message of at most `bytes_max`, and returns it with its prefix. It counts
-/// against the budget until its last slice is dropped.
+/// Receives the single message of a gRPC call, and returns it with its length prefix. The message can have at most
+/// `bytes_max` bytes. It counts against the memory budget until its last slice is dropped.
 pub(super) async fn receive(rest: &Rest, head: &Parts, mut body: Incoming, bytes_max: usize) -> Result<Bytes, Problem> {
     let framed = body.read_announced(rest, head, PREFIX_BYTES + bytes_max, announced).await?.into_bytes();
     check(&framed)?;

@@ -44,7 +44,8 @@ impl Health for HealthOfNode {
 
     type WatchStream = Pin<Box<dyn Stream<Item = Result<HealthCheckResponse, Status>> + Send>>;
 
-    /// Sends the current status at once, and then each change. When the node stops, it sends that and ends.
+    /// Streams the current health status immediately, and then each change. When the node stops, reports that and
+    /// closes the stream.
     async fn watch(&self, request: Request<HealthCheckRequest>) -> Result<Response<Self::WatchStream>, Status> {
         let is_known = matches!(request.get_ref().service.as_str(), "" | "rondo.v1.KV");
         let changes = stream::unfold(Some((Arc::clone(&self.0), None)), move |state| async move {
@@ -58,7 +59,7 @@ impl Health for HealthOfNode {
                 if is_stopping {
                     return Some((Err(Problem::stopping().into()), None));
                 }
-                // Either way the status is read again.
+                // Wait for the poll interval or for shutdown. In both cases the loop reads the status again.
                 let _ = tokio::time::timeout(GRPC_HEALTH_INTERVAL, rest.stopping()).await;
             }
         });

@@ -25,7 +25,7 @@ use crate::api::{Incoming, Problem, Rest};
 use crate::cli::text::unix_millis_of;
 use crate::limits::{API_OPERATION_BYTES, GRPC_MESSAGE_BYTES_MAX, GRPC_WATCH_BYTES_MAX, REST_BATCH_OPERATIONS_MAX};
 
-/// A [`BatchRequest`] whose operations are only counted, which takes no memory.
+/// A view of a [`BatchRequest`] that only counts its operations, so that decoding it allocates no memory.
 #[derive(Message)]
 struct BatchOutline {
     #[prost(message, repeated, tag = "1")]

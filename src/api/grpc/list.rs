@@ -32,7 +32,7 @@ struct Listing {
     keyspace: String,
     /// The deadline of the whole call, if the client has set one.
     until: Option<Instant>,
-    /// The next page; `None` after the last one.
+    /// The request for the next page, or `None` after the last page.
     wanted: Option<KeysWanted>,
 }
 
@@ -43,7 +43,8 @@ pub(super) async fn list(rest: &Arc<Rest>, head: &Parts, message: Bytes) -> Resu
     let client = rest.client(head).await?;
     let mut listing =
         Box::new(Listing { rest: Arc::clone(rest), head: head.clone(), client, keyspace, until, wanted: None });
-    // Fetched before the headers are sent, because clients retry only calls that fail before the headers.
+    // Fetch the first page before sending the response headers, because gRPC clients retry only calls that fail before
+    // the headers.
     let first = listing.page(wanted).await?;
     let others = stream::unfold(Some(listing), |listing| async move {
         let mut listing = listing?;
@@ -75,7 +76,7 @@ fn decode(message: Bytes) -> Result<(String, KeysWanted), Problem> {
 }
 
 impl Listing {
-    /// Fetches and encodes one page. It counts against the budget until it is sent.
+    /// Fetches and encodes one page of keys. The page counts against the memory budget until it is sent.
     async fn page(&mut self, wanted: KeysWanted) -> Result<Bytes, Problem> {
         let until = self.until.unwrap_or_else(|| Instant::now() + REQUEST_TIMEOUT_DEFAULT);
         let mut execution = Execution { client: self.client.clone(), space: self.rest.budget.reservation(), until };

@@ -44,7 +44,7 @@ const HEALTH_WATCH: &str = "/grpc.health.v1.Health/Watch";
 const REFLECTION: &str = "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo";
 const REFLECTION_ALPHA: &str = "/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo";
 
-/// The services of `tonic`.
+/// The gRPC services that `tonic` provides: health and reflection.
 #[derive(Clone, Debug)]
 pub(super) struct Services(TowerToHyperService<Router>);
 
@@ -65,7 +65,7 @@ impl Services {
         Services(TowerToHyperService::new(router))
     }
 
-    /// Serves a call. `admitted` is an error if there is no memory for it.
+    /// Serves a gRPC call. `admitted` is an error if the memory budget has no space for the call.
     pub(super) async fn serve(
         &self,
         rest: &Arc<Rest>,
@@ -87,7 +87,8 @@ impl Services {
             Err(problem) => Err(problem),
         };
         let answer = answer.unwrap_or_else(|problem| Status::from(problem).into_http());
-        // An error without messages has its status in the headers. Probes that succeed are not counted.
+        // Count the call in the metrics. An error without messages has its status in the headers. Successful probes are
+        // not counted.
         let code = answer.headers().get(Status::GRPC_STATUS).map(|code| Code::from_bytes(code.as_bytes()));
         if let Some(code) = code.or(head.uri.path().starts_with(KEYS).then_some(Code::Ok)) {
             rest.totals.count(status::as_http(code));
@@ -96,7 +97,7 @@ impl Services {
     }
 
     async fn route(&self, rest: &Arc<Rest>, head: &mut Parts, body: Incoming) -> Result<Response, Problem> {
-        // Probes are public, and have no login.
+        // Health probes are public, so they skip the login check.
         if !head.uri.path().starts_with("/grpc.health.v1.Health/") {
             rest.admit(head)?;
         }
@@ -121,10 +122,11 @@ impl Services {
         }
     }
 
-    /// Calls a method that stays open as long as its client wants, and holds `bytes` meanwhile.
+    /// Calls a streaming method, which stays open for as long as its client wants. Reserves `bytes` of the memory
+    /// budget for that time.
     async fn open_stream(&self, rest: &Rest, head: &Parts, body: Body, bytes: usize) -> Result<Response, Problem> {
         let mut space = rest.budget.reservation();
-        // A stream must not take the reserve, because it might never return it.
+        // Use only the shared pool. A long-lived stream might never give the fallback reserve back.
         space.add_shared(bytes).await?;
         let answer = self.call(head, body).await;
         Ok(answer.map(|body| counted(body, space.hold_for_client(head, bytes))))
@@ -144,7 +146,8 @@ pub(super) fn is_for_grpc(headers: &HeaderMap) -> bool {
     kind.is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"))
 }
 
-/// Returns a refusal if the client could not read the outcome of this call. Such a call must not start.
+/// Returns the HTTP status and reason for rejecting a call whose client could not read the gRPC outcome, such as one
+/// over HTTP/1. Such a call must not be executed.
 fn refusal_of(head: &Parts) -> Option<(StatusCode, &'static str)> {
     let kind = head.headers.get(header::CONTENT_TYPE).and_then(|kind| kind.to_str().ok()?.split(';').next());
     if head.version < Version::HTTP_2 {

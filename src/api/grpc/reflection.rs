@@ -1,7 +1,8 @@
-//! Reads the request stream of a reflection call.
+//! Reads the request stream of a gRPC reflection call.
 //!
-//! The service reads the next request only after its client has taken the last response, and HTTP/2 would buffer the
-//! others up to its window. So a task reads them as they arrive, up to a limit for the whole call.
+//! The reflection service reads the next request only after its client has consumed the last response. HTTP/2 would
+//! buffer the other requests in the meantime, up to its window size. A separate task therefore reads them as they
+//! arrive, up to a byte limit for the whole call.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -14,8 +15,8 @@ use tokio::sync::mpsc;
 use crate::api::{Incoming, Rest};
 use crate::limits::GRPC_REFLECTION_BYTES_MAX;
 
-/// Wraps `body` so that it ends at the byte limit or when the node stops. The service then ends the call, and tools
-/// start a new one.
+/// Wraps the request body of a reflection call, so that it ends at the byte limit or when the node stops. The service
+/// then finishes the call, and client tools start a new one.
 pub(super) fn questions(rest: &Arc<Rest>, mut body: Incoming) -> Body {
     let ((sender, mut receiver), rest) = (mpsc::unbounded_channel(), Arc::clone(rest));
     tokio::spawn(async move {
@@ -23,7 +24,7 @@ pub(super) fn questions(rest: &Arc<Rest>, mut body: Incoming) -> Body {
             let mut bytes = 0;
             while let Some(Ok(data)) = body.next_data().await {
                 bytes += size_of::<Bytes>() + data.len();
-                // A slice would keep the connection's receive buffer in memory.
+                // Copy the data, because a slice would keep the connection's receive buffer in memory.
                 if GRPC_REFLECTION_BYTES_MAX < bytes || sender.send(Bytes::copy_from_slice(&data)).is_err() {
                     break;
                 }

@@ -10,7 +10,7 @@ use tonic::{Code, Status};
 
 use crate::api::Problem;
 
-/// Whether a write may have happened in spite of the error: `no` or `perhaps`.
+/// The metadata key that reports whether a failed write may still have taken effect. Its value is `no` or `perhaps`.
 const CHANGED: &str = "rondo-changed";
 /// The header that overrides the backoff of a client's retry policy; a negative value forbids a retry. The node only
 /// sends negative values, because it knows no better backoff than the client.
@@ -20,7 +20,7 @@ impl Problem {
     pub(super) fn code(&self) -> Code {
         match self.status {
             _ if self.changed == Changed::Perhaps => Code::DeadlineExceeded,
-            // A read whose deadline has not passed.
+            // The connection was lost during a read, before its deadline, so report a code that clients can retry.
             _ if self.kind == "connection_lost" => Code::Unavailable,
             StatusCode::BAD_REQUEST if self.kind == "other_policy" => Code::FailedPrecondition,
             StatusCode::BAD_REQUEST | StatusCode::PAYLOAD_TOO_LARGE => Code::InvalidArgument,

@@ -1,4 +1,4 @@
-//! Converts gRPC operations into those of the Rust client, and groups the ones that may be sent together.
+//! Converts gRPC operations into operations of the Rust client, and groups those that can be sent together.
 
 use std::time::Duration;
 
@@ -82,8 +82,8 @@ impl Step {
     }
 }
 
-/// The keyspace that a message names; `default` if the name is empty. A name that is too long normally fails only its
-/// own operation. It fails the whole call if it does not fit into the memory reserved for an operation.
+/// Returns the keyspace name from a gRPC message, or `default` if the name is empty. An overlong name normally fails
+/// only its own operation. It fails the whole call if it does not fit into the memory reserved for an operation.
 pub(super) fn keyspace_of(name: String) -> Result<String, Problem> {
     match name.len() {
         0 => Ok("default".to_owned()),
@@ -103,8 +103,8 @@ fn is_register(client: &rondo_client::Client, keyspace: &str) -> bool {
     policy_of(client, keyspace.as_bytes()) == Some(ConflictPolicy::Register)
 }
 
-/// Returns the condition and the context of a write. In a register, a context without `only_if` implies the condition
-/// that the key is unchanged.
+/// Returns the precondition and the causal context of a write. In a register keyspace, a context without `only_if`
+/// implies the precondition that the key is unchanged.
 fn condition_of(
     only_if: Option<messages::Condition>,
     seen: Bytes,
@@ -127,8 +127,8 @@ fn condition_of(
     })
 }
 
-/// Splits `steps` into groups that may be sent at once: equal options, only reads or only writes, and no key written
-/// twice.
+/// Splits `steps` into consecutive groups that can be sent concurrently. The operations of a group have equal options,
+/// are all reads or all writes, and write no key twice.
 pub(super) fn groups(steps: &[Step]) -> impl Iterator<Item = &[Step]> {
     let mut rest = steps;
     std::iter::from_fn(move || {

@@ -1,4 +1,4 @@
-//! The streaming call that follows some keys, or a feed.
+//! The gRPC `Watch` call, which streams the changes of specific keys or of a key prefix (a feed).
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -24,7 +24,8 @@ use crate::cli::text::unix_millis_of;
 pub(super) async fn watch(rest: &Arc<Rest>, head: &Parts, message: Bytes) -> Result<Response, Problem> {
     let (keyspace, followed) = decode(message)?;
     let mut subscription = Subscription::begin(rest, head, keyspace.as_bytes(), followed).await?;
-    // Awaited before the headers are sent, because clients retry only calls that fail before the headers.
+    // Wait for the first update before sending the response headers, because gRPC clients retry only calls that fail
+    // before the headers.
     let first = subscription.next().await?;
     let too_slow = Problem::busy("the client did not read the stream in time; resume from the last cursor");
     let replies = Box::pin(subscription.into_stream(first, (raw_size, encode)).chain(stream::once(Err(too_slow))));

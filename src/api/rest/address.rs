@@ -13,9 +13,9 @@ use crate::limits::REST_WAIT_MAX;
 /// The query parameters. Omitted ones take the defaults of the keyspace.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Parameters {
-    /// `r`, for reads.
+    /// The consistency level for reads, from the query parameter `r`.
     pub(super) read: Option<Level>,
-    /// `w`, for writes.
+    /// The consistency level for writes, from the query parameter `w`.
     pub(super) write: Option<Level>,
     quorum: QuorumKind,
     /// The time to live of a written value.
@@ -33,7 +33,8 @@ pub(super) fn parse_path(path: &str) -> Result<(Vec<u8>, Option<Vec<u8>>), Probl
             .ok_or_else(|| Problem::bad_request("a % in the path must be followed by two hexadecimal digits"))
     };
     let Some((keyspace, key)) = path.split_once('/') else { return Ok((decode(path)?, None)) };
-    // Most clients and proxies resolve dot segments, even percent-encoded ones, and so request a different key.
+    // Reject `.` and `..` segments. Most clients and proxies resolve them, even when percent-encoded, and would request
+    // a different key.
     let is_step = |part: &str| matches!(&*part.to_ascii_lowercase().replace("%2e", "."), "." | "..");
     if key.split('/').any(is_step) {
         return Err(Problem::bad_request("a key with a . or .. segment is not safe in a path"));
@@ -75,7 +76,7 @@ impl Parameters {
                 }
                 _ => return Err(wrong("unknown parameter")),
             }
-            // Holds only known names, each once, so the list stays short.
+            // `seen` stays short, because it holds only known parameter names, each once.
             seen.push(name);
         }
         Ok(parameters)

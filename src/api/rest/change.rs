@@ -10,14 +10,15 @@ use crate::api::problem::Problem;
 use crate::cli::text::parse_context;
 use crate::limits::REST_CONDITION_ATTEMPTS_MAX;
 
-/// The header that carries the context, in requests and responses.
+/// The header that carries a key's causal context, in requests and responses.
 pub(super) const CONTEXT: HeaderName = HeaderName::from_static("rondo-context");
 
 /// The precondition of a write.
 pub(super) enum When {
     /// A condition that the replicas check atomically with the write.
     Is(Condition),
-    /// Conditions that the port checks against a read. The write then applies only if the key is unchanged.
+    /// Conditions that the HTTP server evaluates itself, by reading the key first. The write then applies only if the
+    /// key is unchanged since that read.
     Judged(Conditions),
 }
 
@@ -42,8 +43,8 @@ impl When {
         })
     }
 
-    /// Adjusts the precondition for `action` in `keyspace`. In a register, a put or delete with a context applies only
-    /// if the key is unchanged.
+    /// Adjusts the precondition for `action` in `keyspace`. In a register keyspace, a put or delete that carries a
+    /// causal context applies only if the key is unchanged.
     pub(super) fn of_action(self, action: &Action, client: &Client, keyspace: &[u8], headers: &HeaderMap) -> When {
         let is_replacement = !matches!(action, Action::Add(_)) && headers.contains_key(CONTEXT);
         match self {
@@ -86,7 +87,8 @@ pub(super) async fn change(
         }
         let still = if found.is_found() { Condition::Unchanged } else { Condition::Absent };
         let options = of_write.clone().context(Context::from_bytes(found.context.as_bytes().to_vec()));
-        // The values are not counted in the budget, and would stay in memory during the change.
+        // Drop the values that were read. The memory budget does not count them, and they would otherwise stay in
+        // memory during the write.
         drop(found);
         if let Ok(changed) = change_if(client, key, still, action.clone(), &options).await? {
             return Ok(changed);
@@ -95,7 +97,7 @@ pub(super) async fn change(
     Err(Problem::busy("too many concurrent changes to this key; try later"))
 }
 
-/// Applies the change if `condition` holds. Otherwise the inner error is the register's current context.
+/// Applies the change if `condition` holds. Otherwise returns the register's current causal context as the inner `Err`.
 async fn change_if(
     client: &Client,
     key: &[u8],

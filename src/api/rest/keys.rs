@@ -1,7 +1,7 @@
-//! One key: `PUT`, `GET`, `HEAD`, `DELETE` and `POST` on `/v1/kv/{keyspace}/{key}`.
+//! REST operations on a single key: `PUT`, `GET`, `HEAD`, `DELETE` and `POST` on `/v1/kv/{keyspace}/{key}`.
 //!
-//! The body is the value exactly as stored. Headers carry the context for the next write, and the receipt. Several
-//! values, and answers to clients that prefer JSON, are JSON.
+//! The body is the value exactly as stored. Headers carry the causal context for the next write, and the receipt
+//! (quorum details). The response is JSON if the key has several values, or if the client prefers JSON.
 
 use std::sync::Arc;
 
@@ -30,7 +30,8 @@ use crate::limits::REST_CONTEXT_HEADER_BYTES_MAX;
 
 /// The header with the receipt: replicas that answered, quorum and coordinator.
 const RECEIPT: HeaderName = HeaderName::from_static("rondo-receipt");
-/// Maximum body size of an addition: a number with some surrounding whitespace.
+/// The maximum body size, in bytes, of a `POST` that adds to a counter. It allows for a number with some surrounding
+/// whitespace.
 const NUMBER_BYTES_MAX: usize = 32;
 /// The header with the number of values that a key has after a write.
 const VERSIONS: HeaderName = HeaderName::from_static("rondo-versions");
@@ -61,7 +62,7 @@ pub(in crate::api) async fn serve(
         }
         Method::GET | Method::HEAD => {
             if let Some(wait) = parameters.wait {
-                // Boxed, so that the task of each other request stays small.
+                // Box the long-poll future, so that it does not enlarge the task of every other request.
                 Box::pin(watch::await_change(rest, head, (&keyspace, &key), wait)).await?;
             }
             let found = get(rest, head, (&keyspace, &key), &parameters).await;
@@ -180,11 +181,11 @@ pub(super) fn text_or_base64(bytes: &Bytes) -> Value {
     }
 }
 
-/// An upper bound of the bytes of [`text_or_base64`] for all values.
+/// Returns an upper bound, in bytes, on the size of `values` when each is encoded with [`text_or_base64`].
 pub(super) fn json_size(values: &[Bytes]) -> usize {
     const WRAPPING: usize = r#"{"base64":"===="},"#.len();
     let size = |value: &Bytes| match std::str::from_utf8(value) {
-        // The longest escape is `\u0000`.
+        // Each escaped byte adds at most 5 bytes, because the longest JSON escape is `\u0000`.
         Ok(_) => value.len() + 5 * value.iter().filter(|byte| matches!(byte, ..0x20 | b'"' | b'\\')).count(),
         Err(_) => value.len() / 3 * 4,
     };
@@ -219,8 +220,8 @@ fn headers_of(client: &Client, context: &Context, receipt: &Receipt) -> HeaderMa
     headers
 }
 
-/// Refuses ranges, forms and encoded bodies. The body is stored verbatim and without its headers, so it must be the
-/// value itself.
+/// Rejects requests with a `Content-Range`, form data or a `Content-Encoding`. The body is stored verbatim and without
+/// its headers, so it must be the value itself.
 fn check_content(headers: &HeaderMap) -> Result<(), Problem> {
     if headers.contains_key(header::CONTENT_RANGE) {
         return Err(Problem::bad_request("Content-Range is not supported: put the whole value"));

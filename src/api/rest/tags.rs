@@ -1,8 +1,8 @@
 //! Entity tags (RFC 9110, section 8.8.3) and conditional requests.
 //!
-//! The tag of a key's bytes is the context of its object. The JSON form also contains the receipt, so its tag is the
-//! same context followed by a dot and the hash of the JSON. In a conditional write both tags stand for the same state
-//! of the key.
+//! For a raw value, the tag is the key's causal context. The JSON representation also contains the receipt (quorum
+//! details), so its tag is the same context followed by a dot and a hash of the JSON. In a conditional write, both tags
+//! stand for the same state of the key.
 
 use axum::http::header::HeaderName;
 use axum::http::{HeaderMap, header};
@@ -19,7 +19,7 @@ pub(super) fn state_of(context: &Context) -> String {
     if text.len() <= REST_CONTEXT_HEADER_BYTES_MAX { text } else { format!("{:016x}", xxh3_64(context.as_bytes())) }
 }
 
-/// The entity tag of `json`, the JSON representation of `state`.
+/// Builds the entity tag of the JSON response `json`, from the key's `state` tag and a hash of the JSON.
 pub(super) fn tag_of_json(state: &str, json: &str) -> String {
     format!("\"{state}.{:016x}\"", xxh3_64(json.as_bytes()))
 }
@@ -60,7 +60,8 @@ impl Tags {
         Ok(if headers.contains_key(name) { Some(Tags::These(tags)) } else { None })
     }
 
-    /// The context in the tag, if there is exactly one tag, and it is strong and holds a context.
+    /// Returns the causal context if the header lists exactly one entity tag, and that tag is strong and encodes a
+    /// context.
     pub(super) fn only_context(&self) -> Option<Context> {
         match self {
             Tags::These(tags) if tags.len() == 1 && !tags[0].is_weak => parse_context(tags[0].state()).ok(),
@@ -80,8 +81,9 @@ impl Tags {
         }
     }
 
-    /// Finds a listed tag that shows that the client already has the response: the same `state` in the same
-    /// representation, JSON or bytes. The receipt in the JSON may differ. `*` yields `own`, the tag of the response.
+    /// Returns the listed entity tag that shows that the client already has this response, if there is one. The tag
+    /// must have the same `state` and the same representation (JSON or raw bytes); the receipt in the JSON can differ.
+    /// For `*`, returns `own`, the response's own tag.
     pub(super) fn find(&self, state: &str, is_json: bool, own: &str) -> Option<String> {
         match self {
             Tags::Any => Some(own.to_owned()),

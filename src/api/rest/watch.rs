@@ -1,4 +1,4 @@
-//! Watches over REST: server-sent events at `GET /v1/watch/{keyspace}`, and the wait of a long poll.
+//! Watches over REST: server-sent events at `GET /v1/watch/{keyspace}`, and long polling of a single key.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -42,16 +42,18 @@ pub(in crate::api) async fn serve(rest: &Arc<Rest>, path: &str, head: &Parts) ->
                 events.map(|event| Ok::<_, Infallible>(event.unwrap_or_else(|last| problem_event(&last)))),
             )
         }
-        // An `EventSource` gives up after any status but 200, and reconnects after the end of a stream.
+        // Send a transient error as an event with status 200. A browser's `EventSource` gives up on any other status,
+        // but reconnects when a stream ends.
         Err(problem) if is_transient(&problem) && accepts_events(&head.headers) => problem_event(&problem).into(),
         Err(problem) => return Err(problem),
     };
     let headers = [(header::CONTENT_TYPE, EVENT_STREAM), (header::CACHE_CONTROL, "no-store")];
-    // nginx would buffer the events.
+    // `x-accel-buffering: no` stops nginx from buffering the events.
     Ok((headers, [("x-accel-buffering", "no")], body).into_response())
 }
 
-/// Waits up to `wait` while the key has the state that `known` names; without tags, while it is absent.
+/// Long poll: waits up to `wait` for the key to differ from the entity tags in `If-None-Match`. Without that header,
+/// waits for the key to exist.
 pub(super) async fn await_change(
     rest: &Arc<Rest>,
     head: &Parts,
@@ -125,7 +127,7 @@ fn encode(update: Update) -> Bytes {
     exact(format!("event: {name}\n{}data: {data}\n\n", id.unwrap_or_default()))
 }
 
-/// The last event of a stream.
+/// Encodes an error as a server-sent `problem` event, which is the last event of a stream.
 fn problem_event(problem: &Problem) -> Bytes {
     exact(format!("event: problem\nretry: 1000\ndata: {}\n\n", problem.to_json()))
 }
