@@ -1,4 +1,4 @@
-//! How far a node is behind the other replicas of its keys, in words.
+//! Describes in words how far a node is behind the other replicas of its keys.
 
 use std::time::Duration;
 

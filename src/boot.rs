@@ -57,7 +57,7 @@ pub(crate) fn serve(flags: &ServeFlags) -> Outcome {
     warn_if_exposed(&settings, &entrance);
     let rest_totals = Arc::new(RestTotals::default());
     let admin = bind(&settings.admin, "--admin-listen")?;
-    // The bound address, which differs from the configured one for port 0.
+    // Report the address that was actually bound, which differs from the configured one if that has port 0.
     let admin_listen = admin.first().and_then(|listener| listener.local_addr().ok());
     let node = NodeConfig { admin_listen, ..settings.node.clone() };
     // The socket file is removed when this function returns.
@@ -82,7 +82,8 @@ pub(crate) fn serve(flags: &ServeFlags) -> Outcome {
     let is_told = AtomicBool::new(false);
     let on_step = |step| {
         lifecycle.enter(LifecycleStage::Starting(step));
-        // In these steps the node may depend on other nodes that are not started yet.
+        // In these startup steps the node may be waiting for other nodes that have not started yet, so tell the service
+        // manager that it is ready.
         let waits_for_others = matches!(step, StartStep::Joining | StartStep::Unfounded);
         if waits_for_others && !is_told.load(Ordering::Relaxed) {
             let state = "READY=1\nSTATUS=waiting to join a cluster; to create one: rondo cluster init";
@@ -183,7 +184,8 @@ fn bind(ListenAt { first, beside }: &ListenAt, flag: &str) -> Result<Vec<TcpList
     Ok(listeners)
 }
 
-/// Binds the REST port. If the default port is taken, as for a second node on a machine, the node runs without REST.
+/// Binds the REST port. If the default port is in use, for example by another node on this machine, the node runs
+/// without REST.
 fn bind_rest(place: &ListenAt) -> Result<Option<Vec<TcpListener>>, Failure> {
     match bind(place, "--http-listen") {
         Err(failure) if place.first == SocketAddr::from((Ipv4Addr::LOCALHOST, REST_PORT)) => {

@@ -8,17 +8,17 @@ use serde_json::{Value, json};
 
 use crate::jobs::cover::{Coverage, judge};
 
-/// Alias for the newest backup of all keyspaces that holds every key.
+/// The name that selects the newest backup that covers all keyspaces and holds every key.
 const LATEST: &str = "latest";
 
 /// A backup of a whole cluster, or the parts of it that one repository has.
 pub(crate) struct CommonBackup {
-    /// The common name: the time at which the backup was requested.
+    /// The name that all members' parts of this backup share: the time at which the backup was requested.
     pub(crate) name: String,
     /// The keyspace, if the backup is limited to one.
     pub(crate) keyspace: Option<String>,
     pub(crate) ids: Vec<String>,
-    /// Those of `ids` that cannot be restored in full.
+    /// The IDs of the member backups that cannot be restored in full; a subset of `ids`.
     broken: Vec<String>,
     /// The keys that the intact parts cover.
     pub(crate) coverage: Coverage,
@@ -30,7 +30,8 @@ impl CommonBackup {
         let mut named: BTreeMap<&str, BTreeMap<&str, (&Listed, &BackupManifest)>> = BTreeMap::new();
         for (listed, manifest) in backups.iter().filter_map(|listed| Some((listed, listed.manifest.as_ref().ok()?))) {
             if let Some(name) = manifest.cover.as_ref().and_then(|cover| cover.common.as_deref()) {
-                // A member adds an increment if the topology changed during the backup, so its newest part counts.
+                // Keep only each member's newest part. A member has several if it added an incremental backup because
+                // the topology changed during the backup.
                 named.entry(name).or_default().insert(&manifest.node, (listed, manifest));
             }
         }

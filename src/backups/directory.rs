@@ -1,5 +1,5 @@
-//! Checks the target directory of a backup: it must be outside the data directory, whatever links or mounts the path
-//! contains, and must not vanish with the process.
+//! Validates the target directory of a backup. It must be outside the data directory, even after resolving symlinks and
+//! mounts, and must not disappear when the process exits.
 
 use std::fs;
 use std::io;
@@ -14,7 +14,7 @@ pub(super) fn resolve(to: &Path, data: &Path) -> Result<PathBuf, String> {
         return Err(format!("{} must be an absolute path without . or ..", to.display()));
     }
     let failed = |error: io::Error| format!("cannot access {}: {error}", to.display());
-    // The node creates the missing part of the path itself, so that part has no links.
+    // Resolve only the part of the path that exists. The node creates the rest itself, so the rest has no symlinks.
     let (existing, part) = to
         .ancestors()
         .find_map(|part| Some((part.canonicalize().ok()?, part)))
@@ -40,8 +40,8 @@ pub(super) fn resolve(to: &Path, data: &Path) -> Result<PathBuf, String> {
     Ok(existing.join(to.strip_prefix(part).unwrap_or(Path::new(""))))
 }
 
-/// True if systemd has made the mount of `path` for this service alone. With `PrivateTmp=disconnected` that is a plain
-/// tmpfs.
+/// True if `path` is on a mount that systemd created for this service alone (`PrivateTmp`). With
+/// `PrivateTmp=disconnected`, such a mount is a plain tmpfs.
 fn is_private(path: &Path, mountinfo: &str, is_service: bool) -> bool {
     let mounts = mountinfo.lines().filter_map(|line| {
         let (mount, source) = line.split_once(" - ")?;

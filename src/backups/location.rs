@@ -19,12 +19,13 @@ pub(crate) enum Location {
 }
 
 impl Location {
-    /// The medium for a command that reads or prunes backups.
+    /// Opens the backup directory or S3 bucket, for a command that reads or prunes backups.
     pub(crate) fn open(&self) -> Result<Medium, BackupError> {
         self.open_until(Arc::default())
     }
 
-    /// The medium for a node with the data directory `data`. Setting `stop` ends the wait for an unreachable server.
+    /// Opens the backup directory or S3 bucket for a node whose data directory is `data`. Setting `stop` cancels the
+    /// retries against an unreachable S3 server.
     pub(crate) fn open_for_node(&self, data: &Path, stop: Arc<AtomicBool>) -> Result<Medium, BackupError> {
         match self {
             Location::Directory(path) => {
@@ -43,7 +44,7 @@ impl Location {
         })
     }
 
-    /// The same location with an absolute path, which nodes require.
+    /// Makes a directory location absolute, as nodes require. An S3 location is returned unchanged.
     pub(crate) fn absolute(self) -> Result<Location, String> {
         let Location::Directory(path) = self else { return Ok(self) };
         let absolute = std::path::absolute(&path).map_err(|error| format!("{}: {error}", path.display()))?;
@@ -54,7 +55,7 @@ impl Location {
     }
 }
 
-/// Errors do not repeat a URL, because it may contain a secret.
+/// Parses a directory path or an `s3://` URL. Error messages never quote the URL, because it may contain a secret.
 impl TryFrom<PathBuf> for Location {
     type Error = String;
 

@@ -15,25 +15,27 @@ use crate::limits::BACKUP_CLOCK_AHEAD_MAX;
 
 /// The file's name in the data directory.
 const FILE: &str = "last-backup";
-/// A failure may name every member, and the record travels in calls.
+/// The maximum length of a stored failure message, in characters. A message can name every member, and members send it
+/// to each other.
 const FAILURE_CHARACTERS_MAX: usize = 2000;
 
-/// Times are milliseconds since 1970, and 0 for never.
+/// The times of the cluster's last successful and failed backups. Times are in milliseconds since 1970, and 0 means
+/// never.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
 #[serde(default)]
 pub(crate) struct BackupRecord {
     /// The start time of the last backup that holds every key.
     pub(crate) good_at: u64,
-    /// The same for scheduled backups.
+    /// The start time of the last scheduled backup that holds every key.
     pub(crate) scheduled_at: u64,
     /// The end time of the last failed scheduled backup.
     pub(crate) failed_at: u64,
-    /// The member that started that failed backup.
+    /// The member that started the last failed scheduled backup.
     pub(crate) failed_on: String,
     pub(crate) failure: String,
 }
 
-/// The record of this node.
+/// This node's copy of the record of the cluster's last backups, and the file that stores it.
 #[derive(Debug, Default)]
 pub(crate) struct RecordFile {
     path: OnceLock<PathBuf>,
@@ -41,14 +43,14 @@ pub(crate) struct RecordFile {
 }
 
 impl BackupRecord {
-    /// The news of a failure on `member` at this moment.
+    /// Creates a record which says that a backup started by `member` has just failed.
     pub(crate) fn of_failure(member: &str, failure: &str) -> BackupRecord {
         let failure = failure.chars().take(FAILURE_CHARACTERS_MAX).collect();
         BackupRecord { failed_at: unix_millis(), failed_on: member.to_owned(), failure, ..BackupRecord::default() }
     }
 
-    /// Keeps the later value of each time. Ignores a time far in the future: it comes from a wrong clock, and would
-    /// suspend the schedule.
+    /// Merges `other` into this record, keeping the later value of each timestamp. Ignores timestamps far in the
+    /// future, which come from a wrong clock and would suspend the schedule.
     fn merge(&mut self, other: &BackupRecord, now: u64) {
         let valid = |time: u64| if time <= now + BACKUP_CLOCK_AHEAD_MAX.as_millis() as u64 { time } else { 0 };
         self.good_at = valid(self.good_at).max(valid(other.good_at));
@@ -61,7 +63,8 @@ impl BackupRecord {
 }
 
 impl RecordFile {
-    /// Reads the file in `data`. If it is missing or invalid, the other members have the record.
+    /// Loads the backup record from the data directory `data`. A missing or invalid file is ignored, because the other
+    /// members also have the record.
     pub(crate) fn open(&self, data: &Path) {
         let path = self.path.get_or_init(|| data.join(FILE));
         let stored = std::fs::read(path).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok());
@@ -72,7 +75,7 @@ impl RecordFile {
         self.lock().clone()
     }
 
-    /// Merges `news` into the record and its file.
+    /// Merges `news` into this node's backup record, and saves the record if it changed.
     pub(crate) fn merge(&self, news: &BackupRecord) {
         let mut record = self.lock();
         let before = record.clone();
@@ -90,7 +93,8 @@ impl RecordFile {
     }
 }
 
-/// The line of `rondo status` and of the page; `None` without any backup or schedule.
+/// Describes the age of the last successful backup in one line, for `rondo status` and the web page. Returns `None` if
+/// there is neither a backup nor a schedule.
 pub(crate) fn age_line(age: BackupAge) -> Option<String> {
     let ago = HumanDuration(Duration::from_secs((unix_millis() / 1000).saturating_sub(age.good_at)));
     let last = match age.good_at {

@@ -1,8 +1,8 @@
 //! Decides which backups have expired, and removes them.
 //!
-//! All backups since the cutoff are kept. These are kept regardless of age: the newest cluster backup that holds every
-//! key, the newest backups of each member, and the parents of all kept backups. Backups that this process cannot read
-//! are kept too.
+//! All backups since the cutoff time are kept. The following are kept regardless of age: the newest cluster backup that
+//! holds every key, the newest backups of each member, and the parents of all kept backups. Backups that this process
+//! cannot read are kept too.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,11 +14,12 @@ use super::CommonBackup;
 /// The outcome of pruning.
 #[derive(Serialize, Debug, Default)]
 pub(crate) struct Pruned {
-    /// Increments come before their parents.
+    /// The names of the removed backups, with each incremental backup listed before its parent.
     pub(crate) removed: Vec<String>,
     pub(crate) bytes: u64,
     pub(crate) kept: usize,
-    /// True if a cluster backup in this repository holds every key. A directory with the parts of only some members has none.
+    /// True if a cluster backup in this repository holds every key. False for a directory that holds the parts of only
+    /// some members.
     pub(crate) has_good_backup: bool,
     /// Backups that are kept because they cannot be read, each with the reason.
     pub(crate) unjudged: Vec<String>,
@@ -43,7 +44,8 @@ fn select(listing: &Listing, cutoff: &str) -> Pruned {
         std::iter::successors(by_id.get(*id), |child| by_id.get(child.parent.as_deref()?)).take(backups.len()).count()
     };
     expired.sort_by_cached_key(|id| std::cmp::Reverse(depth(id)));
-    // A partial backup may be in progress, unless its node has made a later one.
+    // Treat an unfinished backup as abandoned only if its node has made a later one. Otherwise it may still be in
+    // progress.
     let is_abandoned = |name: &&String| {
         let node = node_of(name.trim_end_matches(".partial"));
         name.as_str() < cutoff && backups.iter().any(|later| **name < later.id && node_of(&later.id) == node)
@@ -76,8 +78,8 @@ fn needed<'a>(backups: &'a [Listed], cutoff: &str) -> Vec<&'a str> {
     backups.iter().filter(stays).map(|listed| &*listed.id).chain(newest_of_members(backups)).collect()
 }
 
-/// For each member and choice of keyspaces: its newest backup, its newest usable one, and its newest one without
-/// losses.
+/// Returns the IDs of the backups to keep for each member and keyspace selection: the newest one, the newest usable
+/// one, and the newest one without data loss.
 fn newest_of_members(backups: &[Listed]) -> Vec<&str> {
     let cover = readable(backups).last().and_then(|manifest| manifest.cover.as_ref());
     let is_member = |node: &str| cover.is_none_or(|cover| cover.members.iter().any(|member| member.name == node));
@@ -101,7 +103,8 @@ fn with_parents<'a>(backups: &'a [Listed], mut open: Vec<&'a str>) -> BTreeSet<&
         match &backups[index].manifest {
             _ if !kept.insert(id) => {}
             Ok(manifest) => open.extend(manifest.parent.as_deref()),
-            // Any earlier backup of the node may be its parent.
+            // The manifest is unreadable, so keep all earlier backups of the same node: any of them could be the
+            // parent.
             Err(_) => open.extend(
                 backups[..index].iter().map(|listed| &*listed.id).filter(|other| node_of(other) == node_of(id)),
             ),
@@ -114,8 +117,8 @@ fn readable(backups: &[Listed]) -> impl Iterator<Item = &BackupManifest> {
     backups.iter().filter_map(|listed| listed.manifest.as_ref().ok())
 }
 
-/// True for a backup under another key, of another cluster or version, or that cannot currently be read from the
-/// medium.
+/// True if this process cannot tell whether the backup is intact. That applies if it is encrypted with another key,
+/// belongs to another cluster or version, or is currently unreadable.
 fn is_unjudged(listed: &Listed) -> bool {
     listed.manifest.as_ref().is_err_and(|error| !matches!(error, BackupError::Damaged { .. }))
 }

@@ -21,11 +21,11 @@ use tokio::runtime::Runtime;
 
 use crate::limits::{S3_CONNECT_WITHIN, S3_OUTAGE_MAX, S3_REQUEST_WITHIN, S3_RETRY_PAUSE};
 
-/// Permits asking the machine's metadata service for credentials.
+/// The environment variable that allows fetching S3 credentials from the machine's instance metadata service.
 const INSTANCE_ROLE: &str = "RONDO_S3_INSTANCE_ROLE";
 const KEYS: &str = "AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY";
 
-/// `s3://BUCKET/PREFIX?endpoint=URL&region=NAME`.
+/// A parsed S3 location of the form `s3://BUCKET/PREFIX?endpoint=URL&region=NAME`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct S3Address {
     bucket: String,
@@ -41,7 +41,8 @@ pub(super) struct S3Bucket {
     runtime: Runtime,
     /// Strings that are redacted from all messages.
     secrets: Vec<String>,
-    /// Requests are retried only after the server has answered once, so that a wrong address fails immediately.
+    /// True once the server has answered a request. Prolonged retries require this, so that a wrong address fails
+    /// quickly.
     has_answered: AtomicBool,
     stop: Arc<AtomicBool>,
 }
@@ -197,7 +198,7 @@ impl Bucket for S3Bucket {
         let path = self.path_of(prefix);
         let listed = self.send(async || self.store.list_with_delimiter(Some(&path)).await)?;
         let file = |path: &ObjectPath, bytes| Some(ListedFile { name: path.filename()?.to_owned(), bytes });
-        // Consoles create an empty object with the name of a "folder".
+        // Skip the empty placeholder object that S3 web consoles create to represent a folder.
         let objects = listed.objects.iter().filter(|object| object.location != path);
         let objects = objects.filter_map(|object| file(&object.location, Some(object.size)));
         Ok(listed.common_prefixes.iter().filter_map(|prefix| file(prefix, None)).chain(objects).collect())
@@ -211,7 +212,7 @@ impl Bucket for S3Bucket {
             Ok((object.bytes().await?, length))
         });
         match read {
-            // An empty object has no valid byte range.
+            // S3 rejects any byte range on an empty object, so treat that error at offset 0 as an empty file.
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof && range.start == 0 => Ok((Bytes::new(), 0)),
             read => read,
         }
@@ -273,7 +274,8 @@ fn is_endpoint(url: &str) -> bool {
     (url.starts_with("http://") || url.starts_with("https://")) && url.parse().is_ok_and(has_host)
 }
 
-/// Without keys or a role in the environment, the library would ask the metadata service, which a user has to permit.
+/// Checks that the environment provides S3 keys or a role. Without them, the S3 library would query the instance
+/// metadata service, which the user must explicitly allow.
 fn check_credentials(builder: &AmazonS3Builder) -> Result<(), String> {
     let has = |key| builder.get_config_value(&key).is_some_and(|value| !value.is_empty());
     let has_keys = has(Key::AccessKeyId) && has(Key::SecretAccessKey);
@@ -286,7 +288,8 @@ fn check_credentials(builder: &AmazonS3Builder) -> Result<(), String> {
             "there are no credentials for S3; set {KEYS} (for an installed node in /etc/rondo/s3.env), or {INSTANCE_ROLE}=1"
         ));
     }
-    // The library puts these into a header, and panics if it cannot.
+    // Validate the access key, token and region. The S3 library puts them into an HTTP header, and panics on invalid
+    // characters.
     let values = [Key::AccessKeyId, Key::Token, Key::Region].map(|key| builder.get_config_value(&key));
     if values.iter().flatten().any(|value| !value.bytes().all(|byte| byte.is_ascii_graphic())) {
         return Err("an AWS_ variable contains a space, a line break or another invalid character".to_owned());

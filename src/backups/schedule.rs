@@ -1,9 +1,9 @@
-//! Makes the scheduled backups of the cluster, and prunes after each good one.
+//! Runs the scheduled backups of the cluster, and prunes old backups after each successful one.
 //!
-//! Every member watches the schedule. The reachable members take turns by name: the first begins a backup when it is
-//! due, and each later one waits [`BACKUP_TURN`] longer. Before a member begins, it merges the others' records, and
-//! waits if any of them is making a backup. Two members that cannot reach each other may both begin one, which does no
-//! harm.
+//! Every member watches the schedule. The reachable members are ordered by name: the first starts a backup when it is
+//! due, and each later one waits [`BACKUP_TURN`] longer. Before a member starts, it merges the others' backup records,
+//! and waits if any of them is making a backup. Two members that cannot reach each other may both start one, which is
+//! harmless.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -27,7 +27,7 @@ use crate::supervisor::Lifecycle;
 struct Scheduler {
     lifecycle: Arc<Lifecycle>,
     jobs: Arc<Jobs>,
-    /// The schedule, and the epoch in which it was read.
+    /// The topology epoch in which the backup schedule was last read, and that schedule.
     schedule: (Option<u64>, Option<BackupSchedule>),
     /// The members that were reachable at the last exchange of records.
     reachable: BTreeSet<NodeId>,
@@ -51,13 +51,13 @@ pub(crate) fn start(lifecycle: Arc<Lifecycle>, jobs: Arc<Jobs>) -> io::Result<()
     std::thread::Builder::new().name("backup-schedule".to_owned()).spawn(watch).map(drop)
 }
 
-/// Merges `news` into this member's record, and sends that to the reachable members.
+/// Merges `news` into this member's backup record, and sends the result to the reachable members.
 pub(crate) fn announce(lifecycle: &Lifecycle, record: &RecordFile, news: &BackupRecord) {
     record.merge(news);
     exchange(lifecycle, record, &lifecycle.with_node(|node| reachable_peers(&node.status())).unwrap_or_default());
 }
 
-/// Merges the records of this member and of `peers`, and returns their answers.
+/// Exchanges backup records with `peers`, merging theirs into this member's. Returns the peers' responses.
 fn exchange(lifecycle: &Lifecycle, record: &RecordFile, peers: &BTreeSet<NodeId>) -> Vec<Value> {
     let question = json!(record.get());
     let answers = ask(lifecycle, CallKind::BackupRecord, peers.iter().map(|peer| (*peer, question.clone())));
@@ -68,7 +68,8 @@ fn exchange(lifecycle: &Lifecycle, record: &RecordFile, peers: &BTreeSet<NodeId>
     answers
 }
 
-/// True if a peer coordinates a backup, or if `now` is far ahead of most peers' clocks: pruning by it would remove too much.
+/// True if this member must postpone its backup, because a peer is coordinating one or because `now` is far ahead of
+/// most peers' clocks. Pruning with such a clock would remove too many backups.
 fn must_wait(answers: &[Value], now: u64) -> bool {
     let earliest = now.saturating_sub(BACKUP_CLOCK_AHEAD_MAX.as_millis() as u64);
     let behind = answers.iter().filter(|answer| answer["now"].as_u64().is_some_and(|time| time < earliest)).count();
@@ -105,7 +106,7 @@ impl Scheduler {
     }
 
     fn may_begin(&mut self, schedule: &BackupSchedule, status: &NodeStatus) -> bool {
-        // A node that has just started does not know yet which members are there.
+        // A node that has just started does not yet know which members are reachable.
         let knows_others = BACKUP_TURN <= status.uptime || status.peers.iter().all(|peer| peer.is_up);
         let others: Vec<&str> = status.peers.iter().filter(|peer| peer.is_up).map(|peer| &*peer.name).collect();
         let record = self.jobs.backup_record();
@@ -155,8 +156,8 @@ impl Scheduler {
         announce(&self.lifecycle, self.jobs.backup_record(), news);
     }
 
-    /// Prunes after the good backup that started at `began_at`; it and all later ones are kept. Each member prunes its
-    /// own directory, but only one prunes a bucket.
+    /// Prunes old backups after a successful one that started at `began_at`. That backup and all later ones are kept.
+    /// Each member prunes its own directory, but only one member prunes an S3 bucket.
     fn prune(&self, schedule: &BackupSchedule, began_at: u64, status: &NodeStatus) {
         let Ok(to) = location_of(schedule) else { return };
         let others = self.reachable.iter().copied().filter(|_| matches!(to, Location::Directory(_)));

@@ -1,11 +1,10 @@
-//! Finds the admin port that a command uses: the given one, or that of the node at `--addr`.
+//! Finds the admin port that a command uses: the one given with `--admin`, or that of the node at `--addr`.
 //!
-//! A node reports its admin port in the answer to `HELLO` (protocol version 2). If it reports none, because it is
-//! older, does not serve clients yet, or requires a login, the command tries the port at the default offset from the
-//! client port.
+//! A node reports its admin port in its reply to `HELLO` (protocol version 2). It reports none if it is older, does not
+//! serve clients yet, or requires a login. The command then tries the port at the default offset from the client port.
 //!
 //! If no node is named, the command uses the node on this machine. If that node has no admin port that is usable
-//! without a login, the command uses the socket of the installed node.
+//! without a login, the command uses the admin socket of the node installed from a package.
 
 use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -26,7 +25,7 @@ use crate::admin::cluster::{CLUSTER_PATH, ClusterOrder};
 use crate::cli::http_client::{self, AdminAddress, SOCKET_REMEDY};
 use crate::limits::{ADMIN_PORT, CLIENT_PORT, GREETING_WITHIN};
 
-/// The socket of the node that the packages install.
+/// The path of the admin socket of a node that was installed from a package.
 const INSTALLED_SOCKET: &str = "/var/lib/rondo/admin.sock";
 
 /// The flags that select the admin port of a node.
@@ -36,8 +35,8 @@ pub(crate) struct AdminArguments {
     /// by the node at --addr]
     #[arg(long, visible_alias = "admin-port", value_name = "ADDR", value_parser = parse_address)]
     admin: Option<AdminAddress>,
-    /// The client address of the node, HOST:PORT; of several, the first that answers is used [env: RONDO_ADDR]
-    /// [default: 127.0.0.1:7600]
+    /// The client address of the node, HOST:PORT; if several are given, the first that answers is used [env:
+    /// RONDO_ADDR] [default: 127.0.0.1:7600]
     #[arg(long, value_name = "ADDR,…", value_delimiter = ',')]
     addr: Vec<String>,
 }
@@ -80,7 +79,7 @@ impl AdminArguments {
     }
 }
 
-/// The admin port that `--admin` names, or that of the first node of `--addr` that has one.
+/// Returns the admin port given by `--admin`, or else that of the first node in `--addr` that has one.
 pub(super) fn find(admin: Option<&AdminAddress>, addr: &[String]) -> Result<AdminAddress, Failure> {
     match Given::of(admin.map_or(&[], core::slice::from_ref), addr)? {
         Given::Admin(mut ports) => Ok(ports.swap_remove(0)),
@@ -107,12 +106,14 @@ fn find_here() -> Result<AdminAddress, Failure> {
     prefer_socket(port, http_client::needs_login, Path::new(INSTALLED_SOCKET))
 }
 
-/// Falls back to the socket of the installed node, after a command failed at the default client port.
+/// Falls back to the admin socket of the locally installed node, after a command has failed to use the default client
+/// port.
 pub(super) fn socket_instead(failure: Failure) -> Result<AdminAddress, Failure> {
     prefer_socket(Err(failure), |_| true, Path::new(INSTALLED_SOCKET))
 }
 
-/// The client address of the installed node, if this user may open its socket.
+/// Asks the locally installed node for its client address, over its admin socket. Returns `None` if that fails, for
+/// example because this user cannot open the socket.
 pub(super) fn installed_client_address() -> Option<String> {
     client_address_at(Path::new(INSTALLED_SOCKET))
 }
@@ -122,8 +123,8 @@ fn client_address_at(socket: &Path) -> Option<String> {
     status["advertised"].as_str().map(str::to_owned)
 }
 
-/// Returns `port`, or `socket` if there is no port or it `needs_login`. Never used for a node that the user named: the
-/// socket may belong to a different node.
+/// Chooses between the admin port and the local admin socket. Returns `port`, unless it was not found or `needs_login`
+/// is true for it. Never call this for a node that the user named, because the socket may belong to a different node.
 fn prefer_socket(
     port: Result<AdminAddress, Failure>,
     needs_login: impl FnOnce(&AdminAddress) -> bool,
@@ -132,7 +133,7 @@ fn prefer_socket(
     let is_there = match UnixStream::connect(socket) {
         Ok(_) => Ok(()),
         Err(error) if error.kind() == io::ErrorKind::PermissionDenied => Err(error),
-        // No installed node runs here.
+        // The socket is unreachable, so no installed node runs on this machine.
         Err(_) => return port,
     };
     let reason = match &port {
@@ -147,7 +148,7 @@ fn prefer_socket(
     }
 }
 
-/// The flag or variable that names the nodes. The lists are not empty.
+/// The target nodes that the user gave through flags or environment variables. The lists are never empty.
 enum Given {
     Admin(Vec<AdminAddress>),
     Nodes(Vec<String>),
@@ -155,7 +156,8 @@ enum Given {
 }
 
 impl Given {
-    /// Flags take precedence over the environment, and an admin port over a client address.
+    /// Determines the target nodes. Flags take precedence over environment variables, and an admin port over a client
+    /// address.
     fn of(admin: &[AdminAddress], addr: &[String]) -> Result<Given, Failure> {
         if !admin.is_empty() {
             return Ok(Given::Admin(admin.to_vec()));
@@ -205,19 +207,21 @@ fn parts_of(node: &str) -> (&str, &str) {
     node.rsplit_once(':').unwrap_or((node, ""))
 }
 
-/// Translates the admin port that a node reported into an address reachable from `own`, or explains why there is none.
-/// `peer` is the address at which the node was reached. `None` if the reported port may not lead to that node.
+/// Translates the admin port that a node reported into an address that is reachable from the local address `own`, or
+/// explains why there is none. `peer` is the address at which the node was reached. Returns `None` if the reported port
+/// might belong to a different node.
 fn reachable(
     AdminPort { address, client_port }: &AdminPort,
     own: SocketAddr,
     peer: SocketAddr,
 ) -> Option<Result<SocketAddr, String>> {
     let admin: SocketAddr = address.parse().ok()?;
-    // Through a port mapping the address may lead to another node.
+    // If the node was reached through a port mapping, the address that it reports may lead to another node.
     if peer.port() != *client_port {
         return None;
     }
-    // A connection to an address of this machine comes from the same address, or within loopback.
+    // The node is on this machine if both ends of the connection have the same IP address, or both are loopback
+    // addresses.
     let is_here = own.ip() == peer.ip() || own.ip().is_loopback() && peer.ip().is_loopback();
     Some(match admin.ip() {
         ip if ip.is_unspecified() => Ok(SocketAddr::new(peer.ip(), admin.port())),

@@ -14,7 +14,8 @@ use crate::http_server::USERS_PATH;
 use crate::limits::HTTP_WITHIN;
 
 const CA_PATH: &str = "/admin/ca";
-/// Interval between two polls of a node's authorities. A node learns of new ones within a few milliseconds.
+/// How often to poll a node for its certificate authorities after a change. A node learns of new ones within a few
+/// milliseconds.
 const CA_LOOK_INTERVAL: Duration = Duration::from_millis(20);
 
 pub(super) const HELP: &str = "Examples:
@@ -27,19 +28,19 @@ To renew the authority:
 
 Each step can be repeated without harm. Do not redirect the output into the file that RONDO_CACERT names: the shell empties it first.";
 
-/// `rondo cluster ca`.
+/// The arguments of `rondo cluster ca`.
 #[derive(clap::Args, Debug)]
 pub(crate) struct CaArguments {
-    /// Add a second authority, unless there is one; the old one continues to sign
+    /// Add a second certificate authority, unless there are already two; the old one continues to sign
     #[arg(long, group = "change")]
     add: bool,
-    /// Remove the old authority; clients whose file lacks the new one are locked out
+    /// Remove the old certificate authority; clients whose CA file lacks the new one are locked out
     #[arg(long, group = "change")]
     retire: bool,
-    /// The same as --add if there is one authority, and as --retire if there are two
+    /// Take the next renewal step: --add if there is one certificate authority, --retire if there are two
     #[arg(long, group = "change")]
     renew: bool,
-    /// Replace this file atomically instead of printing
+    /// Write the certificates to this file, replacing it atomically, instead of printing them
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
     #[command(flatten)]
@@ -80,8 +81,8 @@ fn read_ca(admin: &AdminAddress) -> Result<String, Failure> {
     if answer.status == 200 { Ok(answer.body) } else { Err(Failure::new(Exit::Refused, answer.body.trim())) }
 }
 
-/// Changes the authorities, and waits until the node returns the new ones. A file with the old ones would later lock
-/// its clients out.
+/// Changes the certificate authorities, waits until the node serves the new set, and returns it as PEM. Saving the old
+/// set instead would later lock clients out.
 fn change_ca(admin: &AdminAddress, order: &str) -> Result<String, Failure> {
     let answer = known(admin, http_client::post(admin, USERS_PATH, &json!({ "do": order }))?)?;
     let wanted = http_client::outcome_of(admin, &answer)?.number("authorities");

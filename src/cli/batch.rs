@@ -1,5 +1,5 @@
 //! `rondo batch`: reads one operation per line, and prints one result per line in the same order. The effect is the
-//! same as that of the lines executed one by one.
+//! same as executing the lines one by one.
 
 use std::io::{BufWriter, Write};
 use std::time::Instant;
@@ -20,7 +20,7 @@ use super::{Exit, Failure, Outcome, bar_of};
 use crate::limits::{BATCH_LINE_BYTES_MAX, BATCH_WAITS_FOR_MORE};
 use crate::operations::{Group, Step, WrittenOperation, is_read};
 
-/// `rondo batch`.
+/// The arguments of `rondo batch`.
 #[derive(clap::Args, Debug)]
 pub(crate) struct BatchArguments {
     /// A file of JSON lines; `-` reads standard input
@@ -38,7 +38,7 @@ struct Sender<W> {
     client: Client,
     arguments: BatchArguments,
     group: Group,
-    /// The deadline for sending the group, even if it is not full.
+    /// The deadline for sending the pending group of operations, even if it is not full.
     send_at: Option<Instant>,
     worst: Exit,
     out: W,

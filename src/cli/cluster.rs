@@ -26,7 +26,7 @@ use crate::limits::SWEEP_WAITS_SECONDS;
 use crate::quorums::can_lose;
 use crate::summary::Summary;
 
-/// `rondo status`.
+/// The arguments of `rondo status`.
 #[derive(clap::Args, Debug)]
 pub(crate) struct StatusArguments {
     /// Show the details of one node, read from its admin port, instead of the cluster
@@ -36,11 +36,11 @@ pub(crate) struct StatusArguments {
     target: Target,
 }
 
-/// Warning about nodes that other machines reach, if clients need no login.
+/// The warning shown when other machines can reach the nodes and clients need no login.
 const OPEN: &str = "Anyone who can reach these nodes has full access. To require a login: `rondo user create` for \
     each program, then `rondo user remove anonymous`.";
 
-/// The number of replicas that `ring` assumes: N of the default keyspace in a cluster of three or more nodes.
+/// The replica count that `rondo ring` assumes. It is the default keyspace's N in a cluster of three or more nodes.
 const COPIES: usize = 3;
 
 /// Prints the reachability and sync state of every node, or the details of one node.
@@ -57,7 +57,7 @@ pub(crate) fn status(arguments: &StatusArguments) -> Outcome {
     let login = http_client::login()?;
     let is_exposed = routing.nodes().iter().filter_map(|node| node.client_addr.as_deref()).any(is_beyond_loopback);
     let anonymous = match login.user() {
-        // This command has just connected without a login.
+        // Anonymous access is evidently enabled, because this command has just connected without a login.
         None => Some(true),
         Some(_) if is_exposed => find(None, &target.addr).ok().and_then(|admin| lets_anonymous_in(&admin)),
         Some(_) => None,
@@ -144,7 +144,8 @@ fn is_beyond_loopback(address: &str) -> bool {
     }
 }
 
-/// Explains why there is no cluster yet, by asking the first target node that has an admin port but serves no clients.
+/// Explains why the cluster is not serving yet. Asks the target nodes' admin ports, and returns the reason from the
+/// first node that is not ready.
 fn starting(target: &Target) -> Option<Failure> {
     let ports = find_all(&[], &target.addr).ok()?;
     let not_ready = |admin: AdminAddress| {
@@ -174,7 +175,7 @@ pub(crate) fn ring(target: &Target) -> Outcome {
             "owned_share": share.owned as f64 / vnodes as f64, "imbalance": off(share.owned),
         })
     };
-    // Both lists are sorted by node name.
+    // The nodes and their ring shares can be zipped, because both lists are sorted by node name.
     let nodes: Vec<Value> = routing.nodes().iter().zip(&shares).map(node_json).collect();
     let epoch = routing.epoch();
     let object = json!({ "epoch": epoch, "vnodes": vnodes, "imbalance": imbalance, "nodes": &nodes });
@@ -245,7 +246,7 @@ fn describe_node(out: &mut dyn Write, status: &Value) -> std::io::Result<()> {
     if status["sync"]["is_in_sync"] == true { writeln!(out, "in sync") } else { Ok(()) }
 }
 
-/// Prints the nodes that block the removal of tombstones, if they have done so for long.
+/// Prints the nodes that have been blocking the removal of tombstones for a long time.
 pub(super) fn print_sweeps(out: &mut dyn Write, sweeps: &Value) -> std::io::Result<()> {
     let long = |blocker: &&Value| SWEEP_WAITS_SECONDS <= blocker.number("seconds");
     for blocker in sweeps.list("waits_for").iter().filter(long) {
@@ -271,7 +272,7 @@ pub(super) fn table<'a>(fields: &str, rows: impl IntoIterator<Item = &'a Value>)
     table
 }
 
-/// Formats a field for display. Its name determines the unit.
+/// Formats a JSON field as a table cell. The suffix of the field's name determines the unit.
 fn cell(row: &Value, field: &str) -> String {
     let value = row.pointer(&format!("/{field}")).unwrap_or(&Value::Null);
     let is_in = |unit: &str| value.is_number() && field.ends_with(unit);

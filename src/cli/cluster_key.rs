@@ -1,4 +1,4 @@
-//! The flag with which commands that read encrypted files get the cluster key.
+//! The `--cluster-key-file` flag, which supplies the cluster key to commands that read encrypted files.
 
 use std::path::{Path, PathBuf};
 
@@ -8,7 +8,7 @@ use rondo_storage::{ClusterKeys, Keyring};
 use super::exit::{Exit, Failure};
 use crate::backups::Location;
 
-/// Flattened into the commands that read files of a node.
+/// The `--cluster-key-file` flag, shared by the commands that read a node's files.
 #[derive(clap::Args, Debug)]
 pub(crate) struct ClusterKeyFlag {
     /// The file with the cluster key, if the files are encrypted
@@ -32,7 +32,7 @@ impl ClusterKeyFlag {
     }
 }
 
-/// Parses the location of backups. Clap does not parse it, because its errors would print a secret in the URL.
+/// Parses the location of backups. This is not left to clap, whose error messages would print any secret in the URL.
 pub(super) fn location_of(typed: &Path) -> Result<Location, Failure> {
     Location::try_from(typed.to_owned()).map_err(|why| Failure::new(Exit::BadInput, why))
 }

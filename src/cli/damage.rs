@@ -1,7 +1,7 @@
 //! `rondo damage`: lists the data that a node has lost and not recovered, and accepts the loss.
 //!
-//! Reads of a key in a wound fail as unreadable, never as absent, because the key may have existed. After the loss is
-//! accepted, they are answered from the data that is left.
+//! Reads of a key in a wound (a range with lost data) fail as unreadable. They never report the key as absent, because
+//! it may have existed. After the loss is accepted, reads are answered from the remaining data.
 //!
 //! The admin port of a running node reports which replicas it waits for (`live.rs`). The data directory records what
 //! was lost and why, and can be changed while the node is stopped.
@@ -24,10 +24,10 @@ use super::{Exit, Failure, Fields, Outcome, show};
 use crate::cli::http_client::AdminAddress;
 use crate::jobs::unix_millis;
 
-/// `rondo damage`.
+/// The subcommands of `rondo damage`.
 #[derive(clap::Subcommand, Debug)]
 pub(crate) enum DamageCommand {
-    /// List missing data, the replicas that it is awaited from, and damaged files that were set aside
+    /// List missing data, the replicas needed to restore it, and damaged files that were set aside
     #[command(after_help = LIST_HELP)]
     List {
         #[command(flatten)]
@@ -43,7 +43,8 @@ pub(crate) enum DamageCommand {
     Accept {
         #[command(flatten)]
         place: Place,
-        /// Only these virtual nodes of a running node [default: all that wait for an unreachable node]
+        /// Accept the loss only in these virtual nodes of a running node [default: all that wait for an unreachable
+        /// node]
         #[arg(long, value_name = "N,…", value_delimiter = ',', conflicts_with = "data")]
         vnode: Option<Vec<u16>>,
         #[command(flatten)]
@@ -173,11 +174,12 @@ fn confirm(told: impl FnOnce(&mut dyn Write) -> std::io::Result<()>) -> Result<(
     if answer.trim() == "yes" { Ok(()) } else { Err(Failure::new(Exit::Refused, "nothing was accepted")) }
 }
 
-/// The wounds of each shard, or the error that prevents reading them. Changes nothing.
+/// Reads each shard's wounds (ranges with lost data) as JSON, or the error that prevents reading them. Changes nothing
+/// on disk.
 fn damage_of(data: &Path, keyring: &Keyring, identity: &Identity) -> Vec<Value> {
     let read = |shard| {
         let path = shard_path(data, identity, shard);
-        // Opening the disk would create its directory.
+        // Check that the shard's directory exists first, because opening it as a disk would create it.
         if !path.is_dir() {
             return Err(format!("{} does not exist", path.display()));
         }

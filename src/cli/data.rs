@@ -15,7 +15,7 @@ use super::text::{
 };
 use super::{Exit, Failure, Outcome, eprint_line, show};
 
-/// The key.
+/// The arguments that specify a key.
 #[derive(clap::Args, Debug)]
 struct KeyArguments {
     /// The key, 1 B to 4 KiB
@@ -25,7 +25,7 @@ struct KeyArguments {
     key_hex: bool,
 }
 
-/// `rondo delete`.
+/// The arguments of `rondo delete`.
 #[derive(clap::Args, Debug)]
 pub(crate) struct DeleteArguments {
     #[command(flatten)]
@@ -42,14 +42,15 @@ pub(crate) struct WriteArguments {
     key: KeyArguments,
     #[command(flatten)]
     level: WriteLevel,
-    /// The context printed by an earlier get or put of this key; the write replaces exactly the values that it covers
+    /// The causal context printed by an earlier get or put of this key; the write replaces exactly the values that this
+    /// context covers
     #[arg(long, value_name = "TEXT", value_parser = parse_context)]
     context: Option<Context>,
     #[command(flatten)]
     request: Request,
 }
 
-/// `rondo put`.
+/// The arguments of `rondo put`.
 #[derive(clap::Args, Debug)]
 pub(crate) struct PutArguments {
     #[command(flatten)]
@@ -68,7 +69,7 @@ pub(crate) struct PutArguments {
     if_absent: bool,
 }
 
-/// `rondo add`.
+/// The arguments of `rondo add`.
 #[derive(clap::Args, Debug)]
 pub(crate) struct AddArguments {
     #[command(flatten)]
@@ -83,7 +84,7 @@ pub(crate) struct AddArguments {
     request: Request,
 }
 
-/// `rondo get`.
+/// The arguments of `rondo get`.
 #[derive(clap::Args, Debug)]
 pub(crate) struct GetArguments {
     #[command(flatten)]
@@ -112,7 +113,7 @@ pub(crate) fn put(arguments: PutArguments) -> Outcome {
     write(&key, &request, level.w, &options, condition, action)
 }
 
-/// Adds to a number.
+/// Runs `rondo add`: adds an integer to the number stored under a key.
 pub(crate) fn add(AddArguments { key, number, ttl, request }: AddArguments) -> Outcome {
     write(&key, &request, None, &request.options(None).ttl(ttl), Condition::Always, Action::Add(number))
 }
@@ -148,7 +149,7 @@ fn write(
     };
     let written = written.map_err(failed)?;
     show(request.target.json, &written_json(result, &key, &written), |_| {
-        // Silent in a pipeline. On a terminal, print a confirmation and the context for the next write.
+        // On a terminal, print a confirmation and the causal context for the next write. In a pipeline, print nothing.
         if io::stderr().is_terminal() {
             let receipt = &written.receipt;
             eprint_line(format!("{result} on {} of {} replicas", receipt.answered, receipt.replicas));
@@ -195,7 +196,8 @@ pub(crate) fn get(arguments: GetArguments) -> Outcome {
             [] => eprint_line("not found"),
             [value] => {
                 out.write_all(value)?;
-                // On a terminal, keep the prompt off the value's line. A pipe gets the exact bytes.
+                // On a terminal, add a newline so that the shell prompt starts on its own line. A pipe gets the exact
+                // bytes.
                 if io::stdout().is_terminal() && !value.ends_with(b"\n") {
                     out.write_all(b"\n")?;
                 }
@@ -250,7 +252,7 @@ pub(crate) fn answer_json(result: &str, key: &[u8], context: &Context, receipt: 
     set_bytes(json!({ "result": result, "context": context, "receipt": receipt }), "key", key)
 }
 
-/// A receipt as JSON.
+/// Formats a request's receipt (its coordinator, epoch and quorum counts) as JSON.
 pub(crate) fn receipt_json(receipt: &Receipt) -> Value {
     json!({
         "epoch": receipt.epoch,

@@ -68,7 +68,7 @@ pub(super) fn verify(repository: &Repository, id: Option<&str>, is_json: bool) -
         object
     };
     let mut common = CommonBackup::among(&backups);
-    // Other cluster backups may be listed only in part, as parents.
+    // If a backup was named, report only that cluster backup. Others may be listed only partially, as parents of it.
     common.retain(|common| id.is_none() || wanted.as_ref().is_some_and(|wanted| wanted.name == common.name));
     let object = json!({
         "sound": is_sound, "backups": verified.iter().map(json).collect::<Vec<_>>(), "unverified": retired,
@@ -91,7 +91,8 @@ pub(super) fn verify(repository: &Repository, id: Option<&str>, is_json: bool) -
     Ok(if is_sound && is_whole { Exit::Done } else { Exit::Damaged })
 }
 
-/// Lists the backups. Fails if all of them need another key: the user has then omitted the key or named a wrong one.
+/// Lists the backups. Fails if none can be decrypted, which means that the user omitted the cluster key or gave a wrong
+/// one.
 fn readable_listing(repository: &Repository) -> Result<Listing, Failure> {
     let mut listing = repository.list()?;
     if listing.backups.iter().all(is_undecipherable)
@@ -106,7 +107,8 @@ fn is_undecipherable(listed: &Listed) -> bool {
     matches!(listed.manifest, Err(BackupError::Directory(DirectoryError::Encrypted { .. })))
 }
 
-/// The backups that need another key and are older than a readable one. They are not errors: the key was rotated since.
+/// Returns the IDs of the backups that cannot be decrypted and are older than a readable one. They do not count as
+/// errors, because the cluster key has been rotated since.
 fn under_former_keys(backups: &[Listed]) -> BTreeSet<&str> {
     let older = backups.iter().rev().skip_while(|listed| listed.manifest.is_err());
     older.filter(|listed| is_undecipherable(listed)).map(|listed| &*listed.id).collect()
@@ -128,7 +130,7 @@ fn inherit_damage(backups: &mut [Listed], verified: &mut [Verified]) {
     }
 }
 
-/// `ids`, and those of their parents that exist.
+/// Returns the backup IDs in `ids`, extended with all their ancestors that exist in `backups`.
 fn with_parents(backups: &[Listed], mut ids: Vec<String>) -> Vec<String> {
     let find = |id: &String| backups.binary_search_by(|listed| listed.id.cmp(id)).ok().map(|index| &backups[index]);
     let mut at = 0;

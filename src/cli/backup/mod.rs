@@ -34,7 +34,7 @@ const VERIFY_HELP: &str = "Examples:
   rondo backup verify /backup/rondo
   rondo backup verify /backup/rondo 20261125T195117.123Z-n1";
 
-/// `rondo backup …`.
+/// The subcommands of `rondo backup`.
 #[derive(clap::Subcommand, Debug)]
 pub(crate) enum BackupCommand {
     /// Make a backup of a running node
@@ -43,7 +43,7 @@ pub(crate) enum BackupCommand {
     /// Show or set when the cluster makes backups, and how long it keeps them
     #[command(after_help = schedule::SCHEDULE_HELP)]
     Schedule(ScheduleArguments),
-    /// Remove the backups that have expired and that no other one needs
+    /// Remove expired backups that no other backup depends on
     #[command(after_help = schedule::PRUNE_HELP)]
     Prune(PruneArguments),
     /// List the backups in a directory
@@ -56,12 +56,12 @@ pub(crate) enum BackupCommand {
         #[arg(long)]
         json: bool,
     },
-    /// Check every byte of the backups in a directory, or of one and its parents
+    /// Verify every byte of all backups in a directory, or of one backup and its parents
     #[command(after_help = VERIFY_HELP)]
     Verify {
         /// The directory of backups, or s3://BUCKET/PREFIX
         dir: PathBuf,
-        /// The backup, of a node or of the whole cluster [default: all of them]
+        /// The ID of the backup to verify, of one node or of the whole cluster [default: all backups]
         id: Option<String>,
         #[command(flatten)]
         key: ClusterKeyFlag,
@@ -74,7 +74,7 @@ pub(crate) enum BackupCommand {
     Restore(RestoreArguments),
 }
 
-/// `rondo backup create`.
+/// The arguments of `rondo backup create`.
 #[derive(clap::Args, Debug)]
 pub(crate) struct CreateArguments {
     /// The directory of backups, on the node's machine, or s3://BUCKET/PREFIX; created if missing
@@ -114,7 +114,7 @@ fn create(arguments: &CreateArguments) -> Outcome {
         "to": to, "keyspace": arguments.keyspace, "parent": arguments.parent, "full": arguments.full,
     });
     if arguments.cluster {
-        // Nodes of version 0.1.0 do not know the field.
+        // Send the `cluster` field only when it is true, because nodes of version 0.1.0 do not know it.
         order["cluster"] = true.into();
         return arguments.job.perform("/admin/backup", &order, "whole", print_cluster_backup);
     }

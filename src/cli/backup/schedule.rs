@@ -30,7 +30,7 @@ pub(super) const PRUNE_HELP: &str = "Example:
 Kept regardless of age: the parents of all kept backups, the newest backup of each member, the newest backup of the cluster
 that holds every key, and backups that cannot be read with the given key.";
 
-/// `rondo backup schedule`.
+/// The arguments of `rondo backup schedule`.
 #[derive(clap::Args, Debug)]
 pub(crate) struct ScheduleArguments {
     /// A directory on each node's machine, or s3://BUCKET/PREFIX
@@ -42,7 +42,8 @@ pub(crate) struct ScheduleArguments {
     /// How long backups are kept: 14d
     #[arg(long, value_name = "TIME", requires = "to", value_parser = parse_seconds)]
     keep: Option<u64>,
-    /// The time of day of one backup, in UTC [default: 00:00]
+    /// The time of day, in UTC, at which one of the backups starts; the others follow at the interval of --every
+    /// [default: 00:00]
     #[arg(long, value_name = "HH:MM", requires = "to", value_parser = parse_time_of_day)]
     at: Option<u64>,
     /// The time between two full backups [default: half of --keep, at most 7d]
@@ -55,7 +56,7 @@ pub(crate) struct ScheduleArguments {
     target: AdminTarget,
 }
 
-/// `rondo backup prune`.
+/// The arguments of `rondo backup prune`.
 #[derive(clap::Args, Debug)]
 pub(crate) struct PruneArguments {
     /// The directory of backups, or s3://BUCKET/PREFIX
@@ -128,7 +129,7 @@ pub(super) fn prune(arguments: &PruneArguments) -> Outcome {
     })
 }
 
-/// A unit is required: `--keep 14` may mean days or backups.
+/// Parses a duration into seconds. A unit is required, because `--keep 14` could mean 14 days or 14 backups.
 fn parse_seconds(typed: &str) -> Result<u64, String> {
     let seconds = rondo_command_line::parse_duration(typed).map(|time| time.as_secs());
     seconds

@@ -1,4 +1,5 @@
-//! The damage of a running node: the replicas that it waits for, and the command to stop waiting.
+//! Shows which replicas a running node needs to restore its damaged data, and sends the command that stops waiting for
+//! them.
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
@@ -12,13 +13,13 @@ use crate::cli::{Fields, Outcome, show};
 /// Maximum number of virtual nodes listed by number; the rest are only counted.
 const VNODES_NAMED: usize = 16;
 
-/// `rondo damage list --admin`.
+/// Runs `rondo damage list --admin`: prints the lost data of a running node.
 pub(super) fn list(admin: &AdminAddress, is_json: bool) -> Outcome {
     let damage = http_client::get_json(admin, "/admin/damage")?;
     show(is_json, &damage, |out| describe(out, admin, &damage))
 }
 
-/// `rondo damage accept --admin`.
+/// Runs `rondo damage accept --admin`: tells a running node to accept its data loss.
 pub(super) fn accept(admin: &AdminAddress, vnodes: Option<&[u16]>, is_sure: bool, is_json: bool) -> Outcome {
     if !is_sure {
         let damage = http_client::get_json(admin, "/admin/damage")?;
