@@ -26,17 +26,19 @@ impl Readiness {
         }
     }
 
-    /// Wakes the task that listens.
+    /// Wakes the task that registered its waker with `listen`, if any.
     pub(super) fn wake(&self) {
         self.task.borrow().iter().for_each(Waker::wake_by_ref);
     }
 
-    /// Ready if a read may find something. Otherwise the current task is woken when it may.
+    /// Returns `Ready` if the descriptor counts as readable. Otherwise registers the current task to be woken when it
+    /// becomes readable.
     pub(super) fn poll_readable(&self, cx: &Context<'_>) -> Poll<()> {
         self.poll(&self.is_readable, cx)
     }
 
-    /// Ready if a write may succeed. Otherwise the current task is woken when it may.
+    /// Returns `Ready` if the descriptor counts as writable. Otherwise registers the current task to be woken when it
+    /// becomes writable.
     pub(super) fn poll_writable(&self, cx: &Context<'_>) -> Poll<()> {
         self.poll(&self.is_writable, cx)
     }
@@ -63,7 +65,7 @@ impl Readiness {
         self.is_writable.set(false);
     }
 
-    /// Handles an event of the kernel.
+    /// Updates the readiness from an epoll event, and wakes the waiting task if it changed.
     pub(super) fn update(&self, events: EventFlags) {
         let is_broken = events.intersects(EventFlags::HUP | EventFlags::ERR);
         let has_ended = is_broken || events.contains(EventFlags::RDHUP);

@@ -41,8 +41,8 @@ impl RemoteWakes {
         }
     }
 
-    /// Marks the executor as about to sleep. Returns false if it must not, because tasks were woken. After the sleep,
-    /// call [`RemoteWakes::take`].
+    /// Marks the executor as about to sleep. Returns false if tasks have been woken, in which case it must not sleep.
+    /// After the sleep, call [`RemoteWakes::take`].
     pub(super) fn begin_sleep(&self) -> bool {
         self.state.compare_exchange(WORKING, SLEEPING, Ordering::AcqRel, Ordering::Acquire).is_ok()
     }
@@ -55,7 +55,7 @@ impl RemoteWakes {
     }
 }
 
-/// Becomes readable at each wake that must end the executor's sleep.
+/// Exposes the eventfd, which becomes readable when another thread wakes a task while the executor sleeps.
 impl AsFd for RemoteWakes {
     fn as_fd(&self) -> BorrowedFd<'_> {
         self.eventfd.as_fd()

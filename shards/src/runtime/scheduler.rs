@@ -1,6 +1,7 @@
 //! The part of an executor that polls its tasks: glommio, or a [plain queue](task_queue) where glommio cannot start.
 //!
-//! Both poll tasks in the order of their wakes, and neither waits: [`event_loop`](super::event_loop) does.
+//! Both schedulers poll tasks in the order in which they were woken. Neither blocks; waiting for events is left to
+//! [`event_loop`](super::event_loop).
 
 use core::future::Future;
 use core::time::Duration;
@@ -15,7 +16,7 @@ use super::task_queue;
 
 /// Memory that each executor registers with io_uring: glommio's minimum, because its rings are not used for I/O.
 const IO_MEMORY_BYTES: usize = 64 << 10;
-/// Entries of each of glommio's rings.
+/// The number of entries in each of glommio's io_uring rings.
 const RING_DEPTH: usize = 256;
 /// glommio's preemption interval, after which it polls its rings even if tasks are ready. It is long because glommio
 /// 0.9.0 sleeps for ever if the interval expires between the start of the timer and the first check of the queues.
@@ -39,7 +40,7 @@ impl Scheduler {
         let builder = LocalExecutorBuilder::new(core.map_or(Placement::Unbound, Placement::Fixed));
         match builder.io_memory(IO_MEMORY_BYTES).ring_depth(RING_DEPTH).preempt_timer(PREEMPT_AFTER).make() {
             Ok(executor) => Ok(Scheduler::Glommio(Box::new(executor))),
-            // Usually the limit of locked memory is below the 512 KiB that glommio demands.
+            // The usual cause is a locked-memory limit below the 512 KiB that glommio requires.
             Err(error) => Scheduler::plain(core).inspect(|_| {
                 LOGGED.call_once(|| tracing::info!(%error, "glommio cannot start, so tasks run on a plain queue"));
             }),
@@ -69,7 +70,7 @@ impl Scheduler {
     }
 }
 
-/// Gives a task to the scheduler that runs on this thread, which polls it once before this returns.
+/// Spawns a task on this thread's scheduler. The task is polled once before this function returns.
 pub(super) fn spawn(task: impl Future<Output = ()> + 'static) {
     if task_queue::is_running() {
         task_queue::spawn(Box::pin(task));

@@ -34,7 +34,8 @@ impl Future for Sleep {
     type Output = ();
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
-        // The task may have been woken for another reason, and may be another one than before.
+        // Remove the old timer: the wake-up may have had another cause, and a different task may be polling this
+        // future.
         self.remove_timer();
         if self.until <= Instant::now() {
             return Poll::Ready(());

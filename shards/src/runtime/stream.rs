@@ -1,7 +1,8 @@
 //! A TCP connection inside one executor.
 //!
-//! Reads wait for the kernel. Writes are tried at once and do not wait, except for [`Stream::poll_send`]. All calls take a shared reference,
-//! because the read loop is a task of its own, while replies are sent from other tasks. One task waits for a connection at a time.
+//! Reads wait until the socket is readable. Writes are attempted immediately and do not wait, except for
+//! [`Stream::poll_send`]. All methods take a shared reference, because the read loop is a separate task, while other
+//! tasks send the replies. Only one task at a time can wait on a connection.
 
 use core::future::poll_fn;
 use core::task::{Context, Poll, ready};
@@ -40,7 +41,8 @@ impl Stream {
         Ok(Stream { socket: polled(socket)? })
     }
 
-    /// Connects to `address`, HOST:PORT. A name is resolved each time, because a machine may return with another address.
+    /// Connects to `address` (`HOST:PORT`). The host name is resolved on every call, because a machine may come back
+    /// with a different IP address.
     pub(crate) async fn connect(address: &str, limit: Duration) -> io::Result<Stream> {
         let mut trouble = io::Error::new(io::ErrorKind::NotFound, "the host name does not resolve");
         for address in look_up(address).await? {
@@ -65,7 +67,7 @@ impl Stream {
             Ok(()) | Err(_) => {}
         }
         let stream = Stream::from_descriptor(socket.into())?;
-        // Writable when it is connected, and when that has failed.
+        // The socket becomes writable once the connection attempt has succeeded or failed.
         poll_fn(|cx| stream.socket.readiness.poll_writable(cx)).await;
         sockopt::socket_error(&stream.socket)??;
         Ok(stream)
@@ -97,7 +99,7 @@ impl Stream {
 
     /// Acknowledges the received bytes at once (`TCP_QUICKACK`).
     pub(crate) fn confirm(&self) {
-        // A socket that is already closed reports that on read.
+        // Ignore errors: if the socket is already closed, the next read reports that.
         let _ = sockopt::set_tcp_quickack(&self.socket, true);
     }
 
@@ -126,7 +128,7 @@ impl Stream {
             ready!(readiness.poll_readable(cx));
             match receive() {
                 Ok(count) => {
-                    // Later bytes are reported by a new event.
+                    // A short read has drained the socket. The kernel reports any later bytes with a new event.
                     if count < room {
                         readiness.note_empty();
                     }
@@ -169,12 +171,13 @@ impl Stream {
         }
     }
 
-    /// Ready when the socket may take bytes.
+    /// Returns `Ready` when the socket is writable.
     pub(crate) fn poll_writable(&self, cx: &mut Context<'_>) -> Poll<()> {
         self.socket.readiness.poll_writable(cx)
     }
 
-    /// Sends as much of `bytes` as the socket takes, or registers for a wake-up when it takes some.
+    /// Sends as much of `bytes` as the socket accepts. If it accepts nothing, registers the task to be woken when the
+    /// socket is writable.
     pub(crate) fn poll_send(&self, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         loop {
             ready!(self.socket.readiness.poll_writable(cx));
@@ -205,7 +208,7 @@ async fn look_up(address: &str) -> io::Result<Vec<SocketAddr>> {
     let name = address.to_owned();
     let ask = move || {
         let found = name.to_socket_addrs().map(|found| found.take(ADDRESSES_TRIED_MAX).collect());
-        // A shard that has stopped meanwhile needs no answer.
+        // The send fails only if the shard has stopped in the meantime, and then the result is not needed.
         drop(answer.send(found));
     };
     thread::Builder::new().name("look-up".to_owned()).spawn(ask)?;

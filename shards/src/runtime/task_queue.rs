@@ -1,6 +1,6 @@
-//! A first-in, first-out queue of tasks on one thread. It replaces glommio where that cannot start.
+//! A first-in, first-out task queue for one thread, used as the scheduler when glommio cannot start.
 //!
-//! Its wakers work only on that thread, like glommio's, and it never waits.
+//! Like glommio's, its wakers work only on that thread. The queue never blocks.
 
 use core::cell::RefCell;
 use core::future::Future;
@@ -27,7 +27,8 @@ struct TaskQueue {
     woken: RefCell<VecDeque<Ticket>>,
 }
 
-/// Polls `main`, then the tasks that are woken at that moment, and so on until `main` returns. Then it drops all tasks.
+/// Runs the scheduler loop, which alternates between polling `main` and polling the currently woken tasks. When `main`
+/// returns, all tasks are dropped.
 pub(super) fn run<T>(main: impl Future<Output = T>) -> T {
     let running = Running::enter();
     let mut main = pin!(main);
@@ -52,7 +53,7 @@ pub(super) fn spawn(future: BoxedTask) {
 }
 
 fn current() -> Option<Rc<TaskQueue>> {
-    // Fails if the thread is ending.
+    // `try_with` fails if the thread is exiting.
     CURRENT.try_with(|current| current.borrow().clone()).ok().flatten()
 }
 
@@ -88,7 +89,8 @@ impl Wake for QueueWaker {
     }
 }
 
-/// Makes a new queue the current one of this thread. Drops its tasks at the end, also after a panic.
+/// A guard that installs a new task queue as this thread's current queue. Dropping the guard drops all tasks, even
+/// after a panic.
 struct Running(Rc<TaskQueue>);
 
 impl Running {

@@ -1,4 +1,5 @@
-//! The tasks of an executor that other tasks, sockets and threads can wake, and how many of them are about to run.
+//! The registry of an executor's tasks, through which other tasks, sockets and threads wake them. It also counts the
+//! woken tasks that have not run yet.
 
 use core::cell::{Cell, RefCell};
 use core::task::Waker;
@@ -14,7 +15,7 @@ pub(super) struct Tasks {
 
 #[derive(Debug)]
 struct Entry {
-    /// The waker of the executor. It must stay on this thread.
+    /// The scheduler's waker for this task. It must only be used on the executor's thread.
     waker: Waker,
     /// True if the task was woken and has not been polled since.
     is_woken: Cell<bool>,
@@ -27,7 +28,7 @@ impl Tasks {
 
     pub(super) fn remove(&self, task: Ticket) {
         self.note_polled(task);
-        // Dropped after the borrow has ended, because a waker may belong to other code.
+        // Drop the entry only after the borrow has ended, because dropping a waker can run arbitrary code.
         let _removed = self.all.borrow_mut().remove(task);
     }
 

@@ -1,11 +1,12 @@
-//! The disk as an executor sees it: one thread per shard performs its file operations in order.
+//! Asynchronous file access for executors: one thread per shard performs the file operations in order.
 //!
 //! ```text
 //! executor ──job──► disk-N: pwrite, fdatasync ──outcome, one wake──► executor
 //! ```
-//! A durable write takes one round trip. With io_uring it takes two, each with a park of the executor: the write, and a sync that the
-//! kernel passes to a thread anyway. `O_DSYNC` would combine them, but lets the kernel wait for the flush on the executor itself. A hung
-//! disk blocks only this thread.
+//! A durable write takes one round trip to this thread. With io_uring it would take two, each of which parks the
+//! executor: one for the write, and one for the sync, which the kernel hands to a thread anyway. `O_DSYNC` would
+//! combine the two, but lets the kernel wait for the flush on the executor's own thread. A hung disk blocks only the
+//! disk thread.
 
 use std::fs::{self, File, OpenOptions};
 use std::io;
@@ -71,13 +72,13 @@ impl ThreadDisk {
     }
 }
 
-/// Runs `call` on the thread and waits for its outcome.
+/// Runs `call` on the disk thread and waits for its result.
 async fn ask<T: Send + 'static>(
     jobs: &Sender<Job>,
     call: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> io::Result<T> {
     let (done, outcome) = flume::bounded(1);
-    // The task may have given up; then the outcome is not needed.
+    // Ignore a failed send: the task has stopped waiting and does not need the result.
     let job = Box::new(move || drop(done.send(call())));
     jobs.send_async(job).await.map_err(|_| io::Error::other("the disk I/O thread has exited"))?;
     outcome.recv_async().await.unwrap_or_else(|_| Err(io::Error::other("the disk operation ended without a result")))
@@ -88,7 +89,7 @@ async fn ask<T: Send + 'static>(
 fn open_direct(path: &Path, mut options: OpenOptions) -> io::Result<File> {
     options.read(true).write(true);
     match options.clone().custom_flags(libc::O_DIRECT).open(path) {
-        // The failed call may have created the file.
+        // Retry without `O_DIRECT`, and accept an existing file, because the failed call may have created it.
         Err(error) if error.raw_os_error() == Some(libc::EINVAL) => options.create(true).create_new(false).open(path),
         opened => opened,
     }
@@ -107,7 +108,8 @@ impl Disk for ThreadDisk {
         let create = move |path: PathBuf| {
             let mut options = OpenOptions::new();
             options.create_new(true);
-            // A file without a head would count as plain.
+            // Remove the file if its header cannot be written, because a file without a header would be read as
+            // unencrypted.
             DataFile::begin(open_direct(&path, options)?, &keyring).inspect_err(|_| drop(fs::remove_file(path)))
         };
         self.open_with(path, create).await
@@ -165,7 +167,7 @@ impl DiskFile for ThreadFile {
         let write = move |file: &DataFile| {
             file.write(&mut buffer, offset)?;
             file.file().sync_data()?;
-            // The file was removed while it was open: its content is lost when it is closed.
+            // Fail if the file was unlinked while open, because its content is lost once it is closed.
             if file.file().metadata()?.nlink() == 0 {
                 return Err(io::Error::new(io::ErrorKind::NotFound, "the file was removed while it was written"));
             }
@@ -191,7 +193,7 @@ impl DiskFile for ThreadFile {
     }
 
     async fn close(self) -> io::Result<()> {
-        // The last handle is dropped on the thread, because closing may wait for the disk.
+        // Drop the last handle on the disk thread, because closing a file can block on the disk.
         let close = move || {
             drop(self.file);
             Ok(())
@@ -200,7 +202,7 @@ impl DiskFile for ThreadFile {
     }
 }
 
-/// Reads the whole pages around the wanted bytes, and returns the latter.
+/// Reads up to `bytes` bytes at `offset`, by reading the whole pages that contain them.
 fn read_pages(file: &DataFile, offset: u64, bytes: usize) -> io::Result<Vec<u8>> {
     let available = usize::try_from(file.content_bytes()?.saturating_sub(offset)).unwrap_or(usize::MAX);
     let wanted = bytes.min(available);

@@ -57,7 +57,7 @@ impl AnonymousClients {
     }
 
     fn enter(&self, address: IpAddr, name: &str, now: Instant) -> Connected {
-        // Operators see it in their terminals.
+        // Replace control characters, because the name is printed in operators' terminals.
         let printable = |character: char| if character.is_control() { char::REPLACEMENT_CHARACTER } else { character };
         let name = name.chars().take(ANONYMOUS_NAME_CHARACTERS_MAX).map(printable).collect();
         let source = Source { address: address.to_canonical(), name };

@@ -1,9 +1,10 @@
 //! The server certificate that this node presents to clients.
 //!
-//! It exists in memory only: a new key with each start, signed by the authority of the cluster, or by itself while the cluster has none.
-//! It names all hosts by which clients reach the node, and is issued again when one is added, the authority changes, or a month has passed.
+//! The certificate exists only in memory, and its key is generated anew at each start. It is signed by the cluster's
+//! certificate authority, or self-signed while the cluster has none. It lists all hosts under which clients reach the
+//! node, and is reissued when a host is added, the authority changes, or a month has passed.
 //!
-//! An operator with a certificate authority provides files instead ([`CertificateFiles`]).
+//! An operator who has their own certificate authority provides files instead ([`CertificateFiles`]).
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -94,7 +95,8 @@ impl ServerCertificate {
             .expect("the library has TLS 1.3")
             .with_no_client_auth()
             .with_cert_resolver(Arc::clone(&issued) as Arc<dyn ResolvesServerCert>);
-        // Most clients name AES-256 first, and few need it: those offer nothing else.
+        // Use the server's cipher order. Most clients list AES-256 first, but the few that really need it offer nothing
+        // else.
         config.ignore_client_order = true;
         config.send_tls13_tickets = 0;
         config.session_storage = Arc::new(NoServerSessionStorage {});
@@ -132,7 +134,8 @@ impl ServerCertificate {
     pub fn use_files(&self, files: CertificateFiles) -> Result<(), CertificateError> {
         let certificate = read(&files)?;
         let (expires_at, now) = (expiry_of(&certificate.cert), unix_seconds());
-        // A start with an expired one goes on: other nodes and local clients do not need it.
+        // Refuse an expired certificate only if it would replace a valid one. At startup it is accepted, because other
+        // nodes and local clients do not need it.
         if expires_at.is_some_and(|at| at < now) && self.expires_at().is_some_and(|at| now <= at) {
             return Err(CertificateError::Expired { path: files.certificate });
         }
@@ -142,19 +145,22 @@ impl ServerCertificate {
         Ok(())
     }
 
-    /// When the operator's certificate expires, in seconds since 1970. The node renews its own in time.
+    /// When the operator's certificate expires, in seconds since 1970. `None` if the node issues its own certificate,
+    /// which it renews before expiry.
     pub fn expires_at(&self) -> Option<u64> {
         Some(self.expires_at.load(Ordering::Relaxed)).filter(|at| *at != 0)
     }
 
-    /// The faults of the operator's certificate for clients that connect to `address` (`HOST:PORT`), each with what to do.
+    /// Returns warnings about the operator's certificate, as seen by clients that connect to `address` (`HOST:PORT`).
+    /// Each warning includes a remedy.
     pub fn warnings(&self, address: &str) -> Vec<String> {
         let certificate = self.issued.lock().operators.as_ref().map(|(_, certificate)| Arc::clone(certificate));
         let host = address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
         certificate.map(|certificate| warnings_of(&certificate.cert, host, unix_seconds())).unwrap_or_default()
     }
 
-    /// Reads the files again, if there are any. After an error the current certificate stays in use.
+    /// Reloads the operator's certificate files, if any are configured. After an error the current certificate stays in
+    /// use.
     pub fn reload(&self) -> Result<bool, CertificateError> {
         let files = self.issued.lock().operators.as_ref().map(|(files, _)| files.clone());
         files.map_or(Ok(false), |files| self.use_files(files).map(|()| true))
@@ -231,7 +237,7 @@ fn read(files: &CertificateFiles) -> Result<Arc<CertifiedKey>, CertificateError>
     }
     let key_file = read(&files.key).map_err(unreadable(&files.key, "private key"))?;
     let key_file = text::without_mark(&key_file);
-    // The label of PKCS#8, and the header of the older format.
+    // Detect an encrypted key by its PKCS#8 label, or by the header of the older PEM format.
     if ["BEGIN ENCRYPTED", "4,ENCRYPTED"].iter().any(|mark| String::from_utf8_lossy(&key_file).contains(mark)) {
         return Err(CertificateError::Passphrase { path: files.key.clone() });
     }
@@ -300,7 +306,7 @@ fn issue(
 fn draw_serial_number() -> Result<SerialNumber, rcgen::Error> {
     let mut bytes = [0; 16];
     aws_lc_rs::rand::fill(&mut bytes).map_err(|_| rcgen::Error::RingUnspecified)?;
-    // Positive, and without a leading zero.
+    // Make the serial number positive, with a non-zero first byte.
     bytes[0] = bytes[0] & 0x3f | 0x40;
     Ok(SerialNumber::from_slice(&bytes))
 }

@@ -16,9 +16,10 @@ const DAY_SECONDS: u64 = 24 * 3600;
 /// A Unix time after the year 9999, and thus after the expiry of any certificate.
 const END_OF_TIME: u64 = 1 << 40;
 
-/// When the chain expires, in seconds since 1970: with its leaf, or earlier with the certificate that has signed it.
+/// Returns when the chain expires, in seconds since 1970: the earlier expiry of the leaf certificate and of its issuer.
 pub(super) fn expiry_of(chain: &[CertificateDer<'_>]) -> Option<u64> {
-    // The verifier looks at the dates first, and names the one that has passed.
+    // Obtain the expiry date by verifying at a far-future time: the verifier checks dates first, and its error contains
+    // the date.
     let end_of = |certificate| match verify(certificate, &[], END_OF_TIME) {
         Err(Error::InvalidCertificate(CertificateError::ExpiredContext { not_after, .. })) => Some(not_after.as_secs()),
         _ => None,
@@ -26,7 +27,8 @@ pub(super) fn expiry_of(chain: &[CertificateDer<'_>]) -> Option<u64> {
     chain.iter().take(2).filter_map(end_of).min()
 }
 
-/// The faults of `chain` for clients that connect to `host` at `now`, each with what to do.
+/// Returns warnings about `chain`, as seen by clients that connect to `host` at time `now`. Each warning includes a
+/// remedy.
 pub(super) fn warnings_of(chain: &[CertificateDer<'_>], host: &str, now: u64) -> Vec<String> {
     let Some((leaf, issuers)) = chain.split_first() else { return Vec::new() };
     let found = [fault_of_expiry(expiry_of(chain), now), fault_of_chain(leaf, issuers, now), fault_of_name(leaf, host)];
@@ -57,11 +59,11 @@ fn fault_of_chain(leaf: &CertificateDer<'_>, issuers: &[CertificateDer<'_>], now
         Err(Error::InvalidCertificate(CertificateError::InvalidPurposeContext { .. })) => {
             "is not for servers: have it issued with the extended key usage serverAuth"
         }
-        // The verifier has no variant of its own for it.
+        // Match on the debug text, because the verifier has no error variant for a CA certificate used as a leaf.
         Err(error) if format!("{error:?}").contains("CaUsedAsEndEntity") => {
             "is a CA certificate, which `rondo` and other clients refuse: use it to sign one with CA:FALSE"
         }
-        // Its authority is not in the file, as is usual.
+        // The file does not contain the issuer's certificate, which is normal.
         Err(_) if issuers.is_empty() => return None,
         Err(_) => "is not signed by any certificate that follows it: put its own chain into the file",
     };

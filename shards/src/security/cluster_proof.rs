@@ -12,7 +12,8 @@ pub(crate) type Binding = [u8; 32];
 /// The label under which TLS exports the channel binding.
 pub(crate) const BINDING_LABEL: &[u8] = b"EXPORTER-Channel-Binding";
 
-/// The keys for the proofs, derived from the cluster keys in their order. There may be none.
+/// The HMAC keys with which nodes prove that they know the cluster key, one per cluster key and in the same order.
+/// Empty if no cluster key is set.
 #[derive(Debug)]
 pub(crate) struct ClusterProof(Vec<Key>);
 
@@ -28,12 +29,13 @@ impl ClusterProof {
         ClusterProof(keys.map(|key| Key::new(HMAC_SHA256, &key.derive("rondo join"))).collect())
     }
 
-    /// True if this node has a cluster key. Then it demands a proof from nodes that the members do not know.
+    /// True if this node has a cluster key, and therefore requires nodes that are unknown to the cluster to prove that
+    /// they have it too.
     pub(crate) fn is_needed(&self) -> bool {
         !self.0.is_empty()
     }
 
-    /// How many attempts it takes to try each key: at least one.
+    /// The number of connection attempts needed to try every cluster key; at least one.
     pub(crate) fn attempts(&self) -> usize {
         self.0.len().max(1)
     }
@@ -44,7 +46,8 @@ impl ClusterProof {
         self.0.get(attempt % self.attempts()).map(|key| prove(key, Side::Caller, binding))
     }
 
-    /// Checks the proof of a caller, and returns the answer to it, with the same key. `None` if this node does not have that key.
+    /// Verifies the cluster key proof of a connecting node, and returns this node's own proof, made with the same key.
+    /// Returns `None` if none of this node's keys matches.
     pub(crate) fn answer(&self, binding: &Binding, proof: &PeerProof) -> Option<PeerProof> {
         let key = self.0.iter().find(|key| is_right(key, Side::Caller, binding, proof))?;
         Some(prove(key, Side::Called, binding))

@@ -1,7 +1,7 @@
-//! TLS between nodes. Each side proves that it has the private key of its data directory.
+//! TLS between nodes. Each side proves that it holds the private key stored in its data directory.
 //!
-//! Both present their public key as it is (RFC 7250), without a certificate: the members have agreed on the keys, so nothing
-//! expires, and no clock has to be right. [`NodeKey`] is the hash of such a key.
+//! Both sides present a raw public key (RFC 7250) instead of a certificate. The members have agreed on the keys, so
+//! nothing expires and authentication does not depend on clocks. [`NodeKey`] is the hash of such a key.
 
 use rondo_storage::Keyring;
 use std::path::Path;
@@ -79,21 +79,21 @@ impl NodeTls {
             .with_client_cert_resolver(Arc::new(AlwaysResolvesClientRawPublicKeys::new(Arc::clone(&self.identity))));
         config.enable_sni = false;
         config.resumption = Resumption::disabled();
-        // Nodes are known by their keys, not by names.
+        // The server name is a placeholder, because nodes are identified by their keys.
         let name = ServerName::try_from("node").map_err(|error| Error::General(error.to_string()))?;
         ClientConnection::new(Arc::new(config), name)
     }
 }
 
-/// The cryptography of all TLS connections of a node.
+/// Returns the cryptography provider for all TLS connections of a node.
 ///
-/// P-384 is no key exchange here: rustls prefers it to X25519, with which most clients begin. They would have to begin again, and the
-/// curve costs the node 0.3 ms more.
+/// P-384 is disabled for key exchange, because rustls prefers it to X25519, which most clients offer first. Those
+/// clients would have to restart the handshake, and the curve costs the node 0.3 ms more.
 ///
-/// AES-128 comes first, because its handshake hashes with SHA-256, for which processors have instructions.
+/// AES-128 is preferred, because its handshake uses SHA-256, for which CPUs have dedicated instructions.
 ///
-/// Of the two libraries, the one that encrypts faster on this processor makes the records: AWS-LC needs AVX-512 to work on several
-/// blocks at once, ring AVX2. AWS-LC always does the rest of the handshake.
+/// Records are encrypted by whichever library is faster on this CPU: to process several blocks in parallel, AWS-LC
+/// needs AVX-512, while ring needs only AVX2. AWS-LC always performs the rest of the handshake.
 pub(crate) fn cryptography() -> CryptoProvider {
     let mut library = library::default_provider();
     #[cfg(target_arch = "x86_64")]

@@ -1,12 +1,14 @@
-//! The current limit of a shard's object cache: what the filters leave, and less while the machine is short of memory.
+//! Computes the current size limit of a shard's object cache. The cache may use the memory that the filters leave
+//! unused, and shrinks while the machine is short of memory.
 //!
-//! Nodes without settings each plan with half of the machine, and know neither of each other nor of other programs. They see only the
-//! *headroom*: the available memory beyond a reserve. Each node moves its caches towards a multiple of the headroom, as switches share
-//! their buffers between ports (dynamic thresholds):
+//! By default each node budgets half of the machine's memory, and knows nothing of other nodes or programs on that
+//! machine. It sees only the *headroom*: the available memory beyond a reserve. Each node moves the size of its caches
+//! towards a multiple of the headroom, the way network switches share buffers between ports (dynamic thresholds):
 //!
-//! 1. Caches grow only while there is headroom, so together they never take the reserve.
-//! 2. They shrink when others take memory.
-//! 3. All nodes see the same headroom, so they end with equal caches. A rule that only stops growth would leave all to the first node.
+//! 1. Caches grow only while there is headroom, so together they never use up the reserve.
+//! 2. They shrink when other processes take memory.
+//! 3. All nodes see the same headroom, so their caches converge to the same size. A rule that only stops growth would
+//!    leave all memory to the first node.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -16,19 +18,19 @@ use rondo_storage::StoreStats;
 use crate::config::{CacheSizing, NodeConfig};
 use crate::limits::MEMORY_PART_BYTES_SMALL;
 
-/// Target size of a node's caches, as a multiple of the memory headroom. A lone node reaches its budget, half of the
-/// machine, long before.
+/// Target size of a node's caches, as a multiple of the memory headroom. A node that is alone on its machine reaches
+/// its budget (half of the machine's memory) long before this target.
 const HEADROOM_MULTIPLE: i64 = 8;
-/// Divisor of the excess headroom that gives the cache growth per update. Growth is slow because other nodes share the
-/// headroom, which is measured only at every fifth update.
+/// Each update grows the cache by the excess memory headroom divided by this number. Growth is slow because other nodes
+/// share the headroom, which is measured only at every fifth update.
 const GROWTH_PARTS: i64 = 32;
-/// Divisor of the missing headroom that gives the cache shrinkage per update.
+/// When the memory headroom is too small, each update shrinks the cache by the shortfall divided by this number.
 const SHRINK_PARTS: i64 = 8;
 
 #[derive(Clone, Debug)]
 pub(crate) struct CacheLimit {
     own_bytes: usize,
-    /// The filter memory budget, whose unused part the cache may borrow; 0 if it may not.
+    /// The memory budget of the filters, whose unused part the cache may borrow. 0 means that borrowing is disabled.
     borrowable_bytes: usize,
     shards: i64,
     headroom: Arc<AtomicI64>,

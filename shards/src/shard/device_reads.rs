@@ -1,4 +1,4 @@
-//! Performs the reads of the driver on the device, and passes their results back.
+//! Performs the disk reads that the driver requests, and passes the results back to it.
 
 use std::io;
 
@@ -19,7 +19,7 @@ pub(crate) async fn read_pump(reactor: SharedReactor) {
 }
 
 impl Reactor {
-    /// Queues a read; the end of the turn submits it.
+    /// Queues a disk read, which is submitted at the end of the current turn of the event loop.
     pub(super) fn read_pages(&mut self, id: ReadId, pages: PageRead) {
         let (offset, bytes) = (pages.offset, pages.bytes);
         if let Err(QueueFull(id)) = self.device_reader.read(pages, offset, bytes, id) {
@@ -31,7 +31,7 @@ impl Reactor {
         let Reactor { device_reader, driver, now, outputs, is_inside_core, .. } = self;
         *is_inside_core = true;
         device_reader.completed(|id, pages| driver.read_done(*now, id, pages, outputs));
-        // Performs the outputs.
+        // An empty call to `drive` performs the outputs that `read_done` has produced.
         self.drive(|_, _, _| ());
     }
 }

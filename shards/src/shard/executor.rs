@@ -1,4 +1,4 @@
-//! The tasks of one executor, from start to end.
+//! Starts the tasks of one shard's executor, and runs them until the shard stops.
 
 use std::net::TcpListener;
 use std::path::PathBuf;
@@ -27,7 +27,7 @@ use crate::shard::tick::tick_loop;
 pub(crate) struct ExecutorParts {
     pub(crate) reactor: ReactorParts,
     pub(crate) view: Arc<ClusterView>,
-    /// For shard 0: the saved state of the topology agreement.
+    /// The saved state of the topology agreement. Only shard 0 gets it.
     pub(crate) durable_state: Option<DurableState>,
     pub(crate) actor: ActorId,
     pub(crate) directory: PathBuf,
@@ -37,7 +37,7 @@ pub(crate) struct ExecutorParts {
     pub(crate) inbox: Inbox,
     /// The node's listening sockets, which only shard 0 gets.
     pub(crate) listeners: Vec<(Port, TcpListener)>,
-    /// Sends once when the shard serves. Dropped without a message if the start fails.
+    /// Signals once that the shard is ready to serve. Dropped without a message if startup fails.
     pub(crate) ready: Sender<ShardIndex>,
 }
 
@@ -84,9 +84,9 @@ pub(crate) async fn run_shard(parts: ExecutorParts) -> bool {
         spawn_detached(accept_loop(reactor.clone(), port, listener));
     }
     reactor.turn(Reactor::report);
-    // If the receiver has given up waiting, it stops the node.
+    // A failed send can be ignored: a receiver that has given up waiting stops the node.
     let _ = ready.send(index);
-    // When the last sender is dropped, the receiver stops waiting.
+    // Drop the sender now, because the receiver stops waiting once all senders are dropped.
     drop(ready);
 
     let is_durable = log_loop(reactor.clone(), log).await;
@@ -139,7 +139,8 @@ fn close_sockets(reactor: &SharedReactor) {
 }
 
 impl Reactor {
-    /// Handles answers of another core, until the turn has much to send. Their data is prefetched in batches.
+    /// Handles one batch of replies from another core, after prefetching their data. Stops early once enough output for
+    /// clients has accumulated.
     fn take_replies(&mut self, replies: &mut IntoIter<MeshReply>) {
         for (origin, reply, _) in replies.as_slice().iter().take(FETCHED_TOGETHER_MAX) {
             self.clients.prefetch_remote_call(*origin, reply);

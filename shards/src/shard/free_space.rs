@@ -1,9 +1,12 @@
-//! Watches the file system of a shard from a thread that may block: free space, and whether it responds.
+//! Monitors the free space and responsiveness of a shard's file system, from a separate thread that can afford to
+//! block.
 //!
-//! A shard stops taking values while there is still some space: the log could continue to the last block, but a full disk leaves sorted
-//! stores damaged or unopenable. The shard takes values again only when there is clearly more space, so that its state does not flap. The
-//! thread also writes a page at each check, which reveals a hung disk even if nothing else is written. It checks, too, that the directory
-//! still exists: open files remain writable after their removal.
+//! A shard stops accepting values while some space is still free: the log could fill the disk to the last block, but a
+//! full disk leaves sorted stores damaged or impossible to open. The shard accepts values again only when clearly more
+//! space is free, so that its state does not flap.
+//!
+//! Each check also writes a page, which reveals a hung disk even if nothing else is being written, and verifies that
+//! the directory still exists, because open files remain writable after they are deleted.
 
 use core::time::Duration;
 use std::fs::{self, File, OpenOptions};
@@ -29,13 +32,13 @@ struct Reading {
     free_bytes: u64,
     total_bytes: u64,
     free_inodes: u64,
-    /// 0 on file systems that allocate inodes dynamically.
+    /// The total number of inodes; 0 on file systems that allocate inodes dynamically.
     total_inodes: u64,
 }
 
 impl Reading {
-    /// Classifies the free space, with hysteresis against `before`. `keep_free_bytes` is capped at an eighth of the
-    /// disk.
+    /// Classifies the free space as sufficient or not, with hysteresis relative to the previous state `before`.
+    /// `keep_free_bytes` is capped at an eighth of the disk.
     fn judge(self, before: Room, keep_free_bytes: u64) -> Room {
         let keep = keep_free_bytes.min(self.total_bytes / 8);
         let (bytes_needed, inodes_needed) =
@@ -53,9 +56,11 @@ impl Reading {
 pub(crate) struct FreeSpace {
     free_bytes: AtomicU64,
     free_inodes: AtomicU64,
-    /// The variant of [`Room`]; written last.
+    /// Encodes which variant of [`Room`] applies. It is stored after the other fields, so that a reader sees their
+    /// values.
     kind: AtomicU64,
-    /// Start of the check in progress, in microseconds since `started` plus one; 0 if none is in progress.
+    /// When the running file system check began, as microseconds since `started`, plus one. 0 means that no check is
+    /// running.
     looking_since: AtomicU64,
     /// True if another process has taken over the data directory.
     is_taken: AtomicBool,
@@ -133,7 +138,7 @@ impl FreeSpace {
         if !is_there {
             return self.set(Room::Gone);
         }
-        // After an error the last observation stands until the next check.
+        // If `statvfs` fails, keep the previous observation until the next check.
         if let Ok(said) = rustix::fs::statvfs(directory) {
             let reading = Reading {
                 free_bytes: said.f_bavail.saturating_mul(said.f_frsize),
@@ -155,8 +160,8 @@ pub(crate) struct SpaceWatch {
 }
 
 impl SpaceWatch {
-    /// Checks the file system of `directory` at once, then periodically on a thread. Each shard has its own thread, so that a hung file
-    /// system does not block the checks of others.
+    /// Checks the file system of `directory` immediately, and then periodically on a new thread. Each shard has its own
+    /// thread, so that one hung file system does not block the checks of other shards.
     pub(crate) fn start(shard: usize, directory: PathBuf, keep_free_bytes: u64) -> io::Result<SpaceWatch> {
         let space = Arc::new(FreeSpace::default());
         let inode = fs::metadata(&directory).ok().map(|found| (found.dev(), found.ino()));
@@ -214,7 +219,8 @@ fn open(path: &Path) -> io::Result<File> {
     OpenOptions::new().create(true).truncate(false).write(true).mode(0o600).custom_flags(direct).open(path)
 }
 
-// A hung disk is noticed within two seconds: the wait until the next check plus the time that one may take.
+// A hung disk must be detected within two seconds: the check interval plus the time after which a check counts as
+// stalled.
 const _: () = assert!(SPACE_LOOK_INTERVAL.as_millis() + DISK_STALLED_AFTER.as_millis() <= 1800);
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! The load of a shard's core, including work of other threads on it.
+//! Measures the load on a shard's CPU core, including the time that other threads occupy it.
 
 use core::time::Duration;
 use std::fs::File;
@@ -6,18 +6,18 @@ use std::os::unix::fs::FileExt;
 
 use rondo_protocol::now::Instant;
 
-/// The counters of the kernel's scheduler for this thread.
+/// Measures the current thread's load from the kernel's scheduler statistics.
 #[derive(Debug)]
 pub(crate) struct Load {
     /// The thread's `schedstat` file; `None` if the kernel lacks it, in which case repair does not back off under load.
     schedstat: Option<File>,
     looked: Instant,
-    /// Total time running or waiting for the core.
+    /// Total time that the thread has spent running or waiting for a CPU core.
     runnable: Duration,
 }
 
 impl Load {
-    /// Measures the calling thread.
+    /// Creates a load meter for the calling thread.
     pub(crate) fn new() -> Load {
         Load { schedstat: File::open("/proc/thread-self/schedstat").ok(), looked: Instant(0), runnable: Duration::ZERO }
     }
@@ -34,7 +34,8 @@ impl Load {
     }
 }
 
-/// Parses `RUNNING WAITING SLICES`, the first two in nanoseconds.
+/// Parses a `schedstat` line (`RUNNING WAITING SLICES`) and returns the sum of its first two fields, which are in
+/// nanoseconds.
 fn runnable(schedstat: &str) -> Option<Duration> {
     let mut numbers = schedstat.split_whitespace().map(str::parse::<u64>);
     Some(Duration::from_nanos(numbers.next()?.ok()?.saturating_add(numbers.next()?.ok()?)))

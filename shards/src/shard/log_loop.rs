@@ -1,11 +1,11 @@
-//! Runs the tasks of the log's writer and reports their results to the shard.
+//! Runs the tasks of the write-ahead log writer and reports their results to the shard.
 
 use rondo_driver::{LogDone, ShardLog};
 
 use crate::runtime::ThreadDisk;
 use crate::shard::reactor::{Reactor, SharedReactor};
 
-/// Runs until the shard has ended. Returns true if everything appended is durable.
+/// Performs the shard's log tasks until the shard stops. Returns true if all appended records are durable.
 pub(crate) async fn log_loop(reactor: SharedReactor, mut log: ShardLog<ThreadDisk>) -> bool {
     let notify = reactor.with(|reactor| reactor.log_notify.clone());
     loop {

@@ -17,7 +17,8 @@ pub(crate) struct Losses {
 }
 
 impl Losses {
-    /// Logs changes. Returns the number of ranges that lack acknowledged data.
+    /// Logs changes in the shard's wounds (ranges with missing data). Returns the number of ranges that have lost
+    /// acknowledged data.
     pub(crate) fn look(&mut self, shard: ShardIndex, wounds: &Wounds, core: &ShardCore) -> usize {
         let losses = wounds.iter().filter(|wound| wound.cause.is_loss()).count();
         if (wounds.len(), losses) != (self.wounds, self.losses) {

@@ -1,4 +1,4 @@
-//! Measures a shard's files on its store thread; each tick polls for the result.
+//! Measures the sizes of a shard's files on its store thread. The shard polls for the result at each tick.
 
 use std::path::PathBuf;
 
@@ -20,8 +20,8 @@ impl Maintenance {
 }
 
 impl Reactor {
-    /// Asks the store thread to measure the files. If it has no space for the job, the channel closes, and the shard
-    /// asks again.
+    /// Asks the store thread to measure the sizes of the shard's files. If its job queue is full, the result channel
+    /// closes and the shard asks again.
     pub(crate) fn measure_files(&mut self) {
         let (answer, sizes) = flume::bounded(1);
         self.maintenance.sizes = Some(sizes);
@@ -29,7 +29,7 @@ impl Reactor {
         drop(self.store_thread.ask(StoreRequest::Run(job)));
     }
 
-    /// At each tick: passes on a finished measurement.
+    /// Passes the measured file sizes to the driver, once they are available. Called at each tick.
     pub(crate) fn poll_maintenance(&mut self) {
         let Some(answer) = &self.maintenance.sizes else { return };
         let sizes = match answer.try_recv() {

@@ -1,8 +1,9 @@
 //! Message passing between the cores of one node.
 //!
-//! Each core has one inbox for work and one for replies, so that waiting work never blocks replies. A turn sends each other core at most
-//! one batch of each kind. Sending never blocks. If the inbox for work is full, the requests are answered with `Busy`. If the inbox for
-//! replies is full, the replies stay with the sender and are retried; their number is bounded by the requests in progress.
+//! Each core has one inbox for work and one for replies, so that queued work never blocks replies. In each turn of its
+//! event loop, a core sends every other core at most one batch of each kind. Sending never blocks. If the work inbox is
+//! full, the requests are answered with `Busy`. If the reply inbox is full, the sender keeps the replies and retries;
+//! their number is bounded by the requests in progress.
 
 use core::fmt;
 use std::os::fd::OwnedFd;
@@ -37,14 +38,14 @@ pub(crate) struct HandedConnection {
 /// The first message of a connection, decoded and accepted.
 #[derive(Debug)]
 pub(crate) enum FirstMessage {
-    /// A client of the binary protocol, with its guard if it is anonymous.
+    /// A client of the binary protocol. An anonymous client also carries the guard that marks it as connected.
     Client(ClientGreeting, Option<Connected>),
-    /// A client that speaks the Redis protocol. Nothing was received from it.
+    /// A client that speaks the Redis protocol. Nothing has been read from its connection yet.
     Redis(Box<RedisGreeting>, Option<Connected>),
     Peer(Box<rondo_protocol::cluster::links::Caller>),
 }
 
-/// A closure that a core runs in its next turn.
+/// A closure sent to another core, which runs it in the next turn of its event loop.
 pub(crate) struct ShardTask(Box<dyn FnOnce(&mut Reactor) + Send>);
 
 impl ShardTask {
@@ -66,7 +67,7 @@ pub(crate) enum WaitForRoom {
     No,
     /// Wait up to [`TELL_LIMIT`].
     Briefly,
-    /// Wait as long as the receiving shard runs. For tasks that are not retried.
+    /// Wait for as long as the receiving shard is running. Used for tasks that the sender does not retry.
     Always,
 }
 
@@ -74,12 +75,12 @@ pub(crate) enum WaitForRoom {
 pub(crate) enum Inbound {
     /// Requests whose keys this core owns.
     Requests(Vec<ClientRequest>),
-    /// A connection that asked for this core.
+    /// A connection handed over to this core, because its first message requested this shard.
     Connection(Box<HandedConnection>),
     Task(ShardTask),
 }
 
-/// A reply on its way to the core that has the connection, with its timings.
+/// A reply and its timings, sent to the core that owns the client's connection.
 pub(crate) type MeshReply = (Origin, DataReply, RequestTimings);
 
 /// The receivers of one core's work and reply channels.
@@ -89,7 +90,7 @@ pub(crate) struct Inbox {
     pub(crate) replies: Receiver<Vec<MeshReply>>,
 }
 
-/// The senders to the inboxes of all cores, with the batches gathered in the current turn.
+/// The senders to the inboxes of all cores, together with the batches collected in the current turn of the event loop.
 #[derive(Debug)]
 pub(crate) struct Mesh {
     routes: Vec<Route>,
@@ -130,19 +131,20 @@ impl Mesh {
         Mesh { routes: self.routes.iter().map(again).collect() }
     }
 
-    /// Queues a request for `owner` until the end of the turn.
+    /// Queues a request for the shard `owner`. It is sent at the end of the event loop's current turn.
     pub(crate) fn forward(&mut self, owner: ShardIndex, request: ClientRequest) {
         push(&mut self.routes[usize::from(owner.0)].requests, request);
     }
 
-    /// Queues a reply for `home` until the end of the turn.
+    /// Queues a reply for the shard `home`, which owns the connection. It is sent at the end of the event loop's
+    /// current turn.
     pub(crate) fn reply(&mut self, home: ShardIndex, reply: MeshReply) {
         if let Some(route) = self.routes.get_mut(usize::from(home.0)) {
             push(&mut route.replies, reply);
         }
     }
 
-    /// Moves a connection to `shard`. Returns it if the inbox is full.
+    /// Hands a connection over to `shard`. Returns the connection as the error if that shard's inbox is full.
     pub(crate) fn hand_over(&self, shard: ShardIndex, connection: HandedConnection) -> Result<(), HandedConnection> {
         let route = &self.routes[usize::from(shard.0)];
         route.work.try_send(Inbound::Connection(Box::new(connection))).map_err(|error| match error.into_inner() {
@@ -151,7 +153,7 @@ impl Mesh {
         })
     }
 
-    /// The cores of the node.
+    /// Iterates over the indexes of the node's shards.
     pub(crate) fn shards(&self) -> impl Iterator<Item = ShardIndex> {
         (0..).zip(&self.routes).map(|(index, _)| ShardIndex(index))
     }
@@ -166,7 +168,8 @@ impl Mesh {
         }
     }
 
-    /// Sends everything gathered in the turn. Requests whose owner's inbox is full go to `refused`.
+    /// Sends all queued requests and replies to the other cores. Requests whose destination inbox is full are moved to
+    /// `refused`.
     pub(crate) fn flush(&mut self, refused: &mut Vec<ClientRequest>) {
         for route in &mut self.routes {
             route.flush_replies();

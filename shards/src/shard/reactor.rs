@@ -1,9 +1,11 @@
-//! The event loop of one core: performs the outputs of the driver and makes no decisions itself.
+//! The event loop of one core. It performs the outputs of the driver and makes no decisions itself.
 //!
-//! A *turn* is one pass of the loop: the tasks of all sockets that are ready, and of everything else that has input, run one after the other.
-//! Input (bytes from a socket, an inbox batch, a result of the log) goes to the driver, and each output is performed at once. At the end of
-//! the turn replies leave with one send per client, and messages with one send per peer and one batch per core; the log gets one batch.
-//! Tasks hold a borrow of the reactor only for the length of a call, never across an `await`.
+//! A *turn* is one pass of the loop, in which all tasks that have input, such as those of ready sockets, run one after
+//! the other. Each input (bytes from a socket, an inbox batch, a result of the log) is passed to the driver, and each
+//! output is performed immediately. At the end of the turn, the buffered output is flushed: one send per client, one
+//! send per peer, one batch per core and one batch for the log.
+//!
+//! Tasks borrow the reactor only for the duration of a call, never across an `await`.
 
 use core::any::Any;
 use core::cell::RefCell;
@@ -43,7 +45,7 @@ use crate::status::catch_up::CatchUp;
 use crate::status::counters::Counters;
 use crate::status::watch::ShardWatch;
 
-/// Everything that one core owns.
+/// The event loop state of one core: its shard's driver, connections, channels and counters.
 #[derive(Debug)]
 pub(crate) struct Reactor {
     pub(crate) index: ShardIndex,
@@ -62,15 +64,15 @@ pub(crate) struct Reactor {
     pub(crate) client_sockets: ClientSockets,
     pub(crate) peers: Peers,
     pub(crate) counters: Counters,
-    /// The time at the start of the current turn.
+    /// The time at which the current turn of the event loop started.
     pub(crate) now: Now,
     pub(crate) ticks: Ticks,
     is_in_turn: bool,
-    /// Wakes the task that ends the turn.
+    /// Wakes `turn_loop`, the task that ends the current turn of the event loop.
     turn_notify: Rc<Notify>,
-    /// Bytes received in the current turn.
+    /// Bytes received in the current turn of the event loop.
     pub(crate) received: usize,
-    /// Requests of clients begun in the current turn.
+    /// The number of client requests started in the current turn of the event loop.
     pub(crate) begun: usize,
     pub(crate) space: Arc<FreeSpace>,
     pub(crate) cache_limit: CacheLimit,
@@ -86,13 +88,14 @@ pub(crate) struct Reactor {
     pub(crate) calls: WaitingThreads<CallOutcome>,
     /// The channel to the thread that persists the topology.
     tasks: Sender<TopologyTask>,
-    /// The next task of the log's writer, which `log_notify` wakes.
+    /// The next task for the log writer, which is woken through `log_notify`.
     pub(crate) log_task: Option<LogTask>,
     pub(crate) log_notify: Rc<Notify>,
     /// True during a call into the driver. A panic then is fatal for the shard, not just for the connection.
     pub(crate) is_inside_core: bool,
     pub(super) outputs: Outputs,
-    /// Sockets with messages for peers, to be flushed at the end of a turn: see [`rondo_driver::SendDelay`].
+    /// Peer sockets with unsent messages, to be flushed at the end of a turn of the event loop. See
+    /// [`rondo_driver::SendDelay`].
     listed: Vec<Rc<Socket>>,
     refused: Vec<ClientRequest>,
     /// Requests collected by [`Reactor::gather`], to be handled as one batch.
@@ -118,13 +121,14 @@ pub(crate) struct ReactorParts {
 pub(crate) struct SharedReactor(Rc<RefCell<Reactor>>);
 
 impl SharedReactor {
-    /// Calls `call` with the reactor. `call` must not spawn a task that borrows the reactor, too: the task is polled at
-    /// once, while the reactor is borrowed.
+    /// Calls `call` with the reactor. `call` must not spawn a task that also borrows the reactor, because a new task is
+    /// polled immediately, while the reactor is still borrowed.
     pub(crate) fn with<R>(&self, call: impl FnOnce(&mut Reactor) -> R) -> R {
         call(&mut self.0.borrow_mut())
     }
 
-    /// Handles an input with `call`, as part of the current turn or of a new one.
+    /// Runs `call` to handle an input within the current turn of the event loop, starting a new turn if none is in
+    /// progress.
     pub(crate) fn turn<R>(&self, call: impl FnOnce(&mut Reactor) -> R) -> R {
         self.with(|shard| {
             shard.begin_turn();
@@ -148,7 +152,8 @@ impl SharedReactor {
     }
 }
 
-/// Ends each turn. Tasks run in the order in which they were woken, so all tasks that had input when the turn began have handled it before.
+/// The task that ends each turn of the event loop. Tasks run in the order in which they were woken, so this one runs
+/// after all tasks that had input when the turn began.
 pub(crate) async fn turn_loop(reactor: SharedReactor) {
     let notify = reactor.with(|reactor| Rc::clone(&reactor.turn_notify));
     loop {
@@ -217,7 +222,7 @@ impl Reactor {
         })))
     }
 
-    /// Must be called before each input. Begins a turn, unless one has begun.
+    /// Starts a turn of the event loop, unless one is in progress. Must be called before each input is handled.
     pub(crate) fn begin_turn(&mut self) {
         self.ticks.rest.end();
         if !core::mem::replace(&mut self.is_in_turn, true) {
@@ -226,8 +231,10 @@ impl Reactor {
         }
     }
 
-    /// Must be called after each input. Ends the turn early if it has gathered much: a larger batch saves nothing, the first clients wait
-    /// for their replies, and messages that do not fit the buffer of a peer are dropped.
+    /// Ends the current turn of the event loop early if it has reached a size limit. Must be called after each input.
+    ///
+    /// A larger batch would save nothing, would delay the replies to the first clients, and could overflow a peer's
+    /// send buffer, which drops messages.
     pub(crate) fn end_turn_if_full(&mut self) {
         if TURN_BYTES_MAX <= self.received
             || TURN_REQUESTS_MAX <= self.begun
@@ -238,7 +245,7 @@ impl Reactor {
         }
     }
 
-    /// Sends everything that the turn has gathered.
+    /// Ends the current turn of the event loop, and sends all output that it has buffered.
     pub(crate) fn end_turn(&mut self) {
         self.is_in_turn = false;
         self.process_postponed();
@@ -279,8 +286,8 @@ impl Reactor {
         self.drive(|driver, now, out| driver.handle(now, event, out));
     }
 
-    /// Queues a request for a key of this shard, received here or by another core. [`Reactor::admit_gathered`] must
-    /// follow.
+    /// Adds a request for one of this shard's keys to the current batch, whether it arrived on this core or was
+    /// forwarded by another. The caller must call [`Reactor::admit_gathered`] afterwards.
     #[inline]
     pub(crate) fn gather(&mut self, request: ClientRequest) {
         self.gathered.push(request);
@@ -289,7 +296,7 @@ impl Reactor {
         }
     }
 
-    /// Handles the gathered requests. Their data is prefetched as one batch.
+    /// Passes the batch of requests collected by `gather` to the driver, after prefetching their data.
     pub(crate) fn admit_gathered(&mut self) {
         let mut requests = core::mem::take(&mut self.gathered);
         self.driver.prefetch_requests(&requests);
@@ -308,7 +315,7 @@ impl Reactor {
         }
     }
 
-    /// Queues `socket` to be flushed with the others that have messages for peers.
+    /// Adds `socket` to the list of peer sockets that have messages to flush.
     pub(crate) fn list(&mut self, socket: &Rc<Socket>) {
         self.listed.push(Rc::clone(socket));
     }
@@ -326,7 +333,7 @@ impl Reactor {
             Output::Read { id, pages } => self.read_pages(id, pages),
             Output::Store(request) => self.ask_store(request),
             Output::Measure => self.measure_files(),
-            // The thread lives as long as the node.
+            // The send result can be ignored, because the topology thread runs as long as the node does.
             Output::Keep(durable_state) => drop(self.tasks.send(TopologyTask::Keep(durable_state))),
             Output::Adopt(topology) => drop(self.tasks.send(TopologyTask::Adopt(topology))),
             Output::Decided { id, outcome } => self.changes.complete(id, outcome),

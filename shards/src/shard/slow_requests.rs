@@ -1,4 +1,4 @@
-//! Logs slow requests, a bounded number of lines a second.
+//! Logs slow requests, with a limit on the number of lines per second.
 
 use rondo_driver::clients::{SlowRequest, SlowRequests};
 use rondo_protocol::node::ShardIndex;

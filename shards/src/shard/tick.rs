@@ -20,10 +20,11 @@ use crate::shard::reactor::{Reactor, SharedReactor};
 use crate::shard::slow_requests;
 use crate::status::watch::ShardReport;
 
-/// Time between two ticks: short against the 10 ms that a request may take at worst, long against the 2 us that a tick costs.
+/// Time between two ticks: short compared with the 10 ms that a request may take at worst, and long compared with the 2
+/// us that a tick costs.
 const TICK_INTERVAL: Duration = Duration::from_millis(5);
 
-/// Lateness of a tick above which the executor counts as stalled.
+/// The executor counts as stalled if a tick is later than this.
 const STALL: Duration = Duration::from_millis(100);
 
 /// Longest time between two ticks of an idle shard.
@@ -43,7 +44,7 @@ pub(crate) struct Ticks {
 }
 
 impl Ticks {
-    /// Plans the next tick of a shard that has nothing to do for `idle_time`.
+    /// Schedules the next tick for `idle_time` from now, or for one tick interval from now if that is longer.
     fn plan(&mut self, now: Instant, idle_time: Duration) {
         self.due = Some(now + idle_time.max(TICK_INTERVAL));
     }
@@ -94,7 +95,7 @@ impl Reactor {
         if self.index != FIRST_SHARD && PART_INTERVAL <= now - self.ticks.last_part {
             self.ticks.last_part = now;
             let (from, part) = (self.index, self.driver.part(self.now));
-            // Lost if the inbox is full; the next one replaces it.
+            // This state update is dropped if the inbox is full, which is harmless because the next one supersedes it.
             self.mesh.run(FIRST_SHARD, WaitForRoom::No, move |reactor| {
                 reactor.driver.on_shard_state(reactor.now, from, part);
             });
@@ -119,7 +120,7 @@ impl Reactor {
         self.ticks.is_cache_shrinking = self.driver.resize_cache(self.cache_limit.bytes());
     }
 
-    /// How long no tick is needed if there is no input.
+    /// Returns how long the shard can sleep without a tick, provided that no input arrives.
     fn idle_time(&self) -> Duration {
         let has_work = self.clients.has_repeated() || self.ticks.is_cache_shrinking;
         let longest = if has_work { TICK_INTERVAL } else { IDLE_BEAT_INTERVAL };

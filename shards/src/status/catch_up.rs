@@ -1,5 +1,5 @@
-//! How far a shard has caught up with the other replicas of its keys, with an estimate of the time left. The estimate assumes the average
-//! speed since the remaining work last increased.
+//! Tracks how far a shard has caught up with the other replicas of its keys, and estimates the remaining time. The
+//! estimate uses the average speed since the remaining work last increased.
 
 use core::time::Duration;
 
@@ -7,20 +7,21 @@ use rondo_protocol::now::Instant;
 use rondo_protocol::stats::Stats;
 use rondo_protocol::wire::SyncState;
 
-/// Time after the start during which an unreachable replica counts as not compared yet: links need a moment to open, and a client may wait
-/// for the sync state.
+/// Grace period after startup during which an unreachable replica counts as not yet compared. Links need a moment to
+/// open, and a client may be waiting for the node to report that it is in sync.
 const REACH_KNOWN_AFTER: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct CatchUp {
-    /// When the remaining work last increased, and how much it was then.
+    /// When the remaining work last increased. `whole` is the amount of work at that time.
     since: Instant,
     whole: u64,
     left: u64,
 }
 
 impl CatchUp {
-    /// Computes the state from the counters of the core. `now` counts from the start of the node.
+    /// Computes the shard's sync state (its progress in catching up) from the core's counters. `now` is measured from
+    /// the start of the node.
     pub(crate) fn look(&mut self, stats: &Stats, now: Instant) -> SyncState {
         let is_reach_known = REACH_KNOWN_AFTER <= now - Instant::default();
         let left = stats.pairs_behind - if is_reach_known { stats.pairs_put_off } else { 0 };

@@ -2,22 +2,24 @@
 
 use rondo_driver::Histogram;
 
-/// Counts since the start of the shard.
+/// I/O counters of one shard, accumulated since it started.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Counters {
-    /// Time from taking a batch of records to its being durable.
+    /// Latency of a log commit: from the moment the writer takes a batch of records until the batch is durable.
     pub commit_latency: Histogram,
     pub client_bytes_in: u64,
     pub client_bytes_out: u64,
     pub peer_bytes_in: u64,
     pub peer_bytes_out: u64,
-    /// Connections closed without a reply: too many arrived at once, or the requested core had no space.
+    /// Connections closed without a reply, because too many arrived at the same time or the requested core had no
+    /// capacity.
     pub connections_refused: u64,
     /// Connections moved to another shard of this node.
     pub connections_handed_over: u64,
     /// Connections closed because of malformed frames.
     pub connections_malformed: u64,
-    /// Connections evicted in favour of others before they had identified themselves: of clients, of peers.
+    /// Connections evicted to make space for new ones before they had identified themselves. The first count is for
+    /// clients, the second for peers.
     pub arrivals_evicted: [u64; 2],
     /// Connections that did not send HELLO in time.
     pub handshakes_late: u64,
@@ -35,11 +37,12 @@ pub struct Counters {
     pub gossip_bytes: u64,
     /// Times a shard of a peer was suspected because of its silence.
     pub peers_silent: u64,
-    /// Times a shard of a peer could not be dialled any more, or broke its link.
+    /// How often a peer's shard became impossible to connect to, or its link broke.
     pub peers_lost: u64,
     /// Ticks that came more than 100 ms late: the executor was stalled.
     pub stalls: u64,
-    /// Turns longer than a millisecond, whether the shard was working or its thread was descheduled.
+    /// Turns of the event loop that took longer than a millisecond, whether the shard was working or its thread was
+    /// descheduled.
     pub long_turns: u64,
     /// Caught panics while handling a connection.
     pub panics: u64,

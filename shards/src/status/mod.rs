@@ -50,11 +50,12 @@ pub struct NodeStatus {
     pub shards: Vec<ShardStatus>,
     /// How far the node has caught up with the other replicas of its keys.
     pub sync: SyncState,
-    /// The combined troubles of the node's shards.
+    /// The troubles (reported health problems) of all the node's shards, combined.
     pub troubles: Troubles,
     /// How far the node's wall clock is ahead of most other members' clocks, in milliseconds.
     pub clock_ahead_millis: i32,
-    /// Members that hold up a due sweep, and for how long. They are unreachable or have not compared all their data.
+    /// The members that are delaying a due sweep (the expiry of old tombstones), and for how long. Such a member is
+    /// unreachable or has not compared all its data with the other replicas.
     pub sweep_blockers: Vec<(String, Duration)>,
     /// Upper bound of the node's memory, in bytes.
     pub memory_bound: u64,
@@ -73,7 +74,7 @@ pub enum Phase {
     Serving,
     /// New requests are refused; those in progress are finished.
     Draining,
-    /// A shard has ended unexpectedly; the process should end, too.
+    /// A shard has stopped unexpectedly, and the process should exit.
     Failed,
 }
 
@@ -98,7 +99,7 @@ pub struct ShardStatus {
     pub store_trouble: Option<String>,
     /// The number of key ranges that have lost acknowledged data.
     pub losses: usize,
-    /// Virtual nodes that do not answer until they are filled from the other replicas.
+    /// Virtual nodes with missing data, which serve no requests until they are refilled from the other replicas.
     pub wounded: Vec<VNode>,
     /// The shard's links to the shards of other nodes.
     pub links: Vec<LinkStatus>,
@@ -106,7 +107,7 @@ pub struct ShardStatus {
     pub report: Arc<ShardReport>,
 }
 
-/// The store of one shard.
+/// Storage statistics of one shard.
 #[derive(Serialize, Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct StoreStatus {
     /// Bytes not yet in the sorted store.
@@ -134,7 +135,7 @@ pub struct StoreStatus {
     pub live_bytes: u64,
     /// Bytes of damaged files that were set aside.
     pub set_aside_bytes: u64,
-    /// Bytes of plain files that are to be encrypted; 0 without a cluster key.
+    /// Bytes in unencrypted files that still have to be encrypted. Always 0 if there is no cluster key.
     pub unencrypted_bytes: u64,
     /// The number of run files that hold the objects of the sorted store.
     pub runs: u64,
@@ -180,7 +181,8 @@ pub struct PeerStatus {
     pub is_up: bool,
     /// The number of local shards that have a link to the peer.
     pub shards_linked: usize,
-    /// The suspicion level of the phi accrual failure detector: from 8 on this node suspects a shard.
+    /// The suspicion level of the phi accrual failure detector. This node suspects a peer's shard when the level
+    /// reaches 8.
     pub phi: f64,
     /// The peer's liveness according to gossip: `alive`, `partly` (some of its shards are suspected), `suspected`, or
     /// `unheard`.
@@ -205,15 +207,16 @@ pub struct MemberSaid {
     /// How far the member's wall clock is ahead of most other members' clocks, in milliseconds.
     pub clock_ahead_millis: i32,
     pub requests_per_second: u32,
-    /// Unanswered requests.
+    /// The number of requests that the member has not answered yet.
     pub in_flight: u32,
     /// The number of virtual nodes in which the member has lost data.
     pub wounded_vnodes: u32,
-    /// The number of replica pairs that the member has not compared since either side was unavailable.
+    /// The number of replica pairs that the member has yet to compare (anti-entropy) after one of the two sides was
+    /// unavailable.
     pub pairs_behind: u32,
     /// Bytes of the hints that the member stores for other nodes.
     pub hint_bytes: u64,
-    /// The member's troubles; `None` if its version does not report them.
+    /// The member's troubles (reported health problems), or `None` if its software version does not report them.
     #[serde(serialize_with = "as_words")]
     pub troubles: Option<Troubles>,
     /// The number of clients that have connected to the member without a login in the last hour; `None` if its version

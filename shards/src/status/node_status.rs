@@ -127,7 +127,7 @@ fn peer_status(entry: &RingNode, reports: &[Arc<ShardReport>]) -> PeerStatus {
     }
 }
 
-/// The gossip state of a node, which may be this one.
+/// Returns the gossip state of `node`, which can be the local node or a peer.
 fn member(node: NodeId, reports: &[Arc<ShardReport>]) -> Option<&MemberView> {
     reports.first()?.members.iter().find(|member| member.node == node)
 }

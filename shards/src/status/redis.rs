@@ -10,8 +10,8 @@ use crate::shard::mesh::FIRST_SHARD;
 use crate::shard::reactor::Reactor;
 
 impl Reactor {
-    /// Updates the facts that this shard reports to Redis clients, and returns them for the report. `troubles` are
-    /// those of all shards.
+    /// Updates the node information that this shard gives to Redis clients, and returns it for the shard's status
+    /// report. `troubles` holds the health problems of all shards.
     pub(crate) fn update_redis_facts(&mut self, troubles: Troubles) -> (Arc<ClusterNodes>, Arc<NodeState>) {
         let current = match self.index {
             FIRST_SHARD if self.local.redis_port == 0 => None,
@@ -46,7 +46,7 @@ impl Reactor {
             state.bytes_in += report.counters.client_bytes_in;
             state.bytes_out += report.counters.client_bytes_out;
         }
-        // Reading it takes CPU that an idle node is not to use.
+        // Reuse the previous resident memory size on an idle node, because reading it costs CPU time.
         let is_idle = before.resident_bytes != 0 && before.bytes_in == state.bytes_in;
         state.resident_bytes = if is_idle { before.resident_bytes } else { resident_bytes() };
         for keyspace in &self.driver.view().keyspaces {
@@ -60,8 +60,8 @@ impl Reactor {
     }
 }
 
-/// The resident memory of the process; 0 if the system does not say. The kernel reads it from counters, without waiting
-/// for a disk or a lock.
+/// Returns the resident memory of the process in bytes, or 0 if it is unavailable. The kernel reads it from counters,
+/// without waiting for a disk or a lock.
 fn resident_bytes() -> u64 {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));

@@ -1,7 +1,7 @@
-//! The state of a shard, readable by other threads without disturbing it.
+//! The status of a shard, which other threads can read without disturbing the shard.
 //!
-//! The shard updates a few numbers and, several times a second, a whole report. Neither side waits: the shard skips a report while a reader
-//! holds the lock.
+//! The shard updates a few atomic values, and publishes a full report several times a second. Neither side waits: if a
+//! reader holds the lock, the shard skips that report.
 
 use core::num::NonZeroU16;
 use core::time::Duration;
@@ -24,7 +24,7 @@ use crate::limits::SHARD_SILENT_AFTER;
 use crate::status::LinkStatus;
 use crate::status::counters::Counters;
 
-/// The shared state of one shard.
+/// The status that one shard shares with other threads.
 #[derive(Debug)]
 pub(crate) struct ShardWatch {
     ticked_at: AtomicU64,
@@ -44,9 +44,9 @@ pub struct ShardReport {
     /// Share of the shard's requests that go to its hottest key, 0 to 1.
     pub hottest_share: f64,
     pub store: StoreStats,
-    /// Counters of log and lookups.
+    /// Counters for the write-ahead log and for key lookups.
     pub storage: rondo_driver::Counters,
-    /// Counters of sockets, links and turns.
+    /// Counters for sockets, peer links and turns of the event loop.
     pub counters: Counters,
     pub connections: usize,
     /// Counters of client connections.
@@ -58,16 +58,17 @@ pub struct ShardReport {
     pub store_trouble: Option<String>,
     /// The number of key ranges that have lost acknowledged data.
     pub losses: usize,
-    /// Virtual nodes that do not answer until they are filled from other replicas.
+    /// Virtual nodes with missing data, which serve no requests until they are refilled from other replicas.
     pub wounded: Vec<VNode>,
     /// The shard's links to the shards of other nodes.
     pub links: Vec<LinkStatus>,
     pub peers: Vec<PeerReport>,
-    /// The gossip state; only on the first shard of a node.
+    /// The gossip state of the cluster's members. Only a node's first shard fills this in.
     pub members: Vec<MemberView>,
-    /// Members that hold up a due sweep, and for how long; only on the first shard of a node.
+    /// The members that are delaying a due sweep (the expiry of old tombstones), and for how long. Only a node's first
+    /// shard fills this in.
     pub sweep_blockers: Vec<(String, Duration)>,
-    /// Approximate number of deleted objects that wait for a sweep.
+    /// Approximate number of deleted objects whose tombstones are waiting for a sweep to expire them.
     pub dead_objects: u64,
     pub checkpoint_at: Instant,
     pub files: MaintenanceReport,
@@ -161,7 +162,8 @@ impl ShardWatch {
         self.troubles.store(troubles.0, Ordering::Relaxed);
     }
 
-    /// The shard's troubles, as last reported. A shard that has stopped ticking counts as silent.
+    /// Returns the shard's last reported troubles (health problems), plus `ShardSilent` if the shard has stopped
+    /// ticking.
     pub(crate) fn troubles(&self, now: Instant) -> Troubles {
         let silent = (SHARD_SILENT_AFTER <= now - self.ticked_at()).then_some(Trouble::ShardSilent);
         Troubles(self.troubles.load(Ordering::Relaxed)).and(silent.into_iter().collect())
@@ -176,20 +178,20 @@ impl ShardWatch {
         self.is_draining.load(Ordering::Acquire)
     }
 
-    /// Replaces the report, unless it is being read.
+    /// Publishes a new status report. The update is skipped if another thread is reading the current one.
     pub(crate) fn publish(&self, report: ShardReport) {
         if let Ok(mut published) = self.report.try_lock() {
             *published = Arc::new(report);
         }
     }
 
-    /// The report, unless another thread holds the lock.
+    /// Returns the latest status report, or `None` if another thread holds its lock.
     pub(crate) fn try_report(&self) -> Option<Arc<ShardReport>> {
         self.report.try_lock().ok().map(|report| Arc::clone(&report))
     }
 
     pub(crate) fn report(&self) -> Arc<ShardReport> {
-        // The report is only replaced as a whole, so it is valid after a panic, too.
+        // Ignore lock poisoning: the report is only ever replaced as a whole, so it stays valid after a panic.
         Arc::clone(&self.report.lock().unwrap_or_else(PoisonError::into_inner))
     }
 }
