@@ -1,5 +1,5 @@
-//! Requests to the store thread, and its answers: scans, bulk fills, and the gets that [`crate::device_reads`] cannot finish. They are
-//! gathered during a turn and sent at its end.
+//! Requests to the store thread, and their answers: scans, bulk transfers, and the gets that [`crate::device_reads`]
+//! cannot finish. Requests are collected during a turn of the event loop and sent at its end.
 
 use std::collections::BTreeSet;
 
@@ -23,7 +23,7 @@ pub(crate) struct ColdReads {
     /// The tags of all reads without an answer, sent or not.
     unanswered: BTreeSet<u64>,
     scans: Vec<Scan>,
-    /// True if the store thread was asked for the current filter and has not answered yet.
+    /// True if the store thread was asked for the current key filter and has not answered yet.
     awaits_filter: bool,
     /// The store thread has ended: only memory can be read.
     pub(crate) has_ended: bool,
@@ -32,12 +32,12 @@ pub(crate) struct ColdReads {
 }
 
 impl ColdReads {
-    /// Queues a scan for one page, to be sent at the end of the turn.
+    /// Queues a scan for one page, to be sent to the store thread at the end of the event loop turn.
     pub(crate) fn scan(&mut self, scan: Scan) {
         self.scans.push(scan);
     }
 
-    /// Emits all gathered requests.
+    /// Appends all queued store thread requests to `out`.
     pub(crate) fn flush(&mut self, out: &mut Outputs) {
         while !self.waiting.is_empty() {
             let rest = self.waiting.split_off(self.waiting.len().min(COLD_READS_MAX));
@@ -49,7 +49,8 @@ impl ColdReads {
 }
 
 impl Shard {
-    /// Asks the store thread to search the summaries for a key.
+    /// Queues a request for the store thread to look up a key on disk. Fails the read immediately if that thread has
+    /// ended.
     pub(crate) fn ask_store_thread(&mut self, now: Now, read: ColdRead, out: &mut Outputs) {
         if self.cold_reads.has_ended {
             let found = self.unreadable();
@@ -59,7 +60,8 @@ impl Shard {
         self.cold_reads.waiting.push(read);
     }
 
-    /// Requests the current filter after a merge. Until it has come, the files that the merge has replaced keep their space.
+    /// Requests the current key filter from the store thread after a compaction. Until it arrives, the disk space of
+    /// the replaced files is not freed.
     pub(crate) fn refresh_filter(&mut self, out: &mut Outputs) {
         let is_due = self.store.is_filter_outdated() && !self.cold_reads.has_ended && self.phase != Phase::Stopping;
         if is_due && !core::mem::replace(&mut self.cold_reads.awaits_filter, true) {
@@ -67,9 +69,9 @@ impl Shard {
         }
     }
 
-    /// Takes back a request for which the store thread has no space. It is sent again at the end of the next turn,
-    /// unless the thread has ended. Reads and scans are dropped if their operation has ended: so no more of them wait
-    /// than there are operations.
+    /// Takes back a request that did not fit into the store thread's queue. It is sent again at the end of the next
+    /// event loop turn, unless the thread has ended. Reads and scans whose operation has ended are dropped, so their
+    /// number never exceeds that of the operations.
     pub fn take_back(&mut self, request: StoreRequest) {
         if self.cold_reads.has_ended {
             return;
@@ -117,7 +119,8 @@ impl Shard {
             StoreAnswer::Exported(page) => self.take_exported(now, page, out),
             StoreAnswer::Ingested { is_whole } => self.take_ingested(now, is_whole, out),
             StoreAnswer::Applied(table) => self.checkpoint.applied = Some(table),
-            // If the losses are being recorded, the store is notified of that afterwards.
+            // Ignore the report while a data loss is already being recorded. The store thread is notified when that is
+            // done.
             StoreAnswer::Lost(_) if self.log.has_unrecorded_loss => {}
             StoreAnswer::Lost(wounds) => self.add_wounds(now, wounds, out),
             StoreAnswer::Down(reason) => {
@@ -158,8 +161,9 @@ impl Shard {
         self.handle(now, Event::Loaded { ticket: Ticket::from_u64(read.tag), found }, out);
     }
 
-    /// True if no other replica holds the key. An object that may be older than a lost version is then unreadable. With other replicas the
-    /// core asks them first, and serves nothing from the damaged range until they have answered.
+    /// True if no other replica holds the key. In that case, an object that may be older than a lost version is
+    /// reported as unreadable. If other replicas exist, the core asks them first and serves nothing from the damaged
+    /// range until they have answered.
     pub(crate) fn is_only_copy(&self, key: &ObjectKey) -> bool {
         let keyspace = self.view().keyspace(key.keyspace());
         keyspace.is_none_or(|keyspace| self.view().copies_of(keyspace) == 1)

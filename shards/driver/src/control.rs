@@ -1,10 +1,10 @@
 //! The node's control plane, which its first shard runs on behalf of all shards.
 //!
-//! Each shard reports its state and the peers that it finds silent to the first shard at intervals. The first shard
-//! combines these reports and gossips them. Gossip is informational: it is displayed and determines which peer is asked
-//! first, but never what a shard may do.
+//! Each shard periodically reports its state, including the peers that it finds unresponsive, to the first shard. The
+//! first shard combines these reports and gossips them. Gossip is informational: it is displayed and determines which
+//! peer is asked first, but never what a shard may do.
 //!
-//! The control plane also takes part in the agreement on the topology. Decided topologies go to all shards.
+//! The control plane also takes part in the consensus on the topology, and passes each decided topology to all shards.
 
 use core::time::Duration;
 use std::collections::VecDeque;
@@ -33,7 +33,8 @@ use crate::shard::Shard;
 
 /// The shard that runs the control plane on every node.
 pub(crate) const CONTROL: ShardIndex = ShardIndex(0);
-/// A shard's report expires after this time, so that a stalled shard does not keep accusing peers of silence.
+/// How long a shard's state report stays valid. Reports expire so that a stalled shard does not keep marking peers as
+/// unresponsive.
 const PART_COUNTS_FOR: Duration = Duration::from_secs(2);
 /// Averaging interval of the request rate.
 const RATE_INTERVAL: Duration = Duration::from_secs(1);
@@ -51,7 +52,7 @@ pub(crate) struct Control {
     ready_since: Option<Instant>,
     pub(crate) readmission: Readmission,
     sweep_interval: Duration,
-    /// Since when a sweep is due. The sweep starts once all members are settled.
+    /// When the next tombstone sweep became due. The sweep starts once all members report that they are settled.
     pub(crate) sweep_due_since: Option<Instant>,
     anonymous_clients: u32,
 }
@@ -84,8 +85,8 @@ impl Control {
         now: Instant,
     ) -> Option<Control> {
         let Introduction { shards, life, .. } = introduction;
-        // Versions start at the seconds of `life`. A node publishes at most about one new state a second, so the next run of the process
-        // starts with a later version.
+        // Start gossip versions at the process start time (`life`) in seconds. A node publishes at most about one new
+        // state per second, so after a restart it begins with a higher version.
         let first = Version((Hlc(*life).millis() / 1000) as u32);
         let seed = life ^ u64::from(view.me.0);
         let parts = vec![None; shards.get().into()];
@@ -126,7 +127,7 @@ impl Control {
 }
 
 impl Shard {
-    /// The state of this shard, for [`Shard::on_shard_state`] of the node's first shard.
+    /// Returns this shard's state report, to be passed to [`Shard::on_shard_state`] on the node's first shard.
     pub fn part(&self, now: Now) -> NodeState {
         let (stats, Introduction { shards, life, .. }) = (self.core.stats(), &self.introduction);
         let count = |count: u64| u32::try_from(count).unwrap_or(u32::MAX);
@@ -139,7 +140,8 @@ impl Shard {
             hint_bytes: stats.hint_bytes,
             complete: if self.core.incomplete() == 0 { self.core.epoch() } else { 0 },
             settled: if self.core.is_settled() { self.core.epoch() } else { 0 },
-            // Sweeps bound what a feed repeats after a fill, so a feed makes them due as dead objects do.
+            // Report at least one dead object while a change feed exists, so that tombstone sweeps stay due. Sweeps
+            // limit how much a feed repeats after a bulk fill.
             dead_objects: self.dead_objects().max(stats.feeds.min(1)),
             silent: self.links.silent().collect(),
             details: Some(NodeDetails {
@@ -172,7 +174,7 @@ impl Shard {
         self.control.iter().flat_map(move |control| control.gossip.members(now.instant))
     }
 
-    /// Runs gossip and the topology agreement. Called at each check of the links.
+    /// Runs one periodic step of gossip and of the topology consensus. Called whenever the peer links are checked.
     pub(crate) fn look_at_members(&mut self, now: Now, out: &mut Outputs) {
         let stats = self.core.stats();
         self.rate.count(stats.gets + stats.puts + stats.deletes, now.instant);
@@ -192,17 +194,17 @@ impl Shard {
         self.agree(now, out, |agreement, now, actions| agreement.request(id, change, now, actions));
     }
 
-    /// Reports whether the state of [`Output::Keep`] is durable.
+    /// Reports whether the consensus state from [`Output::Keep`] was saved durably.
     pub fn kept(&mut self, now: Now, is_durable: bool, out: &mut Outputs) {
         self.agree(now, out, |agreement, _, actions| agreement.kept(is_durable, actions));
     }
 
-    /// The latest decided topology that this node knows, on its first shard.
+    /// Returns the latest decided topology that this node knows. Returns `None` on all shards but the first.
     pub fn decided(&self) -> Option<&Topology> {
         self.control.as_ref().map(|control| control.agreement.topology())
     }
 
-    /// Handles a member's message of the topology agreement.
+    /// Handles a topology consensus message from a cluster member.
     pub(crate) fn on_agreement_message(&mut self, now: Now, from: NodeId, word: AgreementMessage, out: &mut Outputs) {
         self.agree(now, out, |agreement, now, actions| agreement.on_message(from, word, now, actions));
     }
@@ -246,10 +248,11 @@ impl Shard {
         }
     }
 
-    /// Handles a node that asks to become a member, or a member that returns with a new data directory. Returns the topology that contains
-    /// it.
+    /// Handles a join request from a new node, or from a member that returns with a new data directory. Returns the
+    /// topology that contains the node.
     ///
-    /// The reason why the node is refused, or must ask again later.
+    /// # Errors
+    /// Returns the reason why the node is refused or must ask again later.
     pub fn admit(
         &mut self,
         now: Now,
@@ -261,7 +264,7 @@ impl Shard {
         let Some(control) = &self.control else { return reject(RejectReason::WrongTarget, String::new()) };
         let (topology, member) = (control.agreement.topology(), &join.member);
         let known = topology.named(&member.name);
-        // Links show whether a member runs; gossip lags some seconds behind.
+        // Use the peer links to tell whether a member is running, because gossip lags a few seconds behind.
         let is_at_work = |node| node == self.core.view().me || self.links.is_up(node);
         if join.cluster != topology.cluster || ![0, topology.cluster_id].contains(&join.cluster_id) {
             let own = handshake::name_cluster(&topology.cluster, topology.cluster_id);
@@ -302,8 +305,9 @@ impl Shard {
             return reject(RejectReason::NotYet, format!("{} has become a member a moment ago", member.name));
         }
         if known.is_some() || join.former != 0 {
-            // A member with a new data directory announces it after the start. It need not wait for a majority before it is refilled. A
-            // node that was removed sees that it is missing in this topology.
+            // Admit a known member immediately: it announces its new data directory after it starts, and need not wait
+            // for a majority before its data is restored. A removed node also gets the topology, and sees that it is no
+            // longer in it.
             let topology = if known.is_some() { topology.clone() } else { topology.without_secrets() };
             return Ok(PeerAdmitted { topology });
         }
@@ -316,7 +320,8 @@ impl Shard {
         reject(RejectReason::NotYet, "the members have not agreed yet; try again".to_owned())
     }
 
-    /// For a peer that is refused because it was removed from the cluster: the topology that shows the removal.
+    /// If the peer that sent `hello` has been removed from the cluster, returns the topology that informs it of its
+    /// removal.
     pub fn farewell(&self, hello: &PeerHello) -> Option<PeerAdmitted> {
         let topology = self.decided()?;
         let is_gone = topology.member(hello.greeting.from.node).is_none();
@@ -336,7 +341,8 @@ impl Shard {
     /// - remove a member that has left the ring and handed over its data;
     /// - sweep deleted objects.
     ///
-    /// All but the first are proposed by keepers only. Each keeper waits [`CONCLUDE_AFTER`] longer than the keeper before it.
+    /// Only keepers (the members that vote on the topology) propose any but the first. Each keeper waits
+    /// [`CONCLUDE_AFTER`] longer than the keeper before it.
     fn conclude_change(&mut self, now: Now, out: &mut Outputs) {
         let is_full = self.disk.condition() == DiskCondition::Full;
         let Some(control) = &mut self.control else { return };
@@ -385,7 +391,8 @@ impl Shard {
         } else {
             let left = (0..topology.members.len()).find(|place| has_left(*place));
             let remove = left.map(|place| Change::Remove { name: topology.members[place].name.clone() });
-            // The time of a sweep must not lie in any member's future. A keeper whose clock is off leaves the sweep to others.
+            // A tombstone sweep's timestamp must not be in the future for any member, so a node whose clock is skewed
+            // leaves the proposal to others.
             let is_clock_right =
                 Duration::from_millis(self.core.clock_ahead_millis(now).unsigned_abs().into()) < CLOCK_SKEW_MAX;
             let may_sweep = is_sweep_due && is_clock_right && topology.members.iter().all(is_settled);
@@ -404,7 +411,7 @@ impl Shard {
     }
 
     pub(crate) fn on_gossip(&mut self, now: Now, from: NodeId, epoch: u64, gossip: GossipMessage) {
-        // Gossip is addressed to the shard with the control part only.
+        // Only the shard that runs the control plane handles gossip.
         let Some(control) = &mut self.control else { return };
         let mut letters = Letters::new();
         control.gossip.on_message(from, epoch, gossip, now.instant, &mut letters);

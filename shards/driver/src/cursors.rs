@@ -1,7 +1,8 @@
-//! Saves the cursors of repair in the shard's catalogue, and finds them at the next start.
+//! Saves the repair cursors in the shard's catalogue (its metadata store), and loads them at the next start.
 //!
-//! The catalogue may return an earlier value after a power cut, including cursors that a wound has voided since. So the value begins with
-//! the lineage of the shard and its count of noted wounds, and is ignored unless the manifest has the same.
+//! After a power cut the catalogue may return an older value, with cursors that a data loss (wound) has since
+//! invalidated. So the value starts with the shard's lineage and its count of recorded wounds, and is ignored unless
+//! both match the manifest.
 
 use std::collections::BTreeMap;
 
@@ -12,10 +13,10 @@ use rondo_storage::{Manifest, StoreJob};
 use crate::limits::{CURSORS_LOOK_INTERVAL, CURSORS_SAVE_INTERVAL};
 use crate::shard::Shard;
 
-/// The name of the value in the catalogue.
+/// The key under which the repair cursors are stored in the shard's catalogue.
 const NAME: &str = "cursors";
 
-/// The time and content of the last save.
+/// Tracks when the repair cursors were last saved, and what was saved.
 #[derive(Debug)]
 pub(crate) struct CursorSaver {
     lineage: u64,
@@ -23,8 +24,8 @@ pub(crate) struct CursorSaver {
     pub(crate) wounds_noted: u64,
     looked_at: Instant,
     saved_at: Instant,
-    /// The epoch, wound count and in-sync state at the last save. If one of them changes, the saved cursors are of
-    /// little use.
+    /// The epoch, data loss count and in-sync state at the last save. A change in any of them makes the saved cursors
+    /// mostly obsolete, and triggers a new save.
     saved_in: Option<(u64, u64, bool)>,
     /// The last value saved, kept so that an idle shard writes nothing.
     saved: Bytes,
@@ -36,7 +37,7 @@ impl CursorSaver {
         CursorSaver { lineage, wounds_noted, looked_at: now, saved_at: now, saved_in: None, saved: Bytes::new() }
     }
 
-    /// The cursors for the core of a shard that starts; empty unless valid ones were saved.
+    /// Returns the saved repair cursors for a starting shard's core, or an empty buffer if no valid ones were saved.
     pub(crate) fn find(&self, values: &BTreeMap<String, Bytes>) -> Bytes {
         let header = self.header();
         let value = values.get(NAME).filter(|value| value.starts_with(&header));
@@ -49,7 +50,7 @@ impl CursorSaver {
 }
 
 impl Shard {
-    /// At each tick: saves the cursors if that is due.
+    /// Saves the repair cursors if a save is due. Called on every tick.
     pub(crate) fn save_cursors_if_due(&mut self, now: Instant) {
         let saver = &mut self.cursor_saver;
         if now - saver.looked_at < CURSORS_LOOK_INTERVAL {
@@ -64,7 +65,7 @@ impl Shard {
         }
     }
 
-    /// Asks the store thread to save the cursors, if they have changed.
+    /// Asks the store thread to save the repair cursors, if they have changed.
     pub(crate) fn save_cursors(&mut self) {
         let value = Bytes::from([self.cursor_saver.header(), self.core.saved_cursors()].concat());
         if value != self.cursor_saver.saved {

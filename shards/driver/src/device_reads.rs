@@ -1,4 +1,5 @@
-//! Reads keys from the runs: the shard requests their pages from the device, many at once and in any order.
+//! Reads keys from the runs (sorted files on disk). The shard requests many pages from the device concurrently, and
+//! they may complete in any order.
 //!
 //! ```text
 //! load ─► queued ──a free slot──► Output::Read ──read_done──► the next run, the result, or the store thread
@@ -34,9 +35,9 @@ pub(crate) struct DeviceReads {
 }
 
 impl DeviceReads {
-    /// Queues a get of `key` from disk, to be started at the end of the turn.
+    /// Queues a disk lookup of `key`, to be started at the end of the event loop turn.
     pub(crate) fn ask(&mut self, ticket: Ticket, key: &ObjectKey) {
-        // Copied: on a slow disk the read must not keep the buffer in which the request came.
+        // Copy the key, so that a read on a slow disk does not pin the request's receive buffer.
         let routed = Bytes::copy_from_slice(key.routed());
         self.queued.push_back(ColdRead { tag: ticket.to_u64(), token: key.token().0, routed });
     }

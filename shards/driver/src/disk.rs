@@ -16,7 +16,8 @@ use crate::shard::Shard;
 pub struct DiskLook {
     /// Free space.
     pub room: Room,
-    /// Duration of the check in progress, if any. This reveals a hung disk even if nothing is written.
+    /// How long the current file system check has been running, if there is one. This reveals a hung disk even if
+    /// nothing is being written.
     pub looking_for: Option<Duration>,
 }
 
@@ -55,7 +56,7 @@ impl Shard {
         }
     }
 
-    /// When to reassess the disk if no event comes first; `None` if only an event can change its condition.
+    /// Returns when the disk's condition should next be reassessed, or `None` if only an event can change it.
     pub(crate) fn next_disk_look(&self, now: Now) -> Option<Instant> {
         self.disk.next_look(since_start(now)).map(|at| Instant::default() + at)
     }

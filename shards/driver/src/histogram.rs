@@ -1,7 +1,7 @@
-//! A histogram of durations with round bucket bounds.
+//! A histogram of durations whose bucket bounds are round numbers.
 //!
-//! Six buckets per decade resolve every percentile from 20 us to 1 s to about a fifth. Common latency goals (1, 5, 10 ms) are exact bounds,
-//! so the requests that miss them are counted, not estimated.
+//! With six buckets per decade, any percentile from 20 us to 1 s is accurate to about 20 %. Common latency targets (1,
+//! 5, 10 ms) are exact bucket bounds, so the requests that miss them are counted, not estimated.
 
 use core::time::Duration;
 
@@ -16,7 +16,8 @@ const ENDS_MICROS: [u64; 29] = [
 ];
 const BUCKETS: usize = ENDS_MICROS.len() + 1;
 
-/// For each power of two in nanoseconds, the first bucket that can hold such a duration. From there one or two comparisons are left.
+/// Lookup table from each power of two, in nanoseconds, to the first bucket that can hold such a duration. Finding the
+/// exact bucket then takes one or two comparisons.
 const FIRST_BUCKET: [u8; 64] = {
     let mut first = [0; 64];
     let mut power = 1;

@@ -24,7 +24,8 @@ use crate::shard::{Phase, Shard};
 pub struct JobStart {
     pub shard: ShardIndex,
     pub directory: PathBuf,
-    /// Identifies the sequence to which the record numbers belong. Numbers of different lineages cannot be compared.
+    /// Identifies the log history that the record numbers (LSNs) belong to. LSNs from different lineages cannot be
+    /// compared.
     pub lineage: u64,
     /// The sorted store durably holds all records up to this one.
     pub upto: Lsn,
@@ -43,8 +44,8 @@ pub struct ShardJob {
 }
 
 impl ShardJob {
-    /// A job that begins at once. `begin` must not block: it only notifies another thread. A job whose `is_cancelled` is true does not
-    /// begin and is dropped.
+    /// Creates a job that starts without waiting for a checkpoint. `begin` must not block: it should only notify
+    /// another thread. If `is_cancelled` is set before the job starts, the job is dropped.
     pub fn new(is_cancelled: Arc<AtomicBool>, begin: impl FnOnce(JobStart) + Send + 'static) -> ShardJob {
         ShardJob { begin: Box::new(begin), needs_checkpoint: false, is_cancelled }
     }
@@ -62,13 +63,13 @@ impl fmt::Debug for ShardJob {
     }
 }
 
-/// The waiting jobs, and the state passed to them.
+/// The background jobs that wait to start, and the shard state to pass to them.
 #[derive(Debug)]
 pub(crate) struct Jobs {
     /// The waiting jobs, each with the LSN that the sorted store must reach first.
     waiting: VecDeque<(Lsn, ShardJob)>,
     refused: VecDeque<StoreJob>,
-    /// The state to pass to the next job. Its `wounds` are filled in when the job begins.
+    /// The shard state to pass to the next job. Its `wounds` (ranges with lost data) are filled in when the job starts.
     start: JobStart,
 }
 
@@ -90,8 +91,8 @@ impl Jobs {
         self.start.hlc_bound = self.start.hlc_bound.max(table.hlc_bound());
     }
 
-    /// Queues a job for the store thread. It is sent at the end of the turn, and again if the thread has no space; the
-    /// order is kept.
+    /// Queues a job for the store thread. Jobs are sent in order at the end of the event loop turn, and resent if the
+    /// thread's queue is full.
     pub(crate) fn take_back(&mut self, job: StoreJob) {
         self.refused.push_back(job);
     }
@@ -113,8 +114,8 @@ impl Jobs {
 }
 
 impl Shard {
-    /// Queues a job, which begins at the end of a turn. If [`JOBS_MAX`] jobs wait or the shard is stopping, the job is
-    /// dropped, which its owner notices.
+    /// Queues a background job, which starts at the end of an event loop turn. If [`JOBS_MAX`] jobs are already waiting
+    /// or the shard is stopping, the job is dropped, which its owner can detect.
     pub fn run(&mut self, job: ShardJob) {
         if JOBS_MAX <= self.jobs.waiting.len() || self.phase == Phase::Stopping {
             return;
@@ -123,7 +124,8 @@ impl Shard {
         self.jobs.waiting.push_back((needed, job));
     }
 
-    /// Marks stored data as lost, durably a moment later. The core repairs it from the other replicas.
+    /// Marks ranges of stored data as lost, so that the core repairs them from the other replicas. The marks are made
+    /// durable shortly afterwards.
     pub fn add_wounds(&mut self, now: Now, wounds: Vec<Wound>, out: &mut Outputs) {
         let ranges = ranges_of(wounds.iter());
         self.note_wounds(wounds);
@@ -136,7 +138,8 @@ impl Shard {
         (self.log.owes_wounds, self.log.has_unrecorded_loss) = (true, true);
     }
 
-    /// Handles damage found while reading the store. Known wounds are not recorded again.
+    /// Handles corruption found while reading the store. Ranges already known to be damaged (wounds) are not recorded
+    /// again.
     pub(crate) fn meet_damage(&mut self, now: Now, mut wounds: Vec<Wound>, keys: Vec<ObjectKey>, out: &mut Outputs) {
         wounds.iter_mut().for_each(|wound| wound.found_at_unix = now.wall.millis() / 1000);
         let ranges = ranges_of(wounds.iter());
@@ -148,7 +151,8 @@ impl Shard {
         self.handle(now, Event::Damaged { ranges, keys }, out);
     }
 
-    /// Clears the wounds that the replicas have repaired. Lost data without another copy stays marked.
+    /// Clears the data loss marks (wounds) of ranges that were repaired from other replicas. Lost data that has no
+    /// other copy stays marked.
     pub(crate) fn forget_wounds(&mut self, votes: bool) {
         let view = self.view();
         let has_single_copies = view.keyspaces.iter().any(|keyspace| view.copies_of(keyspace) == 1);

@@ -1,4 +1,5 @@
-//! One shard without I/O: it takes events and results of earlier outputs, and returns outputs to perform.
+//! The logic of one shard, without I/O: takes events and the results of earlier outputs, and returns outputs for the
+//! caller to perform.
 //!
 //! The node's executors, the simulator and the fault tests run this same code.
 //!
@@ -8,7 +9,8 @@
 //!                             time ─►│ checkpoints, background work    │─► requests to the store thread
 //!                                    └─────────────────────────────────┘
 //! ```
-//! [`ShardLog`] is the only writer of a shard's log: `async` code over a disk, which an executor awaits or a test polls.
+//! [`ShardLog`] is the only writer of a shard's log. It is `async` code over a disk, which an executor awaits or a test
+//! polls.
 
 #![forbid(unsafe_code)]
 

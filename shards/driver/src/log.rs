@@ -15,7 +15,7 @@ pub enum LogTask {
     /// Make a batch of records durable.
     Write {
         batch: Batch,
-        /// Whether the write may use the log's reserve, for a full disk.
+        /// Whether the write may use the disk space that the log reserves for when the disk is full.
         attempt: Attempt,
     },
     /// Record in the manifest that the sorted store durably holds `table`, and remove the log segments that are not needed any more.
@@ -24,12 +24,12 @@ pub enum LogTask {
         /// Whether one old segment may be kept for reuse.
         keeps_spare: bool,
     },
-    /// Free disk space of the log on a full disk.
+    /// Release some of the log's disk space, because the disk is full.
     GiveRoom {
         /// Whether the log's reserved disk space may be released, too.
         lends_reserve: bool,
     },
-    /// Record the wounds durably.
+    /// Record the wounds (ranges with lost data) durably in the manifest.
     NoteWounds(Wounds),
     /// Allocate the disk space that the log reserves for a full disk, initially or after it was used.
     RefillReserve,
@@ -52,7 +52,7 @@ pub enum LogDone {
     CheckpointFinished(Arc<FrozenTable>),
     /// The manifest could not be written, so the checkpoint is not finished.
     CheckpointRefused { table: Arc<FrozenTable>, error: StorageError },
-    /// The recorded wounds and [`Manifest::wounds_noted`], or why they could not be recorded.
+    /// The result of recording data losses: the recorded wounds and the new [`Manifest::wounds_noted`], or the error.
     WoundsNoted(Result<(Wounds, u64), StorageError>),
     /// The result of freeing log space: true if some of the reserved space was released.
     RoomGiven(Result<bool, StorageError>),

@@ -4,8 +4,9 @@
 //! idle ──records, an applied checkpoint, wounds, a reserve to refill──► busy ──done──► idle
 //!   ╰──stopping, and everything is durable (or the disk has refused for 3 s)──► sealed ──► the store thread ends ──► ended
 //! ```
-//! Records that arrive while a batch is being written form the next batch: an idle shard commits each record at once, a busy one commits
-//! hundreds together. After a batch all other tasks take precedence, so that a shard under load still finishes checkpoints.
+//! Records that arrive while a batch is being written form the next batch (group commit): an idle shard commits each
+//! record immediately, and a busy one commits hundreds together. After a batch all other tasks take precedence, so that
+//! a shard under load still finishes checkpoints.
 
 use core::time::Duration;
 
@@ -28,14 +29,15 @@ pub(crate) struct LogState {
     pub(crate) written_at: Instant,
     /// A batch that the disk has refused, kept until it is retried.
     held: Option<Batch>,
-    /// False until the first attempt to allocate the reserve. A shard serves without it; only a full disk needs it.
+    /// True once the shard has tried to allocate the log's reserved disk space. The shard can serve without that
+    /// reserve, which is only needed when the disk is full.
     has_looked_for_reserve: bool,
     /// True if the disk is full and the log must free space for deletes.
     pub(crate) gives_room: bool,
-    /// True if the wounds have changes that are not recorded durably.
+    /// True if the set of wounds (ranges with lost data) has changes that are not yet recorded durably.
     pub(crate) owes_wounds: bool,
-    /// True if a new data loss is not recorded durably. A crash would forget the loss, so nothing may replace a damaged
-    /// object: it is the only evidence.
+    /// True if a newly found data loss is not yet recorded durably. Until it is, the damaged object must not be
+    /// overwritten, because after a crash it would be the only evidence of the loss.
     pub(crate) has_unrecorded_loss: bool,
     note_not_before: Instant,
     stopping_since: Option<Instant>,
@@ -56,7 +58,7 @@ enum End {
 }
 
 impl Shard {
-    /// Gives the idle writer its next task, if there is one.
+    /// If the log writer is idle, gives it its next task, if there is one.
     pub(crate) fn begin_log_task(&mut self, now: Now, out: &mut Outputs) {
         if self.log.is_busy || self.log.end != End::No {
             return;
@@ -76,7 +78,8 @@ impl Shard {
         }
     }
 
-    /// The batch that the disk refused last, once it may be retried; otherwise a new one.
+    /// Returns the next log write: the batch that the disk last refused, once it may be retried, or a new batch if none
+    /// was refused.
     fn next_write(&mut self, now: Now) -> Option<LogTask> {
         if self.log.held.is_some() && !self.disk.may_try(since_start(now)) {
             return None;
@@ -98,8 +101,8 @@ impl Shard {
         Some(LogTask::NoteWounds(self.store.wounds().clone()))
     }
 
-    /// The task that records an applied checkpoint in the manifest, if one is ready. Pending wounds must be recorded
-    /// first.
+    /// Returns the task that records an applied checkpoint in the manifest, if one is ready. Pending data losses
+    /// (wounds) must be recorded first.
     fn next_finish(&mut self, now: Now) -> Option<LogTask> {
         let is_ready = !self.log.owes_wounds && self.disk.may_try(since_start(now));
         let table = self.checkpoint.applied.take_if(|_| is_ready)?;
@@ -166,8 +169,8 @@ impl Shard {
         }
     }
 
-    /// `None` until a stopping shard has ended. Then true if the node may keep its incarnation: everything appended is durable, and nothing
-    /// was lost.
+    /// Returns `None` until the shard has finished stopping. After that, returns whether the stop was clean (everything
+    /// appended is durable and nothing was lost), so that the node may keep its incarnation number.
     pub fn ended(&self) -> Option<bool> {
         match self.log.end {
             End::Told { is_durable } if self.cold_reads.has_ended => Some(is_durable && self.core.may_keep_actor()),
@@ -214,7 +217,7 @@ impl Shard {
             }
             LogDone::WoundsNoted(Ok((wounds, count))) => {
                 self.cursor_saver.wounds_noted = count;
-                // Unless more was found meanwhile.
+                // The data loss is now recorded, unless more damage was found during the write.
                 self.log.has_unrecorded_loss &= self.log.owes_wounds;
                 out.push(Output::Store(StoreRequest::Run(StoreJob::losses_noted(wounds))));
             }
@@ -247,7 +250,7 @@ impl Shard {
     }
 }
 
-/// The time in the form that [`DiskHealth`](rondo_storage::DiskHealth) uses.
+/// Converts `now` to a duration since the start, the time format that [`DiskHealth`](rondo_storage::DiskHealth) uses.
 pub(crate) fn since_start(now: Now) -> Duration {
     now.instant - Instant::default()
 }

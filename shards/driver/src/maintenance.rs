@@ -22,14 +22,14 @@ pub(crate) struct Maintenance {
     written_before: u64,
     is_measuring: bool,
     measured_at: Option<Instant>,
-    /// Since when compaction has been backlogged at every measurement.
+    /// When the current compaction backlog began. Reset by any measurement that shows no backlog.
     backlog_since: Option<Instant>,
     /// True if a checkpoint has finished since the last measurement.
     pub(crate) is_stale: bool,
 }
 
 impl Shard {
-    /// At each tick: requests a measurement if it is due.
+    /// Requests a measurement of the shard's file sizes if one is due. Called on every tick.
     pub(crate) fn maintain(&mut self, now: Now, out: &mut Outputs) {
         let maintenance = &mut self.maintenance;
         let is_old = |at| maintenance.is_stale || SIZES_INTERVAL <= now.instant - at;
@@ -42,7 +42,7 @@ impl Shard {
         }
     }
 
-    /// Takes the result of a measurement; `None` if it was not possible.
+    /// Handles the result of measuring the shard's file sizes. `None` means that the measurement failed.
     pub fn measured(&mut self, sizes: Option<ShardSizes>) {
         let maintenance = &mut self.maintenance;
         maintenance.is_measuring = false;
@@ -50,7 +50,7 @@ impl Shard {
         let since = maintenance.backlog_since.or(maintenance.measured_at);
         maintenance.backlog_since = since.filter(|_| BACKLOG_RUNS_PER_KEY < sizes.store.runs_per_key);
         let report = &mut maintenance.report;
-        // A reopened store counts from zero.
+        // A reopened store restarts its written-bytes counter at zero, so carry the earlier total over.
         if sizes.store.written_bytes_total < report.sizes.store.written_bytes_total {
             maintenance.written_before += report.sizes.store.written_bytes_total;
         }
@@ -58,7 +58,7 @@ impl Shard {
         report.store_written_total = maintenance.written_before + sizes.store.written_bytes_total;
     }
 
-    /// True if compaction has been backlogged long enough to report a trouble.
+    /// True if compaction has been backlogged long enough to be reported as a health problem.
     pub(crate) fn has_lasting_backlog(&self, now: Now) -> bool {
         self.maintenance.backlog_since.is_some_and(|since| BACKLOG_TROUBLE_AFTER <= now.instant - since)
     }

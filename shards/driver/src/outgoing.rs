@@ -1,6 +1,6 @@
 //! The send buffer of a connection.
 
-/// An empty buffer up to this size, in bytes, is kept for reuse; the excess is freed.
+/// Maximum capacity, in bytes, that an emptied send buffer keeps for reuse. The excess is freed.
 pub(crate) const KEPT_BYTES_MAX: usize = 256 * 1024;
 
 /// A connection's send buffer, into which frames are encoded directly.

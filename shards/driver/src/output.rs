@@ -13,7 +13,7 @@ use crate::calls::{CallAnswer, CallFailure, CallerTicket};
 use crate::device_reads::ReadId;
 use crate::log::LogTask;
 
-/// The outputs of one step, in order for each kind. The caller owns and reuses the buffer.
+/// The outputs of one step of the shard. Outputs of the same kind are in order. The caller owns and reuses the buffer.
 pub type Outputs = Vec<Output>;
 
 #[derive(Debug)]
@@ -31,8 +31,8 @@ pub enum Output {
     Log(LogTask),
     /// Read these pages, and pass them to [`Shard::read_done`](crate::Shard::read_done). Reads may end in any order.
     Read { id: ReadId, pages: PageRead },
-    /// Send this request to the store thread. Its answers go to
-    /// [`Shard::store_answered`](crate::Shard::store_answered), and a request that it has no space for to
+    /// Send this request to the store thread, and pass its answers to
+    /// [`Shard::store_answered`](crate::Shard::store_answered). If the thread's queue is full, return the request with
     /// [`Shard::take_back`](crate::Shard::take_back).
     Store(StoreRequest),
     /// Durably replace the node's saved agreement state, then call [`Shard::kept`](crate::Shard::kept). Only the first shard emits this,

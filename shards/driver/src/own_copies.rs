@@ -1,4 +1,5 @@
-//! Answers gets of clients and fetches of peers that need nothing but a copy in this shard's memory. [`rondo_protocol::ShardCore`] decides which gets these are.
+//! The fast path for client gets and peer fetches that can be answered from this shard's memory alone.
+//! [`rondo_protocol::ShardCore`] decides which reads qualify.
 
 use core::sync::atomic::Ordering;
 
@@ -71,7 +72,8 @@ impl LocalReads for Shard {
 }
 
 impl Shard {
-    /// Prefetches the data that [`Shard::handle`] needs for these requests. There are at most [`FETCHED_TOGETHER_MAX`].
+    /// Prefetches into the CPU cache the data that [`Shard::handle`] needs for these requests. Only the first
+    /// [`FETCHED_TOGETHER_MAX`] requests are considered.
     pub fn prefetch_requests(&self, requests: &[ClientRequest]) {
         let mut read = Expected::new(Purpose::Read);
         let mut replaced = Expected::new(Purpose::Write);
@@ -84,7 +86,8 @@ impl Shard {
         self.expect_all(&[read, replaced]);
     }
 
-    /// Prefetches these objects. For a single object there is no gain.
+    /// Prefetches the objects of these batches into the CPU cache. Batches with a single object are skipped, because
+    /// they gain nothing.
     pub(crate) fn expect_all(&self, all: &[Expected]) {
         for Expected { purpose, places, count } in all.iter().filter(|expected| 1 < expected.count) {
             self.store.fetch_ahead(&places[..*count], *purpose);
@@ -99,14 +102,14 @@ impl Shard {
     #[inline]
     pub(crate) fn answer_request(&mut self, now: Now, request: &ClientRequest) -> Option<DataReply> {
         let DataRequest::Get { key, options } = &request.request else { return None };
-        // The core refuses a request that has waited for longer than its client does.
+        // Leave a request that has outlasted the client's timeout to the core, which refuses it.
         if request.arrived + REQUEST_TIMEOUT_DEFAULT <= now.instant {
             return None;
         }
         self.answer_get(now, request.principal, key.borrowed(), *options).map(|answer| answer.reply)
     }
 
-    /// Answers the fetch of a peer from memory. `None`: the core has to serve it.
+    /// Answers a peer's fetch request from memory. Returns `None` if the core has to serve it.
     pub(crate) fn answer_fetch(
         &mut self,
         now: Now,
@@ -127,7 +130,7 @@ impl Shard {
     }
 }
 
-/// The digest of an object, which is computed once as long as the object stays in memory.
+/// Returns the digest of an object. The digest is cached for as long as the object stays in memory.
 fn digest_of(object: &EncodedObject, kept: Option<Kept<'_>>) -> u64 {
     let known = kept.map_or(0, |kept| kept.digest.load(Ordering::Relaxed));
     if known != 0 {

@@ -1,6 +1,7 @@
-//! The links of a shard to other nodes, and the information that it sends them about its own node.
+//! A shard's links (connections) to other nodes, and the information that it sends over them about its own node.
 //!
-//! [`Links`] makes the decisions. Those that concern the core go there at once, the others to the caller, which owns the sockets.
+//! [`Links`] makes the decisions. Those that concern the core are passed to it immediately; the others go to the
+//! caller, which owns the sockets.
 
 use core::num::NonZeroU16;
 use core::time::Duration;
@@ -30,7 +31,7 @@ use crate::shard::Shard;
 /// Time between two checks of the links.
 pub(crate) const LINK_LOOK_INTERVAL: Duration = Duration::from_millis(50);
 
-/// The information that a shard sends about its node, in addition to the view.
+/// Information about this node that a shard sends to peers and clients, in addition to the cluster view.
 #[derive(Clone, Debug)]
 pub struct Introduction {
     /// The cluster's name.
@@ -49,14 +50,15 @@ pub struct Introduction {
     pub redis_addr: Option<Arc<str>>,
     /// The key that identifies the data directory, if the node can authenticate with it.
     pub key: Option<NodeKey>,
-    /// True if the node has a cluster key, which members with unknown data directories must then prove they know.
+    /// True if the node has a cluster key (a shared secret). Members whose data directory is not recognised must then
+    /// prove that they know it.
     pub has_cluster_key: bool,
-    /// True if the node is configured as open; see [`Entrance::is_open`].
+    /// True if the node also admits remote clients without a login; see [`Entrance::is_open`].
     pub is_open: bool,
 }
 
 impl Introduction {
-    /// The introduction of a node with one shard and no optional details.
+    /// Creates the description of a node with one shard and no optional details.
     pub fn new(cluster: &str) -> Introduction {
         Introduction {
             cluster: cluster.into(),
@@ -77,10 +79,10 @@ impl Introduction {
 /// The key with which a dialled node must authenticate.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ExpectedKey {
-    /// The members have agreed on no keys, and links use no TLS.
+    /// No key is expected: the members have not agreed on keys, so peer links do not use TLS.
     NoTls,
     Known(NodeKey),
-    /// Any key, if the node proves that it knows the cluster key.
+    /// Any key is accepted, provided that the node proves that it knows the cluster key.
     WithClusterKey,
     Any,
 }
@@ -105,7 +107,8 @@ pub(crate) fn is_loopback(address: &str) -> bool {
     host == "localhost" || host.trim_matches(['[', ']']).parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
 }
 
-/// The link actions that follow from these calls are performed at the end of the turn, when the caller knows the link by its ticket.
+/// Methods that report peer link events. The resulting link actions are deferred to the end of the event loop turn, by
+/// which time the caller knows the link's ticket (its handle).
 impl Shard {
     /// Registers a link that a peer has opened to this shard, after [`Shard::judge`] has accepted the peer.
     pub fn accept_link(&mut self, now: Now, caller: Caller) -> Ticket {
@@ -160,7 +163,7 @@ impl Shard {
         self.core.view()
     }
 
-    /// The greeting for a peer that has dialled this shard.
+    /// Builds the handshake greeting for a peer that has connected to this shard.
     pub fn greeting(&self, now: Now) -> PeerGreeting {
         let Introduction { shards, life, client_addr, .. } = &self.introduction;
         let from = PeerShard { node: self.view().me, shard: self.index };
@@ -168,18 +171,20 @@ impl Shard {
         PeerGreeting { stamp, from, shards: *shards, life: *life, client_addr: client_addr.clone() }
     }
 
-    /// The first message to shard `to`, which was dialled at the time `at`.
+    /// Builds the first handshake message for an outgoing link to shard `to`. `at` is the time of dialling.
     pub fn hello(&self, now: Now, to: PeerShard, at: Instant) -> PeerHello {
         handshake::hello(self.greeting(Now { instant: at, ..now }), to, self.view(), &self.introduction.cluster)
     }
 
-    /// The key with which shard `to` must authenticate when dialled: normally the one that the members have agreed on.
-    /// A node that has been unreachable for some seconds may have returned with a new data directory, and too few
-    /// members may be up to agree on its key. Such a node must know the cluster key instead, unless the cluster is open
-    /// to any node.
+    /// Returns the key with which shard `to` must authenticate when dialled. Normally this is the key that the members
+    /// have agreed on.
+    ///
+    /// A node that has been unreachable for some seconds may have returned with a new data directory, while too few
+    /// members are up to agree on its new key. Such a node must prove that it knows the cluster key instead, unless the
+    /// cluster is open to any node.
     pub fn expected_key(&self, to: PeerShard) -> ExpectedKey {
         let Introduction { has_cluster_key, is_open, .. } = self.introduction;
-        // Nodes that use loopback addresses alone need no setting to be open.
+        // A node that uses only loopback addresses accepts any peer, even if it is not configured as open.
         let is_trusting = || {
             let address = self.introduction.addresses.own.as_deref();
             let is_local = address.is_none_or(is_loopback);
@@ -187,7 +192,8 @@ impl Shard {
             self.view().access.admit(entrance, None).is_ok()
         };
         match self.view().ring.node(to.node).and_then(|node| node.key) {
-            // This node may have been away when the members agreed on keys.
+            // The peer has refused a plaintext link, so the members may have agreed on TLS keys while this node was
+            // down.
             None if self.links.has_refused_plain(to.node) => ExpectedKey::Any,
             None => ExpectedKey::NoTls,
             Some(_) if self.links.is_long_gone(to) && has_cluster_key => ExpectedKey::WithClusterKey,
@@ -242,12 +248,13 @@ impl Shard {
         TopologyReply { sync: self.sync, ..topology }
     }
 
-    /// Sets the combined sync state and troubles of all shards of this node, which clients can ask for.
+    /// Sets the sync state and health problems, combined over all shards of this node, that are reported to clients.
     pub fn set_node_state(&mut self, sync: SyncState, troubles: Troubles) {
         (self.sync, self.node_troubles) = (sync, troubles);
     }
 
-    /// Sets the troubles that the other members report by gossip, which only the first shard receives.
+    /// Sets the health problems that the other members report. They arrive by gossip, which only the first shard
+    /// receives.
     pub fn set_troubles_of_others(&mut self, members: &[MemberView]) {
         let others = members.iter().filter(|member| member.node != self.view().me);
         self.troubles_of_others = others.map(MemberView::troubles).fold(Troubles::default(), Troubles::and);
@@ -258,7 +265,7 @@ impl Shard {
         self.backup_age = age;
     }
 
-    /// At each tick: detects silent peers and dials missing links.
+    /// Detects unresponsive peers and dials missing links, if a check is due. Called on every tick.
     pub(crate) fn look_at_links(&mut self, now: Now, out: &mut Outputs) {
         if LINK_LOOK_INTERVAL <= now.instant - self.links_looked {
             self.links_looked = now.instant;

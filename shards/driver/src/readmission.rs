@@ -12,8 +12,8 @@ use crate::shard::Shard;
 #[derive(Debug, Default)]
 pub(crate) struct Readmission {
     looked: Instant,
-    /// When `copies` last changed. If two nodes run under one name, on the original directory and on its copy, the list
-    /// keeps changing and neither node gets a vote.
+    /// When `copies` last changed. If two nodes run under one name, one on the original data directory and one on a
+    /// copy, the list keeps changing and neither node gets its vote back.
     since: Instant,
     copies: Vec<(u64, u64)>,
 }
@@ -40,7 +40,7 @@ impl Shard {
         if copies != control.readmission.copies {
             (control.readmission.copies, control.readmission.since) = (copies, now.instant);
         }
-        // Each keeper waits longer than the one before it.
+        // Only keepers (voting members) propose, and each waits longer than the one ranked before it.
         let Some(rank) = rank.filter(|_| !control.readmission.copies.is_empty()) else { return };
         if control.readmission.since + READMIT_AFTER + CONCLUDE_AFTER * rank as u32 <= now.instant {
             control.readmission.since = now.instant;

@@ -1,7 +1,7 @@
-//! The receive buffer that all connections of one kind share, so that an idle connection owns none.
+//! The receive buffer that all connections of one kind share, so that an idle connection needs no buffer of its own.
 //!
-//! Messages are slices of the buffer. While some are in use, new bytes are appended behind them, so a few long-running
-//! requests pin little memory.
+//! Messages are slices of the buffer. While some are still in use, new bytes are appended after them, so a few
+//! long-running requests pin little memory.
 
 use bytes::BytesMut;
 
@@ -14,13 +14,13 @@ const REST_BYTES_MAX: usize = 16 * 1024;
 #[derive(Debug, Default)]
 pub struct ReceiveBuffer {
     shared: BytesMut,
-    /// True while `shared` is lent to the connection whose turn it is.
+    /// True while `shared` is lent to the connection that is currently being processed.
     is_lent: bool,
 }
 
 impl ReceiveBuffer {
-    /// The buffer to which the next bytes of a connection are to be appended. `rest` holds its earlier bytes that are
-    /// not processed yet.
+    /// Returns the buffer into which a connection's next bytes should be read. `rest` holds the connection's earlier,
+    /// unprocessed bytes.
     pub fn room(&mut self, rest: &[u8]) -> &mut BytesMut {
         self.shared.clear();
         let wanted = REST_BYTES_MAX + RECEIVED_BYTES_MAX;
@@ -47,7 +47,7 @@ impl ReceiveBuffer {
     /// Ends the loan of the buffer. `rest` holds the unprocessed bytes, and `has_taken` is true if any were processed.
     pub fn take_back(&mut self, rest: &mut BytesMut, has_taken: bool) {
         if self.is_lent || has_taken {
-            // Copied, so that a few bytes do not keep a large buffer.
+            // Copy the remaining bytes, so that they do not pin a large buffer.
             let copy = BytesMut::from(&rest[..]);
             let buffer = core::mem::replace(rest, copy);
             if core::mem::take(&mut self.is_lent) {

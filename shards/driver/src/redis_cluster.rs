@@ -30,8 +30,8 @@ pub struct RedisReach<'a> {
 
 impl RedisReach<'_> {
     /// Returns the external address of the Redis port as HOST:PORT. If both client ports listen on the same host, the
-    /// host is the one advertised to clients. `None` if the port listens on loopback only and other nodes are on other
-    /// machines.
+    /// host is the one advertised to clients. Returns `None` if the port listens only on loopback while other nodes run
+    /// on other machines.
     pub fn address(self) -> Option<Arc<str>> {
         let RedisReach { redis, listen, advertised, peer } = self;
         let is_elsewhere = |address: &str| is_loopback(address) && !peer.is_some_and(is_loopback);
@@ -47,7 +47,7 @@ impl RedisReach<'_> {
 }
 
 impl Shard {
-    /// The members with a port for Redis clients, in the ring's order. Only the first shard of a node knows them.
+    /// Returns the members that have a Redis port, in ring order. Only the first shard of a node has this information.
     pub fn redis_nodes(&self, now: Now) -> ClusterNodes {
         let (me, epoch) = (self.view().me, self.view().epoch);
         let is_reachable = |member: &MemberView| match member.node == me {
@@ -63,7 +63,7 @@ impl Shard {
         ClusterNodes { me: me.0, epoch, nodes: without_troubled(nodes.collect()) }
     }
 
-    /// True if this node refuses Redis writes, given the combined `troubles` of its shards.
+    /// True if this node refuses Redis writes, given the combined health problems (`troubles`) of its shards.
     pub fn refuses_redis_writes(&self, troubles: Troubles) -> bool {
         troubles.iter().any(refuses_requests) || !self.reaches_replicas()
     }
@@ -84,8 +84,8 @@ impl Shard {
     }
 }
 
-/// True if the reachable nodes suffice for writes of at least half the keys of some database. Requiring all keys would
-/// leave no node to offer to clients as soon as two nodes of a large cluster fail.
+/// True if, for at least one Redis database, enough nodes are reachable to write at least half of its keys. Requiring
+/// all keys would leave no node to offer to clients as soon as two nodes of a large cluster fail.
 fn writes_most_keys(view: &ClusterView, is_reachable: impl Fn(NodeId) -> bool) -> bool {
     let reachable = view.ring.nodes().iter().filter(|node| is_reachable(node.id)).count();
     if reachable == view.ring.nodes().len() {
@@ -114,7 +114,8 @@ fn vnodes(view: &ClusterView) -> impl ExactSizeIterator<Item = VNode> {
     (0..view.ring.bits().count()).map(|vnode| VNode(vnode as u16))
 }
 
-/// Marks the nodes whose troubles make them refuse requests as unavailable, unless no available node would remain.
+/// Marks nodes as unavailable if a health problem makes them refuse requests, unless that would leave no node
+/// available.
 fn without_troubled(mut nodes: Vec<(ClusterNode, Troubles)>) -> Vec<ClusterNode> {
     let is_well = |troubles: Troubles| !troubles.iter().any(refuses_requests);
     if nodes.iter().any(|(node, troubles)| node.takes_requests && is_well(*troubles)) {
@@ -123,7 +124,7 @@ fn without_troubled(mut nodes: Vec<(ClusterNode, Troubles)>) -> Vec<ClusterNode>
     nodes.into_iter().map(|(node, _)| node).collect()
 }
 
-/// True if a node with this trouble refuses writes or all requests.
+/// True if a node with this health problem refuses writes, or all requests.
 fn refuses_requests(trouble: Trouble) -> bool {
     match trouble {
         Trouble::ShardSilent
@@ -148,7 +149,7 @@ fn refuses_requests(trouble: Trouble) -> bool {
     }
 }
 
-/// The host and port of HOST:PORT.
+/// Splits a HOST:PORT address into host and port.
 pub fn host_and_port(address: &str) -> Option<(String, u16)> {
     let (host, port) = address.rsplit_once(':')?;
     Some((host.trim_matches(['[', ']']).to_owned(), port.parse().ok()?))

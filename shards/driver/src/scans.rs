@@ -15,7 +15,8 @@ use crate::output::Outputs;
 use crate::shard::Shard;
 
 impl Shard {
-    /// Scans ranges of the store: at once if only memory holds data there, otherwise through the store thread.
+    /// Scans token ranges of the store. The scan runs immediately if all data in the ranges is in memory, and on the
+    /// store thread otherwise.
     pub(crate) fn scan(
         &mut self,
         ticket: Ticket,
@@ -33,7 +34,7 @@ impl Shard {
         }
     }
 
-    /// Handles a page that the store thread has read. Unreadable objects become wounds.
+    /// Handles a page of scan results from the store thread. Unreadable objects are recorded as lost data (wounds).
     pub(crate) fn take_scanned(&mut self, now: Now, scanned: Scanned, out: &mut Outputs) {
         let mut scanned = self.store.scanned(scanned);
         let wounds = core::mem::take(&mut scanned.wounds);

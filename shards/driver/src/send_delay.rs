@@ -1,13 +1,14 @@
-//! Decides whether messages to peers are sent at the end of a turn, or delayed to be batched with later ones.
+//! Decides whether messages to peers are sent at the end of an event loop turn, or delayed to be batched with later
+//! ones.
 //!
-//! A send costs the kernel as much as ten replicated objects do. A write whose record waits for the next batch of the
-//! local log is not durable here before that batch begins. So a busy shard sends the write's replication messages when
-//! that batch begins, together with those of later turns.
+//! One send costs the kernel as much as ten replicated objects do. A write whose record is waiting for the next batch
+//! of the local log cannot become durable locally before that batch starts. So a busy shard holds the write's
+//! replication messages until then, and sends them together with those of later turns.
 //!
 //! ```text
 //! copies wait ──the log finishes a task | a tick | any other message | many bytes──► all are sent
 //! ```
-//! A shard with time to spare sends at once, because waiting adds up to one commit to a write's latency.
+//! A lightly loaded shard sends immediately, because the delay adds up to one log commit to a write's latency.
 
 use rondo_protocol::wire::peer::PeerMessage;
 
@@ -17,17 +18,18 @@ use crate::limits::{SEND_DELAY_BUSY_PERCENT_MIN, SEND_DELAY_BYTES_MAX};
 #[derive(Debug, Default)]
 pub struct SendDelay {
     is_busy: bool,
-    /// True if all messages must be sent at the end of the current turn.
+    /// True if all pending messages must be sent at the end of the current event loop turn.
     is_due: bool,
 }
 
 impl SendDelay {
-    /// Records the share of the recent time in which the shard was busy.
+    /// Records the shard's recent utilisation, in percent.
     pub fn note_load(&mut self, busy_percent: u8) {
         self.is_busy = SEND_DELAY_BUSY_PERCENT_MIN <= busy_percent;
     }
 
-    /// Notes a message that was appended to a link, which then has `unsent_bytes`.
+    /// Records that a message was appended to a peer link. `unsent_bytes` is the link's total of unsent bytes,
+    /// including this message.
     #[inline]
     pub fn note_message(&mut self, message: &PeerMessage, unsent_bytes: usize) {
         let is_copy = matches!(message, PeerMessage::Replicate { .. });
@@ -40,7 +42,8 @@ impl SendDelay {
         self.is_due = true;
     }
 
-    /// True if the messages must be sent at the end of this turn. `has_backlog`: records wait for the next batch of the log.
+    /// Returns true if the pending messages must be sent at the end of this event loop turn. `has_backlog` is true if
+    /// records are waiting for the next log batch.
     pub fn take_due(&mut self, has_backlog: bool) -> bool {
         core::mem::take(&mut self.is_due) || !self.is_busy || !has_backlog
     }

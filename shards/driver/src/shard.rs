@@ -87,9 +87,9 @@ pub struct Shard {
     pub(crate) catalogue: CatalogueJobs,
     pub(crate) introduction: Introduction,
     pub(crate) sync: SyncState,
-    /// The troubles of all shards of this node, combined.
+    /// The health problems of all shards of this node, combined.
     pub(crate) node_troubles: Troubles,
-    /// The troubles of all other members, combined.
+    /// The health problems of all other cluster members, combined.
     pub(crate) troubles_of_others: Troubles,
     pub(crate) backup_age: BackupAge,
     pub(crate) links: Links,
@@ -112,7 +112,7 @@ pub struct Shard {
     appends: Option<Vec<(ObjectKey, EncodedObject)>>,
 }
 
-/// The recovered parts of which a shard is built.
+/// The settings and recovered state from which a shard is built.
 #[derive(Debug)]
 pub struct ShardParts {
     pub index: ShardIndex,
@@ -233,15 +233,16 @@ impl Shard {
         self.perform_all(now, out);
     }
 
-    /// Passes an event to the core. After the log is sealed, all events except requests are dropped; the core refuses
-    /// the requests. A later write would be lost, and the next start could assign its dot to another version.
+    /// Passes an event to the core. After the log is sealed, all events except requests are dropped, and the core
+    /// refuses the requests. Otherwise a late write would be lost, and after a restart its dot (unique version id)
+    /// could be assigned to another version.
     fn send_to_core(&mut self, now: Now, event: Event) {
         if !self.log.is_sealing || matches!(event, Event::Request { .. }) {
             self.core.handle(now, event, &mut self.effects);
         }
     }
 
-    /// Passes the message of a peer to the core. `known`: see [`ShardCore::on_message`].
+    /// Passes a peer's message to the core. For the meaning of `known`, see [`ShardCore::on_message`].
     pub(crate) fn send_message_to_core(
         &mut self,
         now: Now,
@@ -254,7 +255,8 @@ impl Shard {
         }
     }
 
-    /// Handles the passing of time. Call it every few milliseconds or at [`Shard::next_tick`], and [`Shard::end_turn`] after it.
+    /// Runs timeouts and periodic work. Call it every few milliseconds or at [`Shard::next_tick`], and call
+    /// [`Shard::end_turn`] afterwards.
     pub fn tick(&mut self, now: Now, look: DiskLook, out: &mut Outputs) {
         self.take_look(now, look, out);
         if !self.log.is_sealing && self.core.next_deadline().is_some_and(|deadline| deadline <= now.instant) {
@@ -277,7 +279,7 @@ impl Shard {
         wanted.fold(now.instant + IDLE_TICK_INTERVAL, Instant::min)
     }
 
-    /// Ends the turn: emits log tasks, store requests and jobs that have gathered.
+    /// Ends a turn of the event loop: emits the log tasks, store requests and jobs collected during the turn.
     pub fn end_turn(&mut self, now: Now, out: &mut Outputs) {
         self.perform_all(now, out);
         self.notify_overload(now, out);
@@ -291,7 +293,7 @@ impl Shard {
         self.end_store_thread(out);
     }
 
-    /// Reports for how much of the time since the last call this shard was busy: see [`ShardCore::set_load`].
+    /// Reports the percentage of time that this shard was busy since the last call; see [`ShardCore::set_load`].
     pub fn set_load(&mut self, busy_percent: u8) {
         self.core.set_load(busy_percent);
     }
@@ -302,7 +304,7 @@ impl Shard {
         self.phase = self.phase.max(Phase::Draining);
     }
 
-    /// Makes everything durable, then ends: see [`Shard::ended`].
+    /// Starts the shutdown: the shard makes all records durable and then ends. See [`Shard::ended`].
     pub fn stop(&mut self) {
         self.drain();
         self.save_cursors();
@@ -340,7 +342,8 @@ impl Shard {
         self.appends.as_mut().map(core::mem::take).unwrap_or_default()
     }
 
-    /// Returns the newest object of a key while no operation is in progress. `sorted` reads what is not in memory.
+    /// Returns the newest object of a key, for use while no operation is in progress. `sorted` is called to read the
+    /// object from the sorted store if it is not in memory.
     pub fn look_up(&mut self, key: &ObjectKey, sorted: impl Fn(u128, &[u8]) -> Option<Bytes>) -> Option<EncodedObject> {
         let found = match self.store.lookup(key.token().0, key.routed()) {
             Some(Delivery::Object { object, .. }) => Some(object),
@@ -409,7 +412,8 @@ impl Shard {
         }
     }
 
-    /// Link changes go to the core, all other actions to the caller, which owns the sockets.
+    /// Performs the pending link actions: passes link state changes to the core, and all other actions to the caller,
+    /// which owns the sockets.
     fn perform_links(&mut self, now: Now, out: &mut Outputs) {
         let mut actions = core::mem::take(&mut self.link_actions);
         for action in actions.drain(..) {
@@ -431,7 +435,8 @@ impl Shard {
         }
     }
 
-    /// Converts the result of a lookup in memory. `None`: the sorted store must be read.
+    /// Converts the result of an in-memory lookup into a load result for the core. Returns `None` if the key must be
+    /// read from the sorted store.
     pub(crate) fn load_result_of(&mut self, key: &ObjectKey, found: Option<Delivery>) -> Option<LoadResult> {
         Some(match found {
             Some(Delivery::Object { is_doubtful: true, .. } | Delivery::Absent { is_doubtful: true })

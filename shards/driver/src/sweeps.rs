@@ -1,4 +1,4 @@
-//! The shard's part in sweeps, which remove deleted objects: see [`rondo_protocol::topology::sweeps`].
+//! The shard's role in tombstone sweeps, which remove deleted objects; see [`rondo_protocol::topology::sweeps`].
 
 use core::time::Duration;
 
@@ -12,15 +12,16 @@ use rondo_storage::{StoreJob, Wound, set_purge_rule};
 use crate::output::Outputs;
 use crate::shard::Shard;
 
-/// Gives the storage crate, which treats objects as bytes, the rule that tells which ones may be purged. Must be called before the first
-/// shard is opened.
+/// Registers the rule that decides which objects may be purged with the storage crate, which treats objects as opaque
+/// bytes. Must be called before the first shard is opened.
 pub fn teach_storage() {
     set_purge_rule(|object| object::gone(object).unwrap_or_default().0);
 }
 
 impl Shard {
-    /// The members that hold up a due sweep, with the time since it became due. A member holds it up while it is unreachable or has not
-    /// compared all its data with the other replicas. Empty on all shards but the first.
+    /// Returns the members that block a due tombstone sweep, each with the time since the sweep became due. A member
+    /// blocks it while it is unreachable or has not compared all its data with the other replicas. Empty on all shards
+    /// but the first.
     pub fn sweep_blockers(&self, now: Now) -> Vec<(&str, Duration)> {
         let Some((control, since)) =
             self.control.as_ref().and_then(|control| Some((control, control.sweep_due_since?)))
@@ -33,7 +34,8 @@ impl Shard {
         };
         let away: Vec<NodeId> = self.members(now).filter(is_away).map(|member| member.node).collect();
         let is_unsettled = |node| control.gossip.said_by(node).is_none_or(|said| said.settled != epoch);
-        // While a member is unreachable, the others cannot settle: only unreachable members are named.
+        // If any member is unreachable, name only those members, because the others cannot finish comparing their data
+        // until they return.
         let blocks = |member: &&Member| match away.is_empty() {
             true => is_unsettled(member.id()),
             false => away.contains(&member.id()),
@@ -42,7 +44,7 @@ impl Shard {
         members.filter(blocks).map(|member| (&*member.name, now.instant - since)).collect()
     }
 
-    /// Approximate number of deleted objects that wait for a sweep.
+    /// Returns the approximate number of deleted objects that await a tombstone sweep.
     pub fn dead_objects(&self) -> u64 {
         let horizon = self.view().sweeps.horizon.time.0;
         self.store.dead_objects(horizon) + self.maintenance_report().sizes.store.dead_objects
@@ -57,9 +59,11 @@ impl Shard {
         }
     }
 
-    /// Detects an outdated copy of the data directory after a view change; `before` is the previous view's sweep state.
-    /// Every sweep needs all members, so a member that missed the last sweep but one runs on an old copy of its data
-    /// directory. Its objects may have been deleted since, so it fetches everything anew from the other replicas.
+    /// Checks, after a view change, whether this node runs on an outdated copy of its data directory. `before` is the
+    /// tombstone sweep state of the previous view.
+    ///
+    /// Every sweep needs all members, so a member that has missed the second-to-last sweep must be running on an old
+    /// copy. Its objects may have been deleted since, so it fetches all data again from the other replicas.
     pub(crate) fn look_for_old_copy(&mut self, now: Now, before: Sweeps, out: &mut Outputs) {
         let known = self.view().sweeps;
         if known.horizon != before.horizon {

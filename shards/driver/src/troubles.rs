@@ -1,4 +1,4 @@
-//! The troubles of a shard: those known to the core, and those of disk and store.
+//! Collects a shard's health problems (troubles) from the core, the disk and the store.
 
 use rondo_protocol::now::Now;
 use rondo_protocol::trouble::{Trouble, Troubles};
@@ -17,7 +17,7 @@ impl Shard {
         };
         let store = self.store_trouble().map(|_| Trouble::StoreDown);
         let backlog = self.has_lasting_backlog(now).then_some(Trouble::MergeBacklog);
-        // The core does not distinguish a failing disk from a hung one.
+        // The core reports a hung disk as failing, so prefer the more precise disk condition.
         let is_told = |trouble: &Trouble| disk.is_none() || *trouble != Trouble::DiskFailing;
         core.filter(is_told).chain(disk).chain(store).chain(backlog).collect()
     }

@@ -1,7 +1,7 @@
-//! Bounds the memory of unread replies and incomplete frames.
+//! Bounds the memory that unread replies and incomplete frames use.
 //!
-//! Only the clients can free this memory. So it is bounded over all connections of a shard: beyond the bound, the connection that has held
-//! the most for the longest time is closed.
+//! Only the clients can free this memory, so one limit applies to all connections of a shard together. When it is
+//! exceeded, the shard closes the connection that has buffered the most bytes for the longest time.
 
 use rondo_protocol::now::Instant;
 use rondo_protocol::ticket::Ticket;
@@ -46,12 +46,14 @@ impl Connections {
         Some(client)
     }
 
-    /// True if the turn should end, so that the encoded replies are sent. Callers with many answers check this before each.
+    /// True if enough replies are encoded that the event loop should end its turn and send them. Callers with many
+    /// answers to process check this before each one.
     pub(super) fn has_much_to_send(&self) -> bool {
         self.unflushed >= CONNECTION_BYTES_MAX
     }
 
-    /// The connections that are stalled, or that have had time to read their last message.
+    /// Returns the connections to close: those that are stalled, and those whose time to read their final message is
+    /// up.
     pub(super) fn stalled(&mut self, now: Instant) -> Vec<Ticket> {
         let limit = if self.is_under_pressure() { STALL_LIMIT_SHORT } else { STALL_LIMIT };
         let mut overdue = Vec::new();
@@ -92,8 +94,8 @@ impl Connections {
         self.send(client, now, |out| reply.encode(request_id, out));
     }
 
-    /// Calls `encode` with the send buffer of `client`. The appended bytes are discarded if the last message was sent,
-    /// or the client has gone.
+    /// Calls `encode` to append to the send buffer of `client`. The bytes are discarded if the connection's final
+    /// message was already sent or the client has disconnected.
     pub(super) fn send(&mut self, client: Ticket, now: Instant, encode: impl FnOnce(&mut Vec<u8>)) {
         let Some(connection) = self.all.get_mut(client) else { return };
         if connection.is_detached() {
@@ -124,7 +126,8 @@ impl Connections {
         self.all.get(client).is_some_and(|connection| connection.is_detached() && wants_turn(connection))
     }
 
-    /// Sends the last message. The connection stays open for [`ENDING_LIMIT`], so that the client can read it.
+    /// Sends the final message of a connection. The connection stays open for [`ENDING_LIMIT`], so that the client can
+    /// read it.
     pub(super) fn send_last(&mut self, client: Ticket, now: Instant, encode: impl FnOnce(&mut Vec<u8>)) {
         self.send(client, now, encode);
         let Some(connection) = self.all.get_mut(client) else { return };
@@ -134,7 +137,8 @@ impl Connections {
         connection.incoming.clear();
     }
 
-    /// Tells a client why its connection ends. A Redis client reads errors as replies to its commands, so it gets none.
+    /// Ends a connection with an error message that gives the reason. Redis clients get no message, because they would
+    /// take it for the reply to a command.
     pub(super) fn end_with(&mut self, client: Ticket, error: &ErrorReply, now: Instant) {
         let is_redis = self.all.get(client).is_some_and(|connection| connection.codec.is_redis());
         self.send_last(client, now, |out| {
@@ -162,7 +166,7 @@ impl Connections {
         }
     }
 
-    /// Updates the count of buffered bytes.
+    /// Recounts the buffered bytes of `client` and updates the shard's total.
     pub(super) fn count(&mut self, client: Ticket, now: Instant) {
         let Some(connection) = self.all.get_mut(client) else { return };
         let elsewhere = connection.codec.demand().map_or(0, |demand| demand.bytes);

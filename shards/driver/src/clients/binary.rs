@@ -80,7 +80,8 @@ pub(super) fn next_command(incoming: &mut BytesMut) -> Result<Option<Received>, 
 }
 
 impl Reply<'_> {
-    /// Appends the reply to command `request_id`, which is 0 for an error without a command.
+    /// Appends the encoded reply to `out`. `request_id` identifies the command; it is 0 for an error that belongs to no
+    /// command.
     pub(super) fn encode(&self, request_id: u32, out: &mut Vec<u8>) {
         match self {
             Reply::Data(reply) => encode_data_reply(request_id, reply, out),

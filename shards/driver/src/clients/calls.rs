@@ -1,4 +1,4 @@
-//! The frames whose requests are not answered yet, and the routing of answers to them.
+//! Tracks calls (client frames whose requests are not yet answered) and routes each answer to its call.
 
 use rondo_protocol::ClientRequest;
 use rondo_protocol::effect::RequestTimings;
@@ -16,7 +16,7 @@ use super::answers::KeyspacePlace;
 
 const _: () = assert!(BATCH_ITEMS_MAX <= u16::MAX as usize + 1);
 
-/// The kind of a request in counters and latencies.
+/// The category under which a request is counted in request counters and latency metrics.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RequestKind {
     Get,
@@ -31,7 +31,7 @@ impl RequestKind {
     /// All request kinds, in the order of their discriminants.
     pub const ALL: [RequestKind; 4] = [RequestKind::Get, RequestKind::Put, RequestKind::Delete, RequestKind::Batch];
 
-    /// The name in logs and metrics.
+    /// Returns the name of this request kind in logs and metrics.
     pub fn word(self) -> &'static str {
         match self {
             RequestKind::Get => "get",
@@ -78,9 +78,10 @@ pub(super) struct Call {
     /// Bytes that the call keeps in memory until it is answered.
     pub(super) bytes: usize,
     pub(super) batch: Option<Box<Batch>>,
-    /// The key query that the items of the batch belong to.
+    /// The key listing query that the batch's items belong to, if any.
     pub(super) query: Option<Box<KeyQuery>>,
-    /// Copies of the started requests, by item index, if they are to be [repeated](super::retry) while a core is busy.
+    /// Copies of the started requests, by item index. Kept only if they must be [retried](super::retry) when a shard's
+    /// core is busy.
     pub(super) kept: Vec<ClientRequest>,
 }
 
@@ -101,7 +102,7 @@ pub(super) enum CallAnswers {
 }
 
 impl Call {
-    /// A call with one request.
+    /// Creates a call for a frame with a single request.
     #[inline]
     pub(super) fn new(
         (client, request_id): (Ticket, u32),
@@ -129,8 +130,9 @@ impl Batch {
         Batch { replies: (0..items).map(|_| None).collect(), missing: items, found_bytes: 0 }
     }
 
-    /// Stores the answer of one item. Returns the bytes that the answer keeps in memory. An answer that does not fit
-    /// the reply's frame is refused at once; otherwise a batch could hold a thousand of the largest objects.
+    /// Stores the answer to one batch item, and returns the bytes that it keeps in memory. An answer that would
+    /// overflow the reply frame is replaced by a refusal immediately; otherwise a batch could hold a thousand
+    /// maximum-size objects.
     pub(super) fn record(&mut self, item: u16, reply: DataReply) -> usize {
         let bytes = found_bytes(&reply);
         let fits = self.found_bytes + bytes <= FRAME_BODY_BYTES_MAX;
@@ -153,7 +155,8 @@ impl Batch {
     }
 }
 
-/// Bytes of the found object. Only answers with an object can be large.
+/// Returns the payload size of a reply in bytes: that of the object, edit result or keys in it. Replies without a
+/// payload are always small and count as 0.
 pub(super) fn found_bytes(reply: &DataReply) -> usize {
     match reply {
         DataReply::Found { object, .. } | DataReply::Conflict { object, .. } => object.bytes().len(),
@@ -173,7 +176,8 @@ pub(super) fn refused(refusal: Refusal) -> DataReply {
     DataReply::Refused { refusal, retry_after: None }
 }
 
-/// The destination of an answer. The core returns it with the answer, as an [`Origin`].
+/// Identifies the shard, call and batch item that an answer must be delivered to. The core passes it back with the
+/// answer, encoded as an [`Origin`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Destination {
     /// The shard that owns the client's connection.

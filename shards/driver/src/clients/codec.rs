@@ -1,4 +1,4 @@
-//! The protocols of client connections, as far as limits and backpressure have to know them.
+//! The protocol of a client connection, with the protocol state that limits and backpressure depend on.
 
 use rondo_protocol::ticket::Ticket;
 
@@ -31,8 +31,8 @@ pub(super) enum Wish {
     #[default]
     Input,
     Turn,
-    /// Take a turn regardless of limits, because other clients' scripts wait for this connection or the turn frees
-    /// memory.
+    /// Process the connection's commands regardless of limits, because other clients' scripts wait for this connection
+    /// or because doing so frees memory.
     UrgentTurn,
     /// Wait for an answer, a keyspace or request capacity, any of which schedules the connection again.
     Wait,

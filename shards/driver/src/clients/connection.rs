@@ -4,7 +4,8 @@
 //! serving ──malformed frame, or the node stops──► ending (last message sent, input discarded) ──► closed
 //!    └────client closes its sending side────► finishing (requests in progress are answered) ──► closed
 //! ```
-//! A Redis connection that is closed with commands left is *gone*: it has no socket, and stays until they are carried out.
+//! A Redis connection that is closed with commands still pending is *gone*: it has no socket, but its state is kept
+//! until those commands have run.
 
 use core::time::Duration;
 use std::vec::IntoIter;
@@ -110,23 +111,23 @@ impl Connection {
         }
     }
 
-    /// True if another request can be begun.
+    /// True if the connection's limits on requests and bytes allow it to start another request.
     #[inline]
     pub(super) fn has_room(&self, is_under_pressure: bool) -> bool {
-        // A batch that has begun must be able to end, whatever it holds already.
+        // A partly started batch must be able to finish, however much memory it already holds.
         let request_bytes = if self.rest.is_some() { 0 } else { self.request_bytes };
         self.in_flight < CONNECTION_IN_FLIGHT_MAX
             && self.outgoing.len() + self.gets * self.answer_bytes + request_bytes < CONNECTION_BYTES_MAX
             && (!is_under_pressure || self.outgoing.is_empty())
     }
 
-    /// True if no reply reaches the client any more.
+    /// True if replies can no longer reach the client, because the connection is ending or its socket is closed.
     #[inline]
     pub(super) fn is_detached(&self) -> bool {
         matches!(self.stage, ConnectionStage::Ending { .. } | ConnectionStage::Gone)
     }
 
-    /// True if commands of a Redis client were received and are not answered.
+    /// True if this is a Redis connection with commands that are received but not yet answered.
     pub(super) fn has_work(&self) -> bool {
         self.codec.demand().is_some_and(|demand| demand.has_work)
     }

@@ -1,4 +1,4 @@
-//! The buffers, limits and calls of all client connections of a shard, whatever their protocol.
+//! The buffers, limits and unanswered requests of all client connections of a shard, for both protocols.
 
 use core::num::NonZeroU16;
 use core::time::Duration;
@@ -44,7 +44,8 @@ pub(super) struct Connections {
     pub(super) spare: Vec<Vec<u8>>,
     /// The connections that [`Connections::next_listed`] returns next.
     pub(super) listed: Vec<Ticket>,
-    /// The connections that have had replies held since the last [`Connections::release_replies`], each once.
+    /// The connections whose replies have been held back since the last [`Connections::release_replies`], without
+    /// duplicates.
     pub(super) held: Vec<Ticket>,
     /// The requests that [`Connections::next_binary`] returns next: at most one batch of gets.
     pub(super) begun: VecDeque<ClientWork>,
@@ -58,7 +59,7 @@ pub(super) struct Connections {
     /// Bytes of requests in progress and of incomplete batch replies.
     pub(super) request_bytes: usize,
     pub(super) turn: TurnProgress,
-    /// Requests that take at least this long are kept in `slow`.
+    /// Threshold for slow requests: those that take at least this long are recorded in `slow`.
     pub(super) slow_after: Duration,
     pub(super) slow: SlowRequests,
     pub(super) counters: ClientCounters,
@@ -127,7 +128,7 @@ impl Connections {
         client
     }
 
-    /// Registers a connection that gets one last message and is then closed.
+    /// Rejects a new connection: registers it only to send one final message, after which it is closed.
     pub(super) fn refuse(&mut self, now: Instant, encode: impl FnOnce(&mut Vec<u8>)) -> Ticket {
         let codec = Codec::Binary { version: PROTOCOL_VERSION_MIN };
         let client = self.all.insert(Connection::new(codec, Principal::Anonymous, now));
@@ -135,12 +136,13 @@ impl Connections {
         client
     }
 
-    /// The buffer to which the next bytes of `client` are to be appended.
+    /// Returns the buffer into which the next bytes from the socket of `client` should be read.
     pub(super) fn room(&mut self, client: Ticket) -> &mut BytesMut {
         self.received.room(self.all.get(client).map_or(&[], |connection| &connection.incoming))
     }
 
-    /// Begins a turn with the bytes that were appended to [`Connections::room`]. Returns the byte count.
+    /// Starts a processing turn for `client` with the bytes that were read into [`Connections::room`]. Returns the
+    /// number of new bytes.
     pub(super) fn take_received(&mut self, client: Ticket, now: Instant) -> usize {
         self.turn = TurnProgress::default();
         let Some(connection) = self.all.get_mut(client) else { return 0 };
@@ -154,7 +156,7 @@ impl Connections {
         fresh
     }
 
-    /// Returns the next request of a client of the binary protocol that `own` cannot answer at once.
+    /// Returns the next request of a binary-protocol client, skipping gets that `own` answers directly from memory.
     #[inline]
     pub(super) fn next_binary(&mut self, client: Ticket, now: Now, own: &mut impl LocalReads) -> Option<ClientWork> {
         loop {
@@ -188,7 +190,7 @@ impl Connections {
         }
     }
 
-    /// Ends a turn. Unprocessed bytes stay with the connection.
+    /// Ends the processing turn of `client`. Unprocessed input stays in the connection's buffer.
     pub(super) fn end_turn(&mut self, client: Ticket, now: Instant) {
         let Some(connection) = self.all.get_mut(client) else { return };
         if self.turn.begun != 0 {
@@ -202,12 +204,13 @@ impl Connections {
     pub(super) fn remove(&mut self, client: Ticket) {
         let Some(connection) = self.all.remove(client) else { return };
         self.buffered -= connection.buffered;
-        // The rest of a batch is never begun, so its call would never be complete.
+        // The remaining items of a partly started batch will never start, so remove its call, which could never
+        // complete.
         let unfinished = connection.rest.and_then(|rest| self.calls.remove(rest.call));
         self.request_bytes -= unfinished.map_or(0, |call| call.bytes);
     }
 
-    /// Records the latency of the replies since the last call.
+    /// Records the latencies of the replies produced since this function was last called.
     pub(super) fn measure(&mut self, now: Instant) {
         for Answered { keyspace, kind, arrived, count } in self.answered.drain(..) {
             self.answers.record(keyspace, kind, now - arrived, count);

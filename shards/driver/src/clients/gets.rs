@@ -1,7 +1,7 @@
-//! Takes gets from the front of a receive buffer, many at a time, in either protocol.
+//! Consumes gets in batches from the front of a receive buffer, in either protocol.
 //!
-//! Most gets can be answered at once from this shard's own copies in memory. These are neither split off the buffer nor counted as calls.
-//! The others become requests like all others.
+//! Most gets can be answered immediately from this shard's in-memory copies. Those are not split off the buffer and not
+//! tracked as calls. The remaining gets become regular requests.
 
 use core::sync::atomic::AtomicU32;
 
@@ -22,7 +22,7 @@ use super::calls::{RequestKind, found_bytes};
 use super::limits::{ANSWER_BYTES_SMALL, BUFFERED_BYTES_MAX, TURN_REQUESTS_MAX};
 use super::{Answered, Connections};
 
-/// The objects of a shard that are in memory.
+/// Read access to the objects that a shard holds in memory.
 pub trait LocalReads {
     /// The cluster as this shard sees it.
     fn view(&self) -> &ClusterView;
@@ -50,22 +50,23 @@ pub struct OwnAnswer<'a> {
 
 /// The protocol-specific part of [`Connections::take_gets`].
 pub(super) trait GetCodec {
-    /// True if a get that needs the core becomes a request at once. Otherwise it stays in the receive buffer, and ends the batch.
+    /// True if a get that cannot be answered from memory is submitted to the core immediately. If false, it stays in
+    /// the receive buffer and ends the batch.
     const BEGINS_REQUESTS: bool;
 
     /// Decodes the gets at the front of `input` into `gets`, and returns their count. `keys` is scratch space for keys
     /// that `input` does not hold in routed form (with their keyspace).
     fn decode<'a>(&self, input: &'a [u8], keys: &'a mut Vec<u8>, gets: &mut [Option<GetFrame<'a>>]) -> usize;
 
-    /// False if the get has to wait for earlier commands.
+    /// True if a get for this token can be answered now; false if it must wait for earlier commands.
     fn may_answer(&self, token: Token) -> bool;
 
     fn reply(&mut self, request_id: u32, answer: &OwnAnswer<'_>, out: &mut Vec<u8>);
 }
 
 impl Connections {
-    /// Takes gets from the front of the receive buffer of `client`. Returns their number. Those that have become requests are in
-    /// `self.begun`.
+    /// Consumes gets from the front of the receive buffer of `client`, and returns their number. Gets that cannot be
+    /// answered from memory and become regular requests are queued in `self.begun`.
     pub(super) fn take_gets<C: GetCodec>(
         &mut self,
         client: Ticket,
@@ -113,7 +114,8 @@ impl Connections {
                     awaits_other_shard = true;
                     continue;
                 }
-                // A request that this shard has begun may have a large answer at once, so the next one waits for it.
+                // End the batch here: a request started on this shard may immediately produce a large answer, so the
+                // next get waits for it.
                 is_cut = true;
                 break;
             };

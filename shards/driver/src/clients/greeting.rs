@@ -1,4 +1,4 @@
-//! The first frame of a client, which determines the protocol version and the shard of the connection.
+//! Handles a client's first frame (`HELLO`), which determines the connection's protocol version and shard.
 
 use rondo_protocol::access::{Access, Entrance, Principal};
 use rondo_protocol::node::ShardIndex;
@@ -12,16 +12,17 @@ pub struct ClientGreeting {
     pub request_id: u32,
     /// The protocol version of the connection.
     pub version: u8,
-    /// The shard that the client asks for; `None` for any.
+    /// The shard that the client asks to connect to. `None` means any shard.
     pub wanted_shard: Option<ShardIndex>,
     pub principal: Principal,
     /// The name that the client gives itself.
     pub client_name: String,
 }
 
-/// Decodes and checks a client's first frame. `entrance` describes how the client has connected.
+/// Decodes and checks a client's first frame. `entrance` describes how the client connected.
 ///
-/// The request id and error to send to a refused client before its connection is closed.
+/// # Errors
+/// If the client is refused, returns the request id and the error to send before closing the connection.
 pub fn greet(
     Frame { header, body }: Frame,
     access: &Access,

@@ -1,8 +1,8 @@
 //! Batches the replies to a client's gets into one send when another shard answers some of them.
 //!
-//! A client that does not know the ring sends gets for the keys of all shards on one connection. A second send for the
-//! same read costs more than passing the gets on does. So the replies from this shard's memory wait for the first
-//! answer of another shard, or for the next tick.
+//! A client that does not know the ring sends gets for the keys of all shards on one connection. An extra send costs
+//! more than forwarding the gets to their shard. So replies from this shard's memory are held until another shard's
+//! first answer arrives, or until the next tick.
 
 use rondo_protocol::ring::{Token, shard_of};
 use rondo_protocol::ticket::Ticket;
@@ -16,7 +16,8 @@ impl Connections {
         shard_of(bits.vnode(token), shards) != self.shard
     }
 
-    /// Holds the replies of `client` until its next reply, or until [`Connections::release_replies`].
+    /// Holds back the unsent replies of `client` until another reply is added, or until
+    /// [`Connections::release_replies`].
     pub(super) fn hold_replies(&mut self, client: Ticket) {
         let Some(connection) = self.all.get_mut(client) else { return };
         if !core::mem::replace(&mut connection.is_held, true) {

@@ -9,9 +9,9 @@ use rondo_protocol::limits::{
 
 use crate::outgoing::KEPT_BYTES_MAX;
 
-/// Maximum bytes per connection in requests in progress, their expected replies, and unsent replies. At the limit no
-/// further request is started. Also the most reply bytes that one turn encodes, which takes half a millisecond of
-/// copying and checksums.
+/// Maximum bytes per connection, counting requests in progress, their expected replies, and unsent replies. At the
+/// limit no further request is started. It also caps the reply bytes encoded in one event loop turn, at about half a
+/// millisecond of copying and checksumming.
 pub const CONNECTION_BYTES_MAX: usize = 1024 * 1024;
 /// Maximum bytes in the receive and send buffers of all connections: five of the largest frames. Above the limit, the
 /// connection that has buffered the most for the longest time is closed.
@@ -29,7 +29,8 @@ pub const WRITES_BYTES_MAX: usize = REQUESTS_BYTES_MAX / 4 * 3;
 pub const KEYSPACES_COUNTED_MAX: usize = 32;
 /// Number of slowest requests kept for each report; further slow requests are only counted.
 pub const SLOW_REQUESTS_KEPT: usize = 5;
-/// Maximum frames and batch items started in one turn: less than a millisecond of small gets.
+/// Maximum number of frames and batch items that a connection may start in one scheduling turn. This many small gets
+/// take less than a millisecond.
 pub const TURN_REQUESTS_MAX: usize = 256;
 /// Initial estimate of a get's reply size in bytes, used until the connection has had a reply.
 pub const ANSWER_BYTES_FIRST: usize = 64 * 1024;
@@ -44,25 +45,26 @@ pub const STALL_LIMIT_SHORT: Duration = REQUEST_TIMEOUT_DEFAULT;
 pub const ENDING_LIMIT: Duration = Duration::from_secs(1);
 /// How long a connection stays open after its last message during shutdown, which waits for the connection to close.
 pub const ENDING_LIMIT_AT_STOP: Duration = Duration::from_millis(250);
-/// Maximum number of keys that `KEYS` and `DBSIZE` examine. These commands are for operators' tools, and take time from
-/// other requests.
+/// Maximum number of keys that `KEYS` and `DBSIZE` examine. These commands are meant for operators' tools, and they
+/// slow down other requests.
 pub const REDIS_LIST_KEYS_MAX: usize = 100_000;
-/// Time limit of `KEYS` and `DBSIZE`: the default timeout of a request. Pages are short while nodes are busy, or if
-/// most keys are of other keyspaces.
+/// Time limit of `KEYS` and `DBSIZE`, equal to the default request timeout. It is needed because each page of the
+/// listing can hold few keys when nodes are busy or most keys belong to other keyspaces.
 pub const REDIS_LIST_WITHIN: Duration = REQUEST_TIMEOUT_DEFAULT;
 /// How long `FLUSHDB` deletes keys before it tells the client to send it again: the longest timeout of a request.
 pub const REDIS_FLUSH_WITHIN: Duration = REQUEST_TIMEOUT_MAX;
-/// Keys that `FLUSHDB` lists and deletes at a time: as many as a batch of the binary protocol may have.
+/// Number of keys that `FLUSHDB` lists and deletes at a time, equal to the maximum batch size of the binary protocol.
 pub const REDIS_FLUSH_KEYS: u16 = BATCH_ITEMS_MAX as u16;
 /// Maximum backoff before a request is retried on a busy core. The first delay is the one that the core suggests; later
 /// ones grow.
 pub const REDIS_REPEAT_AFTER_MAX: Duration = Duration::from_millis(100);
-/// How long the first command of a Redis database waits until its keyspace exists: the default timeout of a request.
+/// How long the first command on a Redis database waits for its keyspace to be created. Equal to the default request
+/// timeout.
 pub const KEYSPACE_CREATED_WITHIN: Duration = REQUEST_TIMEOUT_DEFAULT;
-/// Maximum script edits in flight on one key: as many as the key's core applies in two attempts.
+/// Maximum number of script updates in flight on one key: as many as the owning shard's core applies in two attempts.
 pub const SCRIPT_CHANGES_MAX: usize = 2 * REGISTER_CLIENTS_MAX;
-/// Maximum scripts in a single-key transaction. The interpreter runs them back to back while other clients' scripts
-/// wait: 30 ms if each uses up its instruction budget.
+/// Maximum number of scripts in a single-key transaction. The interpreter runs them back to back, which blocks other
+/// clients' scripts for 30 ms if each uses up its instruction budget.
 pub const SCRIPTS_TOGETHER_MAX: usize = 100;
 /// Maximum commands in a single-key transaction that contains scripts. The interpreter runs all of them back to back.
 pub const SCRIPT_TRANSACTION_COMMANDS_MAX: usize = 1024;
@@ -75,7 +77,8 @@ pub const LANE_OPERATIONS_MAX: usize = CONNECTION_IN_FLIGHT_MAX;
 pub const LANE_BYTES_MAX: usize = 128 * 1024;
 /// Size of a buffer that holds the keys of consecutive `SET` commands, in bytes: enough for a typical pipeline.
 pub const KEY_ARENA_BYTES: usize = 512;
-/// Maximum operations on one key that are combined into one request: as many as one turn starts.
+/// Maximum number of operations on one key that are combined into one request. Equal to the number of requests that a
+/// connection may start in one turn.
 pub const JOINED_OPERATIONS_MAX: usize = TURN_REQUESTS_MAX;
 /// Maximum reply bytes of the operations combined into one request; the first operation is exempt. Operations that do
 /// not fit are left to the next request.
@@ -83,7 +86,8 @@ pub const JOINED_REPLY_BYTES_MAX: usize = 32 * 1024;
 /// Maximum total bytes of the values that the operations combined into one request process: a few milliseconds of CPU
 /// time.
 pub const JOINED_WORK_BYTES_MAX: usize = 4 * VALUE_BYTES_MAX;
-/// How long a Redis client leaves its replies unread before its input is read ahead: it may be writing a long pipeline.
+/// How long a Redis client may leave its replies unread before the server starts buffering its input (read-ahead). Such
+/// a client may still be writing a long pipeline.
 pub const READ_AHEAD_AFTER: Duration = Duration::from_millis(50);
 /// Maximum bytes read ahead for one connection. Small enough that one client alone cannot cause memory pressure on the
 /// shard.

@@ -1,7 +1,7 @@
-//! Gathers the gets of clients that send one request at a time, so that their keys are looked up as a batch, too.
+//! Collects gets from clients that send one request at a time, so that their keys can also be looked up in a batch.
 //!
-//! A lookup waits for memory four times in a row: for index, entry, key and object. The waits of a batch overlap. Only the processing of
-//! a connection's bytes is postponed, within one turn; they then go the usual way.
+//! A lookup stalls on memory four times in a row: for the index, entry, key and object. In a batch these stalls
+//! overlap. A connection's input is only postponed within one turn of the event loop, and is then processed as usual.
 
 use std::collections::VecDeque;
 
@@ -13,7 +13,7 @@ use rondo_storage::FETCHED_TOGETHER_MAX;
 
 use super::{Connections, LocalReads};
 
-/// The postponed connections, in the order of their reads.
+/// The connections whose single get is postponed for a batched lookup, in the order in which they were read.
 #[derive(Debug, Default)]
 pub(super) struct LoneGets {
     clients: VecDeque<Ticket>,
@@ -22,8 +22,8 @@ pub(super) struct LoneGets {
 }
 
 impl Connections {
-    /// Postpones `client` and ends its turn if it has received exactly one get. If this returns true,
-    /// [`Connections::next_postponed`] must be called before replies are sent.
+    /// If the input of `client` is exactly one get, postpones it for a batched lookup, ends the connection's turn and
+    /// returns true. In that case [`Connections::next_postponed`] must be called before replies are sent.
     pub(super) fn postpone(&mut self, client: Ticket, now: Instant) -> bool {
         let Some(connection) = self.all.get_mut(client) else { return false };
         if connection.codec.is_redis() || connection.rest.is_some() {
@@ -44,7 +44,7 @@ impl Connections {
         FETCHED_TOGETHER_MAX <= self.lone_gets.clients.len()
     }
 
-    /// Begins a turn of the next postponed connection, without fresh bytes.
+    /// Resumes the next connection whose get was postponed: starts a processing turn for it without reading new input.
     pub(super) fn next_postponed(&mut self, now: Instant, own: &impl LocalReads) -> Option<Ticket> {
         let client = self.lone_gets.clients.pop_front()?;
         if !self.lone_gets.tokens.is_empty() {
@@ -53,7 +53,8 @@ impl Connections {
         }
         if let Some(connection) = self.all.get_mut(client) {
             connection.in_flight -= 1;
-            // Its task waits for input, and must learn if the connection has to wait for space, or has ended.
+            // The connection's task is waiting for input. Wake it, so that it notices if the connection has ended or
+            // must wait for capacity.
             self.list(client);
             self.room(client);
             self.take_received(client, now);

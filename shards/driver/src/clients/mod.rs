@@ -1,8 +1,10 @@
-//! The client connections of one shard, without sockets: received bytes become requests, answers become bytes to send.
+//! The client connections of one shard, without socket I/O: turns received bytes into requests, and answers into bytes
+//! to send.
 //!
-//! Clients may send requests without waiting for replies. Each connection has a limit on its requests in progress and on the bytes of their
-//! replies, which count until the client has read them. At the limit the shard stops reading from the connection, so that TCP flow control
-//! stops the client. A client that asks for a gigabyte gets it a megabyte at a time, and other connections have their turns in between.
+//! Clients may send requests without waiting for replies. Each connection has a limit on its requests in progress and
+//! on the bytes of their replies, which count until the client has read them. At the limit the shard stops reading from
+//! the connection, so that TCP flow control stops the client. A client that asks for a gigabyte gets it a megabyte at a
+//! time, and other connections are served in between.
 //!
 //! ```text
 //! receive ─► next_request … next_request ─► next: read, continue later, or wait for capacity
@@ -10,10 +12,11 @@
 //!                 ▼                 │ continues when there is capacity
 //!               answer ─► outgoing ─► sent
 //! ```
-//! The caller has the sockets. It reads, sends and wakes tasks as [`Clients::next`] and [`Clients::next_listed`] say.
+//! The caller owns the sockets. It reads, sends and wakes tasks as directed by [`Clients::next`] and
+//! [`Clients::next_listed`].
 //!
-//! [`Clients`] is a router. `Connections` has the buffers, limits and calls of all connections, and serves the binary protocol.
-//! `RedisFront` has the state of Redis clients, and borrows the connections.
+//! [`Clients`] only dispatches. `Connections` holds the buffers, limits and calls of all connections, and serves the
+//! binary protocol. `RedisFront` holds the state of Redis clients, and borrows the connections.
 
 mod answers;
 mod backpressure;
@@ -84,7 +87,7 @@ pub enum ClientWork {
     Changes(Box<ChangesRequest>),
     /// A request for the topology. Answered with [`Clients::send_topology`].
     Topology { request_id: u32 },
-    /// Create this keyspace. The command that needs it waits until the cluster has it.
+    /// A request to create this keyspace. The command that needs it waits until it exists in the cluster.
     Keyspace(Box<Keyspace>),
     /// A Redis client's login. Answered with [`Clients::log_in_redis`].
     RedisLogin(Box<RedisLogin>),
@@ -92,7 +95,7 @@ pub enum ClientWork {
     Script(Box<ScriptCall>),
 }
 
-/// The name and password of a Redis client, and the rest of its `HELLO`.
+/// A Redis client's user name and password, plus the other `HELLO` arguments if it logs in with that command.
 pub type RedisLogin = (Login, Option<Hello>);
 
 /// Counters of client connections and Redis commands since the start of the shard.
@@ -109,7 +112,7 @@ pub struct ClientCounters {
     pub redis_commands: u64,
 }
 
-/// The life cycle of connections and their turns, in calling order.
+/// Methods that open, serve and close a connection, in the order in which they are called.
 impl Clients {
     /// Creates an empty set of connections. `shard` becomes part of the origin of each request, which routes the answer
     /// back.
@@ -127,7 +130,7 @@ impl Clients {
         self.redis.open(&mut self.connections, greeting, now)
     }
 
-    /// Registers a connection that gets one last message and is then closed.
+    /// Rejects a new connection: registers it only to send `message`, after which it is closed.
     pub fn refuse(&mut self, now: Instant, message: &[u8]) -> Ticket {
         self.connections.refuse(now, |out| out.extend_from_slice(message))
     }
@@ -138,18 +141,20 @@ impl Clients {
         all.get(client).map_or(Next::Nothing, |connection| connection.next(self.connections.is_under_pressure()))
     }
 
-    /// The buffer to which the next bytes of `client` are to be appended. [`Clients::take_received`] takes them.
+    /// Returns the buffer into which the next bytes from `client` should be read. Call [`Clients::take_received`]
+    /// afterwards to process them.
     pub fn room(&mut self, client: Ticket) -> &mut BytesMut {
         self.connections.room(client)
     }
 
-    /// Begins a turn of `client` with the received bytes, or with none if earlier ones are left.
+    /// Starts a processing turn for `client` with the newly received bytes. `fresh` may be empty, to continue with
+    /// input left from an earlier turn.
     pub fn receive(&mut self, client: Ticket, fresh: &[u8], now: Instant) {
         self.room(client).extend_from_slice(fresh);
         self.take_received(client, now);
     }
 
-    /// Begins a turn of `client` with the bytes that were appended to [`Clients::room`].
+    /// Starts a processing turn for `client` with the bytes that were read into [`Clients::room`].
     pub fn take_received(&mut self, client: Ticket, now: Instant) {
         let fresh = self.connections.take_received(client, now);
         if let Some(mut redis) = self.redis.client(&mut self.connections, client, now) {
@@ -157,8 +162,8 @@ impl Clients {
         }
     }
 
-    /// Postpones `client` and ends its turn if it has received exactly one get. If this returns true,
-    /// [`Clients::next_postponed`] must be called before replies are sent.
+    /// If the input of `client` is exactly one get, postpones it for a batched lookup, ends the connection's turn and
+    /// returns true. In that case [`Clients::next_postponed`] must be called before replies are sent.
     pub fn postpone(&mut self, client: Ticket, now: Instant) -> bool {
         self.connections.postpone(client, now)
     }
@@ -168,8 +173,8 @@ impl Clients {
         self.connections.has_many_postponed()
     }
 
-    /// Begins a turn of the next postponed connection, as [`Clients::receive`] does. Connections whose clients have gone get their turns in
-    /// this way, too.
+    /// Starts a processing turn for the next postponed connection, as [`Clients::receive`] does. It also resumes
+    /// connections whose client has disconnected with commands still pending.
     pub fn next_postponed(&mut self, now: Instant, own: &impl LocalReads) -> Option<Ticket> {
         self.connections.next_postponed(now, own).or_else(|| {
             let client = self.redis.next_detached(&self.connections)?;
@@ -178,8 +183,8 @@ impl Clients {
         })
     }
 
-    /// Returns the next request of the turn that `own` cannot answer at once. `None` ends the turn; [`Clients::next`] says how the connection
-    /// continues.
+    /// Returns the next request of `client`, skipping gets that `own` answers directly from memory. `None` ends the
+    /// connection's turn; [`Clients::next`] then tells what the connection waits for.
     pub fn next_request(&mut self, client: Ticket, now: Now, own: &mut impl LocalReads) -> Option<ClientWork> {
         let Some(mut redis) = self.redis.client(&mut self.connections, client, now.instant) else {
             let asked = self.connections.next_binary(client, now, own);
@@ -250,7 +255,8 @@ impl Clients {
         redis.log_in(login, is_encrypted, access)
     }
 
-    /// True if the turn should end, so that the encoded replies are sent. Callers with many answers check this before each.
+    /// True if enough replies are encoded that the event loop should end its turn and send them. Callers with many
+    /// answers to process check this before each one.
     pub fn has_much_to_send(&self) -> bool {
         self.connections.has_much_to_send()
     }
@@ -272,15 +278,16 @@ impl Clients {
         self.connections.sent(client, bytes, now);
     }
 
-    /// If the buffers exceed their limit, closes and returns the connection that has held the most for the longest time. Call it at the end
-    /// of a turn after sending, until it returns `None`, and close the socket.
+    /// If the buffers exceed their limit, evicts and returns the connection that has buffered the most bytes for the
+    /// longest time. Call it at the end of each event loop turn, after sending, until it returns `None`. The caller
+    /// must close each returned connection's socket.
     pub fn take_largest(&mut self, now: Instant) -> Option<Ticket> {
         let client = self.connections.largest(now)?;
         self.evict(client, now);
         Some(client)
     }
 
-    /// Records the latency of the replies since the last call. Call it when they have been sent.
+    /// Records the latencies of the replies produced since this function was last called. Call it after sending them.
     pub fn measure(&mut self, now: Instant) {
         self.connections.measure(now);
     }
@@ -319,7 +326,8 @@ impl Clients {
         self.connections.release_replies();
     }
 
-    /// True if [`Clients::take_repeated`] has something to do.
+    /// True if [`Clients::take_repeated`] needs to be called: requests await a retry, or Redis connections wait for a
+    /// tick.
     pub fn has_repeated(&self) -> bool {
         !self.connections.repeated.is_empty() || self.redis.needs_ticks()
     }
@@ -331,8 +339,9 @@ impl Clients {
         self.connections.take_repeated(now)
     }
 
-    /// Closes and returns the connections that are stalled, or that have had time to read their last message, and ends the waits that have
-    /// lasted too long. Call it a few times a second, and close the sockets.
+    /// Closes and returns the connections that are stalled or whose time to read their final message is up. Also times
+    /// out overdue waits of Redis connections. Call it a few times a second, and close the returned connections'
+    /// sockets.
     pub fn take_stalled(&mut self, now: Instant) -> Vec<Ticket> {
         self.redis.sweep(&mut self.connections, now);
         let stalled = self.connections.stalled(now);
@@ -351,14 +360,14 @@ impl Clients {
         }
     }
 
-    /// Sends a shutdown notice to the clients without requests in progress. Their later requests are not begun, so they
-    /// can ask another node.
+    /// Sends a shutdown notice to the clients without requests in progress. Any later requests from them are not
+    /// started, so they can retry on another node.
     pub fn end_idle(&mut self, now: Instant) {
         self.connections.end_all(now, |_| true);
     }
 }
 
-/// The state of the node and the cluster.
+/// Methods that update what the connections know about the node and the cluster.
 impl Clients {
     /// Sets how the node divides the ring between its shards, so that key listings query all shards.
     pub fn set_layout(&mut self, bits: VNodeBits, shards: NonZeroU16) {
@@ -377,8 +386,8 @@ impl Clients {
         self.redis.await_keyspaces(keyspaces.iter().filter(is_new));
     }
 
-    /// Sets the keyspaces that all shards of the node know before a request can reach them, and gives each its own
-    /// request counters.
+    /// Sets the keyspaces that are ready for requests, meaning that all shards of the node know them before a request
+    /// can arrive. Each keyspace gets its own request counters.
     pub fn set_keyspaces(&mut self, keyspaces: &[Keyspace], now: Instant) {
         self.connections.answers.add_keyspaces(keyspaces.iter().map(|keyspace| keyspace.name.as_str()));
         let databases = &mut self.redis.node_facts().databases;
@@ -402,7 +411,8 @@ impl Clients {
         }
     }
 
-    /// Keeps requests that take at least `after` for [`Clients::take_slow`]. By default none are kept.
+    /// Sets the slow-request threshold: requests that take at least `after` are recorded for [`Clients::take_slow`]. By
+    /// default none are recorded.
     pub fn note_slow(&mut self, after: Duration) {
         self.connections.slow_after = after;
     }
@@ -423,7 +433,7 @@ impl Clients {
         self.connections.calls.len().max(self.redis.unanswered())
     }
 
-    /// True if a client may still have to read its last message.
+    /// True if any connection is being kept open so that its client can read the final message.
     pub fn has_ending(&self) -> bool {
         self.connections.all.iter().any(|connection| matches!(connection.stage, ConnectionStage::Ending { .. }))
     }

@@ -51,7 +51,7 @@ impl Connections {
         None
     }
 
-    /// Begins a query for keys as a batch of one request to each shard.
+    /// Starts a key listing as a batch with one request per shard.
     fn begin_list(&mut self, client: Ticket, (request_id, bytes): (u32, usize), query: KeyQuery, now: Instant) {
         let Some(connection) = self.all.get(client) else { return };
         if matches!(connection.codec, Codec::Binary { version } if version < KEYS_SINCE_VERSION) {
@@ -64,13 +64,13 @@ impl Connections {
         self.begin_batch(Call { query: Some(Box::new(query)), ..call }, requests);
     }
 
-    /// Refuses a request that the connection's protocol version does not have.
+    /// Refuses a request whose opcode does not exist in the connection's protocol version.
     pub(super) fn refuse_opcode(&mut self, client: Ticket, request_id: u32, opcode: Opcode, now: Instant) {
         let error = ErrorReply::of_decode(&DecodeError::UnknownOpcode { found: opcode as u8 });
         self.reply(client, request_id, &Reply::Error(&error), now);
     }
 
-    /// Registers a call with several items, which [`Connections::next_item`] begins.
+    /// Registers a batch request. Its items are then started one at a time by [`Connections::next_item`].
     pub(super) fn begin_batch(&mut self, call: Call, items: Vec<Result<DataRequest, Refusal>>) {
         let (client, batch) = (call.client, Some(Box::new(Batch::new(items.len()))));
         if let Some(call) = self.register(Call { kind: RequestKind::Batch, batch, ..call })
@@ -113,7 +113,8 @@ impl Connections {
         }
     }
 
-    /// Registers a frame with requests, or refuses it with `Busy` if there is no space.
+    /// Registers a client's frame as a call in progress, or refuses it with `Busy` if the request memory limit is
+    /// reached.
     pub(super) fn register(&mut self, call: Call) -> Option<Ticket> {
         let has_room = self.has_request_room(call.asked, call.bytes);
         let connection = self.all.get_mut(call.client)?;
@@ -157,7 +158,8 @@ impl Connections {
         Destination { home: self.shard, call, item }.to_origin()
     }
 
-    /// Handles the answer to a request, with the times of its stages. Returns the answers to a complete call of a Redis client.
+    /// Handles the answer to a request; `timings` holds the times of its stages. If this completes a call of a Redis
+    /// client, returns all its answers for the Redis front end.
     #[inline]
     pub(super) fn answer(
         &mut self,
@@ -173,9 +175,10 @@ impl Connections {
             return None;
         }
         let bytes = found_bytes(&reply);
-        // A get has no effects, so it can still be refused. An edit was made, whatever the size of its answer.
+        // A get has no side effects, so an answer that does not fit can still be refused. An edit is already applied,
+        // so its answer is always accepted.
         let has_room = matches!(reply, DataReply::Edited { .. }) || bytes <= self.answer_room(ticket);
-        // There is space for a small answer as soon as the client has read the earlier ones.
+        // Retry a small answer later: it will fit as soon as the client has read its earlier replies.
         if !has_room && bytes <= ANSWER_BYTES_SMALL && self.repeat_later(ticket, item, None, now) {
             return None;
         }
@@ -227,7 +230,8 @@ impl Connections {
             None => BUFFERED_BYTES_MAX.saturating_sub(self.buffered),
         };
         match self.all.get(call.client) {
-            // The kernel takes it at the end of the turn.
+            // Always allow a small reply if the send buffer is empty: the kernel accepts it at the end of this event
+            // loop turn.
             Some(connection) if connection.outgoing.is_empty() => room.max(ANSWER_BYTES_SMALL),
             Some(_) | None => room,
         }

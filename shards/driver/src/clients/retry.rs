@@ -1,8 +1,8 @@
-//! Repeats requests of Redis clients while their core is busy, or other nodes do not know the current epoch yet.
+//! Retries requests of Redis clients while their core is busy, or while other nodes do not know the current epoch yet.
 //!
-//! Nothing has happened for a request that is refused. Clients of the binary protocol repeat it themselves; Redis
-//! clients expect no such answer, so they receive it only when the command times out. No later command on the same key
-//! can overtake it, because a [lane](super::redis) has one request in progress.
+//! A refused request has had no effect. Binary-protocol clients retry it themselves. Redis clients do not expect such
+//! an answer, so they only receive it when the command times out. No later command on the same key can overtake the
+//! retry, because a [lane](super::redis) (per-key queue) has only one request in progress.
 
 use core::time::Duration;
 
@@ -44,7 +44,8 @@ impl Connections {
         let Some(request) = self.calls.get(call).and_then(|call| call.kept.get(usize::from(item))) else {
             return false;
         };
-        // Many requests that are repeated often would take the time of those that have been admitted.
+        // Back off in proportion to the time already waited, so that frequent retries do not take CPU time from
+        // admitted requests.
         let waited = (now - request.arrived).min(2 * REDIS_REPEAT_AFTER_MAX);
         let at = now + after.unwrap_or(BUSY_RETRY_AFTER).max(waited / 2);
         if request.arrived + REQUEST_TIMEOUT_DEFAULT <= at {
@@ -54,7 +55,7 @@ impl Connections {
         true
     }
 
-    /// Returns the requests that are due, in the order in which they were refused.
+    /// Returns the requests that are due for a retry, in the order in which they were refused.
     pub(super) fn take_repeated(&mut self, now: Instant) -> Vec<ClientRequest> {
         self.repeated.extract_if(.., |repeated| repeated.at <= now).map(|repeated| repeated.request).collect()
     }

@@ -1,7 +1,8 @@
 //! Passes `CHANGES` requests to the core of their connection's shard, and encodes the replies.
 //!
-//! Such a request waits for seconds. So it is no call: it does not count in latencies, and takes none of the memory for
-//! other requests. The core bounds its memory. It counts only among the requests in flight of its connection.
+//! Such a request is a long poll that waits for seconds, so it is not tracked as a call: it is excluded from latency
+//! metrics and from the request memory limit. The core bounds its memory instead. It only counts towards its
+//! connection's requests in flight.
 
 use rondo_protocol::now::Instant;
 use rondo_protocol::ticket::{Origin, Ticket};

@@ -1,4 +1,5 @@
-//! The turn of a Redis connection: parses commands, begins each or holds it, and then sends the lanes.
+//! Runs one processing turn of a Redis connection: parses commands, starts or defers each one, and then submits the
+//! per-key queues (lanes) as requests.
 
 use rondo_protocol::access::Principal;
 use rondo_protocol::now::Now;
@@ -22,7 +23,7 @@ pub(super) enum Progress {
 #[derive(Debug)]
 enum NextCommand {
     Arguments(Arguments),
-    /// Input was consumed without reaching the session.
+    /// Input was consumed, but produced no command for the Redis session to handle.
     Handled,
     Incomplete,
 }
@@ -30,7 +31,7 @@ enum NextCommand {
 pub(super) const BEGUN: Progress = Progress::Begun(None);
 
 impl RedisClient<'_> {
-    /// Returns the next request of the turn, or `None` to end the turn.
+    /// Returns the next request of this Redis connection, or `None` when its processing turn is over.
     pub(in crate::clients) fn next_request(&mut self, now: Now, own: &mut impl LocalReads) -> Option<ClientWork> {
         if self.state.input.is_unusual() {
             self.limit_read_ahead();
@@ -61,7 +62,7 @@ impl RedisClient<'_> {
         }
     }
 
-    /// True if the limits of the connection let another request begin.
+    /// True if the connection's limits allow it to start another request.
     pub(super) fn has_room(&mut self) -> bool {
         let is_under_pressure = self.connections.is_under_pressure();
         self.connection().has_room(is_under_pressure)
@@ -99,7 +100,8 @@ impl RedisClient<'_> {
         self.take_step(step, now, own.view())
     }
 
-    /// The next command of the transaction that is being carried out, or of the client.
+    /// Returns the next command: from the transaction being executed if there is one, otherwise from the client's
+    /// input.
     fn next_arguments(&mut self, now: Now, own: &mut impl LocalReads) -> NextCommand {
         self.state.is_exclusive = false;
         if let Some(transaction) = &mut self.state.transaction {
@@ -133,7 +135,8 @@ impl RedisClient<'_> {
         }
     }
 
-    /// Passes a command to the session, which appends the reply if it has one.
+    /// Passes a command to the Redis session and returns the resulting action. If the session answers the command
+    /// itself, it appends to `reply`.
     pub(super) fn handle(&mut self, arguments: &Arguments, now: Now, view: &ClusterView, reply: &mut Vec<u8>) -> Step {
         let mut moment = moment_of(now.wall, keyspace_of(view, self.state.session.keyspace()));
         self.shared.draws += 1;
@@ -176,8 +179,8 @@ impl RedisClient<'_> {
                 self.connection().principal = Principal::Anonymous;
                 self.state.input.parser.restrict(self.state.session.needs_login());
             }
-            // Only the socket shows whether a password may be accepted. The later commands are meant to run as that
-            // user.
+            // Whether a password may be accepted depends on the socket, which is gone. Drop the later commands too,
+            // because they are meant to run as the user who was logging in.
             (Step::Login(..), _) if self.connection().is_detached() => self.drop_input(),
             (Step::Login(login, hello), _) => {
                 return Progress::Begun(Some(ClientWork::RedisLogin(Box::new((login, hello)))));
@@ -186,14 +189,14 @@ impl RedisClient<'_> {
         BEGUN
     }
 
-    /// True if a step cannot begin before earlier commands are answered, whatever its keys.
+    /// True if `step` must wait for earlier commands to be answered, regardless of which keys it uses.
     fn must_wait(&self, step: &Step) -> bool {
         let state = &*self.state;
         match step {
-            // `EVALSHA` needs the script that an earlier command has brought.
+            // An `EVALSHA` may refer to a script that an earlier command is still loading.
             Step::Script(_) => state.task.is_some() || state.transaction.is_some() && !state.lanes.is_empty(),
             Step::List(_) | Step::Flush(_) => !state.replies.is_empty(),
-            // It may have scripts.
+            // The transaction may contain scripts, so it also waits for the running task.
             Step::Execute(_) => state.task.is_some(),
             _ => false,
         }

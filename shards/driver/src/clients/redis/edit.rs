@@ -9,7 +9,7 @@ use rondo_redis::{KeyCommand, KeyState, Lifetimes, Moment, Protocol, Queued, Rep
 
 use crate::clients::limits::{JOINED_REPLY_BYTES_MAX, JOINED_WORK_BYTES_MAX, TRANSACTION_WORK_BYTES_MAX};
 
-/// The answer of a [`ReplaceEdit`] that was applied. One that was not applied has an empty answer.
+/// The answer that a [`ReplaceEdit`] returns if it was applied. If it was not applied, the answer is empty.
 pub(super) const MADE: &[u8] = b"made";
 
 const TRANSACTION_TOO_LARGE: &str = "EXECABORT Transaction discarded because of: on one key its reply has at most 8 MiB, and its commands \
@@ -100,7 +100,7 @@ impl Edit for TransactionEdit {
             match queued {
                 Queued::Answered(reply) => out.extend_from_slice(reply),
                 Queued::Keys(request) => {
-                    // One command may name the key many times.
+                    // A command may name the same key many times, so count the value once per mention.
                     let bytes = request.items().len() * value_bytes(&state);
                     work += bytes;
                     if FRAME_BODY_BYTES_MAX < bytes {
@@ -169,7 +169,7 @@ pub(super) fn apply_joined<'a>(
     applied
 }
 
-/// The replies that [`apply_joined`] has appended.
+/// Splits the output of [`apply_joined`] into the individual replies.
 pub(super) fn split_replies(mut replies: &[u8]) -> impl Iterator<Item = &[u8]> {
     core::iter::from_fn(move || {
         let (length, rest) = replies.split_first_chunk()?;
@@ -179,8 +179,8 @@ pub(super) fn split_replies(mut replies: &[u8]) -> impl Iterator<Item = &[u8]> {
     })
 }
 
-/// The key's version for `WATCH`, from the answer to a get: the dot of its value, or the register's write trace and 0
-/// if it has no value.
+/// Extracts the key's version for `WATCH` from the answer to a get. The version is the dot (time and writer) of the
+/// value; for a key without a value, it is the register's write trace followed by 0.
 pub(super) fn version_in(answer: &DataReply) -> [u64; 2] {
     match answer {
         DataReply::Found { object, .. } => [object.newest().hlc.0, object.newest().actor.to_u64()],
@@ -191,7 +191,7 @@ pub(super) fn version_in(answer: &DataReply) -> [u64; 2] {
     }
 }
 
-/// True for the version of a key without a value.
+/// True if `version` is the `WATCH` version of a key that has no value.
 pub(super) fn is_of_absent_key(version: [u64; 2]) -> bool {
     version[1] == 0
 }
@@ -214,7 +214,8 @@ fn state_of(held: &Held) -> KeyState {
 }
 
 /// Converts a key's Redis state to register content. An unchanged value keeps its buffer, which is how the core
-/// recognises it. A new value is copied: the core keeps it for long, and it would pin the connection's receive buffer.
+/// recognises it as unchanged. A new value is copied, because the core keeps it for a long time and it would otherwise
+/// pin the connection's receive buffer.
 fn held_of(state: KeyState, is_written: bool, before: Held) -> Held {
     let is_same = |value: &Bytes| {
         before.value.as_ref().is_some_and(|known| (known.as_ptr(), known.len()) == (value.as_ptr(), value.len()))

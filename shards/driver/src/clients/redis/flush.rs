@@ -1,11 +1,13 @@
-//! `FLUSHDB` and `FLUSHALL`: the keys are listed and deleted a page at a time, each by a quorum, as if the client had done both.
+//! `FLUSHDB` and `FLUSHALL`: lists the keys a page at a time and deletes each with a quorum, as a client could do
+//! itself.
 //!
 //! ```text
 //!    ╭───────────────next page, or next keyspace──────────────╮
 //!    ▼                                                        │
 //! listing a page ──all shards have answered──► deleting its keys ──► OK
 //! ```
-//! Pages on which nodes were too busy are repeated. Keys that other clients write meanwhile may stay. The connection's own later commands wait.
+//! A page is retried if nodes were too busy. Keys that other clients write concurrently may survive. Later commands of
+//! the same connection wait for the flush.
 
 use core::num::NonZeroU16;
 use std::sync::Arc;
@@ -98,7 +100,7 @@ impl Flush {
         };
         match refused {
             None => self.cursor = self.next,
-            // The page is listed again: it has the keys that are left.
+            // Retry by listing the same page again, which returns the keys that are not deleted yet.
             Some((_, true)) if now < self.until => {
                 return self.query().map_or_else(done, |query| self.ask(&query, layout));
             }
@@ -123,7 +125,7 @@ impl Flush {
         TaskProgress::More(query.requests(bits, shards))
     }
 
-    /// The query for the current page. `None`: all keyspaces are empty.
+    /// Returns the key listing query for the current page, or `None` if all keyspaces have been emptied.
     fn query(&self) -> Option<KeyQuery> {
         let (keyspace, _) = self.keyspaces.first()?;
         let (options, prefix) = (RequestOptions::default(), Bytes::new());
@@ -146,7 +148,7 @@ fn done() -> TaskProgress {
     TaskProgress::Reply(b"+OK\r\n".to_vec())
 }
 
-/// True if a delete may have failed, or a list was refused, because the nodes were busy.
+/// True if a delete or key listing should be retried, because it was refused or may have failed while nodes were busy.
 fn is_worth_repeating(answer: &DataReply) -> bool {
     match answer {
         DataReply::Unknown { .. } => true,

@@ -38,10 +38,10 @@ pub(super) struct SharedState {
     pub(super) awaited: Vec<String>,
     /// Connections that wait for request capacity, to be woken at the next tick.
     pub(super) without_room: Vec<Ticket>,
-    /// Connections whose client has disconnected but whose commands are unfinished. Each gets a turn with every tick,
-    /// and with every answer.
+    /// Connections whose client has disconnected but whose commands are unfinished. Each is woken on every tick and
+    /// whenever one of its requests is answered.
     detached: Vec<Ticket>,
-    /// The detached connections that can continue.
+    /// Connections of disconnected clients that have been woken and can continue their commands.
     woken: VecDeque<Ticket>,
     /// Counts the commands, so that each gets different random numbers.
     pub(super) draws: u64,
@@ -82,8 +82,8 @@ impl RedisFront {
         Some(RedisClient { state: self.states.get_mut(state)?, shared: &mut self.shared, connections, now })
     }
 
-    /// Runs `work` on a connection outside its turn, then schedules the connection so that waiting commands can
-    /// continue. False if `client` is not a Redis connection.
+    /// Runs `work` on a connection outside its regular processing turn, then schedules the connection so that waiting
+    /// commands can continue. Returns false if `client` is not a Redis connection.
     pub(in crate::clients) fn wake(
         &mut self,
         connections: &mut Connections,
@@ -124,10 +124,11 @@ impl RedisFront {
         self.shared.detached = detached;
     }
 
-    /// Ends the waits that have lasted too long: for the turn of a script, for a keyspace, and for a client that reads no replies.
+    /// Times out overdue waits: scripts waiting for their turn to run, commands waiting for a keyspace, and connections
+    /// whose client reads no replies.
     pub(in crate::clients) fn sweep(&mut self, connections: &mut Connections, now: Instant) {
         self.refuse_late_scripts(connections, now);
-        // An idle connection keeps no memory of its last pipeline.
+        // Free the memory that idle connections still hold from their last pipeline.
         for (_, state) in self.states.iter_mut().filter(|(_, state)| state.replies.is_spare()) {
             state.replies.release_memory();
             state.lanes = Lanes::default();
@@ -147,7 +148,8 @@ impl RedisFront {
         self.wake_all(connections, now, |state, _| state.keyspace_until.is_some());
     }
 
-    /// In Redis Cluster mode, stops starting commands and returns true. Otherwise returns false.
+    /// Prepares for draining the node. In Redis Cluster mode, stops starting new commands and returns true; otherwise
+    /// returns false.
     pub(in crate::clients) fn begin_leaving(&mut self) -> bool {
         self.shared.is_leaving = self.shared.node.rules.is_cluster;
         self.shared.is_leaving
@@ -191,7 +193,7 @@ impl RedisFront {
 }
 
 impl RedisClient<'_> {
-    /// Ends a turn, after the last request.
+    /// Ends the connection's processing turn. Call it after the turn's last request.
     pub(in crate::clients) fn end_turn(&mut self) {
         self.connections.end_turn(self.state.client, self.now);
         self.publish();

@@ -1,4 +1,5 @@
-//! `GET` for [`Connections::take_gets`](crate::clients::Connections::take_gets), which answers it from this shard's memory.
+//! The fast path for Redis `GET`: lets [`Connections::take_gets`](crate::clients::Connections::take_gets) answer it
+//! from this shard's memory.
 
 use rondo_protocol::limits::KEY_BYTES_MAX;
 use rondo_protocol::now::Now;
@@ -39,7 +40,7 @@ impl RedisClient<'_> {
         let client = self.state.client;
         let taken = self.connections.take_gets(client, &mut RedisGets { state: self.state, options }, now, own);
         if taken != 0 {
-            // The parser may have seen the beginning of the first one.
+            // Reset the parser, which may already have scanned the start of the first consumed `GET`.
             self.state.input.parser.restart();
             self.connections.counters.redis_commands += taken as u64;
         }
@@ -53,7 +54,7 @@ impl GetCodec for RedisGets<'_> {
     #[inline]
     fn decode<'a>(&self, input: &'a [u8], keys: &'a mut Vec<u8>, gets: &mut [Option<GetFrame<'a>>]) -> usize {
         let name = self.state.session.keyspace().as_bytes();
-        // For each get, the length of its routed key and of the command.
+        // For each get, `lengths` holds the byte length of its keyspace-prefixed key and of the whole command.
         let (mut lengths, mut count, mut end) = ([(0, 0); FETCHED_TOGETHER_MAX], 0, 0);
         while count < gets.len()
             && let Some((key, length)) = read_get(&input[end..])
@@ -81,7 +82,7 @@ impl GetCodec for RedisGets<'_> {
     #[inline]
     fn reply(&mut self, _: u32, answer: &OwnAnswer<'_>, out: &mut Vec<u8>) {
         let protocol = self.state.session.protocol();
-        // The time does not matter: values that expire are not answered in this way.
+        // Pass 0 as the current time, which is irrelevant because expiring values never take this fast path.
         self.state
             .replies
             .push_complete(out, |out| append_read(&KeyCommand::Get, &answer.reply, 0, &mut Reply::new(out, protocol)));

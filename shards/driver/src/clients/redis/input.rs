@@ -1,13 +1,14 @@
 //! Input buffering for a Redis client, including pipelines that exceed all buffers.
 //!
-//! Many clients write a whole pipeline before they read a reply. If the node waited for them to read, both would wait for ever.
+//! Many clients write a whole pipeline before they read a reply. If the node waited for them to read, both sides would
+//! deadlock.
 //!
 //! ```text
 //! flowing ──replies stay unread──► reading ahead ──the backlog is full, and they stay unread──► refused ──all is answered──► closed
 //!    ╰────────◄──the client reads─────╯
 //! ```
-//! Once a pipeline is refused, each further command is dropped and counted, and gets an error in its turn. There is no way back: a later
-//! command could depend on a `SELECT` or `MULTI` that was dropped.
+//! Once a pipeline is refused, each further command is dropped and counted, and gets an error reply in order. The
+//! refusal is permanent, because a later command could depend on a `SELECT` or `MULTI` that was dropped.
 
 use std::collections::VecDeque;
 
@@ -28,8 +29,8 @@ pub(super) struct Input {
     pub(super) parser: Parser,
     /// True if the connection's receive buffer holds no complete command.
     is_incomplete: bool,
-    /// Chunks of input that were read ahead. They enter the receive buffer one at a time, because that buffer is copied
-    /// after each turn.
+    /// Chunks of input that were read ahead. They are moved into the receive buffer one at a time, because that buffer
+    /// is copied each time the connection has been served.
     backlog: VecDeque<Vec<u8>>,
     backlog_bytes: usize,
     flow: Flow,
@@ -109,7 +110,8 @@ impl Input {
 }
 
 impl RedisClient<'_> {
-    /// Begins a turn. The last `fresh` bytes in the receive buffer have just arrived.
+    /// Takes in new input at the start of the connection's processing turn. The last `fresh` bytes of the receive
+    /// buffer have just arrived.
     pub(in crate::clients) fn take_input(&mut self, fresh: usize) {
         let input = &mut self.state.input;
         if input.backlog.is_empty() && !matches!(input.flow, Flow::ReadingAhead { .. }) {
@@ -132,13 +134,15 @@ impl RedisClient<'_> {
         }
     }
 
-    /// Checks whether the client reads its replies.
+    /// Checks whether the client is reading its replies, and accordingly starts or stops reading ahead, or refuses its
+    /// pipeline.
     pub(super) fn check_progress(&mut self) {
         let (now, is_under_pressure) = (self.now, self.connections.is_under_pressure());
         let Some(connection) = self.connections.all.get(self.state.client) else { return };
         let unread_for =
             (!connection.outgoing.is_empty() && !connection.is_detached()).then(|| now - connection.sent_at);
-        // Further commands of a refused pipeline may still be on their way, and each is owed a reply.
+        // More commands of a refused pipeline may still be in transit, and each needs a reply, so wait until the
+        // connection is quiet.
         let is_quiet = connection.incoming.is_empty() && PIPELINE_REFUSED_AFTER <= now - connection.sent_at;
         let is_answered = is_quiet && !self.state.demand(connection).has_work && connection.outgoing.is_empty();
         let bytes_max = if is_under_pressure { READ_AHEAD_PIECE_BYTES } else { READ_AHEAD_BYTES_MAX };
@@ -155,7 +159,8 @@ impl RedisClient<'_> {
         };
     }
 
-    /// Stops reading ahead when the shard has come under pressure, without waiting for the next check of the client.
+    /// Lowers the read-ahead limit to one chunk as soon as the shard is under memory pressure, without waiting for the
+    /// next periodic check.
     pub(super) fn limit_read_ahead(&mut self) {
         if let Flow::ReadingAhead { bytes_max } = &mut self.state.input.flow
             && self.connections.is_under_pressure()
@@ -181,7 +186,8 @@ impl RedisClient<'_> {
         }
     }
 
-    /// Answers some of the dropped commands. False if there are none.
+    /// Sends error replies for some of the dropped commands of a refused pipeline. Returns false if none are left to
+    /// answer.
     pub(super) fn answer_refused(&mut self) -> bool {
         let Flow::Refused { unanswered: unanswered @ 1.. } = &mut self.state.input.flow else { return false };
         let count = (*unanswered).min(TURN_REQUESTS_MAX as u64);
@@ -191,7 +197,7 @@ impl RedisClient<'_> {
         true
     }
 
-    /// Forgets the commands that have not begun.
+    /// Discards the input and all commands that have not started yet.
     pub(in crate::clients) fn drop_input(&mut self) {
         self.connection().incoming = BytesMut::new();
         self.state.input = Input::new(self.state.session.needs_login());

@@ -1,11 +1,12 @@
-//! Combines the operations at the front of a lane into one request, and splits its answer into their replies.
+//! Combines the operations at the front of a lane (a connection's queue for one key) into one request, and splits its
+//! answer into their replies.
 //!
-//! | First operation | Joined by | Request |
+//! | First operation | Combined with | Request |
 //! |---|---|---|
-//! | a read, `WATCH` | those that ask as many replicas | one get |
+//! | a read, `WATCH` | reads that need the same number of replicas | one get |
 //! | a change of a register | changes and reads | one edit, which applies them in order |
-//! | `SET` or `DEL` where the last write wins | those, and reads | a put or delete of what the last one leaves |
-//! | a transaction | none | its edit |
+//! | `SET` or `DEL` where the last write wins | `SET`, `DEL` and reads | a put or delete of the final state |
+//! | a transaction | nothing | its edit |
 //!
 //! Operations whose replies would be too large stay in the lane for the next request.
 
@@ -37,7 +38,7 @@ struct Ended {
 }
 
 impl RedisClient<'_> {
-    /// Begins the request of the next lane that is ready, if the limits allow.
+    /// Starts one request for the next ready lane (per-key operation queue), if the connection's limits allow.
     pub(super) fn send_lane(&mut self, now: Now) -> Option<ClientWork> {
         let client = self.state.client;
         while self.state.may_send(self.connections.all.get(client)?) && self.has_room() {
@@ -67,7 +68,8 @@ impl RedisClient<'_> {
         None
     }
 
-    /// Handles the answers to a call.
+    /// Handles the answers to a completed request or batch of this Redis connection, and replies to the commands that
+    /// they finish.
     pub(in crate::clients) fn answer(&mut self, finished: &Finished) {
         let Finished { request_id, keyspace, token, answers, .. } = finished;
         let is_of_task = self.state.task.as_ref().is_some_and(|task| task.number == *request_id);
@@ -75,7 +77,7 @@ impl RedisClient<'_> {
         self.state.note_written(answer);
         let mut ended = Ended::default();
         self.send(|state, out| ended = state.settle(*token, answer, out));
-        // The request was counted as one of them.
+        // Count each combined read and write in the metrics, minus one, because the request itself was already counted.
         let Ended { reads, writes } = ended;
         let (reads, writes) = if writes == 0 { (reads.saturating_sub(1), 0) } else { (reads, writes - 1) };
         for (kind, count) in [(RequestKind::Get, reads), (RequestKind::Put, writes)] {
@@ -83,8 +85,8 @@ impl RedisClient<'_> {
         }
     }
 
-    /// True if the next lane should wait for requests in progress to free memory; the connection is then woken at the
-    /// next tick. False once the wait has timed out.
+    /// Returns true if the next request should wait until requests in progress free memory; the connection is then
+    /// woken at the next tick. Returns false once the wait has timed out.
     fn waits_for_room(&mut self) -> bool {
         if *self.state.room_until.get_or_insert(self.now + REQUEST_TIMEOUT_DEFAULT) <= self.now {
             return false;
@@ -97,7 +99,7 @@ impl RedisClient<'_> {
     }
 }
 
-/// Combines the operations at the front of a lane into one request. `now` is in milliseconds of Unix time.
+/// Combines the operations at the front of a lane (per-key queue) into one request. `now` is Unix time in milliseconds.
 fn join(lane: &Lane, now: u64, protocol: Protocol) -> Option<(DataRequest, Sent)> {
     let first = lane.operations.front()?;
     let joins = |other: &&KeyOperation| other.key == first.key && first.action.is_joined_by(&other.action);
@@ -122,7 +124,8 @@ fn join(lane: &Lane, now: u64, protocol: Protocol) -> Option<(DataRequest, Sent)
             write_of(key, KeyState { value: Some(encode_string(set.value.clone())), expires_at: set.expires_at }, now)
         }
         KeyAction::Overwrite(_) | KeyAction::Delete { existed: Some(_) } => {
-            // The first one replaces whatever the key holds, so the replies of all are known.
+            // The first operation overwrites whatever the key holds, so the replies of all combined operations can be
+            // computed here.
             let existed = matches!(first.action, KeyAction::Delete { existed: Some(true) });
             let mut state = KeyState { value: existed.then(Bytes::new), expires_at: None };
             let moment = Moment { now, ..Moment::default() };
@@ -143,7 +146,7 @@ fn write_of(key: ObjectKey, state: KeyState, now: u64) -> DataRequest {
 }
 
 impl KeyAction {
-    /// True if `later` can be part of a request that begins with this action.
+    /// True if `later` can be combined into a request that starts with this action.
     fn is_joined_by(&self, later: &KeyAction) -> bool {
         use KeyAction::{Delete, Edit, Overwrite, Read, Transaction, Watch};
         let takes_any_copy = |action: &KeyAction| matches!(action, Read { takes_any_copy: true, .. });
@@ -169,14 +172,14 @@ impl KeyAction {
 }
 
 impl RedisConnection {
-    /// Remembers how many replicas have a write, for `WAIT`.
+    /// Records how many other replicas have acknowledged a write, for a later Redis `WAIT`.
     pub(super) fn note_written(&mut self, answer: &DataReply) {
         if let DataReply::Stored { receipt, .. } | DataReply::Edited { receipt, .. } = answer {
             self.replicas = i64::from(receipt.answered) - 1;
         }
     }
 
-    /// Replies to the operations that `answer` completes in the lane of `token`.
+    /// Replies to the operations that `answer` completes in the lane (per-key queue) of `token`.
     fn settle(&mut self, token: Token, answer: &DataReply, out: &mut Vec<u8>) -> Ended {
         let mut ended = Ended::default();
         let Some(mut lane) = self.lanes.take(token) else { return ended };
@@ -225,7 +228,8 @@ impl RedisConnection {
         self.complete(operation.address, out, |out| out.extend_from_slice(reply));
     }
 
-    /// Replies to a lane's reads from the answer to one get. Returns the number of reads answered.
+    /// Replies to the reads at the front of a lane (per-key queue), using the answer to one get. Returns the number of
+    /// reads answered.
     fn answer_reads(&mut self, lane: &mut Lane, sent: &Sent, answer: &DataReply, out: &mut Vec<u8>) -> u32 {
         let (protocol, value_bytes) = (self.session.protocol(), crate::clients::calls::found_bytes(answer));
         let (mut count, mut reply_bytes) = (0, 0);
@@ -246,14 +250,15 @@ impl RedisConnection {
         count as u32
     }
 
-    /// Replies with `error` to the first `count` operations of a lane, whose request was refused or has an unknown
-    /// outcome.
+    /// Replies with `error` to the first `count` operations of a lane (per-key queue), whose request was refused or has
+    /// an unknown outcome.
     fn fail_request(&mut self, lane: &mut Lane, count: usize, (answer, error): (&DataReply, &str), out: &mut Vec<u8>) {
         let is_write = lane.operations.front().is_some_and(|first| !first.is_read());
         let is_unknown = matches!(answer, DataReply::Unknown { .. });
         let (mut index, mut sequences) = (0, Vec::new());
         for _ in 0..count {
-            // Nothing has happened, and a node that takes no writes may still answer reads.
+            // Keep the reads queued: the refused write changed nothing, and a node that rejects writes may still answer
+            // reads.
             if is_write && !is_unknown && lane.operations[index].is_read() {
                 index += 1;
                 continue;

@@ -1,4 +1,4 @@
-//! Splits commands into one operation for each key, and adds these to their lanes.
+//! Splits Redis commands into one operation per key, and appends each operation to its key's queue (lane).
 
 use std::sync::Arc;
 use std::vec::IntoIter;
@@ -36,7 +36,7 @@ struct Binding {
     sequence: Option<u32>,
 }
 
-/// The keys of a multi-key command that are not yet queued in their lanes.
+/// The keys of a multi-key command that have not yet been added to their per-key queues (lanes).
 #[derive(Debug)]
 pub(super) struct PendingItems {
     keyspace: Arc<str>,
@@ -68,7 +68,7 @@ impl PendingItems {
 }
 
 impl RedisClient<'_> {
-    /// Begins a command on keys, or holds it.
+    /// Starts a command that operates on keys, or defers it if it must wait for earlier commands.
     pub(super) fn begin_keys(&mut self, request: KeyRequest, keyspace: &Keyspace) -> Progress {
         let is_register = keyspace.policy == ConflictPolicy::Register;
         let needs_one = |command: &KeyCommand| {
@@ -128,7 +128,8 @@ impl RedisClient<'_> {
         ObjectKey::new_in(keyspace.as_bytes(), key, arena).expect("the command has checked the key")
     }
 
-    /// Adds the keys of a command to their lanes, as far as their order and the limits allow.
+    /// Adds the keys of a multi-key command to their per-key queues (lanes), as far as ordering and limits allow. The
+    /// remaining keys are deferred.
     pub(super) fn begin_items(&mut self, mut pending: Box<PendingItems>) -> Progress {
         while let Some((name, _)) = pending.items.as_slice().first() {
             if TURN_REQUESTS_MAX <= self.connections.turn.begun {
@@ -137,7 +138,8 @@ impl RedisClient<'_> {
             }
             let (key, address) = (object_key(&pending.keyspace, name), pending.address);
             let is_in_sequence = pending.binding.sequence.is_some();
-            // The other keys of an unordered command follow the first at once, so that one waits for all lanes.
+            // In an unordered command only the first key waits for all per-key queues to drain; the other keys follow
+            // it immediately.
             let is_early = match pending.is_ordered {
                 true => !self.is_next_in_sequence(&key),
                 false => is_in_sequence && address.item == 0 && !self.state.lanes.is_empty(),
@@ -158,7 +160,7 @@ impl RedisClient<'_> {
         BEGUN
     }
 
-    /// Reads the version of the watched key.
+    /// Starts a `WATCH` command by queueing a read of the watched key's version.
     pub(super) fn begin_watch(&mut self, keys: &[Bytes], keyspace: &Keyspace, epoch: u64) {
         if keyspace.policy != ConflictPolicy::Register {
             return self.fail(&needs_register("watch", &keyspace.name));
@@ -183,7 +185,7 @@ impl RedisClient<'_> {
         self.state.sequence.has_failed |= self.state.transaction.is_some();
     }
 
-    /// True if an operation on `key` takes effect after all earlier ones of the connection.
+    /// True if an operation on `key`, queued now, would take effect after all earlier operations of the connection.
     fn is_next_in_sequence(&self, key: &ObjectKey) -> bool {
         self.state.lanes.has_only(key.token()) || is_planted(Planted::TransactionUnordered)
     }
@@ -201,8 +203,8 @@ impl Binding {
     }
 }
 
-/// The options of a read. After `WATCH` a read needs a majority, because `EXEC` guarantees that the values read are
-/// current.
+/// Returns the request options for a Redis read. After `WATCH`, a read needs a majority, because `EXEC` guarantees that
+/// the values read are current.
 pub(super) fn read_options(session: &Session, keyspace: &Keyspace) -> RequestOptions {
     let takes_any_copy = (session.reads_own_copy() || keyspace.read == Level::One) && !session.is_watching();
     RequestOptions { takes_any_copy, ..RequestOptions::default() }

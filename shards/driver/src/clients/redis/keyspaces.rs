@@ -45,7 +45,7 @@ impl RedisClient<'_> {
             Step::Watch(_) | Step::List(_) => (selected, KeyAccess::Read),
             Step::Script(task) if task.key().is_some() => (selected, KeyAccess::Read),
             Step::Flush(Flushed::Selected) => (selected, KeyAccess::Write),
-            // The rights for its commands were checked when they were queued.
+            // The permissions for the transaction's commands were already checked when they were queued.
             Step::Execute(transaction) => {
                 let TransactionScope::OneKey { keyspace, .. } = transaction.scope() else {
                     return Resolved::Keyspace(None);

@@ -58,15 +58,16 @@ pub(super) enum KeyAction {
 #[derive(Debug, Default)]
 pub(super) struct Lane {
     pub(super) operations: VecDeque<KeyOperation>,
-    /// The request in progress; `None` while the lane is ready to send or occupied by a script.
+    /// The request in progress for this key. `None` while the queue is ready to send or is locked by a script.
     pub(super) sent: Option<Sent>,
-    /// Total bytes of the lane's operations.
+    /// Total bytes of the operations in this queue.
     bytes: usize,
-    /// The lane's share of the operation and byte totals of [`Lanes`], saved while the lane is taken out.
+    /// This queue's contribution to the operation and byte totals of [`Lanes`], saved while it is temporarily removed
+    /// from the map.
     counted: (usize, usize),
 }
 
-/// The in-flight request for the operations at the front of a lane.
+/// The in-flight request for the operations at the front of a lane (per-key queue).
 #[derive(Debug)]
 pub(super) struct Sent {
     pub(super) operations: usize,
@@ -86,7 +87,7 @@ pub(super) struct Sent {
 #[derive(Debug, Default)]
 pub(super) struct Lanes {
     lanes: AHashMap<Token, Lane>,
-    /// The lanes that have operations and no request in progress.
+    /// Tokens of the per-key queues that have operations and no request in progress.
     ready: VecDeque<Token>,
     operations: usize,
     /// Bytes of the operations that are not part of a request yet.
@@ -147,7 +148,7 @@ impl Lanes {
         !self.lanes.is_empty() && self.lanes.contains_key(&token)
     }
 
-    /// True if there is no lane other than that of `token`.
+    /// True if no key other than that of `token` has a queue of pending operations.
     pub(super) fn has_only(&self, token: Token) -> bool {
         self.lanes.len() == usize::from(self.has(token))
     }
@@ -174,13 +175,14 @@ impl Lanes {
         lane.operations.push_back(operation);
     }
 
-    /// Blocks later operations on a key that has no lane, until [`Lanes::take`] and [`Lanes::restore`] are called.
+    /// Reserves a key for a script by creating an empty lane (per-key queue) for it. Later operations on the key wait
+    /// until [`Lanes::take`] and [`Lanes::restore`] are called. The key must not have a lane yet.
     pub(super) fn occupy(&mut self, token: Token) {
         let former = self.lanes.insert(token, Lane::default());
         debug_assert!(former.is_none(), "a script waits for the lane of its key");
     }
 
-    /// Moves the ready lane with the oldest command to the front.
+    /// Moves the ready per-key queue with the oldest command to the front, so that it is sent next.
     pub(super) fn prefer_oldest(&mut self, first_number: u32) {
         let age = |token: &Token| {
             let first = self.lanes.get(token).and_then(|lane| lane.operations.front());
@@ -191,13 +193,13 @@ impl Lanes {
         }
     }
 
-    /// The lane that is sent next.
+    /// Returns the lane (per-key queue) to send next, with its token.
     pub(super) fn next_ready(&self) -> Option<(Token, &Lane)> {
         let token = *self.ready.front()?;
         Some((token, self.lanes.get(&token)?))
     }
 
-    /// Marks the lane of [`Lanes::next_ready`] as having a request in progress.
+    /// Marks the queue returned by [`Lanes::next_ready`] as having a request in progress.
     pub(super) fn mark_sent(&mut self, mut sent: Sent) {
         let Some(lane) = self.ready.pop_front().and_then(|token| self.lanes.get_mut(&token)) else { return };
         debug_assert!(lane.sent.is_none(), "a lane has one request in progress");
@@ -211,7 +213,8 @@ impl Lanes {
         lane.sent = Some(sent);
     }
 
-    /// Removes a lane whose request or script has ended. [`Lanes::restore`] must follow.
+    /// Temporarily removes the lane (per-key queue) whose request or script has finished. The caller must then call
+    /// [`Lanes::restore`].
     pub(super) fn take(&mut self, token: Token) -> Option<Lane> {
         let mut lane = self.lanes.remove(&token)?;
         let (lone, sent_bytes) = lane.sent.as_ref().map_or((false, 0), |sent| (sent.lone_set.is_some(), sent.bytes));
@@ -219,8 +222,8 @@ impl Lanes {
         Some(lane)
     }
 
-    /// Puts a lane back with its unanswered operations. The lane is sent first, because its operations are older than
-    /// those of most other lanes.
+    /// Puts a lane (per-key queue) back with its unanswered operations. It is sent next, because its operations are
+    /// older than those of most other lanes.
     pub(super) fn restore(&mut self, token: Token, mut lane: Lane) {
         self.operations = self.operations - lane.counted.0 + lane.operations.len();
         self.unsent_bytes = self.unsent_bytes - lane.counted.1 + lane.bytes;

@@ -1,4 +1,4 @@
-//! `SCAN`, `KEYS` and `DBSIZE`: pages of keys, which all shards of this node put together.
+//! `SCAN`, `KEYS` and `DBSIZE`: lists keys page by page, merging each page from the results of all shards of this node.
 //!
 //! ```text
 //!   ╭─the next page─╮
@@ -54,7 +54,7 @@ pub(super) struct Listing {
 impl RedisClient<'_> {
     pub(super) fn begin_listing(&mut self, list: KeyList, keyspace: &Keyspace, now: Now) {
         let cursor = match list.reply {
-            // Starts at a pseudo-random position: that of a key built from the time.
+            // Start at a pseudo-random ring position: the token of a key built from the current time.
             ListReply::Any => ObjectKey::new(keyspace.name.as_bytes(), &now.wall.0.to_le_bytes())
                 .map(|key| KeyCursor::at(key.token())),
             ListReply::Page | ListReply::All | ListReply::First(_) | ListReply::Count => {
@@ -67,7 +67,7 @@ impl RedisClient<'_> {
             options: read_options(&self.state.session, keyspace),
             cursor,
             prefix: list.pattern.as_ref().map(|pattern| Bytes::copy_from_slice(prefix(pattern))).unwrap_or_default(),
-            // The last key of a page is left to the next one.
+            // For `SCAN`, ask for one extra key, because the last key of a page is deferred to the next page.
             keys_max: (list.keys_max + u16::from(list.reply == ListReply::Page)).min(KEY_PAGE_KEYS_MAX as u16),
         };
         let listing = Listing {
@@ -111,7 +111,8 @@ impl Listing {
     /// Handles a page of keys, and appends the reply unless further requests are needed.
     fn take_page(&mut self, KeyPage { mut next, mut keys, .. }: KeyPage, reply: &mut Reply<'_>, now: Instant) {
         if self.list.reply == ListReply::Page && !next.is_end() {
-            // The keys behind the last cursor that a client can keep are left to the next page.
+            // Round the cursor down to a value that clients can store exactly. Keys beyond it are deferred to the next
+            // page.
             let kept = KeyCursor::from_number(next.number() / CURSOR_STEP * CURSOR_STEP).unwrap_or(next);
             if self.query.cursor < kept {
                 keys.retain(|key| key.token() < kept.token());
@@ -132,7 +133,8 @@ impl Listing {
             ListReply::Page => {
                 self.query.cursor = next;
                 match self.list.type_name {
-                    // All keys of this page have the same such cursor, so the reply takes the next page too.
+                    // The cursor could not be rounded down without dropping the whole page, so the reply includes the
+                    // next page too.
                     _ if !next.number().is_multiple_of(CURSOR_STEP) => {}
                     Some(_) if !self.found.is_empty() => self.unchecked = core::mem::take(&mut self.found),
                     Some(_) | None => self.append_page(reply),
@@ -172,7 +174,8 @@ impl Listing {
     fn take_types(&mut self, answers: &[&DataReply], reply: &mut Reply<'_>) -> Result<(), DataReply> {
         for (key, answer) in core::mem::take(&mut self.unchecked).into_iter().zip(answers) {
             match answer {
-                // The first one has had space, so the next attempt has fewer keys.
+                // The value did not fit in the batch reply, so read it again. The first key always fits, so each retry
+                // has fewer keys.
                 DataReply::Refused { refusal: Refusal::ReplyFull, .. } => self.unchecked.push(key),
                 answer if error_of(answer, true).is_some() => return Err((*answer).clone()),
                 answer if self.list.type_name.as_deref() == Some(state_of(answer).type_name()) => self.found.push(key),
@@ -185,7 +188,7 @@ impl Listing {
         Ok(())
     }
 
-    /// The requests for the next page, or for the values of its unchecked keys.
+    /// Returns the requests that list the next page or, if keys still need a type check, read their values.
     fn requests(&self, (bits, shards): (VNodeBits, NonZeroU16)) -> Vec<DataRequest> {
         if self.unchecked.is_empty() {
             return self.query.requests(bits, shards);

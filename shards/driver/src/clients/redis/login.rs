@@ -27,7 +27,7 @@ impl RedisGreeting {
     }
 }
 
-/// A login that was refused, for the log.
+/// Details of a refused login, for logging.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RefusedLogin {
     /// The client's address; `None` if it has disconnected.
@@ -52,7 +52,7 @@ impl RedisClient<'_> {
         let is_local = is_same_machine(redis.session.facts().to.ip(), redis.session.facts().from.ip());
         let entrance = Entrance { is_local, is_encrypted, is_open: false };
         let admitted = match access.admit(entrance, Some((&login.user, &login.password))) {
-            // Like a Redis server without a password, which accepts any password for its only user.
+            // Behave like a Redis server without a password, which accepts any password for its `default` user.
             Err(LoginError::Wrong)
                 if access.users.is_empty() && !redis.session.needs_login() && login.user == "default" =>
             {

@@ -8,23 +8,26 @@
 //! ```
 //! # The rule of order
 //!
-//! The commands of a connection on one key take effect in the order in which they were sent. Inside `MULTI` and `MSET` that holds across keys.
+//! The commands of a connection on one key take effect in the order in which they were sent. Inside `MULTI` and `MSET`,
+//! the order also holds across keys.
 //!
-//! Sending all commands at once does not give that, although a core serves the requests for a key in order: it refuses one as busy and takes
-//! the next, plans requests again in a new epoch, and answers two reads from different replicas. Waiting for each reply does, but takes a disk
-//! sync for each command. So:
+//! Submitting all commands concurrently would break this rule, even though a core serves the requests for a key in
+//! order: it may refuse one as busy and accept the next, re-plan requests in a new epoch, or answer two reads from
+//! different replicas. Waiting for each reply would keep the order, but costs one disk sync per command. Instead:
 //!
-//! 1. A connection has at most one request in progress for a key. Later commands on the key wait in its *lane* (`lanes`), and commands on
-//!    other keys go on.
-//! 2. The commands that wait in a lane become one request (`joining`). All commands of a turn are parsed before a lane is sent, so a
-//!    read behind a write is part of the same change.
-//! 3. A command of a *sequence*, which is a transaction on several keys or an `MSET`, enters its lane when all other lanes are empty. If the
-//!    cluster fails on one, the rest is refused (`keys`).
-//! 4. An operation carries all that it needs of the connection's state: its keyspace, and how it reads. Commands that change the user or
-//!    the protocol wait for all replies.
-//! 5. Nothing depends on the socket. A connection whose client has gone stays until its commands are carried out (`front`).
+//! 1. A connection has at most one request in progress per key. Later commands on the key wait in its queue, called a
+//!    *lane* (`lanes`), while commands on other keys proceed.
+//! 2. The commands that wait in a lane are combined into one request (`joining`). All commands of a turn are parsed
+//!    before a lane is sent, so a read that follows a write is part of the same change.
+//! 3. A command of a *sequence* (a multi-key transaction or an `MSET`) enters its lane only when all other lanes are
+//!    empty. If the cluster fails on one command, the remaining ones are refused (`keys`).
+//! 4. An operation carries all the connection state that it needs: its keyspace and its read options. Commands that
+//!    change the user or the protocol wait for all replies.
+//! 5. Nothing depends on the socket. If the client disconnects, the connection's state is kept until its commands have
+//!    run (`front`).
 //!
-//! A change with an unknown outcome cannot overtake a later one that is acknowledged, because that has a higher ballot.
+//! A change with an unknown outcome cannot take effect after a later, acknowledged change, because the later one has a
+//! higher ballot.
 
 mod commands;
 mod edit;
@@ -89,15 +92,16 @@ struct RedisConnection {
     watch_epoch: u64,
     /// The deadline until which the held command waits for its keyspace to exist.
     keyspace_until: Option<Instant>,
-    /// The deadline until which the next lane waits for request memory.
+    /// The deadline until which the connection's next request waits for request memory to become available.
     room_until: Option<Instant>,
     /// True if the connection is queued to be woken at the next tick.
     awaits_tick: bool,
-    /// True if an event has occurred that may unblock the held command or the next lane.
+    /// True if an event has occurred that may unblock the deferred command or the next request.
     is_woken: bool,
-    /// True if the turn's commands are parsed and their lanes are being sent.
+    /// True if the commands of the current processing turn are all parsed, and their per-key queues are being submitted
+    /// as requests.
     is_sending: bool,
-    /// The number of other replicas that have the last write.
+    /// The number of other replicas that have acknowledged the connection's last write, as reported by `WAIT`.
     replicas: i64,
 }
 
@@ -108,7 +112,7 @@ enum Held {
     Arguments(Arguments),
     /// A command that waits for its keyspace, or for earlier commands that it must follow.
     Step(Step),
-    /// The keys of a multi-key command that are not yet queued in their lanes.
+    /// The keys of a multi-key command that have not yet been added to their per-key queues (lanes).
     Items(Box<PendingItems>),
     /// Malformed input, with the error, if any, to send as the last reply.
     Malformed(Option<String>),
@@ -147,7 +151,7 @@ impl RedisConnection {
         }
     }
 
-    /// True if a command has begun and is not answered.
+    /// True if any command has been started but not yet answered.
     fn has_unanswered(&self) -> bool {
         !self.replies.is_empty() || self.held.is_some() || self.transaction.is_some()
     }
@@ -158,7 +162,8 @@ impl RedisConnection {
         self.lanes.has_space() && self.room_until.is_none() && (self.replies.is_empty() || !is_behind_replies)
     }
 
-    /// True if so many reply bytes are queued behind the oldest command that only that command's lane may be sent.
+    /// True if too many reply bytes are queued behind the oldest unanswered command. In that state, requests are sent
+    /// only for that command's key.
     fn is_congested(&self) -> bool {
         CONNECTION_BYTES_MAX <= self.replies.bytes_behind_first()
     }
@@ -208,12 +213,13 @@ impl RedisClient<'_> {
         self.connections.all.get_mut(self.state.client).expect("the state is removed with its connection")
     }
 
-    /// Calls `work` with the state and the send buffer.
+    /// Calls `work` with the Redis connection's state and its send buffer.
     fn send(&mut self, work: impl FnOnce(&mut RedisConnection, &mut Vec<u8>)) {
         self.connections.send(self.state.client, self.now, |out| work(self.state, out));
     }
 
-    /// Replies to the command that has just been parsed: at once, or when the earlier ones are answered.
+    /// Replies to the command that was just parsed. The reply is sent immediately, or queued until all earlier commands
+    /// are answered.
     fn reply(&mut self, encode: impl FnOnce(&mut rondo_redis::Reply<'_>)) {
         self.send(|state, out| {
             let protocol = state.session.protocol();

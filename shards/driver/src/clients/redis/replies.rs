@@ -1,4 +1,4 @@
-//! The replies of a connection, in the order of its commands.
+//! Puts the replies of a Redis connection into the order of its commands.
 
 use std::collections::VecDeque;
 
@@ -16,7 +16,7 @@ pub(super) struct ReplyQueue {
     /// The number of the oldest command in the queue.
     first: u32,
     slots: VecDeque<Slot>,
-    /// Bytes of the replies that came early, and of the parts of incomplete ones.
+    /// Bytes buffered in the queue: replies that wait for earlier ones, and the parts of incomplete multi-key replies.
     bytes: usize,
 }
 
@@ -78,12 +78,13 @@ impl ReplyQueue {
         self.first.wrapping_add(self.slots.len() as u32)
     }
 
-    /// Registers a command with one reply.
+    /// Reserves a slot for a command with a single reply, and returns its address.
     pub(super) fn push(&mut self) -> ReplyAddress {
         self.push_slot(Slot::Awaited)
     }
 
-    /// Registers a command with a reply for each of its keys. Returns the address of the first.
+    /// Reserves a slot for a command whose reply is combined from one part per key. Returns the address of the first
+    /// part.
     pub(super) fn push_joined(&mut self, keys: usize, joined: Joined) -> ReplyAddress {
         self.push_slot(Slot::Parts(Box::new(Parts {
             joined,

@@ -11,7 +11,7 @@
 //!          │                                               ╰─► get ─┬─► the same value: reply
 //!          ╰───it changes the key──── interpreter ◄──another value──╯
 //! ```
-//! Scripts that cannot change their key take no turn, see [`turns`](super::turns).
+//! Scripts that may change the same key take turns; read-only scripts skip that queue. See [`turns`](super::turns).
 
 use std::sync::Arc;
 
@@ -38,13 +38,14 @@ use super::{Held, RedisClient, RedisConnection, RedisFront};
 use crate::clients::calls::RequestKind;
 use crate::clients::{ClientWork, Connections};
 
-/// The reply to a script whose key always changes while it runs.
+/// The error for a script that runs out of time because other clients changed its key during every attempt.
 const CONTENDED: &str = "TRYAGAIN other clients have changed the key each time while the script ran";
 
 /// The error for a script that has waited too long for its turn on the key.
 const LATE: &str = "TRYAGAIN the script has not begun: others on its key took too long";
 
-/// A task for the interpreter, which returns it with [`Clients::answer_script`](crate::clients::Clients::answer_script).
+/// A request to run a script in the interpreter, which passes it back to
+/// [`Clients::answer_script`](crate::clients::Clients::answer_script) when done.
 #[derive(Debug)]
 pub struct ScriptCall {
     /// The shard that owns the client's connection.
@@ -72,8 +73,8 @@ pub(super) struct RunningScript {
     place: ScriptPlace,
     /// True if the script runs speculatively on the previous script's result, which may differ from the stored value.
     is_on_result: bool,
-    /// The content on which the script has run without changing it. The reply is sent once a read confirms that the key
-    /// holds this content.
+    /// The key content on which the script ran without making a change. The reply is withheld until a read confirms
+    /// that the key really holds this content.
     unconfirmed: Option<KeyState>,
     /// The reply of the last run.
     reply: Vec<u8>,
@@ -91,7 +92,8 @@ pub(super) enum ScriptStep {
 }
 
 impl RunningScript {
-    /// The token of the script's key, whose lane the script occupies.
+    /// Returns the token of the script's key, if it has one. The connection's other operations on that key wait for the
+    /// script.
     pub(super) fn token(&self) -> Option<Token> {
         self.key.as_ref().map(ObjectKey::token)
     }
@@ -146,7 +148,8 @@ impl RedisClient<'_> {
 
     pub(super) fn take_script_step(&mut self, step: ScriptStep, now: Now) -> Option<ClientWork> {
         let script = self.state.script()?;
-        // A majority answers a read, whatever the connection has asked for: the change is compared with it.
+        // Always read from a majority, regardless of the connection's read settings, because the script's
+        // compare-and-set is checked against the value read.
         let (begun, options) = (script.begun, RequestOptions::default());
         let request = match step {
             ScriptStep::Run(state) => return self.interpret(state, now),
@@ -160,7 +163,7 @@ impl RedisClient<'_> {
         };
         let call = self.call_for(core::slice::from_ref(&request))?;
         let call = self.connections.register(call)?;
-        // The time for a script is that of all its requests.
+        // Use the script's start time as the arrival time, so that all its requests share one timeout.
         self.connections.dispatch_kept(self.state.client, (call, 0), request, begun)
     }
 
@@ -169,7 +172,8 @@ impl RedisClient<'_> {
         let (client, protocol) = (self.state.client, self.state.session.protocol());
         let script = self.state.script()?;
         let task = Arc::clone(&script.task);
-        // If the value has expired since it was read, the script still finds it. Its change then fails, and it runs again.
+        // If the value has expired since it was read, the script still sees it. Its compare-and-set then fails, and the
+        // script runs again.
         let time = before.time_of_reading(now.wall.millis());
         let key = ScriptKey {
             key: task.key().cloned(),
@@ -206,7 +210,8 @@ impl RedisClient<'_> {
                 self.state.take_next(ScriptStep::Change { before, after: key.state });
             }
             (true, _) if script.until() <= self.now => self.fail_task(CONTENDED),
-            // It changes nothing on the result of another script, but does on what the key holds.
+            // The script changed nothing when run on another script's result, but does change the stored value, so it
+            // must queue again.
             (true, _) => self.join_turns(),
             (false, _) => {
                 if let Some(key) = &script.key {
@@ -271,7 +276,7 @@ impl RedisClient<'_> {
         }
     }
 
-    /// Removes the script from the queue of its key. `is_made` is true if the script's edit has not failed.
+    /// Removes the script from the queue of scripts for its key. `is_made` is true if the script's write was applied.
     pub(super) fn leave_turns(&mut self, is_made: bool) {
         let client = self.state.client;
         let Some(script) = self.state.script() else { return };
@@ -282,7 +287,7 @@ impl RedisClient<'_> {
         }
     }
 
-    /// Counts a script that waits for its turn or for the interpreter as a request in progress.
+    /// Charges a script to the limits on requests in progress while it waits for its key or for the interpreter.
     fn count_script(&mut self, bytes: usize) {
         self.connections.request_bytes += bytes;
         let connection = self.connection();
@@ -309,7 +314,7 @@ impl RedisFront {
         self.wake(connections, call.client, now, |redis| redis.finish_run(call, reply));
     }
 
-    /// Gives free turns to the scripts that wait for them.
+    /// Wakes the waiting scripts whose turn on their key has come.
     #[inline]
     pub(in crate::clients) fn give_turns(&mut self, connections: &mut Connections, now: Instant) {
         while let Some((WaitingScript { client, bytes, .. }, turn)) = self.shared.turns.next() {
@@ -336,10 +341,11 @@ impl RedisConnection {
         }
     }
 
-    /// Gives the turn to this connection's script.
+    /// Lets this connection's script proceed, because it is next in the queue for its key.
     fn take_turn(&mut self, turn: ScriptTurn) {
         let Some(script) = self.script() else { return };
-        // Watched keys must be read: only a read returns the version.
+        // A script under `WATCH` cannot reuse the previous script's result, because only a read returns the key's
+        // version.
         let base = turn.base.filter(|_| script.task.watched().is_none());
         (script.place, script.is_on_result) = (turn.place, base.is_some());
         self.take_next(base.map_or(ScriptStep::Read, ScriptStep::Run));

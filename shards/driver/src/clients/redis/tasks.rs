@@ -1,4 +1,5 @@
-//! Commands that take several steps: scripts, lists of keys and flushes. A connection has one of them at a time.
+//! Redis commands that take several steps: scripts, key listings and flushes. A connection runs at most one such task
+//! at a time.
 
 use rondo_protocol::now::Now;
 use rondo_protocol::wire::reply::DataReply;
@@ -18,7 +19,8 @@ pub(super) struct Task {
     /// The sequence number of the task's command on its connection.
     pub(super) number: u32,
     pub(super) kind: TaskKind,
-    /// The next step; `None` while the task waits for answers, for the interpreter or for its turn.
+    /// The task's next step. `None` while it waits for answers, for the script interpreter, or for other scripts on its
+    /// key.
     pub(super) next: Option<FollowUp>,
 }
 
@@ -46,7 +48,8 @@ pub(super) enum TaskProgress {
 }
 
 impl RedisClient<'_> {
-    /// Registers a task. Later commands wait for a list, for a flush, and for a script in a sequence.
+    /// Starts a multi-step task. Later commands wait for it if it is a key listing, a flush, or a script inside a
+    /// multi-key transaction.
     pub(super) fn begin_task(&mut self, kind: TaskKind, next: Option<FollowUp>) {
         debug_assert!(self.state.task.is_none(), "a connection has one task at a time");
         self.state.is_exclusive |= !matches!(kind, TaskKind::Script(_)) || self.state.transaction.is_some();
@@ -57,7 +60,8 @@ impl RedisClient<'_> {
     pub(super) fn continue_task(&mut self, now: Now) -> Option<ClientWork> {
         let task = self.state.task.as_mut()?;
         match task.next.take() {
-            // A client that reads no replies must not delay the scripts of others, so no limit of its connection applies.
+            // Script steps ignore the connection's limits, so that a client that reads no replies cannot delay other
+            // clients' scripts.
             Some(FollowUp::Script(step)) => return self.take_script_step(step, now),
             Some(FollowUp::Requests(requests)) => {
                 if let Some(call) = self.call_for(&requests) {
@@ -103,7 +107,7 @@ impl RedisClient<'_> {
         }
     }
 
-    /// Replies to the command of the task.
+    /// Ends the current task and sends `reply` as the reply to its command.
     pub(super) fn end_task(&mut self, reply: &[u8]) {
         self.leave_turns(false);
         let Some(Task { number, kind, .. }) = self.state.task.take() else { return };

@@ -6,7 +6,8 @@ use rondo_redis::{CommandError, Protocol, Reply};
 pub(super) const NO_PASSWORD: &str = "ERR AUTH <password> called without any password configured for the default user. Are you sure your \
                                       configuration is correct?";
 
-/// The reply to the commands of a sequence after one that has failed or has an unknown outcome.
+/// The error for the remaining commands of a multi-key transaction or `MSET` after one of them has failed or has an
+/// unknown outcome.
 pub(super) const SEQUENCE_FAILED: &str =
     "TRYAGAIN not carried out, because an earlier command of the transaction has failed";
 
@@ -58,7 +59,8 @@ pub(super) fn error_of(reply: &DataReply, is_read: bool) -> Option<String> {
         }
         Refusal::NotEnoughReplicas | Refusal::HintsFull if is_read => "NOREPLICAS Not enough good replicas to read.",
         Refusal::NotEnoughReplicas | Refusal::HintsFull => "NOREPLICAS Not enough good replicas to write.",
-        // The keyspace exists, or the request had not begun.
+        // The keyspace is known to exist, or the request would not have started. So this refusal means a missing
+        // permission.
         Refusal::UnknownKeyspace if is_read => "NOPERM this user has no right to read this keyspace",
         Refusal::UnknownKeyspace => "NOPERM this user has no right to write to this keyspace",
         Refusal::ClockSkew => "READONLY the clock of this node differs too much from the others",

@@ -1,4 +1,5 @@
-//! `EXEC`: a transaction on one register is one change. Otherwise its commands are carried out one after the other, as a sequence.
+//! Implements `EXEC`. A transaction on a single register is applied as one atomic change. Any other transaction runs
+//! its commands one after the other.
 
 use std::sync::Arc;
 
@@ -18,7 +19,8 @@ use super::{Held, RedisClient};
 use crate::clients::limits::{SCRIPT_TRANSACTION_COMMANDS_MAX, SCRIPTS_TOGETHER_MAX};
 
 impl RedisClient<'_> {
-    /// Begins a transaction, or holds it. `keyspace` is set for a single-key transaction.
+    /// Starts a transaction, or defers it if it must wait for earlier commands. `keyspace` is set for a single-key
+    /// transaction.
     pub(super) fn begin_transaction(
         &mut self,
         transaction: Box<Transaction>,
@@ -28,7 +30,8 @@ impl RedisClient<'_> {
     ) -> Progress {
         let register = keyspace.filter(|keyspace| keyspace.policy == ConflictPolicy::Register);
         let principal = self.connection().principal;
-        // The record of an absent key, with the traces of its writes, is removed by a later sweep.
+        // A tombstone sweep since the `WATCH` may have removed an absent key's record, and with it the evidence of
+        // intervening writes.
         let may_be_swept = self.state.watch_epoch < view.sweeps.swept.epoch;
         match (transaction.scope(), transaction.watch(), register) {
             (_, Watch::Failed, _) => self.reply(|reply| reply.null_array()),
@@ -82,7 +85,8 @@ impl RedisClient<'_> {
                 return BEGUN;
             }
         };
-        // Later commands depend on whether it is made.
+        // If the transaction changes session state, later commands must wait, because they depend on whether it is
+        // applied.
         self.state.is_exclusive = before.is_some();
         self.state.rollback = before.map(|before| (self.state.replies.next_number(), before));
         if has_scripts {
@@ -100,7 +104,7 @@ impl RedisClient<'_> {
         BEGUN
     }
 
-    /// Parses the commands of a transaction on one key. Those that name no key take effect on the session.
+    /// Parses the commands of a single-key transaction. Commands without a key are applied to the session immediately.
     fn parse_all(&mut self, transaction: Transaction, now: Now, view: &ClusterView) -> Result<Vec<Queued>, String> {
         let (mut all, mut bytes, mut scripts) = (Vec::new(), 0, 0);
         for arguments in transaction {

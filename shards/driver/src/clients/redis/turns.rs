@@ -7,9 +7,12 @@
 //!           others on      │   and the next script has the turn
 //!           this key run   ╰─► alone: it changes nothing ─► reply
 //! ```
-//! The first script reads the key. Edits are sent in the order of the runs, so each finds what its script ran on. If one fails, so do those that
-//! build on it: their scripts wait again, and the next one reads the key. If a script changes nothing, those that wait behind it run alone, all at
-//! the same time; the ones that change the key after all wait again. A script leaves from any state when it is answered or refused.
+//! The first script reads the key. Edits are sent in the order in which the scripts ran, so each edit finds the value
+//! that its script saw. If an edit fails, so do the edits that build on it: their scripts queue again, and the next
+//! script reads the key.
+//!
+//! If a script changes nothing, the scripts waiting behind it leave the queue and run concurrently. Any of them that
+//! turns out to change the key queues again. A script can leave from any state when it is answered or refused.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -24,7 +27,7 @@ use crate::clients::limits::SCRIPT_CHANGES_MAX;
 #[derive(Debug, Default)]
 pub(super) struct ScriptTurns {
     keys: BTreeMap<ObjectKey, KeyTurns>,
-    /// Keys whose next script may have the turn.
+    /// Keys whose next waiting script may be able to run.
     free: Vec<ObjectKey>,
 }
 
@@ -44,7 +47,7 @@ struct KeyTurns {
     series: u32,
 }
 
-/// A script that waits for its turn.
+/// A script that waits for earlier scripts on the same key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct WaitingScript {
     pub(super) client: Ticket,
@@ -77,7 +80,7 @@ pub(super) struct ScriptTurn {
 }
 
 impl ScriptTurns {
-    /// Gives `script` the turn on `key`, or queues it and returns `None`.
+    /// Lets `script` run next on `key` if no other script is ahead of it. Otherwise queues it and returns `None`.
     pub(super) fn join(&mut self, key: &ObjectKey, script: WaitingScript) -> Option<ScriptTurn> {
         let turns = self.keys.entry(key.clone()).or_default();
         turns.is_read = false;
@@ -89,8 +92,8 @@ impl ScriptTurns {
         None
     }
 
-    /// Gives a free turn to the script that has waited longest. The place is [`ScriptPlace::Alone`] if the script may
-    /// run concurrently with others.
+    /// Dequeues the longest-waiting script of a key that has become free, with its permission to run. Its state is
+    /// [`ScriptPlace::Alone`] if it may run concurrently with other scripts.
     pub(super) fn next(&mut self) -> Option<(WaitingScript, ScriptTurn)> {
         while let Some(key) = self.free.pop() {
             if let Some(turns) = self.keys.get_mut(&key)
@@ -107,8 +110,8 @@ impl ScriptTurns {
         None
     }
 
-    /// Passes the turn and `result` to the next script when the current script sends its edit. Returns the current
-    /// script's new place.
+    /// Hands the key and `result` over to the next script when the current script sends its write. Returns the current
+    /// script's new state.
     pub(super) fn pass(&mut self, key: &ObjectKey, place: ScriptPlace, result: KeyState) -> ScriptPlace {
         let (ScriptPlace::Turn { series }, Some(turns)) = (place, self.keys.get_mut(key)) else { return place };
         turns.is_taken = false;
@@ -120,15 +123,15 @@ impl ScriptTurns {
         ScriptPlace::Changing { series }
     }
 
-    /// Releases the turn of a script that has changed nothing.
+    /// Releases the key after a script has run without changing it, so that the waiting scripts can run.
     pub(super) fn end_read(&mut self, key: &ObjectKey, place: ScriptPlace) {
         let (ScriptPlace::Turn { .. }, Some(turns)) = (place, self.keys.get_mut(key)) else { return };
         (turns.is_taken, turns.is_read) = (false, true);
         self.release(key);
     }
 
-    /// Removes a script from the queue of `key`, and returns its entry if it was waiting. `is_made` is true if the
-    /// script's edit has not failed.
+    /// Removes a script from the queue of `key`, and returns its entry if it was still waiting. `is_made` is true if
+    /// the script's write was applied.
     pub(super) fn leave(
         &mut self,
         key: &ObjectKey,
@@ -163,7 +166,7 @@ impl ScriptTurns {
         self.keys.values().flat_map(|turns| turns.waiting.range(..late(turns)).copied()).collect()
     }
 
-    /// Notes that the turn may be free, and forgets a key without scripts.
+    /// Schedules `key` if its next waiting script can run, or removes its entry if no scripts are left.
     fn release(&mut self, key: &ObjectKey) {
         let Some(turns) = self.keys.get(key) else { return };
         if !turns.waiting.is_empty() {
