@@ -23,11 +23,12 @@ pub struct RangeExport {
     pub tag: u64,
     /// The first and last token of the range to export.
     pub range: (u128, u128),
-    /// The page ends after this many bytes have been read.
+    /// The page size limit: the export stops after reading this many bytes.
     pub bytes_max: usize,
     /// Only routed keys that begin with one of these prefixes are exported.
     pub prefixes: Vec<Vec<u8>>,
-    /// The tokens to skip because the memtable has newer entries, sorted: see [`crate::ShardStore::tokens_in_memory`].
+    /// The tokens to skip, in sorted order, because the memtable has newer entries for them. See
+    /// [`crate::ShardStore::tokens_in_memory`].
     pub replaced: Vec<u128>,
 }
 
@@ -42,9 +43,10 @@ pub struct ExportedPage {
 
 /// A change of the sorted store that bypasses the log.
 pub enum BulkChange {
-    /// Adds the objects of a table. Existing objects are not overwritten.
+    /// Adds the objects of a frozen memtable. Existing objects are not overwritten.
     Ingest(Arc<FrozenTable>),
-    /// Like `Ingest`, for pages of exported records, ascending and disjoint.
+    /// Adds the objects in pages of exported records, which must be ascending and disjoint. As with `Ingest`, existing
+    /// objects are not overwritten.
     Import { chunks: Vec<Bytes>, accept: Accept },
     /// Removes all keys in `ranges`. Fails if the store has a record after `upto`, which may be the only copy of a
     /// write.
@@ -52,8 +54,8 @@ pub enum BulkChange {
 }
 
 impl RangeExport {
-    /// Reads the page. After an error it returns an empty, final page: the replica comparison that follows a bulk fill
-    /// reports the damage as a wound.
+    /// Reads the requested page of records. After an error it returns an empty, final page; the replica comparison that
+    /// follows every bulk transfer then reports the damage as a wound (a range with lost data).
     pub(crate) fn read(self, store: &dyn SortedStore) -> ExportedPage {
         let keep = |token: u128, routed: &[u8]| {
             let is_replaced = self.replaced.binary_search(&token).is_ok() && !is_planted(Planted::ReplacedIsExported);

@@ -1,9 +1,10 @@
-//! Scan-resistant cache of objects, which also caches the absence of keys.
+//! A scan-resistant cache of objects, which also caches the absence of keys.
 //!
-//! It is bounded in bytes, overhead included, and the bound may change at any time. It knows nothing of versions: its owner removes a key
-//! when that is written.
+//! Its size is limited in bytes, including overhead, and the limit can change at any time. The cache does not track
+//! versions: its owner removes a key whenever the key is written.
 //!
-//! A large cache consists of segments, so that no single step (a growing table, an eviction, a clearing) holds up the executor for long.
+//! A large cache is split into segments, so that no single operation (growing a hash table, evicting or clearing)
+//! blocks the executor for long.
 
 use crate::limits::{CACHE_SEGMENT_BYTES, CACHE_SEGMENTS_MAX, CACHE_TRIM_BYTES, TABLE_BYTES_EACH};
 use crate::table::HashedKey;
@@ -19,7 +20,8 @@ use std::sync::Arc;
 /// its links, its index slot, and the headers of two allocations.
 const ENTRY_OVERHEAD_BYTES: usize = 2 * (size_of::<(Key, Known)>() + 21) + 64;
 
-/// The number of stripes: equal token ranges, each with a flag that tells whether absent keys may be cached in it.
+/// The number of stripes. A stripe is an equal slice of the token space, with a flag that tells whether the cache might
+/// hold absent-key entries in it.
 const STRIPES: usize = 4096;
 
 fn stripe_of(token: u128) -> usize {
@@ -64,7 +66,8 @@ impl Equivalent<Key> for AnyKeyOf {
     fn equivalent(&self, key: &Key) -> bool {
         let is_same = key.token == self.0;
         if is_same {
-            // A lookup does not return the key, which the next one compares.
+            // Prefetch the key's bytes here: the real lookup that follows compares them, and `peek` does not return the
+            // key to the caller.
             rondo_prefetch::for_read(&key.routed[..]);
         }
         is_same
@@ -81,7 +84,7 @@ pub(crate) struct Known {
     pub(crate) digest: AtomicU64,
 }
 
-/// The memory of an entry in bytes.
+/// Returns the memory that a cache entry uses, in bytes.
 fn charge(routed: &[u8], object: Option<&Bytes>) -> usize {
     ENTRY_OVERHEAD_BYTES + allocated(routed.len()) + allocated(object.map_or(0, Bytes::len))
 }
@@ -102,9 +105,9 @@ impl Weighter<Key, Known> for Charge {
 
 type Segment = Cache<Key, Known, Charge, RandomState>;
 
-/// The probation queue, for entries not read since their insertion, gets a segment's capacity divided by this number.
-/// Capacities are multiples of it, because `quick_cache` derives the share anew at each change of the capacity, and
-/// rounding errors would add up.
+/// The probation queue, which holds entries not read since their insertion, gets a segment's capacity divided by this
+/// number. Capacities are kept multiples of it, because `quick_cache` recomputes the queue's share at each capacity
+/// change, and rounding errors would add up.
 const PROBATION_PARTS: u64 = 32;
 
 /// The cache of one shard.
@@ -118,7 +121,7 @@ pub(crate) struct ObjectCache {
     discarded: Vec<Segment>,
     /// The number of entries inserted minus those explicitly removed; used to count evictions.
     admitted: u64,
-    /// For each stripe (token range), true if absent keys may be cached in it.
+    /// For each stripe (token range), true if the cache might hold entries for absent keys in it.
     absences: Box<[bool; STRIPES]>,
 }
 
@@ -152,7 +155,8 @@ impl ObjectCache {
         self.segments[self.index_of(token)].peek(&AnyKeyOf(token))?.object.as_ref()
     }
 
-    /// Inserts an object or its absence, replacing the key's entry. An object above an eighth of a segment is not cached.
+    /// Caches a key's object, or the fact that the key is absent, replacing any previous entry. An object larger than
+    /// an eighth of a cache segment is not cached.
     pub(crate) fn insert(&mut self, key: &HashedKey<'_>, routed: Arc<[u8]>, object: Option<Bytes>) {
         self.remove(key);
         if charge(&routed, object.as_ref()) as u64 <= self.segment_bytes_max / 8 {
@@ -170,7 +174,8 @@ impl ObjectCache {
         self.admitted -= u64::from(self.segments[self.index_of(key.token)].remove(key).is_some());
     }
 
-    /// Removes all keys. [`ObjectCache::trim`] frees the memory of all segments but one.
+    /// Removes all keys. The memory of one segment is freed immediately, and that of the others by later calls to
+    /// [`ObjectCache::trim`].
     pub(crate) fn clear(&mut self) {
         self.admitted = self.evictions();
         for segment in &mut self.segments {
@@ -200,8 +205,8 @@ impl ObjectCache {
         is_above
     }
 
-    /// Removes the cached absences in `ranges`, which must be sorted. Walks the whole cache, but only if the ranges may
-    /// contain such entries.
+    /// Removes the entries for absent keys in `ranges`, which must be sorted. This scans the whole cache, but is
+    /// skipped if the ranges cannot contain such entries.
     pub(crate) fn forget_absences(&mut self, ranges: &[(u128, u128)]) {
         let stripes = |&(first, last): &(u128, u128)| stripe_of(first)..=stripe_of(last);
         if ranges.iter().any(|range| self.absences[stripes(range)].contains(&true)) {
@@ -249,7 +254,7 @@ fn new_segment(bytes_max: u64) -> Segment {
         .estimated_items_capacity(bytes_max as usize / TABLE_BYTES_EACH)
         .weight_capacity(bytes_max)
         .hot_allocation(1.0 - 1.0 / PROBATION_PARTS as f64)
-        // Remembering evicted keys costs more memory and time than it saves.
+        // Disable the ghost queue, because remembering evicted keys costs more memory and time than it saves.
         .ghost_allocation(0.0)
         .build()
         .expect("all required options are set");

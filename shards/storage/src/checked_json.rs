@@ -45,7 +45,7 @@ impl CheckedJson {
         self.encode_in(&Keyring::PLAIN, value)
     }
 
-    /// Encodes with the version for a directory whose files use `keyring`.
+    /// Encodes `value` with the format version that applies to a directory whose files use `keyring`.
     pub(crate) fn encode_in(self, keyring: &Keyring, value: &impl Serialize) -> Vec<u8> {
         let json = serde_json::to_string_pretty(value).expect("plain data always serializes");
         let version = self.encrypted.filter(|_| keyring.encrypts()).unwrap_or(self.version);

@@ -16,15 +16,15 @@ use crate::table::FrozenTable;
 use crate::wal::WalWriter;
 use std::sync::Arc;
 
-/// First half of a checkpoint. Blocks until `table` is durable in `store`.
+/// First half of a checkpoint: writes the frozen memtable `table` to `store`, and blocks until it is durable.
 pub fn write_checkpoint(store: &mut dyn SortedStore, table: &Arc<FrozenTable>) -> Result<(), SortedStoreError> {
     let task = store.checkpoint(table);
     if is_planted(Planted::DropLogEarly) { Ok(()) } else { task() }
 }
 
-/// Second half of a checkpoint, after the sorted store durably has `table`: replaces the manifest, then removes old
-/// segments. Call [`crate::ShardStore::checkpointed`] afterwards. A segment that cannot be removed does not fail the
-/// checkpoint: the next checkpoint or start removes it.
+/// Second half of a checkpoint: replaces the manifest, then removes old log segments. Call it once `table` is durable
+/// in the sorted store, and call [`crate::ShardStore::checkpointed`] afterwards. Failing to remove a segment does not
+/// fail the checkpoint; the next checkpoint or startup removes it.
 pub async fn finish_checkpoint<D: Disk>(
     writer: &mut WalWriter<D>,
     manifest: &mut Manifest,

@@ -1,7 +1,7 @@
-//! The file with the cluster keys: one key a line, 64 hexadecimal digits each.
+//! Reads the cluster key file, which has one key per line, each as 64 hexadecimal digits.
 //!
-//! The first key wraps the keys of new files; any key may open existing ones. A separate key is derived for each
-//! purpose.
+//! The first key wraps (encrypts) the keys of new files; existing files can be opened with any of the keys. A separate
+//! key is derived for each purpose.
 
 use crate::limits::{CLUSTER_KEYS_MAX, KEY_FILE_BYTES_MAX};
 use aes_kw::{IV_LEN, KeyInit, KwpAes256};
@@ -22,19 +22,19 @@ const OTHERS_READ: u32 = 0o004;
 #[derive(Clone, PartialEq, Eq)]
 pub struct ClusterKey([u8; KEY_BYTES]);
 
-/// The keys of a file, at least one.
+/// The cluster keys read from a key file. There is always at least one.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ClusterKeys {
     path: PathBuf,
     keys: Vec<ClusterKey>,
 }
 
-/// The cluster keys for the files of a directory, or none. With keys, new files are encrypted. Cheap to clone.
+/// The cluster keys, if any, for the files of a directory. If there are keys, new files are encrypted. Cheap to clone.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Keyring(Option<Arc<ClusterKeys>>);
 
 impl Keyring {
-    /// No keys: new files are plain, and encrypted files are refused.
+    /// The empty keyring: new files are not encrypted, and encrypted files cannot be opened.
     pub const PLAIN: Keyring = Keyring(None);
 
     pub fn new(keys: Option<ClusterKeys>) -> Keyring {
@@ -67,7 +67,7 @@ impl Keyring {
         self.keys().map(ClusterKeys::first)
     }
 
-    /// The keys that may open an existing file.
+    /// All cluster keys, any of which can be used to open an existing file.
     pub(crate) fn all(&self) -> &[ClusterKey] {
         self.keys().map_or(&[], ClusterKeys::all)
     }
@@ -110,7 +110,7 @@ impl ClusterKeys {
         let path = path.to_owned();
         let marks: [&[u8]; 3] = [b"\xEF\xBB\xBF", b"\xFF\xFE", b"\xFE\xFF"];
         let mut text = marks.iter().find_map(|mark| bytes.strip_prefix(*mark)).unwrap_or(bytes).to_vec();
-        // In UTF-16, digits and line endings differ from ASCII only by the zero bytes between them.
+        // Convert UTF-16 to ASCII by dropping the zero bytes, which is sufficient for digits and line endings.
         text.retain(|byte| *byte != 0);
         let mut keys = Vec::new();
         for (line, said) in (1..).zip(text.split(|&byte| byte == b'\n').map(<[u8]>::trim_ascii)) {
@@ -162,7 +162,7 @@ impl ClusterKey {
         ClusterKey(core::array::from_fn(|at| from + at as u8))
     }
 
-    /// The key for one purpose (HKDF-SHA-256 without a salt; the purpose is the info).
+    /// Derives the key for one purpose, using HKDF-SHA-256 with no salt and with `purpose` as the info parameter.
     pub fn derive(&self, purpose: &str) -> [u8; KEY_BYTES] {
         let mut derived = [0; KEY_BYTES];
         let expanded = Hkdf::<Sha256>::new(None, &self.0).expand(purpose.as_bytes(), &mut derived);
@@ -182,7 +182,8 @@ impl ClusterKey {
         sealed
     }
 
-    /// The inverse of [`ClusterKey::seal`]; `None` if the bytes are damaged or were encrypted under another key.
+    /// Decrypts the output of [`ClusterKey::seal`]. Returns `None` if the bytes are damaged or were encrypted under
+    /// another key.
     pub(crate) fn open(&self, purpose: &str, sealed: &[u8]) -> Option<Vec<u8>> {
         if sealed.is_empty() {
             return Some(Vec::new());

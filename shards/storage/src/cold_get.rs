@@ -1,15 +1,17 @@
-//! A get from the runs as a state machine without I/O: it asks for pages, and its caller reads them.
+//! A key lookup in the runs (sorted files), written as a state machine without I/O: it requests pages, and its caller
+//! reads them.
 //!
 //! ```text
 //! next run of the token ─► filter ─► fences ─► Read ─► records of the window ─► Done
 //!        ▲────────────────── no ────────────────────────── not there ┘      └─ any doubt ─► Slow
 //! ```
 //! Invariants:
-//! 1. Every record up to the key is verified. Otherwise a damaged key would look absent, and an older version would answer.
-//! 2. A get never reports damage. After an error, a short read or a bad checksum the store thread repeats it by the summaries, which tell
-//!    whether this key is affected.
-//! 3. Reads end in any order. If the store has got other keys since a get began, a newer object may have left the memtable meanwhile, so the
-//!    store thread repeats that get, too ([`crate::ShardStore::continue_get`]).
+//! 1. Every record in the window up to the key is verified. Otherwise a damaged key would look absent, and an older
+//!    version would be returned.
+//! 2. A get never reports damage itself. After an error, a short read or a bad checksum, the store thread repeats the
+//!    get using the run's summaries, which show whether this key is affected.
+//! 3. Reads complete in any order. If the sorted store has changed since a get began, a newer object may have left the
+//!    memtable in the meantime, so the store thread repeats that get too ([`crate::ShardStore::continue_get`]).
 
 use crate::filter::KeyFilter;
 use crate::limits::{COLD_WINDOW_BYTES_MAX, PAGE_BYTES};
@@ -26,7 +28,7 @@ use std::sync::Arc;
 
 const PAGE: u64 = PAGE_BYTES as u64;
 
-/// The file of a run, on any kind of disk. The methods are those of [`crate::DiskFile`].
+/// A type-erased handle on a run file, for any kind of disk. Its methods mirror those of [`crate::DiskFile`].
 pub(crate) trait RunFile: Send + Sync {
     fn descriptor(&self) -> Option<BorrowedFd<'_>>;
     fn head_bytes(&self) -> u64;
@@ -34,7 +36,7 @@ pub(crate) trait RunFile: Send + Sync {
     fn decrypt(&self, offset: u64, pages: &mut [u8]);
 }
 
-/// Whole pages to read from a file. Keeps the file open.
+/// A request to read whole pages from a file. It keeps the file open.
 #[derive(Clone)]
 pub struct PageRead {
     file: Arc<dyn RunFile>,
@@ -44,13 +46,15 @@ pub struct PageRead {
 }
 
 impl PageRead {
-    /// Performs the read, and blocks meanwhile. For the simulator and tools.
+    /// Performs the read synchronously. Used by the simulator and by tools.
     pub fn perform(&self) -> io::Result<Vec<u8>> {
         self.file.read_stored(self.offset, self.bytes)
     }
 }
 
 impl AsFd for PageRead {
+    /// Borrows the descriptor of the file to read.
+    ///
     /// # Panics
     /// If the store is on a simulated disk.
     fn as_fd(&self) -> BorrowedFd<'_> {
@@ -79,8 +83,8 @@ pub struct ColdGet {
     pub read: ColdRead,
     /// The snapshot of the store's runs, taken when the get began.
     pub(crate) view: KeyFilter,
-    /// The index of the run being read, among the token's runs from oldest to newest. Runs with lower indexes are still
-    /// to be searched.
+    /// The index of the run (sorted file) being read, among the runs that cover the token, oldest first. Runs with
+    /// lower indexes have yet to be searched.
     height: usize,
     window: Range<u64>,
 }
@@ -91,7 +95,7 @@ impl ColdGet {
         ColdGet { height: view.stack(read.token).len(), read, view, window: 0..0 }
     }
 
-    /// Continues the search in the next older run that may have the key.
+    /// Continues the search in the next older run (sorted file) that might contain the key.
     pub(crate) fn next_run(&mut self) -> ColdStep {
         let token = self.read.token;
         while let Some(height) = self.height.checked_sub(1) {

@@ -1,7 +1,7 @@
 //! Tracks the health of a shard's disk: which writes it accepts, why it refuses others, and when to retry.
 //!
-//! The condition follows from the free space, the age of a write in progress, and the error of the last one. It decides
-//! which writes the shard accepts.
+//! The disk's condition is derived from the free space, the duration of the write in progress, and the error of the
+//! last write. It determines which writes the shard accepts.
 //!
 //! ```text
 //! writable ──low space, ENOSPC──► full ──enough space, reserve refilled──► writable
@@ -41,7 +41,7 @@ impl DiskCondition {
     }
 }
 
-/// Which writes may be appended.
+/// The kinds of writes that a shard currently accepts, given the condition of its disk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Takes {
     #[default]
@@ -53,23 +53,23 @@ pub enum Takes {
 /// The free space of a file system, as it affects writes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Room {
-    /// Not measured yet, or the system does not report it.
+    /// The free space has not been measured yet, or the system does not report it.
     #[default]
     Unknown,
     Enough {
-        /// Bytes that may still be written.
+        /// Free space available for writing, in bytes.
         free_bytes: u64,
     },
     /// The free space is below the required minimum.
     Little {
-        /// Bytes that may still be written.
+        /// Free space available for writing, in bytes.
         free_bytes: u64,
     },
-    /// Out of inodes, although bytes may be free.
+    /// The file system is running out of inodes, even if it has free bytes.
     NoInodes {
-        /// Bytes that may still be written.
+        /// Free space available for writing, in bytes.
         free_bytes: u64,
-        /// Files that may still be created.
+        /// The number of free inodes, that is, of files that can still be created.
         free_inodes: u64,
     },
     /// The data directory was removed, moved, replaced or locked by another process: writes would be misplaced or lost.
@@ -84,7 +84,7 @@ impl Room {
         }
     }
 
-    /// Bytes that may still be written; 0 if unknown.
+    /// Returns the free space in bytes, or 0 if it is unknown.
     pub fn free_bytes(self) -> u64 {
         match self {
             Room::Unknown | Room::Gone => 0,
@@ -115,15 +115,15 @@ pub struct DiskHealth {
     room: Room,
     /// The error of the last write, sync or checkpoint, if it failed and none has succeeded since.
     refusal: Option<(DiskTrouble, String)>,
-    /// True if the log's reserved space may have been used, and has not been refilled since.
+    /// True if the log's reserved disk space needs a refill, because it may have been used since the last one.
     owes_reserve: bool,
     reserve_is_used_up: bool,
     /// When the write or sync in progress began.
     busy_since: Option<Moment>,
-    /// When the probe in progress began.
+    /// When the disk liveness probe in progress, if any, began.
     probed_since: Option<Moment>,
-    /// When the reserve may be refilled. The delay grows while each refill is followed by another failure, as on a disk
-    /// that reports free space but has none.
+    /// The earliest time to refill the log's reserved disk space. The delay grows while each refill is followed by
+    /// another failure, as on a disk that reports free space but has none.
     refill_at: Moment,
     refill_after: Duration,
     retry_at: Moment,
@@ -136,7 +136,7 @@ pub struct DiskHealth {
 pub enum Attempt {
     /// An ordinary batch write.
     Commit,
-    /// A batch write that falls back on the reserve if the disk is full.
+    /// A batch write that falls back on the log's reserved space if the disk is full.
     CommitFromReserve,
     Checkpoint,
 }
@@ -174,7 +174,8 @@ impl DiskHealth {
         self.busy_since.into_iter().chain(self.probed_since).min()
     }
 
-    /// Records a successful write. If it may have used the reserve, the reserve must be refilled.
+    /// Records a successful write. If the write may have used the log's reserved space, that space is marked as needing
+    /// a refill.
     pub fn written(&mut self, attempt: Attempt) {
         self.busy_since = None;
         self.owes_reserve |= attempt == Attempt::CommitFromReserve;
@@ -188,7 +189,8 @@ impl DiskHealth {
         }
     }
 
-    /// Records a failed write. If the disk is full and the reserve was not tried yet, the retry is due at once.
+    /// Records a failed write and schedules a retry. The retry is immediate if the disk is full and the log's reserved
+    /// space has not been tried yet.
     pub fn refused(&mut self, attempt: Attempt, trouble: DiskTrouble, reason: String, now: Moment) {
         self.busy_since = None;
         self.refusal = Some((trouble, reason));
@@ -231,7 +233,8 @@ impl DiskHealth {
         self.owes_reserve |= has_lent;
     }
 
-    /// Re-evaluates the condition. Returns which writes may be appended from now on, if that has changed.
+    /// Re-evaluates the disk's condition. Returns the kinds of writes accepted from now on, or `None` if that has not
+    /// changed.
     pub fn look(&mut self, now: Moment, room: Room) -> Option<Takes> {
         self.room = room;
         self.condition = self.judge(now);
@@ -255,18 +258,18 @@ impl DiskHealth {
         }
     }
 
-    /// True if deletes should fall back on the reserve when the disk has no space.
+    /// True if deletes should fall back on the log's reserved space when the disk is full.
     pub fn uses_reserve(&self) -> bool {
         self.condition == DiskCondition::Full || matches!(self.refusal, Some((DiskTrouble::NoSpace, _)))
     }
 
-    /// True if nothing has failed, or the retry is due.
+    /// True if a write can be attempted now: either none has failed, or the retry delay has passed.
     pub fn may_try(&self, now: Moment) -> bool {
         self.refusal.is_none() || self.retry_at <= now
     }
 
-    /// True if it is time to refill the reserve. There must also be space for a segment, or the reserve would be used
-    /// up again at once.
+    /// True if it is time to refill the log's reserved space. The disk must also have space for a log segment, or the
+    /// reserve would be used up again immediately.
     pub fn may_refill(&self, now: Moment) -> bool {
         self.owes_reserve && self.retry_at.max(self.refill_at) <= now && self.has_room_for_more()
     }
@@ -275,7 +278,8 @@ impl DiskHealth {
         self.room == Room::Unknown || (!self.room.is_little() && self.room.free_bytes() >= REFILL_FREE_BYTES)
     }
 
-    /// When to call `look` even without an event: a write may have stalled by then, or a retry may be due.
+    /// Returns the next time at which `look` must be called even without an event, because a write could have stalled
+    /// or a retry is due.
     pub fn next_look(&self, now: Moment) -> Option<Moment> {
         let stalled_at = self.waiting_since().map(|since| since + DISK_STALLED_AFTER).filter(|at| now < *at);
         let refill_at = self.retry_at.max(self.refill_at);
@@ -284,8 +288,8 @@ impl DiskHealth {
         stalled_at.or(retry_at).or(refill_at).map(|at| at.max(now))
     }
 
-    /// True if a checkpoint of about `bytes` may start. One that runs out of space takes space from the log for a
-    /// while, and has to be repeated.
+    /// True if there is enough disk space to start a checkpoint of about `bytes` bytes. A checkpoint that runs out of
+    /// space temporarily deprives the log of it, and has to be repeated.
     pub fn may_checkpoint(&self, bytes: u64) -> bool {
         self.condition != DiskCondition::Full
             || self.room == Room::Unknown

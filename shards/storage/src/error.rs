@@ -30,7 +30,7 @@ impl DiskTrouble {
 /// damage.
 pub(crate) fn is_unreadable(error: &io::Error) -> bool {
     use rustix::io::Errno;
-    // A bad sector, and the codes with which file systems report their own corrupt blocks.
+    // The error codes for a bad sector, and those with which file systems report their own corrupt blocks.
     let said = [Errno::IO, Errno::NODATA, Errno::UCLEAN, Errno::BADMSG, Errno::ILSEQ];
     said.iter().any(|code| error.raw_os_error() == Some(code.raw_os_error()))
 }
@@ -52,7 +52,8 @@ pub fn may_pass(error: &io::Error) -> bool {
 /// Why a storage operation failed.
 #[derive(Debug, thiserror::Error)]
 pub enum StorageError {
-    /// An I/O operation failed. For when the log accepts no further writes, see [`StorageError::Poisoned`].
+    /// An I/O operation failed. See [`StorageError::Poisoned`] for the failures after which the log accepts no further
+    /// writes.
     #[error("cannot {action} {path}: {source}")]
     Io {
         /// The attempted operation, as a verb.
@@ -123,7 +124,7 @@ pub enum DirectoryError {
         path: PathBuf,
         source: io::Error,
     },
-    /// The directory is not available yet. The text gives the remedy, apart from retrying.
+    /// The directory is not available yet, so a retry can succeed. The message says what else the operator can do.
     #[error("{0}")]
     Unavailable(String),
     /// Another process is using the directory.
@@ -185,7 +186,8 @@ impl DirectoryError {
         }
     }
 
-    /// Returns a converter for the I/O error of `action` (a verb) on `path`.
+    /// Returns a function that converts an I/O error into a `DirectoryError`, recording the failed `action` (a verb)
+    /// and the `path`.
     pub fn io(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> DirectoryError {
         move |source| match MissingKey::cause_of(&source) {
             Some(missing) => DirectoryError::Encrypted { path: path.to_owned(), missing: missing.clone() },

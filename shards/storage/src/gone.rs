@@ -1,15 +1,15 @@
-//! Purge times: when an object may be removed from the store.
+//! Purge times, which determine when an object can be removed from the store.
 //!
-//! Objects are opaque bytes here. The crate that can decode them installs a function that returns an object's purge
-//! time ([`set_purge_rule`]). Once the *horizon* of a store has reached that time, the object is not needed, and
-//! compaction drops it.
+//! This crate treats objects as opaque bytes. The crate that can decode them installs a function that returns an
+//! object's purge time ([`set_purge_rule`]). Once a store's purge *horizon* has reached that time, the object is
+//! obsolete and compaction drops it.
 
 use std::sync::OnceLock;
 
 static KNOWN: OnceLock<fn(&[u8]) -> u64> = OnceLock::new();
 
-/// Installs, once per process, the function that returns an object's purge time (0: never). Nothing is purged before
-/// this call.
+/// Installs the function that returns an object's purge time, where 0 means never. Only the first call in a process has
+/// an effect, and nothing is purged before it.
 pub fn set_purge_rule(gone: fn(&[u8]) -> u64) {
     KNOWN.get_or_init(|| gone);
 }

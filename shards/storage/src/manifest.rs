@@ -24,10 +24,10 @@ pub struct Manifest {
     pub upto: Lsn,
     /// The largest HLC bound among the records up to `upto`.
     pub hlc_bound: u64,
-    /// First record of the oldest segment that must exist; `Lsn(0)` if none is required.
+    /// The first LSN of the oldest log segment that must exist. `Lsn(0)` means that no segment is required.
     pub first_segment: Lsn,
-    /// Random ID, chosen when the shard's directory is created and again when records are lost. Record numbers are
-    /// comparable only within one lineage.
+    /// A random ID of the shard's log history, chosen when its directory is created and again whenever records are
+    /// lost. LSNs are comparable only within one lineage.
     pub lineage: u64,
     /// A lower bound for the log's last durable LSN; a log that ends earlier has lost its tail.
     pub end: Lsn,
@@ -35,8 +35,8 @@ pub struct Manifest {
     pub is_sealed: bool,
     /// True if the shard has recorded data losses, so that the wounds file must exist.
     pub is_wounded: bool,
-    /// A counter that is incremented before each change of the wounds file. State that is derived from the store, and
-    /// was saved with another count, may predate a loss.
+    /// A counter that is incremented before each change of the wounds file, which lists the ranges with lost data.
+    /// State derived from the store and saved under a different count might predate a loss.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub wounds_noted: u64,
 }
@@ -61,7 +61,8 @@ impl Manifest {
         }
     }
 
-    /// Checks that the manifest belongs to `shard`. Otherwise [`StorageError::Foreign`] names its owner.
+    /// Checks that the manifest belongs to `shard`. If not, returns a [`StorageError::Foreign`] that names the actual
+    /// owner.
     pub fn check_owner(&self, shard: u16) -> Result<(), StorageError> {
         if self.shard == shard {
             return Ok(());
@@ -70,11 +71,11 @@ impl Manifest {
         Err(StorageError::Foreign { path: FILE.format.name.to_owned(), what })
     }
 
-    /// Reads the manifest; `None` if there is none.
+    /// Reads the manifest. Returns `None` if there is none.
     ///
     /// # Errors
-    /// [`StorageError::Damaged`] if neither of its files is good, [`StorageError::Foreign`] if they are of another
-    /// version.
+    /// [`StorageError::Damaged`] if neither of its two copies is intact, and [`StorageError::Foreign`] if they have
+    /// another format version.
     pub async fn read<D: Disk>(disk: &D) -> Result<Option<Manifest>, StorageError> {
         Manifest::read_copies(disk).await?.or_damaged(REMEDY)
     }
@@ -83,14 +84,15 @@ impl Manifest {
     pub(crate) async fn read_copies<D: Disk>(disk: &D) -> Result<Choice<Manifest>, StorageError> {
         let mut choice: Choice<Manifest> = FILE.read(disk).await?;
         if is_planted(Planted::TornManifestAccepted) && !choice.bad.is_empty() {
-            // The planted bug: unwritten bytes read as zeros, and are trusted.
+            // Planted bug: a torn manifest is accepted, with its unwritten bytes read as zeros.
             choice.bad.clear();
             choice.value = Some(Manifest::new(0, 0, Lsn(0)));
         }
         Ok(choice)
     }
 
-    /// Durably increments `wounds_noted`. Call it before the wounds change.
+    /// Durably increments `wounds_noted`. Must be called before the shard's list of wounds (ranges with lost data)
+    /// changes.
     pub(crate) async fn count_wounds<D: Disk>(&mut self, disk: &D) -> Result<(), StorageError> {
         let next = Manifest { wounds_noted: self.wounds_noted + 1, ..self.clone() };
         next.write(disk).await?;

@@ -16,7 +16,7 @@ use serde::de::{DeserializeOwned, IgnoredAny};
 use serde::{Deserialize, Serialize};
 use std::io;
 
-/// A file and its copy.
+/// A small file that is stored twice, as a main file and a copy.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct MirroredFile {
     /// The format of both files. Its name is also that of the main file.
@@ -26,7 +26,7 @@ pub(crate) struct MirroredFile {
     pub(crate) growth_bytes: Option<usize>,
 }
 
-/// The content of each of the two files.
+/// The content of a mirrored file: its value, and a sequence number that identifies the newer copy.
 #[derive(Serialize, Deserialize)]
 struct Numbered<T> {
     sequence: u64,
@@ -90,7 +90,8 @@ impl MirroredFile {
         self.write_each(disk, &Keyring::PLAIN, |_| value).await
     }
 
-    /// Like `write`, with a value that depends on the target file. `keyring` selects the format version only.
+    /// Like `write`, but the value is computed separately for each of the two files by `value_for`. `keyring` only
+    /// selects the format version.
     pub(crate) async fn write_each<D: Disk, T: Serialize>(
         self,
         disk: &D,
@@ -119,8 +120,8 @@ impl MirroredFile {
         Ok(())
     }
 
-    /// Reads both files. Fails if one has an unknown format version. Also fails if both are unreadable, instead of
-    /// reporting damage: the disk may return them later.
+    /// Reads both copies and picks the newest valid one. Fails if either has an unknown format version. If both are
+    /// unreadable, it also fails rather than reporting damage, because the disk might return them later.
     pub(crate) async fn read<D: Disk, T: DeserializeOwned>(self, disk: &D) -> Result<Choice<T>, StorageError> {
         let (mut good, mut bad, mut unreadable, mut is_plain) = (Vec::new(), Vec::new(), Vec::new(), false);
         for path in self.paths() {

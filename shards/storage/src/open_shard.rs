@@ -1,11 +1,11 @@
 //! Opens a shard's directory: the sorted store, the manifest and the log, in this order.
 //!
-//! Before the shard serves, it reads the directory, filter and fences of each run (about four bytes per key), and the
-//! log since the last checkpoint (at most two memtables). Filters that are missing or exceed their memory are left to
-//! the background work of [`crate::runs`].
+//! Before the shard serves, it reads the directory, filter and fences (sparse index) of each run, about four bytes per
+//! key, and the log since the last checkpoint, at most two memtables. Filters that are missing or exceed their memory
+//! budget are left to the background work of [`crate::runs`].
 //!
-//! The functions block; they are for the node before its executors start, for tools and for tests. Damage is detected
-//! and handled in [`crate::recovery`].
+//! The functions block, so they are meant for node startup (before the executors run), for tools and for tests. Damage
+//! is detected and handled in [`crate::recovery`].
 
 use crate::catalogue::{CataloguedStore, DirectoryHome};
 use crate::checkpoint::write_checkpoint;
@@ -28,11 +28,12 @@ pub struct OpenShard {
     pub sorted: Box<dyn SortedStore>,
 }
 
-/// Opens the shard in `path`, creating missing files. Call it from a thread that is not pinned: the threads of the
-/// sorted store inherit its CPU affinity.
+/// Opens and recovers the shard in `path`, creating missing files. Call it from a thread that is not pinned to a core,
+/// because the threads of the sorted store inherit its CPU affinity.
 ///
-/// Damage is not an error: the losses are listed in the report and in the shard's wounds. A full or failing disk is an
-/// error. So is a directory of another shard or version, which is left unchanged.
+/// Damaged data is not an error: the losses are listed in the recovery report and in the shard's wounds (lost ranges).
+/// A full or failing disk is an error, and so is a directory of another shard or format version, which is left
+/// unchanged.
 pub fn open_shard(path: &Path, store: &StoreConfig, options: RecoverOptions) -> Result<OpenShard, StorageError> {
     let (disk, runs) = (open_disk(path, &store.keyring)?, open_store(path, store)?);
     let home = Box::new(DirectoryHome::new(path, store.engine, store.cache_bytes));
@@ -52,14 +53,15 @@ pub(crate) fn open_runs(shard_path: &Path, keyring: &Keyring) -> Result<RunStore
     RunStore::on(open_disk(&path, keyring)?).map_err(StorageError::io("open", &path.display().to_string()))
 }
 
-/// Durably turns a directory that already contains runs into a shard, by writing its wounds and manifest.
+/// Durably turns a directory that already contains run files into a shard, by writing its manifest and its wounds (lost
+/// ranges).
 pub(crate) fn found_shard(
     path: &Path,
     keyring: &Keyring,
     manifest: Manifest,
     wounds: &Wounds,
 ) -> Result<(), StorageError> {
-    // If no run records the store's last record, an empty run is written for that.
+    // Checkpoint an empty table, so that the store's last LSN is recorded even if no existing run file records it.
     write_checkpoint(&mut open_runs(path, keyring)?, &FrozenTable::of_nothing(manifest.upto))?;
     let (disk, is_wounded) = (open_disk(path, keyring)?, !wounds.is_empty());
     if is_wounded {

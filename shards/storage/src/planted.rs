@@ -1,50 +1,51 @@
-//! Deliberate bugs, which prove that the tests detect them. Never in a release: without the feature `planted` each
-//! check is the constant `false`.
+//! Deliberate bugs that can be switched on to prove that the tests detect them. They are never part of a release:
+//! without the feature `planted`, each check is the constant `false`.
 
 /// The bugs that can be planted in the storage.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Planted {
-    /// Recovery accepts the records of a torn last batch that happen to parse, regardless of the checksum.
+    /// Planted bug: recovery accepts any records of a torn last batch that happen to parse, regardless of the checksum.
     TornTailAccepted,
-    /// The log reports a batch as durable without syncing it.
+    /// Planted bug: the log reports a batch as durable without syncing it.
     SkipSync,
-    /// A segment's name is not made durable.
+    /// Planted bug: the directory is not synced after a log segment is created, so the segment's name is not durable.
     SkipDirSync,
-    /// Log replay verifies no checksum.
+    /// Planted bug: log replay does not verify checksums.
     SkipCrc,
-    /// A checkpoint is reported as durable, and the log is deleted, before the sorted store has the data.
+    /// Planted bug: a checkpoint is reported as durable, and the log is deleted, before the sorted store has the data.
     DropLogEarly,
-    /// The manifest is written in place without a sync, and is trusted even if it is damaged.
+    /// Planted bug: the manifest is written in place without a sync, and is trusted even if it is damaged.
     TornManifestAccepted,
-    /// A failed sync is retried, and trusted if the retry succeeds.
+    /// Planted bug: a failed sync is retried, and the data is considered durable if the retry succeeds.
     RetryFailedSync,
-    /// A run is treated as durable without a sync of its file.
+    /// Planted bug: a run (sorted file) is treated as durable without being synced.
     SkipStoreSync,
-    /// Reading an object from a run verifies no checksum.
+    /// Planted bug: an object's checksum is not verified when it is read from a run (sorted file).
     StoredIsTrusted,
-    /// The cached checksum and digest of an object are kept when it is replaced.
+    /// Planted bug: the cached checksum and digest of an object are kept when the object is replaced.
     KeptOutlivesObject,
-    /// A filter file is accepted by its name alone, even if it belongs to another run.
+    /// Planted bug: a Bloom filter file is accepted by its name alone, even if it belongs to another run.
     ForeignFilterCounts,
-    /// A shard keeps its initial filter, and reports keys that were stored later as absent.
+    /// Planted bug: a shard keeps its initial Bloom filter, and so reports keys that were stored later as absent.
     OutdatedFilterKept,
-    /// An export for a bulk fill includes stored records that the source's memtable has superseded.
+    /// Planted bug: a bulk export to another replica includes stored records that the source's memtable has superseded.
     ReplacedIsExported,
-    /// After a change of the shard count, each shard treats all keys in the old files as its own.
+    /// Planted bug: after a change of the shard count, each shard treats all keys in the old files as its own.
     ForeignVnodesCount,
-    /// Objects that bypass the log do not reach the catalogue.
+    /// Planted bug: objects that bypass the log, as in a bulk import, are not added to the catalogue of key names.
     FillBypassesCatalogue,
-    /// A catalogue that has rolled back to an earlier state is treated as current.
+    /// Planted bug: a catalogue of key names that has rolled back to an earlier state is treated as current.
     OutdatedCatalogueCounts,
-    /// A read that began before a checkpoint is trusted after it, and its result is cached.
+    /// Planted bug: the result of a disk read that began before a checkpoint is still trusted afterwards, and is
+    /// cached.
     StaleReadCached,
-    /// A get does not verify the records before and after its key.
+    /// Planted bug: a get does not verify the neighbouring records that it passes while searching for its key.
     PassedRecordUnchecked,
-    /// An output run of a merge replaces the input runs for tokens beyond its last record.
+    /// Planted bug: an output file of a compaction replaces the input files even for tokens beyond its last record.
     CutLeavesGap,
-    /// A merge purges a delete though an older run has the key.
+    /// Planted bug: compaction purges a tombstone although an older run (sorted file) still has the key.
     PurgeUncoversOlder,
-    /// A backup omits the objects of bulk fills.
+    /// Planted bug: a backup omits the objects that were imported in bulk.
     BackupSkipsFills,
 }
 
@@ -56,14 +57,15 @@ mod switch {
 
     std::thread_local!(static ACTIVE: Cell<Option<Planted>> = const { Cell::new(None) });
 
-    /// Plants `bug` (or none) for this thread.
+    /// Enables the planted bug `bug` on the current thread; `None` disables it.
     pub fn plant(bug: Option<Planted>) {
         ACTIVE.set(bug);
     }
 
     static EVERYWHERE: RwLock<Option<Planted>> = RwLock::new(None);
 
-    /// Plants `bug` (or none) for all threads of the process: for a process that does nothing else.
+    /// Enables the planted bug `bug` on all threads; `None` disables it. Use this only in a process that does nothing
+    /// else.
     pub fn plant_everywhere(bug: Option<Planted>) {
         *EVERYWHERE.write().unwrap_or_else(PoisonError::into_inner) = bug;
     }

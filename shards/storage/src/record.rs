@@ -4,7 +4,8 @@ use bytes::Bytes;
 use core::fmt;
 use serde::{Deserialize, Serialize};
 
-/// A log sequence number of one shard: n for the n-th record ever appended. 0 precedes the first record.
+/// A log sequence number (LSN) within one shard. The n-th record ever appended has LSN n; LSN 0 precedes the first
+/// record.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
 pub struct Lsn(pub u64);
 

@@ -3,13 +3,13 @@
 //! ```text
 //! remove leftovers ─► checkpoint old shards ─► link their runs into new shards ─► switch ─► remove the old layout
 //! ```
-//! No object is copied. Each new shard gets hard links to the runs of all old shards that hold some of its vnodes,
-//! under names that say which vnodes are valid ([`Share`]). Its compaction later drops the others. Record numbers are
-//! kept, and the new logs continue above the highest one. So the wounds are kept too, each in the shards that own its
-//! tokens.
+//! No object is copied. Each new shard gets hard links to the runs (sorted files) of all old shards that hold some of
+//! its vnodes, under names that say which vnodes are valid ([`Share`]). Its compaction later drops the other vnodes.
+//! LSNs are preserved, and the new logs continue above the highest one. The wounds (ranges with lost data) can
+//! therefore be preserved too, each in the shards that own its tokens.
 //!
-//! The old layout stays current until the identity atomically switches to the new one. After a crash at any moment one
-//! of the two is current, and the next start removes the other.
+//! The old layout stays current until the identity file atomically switches to the new one. After a crash at any
+//! moment, one of the two is current, and the next startup removes the other.
 
 use crate::checkpoint::write_checkpoint;
 use crate::cluster_keys::Keyring;
@@ -32,10 +32,10 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::thread;
 
-/// Parameters of a relayout.
+/// Parameters for changing the number of shards of a data directory.
 #[derive(Clone, Copy, Debug)]
 pub struct RelayoutOptions {
-    /// Shards of the new layout.
+    /// The new number of shards.
     pub shards: u16,
     /// A salt for the recovery of the shards; any number that differs between calls.
     pub salt: u64,
@@ -46,22 +46,23 @@ pub struct RelayoutOptions {
     pub wal: WalLimits,
 }
 
-/// Progress callback, called from any thread with tenths of a percent. `Break` cancels the relayout, with nothing
-/// changed.
+/// A progress callback, which is called from any thread with the progress in tenths of a percent. Returning `Break`
+/// cancels the change of the shard count and leaves the directory as it was.
 pub type OnProgress<'a> = &'a (dyn Fn(u16) -> ControlFlow<()> + Sync);
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RelayoutReport {
     /// True if acknowledged data was found missing; the node then needs a new incarnation.
     pub has_lost: bool,
-    /// Why the old layout could not be removed; the next start removes it.
+    /// The error message if the old layout (set of shard directories) could not be removed. The next startup then
+    /// removes it.
     pub leftover: Option<String>,
 }
 
-/// Why a relayout failed. The old layout stays current.
+/// Why a change of the shard count failed. The old layout (set of shard directories) stays current.
 #[derive(Debug, thiserror::Error)]
 pub enum RelayoutError {
-    /// A shard of the old layout could not be read, or one of the new layout not written.
+    /// An old shard could not be read, or a new shard could not be written.
     #[error("shard {shard} of the {layout} layout: {error}; the old layout stays in use")]
     Shard {
         shard: u16,
@@ -77,10 +78,11 @@ pub enum RelayoutError {
     Directory(#[from] DirectoryError),
 }
 
-/// Builds the next layout of `directory` and switches to it. Blocks; call it from a thread that is not pinned.
+/// Changes the shard count of `directory` by building its next layout (set of shard directories) and switching to it.
+/// This blocks; call it from a thread that is not pinned to a core.
 ///
 /// # Errors
-/// The old layout stays current, and the incomplete new one is removed.
+/// After an error the old layout stays current, and the incomplete new one is removed.
 pub fn relayout(
     directory: &mut NodeDir,
     options: &RelayoutOptions,
@@ -91,7 +93,7 @@ pub fn relayout(
     let has_lost = match build(directory, next, options, on_progress) {
         Ok(has_lost) => has_lost,
         Err(error) => {
-            // If this fails too, the next start removes the layout.
+            // Ignore a failed cleanup, because the next startup removes the incomplete layout.
             let _ = directory.remove_layout(next);
             return Err(error);
         }
@@ -101,7 +103,8 @@ pub fn relayout(
     Ok(RelayoutReport { has_lost, leftover: removed.err().map(|error| error.to_string()) })
 }
 
-/// Builds the next layout durably, without switching to it. Returns true if the old one has lost data.
+/// Durably builds the next layout (set of shard directories), without switching to it. Returns true if the old shards
+/// turn out to have lost data.
 fn build(
     directory: &NodeDir,
     next: u32,
@@ -130,7 +133,7 @@ fn build(
     for shard in 0..shards {
         step()?;
         let share = Share::of_shard(directory.identity().vnode_bits, shard, shards);
-        // Each shard gets its own lineage.
+        // Give each new shard its own lineage (the ID of its log history).
         let manifest = Manifest::new(shard, options.salt.wrapping_add(u64::from(shard) << 48), Lsn(0));
         link(&sources, share, &directory.shard_path_in(next, shard), directory.keyring(), manifest)
             .map_err(failed(shard, "new"))?;
@@ -172,7 +175,8 @@ impl Source {
     }
 }
 
-/// Creates the shard in `path`, which owns `share`, from hard links to the runs of the old shards.
+/// Creates a new shard in `path` from hard links to the run files of the old shards. `share` is the set of vnodes that
+/// the new shard owns.
 fn link(
     sources: &[Source],
     share: Share,
@@ -186,7 +190,8 @@ fn link(
     let disk = open_disk(&store, keyring)?;
     for source in sources {
         let Some(common) = source.share.and(&share) else { continue };
-        // The runs of this source keep their order, above those of the sources before it.
+        // Renumber the positions of this old shard's runs so that they keep their order and come after the runs of the
+        // previous old shards.
         let borders = source.runs.iter().flat_map(|run| [run.area.first - 1, run.area.last]);
         let borders: Vec<u32> = borders.collect::<BTreeSet<u32>>().into_iter().collect();
         let position = |border: u32| positions + borders.partition_point(|other| *other < border) as u32;
@@ -215,16 +220,16 @@ fn link(
     }
     let failed = |error: io::Error| StorageError::io("sync", &store.display().to_string())(error);
     run_ready(disk.sync_dir("")).map_err(failed)?;
-    // Empty runs take the place of those that were not linked.
+    // Fill the gaps left by the runs that were not linked with empty runs, so that they do not count as lost.
     open_runs(path, keyring)?.forget_losses()?;
     found_shard(path, keyring, Manifest { upto, end: upto, hlc_bound, ..manifest }, &wounds)
 }
 
-/// Restricts a wound to the vnodes of `share`. The number of missing keys is kept only if the wound is within a single
-/// vnode.
+/// Splits a wound (a range with lost data) into the parts that fall within the vnodes of `share`. The number of missing
+/// keys is kept only if the wound is within a single vnode.
 fn parts(wound: &Wound, share: Share) -> Vec<Wound> {
     if wound.cause == WoundCause::NewDirectory {
-        // This wound makes no stored object doubtful, so it need not be split.
+        // The wound of a new directory need not be split, because it casts no doubt on any stored object.
         return vec![wound.clone()];
     }
     let part = |(first, last): (u128, u128)| {

@@ -1,8 +1,8 @@
-//! The interface to object storage, and an adapter that presents its objects as files: read at any offset, or written
-//! once.
+//! The interface to object storage, and an adapter that presents objects as files that can be read at any offset or
+//! written once.
 //!
-//! A run is written from its second page to its end, and then its first page. An upload therefore keeps its first part
-//! in memory until the end, beside the part that is being filled.
+//! A run (sorted file) is written from its second page to its end, and its first page is written last. An upload
+//! therefore keeps its first part in memory until the end, in addition to the part that is being filled.
 
 use crate::disk::RawFile;
 use crate::limits::{BUCKET_PART_BYTES, BUCKET_RUN_BYTES_MAX, PAGE_BYTES};
@@ -29,20 +29,22 @@ pub trait Bucket: Debug + Send + Sync {
     fn write(&self, name: &str, bytes: Bytes) -> io::Result<()>;
     fn begin_upload(self: Arc<Self>, name: &str) -> io::Result<Box<dyn MultipartUpload>>;
     fn remove(&self, name: &str) -> io::Result<()>;
-    /// Returns two sizes in bytes: of each part of a multipart upload except the last, and of the largest run file.
+    /// Returns two sizes in bytes: the part size of multipart uploads (only the last part can differ), and the maximum
+    /// size of a run file.
     fn part_and_run_bytes(&self) -> (usize, u64) {
         (BUCKET_PART_BYTES, BUCKET_RUN_BYTES_MAX)
     }
 }
 
-/// An object that is uploaded in parts, in any order. Dropping it before its completion aborts it.
+/// A multipart upload of one object, whose parts can be written in any order. Dropping it before completion aborts the
+/// upload.
 pub trait MultipartUpload: Send {
     fn write_part(&mut self, index: usize, bytes: Bytes) -> io::Result<()>;
     /// Completes the upload, which makes the object visible and durable.
     fn complete(&mut self) -> io::Result<()>;
 }
 
-/// An entry of a directory or of a prefix.
+/// An entry in the listing of a directory or bucket prefix.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct ListedFile {
     pub name: String,

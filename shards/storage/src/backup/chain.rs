@@ -57,11 +57,11 @@ impl Chain {
         self.links.last().expect("a chain has at least one backup")
     }
 
-    /// Returns the reason why a new incremental backup should not build on this chain, if there is one. If there are
-    /// many files, `seed` selects the sample to verify.
+    /// Returns the reason why a new incremental backup should not build on this chain, or `None` if it can. If the
+    /// chain has many files, only a sample is verified, which `seed` selects.
     ///
     /// # Errors
-    /// The medium cannot currently be read.
+    /// The backup directory or bucket cannot currently be read.
     pub fn why_no_increment(&self, seed: u64) -> Result<Option<String>, BackupError> {
         let encrypts = self.repository.keyring().encrypts();
         if encrypts && self.keys.contains(&Wrapped::Plain) {
@@ -104,7 +104,7 @@ impl Chain {
         BackupDisk::new(self.repository.medium(), &link.id, self.repository.keyring())
     }
 
-    /// The runs of a shard in all backups of the chain, oldest first.
+    /// Opens a shard's runs (sorted files) from all backups of the chain, oldest first.
     pub(super) fn runs(&self, shard: u16) -> Result<Vec<Source<BackupDisk>>, BackupError> {
         let mut runs = Vec::new();
         for link in &self.links {

@@ -1,7 +1,8 @@
-//! Copies a shard, which may be running, by merging its current runs into the runs of the backup.
+//! Copies a shard into a backup by merging its current runs (sorted files) into new ones. The shard can keep running
+//! meanwhile.
 //!
-//! Merging has three advantages over copying files: an increment holds only new writes, however much was compacted
-//! meanwhile; a single keyspace can be backed up; and every copied object is verified.
+//! Merging has three advantages over copying files: an incremental backup holds only new writes, no matter how much was
+//! compacted in between; a single keyspace can be backed up; and every copied object is verified.
 
 use super::chain::Chain;
 use super::error::BackupError;
@@ -34,11 +35,12 @@ impl ShardSnapshot {
     }
 }
 
-/// Copies a shard into the directory `to`: all records that `parents` lack and whose routed keys begin with `prefix`.
+/// Copies a shard's snapshot into the backup `to`, and blocks until the result is durable. It copies every record that
+/// the `parents` backups lack and whose routed key begins with `prefix`.
 ///
-/// `part` holds the metadata known in advance; records that its wounds may have superseded are omitted. Keys that
-/// `parents` have and whose tombstones the shard has purged are recorded as removed. Blocks until the result is
-/// durable.
+/// `part` holds the metadata known in advance. A record is omitted if a newer version may have been lost in one of the
+/// wounds (ranges with lost data) of `part`. A key that `parents` contain and whose tombstone the shard has purged is
+/// recorded as removed.
 pub fn copy_shard(
     snapshot: &ShardSnapshot,
     part: ShardPart,
@@ -73,7 +75,8 @@ pub(crate) struct CopyTarget<'a, D: RunDisk> {
     pub(crate) on_file: &'a dyn Fn(&mut RunFile) -> Result<(), BackupError>,
 }
 
-/// Copies the records of a store on any disk. `on_key` receives the token and the copied bytes of each key.
+/// Copies the records of a store into backup files; generic over the source and target disks. `on_key` is called for
+/// each key with its token and the number of bytes copied.
 pub(crate) fn copy_records<S: RunDisk, D: RunDisk>(
     store: Vec<Source<S>>,
     parents: Vec<Source<D>>,
@@ -125,13 +128,13 @@ pub(crate) fn copy_records<S: RunDisk, D: RunDisk>(
 struct Known<D: RunDisk> {
     merged: Merged<D>,
     next: Option<Newest>,
-    /// The parents' entry for the most recently visited key.
+    /// The parent backups' entry for the most recently visited key.
     same: Option<Newest>,
 }
 
 impl<D: RunDisk> Known<D> {
-    /// Returns the next key that the parent backups have before `key`, the shard's next key. The shard lacks the
-    /// returned key because it was deleted and its tombstone purged.
+    /// Returns the next key that the parent backups contain but the shard lacks, among those that sort before `key`,
+    /// the shard's next key. Such a key was deleted, and its tombstone purged.
     fn missing_before(&mut self, key: Option<&[u8]>) -> io::Result<Option<Bytes>> {
         while let Some(known) = self.next.take_if(|known| key.is_none_or(|key| &known.key[..] <= key)) {
             self.next = self.merged.next()?;
@@ -143,8 +146,8 @@ impl<D: RunDisk> Known<D> {
         self.merged.none_missing().map(|()| None)
     }
 
-    /// True if the parent backups already contain `record`. Comparing LSNs is not enough: all objects of a bulk fill
-    /// have LSN 0, and an unfinished parent may lack records of any LSN.
+    /// True if the parent backups already contain `record`. Comparing LSNs is not enough: all objects that repair has
+    /// imported in bulk have LSN 0, and an unfinished parent can lack records of any LSN.
     fn has(&self, record: &Newest) -> bool {
         if record.entry.spot.kind == Kind::Removed {
             return !self
@@ -196,7 +199,7 @@ impl<D: RunDisk> Files<'_, D> {
 
     fn finish(&mut self) -> Result<(), BackupError> {
         let Some((writer, mut file)) = self.writer.take() else { return Ok(()) };
-        // If the previous run is lost, this value records its extent.
+        // `since` is stored in this run file so that, if the preceding file is lost, its LSN range is still known.
         let since = if self.done.is_empty() { self.part.after } else { self.part.upto };
         writer
             .finish(Lsn(since), Lsn(self.part.upto))

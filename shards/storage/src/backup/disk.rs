@@ -1,4 +1,5 @@
-//! The directory of one backup as a [`Disk`], so that the readers and the writer of runs work on either medium.
+//! Presents the directory of one backup as a [`Disk`], so that run files can be read and written both in a local
+//! directory and in a bucket.
 
 use super::bucket::ObjectFile;
 use super::medium::Medium;
@@ -111,7 +112,7 @@ impl DiskFile for BackupFile {
         match self {
             BackupFile::Local(file) => file.read_at(offset, bytes).await,
             BackupFile::Remote { data, .. } => {
-                // A damaged length may be arbitrarily large.
+                // Clamp the read to the file size, because a length taken from corrupt data can be arbitrarily large.
                 let left = data.content_bytes()?.saturating_sub(offset);
                 data.read(offset, left.min(bytes as u64) as usize)
             }

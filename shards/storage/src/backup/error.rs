@@ -4,7 +4,8 @@ use crate::error::{DirectoryError, StorageError, is_unreadable};
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// The error of a backup operation. Nothing outside a backup's own unfinished directory was changed.
+/// The error of a backup operation. A failed operation has changed nothing outside the directory of the unfinished
+/// backup.
 #[derive(Debug, thiserror::Error)]
 pub enum BackupError {
     /// An I/O error, or a missing or wrong directory.
@@ -13,24 +14,24 @@ pub enum BackupError {
     /// A file is corrupt.
     #[error("{path} is damaged: {what}; use another backup, or a copy of the file", path = path.display())]
     Damaged { path: PathBuf, what: String },
-    /// The job was cancelled, or the node stops.
+    /// The backup was interrupted, because the job was cancelled or the node is stopping.
     #[error("it did not complete: it was cancelled, the node stopped, or a store failed and was reopened")]
     Cut,
     /// The shard's sorted store could not be read.
     #[error("the store of shard {shard} cannot be copied: {what}")]
     Store { shard: u16, what: String },
-    /// The parent of an increment is damaged. A full backup does not need it.
+    /// The parent of an incremental backup is damaged. A full backup is still possible, because it needs no parent.
     #[error("its parent cannot be read: {0}")]
     Parent(String),
 }
 
 impl BackupError {
-    /// See [`DirectoryError::io`].
+    /// Returns a function that wraps an I/O error with the failed action and its path. See [`DirectoryError::io`].
     pub fn io(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> BackupError {
         move |source| DirectoryError::io(action, path)(source).into()
     }
 
-    /// See [`DirectoryError::Unfit`].
+    /// Creates the error for an unsuitable directory or backup, described by `what`. See [`DirectoryError::Unfit`].
     pub fn unfit(what: String) -> BackupError {
         DirectoryError::Unfit(what).into()
     }
@@ -59,7 +60,7 @@ impl BackupError {
         }
     }
 
-    /// Converts the error of a disk whose paths are relative to `directory`.
+    /// Returns a function that converts a storage error, whose paths are relative to `directory`, into a backup error.
     pub(super) fn within(directory: &Path) -> impl FnOnce(StorageError) -> BackupError {
         move |error| match error {
             StorageError::Damaged { path, what, .. } => BackupError::damaged(&directory.join(path), what),

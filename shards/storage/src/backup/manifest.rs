@@ -24,7 +24,7 @@ pub struct BackupManifest {
     pub node: String,
     /// The node's incarnation.
     pub incarnation: u32,
-    /// b: the ring has 2^b virtual nodes.
+    /// The base-2 logarithm of the number of virtual nodes in the ring.
     pub vnode_bits: u8,
     /// The keyspace, if the backup is limited to one.
     pub keyspace: Option<String>,
@@ -40,7 +40,8 @@ pub struct BackupManifest {
 /// The topology at the time of a backup. It determines which keys the node should hold.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Cover {
-    /// The name of the cluster backup that this backup is part of: the time at which it was requested.
+    /// The name of the cluster-wide backup that this backup belongs to, if any. The name is the time at which that
+    /// backup was requested.
     pub common: Option<String>,
     /// The epoch of the cluster.
     pub epoch: u64,
@@ -49,10 +50,11 @@ pub struct Cover {
     /// For each virtual node, the index of its owner in `members`. The owners and their racks determine the replicas.
     pub owners: Vec<u16>,
     pub keyspaces: Vec<CoverKeyspace>,
-    /// True if the backup includes the objects of bulk fills. Version 0.1.0 left them out.
+    /// True if the backup includes the objects that repair has imported in bulk. Backups made by version 0.1.0 lack
+    /// them.
     #[serde(default)]
     pub has_filled_keys: bool,
-    /// True if the backup is in progress or was interrupted. It has only the files finished so far.
+    /// True if the backup is in progress or was interrupted, and thus contains only the files finished so far.
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     pub is_unfinished: bool,
     /// The cluster's keyspaces, users and certificate authorities, base64-encoded. This crate does not parse them.
@@ -65,7 +67,7 @@ pub struct Cover {
 pub struct CoverMember {
     pub name: String,
     pub rack: String,
-    /// True if the member was written off, so that its copies do not count.
+    /// True if the member's data was written off (declared lost), so that its copies do not count as replicas.
     #[serde(default)]
     pub is_written_off: bool,
 }
@@ -86,8 +88,9 @@ pub struct CoverKeyspace {
     pub ttl_max_millis: Option<u64>,
 }
 
-/// The name of the pseudo-keyspace whose policy field holds the [`Cover`] as JSON. No real keyspace has this name.
-/// Version 3 has no other field that its first readers would tolerate.
+/// The name of the pseudo-keyspace whose policy field holds the [`Cover`] (the topology at backup time) as JSON. No
+/// real keyspace has this name. This workaround is needed because the earliest readers of manifest version 3 reject
+/// unknown fields.
 const COVER: &str = "";
 
 /// A keyspace and its conflict policy.
@@ -113,7 +116,8 @@ pub struct ShardPart {
     pub hlc_bound: u64,
     /// The shard's run files, in ring order.
     pub runs: Vec<RunFile>,
-    /// The shard's earlier losses, and the ranges that were unreadable during the backup.
+    /// The ranges missing from the backup: data that the shard had already lost, and data that was unreadable during
+    /// the backup.
     pub wounds: Wounds,
 }
 
@@ -133,7 +137,7 @@ pub struct RunFile {
 }
 
 impl RunFile {
-    /// The file name of a shard's backup run with the index `place`.
+    /// Returns the name of a backup's run file, given the shard and the file's index `place` within that shard.
     pub(super) fn name(shard: u16, place: usize) -> String {
         format!("shard-{shard:03}-{place:04}.run")
     }
@@ -201,13 +205,15 @@ impl BackupManifest {
     pub(crate) fn decode(bytes: &[u8]) -> Result<BackupManifest, Fault> {
         let mut manifest: BackupManifest = FORMAT.decode(bytes)?;
         let cover = manifest.keyspaces.extract_if(.., |rule| rule.name == COVER).last();
-        // The checksum is valid, so a cover that does not parse is from a later version. Treat it as unknown.
+        // The checksum is valid, so a topology (`Cover`) that fails to parse was written by a newer version. Treat it
+        // as absent.
         manifest.cover = cover.and_then(|cover| serde_json::from_str(&cover.policy).ok());
         manifest.check().map_err(Fault::Bad)?;
         Ok(manifest)
     }
 
-    /// Validates what a checksum cannot: that file names stay inside the directory, and that numbers are valid.
+    /// Validates the manifest beyond its checksum: file names must stay inside the backup's directory, and numbers must
+    /// be in range.
     fn check(&self) -> Result<(), String> {
         if self.cluster_id().is_none() || !(1..=16).contains(&self.vnode_bits) {
             return Err("its cluster or vnode bits are invalid".to_owned());

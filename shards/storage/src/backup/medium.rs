@@ -99,7 +99,7 @@ fn list_directory(path: &Path) -> io::Result<Vec<ListedFile>> {
     for entry in fs::read_dir(path)? {
         let entry = entry?;
         let name = entry.file_name().to_string_lossy().into_owned();
-        // Another node may have renamed or removed it since the listing.
+        // Skip a missing entry: another node may have renamed or removed it since the listing.
         match fs::metadata(entry.path()) {
             Ok(found) => files.push(ListedFile { name, bytes: (!found.is_dir()).then_some(found.len()) }),
             Err(error) => ignore_missing(Err(error))?,

@@ -1,4 +1,5 @@
-//! Backups of one node: made while it serves, kept in a directory or a bucket, read in ring order.
+//! Backups of one node. They are made while the node serves requests, stored in a directory or a bucket, and read in
+//! ring order.
 //!
 //! ```text
 //! copy_shard: the runs of a shard, merged ─► runs of the backup: DIR/ID.partial ──all shards──► manifest, rename: DIR/ID

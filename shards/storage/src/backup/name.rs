@@ -27,7 +27,8 @@ fn civil(days: u64) -> (u64, u64, u64) {
     (era * 400 + year_of_era + u64::from(month <= 2), month, day)
 }
 
-/// True for a name like `20261125T195117.123Z-NODE`. Such a name cannot escape a directory.
+/// True if `name` is a valid backup ID, such as `20261125T195117.123Z-NODE`. A valid ID is safe as a path component: it
+/// cannot escape its directory.
 pub(super) fn is_id(name: &str) -> bool {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
     let (Some(node), Some((time, _))) = (node_of(name), name.split_once("Z-")) else { return false };

@@ -1,8 +1,8 @@
 //! A backup that is being written.
 //!
-//! In a directory it has the name `ID.partial` until it is whole. A bucket cannot rename, so there the manifest comes
-//! last. After each finished file, a manifest that is marked as unfinished lists the files so far: the next backup can
-//! use them as a parent, and copies only what they lack.
+//! In a directory, the backup is named `ID.partial` until it is complete. A bucket has no rename, so there the final
+//! manifest is written last. After each finished file, a manifest marked as unfinished lists the files written so far.
+//! The next backup can use that as its parent, and copy only the missing records.
 
 use super::disk::BackupDisk;
 use super::error::BackupError;
@@ -63,7 +63,8 @@ impl Partial {
         }
     }
 
-    /// Sets the length and the checksum of a closed file of `shard`.
+    /// Records that a run file of `shard` is finished: fills in its length and checksum, and adds it to the draft
+    /// manifest if the backup is resumable.
     pub(super) fn add_file(&self, shard: u16, file: &mut RunFile) -> Result<(), BackupError> {
         (file.bytes, file.crc32c) = match self.disk.take_checksum(&file.name) {
             Some(checksum) => checksum,
@@ -86,7 +87,8 @@ impl Partial {
     }
 
     fn publish(&self, manifest: &BackupManifest) -> Result<PathBuf, BackupError> {
-        // The parent may have been removed while this backup was written.
+        // Check that the parent backup still exists, because it may have been removed while this backup was being
+        // written.
         manifest.parent.iter().try_for_each(|parent| self.repository.manifest(parent).map(drop))?;
         self.write_manifest(manifest)?;
         let whole = self.repository.backup_path(&self.id);

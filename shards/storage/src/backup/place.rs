@@ -1,4 +1,5 @@
-//! Installs the runs of a chain as the stores of a data directory. The node builds their filters and fences.
+//! Restores a backup chain by installing its runs (sorted files) as the stores of a data directory. The node later
+//! builds their filters and fence indexes.
 
 use super::chain::Chain;
 use super::error::BackupError;
@@ -16,11 +17,14 @@ use crate::wounds::Wound;
 use std::fs::{self, File};
 use std::io::Write;
 
-/// Fills the shards of `directory`, which must be new and have the backup's shard count. Record numbers continue from
-/// the end of the backup, under a unique `lineage`. `progress` receives the bytes copied since its last call. Returns
-/// the losses.
+/// Restores a backup chain into the shards of `directory`, which must be new and have the backup's shard count. Returns
+/// the data lost to damage in the backup.
 ///
-/// Later writes must come from the replicas: each shard records that it lacks them, and any damaged ranges.
+/// LSNs continue from the end of the backup, under a unique `lineage` (ID of the log history). `progress` receives the
+/// number of bytes copied since its last call.
+///
+/// Writes made after the backup must come from the other replicas: each shard records that it lacks them, along with
+/// any damaged ranges.
 pub fn place(
     chain: &Chain,
     directory: &NodeDir,
@@ -68,7 +72,8 @@ pub fn place(
         wounds.add(Wound::of_new_directory(unix_seconds()));
         let manifest = Manifest { hlc_bound, ..Manifest::new(shard, lineage ^ u64::from(shard), Lsn(part.upto)) };
         if is_damaged {
-            // The wounds already record the ranges of the missing files.
+            // The store need not report the missing files as losses, because the shard's wounds (lost ranges) already
+            // cover them.
             let runs = open_runs(&directory.shard_path(shard), directory.keyring());
             let filled = runs.and_then(|mut runs| Ok(runs.forget_losses()?));
             filled.map_err(|error| BackupError::Store { shard, what: error.to_string() })?;
@@ -79,8 +84,8 @@ pub fn place(
     Ok(reader.losses().clone())
 }
 
-/// Assigns an area to each run file of one backup: all files get the same `position`, and their token ranges partition
-/// the ring.
+/// Assigns an area (token range and position in the store) to each run file of one backup. All files get the same
+/// `position`, and their token ranges partition the ring.
 fn areas_of(runs: &[RunFile], position: u32) -> impl Iterator<Item = Area> {
     let borders = || runs.iter().skip(1).map(|run| run.from);
     let ranges = [0].into_iter().chain(borders()).zip(borders().map(|next| next - 1).chain([u128::MAX]));

@@ -1,7 +1,8 @@
-//! Reads a chain of backups as one: returns the newest record of each key in ring order, and collects the losses.
+//! Reads a chain of backups as if it were a single backup: returns the newest record of each key in ring order, and
+//! collects the losses.
 //!
-//! The runs of all backups are merged like those of a store. Where an increment is damaged, its parents may hold a
-//! stale or since deleted record, so such records are withheld.
+//! The runs (sorted files) of all backups are merged like those of a store. Where an incremental backup is damaged, its
+//! parents may hold records that were later overwritten or deleted, so such records are withheld.
 
 use super::chain::Chain;
 use super::disk::BackupDisk;
@@ -18,7 +19,7 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-/// Iterator over the records of a chain.
+/// An iterator over the records of a backup chain (a full backup and its increments).
 pub struct ChainReader {
     /// The path of the newest backup.
     path: PathBuf,
@@ -37,7 +38,7 @@ pub struct Losses {
     /// The lost token ranges with their record counts; adjacent ranges are merged if there are too many. A key in a
     /// lost range may still have a newer, readable record.
     pub wounds: Wounds,
-    /// The number of records known to be lost. Excludes wounds without a count.
+    /// The number of records known to be lost. Lost ranges whose record count is unknown are not included.
     pub records: u64,
     /// The number of keys omitted because their readable record may be older than a lost one.
     pub withheld: u64,
@@ -48,7 +49,7 @@ impl Losses {
         self.wounds.is_empty() && self.withheld == 0
     }
 
-    /// Adds the losses of another chain.
+    /// Adds the losses of another backup chain to these.
     pub fn add(&mut self, other: &Losses) {
         self.wounds.extend(other.wounds.iter().cloned());
         self.records += other.records;
@@ -85,7 +86,8 @@ impl ChainReader {
         let ahead_bytes = match chain.repository.medium() {
             Medium::Directory(_) => SCAN_AHEAD_BYTES,
             Medium::Bucket(_) => {
-                // Each shard of each link has a buffer for records and one for summaries.
+                // Each shard of each backup in the chain needs two read-ahead buffers: one for records and one for
+                // summaries.
                 let buffers = 2 * chain.links().len() * newest.shards.len();
                 (BUCKET_AHEAD_BYTES / buffers).clamp(SCAN_AHEAD_BYTES, BUCKET_AHEAD_BYTES / 8)
             }
@@ -101,7 +103,8 @@ impl ChainReader {
         &self.losses
     }
 
-    /// The wounds of each shard: the node's own losses, and the ranges found unreadable so far.
+    /// The wounds (ranges with lost data) of each shard: the node's own losses, and the ranges of the backup found
+    /// unreadable so far.
     pub(super) fn wounds(&self) -> &[Wounds] {
         &self.wounds
     }

@@ -6,7 +6,7 @@
 //! DIR/ID/manifest           a backup
 //! DIR/ID/shard-000-0000.run
 //! ```
-//! The file `repository` only keeps two clusters from writing to one place. No backup needs it to be read.
+//! The file `repository` only prevents two clusters from writing to the same location. Backups can be read without it.
 
 use super::bucket::ListedFile;
 use super::chain::check_link;
@@ -27,18 +27,18 @@ use std::path::{Path, PathBuf};
 /// The marker file, which holds the cluster ID in hexadecimal.
 const MARK: MirroredFile = MirroredFile { format: CheckedJson::new("repository", 2), growth_bytes: None };
 pub(super) const PARTIAL: &str = ".partial";
-/// Written and deleted to check the rights for a bucket.
+/// The name of a test object that is written and deleted to check the permissions on a bucket.
 const PROBE: &str = "repository.probe";
 
 #[derive(Clone, Debug)]
 pub struct Repository {
     medium: Medium,
     keyring: Keyring,
-    /// `None` if the file `repository` is missing or damaged.
+    /// The ID of the cluster that owns the repository, or `None` if the marker file `repository` is missing or damaged.
     cluster_id: Option<u128>,
 }
 
-/// A backup as the repository lists it.
+/// One backup in the listing of a repository.
 #[derive(Debug)]
 pub struct Listed {
     pub id: String,
@@ -144,7 +144,8 @@ impl Repository {
                 None => listing.partial.push(id),
             }
         }
-        // A parent sorts before its increments, unless the node's clock was set back.
+        // Mark each backup with a missing or broken parent, until none is left. One pass may not suffice: if the node's
+        // clock was set back, a parent sorts after its increments.
         while let Some((index, problem)) = next_broken_link(&listing.backups) {
             listing.backups[index].problem = Some(problem);
         }
@@ -212,8 +213,8 @@ impl Repository {
         Ok((manifest, wrapped))
     }
 
-    /// Finds the newest backup of `node` that covers `keyspace` (`None`: all keyspaces). A backup with an unreadable
-    /// manifest counts as a match.
+    /// Finds the newest backup of `node` that was made for `keyspace`, where `None` means all keyspaces. A backup with
+    /// an unreadable manifest counts as a match.
     pub fn newest(&self, node: &str, keyspace: Option<&str>) -> Result<Option<Listed>, BackupError> {
         for id in self.directories_of(node)?.iter().rev().filter(|name| !name.ends_with(PARTIAL)) {
             let may_fit = |listed: &Listed| {
@@ -260,7 +261,7 @@ impl Repository {
         self.medium.remove_all(&left)
     }
 
-    /// The names of the backups of a node, whole and partial, oldest first.
+    /// Lists the names of a node's backups, both complete and partial, oldest first.
     fn directories_of(&self, node: &str) -> Result<Vec<String>, BackupError> {
         let is_own = |name: &String| {
             let id = name.strip_suffix(PARTIAL).unwrap_or(name);
@@ -271,8 +272,8 @@ impl Repository {
     }
 }
 
-/// Finds the first backup without a problem whose parent is missing or broken. Returns its index and the resulting
-/// problem.
+/// Finds the first backup that is not yet marked with a problem but whose parent is missing or broken. Returns its
+/// index and a description of the problem.
 fn next_broken_link(backups: &[Listed]) -> Option<(usize, String)> {
     backups.iter().enumerate().find_map(|(index, listed)| {
         let child = listed.manifest.as_ref().ok().filter(|_| listed.problem.is_none())?;

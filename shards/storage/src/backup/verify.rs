@@ -25,7 +25,8 @@ pub struct Verified {
     pub losses: Vec<String>,
 }
 
-/// Verifies one backup, and that its chain resolves. `progress` receives the bytes read since its last call.
+/// Verifies one backup, and checks that its chain of parents is complete. `progress` receives the number of bytes read
+/// since its last call.
 pub fn verify_backup(repository: &Repository, id: &str, progress: &mut dyn FnMut(u64)) -> Verified {
     let mut verified = Verified { id: id.to_owned(), ..Verified::default() };
     let manifest = match repository.manifest(id) {
@@ -42,7 +43,8 @@ pub fn verify_backup(repository: &Repository, id: &str, progress: &mut dyn FnMut
     let directory = repository.backup_path(id);
     let disk = BackupDisk::new(repository.medium(), id, repository.keyring());
     match repository.medium().list(id) {
-        // Its last file may have been finished after its manifest.
+        // Do not look for unlisted files in an unfinished backup, because its last file may have been completed after
+        // its manifest was written.
         Ok(_) if manifest.is_unfinished() => {}
         Ok(files) => verified.foreign(&directory, &manifest, files.into_iter().map(|file| file.name).collect()),
         Err(error) => verified.problems.push(error.to_string()),

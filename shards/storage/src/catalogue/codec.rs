@@ -1,7 +1,8 @@
-//! Protects the catalogue's entries: with a checksum, or with authenticated encryption if there is a cluster key.
+//! Protects the entries of the catalogue (the index of key names) with a checksum, or with authenticated encryption if
+//! there is a cluster key.
 //!
-//! Engines write their own files, unencrypted. Their keys therefore contain hashes instead of names. Under a cluster
-//! key the hashes are keyed, so a guessed name cannot be confirmed without that key.
+//! The storage engines write their own files, without encryption, so the engine's keys contain hashes instead of names.
+//! With a cluster key the hashes are keyed, so a guessed name cannot be confirmed without that key.
 
 use super::engine::damaged;
 use crate::cluster_keys::ClusterKey;
@@ -30,7 +31,8 @@ impl Codec {
         self.hasher.hash(name).as_bytes()
     }
 
-    /// Appends a checksum, or encrypts if there is a cluster key. In that case `plain` must not be empty.
+    /// Returns `plain` with a checksum appended, or encrypted if there is a cluster key. With a cluster key, `plain`
+    /// must not be empty.
     pub(super) fn protect(&self, plain: &[u8]) -> Vec<u8> {
         let Some(cipher) = &self.cipher else { return [plain, &crc32c(plain).to_le_bytes()].concat() };
         let mut stored = vec![0; plain.len().next_multiple_of(IV_LEN) + IV_LEN];
@@ -38,7 +40,7 @@ impl Codec {
         stored
     }
 
-    /// The inverse of [`Codec::protect`].
+    /// Checks or decrypts a stored entry and returns its plain content; the inverse of [`Codec::protect`].
     pub(super) fn verify(&self, stored: &[u8]) -> io::Result<Vec<u8>> {
         let plain = match &self.cipher {
             Some(_) if stored.len() < 2 * IV_LEN => None,

@@ -1,7 +1,8 @@
-//! Stores the catalogue's header and named values (*documents*) in the engine.
+//! Stores the catalogue's header and its named values, together called *documents*, in the storage engine.
 //!
-//! Each is protected as a whole and stored in pieces: sled puts large values into files that it never syncs. A document
-//! of which only some pieces were replaced fails its checksum, and counts as missing.
+//! Each document is checksummed or encrypted as a whole, and then stored in small pieces, because sled puts large
+//! values into files that it never syncs. If only some of a document's pieces were replaced, it fails its checksum and
+//! counts as missing.
 
 use super::engine::damaged;
 use super::names::NameTable;
@@ -37,7 +38,8 @@ pub(super) struct CatalogueHeader {
     pub(super) stale: TokenRanges,
     /// The token at which the store scan that enlarges the samples continues; `None` if no such scan is running.
     pub(super) entering_from: Option<u128>,
-    /// The sampled keyspaces, each with its `level` and `counted_level`.
+    /// The keyspaces for which the catalogue keeps only a sample of the key names, each with its sampling `level` and
+    /// `counted_level`.
     pub(super) sampled: Vec<(Vec<u8>, u8, u8)>,
 }
 

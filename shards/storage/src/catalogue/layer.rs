@@ -13,7 +13,8 @@ use bytes::Bytes;
 use std::sync::Arc;
 
 impl CataloguedStore {
-    /// Begins a task that changes keys in `ranges` without a checkpoint.
+    /// Starts a store task that changes keys in `ranges` outside a checkpoint, after marking those ranges stale in the
+    /// catalogue.
     fn change(&mut self, ranges: &[(u128, u128)], begin: impl FnOnce(&mut dyn SortedStore) -> FlushTask) -> FlushTask {
         if is_planted(Planted::FillBypassesCatalogue) {
             return begin(&mut *self.store);
@@ -40,7 +41,8 @@ impl SortedStore for CataloguedStore {
     fn scan(&self, first: u128, last: u128, limits: PageLimits, whole: bool) -> Result<ScanPage, SortedStoreError> {
         let page = self.store.scan(first, last, limits, whole)?;
         if !page.gaps.is_empty() {
-            // Older records become visible again where newer ones are lost.
+            // Mark the damaged ranges stale in the catalogue: where newer records are lost, older ones become visible
+            // again.
             self.doubt(&page.gaps.iter().map(|gap| (gap.from, gap.to)).collect::<Vec<_>>());
         }
         Ok(page)

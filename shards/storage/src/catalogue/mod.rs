@@ -1,28 +1,30 @@
-//! The catalogue of a shard: key names by keyspace, their counts, and a few named values, in an embedded engine.
+//! The catalogue of a shard: an index of key names by keyspace, with key counts and a few named values, stored in an
+//! embedded engine.
 //!
 //! The sorted store mixes all keyspaces in ring order, so a scan for one keyspace reads the names of all. The catalogue
-//! keeps all names of each small keyspace and a sample of each large one (`sampling`). It lists the small ones and
-//! counts all.
+//! keeps all names of each small keyspace and a sample of each large one (`sampling`). It can therefore list the small
+//! keyspaces, and count the keys of all.
 //!
 //! ```text
 //! checkpoint ─────────► the store, then the names ──► header, sync
 //! any other change ───► seal removed, range stale ──► the store ──► step: the range is read again ──► header, sync, seal
 //! ```
-//! The catalogue is derived from the store, and its engine may fail or return to an earlier state at any time.
-//! Invariants:
-//! 1. Outside the *stale* ranges the catalogue has each sampled key of the store as of the last checkpoint, unless the
-//!    key may be purged. A listing of a stale range scans the store.
-//! 2. The header has the store's last record, and the count and checksum of the names. If they do not match at startup,
-//!    the whole ring is marked stale. This detects an engine that has lost a checkpoint, or a part of one.
-//! 3. A change that bypasses the log does not move the store's last record, so (2) would miss it. It first removes the
-//!    *seal*, a number outside the engine that the header repeats. Each seal has a higher number.
-//! 4. No step runs during a change of the store: it could overwrite the newer state with the older one.
+//! The catalogue is derived from the store, and its engine can fail or revert to an earlier state at any time. It is
+//! brought up to date in *steps*, short units of background work. Invariants:
+//! 1. Outside the *stale* ranges, the catalogue has each sampled key of the store as of the last checkpoint, unless the
+//!    key is eligible for purging. A listing of a stale range scans the store.
+//! 2. The header holds the LSN of the store's last record, and the count and checksum of the names. If they do not
+//!    match at startup, the whole ring is marked stale. This detects an engine that has lost all or part of a
+//!    checkpoint.
+//! 3. A change that bypasses the log does not advance that LSN, so (2) would miss it. Such a change first removes the
+//!    *seal*, a number that is stored outside the engine and repeated in the header. Each new seal has a higher number.
+//! 4. No step runs during a change of the store, because it could overwrite the newer state with the older one.
 //!
-//! After any error or panic of the engine its files are erased, and a new catalogue is built by steps.
+//! After any error or panic of the engine, its files are erased and a new catalogue is built step by step.
 //!
-//! - `layer`: the calls of the sorted store; `writer`: all changes; `refresh`: reading a range again.
-//! - `names`, `documents`, `codec`: what the `engine` holds; `tally`: the counts in memory; `recent`: those of the
-//!   memtable.
+//! - `layer` wraps the calls to the sorted store, `writer` makes all changes, and `refresh` rereads stale ranges.
+//! - `names`, `documents` and `codec` define what the `engine` stores. `tally` keeps the counts in memory, and `recent`
+//!   counts the keys of the memtable.
 
 mod codec;
 mod documents;
@@ -62,7 +64,8 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use writer::CatalogueWriter;
 
-/// A sorted store with its catalogue. Its methods block; the store thread calls them.
+/// A sorted store together with its catalogue (the index of key names). Its methods block, and are called on the store
+/// thread.
 pub struct CataloguedStore {
     store: Box<dyn SortedStore>,
     /// The catalogue. Each store change in progress holds a clone of this `Arc`, which suspends the catalogue's
@@ -73,7 +76,7 @@ pub struct CataloguedStore {
 struct Catalogue {
     writer: Mutex<CatalogueWriter>,
     /// The snapshot that key listings read. It is separate from the writer, so that listings do not wait for a
-    /// checkpoint. The frozen memtable shadows the keys of a partly inserted checkpoint.
+    /// checkpoint. While a checkpoint is only partly inserted, listings take its keys from the frozen memtable.
     listed: Mutex<Option<Arc<Listed>>>,
 }
 
@@ -81,7 +84,8 @@ struct Catalogue {
 struct Listed {
     table: NameTable,
     stale: TokenRanges,
-    /// The keyspaces of which only a sample is kept. All others are complete, or empty.
+    /// The keyspaces for which only a sample of the key names is kept. All other keyspaces are either stored in full or
+    /// empty.
     sampled: BTreeSet<Vec<u8>>,
 }
 
@@ -100,7 +104,7 @@ impl CataloguedStore {
     ) -> CataloguedStore {
         let writer = Mutex::new(CatalogueWriter::open(home, &*store, limits, Codec::new(keyring.first())));
         let catalogue = Arc::new(Catalogue { writer, listed: Mutex::default() });
-        // One step completes the catalogue of a new or small store.
+        // Run one background step now, which is enough to complete the catalogue of a new or small store.
         catalogue.write(|writer| writer.step(&*store));
         CataloguedStore { store, catalogue }
     }
@@ -124,8 +128,8 @@ impl CataloguedStore {
         }
     }
 
-    /// Does some milliseconds of pending work, and counts the keys that exist at `now`, a time as in
-    /// [`crate::ScanEntry::gone`].
+    /// Performs a few milliseconds of the catalogue's pending background work, then reports the counts of the keys that
+    /// exist at `now`. `now` uses the same time scale as [`crate::ScanEntry::gone`].
     pub fn step(&self, now: u64, recent: Option<RecentKeys>) -> CatalogueReport {
         let is_changing = 1 < Arc::strong_count(&self.catalogue);
         self.catalogue.write(|writer| {
@@ -141,12 +145,12 @@ impl CataloguedStore {
         lock(&self.catalogue.writer).values().clone()
     }
 
-    /// Stores a named value durably, as far as the engine allows. Empty bytes remove it.
+    /// Stores a named value, as durably as the catalogue's engine allows. An empty value removes the entry.
     pub fn keep_value(&self, name: &str, value: Bytes) {
         self.catalogue.write(|writer| writer.keep_value(name, value));
     }
 
-    /// Marks these ranges stale after a data loss, because the store may differ from the catalogue there.
+    /// Marks `ranges` stale after a data loss, because the catalogue might differ from the store there.
     pub(crate) fn doubt(&self, ranges: &[(u128, u128)]) {
         let listed = lock(&self.catalogue.listed).clone();
         let is_known = listed.is_none_or(|listed| ranges.iter().all(|range| listed.stale.covers(*range)));
@@ -155,10 +159,11 @@ impl CataloguedStore {
         }
     }
 
-    /// Marks `ranges` stale and removes the seal. Call it before keys in the ranges change other than by a checkpoint.
+    /// Marks `ranges` stale and removes the seal (the marker of an up-to-date catalogue). Must be called before any
+    /// change to keys in these ranges, other than a checkpoint.
     ///
     /// # Errors
-    /// The seal cannot be removed. The change must not be made.
+    /// The seal cannot be removed. The caller must then not make the change.
     fn before_change(&self, ranges: &[(u128, u128)]) -> Result<(), SortedStoreError> {
         let unsealed = self.catalogue.write(|writer| writer.make_stale(ranges));
         unsealed.map_err(|error| SortedStoreError::Failed(format!("the catalogue's seal cannot be removed: {error}")))

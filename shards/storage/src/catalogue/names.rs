@@ -1,5 +1,5 @@
-//! Key names in the engine, ordered by keyspace and by the first 16 bits of their tokens. docs/spec/disk.md has the
-//! bytes.
+//! Stores key names in the catalogue's engine, ordered by keyspace and then by the first 16 bits of their tokens.
+//! docs/spec/disk.md specifies the byte layout.
 
 use super::codec::Codec;
 use super::engine::{CatalogueEngine, damaged};
@@ -10,14 +10,15 @@ use std::io;
 use std::sync::Arc;
 use xxhash_rust::xxh3::xxh3_64;
 
-/// The first byte of the engine's key for a name.
+/// The first byte of every engine key that stores a key name.
 const NAME: u8 = 2;
 /// The size of the engine key for a name: the most that sled stores inline, without an allocation.
 const KEY_BYTES: usize = 22;
 /// Size of the key's prefix: [`NAME`], the hash of the keyspace, and the first bits of the token (its *bucket*).
 const BUCKET_BYTES: usize = 7;
 
-/// The keyspace of a routed key: its length as a `u16`, then its name. `None` if the bytes are not a routed key.
+/// Extracts the keyspace name from a routed key, which begins with the name's length as a `u16`, followed by the name.
+/// Returns `None` if the bytes are not a routed key.
 #[inline]
 pub(crate) fn keyspace_of(routed: &[u8]) -> Option<&[u8]> {
     let (length, rest) = routed.split_first_chunk()?;
@@ -29,7 +30,7 @@ pub(crate) fn keyspace_of(routed: &[u8]) -> Option<&[u8]> {
 pub(super) struct KeyName {
     pub(super) token: u128,
     pub(super) routed: Arc<[u8]>,
-    /// See [`ScanEntry::gone`].
+    /// The time at which the key's object can be purged; 0 means never. See [`ScanEntry::gone`].
     pub(super) gone: u64,
     pub(super) object_bytes: u32,
 }
@@ -70,15 +71,15 @@ impl From<KeyName> for ScanEntry {
     }
 }
 
-/// One page of key names, in stored order, complete up to the token `last`.
+/// One page of key names, in storage order. It contains all requested names up to the token `last`.
 pub(super) struct NamePage {
     pub(super) names: Vec<KeyName>,
     pub(super) last: u128,
 }
 
 impl NamePage {
-    /// Sorts the names and truncates the page after the token that reaches a limit. Returns the bytes of the remaining
-    /// names.
+    /// Sorts the names, and truncates the page after the token at which it reaches one of the `limits`. Returns the
+    /// total size of the kept names, in bytes.
     fn cut(&mut self, limits: PageLimits) -> usize {
         self.names.sort_unstable();
         let (mut count, mut bytes) = (0, 0);
@@ -124,7 +125,7 @@ impl NameTable {
         })
     }
 
-    /// The first page of the names of some keyspaces with tokens from `first` to `last`.
+    /// Reads the first page of the key names that belong to `keyspaces` and have tokens from `first` to `last`.
     pub(super) fn read<'a>(
         &self,
         keyspaces: impl IntoIterator<Item = &'a [u8]>,
@@ -141,7 +142,8 @@ impl NameTable {
                 if end[..] < key[..] {
                     break;
                 }
-                // A bucket is unordered, and keyspace hashes may collide.
+                // Check each name's token and keyspace, because the names within a bucket are unordered and keyspace
+                // hashes can collide.
                 let name = self.decode(&stored)?;
                 if !(first..=page.last).contains(&name.token) || name.keyspace() != keyspace {
                     continue;
@@ -168,7 +170,8 @@ impl NameTable {
         key
     }
 
-    /// The engine key in the bucket of `token` whose remaining bytes are all `fill`.
+    /// Builds an engine key from the prefix for `keyspace` and the bucket of `token`, with all remaining bytes set to
+    /// `fill`.
     fn in_bucket(&self, keyspace: &[u8], token: u128, fill: u8) -> [u8; KEY_BYTES] {
         let mut key = [fill; KEY_BYTES];
         key[0] = NAME;

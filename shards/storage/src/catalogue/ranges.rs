@@ -1,4 +1,4 @@
-//! Sets of token ranges. Bounds are included.
+//! Sets of token ranges. Both bounds of a range are inclusive.
 
 use crate::limits::{CATALOGUE_CHANGE_RANGES_MAX, CATALOGUE_STALE_RANGES_MAX};
 use crate::table::FrozenTable;
@@ -31,7 +31,8 @@ impl TokenRanges {
         self.0 = self.0.iter().flat_map(rest).collect();
     }
 
-    /// True if the ranges are sorted and disjoint. Only a damaged header yields other ranges.
+    /// True if the ranges are sorted and disjoint, which is always the case unless they were read from a damaged
+    /// header.
     pub(super) fn is_in_order(&self) -> bool {
         self.0.iter().all(|(first, last)| first <= last) && self.0.is_sorted_by(|one, next| one.1 < next.0)
     }
@@ -50,13 +51,13 @@ impl TokenRanges {
         Some((range.0.max(token), range.1))
     }
 
-    /// The last token of the gap that contains `token`; `None` if a range contains it.
+    /// Returns the last token of the gap between ranges that contains `token`, or `None` if `token` is inside a range.
     pub(super) fn free_upto(&self, token: u128) -> Option<u128> {
         self.next_from(token).map_or(Some(u128::MAX), |(first, _)| (token < first).then(|| first - 1))
     }
 }
 
-/// A few ranges that contain all keys of a table.
+/// Returns a small number of token ranges that together cover all keys of a frozen memtable.
 pub(super) fn ranges_of(table: &FrozenTable) -> Vec<(u128, u128)> {
     let mut points: Vec<_> = table.table.entries().iter().map(|entry| (entry.token, entry.token)).collect();
     points.sort_unstable();

@@ -1,7 +1,7 @@
-//! A sample of the keys in the memtable, so that counts need not wait for a checkpoint.
+//! A sample of the keys in the memtable, so that key counts include recent writes without waiting for a checkpoint.
 //!
-//! The executor collects it a few thousand entries at a time, and the store thread compares it with the catalogue. This
-//! adds no cost to puts.
+//! The executor collects the sample a few thousand entries at a time, and the store thread compares it with the
+//! catalogue. This adds no cost to puts.
 
 use super::names::{KeyName, NameTable, keyspace_of};
 use super::sampling::{LEVEL_MAX, Samples, rank_of};
@@ -28,7 +28,7 @@ pub struct RecentKeys {
 #[derive(Debug, Default)]
 struct RecentSample {
     level: u8,
-    /// The sampled names. The flag is false if the key was removed.
+    /// The sampled key names, each with a flag that is false if the key was removed.
     names: Vec<(KeyName, bool)>,
 }
 
@@ -52,7 +52,8 @@ impl RecentKeys {
         self.len == 0
     }
 
-    /// Visits the next entries of the memtable that follows record `after`. Returns true after the last one.
+    /// Adds the next batch of memtable entries to the sample, and returns true once all have been visited. `after` is
+    /// the LSN preceding the memtable; if it has changed, sampling starts over.
     pub(crate) fn visit(&mut self, table: &Table, after: Lsn) -> bool {
         if self.after != after {
             *self = RecentKeys { after, ..RecentKeys::default() };
@@ -84,7 +85,8 @@ impl RecentKeys {
         }
     }
 
-    /// Compares the sample with the stored names.
+    /// Compares the sample with the names in the catalogue, to estimate how the memtable changes the counts of each
+    /// keyspace.
     pub(super) fn changes(self, table: &NameTable, samples: &Samples) -> io::Result<RecentChanges> {
         let mut changes = RecentChanges::new();
         for (keyspace, recent) in self.keyspaces {

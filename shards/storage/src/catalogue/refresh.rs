@@ -1,5 +1,5 @@
-//! Keeps the names in an open engine equal to the keys of the store: from checkpoints, and by scanning the store in
-//! steps.
+//! Keeps the key names in the catalogue in sync with the sorted store, by applying checkpoints and by scanning the
+//! store in small steps.
 
 use super::documents::{CatalogueHeader, VERSION};
 use super::names::{KeyName, NameTable, keyspace_of};
@@ -17,17 +17,18 @@ pub(super) struct OpenCatalogue {
     pub(super) table: NameTable,
     pub(super) samples: Samples,
     limits: CatalogueLimits,
-    /// The number of the catalogue's seal. This field and the next five mirror the [`CatalogueHeader`].
+    /// The number of the catalogue's seal (the marker that it is up to date). This field and the next five mirror the
+    /// [`CatalogueHeader`].
     pub(super) seal: u64,
     pub(super) upto: Lsn,
     pub(super) names: u64,
     checksum: u64,
     pub(super) stale: TokenRanges,
     entering_from: Option<u128>,
-    /// The token at which refreshing continues. Stale ranges before it (`None`: all of them) could not be read, and are
-    /// retried after a pause.
+    /// The token at which the refresh of stale ranges continues. Stale ranges before it could not be read, and are
+    /// retried after a pause. `None` means that this applies to all stale ranges.
     stale_from: Option<u128>,
-    /// The number of steps to wait before another store scan may begin.
+    /// The number of background steps to wait before starting another scan of the store.
     rest_steps: u32,
 }
 
@@ -61,7 +62,8 @@ impl OpenCatalogue {
         }
     }
 
-    /// Reads and counts all names. The returned flag is false if they do not match the header.
+    /// Loads an existing catalogue, reading and counting all its key names. The returned flag is false if their count
+    /// or checksum does not match the header.
     pub(super) fn load(table: NameTable, limits: CatalogueLimits) -> io::Result<(OpenCatalogue, bool)> {
         let CatalogueHeader { seal, upto, names, checksum, stale, entering_from, sampled, .. } = table.header()?;
         let mut open = OpenCatalogue { seal, stale, entering_from, ..OpenCatalogue::new(table.clone(), limits, upto) };
@@ -72,7 +74,7 @@ impl OpenCatalogue {
         for name in table.all() {
             open.count(&name?, 1);
         }
-        // The memory limit may be lower than at the last start.
+        // Shrink the samples if necessary, because the memory limit may be lower than at the last start.
         open.samples.thin(&BTreeMap::new());
         let is_whole = (open.names, open.checksum) == (names, checksum);
         Ok((open, is_whole))
@@ -119,8 +121,8 @@ impl OpenCatalogue {
         Ok(())
     }
 
-    /// Enforces the space limit. Names that drop out of a sample are normally deleted by later steps, and here only if
-    /// checkpoints insert new ones faster.
+    /// Enforces the catalogue's space limit. Names that drop out of a sample are normally deleted by later background
+    /// steps; this deletes them only if checkpoints insert names faster than those steps delete them.
     fn keep_within_space(&mut self, horizon: u64) -> io::Result<()> {
         self.samples.thin(&BTreeMap::new());
         while self.samples.is_overfull() {
@@ -162,7 +164,7 @@ impl OpenCatalogue {
         !self.stale.is_empty() || self.entering_from.is_some() || is_untidy || 0 < self.rest_steps
     }
 
-    /// Does a bounded piece of each kind of pending work.
+    /// Performs one background step: a bounded amount of each kind of pending work.
     pub(super) fn step(&mut self, store: &dyn SortedStore, horizon: u64) -> io::Result<()> {
         if self.stale.is_empty() && self.entering_from.is_none() && self.rest_steps == 0 && self.samples.widen() {
             self.entering_from = Some(0);
@@ -242,7 +244,8 @@ impl OpenCatalogue {
         }
     }
 
-    /// Reads one page of names, and deletes those that are below their keyspace's level or may be purged.
+    /// Cleans up one page of key names, deleting those that have dropped out of their keyspace's sample or are eligible
+    /// for purging.
     fn tidy(&mut self, horizon: u64) -> io::Result<()> {
         let limits = self.page_limits();
         let mut keyspaces = self.samples.keyspaces.iter_mut();

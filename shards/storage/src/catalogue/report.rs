@@ -1,4 +1,4 @@
-//! The counts that a catalogue reports.
+//! The per-keyspace key counts that the catalogue reports.
 
 use super::recent::RecentChanges;
 use super::sampling::Samples;
@@ -11,7 +11,7 @@ pub struct CatalogueReport {
     pub keyspaces: BTreeMap<Vec<u8>, KeyspaceCount>,
     /// False while parts of the catalogue are being rebuilt from the store; the counts may then be too low or too high.
     pub is_complete: bool,
-    /// True if the catalogue has pending work, so that its next step should run soon.
+    /// True if the catalogue has pending work, so its next background step should run soon.
     pub has_work: bool,
     /// The number of key names in the catalogue.
     pub names: u64,
@@ -46,7 +46,7 @@ impl KeyspaceCount {
     }
 }
 
-/// The counts at time `now`: the stored keys plus the changes in the memtable.
+/// Computes the key counts of each keyspace at time `now`, from the stored keys plus the changes in the memtable.
 pub(super) fn count(samples: &mut Samples, recent: &mut RecentChanges, now: u64) -> BTreeMap<Vec<u8>, KeyspaceCount> {
     let stored =
         samples.keyspaces.iter_mut().map(|(keyspace, sample)| (keyspace, &mut sample.tally, sample.counted_level));
@@ -58,7 +58,7 @@ pub(super) fn count(samples: &mut Samples, recent: &mut RecentChanges, now: u64)
         (*sum, *is_estimate) = (sum.plus(tally.estimate(level), 1), *is_estimate || 0 < level);
     }
     let count = |(sums, is_estimate): (NameSums, bool)| {
-        // An estimated change may make a sum negative.
+        // Clamp at zero, because the memtable's changes are estimates and can make a sum negative.
         let [lasting, expiring, bytes] =
             [sums.lasting, sums.expiring, sums.bytes].map(|sum| sum.max(0).cast_unsigned());
         KeyspaceCount { keys: lasting + expiring, expiring, bytes, is_estimate }

@@ -1,12 +1,12 @@
-//! Decides which names of each keyspace the catalogue keeps.
+//! Decides which key names of each keyspace the catalogue keeps.
 //!
 //! A token is a hash, so its low bits select a uniform sample. The *rank* of a key is the number of trailing zeros of
-//! its token, and a keyspace of *level* L keeps the keys of rank L or more: one in 2^L. Level 0 is complete.
+//! its token. A keyspace at *level* L keeps the keys of rank L or more, that is, one in 2^L. Level 0 keeps all keys.
 //!
-//! A keyspace is complete while it is tiny, or small relative to the others, and while there is space. A keyspace that
-//! makes up much of the store gains little from the catalogue, and each of its puts would pay for it. It keeps a sample
-//! of bounded size, so loading n keys inserts O(log n) samples. Raising a level is free; lowering it takes a scan of
-//! the store.
+//! All keys of a keyspace are kept while it is tiny, or small relative to the others, and while there is space. A
+//! keyspace that makes up much of the store gains little from the catalogue, and each of its puts would pay for it.
+//! Such a keyspace keeps a sample of bounded size, so loading n keys inserts O(log n) samples. Raising a level is free;
+//! lowering it requires a scan of the store.
 
 use super::names::KeyName;
 use super::tally::{NameSums, Tally};
@@ -24,11 +24,12 @@ pub(super) fn rank_of(token: u128) -> u8 {
 pub(super) struct KeyspaceSample {
     /// The sampling level: the catalogue keeps keys whose token has at least this many trailing zeros, one in 2^level.
     pub(super) level: u8,
-    /// The lowest sampling level at which the sample is complete. Higher than `level` until a scan has inserted the
-    /// missing ones.
+    /// The lowest sampling level for which the catalogue has all keys of the sample. After `level` is lowered, this
+    /// stays higher until a store scan has inserted the missing keys.
     pub(super) counted_level: u8,
     pub(super) tally: Tally,
-    /// The token at which the cleanup of names (below the level, or purged) continues; `None` if none is pending.
+    /// The token at which the deletion of obsolete key names (purged, or no longer in the sample) continues. `None`
+    /// means that no cleanup is pending.
     pub(super) untidy_from: Option<u128>,
 }
 
@@ -65,8 +66,8 @@ impl Samples {
         }
     }
 
-    /// Raises the levels of the keyspaces that have outgrown their share. `coming`: the number of keys about to be
-    /// written to each keyspace, a lower bound of its size.
+    /// Raises the sampling level of each keyspace that has outgrown its share of the catalogue. `coming` holds the
+    /// number of keys about to be written to each keyspace, which is a lower bound on its size.
     pub(super) fn thin(&mut self, coming: &BTreeMap<&[u8], i64>) {
         for keyspace in coming.keys() {
             if !self.keyspaces.contains_key(*keyspace) {
@@ -96,8 +97,8 @@ impl Samples {
         }
     }
 
-    /// Lowers the levels of keyspaces that have become small, or whose samples are too small for an estimate. Returns
-    /// true if any level was lowered: the store must then be scanned for the missing keys.
+    /// Lowers the sampling level of each keyspace that has become small, or whose sample is too small for an estimate.
+    /// Returns true if any level was lowered, in which case the store must be scanned for the missing keys.
     pub(super) fn widen(&mut self) -> bool {
         let all = self.keyspaces.values().map(|sample| sample.estimate().names).fold(0, i64::saturating_add);
         let limits = self.limits;
@@ -138,12 +139,13 @@ impl CatalogueLimits {
         self.space_bytes.try_into().unwrap_or(i64::MAX)
     }
 
-    /// The most keys that a keyspace may have to stay complete, if it has `keys` of the store's `all` keys.
+    /// Returns the largest key count at which a keyspace is still kept in full rather than sampled. `keys` is the
+    /// keyspace's key count, and `all` that of the whole store.
     fn complete_max(&self, keys: i64, all: i64) -> i64 {
         i64::from(self.tiny_keys_max).max((all - keys) / CATALOGUE_SMALL_BESIDE)
     }
 
-    /// The lowest level at which a sample of `keys` keys is within its limit.
+    /// Returns the lowest sampling level at which the sample of a keyspace with `keys` keys fits the sample size limit.
     fn level_for(&self, keys: i64) -> u8 {
         (0..LEVEL_MAX).find(|level| keys >> level <= self.sample_max.into()).unwrap_or(LEVEL_MAX)
     }

@@ -1,4 +1,5 @@
-//! Totals over the key names of one keyspace, kept per rank so that the totals of any sampling level need no scan.
+//! Key and byte totals of one keyspace. They are kept per rank (the number of trailing zeros of a key's token), so that
+//! the totals for any sampling level are available without a scan.
 
 use super::names::KeyName;
 use super::sampling::rank_of;
@@ -38,13 +39,13 @@ impl NameSums {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Tally {
     ranks: Vec<NameSums>,
-    /// The number of keys that expire after `now`, by time and rank.
+    /// The number of keys that expire after `now`, by expiry time and sampling rank.
     expiries: BTreeMap<(u64, u8), i64>,
     now: u64,
 }
 
 impl Tally {
-    /// Adds the name if `times` is 1, and subtracts it if `times` is -1.
+    /// Adds a key to the totals if `times` is 1, or subtracts it if `times` is -1.
     pub(super) fn count(&mut self, name: &KeyName, times: i64) {
         let (rank, length) = (rank_of(name.token), name.routed.len() as i64);
         let is_expiring = self.now < name.gone;
@@ -76,7 +77,7 @@ impl Tally {
         }
     }
 
-    /// The sums of the names in the sample of this level.
+    /// Returns the totals over the keys that are in the sample at sampling level `level`.
     pub(super) fn sample(&self, level: u8) -> NameSums {
         self.ranks.iter().skip(level.into()).fold(NameSums::default(), |all, rank| all.plus(*rank, 1))
     }

@@ -1,5 +1,5 @@
-//! Lifecycle of a catalogue's engine: opening, sealing, and replacing it after a failure. [`super::refresh`] changes
-//! the names.
+//! The lifecycle of a catalogue's engine: opening it, sealing it (marking it as up to date), and replacing it after a
+//! failure. The key names themselves are updated by [`super::refresh`].
 
 use super::Listed;
 use super::codec::Codec;
@@ -25,12 +25,12 @@ pub(super) struct CatalogueWriter {
     home: Box<dyn CatalogueHome>,
     codec: Codec,
     limits: CatalogueLimits,
-    /// The open catalogue; `None` after a failure, until a step has opened a new engine.
+    /// The open catalogue. It is `None` after a failure, until a background step opens a new engine.
     open: Option<OpenCatalogue>,
-    /// True if a seal file may exist on disk.
+    /// True if a seal file (the marker of an up-to-date catalogue) might exist on disk.
     is_sealed: bool,
     unsealed_steps: u32,
-    /// The number of steps to wait before opening a new engine after a failure.
+    /// The number of background steps to wait before opening a new engine after a failure.
     rest_steps: u32,
     failures: u64,
     values: NamedValues,
@@ -71,7 +71,8 @@ impl CatalogueWriter {
         writer
     }
 
-    /// Opens the existing engine. The seal is removed first, so that files that crash the process are opened only once.
+    /// Opens the existing engine. The seal (the marker of an up-to-date catalogue) is removed first, so that if the
+    /// engine's files crash the process, the next start does not open them again.
     fn resume(&mut self, store: &dyn SortedStore) -> io::Result<()> {
         let Some(seal) = self.unseal()? else { return Ok(()) };
         let table = NameTable { engine: self.home.open()?, codec: self.codec.clone() };
@@ -116,7 +117,7 @@ impl CatalogueWriter {
         }
     }
 
-    /// Changes the open catalogue, if there is one.
+    /// Applies `change` to the catalogue if it is open, and discards the engine if that fails or panics.
     fn attempt(&mut self, change: impl FnOnce(&mut OpenCatalogue) -> io::Result<()>) {
         if let Some(Err(error)) = self.open.as_mut().map(|open| guarded(|| change(open))) {
             self.lose(&error);
@@ -129,7 +130,8 @@ impl CatalogueWriter {
         Ok(seal)
     }
 
-    /// Writes the header and the unsaved named values, syncs the engine, and writes the seal.
+    /// Persists the catalogue: writes the header and the unsaved named values, syncs the engine, and then writes the
+    /// seal that marks it as up to date.
     fn save(&mut self) {
         let Some(open) = self.open.as_mut().filter(|_| !self.is_full) else { return };
         let saved = guarded(|| {
@@ -190,7 +192,7 @@ impl CatalogueWriter {
             }
             open.step(store, horizon)
         });
-        // A bulk fill removes the seal repeatedly, so it is not rewritten at every step.
+        // Rewrite a removed seal only after several steps, because a bulk import would remove it again and again.
         self.unsealed_steps = self.unsealed_steps.saturating_add((!self.is_sealed).into());
         let is_finished = had_work && !self.open.as_ref().is_some_and(OpenCatalogue::has_work);
         if is_finished && self.is_sealed
@@ -237,7 +239,8 @@ impl CatalogueWriter {
     }
 
     pub(super) fn report(&mut self, now: u64, recent: Option<RecentKeys>) -> CatalogueReport {
-        // A sample from before the last checkpoint would undo its changes.
+        // Ignore a memtable sample taken before the last checkpoint, because it would undo that checkpoint's changes to
+        // the counts.
         if let (Some(recent), Some(open)) = (recent, &self.open)
             && open.upto <= recent.after
         {

@@ -22,14 +22,15 @@ const VERSION: u16 = 1;
 const PURPOSE: &str = "rondo disk";
 const BLOCK_BYTES: usize = 16;
 const BLOCKS_A_PAGE: usize = PAGE_BYTES / BLOCK_BYTES;
-/// Size of the keys of a file: one for the data, one for the tweaks.
+/// The combined size of a file's two AES-XTS keys, in bytes: the data key and the tweak key.
 const FILE_KEY_BYTES: usize = 64;
 const WRAPPED_AT: usize = 16;
 /// The size of one copy of the encryption header (head), in bytes.
 const COPY_BYTES: usize = WRAPPED_AT + FILE_KEY_BYTES + aes_kw::IV_LEN;
 /// The size of the encryption header (head): two copies, one page each.
 pub(super) const HEAD_BYTES: usize = 2 * PAGE_BYTES;
-/// Magic prefixes of unencrypted files. Anything may follow them, even a copy of a head stored as a client's value.
+/// The magic prefixes of unencrypted files. A file with one of these is unencrypted whatever follows, even if a
+/// client's value in it looks like an encryption header.
 const PLAIN: [&[u8]; 2] = [b"RONDO ", b"RONDORUN"];
 
 /// The result of parsing the encryption header of a file.
@@ -108,7 +109,7 @@ impl PageCipher {
         }
     }
 
-    /// The tweaks of a page's blocks: each is the one before times x in GF(2^128).
+    /// Computes the XTS tweak for each block of a page. Each tweak is the previous one multiplied by x in GF(2^128).
     fn tweaks(&self, page: u64) -> [u128; BLOCKS_A_PAGE] {
         let mut first = Block::from(u128::from(page).to_le_bytes());
         self.tweak.encrypt_block(&mut first);
@@ -139,11 +140,11 @@ impl PageCipher {
 }
 
 impl Head {
-    /// Reads the first [`HEAD_BYTES`] of a file. One good copy suffices. If both are damaged the file counts as plain:
-    /// its content then fails all checks, as that of a damaged file does.
+    /// Parses the encryption header from the first [`HEAD_BYTES`] of a file. One intact copy is enough. If both copies
+    /// are damaged, the file is treated as unencrypted, so its content fails all checks like that of any damaged file.
     ///
     /// # Errors
-    /// `Unsupported`: another version wrote the file.
+    /// `Unsupported` if the file was written in another format version.
     pub(super) fn read(head: &[u8], keys: &[ClusterKey]) -> io::Result<Head> {
         if PLAIN.iter().any(|start| head.starts_with(start)) {
             return Ok(Head::Plain);

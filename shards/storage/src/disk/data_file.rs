@@ -1,11 +1,11 @@
-//! A file of the storage, encrypted if its [`Keyring`] has keys.
+//! A storage file that is transparently encrypted if its [`Keyring`] has keys.
 //!
 //! ```text
 //! page 0, 1  the head: the file's keys, wrapped, twice
 //! page n+2   page n of the content, encrypted
 //! ```
-//! The length of an encrypted file is a whole number of pages. Files without a head are plain, and stay so: only new
-//! files are encrypted.
+//! The length of an encrypted file is a whole number of pages. A file without the encryption header (head) is
+//! unencrypted and stays that way: only new files are encrypted.
 
 use super::cipher::{HEAD_BYTES, Head, PageCipher};
 use super::raw_file::RawFile;
@@ -33,7 +33,7 @@ impl MissingKey {
         keyring.keys().map_or(MissingKey::NoKeys, other)
     }
 
-    /// The missing key, if that is why an operation failed.
+    /// Returns the `MissingKey` inside `error`, if a missing cluster key is what caused the error.
     pub(crate) fn cause_of(error: &io::Error) -> Option<&MissingKey> {
         error.get_ref()?.downcast_ref()
     }
@@ -68,11 +68,11 @@ impl<F: RawFile> DataFile<F> {
         Ok(DataFile::encrypted(file, cipher))
     }
 
-    /// Wraps an existing file, encrypted or plain.
+    /// Wraps an existing file, which can be encrypted or not.
     ///
     /// # Errors
-    /// [`MissingKey`], as `PermissionDenied`: it is encrypted under another key. `Unsupported`: another version
-    /// encrypted it.
+    /// `PermissionDenied`, containing [`MissingKey`], if the file is encrypted under a key that `keyring` lacks.
+    /// `Unsupported` if it was encrypted in another format version.
     pub fn resume(file: F, keyring: &Keyring) -> io::Result<DataFile<F>> {
         match read_head(&file, keyring.all())? {
             Head::Plain => Ok(DataFile { awaits_encryption: keyring.encrypts(), ..DataFile::plain(file) }),
@@ -103,7 +103,7 @@ impl<F: RawFile> DataFile<F> {
         self.cipher.is_some()
     }
 
-    /// True if the file is plain though its keyring encrypts new files.
+    /// True if the file is unencrypted although its keyring encrypts new files.
     pub fn awaits_encryption(&self) -> bool {
         self.awaits_encryption
     }
@@ -134,9 +134,11 @@ impl<F: RawFile> DataFile<F> {
         self.write(&mut pages, from)
     }
 
-    /// Reads from `offset` until `buffer` has at least `needed` bytes or the file ends, and returns the bytes read. In
-    /// an encrypted file, offset and buffer must be page-aligned. Issues no read at the end of the file unless `needed`
-    /// extends beyond it, because direct I/O may refuse such a read.
+    /// Reads from `offset` until `buffer` holds at least `needed` bytes or the file ends, and returns the number of
+    /// bytes read. For an encrypted file, the offset and the buffer must be page-aligned.
+    ///
+    /// Direct I/O can refuse a read that starts at the end of the file, so such a read is issued only if `needed`
+    /// extends beyond the end.
     pub fn read_pages(&self, buffer: &mut [u8], offset: u64, needed: usize) -> io::Result<usize> {
         let mut read = 0;
         while read < needed {
@@ -180,8 +182,8 @@ impl<F: RawFile> DataFile<F> {
         self.file.punch(self.head_bytes() + offset, bytes)
     }
 
-    /// Wraps the keys of an encrypted file under another cluster key. One copy of the head is durable before the other
-    /// one changes, so a power cut leaves a good one.
+    /// Re-encrypts the file's own keys under another cluster key. The first copy of the encryption header is synced
+    /// before the second is changed, so a power cut always leaves an intact copy.
     pub fn wrap_again(&self, key: &ClusterKey) -> io::Result<()> {
         let Some(cipher) = &self.cipher else { return Ok(()) };
         let head = cipher.head(key);
@@ -204,7 +206,7 @@ pub(crate) fn read_file(path: &Path, keyring: &Keyring, bytes_max: u64) -> io::R
 fn read_head(file: &impl RawFile, keys: &[ClusterKey]) -> io::Result<Head> {
     let mut head = AlignedHead::zeros();
     for (page, offset) in head.0.chunks_exact_mut(PAGE_BYTES).zip((0..).step_by(PAGE_BYTES)) {
-        // A regular file returns less than a page only at its end.
+        // One successful read per page is enough, because a regular file returns a short read only at its end.
         loop {
             match file.read_at(page, offset) {
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
@@ -216,7 +218,7 @@ fn read_head(file: &impl RawFile, keys: &[ClusterKey]) -> io::Result<Head> {
     Head::read(&head.0, keys)
 }
 
-/// How a file is encrypted.
+/// Whether a file is encrypted, and under which cluster key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Wrapped {
     Plain,
@@ -243,7 +245,7 @@ pub(crate) fn wrapped_file(file: &impl RawFile, keyring: &Keyring) -> io::Result
     })
 }
 
-/// Wraps the keys of the file at `path` under another cluster key.
+/// Re-encrypts the keys of the file at `path` under another cluster key, without rewriting its content.
 pub(crate) fn wrap_again(path: &Path, keyring: &Keyring, key: &ClusterKey) -> io::Result<()> {
     DataFile::resume(File::options().read(true).write(true).open(path)?, keyring)?.wrap_again(key)
 }

@@ -1,4 +1,4 @@
-//! Direct I/O for the files of runs: offsets, lengths and addresses must be whole pages.
+//! Direct I/O for run files. Offsets, lengths and buffer addresses must be page-aligned.
 
 use super::data_file::DataFile;
 use crate::limits::PAGE_BYTES;
@@ -12,7 +12,7 @@ use std::os::unix::fs::FileExt;
 /// its length is not a whole number of pages.
 pub(super) fn enable(file: &File) -> bool {
     let add = |flag| fcntl_getfl(file).and_then(|flags| fcntl_setfl(file, flags | flag)).is_ok();
-    // An update of the access time could wait for the journal. Only the owner of a file may switch it off.
+    // Disable access time updates, which can block on the file system's journal. This works only for the file's owner.
     add(OFlags::NOATIME);
     file.metadata().is_ok_and(|about| about.len().is_multiple_of(PAGE_BYTES as u64)) && add(OFlags::DIRECT)
 }

@@ -35,11 +35,11 @@ pub trait Disk: Clone + 'static {
     /// Creates a file for reading and writing. Fails with `AlreadyExists` if the name is taken. The name is durable
     /// after `sync_dir` of its directory.
     async fn create(&self, path: &str) -> io::Result<Self::File>;
-    /// Opens an existing file for reading and writing. Fails with `NotFound`.
+    /// Opens an existing file for reading and writing. Fails with `NotFound` if it does not exist.
     async fn open(&self, path: &str) -> io::Result<Self::File>;
     /// Atomically renames `from` to `to`, replacing any existing file.
     async fn rename(&self, from: &str, to: &str) -> io::Result<()>;
-    /// Removes a file. Fails with `NotFound`.
+    /// Removes a file. Fails with `NotFound` if it does not exist.
     async fn remove(&self, path: &str) -> io::Result<()>;
     /// The names (not paths) in directory `dir`, in any order; `""` is the root.
     async fn list(&self, dir: &str) -> io::Result<Vec<String>>;
@@ -65,33 +65,35 @@ pub struct DiskSpace {
 #[expect(async_fn_in_trait, reason = "one thread per shard: no future here needs to be Send")]
 #[expect(clippy::len_without_is_empty, reason = "a segment is never empty, and nobody asks")]
 pub trait DiskFile: 'static {
-    /// See [`Disk::Buffer`].
+    /// The buffer type for writes. See [`Disk::Buffer`].
     type Buffer: DerefMut<Target = [u8]> + 'static;
 
     /// Writes the whole buffer at `offset`. On an error any part of it may have been written.
     async fn write_at(&self, buffer: Self::Buffer, offset: u64) -> io::Result<()>;
-    /// Like `write_at`, but the bytes are durable on return. After an error it is unknown which of them are durable,
-    /// and no later sync of this file proves anything about them. Uses a write and a sync, unless the disk can do both
-    /// at once.
+    /// Like `write_at`, but the bytes are durable on return. Uses a write followed by a sync, unless the disk can do
+    /// both in one operation.
+    ///
+    /// After an error it is unknown which of the bytes are durable, even if a later sync of this file succeeds.
     async fn write_durable_at(&self, buffer: Self::Buffer, offset: u64) -> io::Result<()> {
         self.write_at(buffer, offset).await?;
         self.sync_data().await
     }
-    /// Reads up to `bytes` bytes from `offset`; fewer only at the end of the file. Any alignment.
+    /// Reads up to `bytes` bytes from `offset`, returning fewer only at the end of the file. Offset and length need not
+    /// be aligned.
     async fn read_at(&self, offset: u64, bytes: usize) -> io::Result<Vec<u8>>;
     /// Makes everything written so far (and the length) durable, as `fdatasync` does.
     async fn sync_data(&self) -> io::Result<()>;
     /// Preallocates space so that the file is `bytes` long. Unwritten parts read as zeros.
     async fn preallocate(&self, bytes: u64) -> io::Result<()>;
-    /// Punches a hole: frees these bytes, which then read as zeros. The file keeps its length. Offset and length are
-    /// multiples of the page size. Fails without a change if the file system does not support holes, or while others
-    /// need the data.
+    /// Punches a hole: frees this byte range, which then reads as zeros. The file keeps its length. Offset and length
+    /// must be multiples of the page size. Fails without changing anything if the file system does not support holes,
+    /// or if the file is locked or has other hard links.
     async fn punch(&self, _offset: u64, _bytes: u64) -> io::Result<()> {
         Err(io::ErrorKind::Unsupported.into())
     }
     /// The length of the file, in bytes.
     async fn len(&self) -> io::Result<u64>;
-    /// True if the file is plain although the disk encrypts new files, so it must be rewritten.
+    /// True if the file is unencrypted although the disk encrypts new files, which means that it must be rewritten.
     fn awaits_encryption(&self) -> bool {
         false
     }

@@ -85,14 +85,14 @@ impl Disk for StdDisk {
         let path = self.path(path);
         let file = OpenOptions::new().read(true).write(true).create_new(true).open(&path)?;
         let Some(keyring) = &self.keyring else { return Ok(DataFile::plain(file).into()) };
-        // On failure remove the file: without a head it would count as plain.
+        // Remove the file on failure, because a file without an encryption header would be read as unencrypted.
         DataFile::begin(file, keyring).map(StdFile::from).inspect_err(|_| drop(fs::remove_file(path)))
     }
 
     async fn open(&self, path: &str) -> io::Result<StdFile> {
         let path = self.path(path);
         let file = match OpenOptions::new().read(true).write(true).open(&path) {
-            // The file may be read-only, as in a backup.
+            // Fall back to opening the file read-only, which may be all that a backup allows.
             Err(error)
                 if matches!(error.kind(), io::ErrorKind::ReadOnlyFilesystem | io::ErrorKind::PermissionDenied) =>
             {

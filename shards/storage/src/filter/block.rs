@@ -1,9 +1,9 @@
 //! A split-block Bloom filter: each key sets eight bits in one block of 256 bits.
 //!
-//! The block, the eight odd numbers and the choice of a bit are those of the Parquet specification ("Parquet Bloom
-//! Filter", after Putze, Sanders and Singler: "Cache-, Hash- and Space-Efficient Bloom Filters"), with another hash:
-//! half of the 64 bits select the block, the other half the bits in it. A lookup touches one block, hence one line of
-//! the processor's cache.
+//! The block layout, the eight odd multipliers and the bit selection follow the Parquet specification ("Parquet Bloom
+//! Filter", after Putze, Sanders and Singler: "Cache-, Hash- and Space-Efficient Bloom Filters"), but with a different
+//! hash function. Half of the 64 hash bits select the block, and the other half the bits within it. A lookup touches
+//! one block, and thus one CPU cache line.
 
 use rkyv::{Archive, Serialize};
 
@@ -26,11 +26,11 @@ pub(super) fn blocks_of(hashes: &[u64], bits_each: usize) -> Vec<Block> {
     blocks
 }
 
-/// The hash of a key, prepared for many filters.
+/// A key's hash, preprocessed once so that it can be tested against many Bloom filters.
 #[derive(Clone, Copy)]
 pub(super) struct Hash {
     upper: u64,
-    /// A mask with one bit for each word of a block.
+    /// The key's bit pattern: one single-bit mask for each word of a Bloom filter block.
     bits: [u32; 8],
 }
 
@@ -42,7 +42,7 @@ impl Hash {
     /// Tests the key against the Bloom filter `blocks`. False means that the key is definitely absent.
     pub(super) fn may_be_in(&self, blocks: &[ArchivedBlock]) -> bool {
         let block = blocks.get(self.place(blocks.len()));
-        // Branch-free: the processor cannot predict a branch per word.
+        // Test all words without branching, because a branch per word would be unpredictable for the CPU.
         let missing = |block: &ArchivedBlock| {
             block.0.iter().zip(self.bits).fold(0, |missing, (word, bit)| missing | !word.to_native() & bit)
         };

@@ -1,11 +1,12 @@
-//! An executor's view of the runs of a store: which runs may have a key, and where to read it. A negative answer is
-//! certain, and saves a disk read.
+//! An executor's view of a store's runs (sorted files): which runs might contain a key, and where to read it. A
+//! negative answer is certain, and saves a disk read.
 //!
 //! ```text
 //! token ─► the runs of its column, the newest first ─► the filter of each ─► its fences
 //! ```
-//! Each run has an immutable Bloom filter, written with it and read in place ([`run_filter`]). The token is already a
-//! hash, so its bits are used directly. The combined false positive rate of all runs is 1 to 2 %.
+//! Each run has an immutable Bloom filter, which is written together with the run and read in place ([`run_filter`]).
+//! The token is already a hash, so its bits are used directly. The combined false positive rate of all runs is 1 to 2
+//! %.
 
 mod block;
 mod run_filter;
@@ -21,7 +22,7 @@ pub(crate) use run_filter::{HEAD_BYTES as FILTER_HEAD_BYTES, seal};
 use run_filter::{SLICES, hash_of, slice_of};
 use std::sync::{Arc, LazyLock};
 
-/// The in-memory metadata of one run.
+/// The in-memory metadata of one run (sorted file).
 pub(crate) struct RunView {
     pub(crate) filter: RunFilter,
     /// The run's sparse index (fences) and its file; `None` if only the store thread can read the run.
@@ -51,7 +52,7 @@ struct Snapshot {
     is_outdated: AtomicBool,
     /// Set by each get that reads from the disk. Compaction clears the flag, and slows down if it was set.
     was_read: Arc<AtomicBool>,
-    /// A bit for each slice of the ring in which some run has no filter.
+    /// A bit mask with one bit per slice of the ring, set if some run has no Bloom filter for that slice.
     open: u16,
     bytes: usize,
     keys: u64,
@@ -88,7 +89,7 @@ impl KeyFilter {
         KeyFilter::of_runs(Arc::new(Layout::of(&names, &[])), runs.collect(), 0, Arc::default())
     }
 
-    /// Builds a snapshot. The indexes in `layout` refer to `runs`.
+    /// Builds a snapshot of the runs' filters and sparse indexes. The run indexes in `layout` are positions in `runs`.
     pub(crate) fn of_runs(
         layout: Arc<Layout>,
         runs: Box<[RunView]>,
@@ -111,12 +112,12 @@ impl KeyFilter {
         self.runs_with(token).next().is_some()
     }
 
-    /// True if some run has no filter in memory for the token's slice of the ring.
+    /// True if some run has no Bloom filter in memory for the slice of the ring that contains `token`.
     pub fn is_open(&self, token: u128) -> bool {
         self.0.open & 1 << slice_of(token) != 0
     }
 
-    /// The indexes of the runs that may have the key, the newest first.
+    /// Returns the indexes of the runs whose Bloom filters match `token`, newest first.
     pub(crate) fn runs_with(&self, token: u128) -> impl Iterator<Item = usize> + '_ {
         let (stack, hash) = (self.stack(token).iter().rev(), Hash::of(hash_of(token)));
         // Each filter costs a cache miss. Prefetching all of them first overlaps the misses.
@@ -129,7 +130,7 @@ impl KeyFilter {
         self.0.runs[index].may_have(token, &Hash::of(hash_of(token)))
     }
 
-    /// The indexes of the runs that are live for `token`, oldest first.
+    /// Returns the indexes of the runs (sorted files) that currently cover `token`, oldest first.
     pub(crate) fn stack(&self, token: u128) -> &[u32] {
         self.0.layout.stack(token)
     }
@@ -147,7 +148,7 @@ impl KeyFilter {
     }
 
     pub(crate) fn note_read(&self) {
-        // Load before storing, so that the cache line stays shared.
+        // Store only if the flag is not set yet, so that the cache line stays shared between cores.
         if !self.0.was_read.load(Ordering::Relaxed) {
             self.0.was_read.store(true, Ordering::Relaxed);
         }
@@ -183,7 +184,8 @@ impl KeyFilter {
         self.0.keys
     }
 
-    /// The number of the ring's `2^vnode_bits` virtual nodes that overlap a slice in which some run has no filter.
+    /// Counts the virtual nodes, out of the ring's `2^vnode_bits`, that are not fully covered by Bloom filters: those
+    /// overlapping a ring slice for which some run has no filter.
     pub fn vnodes_open(&self, vnode_bits: u8) -> u32 {
         let open = self.0.open;
         match u32::from(vnode_bits).checked_sub(SLICES.ilog2()) {

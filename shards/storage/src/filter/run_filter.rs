@@ -1,12 +1,12 @@
-//! The filter of one run: which keys the run may have.
+//! The Bloom filter of one run (sorted file), which tells which keys the run might contain.
 //!
 //! ```text
 //! file: head (32 bytes) │ rkyv archive │ zeros up to the end of the page
 //! ring: │ slice 0 │ slice 1 │ … │ slice 15 │      each slice has blocks of its own
 //! ```
-//! It is written once and never changes, so it is an archive that is read in place: a start checks its checksum and its
-//! structure, and computes nothing. The file is read into an aligned buffer instead of mapped into memory: a lookup on
-//! an executor must not wait for a disk, and an encrypted file cannot be mapped.
+//! A filter is written once and never changes, so it is stored as an archive that is read in place: at startup only its
+//! checksum and structure are verified, and nothing is recomputed. The file is read into an aligned buffer rather than
+//! memory-mapped, because a lookup on an executor must not wait for the disk, and an encrypted file cannot be mapped.
 
 use super::block::{ArchivedBlock, Block, Hash, blocks_of};
 use crate::bytes_at::{u16_at, u64_at};
@@ -18,10 +18,11 @@ use self_cell::self_cell;
 use std::sync::Arc;
 use xxhash_rust::xxh3::Xxh3;
 
-/// The number of equal slices of the ring. A slice whose keys are unknown has no blocks.
+/// The number of equal slices into which a Bloom filter divides the ring. A slice whose keys are unknown has no filter
+/// blocks.
 pub(super) const SLICES: usize = 16;
 const SLICE_BITS: u32 = SLICES.ilog2();
-/// Bits per key, for a false positive rate of 1 in 2,400.
+/// The default number of Bloom filter bits per key, which gives a false positive rate of 1 in 2,400.
 const BITS_EACH: usize = 20;
 /// Runs with fewer keys than this use [`BITS_EACH_OF_FEW`] bits per key: such runs are numerous, and take little
 /// memory.
@@ -39,7 +40,7 @@ pub(crate) const HEAD_BYTES: usize = 32;
 /// The content of a filter file.
 #[derive(Archive, Serialize)]
 struct Content {
-    /// Identifies the run uniquely, even among runs with the same name.
+    /// The unique ID of the run that this filter belongs to. It distinguishes even runs with the same name.
     run: u64,
     keys: u64,
     /// The Bloom filter blocks of each slice of the ring; `None` for a slice that matches every key.
@@ -58,7 +59,7 @@ self_cell!(
     }
 );
 
-/// The filter of one run. Clones share their memory.
+/// The Bloom filter of one run (sorted file). Clones share their memory.
 #[derive(Clone)]
 pub(crate) enum RunFilter {
     /// The filter is not loaded or built yet, or there is no memory for it. Any key may be in the run.
@@ -78,7 +79,8 @@ impl fmt::Debug for RunFilter {
 }
 
 impl RunFilter {
-    /// Alignment of the bytes that [`RunFilter::decode`] takes, in bytes: that of a block.
+    /// The alignment that [`RunFilter::decode`] requires of its input, in bytes. It equals the alignment of a filter
+    /// block.
     pub(crate) const ALIGNMENT: usize = 32;
 
     fn of(content: &Content) -> RunFilter {
@@ -101,10 +103,10 @@ impl RunFilter {
         }
     }
 
-    /// Decodes the bytes of a file, which may have trailing zeros.
+    /// Decodes a filter from the bytes of its file, which can have trailing zeros.
     ///
     /// # Errors
-    /// The text describes the damage.
+    /// Returns a description of the damage if the bytes are invalid.
     pub(crate) fn decode(mut bytes: Bytes) -> Result<RunFilter, String> {
         if bytes.len() < HEAD_BYTES || bytes[..8] != MAGIC {
             return Err("it does not begin with RONDOFIL".to_owned());
@@ -193,7 +195,7 @@ fn sum(bytes: &[u8]) -> u64 {
 /// Builds the Bloom filter of a run. Keys must be added in ascending order of their ring slices.
 #[derive(Default)]
 pub(crate) struct FilterBuilder {
-    /// The finished slices.
+    /// The Bloom filter blocks of the ring slices that are already finished.
     slices: Vec<Option<Vec<Block>>>,
     keys: u64,
     /// The hashes of the keys in the slice that is being built.
@@ -203,7 +205,7 @@ pub(crate) struct FilterBuilder {
 }
 
 impl FilterBuilder {
-    /// The builder of a filter with [`BITS_EACH_OF_OLDEST`].
+    /// Creates a builder for a smaller Bloom filter, with [`BITS_EACH_OF_OLDEST`] bits per key.
     pub(crate) fn small() -> FilterBuilder {
         FilterBuilder { is_small: true, ..FilterBuilder::default() }
     }
@@ -214,7 +216,8 @@ impl FilterBuilder {
         self.hashes.push(hash_of(token));
     }
 
-    /// Marks the keys from `from` to `to` as unknown: the filter matches every key in their slices.
+    /// Marks the keys in the token range from `from` to `to` as unknown, so that the filter matches every key in the
+    /// ring slices that overlap it.
     pub(crate) fn open(&mut self, from: u128, to: u128) {
         for slice in slice_of(from)..=slice_of(to) {
             self.reach(slice);
@@ -225,7 +228,7 @@ impl FilterBuilder {
     /// Finishes the filters of all slices before `slice`.
     fn reach(&mut self, slice: usize) {
         while self.slices.len() < slice {
-            // Estimate the size of the run from this slice: its key count is known only at the end.
+            // Choose the bits per key from this slice's key count, because the run's total is known only at the end.
             let bits_of_many = if self.is_small { BITS_EACH_OF_OLDEST } else { BITS_EACH };
             let bits = if self.hashes.len() < MANY_KEYS / SLICES { BITS_EACH_OF_FEW } else { bits_of_many };
             let blocks = blocks_of(&self.hashes, bits);
@@ -241,7 +244,8 @@ impl FilterBuilder {
     }
 }
 
-/// The low 64 bits of the token. Neighbours on the ring share the high bits, which would map them all to one block.
+/// Returns the Bloom filter hash of a token: its low 64 bits. The high bits are unsuitable, because neighbours on the
+/// ring share them and would all map to one block.
 pub(super) fn hash_of(token: u128) -> u64 {
     token as u64
 }

@@ -7,7 +7,8 @@
 //! | a reboot, or mounting again (btrfs, LVM, dm-crypt, loop devices) | yes | yes | no | yes |
 //! | a snapshot of btrfs, ZFS, LVM or a cloud's disk, used in place of the original or beside it | yes | yes | no | no |
 //!
-//! So a file is the original if inode and time of birth match, and either the device or the name of its disk does.
+//! The table shows which attributes each operation preserves. A file is thus the original if its inode and time of
+//! birth (creation time) match, and so does either the device or the name of its disk.
 
 use core::fmt::Write;
 use core::num::NonZeroU64;
@@ -31,7 +32,8 @@ pub(crate) struct Birthmark {
     inode: u64,
     /// Creation time in nanoseconds since 1970, truncated to 64 bits; 0 if the file system does not report it.
     born: u64,
-    /// A hash of the disk's name; absent if the disk has none, and in files of version 0.1.0.
+    /// A hash of the disk's persistent name. `None` if the disk has no such name, or if the value was written by
+    /// version 0.1.0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     disk: Option<NonZeroU64>,
 }
@@ -48,7 +50,8 @@ impl Birthmark {
         Ok(Birthmark { device, inode: metadata.ino(), born, disk })
     }
 
-    /// True if this birthmark and `written` identify the same file, and not a file and its copy.
+    /// True if this birthmark (inode, creation time and disk) and `written` identify the same file, rather than a file
+    /// and its copy.
     pub(super) fn is_of(&self, written: &Birthmark) -> bool {
         let is_on_its_disk = self.device == written.device || (self.disk.is_some() && self.disk == written.disk);
         (self.inode, self.born) == (written.inode, written.born) && is_on_its_disk
@@ -69,7 +72,7 @@ fn disk_name(devices: &Path, device: u64, file_system: u64) -> Option<String> {
             name += &format!(", partition {partition}");
         }
     }
-    // XFS and others derive the file system ID from the device number, which may change.
+    // Ignore a file system ID that is merely derived from the device number, as on XFS, because that number can change.
     let of_device = u64::from((minor & 0xff) | (major << 8) | ((minor & !0xff) << 12));
     if file_system != 0 && file_system != of_device {
         write!(name, " {file_system:016x}").ok()?;

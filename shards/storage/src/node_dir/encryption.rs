@@ -1,7 +1,9 @@
-//! Checks which files of a data directory are encrypted under which cluster key, and rewraps their keys.
+//! Checks which files of a data directory are encrypted under which cluster key, and re-encrypts their per-file keys
+//! after a key rotation.
 //!
-//! Only files in layouts and set-aside files are examined. `identity`, `disk` and `topology` have their own formats.
-//! The engine writes the directory `catalogue`, whose entries are encrypted individually.
+//! Only the files in the `layout-*` and `set-aside` directories are examined. The files `identity`, `disk` and
+//! `topology` have their own formats. The directory `catalogue` is written by its storage engine, and its entries are
+//! encrypted individually.
 
 use crate::catalogue::CATALOGUE_DIR;
 use crate::cluster_keys::Keyring;
@@ -45,8 +47,8 @@ pub(super) fn has_encrypted_files(directory: &Path, keyring: &Keyring) -> bool {
     found.is_break()
 }
 
-/// Rewraps the keys of all files in a data directory under the first cluster key. After an interruption each file opens
-/// with the old or the new key, and the next start continues.
+/// Re-encrypts the per-file keys of all files in a data directory under the first cluster key. If this is interrupted,
+/// each file can be opened with either the old or the new key, and the next startup continues the work.
 pub(super) fn wrap_files_again(directory: &Path, keyring: &Keyring) -> Result<(), DirectoryError> {
     let Some(key) = keyring.first() else { return Ok(()) };
     let failed = visit(&parts(directory), &mut |file| {
@@ -71,7 +73,8 @@ pub fn cluster_key_is_beside(directory: &Path, keyring: &Keyring) -> bool {
     keyring.keys().is_some_and(|keys| device(keys.path()).is_some_and(|disk| Some(disk) == device(directory)))
 }
 
-/// Bytes on the disk of the plain files in `directory` that are to be encrypted; 0 if `keyring` has no keys.
+/// Returns the disk space used by the files in `directory` that still have to be encrypted, in bytes. Returns 0 if
+/// `keyring` has no keys.
 pub fn unencrypted_bytes(directory: &Path, keyring: &Keyring) -> u64 {
     let mut bytes = 0;
     if keyring.encrypts() {
@@ -97,7 +100,7 @@ fn list(directory: &Path) -> impl Iterator<Item = PathBuf> + use<> {
     fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path())
 }
 
-/// Calls `look` with each file below some directories, at most [`DIRECTORY_FILES_MAX`].
+/// Calls `look` for each file below `directories`, visiting at most [`DIRECTORY_FILES_MAX`] entries.
 fn visit<B>(directories: &[PathBuf], look: &mut dyn FnMut(&Path) -> ControlFlow<B>) -> ControlFlow<B> {
     let mut left = directories.to_vec();
     for _ in 0..DIRECTORY_FILES_MAX {

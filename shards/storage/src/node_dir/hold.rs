@@ -41,7 +41,7 @@ impl Hold {
         match directory.try_lock() {
             Ok(()) => {}
             Err(TryLockError::WouldBlock) => return Err(in_use(path, None)),
-            // Some file systems lock files only.
+            // Continue without the directory lock, because some file systems can lock only regular files.
             Err(TryLockError::Error(error)) => tracing::debug!(%error, "the directory itself cannot be locked"),
         }
         if !path.join(LOCK).exists()
@@ -107,8 +107,8 @@ fn lock_file(path: &Path) -> Result<File, DirectoryError> {
     }
 }
 
-/// The process ID and name of another node on this machine that has a log segment or the disk probe file of this
-/// directory open. Finds only processes that this one may inspect.
+/// Finds another node process on this machine that has one of this directory's log segments or its disk probe file
+/// open, and returns its process ID and name. Only processes that the current one has permission to inspect are found.
 fn user_of(path: &Path) -> Option<String> {
     let list = |path: PathBuf| fs::read_dir(path).into_iter().flatten().flatten().map(|file| file.path());
     let is_written = |file: &Path| {

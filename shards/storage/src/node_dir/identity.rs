@@ -17,7 +17,7 @@ const COPIED: &str = "the data directory was copied, restored or moved to anothe
 const ONE_MISSING: &str = "one of the files identity and identity.copy was missing; it was rebuilt from the other";
 /// Longest node name, in bytes.
 pub(super) const NAME_BYTES_MAX: usize = 255;
-/// The version of this file is the format version of the whole data directory.
+/// The definition of the `identity` file. Its format version is also the format version of the whole data directory.
 pub(crate) const FILE: MirroredFile =
     MirroredFile { format: CheckedJson { earlier: &[5, 6], ..CheckedJson::new("identity", 7) }, growth_bytes: Some(0) };
 
@@ -31,12 +31,12 @@ pub struct Identity {
     /// True if the node shut down cleanly, and the directory has not been used since.
     pub is_clean: bool,
     pub shards: u16,
-    /// The catalogue engine that was used last.
+    /// The storage engine last used for the catalogue (the index of key names).
     pub engine: Engine,
-    /// The ring has 2^b virtual nodes: the first b bits of a token.
+    /// The number of leading token bits that select a virtual node, so the ring has `2^vnode_bits` virtual nodes.
     pub vnode_bits: u8,
-    /// The current layout: the directory `layout-%04` holds the shards. A change of the shard count builds the next
-    /// layout beside it.
+    /// The number of the current layout, whose directory `layout-%04` holds the shards. Changing the shard count builds
+    /// the next layout alongside it.
     pub layout: u32,
 }
 
@@ -44,7 +44,8 @@ pub struct Identity {
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Written {
     pub(crate) identity: Identity,
-    /// The birthmark of the file that contains this value.
+    /// The birthmark (inode, creation time and disk) of the file that contains this value, used to detect a copied
+    /// directory.
     pub(crate) birthmark: Birthmark,
 }
 
@@ -57,7 +58,7 @@ pub(super) struct FoundIdentity {
 }
 
 impl Identity {
-    /// Reads the identity without locking the directory, so a node may be running on it.
+    /// Reads the identity of a data directory without locking it, so this works while a node is running on it.
     pub fn read(path: &Path) -> Result<Identity, DirectoryError> {
         let path = place::resolve_used(path)?;
         place::refuse_strangers(&path)?;
@@ -69,11 +70,11 @@ impl Identity {
         Ok(Identity::find(path)?.is_some_and(|found| found.is_copy))
     }
 
-    /// Returns the names of the damaged identity files, each with its fault. A node may be running on the directory;
-    /// the next start repairs the files.
+    /// Returns the names of the damaged identity files, each with a description of the damage. This works while a node
+    /// is running on the directory; the next startup repairs the files.
     ///
     /// # Errors
-    /// Both are damaged, or cannot be read.
+    /// Both identity files are damaged, or cannot be read.
     pub fn damaged_copies(path: &Path) -> Result<Vec<(String, String)>, DirectoryError> {
         Ok(Identity::find(path)?.ok_or_else(|| unused(path))?.files.bad)
     }
@@ -98,7 +99,8 @@ impl Identity {
     /// Durably replaces the identity file and its copy. After an error either the old or the new identity is in effect.
     pub(super) fn write(&self, directory: &Path, keyring: &Keyring) -> Result<(), DirectoryError> {
         let written = |file: &StdFile| {
-            // Without a birthmark the directory will be treated as a copy.
+            // If the file's birthmark (inode, creation time and disk) cannot be read, the directory will later be
+            // treated as a copy.
             let birthmark = Birthmark::of(file.data.file()).unwrap_or_default();
             Written { identity: self.clone(), birthmark }
         };

@@ -1,4 +1,5 @@
-//! The directories of the shards: `layout-%04/shard-%03`. Only the layout named in the identity is valid.
+//! Manages the shard directories, `layout-%04/shard-%03`. A layout is one division of the data into shards; only the
+//! one named in the identity file is valid.
 
 use super::NodeDir;
 use crate::error::{DirectoryError, sync_directory};
@@ -7,11 +8,11 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// The directory that receives set-aside files when their layout is removed.
+/// The directory to which set-aside (quarantined) files are moved before their layout directory is removed.
 const SET_ASIDE: &str = "set-aside";
 
 impl NodeDir {
-    /// The directory of a layout: `layout-0001`.
+    /// Returns the path of a layout's directory, such as `layout-0001`, which holds one set of shard directories.
     pub fn layout_path(&self, layout: u32) -> PathBuf {
         self.path.join(layout_name(layout))
     }
@@ -21,7 +22,7 @@ impl NodeDir {
         self.shard_path_in(self.identity.layout, shard)
     }
 
-    /// The directory of a shard of any layout.
+    /// Returns the path of a shard's directory in the given layout, which need not be the current one.
     pub fn shard_path_in(&self, layout: u32, shard: u16) -> PathBuf {
         self.layout_path(layout).join(format!("shard-{shard:03}"))
     }
@@ -36,7 +37,8 @@ impl NodeDir {
         sync_directory(&self.path)
     }
 
-    /// Removes all layouts but the current one, which an interrupted relayout has left. Returns their numbers.
+    /// Removes every layout directory except the current one, and returns their numbers. Such directories are left
+    /// behind by an interrupted change of the shard count.
     pub fn remove_leftovers(&self) -> Result<Vec<u32>, DirectoryError> {
         let mut removed = Vec::new();
         for file in fs::read_dir(&self.path).map_err(DirectoryError::io("list", &self.path))? {
@@ -52,8 +54,8 @@ impl NodeDir {
         Ok(removed)
     }
 
-    /// Moves the set-aside files of a layout to `DIR/set-aside` before the layout is removed. Only an operator deletes
-    /// them.
+    /// Moves a layout's set-aside (quarantined) files to `DIR/set-aside`, so that they survive the removal of the
+    /// layout. Only an operator deletes them.
     pub(crate) fn keep_set_aside(&self, layout: u32) -> Result<(), DirectoryError> {
         let place = self.path.join(SET_ASIDE);
         let mut has_some = false;

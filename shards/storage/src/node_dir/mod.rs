@@ -1,9 +1,9 @@
-//! A node's data directory: its identity, its exclusive lock and its incarnation.
+//! A node's data directory: its identity, its exclusive lock and its incarnation number.
 //!
-//! A start that does not follow a clean stop takes a new incarnation: peers may hold dots that this node's log has
-//! lost, and a dot must never be issued twice. The *clean mark* in the identity records a clean stop. It is durably
-//! cleared before the node serves, and durably set after everything has stopped. A copied or restored directory also
-//! takes a new incarnation, because the original may continue with the old one.
+//! After an unclean stop the node starts with a new incarnation: peers may hold dots (version IDs) that this node's log
+//! has lost, and a dot must never be issued twice. The *clean mark* in the identity file records a clean stop. It is
+//! durably cleared before the node serves, and durably set after everything has stopped. A copied or restored directory
+//! also gets a new incarnation, because the original may still be running with the old one.
 
 pub(crate) mod birthmark;
 mod encryption;
@@ -36,22 +36,23 @@ pub struct NodeDirOptions {
     /// The shard count for a new directory. An existing one keeps the count in its [`Identity`]; [`crate::relayout()`]
     /// changes it.
     pub shards: u16,
-    /// The catalogue engine. Changing it rebuilds the catalogues.
+    /// The storage engine for the shards' catalogues (indexes of key names). Changing it rebuilds the catalogues.
     pub engine: Engine,
-    /// The ring has 2^b virtual nodes.
+    /// The base-2 logarithm of the number of virtual nodes in the ring.
     pub vnode_bits: u8,
-    /// The wall clock, in seconds since 1970: a new incarnation is never below it.
+    /// The current wall-clock time, in seconds since 1970. It is the lower bound for a new incarnation number.
     pub unix_seconds: u64,
     pub keyring: Keyring,
 }
 
-/// A data directory that this process has locked. Dropping it releases the lock and leaves the clean mark cleared.
+/// A data directory that this process has locked. Dropping it releases the lock without marking the shutdown as clean.
 #[derive(Debug)]
 pub struct NodeDir {
     path: PathBuf,
     identity: Identity,
     keyring: Keyring,
-    /// True if the last shutdown was clean, so a tool that changes no acknowledged data may restore the clean mark.
+    /// True if the last shutdown was clean. A tool that changes no acknowledged data can then mark the directory as
+    /// cleanly shut down again.
     may_stay_clean: bool,
     notices: Vec<String>,
     hold: Arc<Hold>,
@@ -64,8 +65,11 @@ impl Drop for NodeDir {
 }
 
 impl NodeDir {
-    /// Locks `path`, checks that it belongs to this node, renews the incarnation unless the last shutdown was clean,
-    /// and durably clears the clean mark. A missing directory is created, accessible to this user only.
+    /// Opens and locks the data directory at `path`, after checking that it belongs to this node. A missing directory
+    /// is created, accessible to this user only.
+    ///
+    /// The node gets a new incarnation unless its last shutdown was clean, and the clean-shutdown mark is durably
+    /// cleared.
     pub fn open(path: &Path, options: &NodeDirOptions) -> Result<NodeDir, DirectoryError> {
         let bytes = options.node_name.len();
         if bytes == 0 || bytes > identity::NAME_BYTES_MAX {
@@ -100,8 +104,8 @@ impl NodeDir {
         )
     }
 
-    /// Locks an existing data directory for a tool. Identity and incarnation are kept, and the clean mark is durably
-    /// cleared until [`NodeDir::close_as_found`].
+    /// Opens and locks an existing data directory for an offline tool. The identity and incarnation are kept, and the
+    /// clean-shutdown mark is durably cleared until [`NodeDir::close_as_found`] is called.
     pub fn open_for_tool(path: &Path, keyring: &Keyring, unix_seconds: u64) -> Result<NodeDir, DirectoryError> {
         let held = Held::take(place::resolve_used(path)?, keyring)?;
         let Some(found) = &held.found else { return Err(unused(&held.path)) };
@@ -133,25 +137,28 @@ impl NodeDir {
         &self.notices
     }
 
-    /// Durably takes a new incarnation. Needed after a shard has lost data, so that no dot is issued twice.
+    /// Durably switches the node to a new incarnation number. This is needed after a shard has lost data, so that no
+    /// dot (version ID) is issued twice.
     pub fn renew_incarnation(&mut self, unix_seconds: u64) -> Result<u32, DirectoryError> {
         let incarnation = next_incarnation(self.identity.incarnation, unix_seconds);
         self.replace_identity(Identity { incarnation, is_clean: false, ..self.identity.clone() })?;
         Ok(incarnation)
     }
 
-    /// Switches to another layout, durably and atomically. After an error either the old or the new one is current.
+    /// Durably and atomically switches to another layout (set of shard directories). After an error, either the old or
+    /// the new layout is current.
     pub(crate) fn switch_layout(&mut self, layout: u32, shards: u16) -> Result<(), DirectoryError> {
         self.replace_identity(Identity { layout, shards, ..self.identity.clone() })
     }
 
-    /// Durably sets the clean mark and releases the directory. Call it when all shards have stopped and everything they
-    /// appended is durable.
+    /// Durably marks the shutdown as clean and releases the directory. Call it once all shards have stopped and
+    /// everything they appended is durable.
     pub fn close_clean(mut self) -> Result<(), DirectoryError> {
         self.replace_identity(Identity { is_clean: true, ..self.identity.clone() })
     }
 
-    /// Releases the directory after a tool has used it. Restores the clean mark if it was set and no data was lost.
+    /// Releases the directory after a tool has used it. Restores the clean-shutdown mark if it was set before and no
+    /// data was lost.
     pub fn close_as_found(self, has_lost: bool) -> Result<(), DirectoryError> {
         if self.may_stay_clean && !has_lost { self.close_clean() } else { Ok(()) }
     }
@@ -197,8 +204,8 @@ impl Held {
     }
 }
 
-/// The next incarnation: above the previous one and never behind the clock, so that a lost or restored directory does
-/// not reuse an old one.
+/// Returns the next incarnation number: greater than the previous one, and at least the current Unix time. The time
+/// bound keeps a lost or restored directory from reusing an old number.
 fn next_incarnation(found: u32, unix_seconds: u64) -> u32 {
     let clock = u32::try_from(unix_seconds).unwrap_or(u32::MAX);
     clock.max(found.saturating_add(1))

@@ -95,8 +95,9 @@ pub(super) fn check_permissions(path: &Path) -> Result<Option<String>, Directory
 /// The admin socket, which exists even before the node has joined a cluster.
 const ADMIN_SOCKET: &str = "admin.sock";
 
-/// Refuses a directory that has no identity and is not empty. Allows the files of a node that waits for its cluster,
-/// and those that a crash during creation may leave: the lock and a partly written identity.
+/// Fails if the directory has no identity file but contains unexpected files. Expected files are those of a node that
+/// is waiting to join its cluster, and those that a crash during creation can leave behind: the lock and a partly
+/// written identity.
 pub(super) fn refuse_strangers(path: &Path) -> Result<(), DirectoryError> {
     let names = identity::FILE.paths();
     if names.iter().any(|name| path.join(name).exists()) {

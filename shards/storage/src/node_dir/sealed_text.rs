@@ -6,9 +6,10 @@ use crate::cluster_keys::Keyring;
 use crate::disk::MissingKey;
 use crate::error::DirectoryError;
 
-/// Prefix of encrypted text. AES key wrap is deterministic: the same bytes give the same text.
+/// The prefix that marks a text as encrypted. AES key wrap is deterministic, so the same bytes always give the same
+/// text.
 const SEALED: &str = "aes-kwp ";
-/// The purpose for which the encryption key is derived.
+/// The purpose label with which the encryption key is derived from the cluster key.
 const PURPOSE: &str = "rondo topology";
 
 pub(super) fn to_text(bytes: &[u8], keyring: &Keyring) -> String {

@@ -1,8 +1,8 @@
-//! The file that stores the node's view of the cluster topology. It is read before anything else starts. Its content is
-//! opaque here.
+//! The file that stores the node's view of the cluster topology. It is read before anything else starts. This module
+//! treats its content as opaque bytes.
 //!
-//! The file is text even in an encrypted directory, with only its content encrypted. Programs without encryption
-//! support therefore refuse it by its version.
+//! Even in an encrypted directory the file is text, and only its payload is encrypted. Programs without encryption
+//! support can therefore read its format version and refuse it.
 
 use super::encryption::{check_keys, has_encrypted_files};
 use super::identity::disk;
@@ -15,7 +15,8 @@ use crate::error::DirectoryError;
 use crate::mirrored_file::{Choice, MirroredFile};
 use std::path::Path;
 
-/// Padding in bytes, so that a few dozen more members or keyspaces fit while the disk is full.
+/// The padding of the topology file, in bytes. It lets the file grow by a few dozen members or keyspaces even while the
+/// disk is full.
 const GROWTH_BYTES: usize = 8 << 10;
 const FILE: MirroredFile = MirroredFile {
     format: CheckedJson { encrypted: Some(3), ..CheckedJson::new("topology", 1) },
@@ -41,8 +42,9 @@ pub fn disk_number(path: &Path, drawn: u64) -> Result<u64, DirectoryError> {
     Ok(drawn)
 }
 
-/// Reads what [`write_topology`] has written in `directory`; `None` if there is nothing. Fails if `keyring` lacks the
-/// key of any file in it: a start reads the topology before it changes anything.
+/// Reads the topology that [`write_topology`] stored in `directory`, or returns `None` if there is none. Fails if
+/// `keyring` lacks the key for any file in the directory; startup reads the topology first, so it fails before changing
+/// anything.
 pub fn read_topology(directory: &Path, keyring: &Keyring) -> Result<Option<Vec<u8>>, DirectoryError> {
     if !directory.is_dir() {
         return Ok(None);
@@ -56,8 +58,8 @@ fn read(directory: &Path, keyring: &Keyring) -> Result<Option<Vec<u8>>, Director
     let remedy =
         "restore the files topology and topology.copy from a backup, or join the cluster again with an empty directory";
     let text = found.or_damaged(remedy).map_err(DirectoryError::within(directory))?.unwrap_or_default();
-    // The topology is encrypted before any other file. It lists the users, so accepting a plain one would expose the
-    // data to anyone who can write to this directory.
+    // Refuse an unencrypted topology next to encrypted files, because the topology is always encrypted first. It lists
+    // the users, so accepting a replaced one would expose the data to anyone who can write to this directory.
     if keyring.encrypts() && is_plain(&text) && has_encrypted_files(directory, keyring) {
         let what = format!("the files in {} are encrypted, but its topology is not", directory.display());
         return Err(DirectoryError::Unfit(format!("{what}: it was replaced; {remedy}")));

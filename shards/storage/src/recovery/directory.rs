@@ -1,4 +1,4 @@
-//! Opens a shard's directory: checks its owner, reads the manifest and the known wounds.
+//! Opens a shard's directory: checks its owner, and reads the manifest and the known wounds (ranges with lost data).
 
 use super::{RecoverOptions, RecoveryReport};
 use crate::checkpoint::write_checkpoint;
@@ -15,14 +15,14 @@ pub(super) struct Directory {
     pub(super) manifest: Manifest,
     /// True if both copies of the manifest were missing or damaged, so that `manifest` was rebuilt.
     pub(super) is_rebuilt: bool,
-    /// True unless both copies of the manifest are intact and equal.
+    /// True if the two copies of the manifest differ, or if one is missing or damaged.
     pub(super) is_uneven: bool,
     pub(super) wounds: Wounds,
-    /// True if the wounds file should exist but could not be read.
+    /// True if the wounds file, which lists the ranges with lost data, should exist but could not be read.
     pub(super) wounds_are_lost: bool,
 }
 
-/// Checks that the directory belongs to this shard, and creates what a new one lacks.
+/// Opens a shard's directory for recovery: checks that it belongs to this shard, and initializes it if it is new.
 pub(super) async fn open<D: Disk>(
     disk: &D,
     sorted: &mut dyn SortedStore,
@@ -77,8 +77,8 @@ pub(super) async fn open<D: Disk>(
     Ok(directory)
 }
 
-/// Records the losses of the sorted store durably, before the store forgets them. If the store covers fewer records
-/// than the manifest says, it has lost its newest ones.
+/// Durably records the sorted store's data losses as wounds, and then clears them in the store. If the store ends at a
+/// lower LSN than the manifest says, its newest records count as lost.
 async fn take_losses<D: Disk>(
     disk: &D,
     sorted: &mut dyn SortedStore,
@@ -133,12 +133,12 @@ async fn read_wounds<D: Disk>(
     Ok(())
 }
 
-/// The wound for an unknown loss: any record up to `upto` may be missing.
+/// Returns a wound (record of lost data) for a loss of unknown extent: any record up to LSN `upto` may be missing.
 pub(super) fn everything(upto: Lsn, what: &str, unix_seconds: u64) -> Wound {
     Wound { cause: WoundCause::ManifestLost, ..Wound::of_store((0, u128::MAX), upto, None, what, unix_seconds) }
 }
 
-/// The segments in the log's directory, by name.
+/// Lists the IDs of the segments in the log's directory, parsed from their file names, in ascending order.
 pub(crate) async fn segment_ids<D: Disk>(disk: &D) -> Result<Vec<SegmentId>, StorageError> {
     let names = disk.list(WAL_DIR).await.map_err(StorageError::io("list", WAL_DIR))?;
     let mut ids: Vec<SegmentId> = names.iter().filter_map(|name| SegmentId::parse(name)).collect();

@@ -1,4 +1,5 @@
-//! Collects the records missing from the log, by key where the record headers of a batch are still readable.
+//! Collects the records that are missing from the log. A loss is attributed to a key if the record's header is still
+//! readable.
 
 use crate::limits::LOST_RECORDS_MAX;
 use crate::record::{LogRecord, Lsn};
@@ -6,7 +7,8 @@ use crate::wal::RecordHead;
 use crate::wounds::{Wound, WoundCause};
 use std::collections::HashMap;
 
-/// Identifies a key by the head of a damaged record: token, and length and checksum of the routed key.
+/// Identifies the key of a damaged record by the fields of its header: the token, and the length and checksum of the
+/// routed key.
 type LostKey = (u128, usize, u32);
 
 /// The log records that recovery could not read.
@@ -38,7 +40,7 @@ impl Losses {
         self.push_range(to, cause, what);
     }
 
-    /// Adds a loss of unknown size.
+    /// Records the loss of an unknown number of log records, with LSNs between `from` and `upto`.
     pub(super) fn lose_unknown(&mut self, from: Lsn, upto: Lsn, cause: WoundCause, what: &str) {
         self.records += 1;
         let what = format!("records from lsn {} on are missing, nobody knows how many: {what}", from.0);
@@ -62,7 +64,7 @@ impl Losses {
         self.records
     }
 
-    /// Converts the losses to wounds.
+    /// Converts the collected losses to wounds, the persistent records of lost token ranges.
     pub(super) fn into_wounds(self, unix_seconds: u64) -> Vec<Wound> {
         let of_key = |((token, ..), (upto, what)): (LostKey, (Lsn, String))| Wound {
             cause: WoundCause::LogRot,

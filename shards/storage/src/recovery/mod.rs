@@ -1,12 +1,13 @@
-//! Recovery: from the files on disk to a store that can continue.
+//! Recovery: rebuilds a usable store from a shard's files on disk.
 //!
 //! ```text
 //! manifest, wounds ──► select segments ──► each: header, batches, end ──► memtable (or sorted store, if there is too much)
 //!                                            └─ damaged ─► keep the good records around it; the others become wounds
 //! no damage ──► continue as it is          damage ──► everything into the sorted store, wounds, manifest, bad files set aside
 //! ```
-//! No acknowledged record vanishes silently. The torn batch that is cut off at the end of the log was never
-//! acknowledged, and everything else that is missing becomes a wound. Recovery is idempotent: a crash only repeats it.
+//! No acknowledged record is lost silently. A torn batch at the end of the log is cut off, but was never acknowledged.
+//! Everything else that is missing is recorded as a wound (a range with lost data). Recovery is idempotent: after a
+//! crash it simply runs again.
 
 mod directory;
 mod losses;
@@ -33,7 +34,7 @@ pub struct RecoverOptions {
     /// A salt for the log's checksums; any number that differs between starts (a clock, a random number). See
     /// [`WalPosition::salt`].
     pub salt: u64,
-    /// The time, in seconds since 1970, for the names of files that are set aside and for wounds.
+    /// The current time, in seconds since 1970. It is used to name quarantined files and to timestamp data losses.
     pub unix_seconds: u64,
     /// The ring has `2^vnode_bits` virtual nodes.
     pub vnode_bits: u8,
@@ -75,7 +76,7 @@ pub struct RecoveryReport {
     pub torn_tail: Option<(String, u64, String)>,
     /// Segments removed because they were not needed or had no good batch.
     pub segments_removed: usize,
-    /// Losses found at this start.
+    /// The data losses found during this recovery.
     pub wounds: Vec<Wound>,
     /// Files and directories that were set aside: the new path and the reason.
     pub set_aside: Vec<(String, String)>,
@@ -101,10 +102,11 @@ pub struct Recovered {
     pub values: NamedValues,
 }
 
-/// Recovers the shard directory of `disk` together with its sorted store; initialises it if it is empty.
+/// Recovers a shard from its directory `disk` and its sorted store. An empty directory is initialised.
 ///
 /// # Errors
-/// [`StorageError::Foreign`] if it belongs to another shard or version: nothing is changed then.
+/// [`StorageError::Foreign`] if the directory belongs to another shard or format version. In that case nothing is
+/// changed.
 pub async fn recover<D: Disk>(
     disk: &D,
     sorted: &mut dyn SortedStore,
@@ -133,7 +135,7 @@ pub async fn recover<D: Disk>(
     if let Some(error) = replay.failure.take() {
         return Err(error);
     }
-    // Skip the last segment: it is counted by the bytes that will be written to it.
+    // Leave out the last segment here, because its size is counted as bytes are written to it.
     let ended = on_disk.live.iter().rev().skip(1);
     replay.store.count_log_files(ended.map(|live| live.header.bytes).sum());
     if on_disk.live.iter().any(|live| live.awaits_encryption) {

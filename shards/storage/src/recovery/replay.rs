@@ -28,9 +28,9 @@ pub(super) struct Replay<'a> {
     end: Lsn,
     /// True if the shard stopped cleanly, so that `end` is exactly the end of the log.
     is_sealed: bool,
-    /// The first record numbers of the unusable segment files.
+    /// The first LSN of each unusable segment file.
     unusable: Vec<Lsn>,
-    /// The last record and the clock bound of the tables that were written to the sorted store.
+    /// The last LSN and the HLC bound of the memtables that the replay has written to the sorted store, if any.
     pub(super) spilled: Option<(Lsn, u64)>,
     pub(super) losses: Losses,
     /// True if the log is damaged, even if no record is missing.
@@ -80,7 +80,7 @@ impl<'a> Replay<'a> {
         }
     }
 
-    /// Replays one segment up to `cut`, the first record of the next one.
+    /// Replays one log segment, stopping before `cut`, the first LSN of the next segment.
     pub(super) fn segment(&mut self, live: &mut Live, bytes: &[u8], cut: Option<Lsn>) {
         let (limit, first) = (cut.unwrap_or(Lsn(u64::MAX)), live.header.first_lsn);
         self.report.segments += 1;
@@ -94,13 +94,15 @@ impl<'a> Replay<'a> {
         {
             batch.into_iter().filter(|(lsn, _)| *lsn < limit).for_each(|(lsn, record)| self.take(lsn, record));
         }
-        // The sorted store has the records that are missing before the checkpoint.
+        // Nothing is lost if the segment was read up to its limit, or if it ends before the checkpoint, whose records
+        // the sorted store has.
         if limit <= reader.next_lsn() || limit <= self.upto.next() {
             return;
         }
         let is_short = (bytes.len() as u64) < live.header.bytes;
         let next = reader.next_lsn();
-        // The missing records after it were in an unusable file, which is reported separately.
+        // The records missing after this segment are accounted for if they were in an unusable file, which is reported
+        // separately.
         let is_explained = !is_short && self.unusable.iter().any(|first| next <= *first && *first < limit);
         match reader.end() {
             SegmentEnd::Clean if (cut.is_none() && !is_short) || is_explained => {}
@@ -132,7 +134,7 @@ impl<'a> Replay<'a> {
             && let Some((at, header)) = batches.last()
         {
             let mut records = header.records(reader.salt(), reader.bytes_from(*at), true);
-            // This batch was being written at a power cut.
+            // Drop a damaged last batch beyond the log's known end: it was still being written when the power failed.
             if self.end < header.first_lsn && records.any(|(_, _, record)| record.is_err()) {
                 batches.pop();
             }
@@ -161,7 +163,8 @@ impl<'a> Replay<'a> {
     /// True if there may have been more batches after the last good one.
     fn may_have_gone_on(&self, reader: &SegmentReader<'_>, behind: usize) -> bool {
         let is_exact = self.is_sealed && self.next == self.end.next();
-        // A batch starts with non-zero bytes, directly after the previous one.
+        // An all-zero page after the last good batch proves that no batch followed, because a batch starts with
+        // non-zero bytes directly after the previous one.
         let next_page = reader.bytes_from(behind.next_multiple_of(PAGE_BYTES)).get(..PAGE_BYTES);
         let has_empty_place = next_page.is_some_and(|page| page.iter().all(|&byte| byte == 0));
         !is_exact && !has_empty_place
@@ -201,8 +204,8 @@ impl<'a> Replay<'a> {
         }
     }
 
-    /// Records a loss of an unknown number of records. Skips all numbers that they may have had, so that later records
-    /// are newer.
+    /// Records the loss of an unknown number of records. Skips all LSNs that they could have had, so that later records
+    /// get higher ones.
     pub(super) fn lose_unknown(&mut self, cause: WoundCause, what: &str) {
         let upto = Lsn(self.next.0 - 1 + LSN_GAP);
         self.losses.lose_unknown(self.next, upto, cause, what);
@@ -215,8 +218,8 @@ impl<'a> Replay<'a> {
         self.next = lsn.next();
     }
 
-    /// Writes a table to the sorted store. After a failure the replay continues to count, and recovery fails at its
-    /// end.
+    /// Writes a frozen memtable to the sorted store. If that fails, the replay keeps counting records, and recovery
+    /// returns the error at the end.
     pub(super) fn spill(&mut self, full: FrozenTable) {
         self.spilled = Some((full.last_lsn(), full.hlc_bound()));
         if self.failure.is_none() {

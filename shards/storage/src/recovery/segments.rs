@@ -15,14 +15,15 @@ use std::io;
 /// unwritten space either.
 const HOLE: u8 = 0xFF;
 
-/// Why a file is set aside: a reason for its new name, and a text for the report.
+/// Why a segment file is set aside (quarantined): a short reason that becomes part of its new name, and a description
+/// for the recovery report.
 #[derive(Clone, Debug)]
 pub(super) struct Fault {
     pub(super) reason: &'static str,
     pub(super) what: String,
 }
 
-/// A segment with records that may be needed.
+/// A log segment whose records might be needed for the replay.
 #[derive(Debug)]
 pub(super) struct Live {
     pub(super) id: SegmentId,
@@ -38,7 +39,7 @@ pub(super) struct Live {
 /// The segments found in the log's directory.
 #[derive(Debug, Default)]
 pub(super) struct FoundSegments {
-    /// The segments to replay, sorted by first LSN, then by attempt.
+    /// The segments to replay, sorted by first LSN, and then by the attempt number in their IDs.
     pub(super) live: Vec<Live>,
     /// Files that have the name of a segment but no usable header.
     pub(super) unusable: Vec<(SegmentId, Fault)>,
@@ -58,7 +59,7 @@ pub(super) async fn find<D: Disk>(
         Lsn(0) => manifest.upto.next(),
         first => first,
     };
-    // Left over from an interrupted start or an earlier run.
+    // Remove the temporary and spare segment files left by an interrupted startup or a previous process.
     for path in [NEW_PATH, SPARE_PATH] {
         match disk.remove(path).await {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
@@ -97,8 +98,8 @@ pub(super) async fn find<D: Disk>(
     Ok(on_disk)
 }
 
-/// Removes trailing segments without a complete batch, so that the records that they were to replace become valid
-/// again. Returns the bytes of the last remaining segment, if it was read.
+/// Removes trailing log segments that contain no complete batch, which makes the records that they would have
+/// superseded valid again. Returns the content of the last remaining segment, if it had to be read.
 pub(super) async fn drop_empty_end<D: Disk>(
     disk: &D,
     on_disk: &mut FoundSegments,
@@ -132,8 +133,8 @@ async fn remove<D: Disk>(disk: &D, path: &str, report: &mut RecoveryReport) -> R
     disk.sync_dir(WAL_DIR).await.map_err(StorageError::io("sync", WAL_DIR))
 }
 
-/// Reads a segment as far as the disk returns it. Syncs it first: after a crash of the process alone, the page cache
-/// may hold data that the disk lacks and on which recovery is about to rely.
+/// Reads all readable parts of a log segment. Syncs the file first: after a process crash, the page cache can hold data
+/// that is not on disk yet, and recovery is about to rely on that data.
 pub(super) async fn read<D: Disk>(disk: &D, live: &mut Live) -> Result<Vec<u8>, StorageError> {
     let path = &live.path;
     let file = disk.open(path).await.map_err(StorageError::io("open", path))?;
@@ -169,8 +170,8 @@ async fn read_head<D: Disk>(disk: &D, path: &str) -> Result<Head, StorageError> 
     Ok(Head { pages, hole, awaits_encryption })
 }
 
-/// Reads the first `bytes` bytes of a file. After an error it reads page by page and fills unreadable pages with
-/// [`HOLE`]. The text describes the first of them.
+/// Reads the first `bytes` bytes of a file, working around unreadable pages. After an error it reads page by page, and
+/// fills each unreadable page with [`HOLE`]. The returned string describes the first unreadable page, if any.
 async fn read_around<F: DiskFile>(file: &F, bytes: usize) -> io::Result<(Vec<u8>, Option<String>)> {
     match file.read_at(0, bytes).await {
         Err(error) if is_unreadable(&error) => {}

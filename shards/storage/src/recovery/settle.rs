@@ -1,9 +1,12 @@
-//! The last phase of recovery: makes the recovered state durable.
+//! The last phase of recovery, which makes the recovered state durable.
 //!
-//! Without damage this writes only the reserve, and a manifest if records were spilled to the sorted store. With
-//! damage, all remaining records are written to the sorted store and the losses to the list of wounds. Then the
-//! manifest records that no segment is needed. Only after that are the damaged segments set aside and the others
-//! removed. After a crash in between, recovery finds the same damage again and counts it once.
+//! If nothing is damaged, this only preallocates the log's reserved space, and writes a manifest if records were
+//! spilled to the sorted store.
+//!
+//! If there is damage, all remaining records are written to the sorted store, and the losses to the list of wounds
+//! (ranges with lost data). Then the manifest records that no segment is needed. Only after that are the damaged
+//! segments set aside and the others removed. After a crash in between, recovery finds the same damage again and counts
+//! it only once.
 
 use super::directory::{Directory, everything};
 use super::replay::Replay;
@@ -39,7 +42,7 @@ pub(super) async fn settle<D: Disk>(
         }
     }
     let Replay { sorted, mut store, spilled, losses, mut report, .. } = replay;
-    // The filter is final: nothing more is written to the sorted store before the shard serves.
+    // Take the Bloom filter now, because nothing more is written to the sorted store before the shard starts serving.
     store.take_filter(sorted.filter());
     report.records_lost = losses.records();
     let mut found = losses.into_wounds(options.unix_seconds);
@@ -73,7 +76,7 @@ pub(super) async fn settle<D: Disk>(
     Ok(Recovered { store, position, manifest, report, values: Default::default() })
 }
 
-/// Records new wounds durably beside the known ones.
+/// Durably adds newly found wounds (ranges with lost data) to the shard's list.
 async fn remember_wounds<D: Disk>(disk: &D, directory: &mut Directory, found: &[Wound]) -> Result<(), StorageError> {
     let before: Wounds = directory.wounds.clone();
     directory.wounds.extend(found.iter().cloned());
@@ -83,7 +86,8 @@ async fn remember_wounds<D: Disk>(disk: &D, directory: &mut Directory, found: &[
     Ok(())
 }
 
-/// Called when the sorted store has all records: sets damaged segments aside and removes the others.
+/// Empties the log: sets damaged segments aside and removes the others. Call it only once the sorted store has all
+/// records.
 async fn clear<D: Disk>(
     disk: &D,
     on_disk: &mut FoundSegments,
@@ -105,8 +109,8 @@ async fn clear<D: Disk>(
     Ok(Vec::new())
 }
 
-/// Preallocates the log's reserve if there is space for it. An existing reserve is kept even if it has shrunk: the
-/// shard refills it later.
+/// Preallocates the log's reserve (a file held back for a full disk) if there is space for it. An existing reserve is
+/// kept even if it has shrunk, because the shard refills it later.
 async fn reserve<D: Disk>(disk: &D, wanted: u64) -> Result<u64, StorageError> {
     let measure = async {
         let file = disk.open(RESERVE_PATH).await?;
@@ -115,7 +119,8 @@ async fn reserve<D: Disk>(disk: &D, wanted: u64) -> Result<u64, StorageError> {
         io::Result::Ok((bytes?, awaits_encryption))
     };
     match measure.await {
-        // An unencrypted reserve is replaced, or the records written to it would be unencrypted.
+        // Keep the existing reserve file unless it awaits encryption, in which case the records written to it would be
+        // unencrypted.
         Ok((bytes, false)) if 0 < wanted && (wanted / RESERVE_KEPT_PART).max(1) <= bytes => {
             return Ok(bytes / PAGE_BYTES as u64 * PAGE_BYTES as u64);
         }

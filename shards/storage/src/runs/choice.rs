@@ -1,8 +1,10 @@
-//! Size-tiered compaction by range: selects the areas to merge next. A function of names and sizes, without I/O.
+//! Size-tiered compaction by token range: selects the runs and ranges to merge next. The choice depends only on the
+//! runs' names and sizes, and needs no I/O.
 //!
-//! The runs that overlap a range form *layers*: groups with overlapping positions. A merge takes neighbouring layers,
-//! and its range is that of its newest input. It never takes a part of a wider, newer run: the rest of that run would
-//! be merged at another time in each range, which multiplies the files.
+//! The runs that overlap a range form *layers*: groups of runs with overlapping positions (age ranks). A merge takes
+//! neighbouring layers, and covers the token range of its newest input. It never takes part of a wider, newer run,
+//! because the rest of that run would then be merged at a different time in each range, which multiplies the number of
+//! files.
 
 use super::name::{Area, Tokens};
 use super::usage::Weight;
@@ -11,12 +13,13 @@ use std::collections::BTreeSet;
 
 /// The most input runs of a merge that may overlap at one token: each needs two read buffers.
 const INPUTS_MAX: usize = 64;
-/// Bytes that a run must free on a full disk to be worth rewriting.
+/// The minimum number of bytes that rewriting a run must free to be worthwhile on a full disk.
 const GAIN_MIN_BYTES: u64 = 64 << 10;
-/// The most bytes rewritten on a full disk per byte freed: a gigabyte for four megabytes.
+/// The maximum number of bytes that compaction rewrites per byte freed on a full disk, that is, a gigabyte to free four
+/// megabytes.
 const LIVE_MOVED_MAX: u64 = 256;
 
-/// A token range in which a run is live.
+/// A token range in which a run (sorted file) is live, that is, has not been replaced by a merge.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Segment {
     /// The run's position range (its age), and the token range in which the run is live.
@@ -36,7 +39,7 @@ pub(super) struct Segment {
 pub(super) enum Reason {
     /// The input runs hold no live data in the merged range.
     Spent,
-    /// The range has many runs of similar size, or much superseded or expired data.
+    /// The range has many runs of similar size, or a lot of superseded or expired data.
     Tier,
     /// The range has too many runs, though not of similar size.
     Crowded,
@@ -59,10 +62,10 @@ struct Layer {
     first: u32,
     last: u32,
     weight: Weight,
-    /// The most runs of this layer that overlap at one token.
+    /// The maximum number of this layer's runs that overlap at any one token.
     depth: usize,
-    /// The layer's only segment, if it covers exactly the token range being examined. Only such a layer can be the
-    /// newest input of a merge.
+    /// The layer's only run segment, if it covers exactly the token range being examined. Only a layer that has one can
+    /// be the newest input of a merge.
     own: Option<Segment>,
 }
 
@@ -112,22 +115,24 @@ pub(super) fn due_merges(
 /// The sort key for merges with the same reason: the lowest cost runs first.
 fn cost(Merge { area, weight, reason }: &Merge) -> u64 {
     match reason {
-        // The lowest tier first: checkpoints add to it all the time.
+        // Merge the lowest tier first, because checkpoints constantly add runs to it.
         Reason::Spent | Reason::Tier => (area.last - area.first).into(),
         Reason::Crowded | Reason::Encryption => weight.live,
-        // Bytes written for a kilobyte freed.
+        // The cost is the number of bytes written per kilobyte freed.
         Reason::FullDisk => (weight.live << 10) / weight.dead,
         Reason::Memory => (u32::MAX - area.last).into(),
     }
 }
 
-/// Groups the runs that overlap `tokens` into layers of overlapping positions, oldest first.
+/// Groups the runs that overlap `tokens` into layers, oldest first. A layer is a group of runs whose positions (age
+/// ranks) overlap.
 fn layers_of(segments: &[Segment], tokens: Tokens, weigh: impl Fn(usize, Tokens) -> Weight) -> Vec<Layer> {
     let mut within: Vec<&Segment> =
         segments.iter().filter(|segment| segment.area.tokens.and(tokens).is_some()).collect();
     within.sort_unstable_by_key(|segment| (segment.area.first, segment.area.last, segment.run));
     within.dedup_by_key(|segment| segment.run);
-    // For each layer, the length of the longest chain of disjoint positions that ends with each run.
+    // `chains` computes the depth of the current layer: for each run, its last position and the length of the longest
+    // chain of runs with disjoint positions that ends with it.
     let (mut layers, mut chains): (Vec<Layer>, Vec<(u32, usize)>) = Default::default();
     for segment in within {
         let (Area { first, last, .. }, weight) = (segment.area, weigh(segment.run, tokens));
@@ -147,10 +152,11 @@ fn layers_of(segments: &[Segment], tokens: Tokens, weigh: impl Fn(usize, Tokens)
     layers
 }
 
-/// The longest series of layers at the top of `stack` that has enough runs for a merge, and in which no layer is much
-/// larger than the others. So a record is rewritten once for each ninefold growth of its run.
+/// Selects layers of similar size for a tiered merge: the longest series of the newest layers of `stack` that has
+/// enough runs, and in which no layer is much larger than the others. As a result, a record is rewritten once for each
+/// ninefold growth of its run.
 fn similar<'a>(stack: &'a [Layer], is_remainder: bool, limits: &RunLimits) -> Option<&'a [Layer]> {
-    // A merge that has begun continues, even if its remaining inputs are somewhat uneven.
+    // Tolerate less even input sizes for a merge that has already begun, so that it continues.
     let growth = (limits.runs_merged * if is_remainder { 2 } else { 3 }).div_ceil(4).max(2) as u64;
     let (mut depth, mut total, mut largest, mut window) = (0, 0, 0, None);
     for (bottom, layer) in stack.iter().enumerate().rev() {
@@ -166,8 +172,8 @@ fn similar<'a>(stack: &'a [Layer], is_remainder: bool, limits: &RunLimits) -> Op
     window
 }
 
-/// Selects the newest layers of `stack` that are at least 25 % garbage, if one of them is half garbage or about a third
-/// of the whole stack is.
+/// Selects layers to merge in order to reclaim garbage: the newest layers of `stack` that are each at least 25 %
+/// garbage. The merge is due only if one of them is half garbage, or about a third of the whole stack is.
 fn spent(stack: &[Layer], tokens: Tokens) -> Option<&[Layer]> {
     let is_dead = |Weight { live, dead }: Weight, percent: u64| (live + dead) * percent <= dead * 100;
     let mut depth = 0;
@@ -177,7 +183,7 @@ fn spent(stack: &[Layer], tokens: Tokens) -> Option<&[Layer]> {
     };
     let window = &stack[stack.len() - stack.iter().rev().take_while(joins).count()..];
     let dead = || window.iter().filter(|layer| 0 < layer.weight.dead);
-    // Each range has its own threshold, so that they are not all due at once.
+    // Vary the garbage threshold by token range, so that the ranges do not all become due at the same time.
     let percent = 30 + xxhash_rust::xxh3::xxh3_64(&tokens.to.to_le_bytes()) % 8;
     let is_due = dead().any(|layer| is_dead(layer.weight, 50))
         || dead().next().is_some() && is_dead(stack.iter().map(|layer| layer.weight).sum(), percent)

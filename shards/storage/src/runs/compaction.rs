@@ -24,7 +24,7 @@ pub enum Compacted {
     Idle,
     /// No merge can run now, but readers still use replaced runs whose space can be freed when they finish.
     AwaitsReaders,
-    /// A merge is due, and there is no space for it.
+    /// A merge is due, but there is not enough disk space for it.
     NoRoom,
 }
 
@@ -33,7 +33,8 @@ impl<D: RunDisk> StoreState<D> {
         self.release();
         self.fit_indexes(true)?;
         let outcome = self.merge_next(&self.run_set());
-        // Record the new piece before punching holes into its inputs, so that a later loss of the piece is detected.
+        // Record the merge's new output file before punching holes in its inputs, so that a later loss of that file is
+        // detected.
         self.write_replaced();
         let is_released = self.release();
         Ok(match outcome? {
@@ -44,7 +45,7 @@ impl<D: RunDisk> StoreState<D> {
 
     fn merge_next(&self, run_set: &RunSet<D>) -> io::Result<Compacted> {
         self.count_replaced(run_set)?;
-        // A merged run would cover a gap and hide the loss.
+        // Do not merge while a run file is missing, because the merged run would cover the gap and hide the loss.
         if !run_set.gaps().is_empty() {
             return Ok(Compacted::Idle);
         }
@@ -61,7 +62,8 @@ impl<D: RunDisk> StoreState<D> {
                 }
                 Fit::Piece(_) | Fit::None => {}
             }
-            // On a full disk a merge that fits comes first, because small pieces make many files.
+            // On a full disk, keep looking for a merge that fits as a whole, because merging in small pieces creates
+            // many files.
             if whole.is_some() || cut.is_some() && !is_full {
                 break;
             }
@@ -74,7 +76,7 @@ impl<D: RunDisk> StoreState<D> {
         Ok(Compacted::Piece)
     }
 
-    /// How far compaction is behind: see [`super::pace`].
+    /// Measures how far compaction is behind, which determines its speed. See [`super::pace`].
     fn pressure(&self, run_set: &RunSet<D>, reason: Reason) -> f64 {
         if reason == Reason::FullDisk {
             return FULL_SPEED;

@@ -1,4 +1,4 @@
-//! Wakes the compaction thread, and performs the waits that [`super::pace`] decides on.
+//! Wakes the compaction thread, and performs the pauses that the rate limiter in [`super::pace`] decides on.
 
 use super::pace::{checkpoint_delay, rest};
 use super::state::lock;
@@ -98,10 +98,10 @@ impl CompactionSignal {
         delay
     }
 
-    /// Throttles compaction: sleeps if a pause is due. Call it after each small unit of work.
+    /// Throttles compaction by sleeping if a pause is due. Call it after each small unit of work.
     ///
     /// # Errors
-    /// `Interrupted`: the work has to end.
+    /// `Interrupted` if the store is closing and the work must stop.
     pub(crate) fn tick(&self) -> io::Result<()> {
         let Some(was_read) = &self.was_read else { return Ok(()) };
         let mut state = lock(&self.state);

@@ -37,12 +37,13 @@ pub(crate) fn look(disk: &StdDisk) -> io::Result<Vec<Source<StdDisk>>> {
                 continue;
             }
             match Run::open(disk, &name.to_string(), *name) {
-                // A merge has replaced it meanwhile.
+                // Skip a run whose file is gone: a merge has replaced it since the listing.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                 run => open.entry(name.number).or_insert(Arc::new(run?)).keep_whole(),
             }
         }
-        // The names are read again after the locks were taken, so they include every piece that has led to a hole.
+        // List the runs again after locking the open ones, so that the list includes every merge output that has caused
+        // a hole to be punched in its inputs.
         let before = core::mem::replace(&mut names, standing(disk)?);
         if before == names && names.iter().all(|(name, _)| open.contains_key(&name.number)) {
             return Ok(names
@@ -53,11 +54,11 @@ pub(crate) fn look(disk: &StdDisk) -> io::Result<Vec<Source<StdDisk>>> {
     }
 }
 
-/// Opens the runs in the directory, without their indexes, and returns the highest number in use. Removes replaced and
-/// unfinished files, and sets aside those that cannot be opened.
+/// Opens the runs (sorted files) in the directory, without their indexes, and also returns the highest run number in
+/// use. Removes replaced and unfinished files, and sets aside those that cannot be opened.
 ///
-/// `known`: runs that existed earlier. The loss of a piece would go unnoticed without them, as long as all of its
-/// inputs are there.
+/// `known` lists the runs that existed earlier. Without it, the loss of a merge's output file would go unnoticed as
+/// long as all inputs of that merge still exist.
 pub(super) fn open_runs<D: RunDisk>(disk: &D, known: impl Iterator<Item = RunName>) -> io::Result<(RunSet<D>, u32)> {
     let files = run_ready(disk.list(""))?;
     let names: Vec<RunName> = files.iter().filter_map(|name| RunName::parse(name)).collect();
@@ -88,7 +89,7 @@ pub(super) fn open_runs<D: RunDisk>(disk: &D, known: impl Iterator<Item = RunNam
     Ok((RunSet::new(runs, lost, 0, Arc::default()), newest))
 }
 
-/// Removes the index of all keys that version 0.1.0 keeps beside the runs of a large store.
+/// Removes the obsolete key index that version 0.1.0 keeps next to the run files of a large store.
 pub(super) fn remove_old_index(path: &Path) -> io::Result<()> {
     for entry in fs::read_dir(path)? {
         let entry = entry?;

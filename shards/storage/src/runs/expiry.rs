@@ -1,11 +1,12 @@
-//! Histogram of the purgeable bytes of a run by purge time. It keeps a few long-lived values from hiding many expired
-//! ones.
+//! A histogram of a run's purgeable bytes by purge time. With it, a few long-lived values cannot hide many expired ones
+//! from compaction.
 
-/// The most buckets of a histogram. Each holds about the same number of bytes, so at most 1/64 of the purgeable bytes
-/// is noticed late.
+/// The maximum number of buckets in a histogram of purge times. Each bucket holds about the same number of bytes, so at
+/// most 1/64 of the purgeable bytes is noticed late.
 pub(super) const BUCKETS_MAX: usize = 64;
 
-/// Cumulative totals of the objects and bytes that may be purged once the horizon reaches `at`.
+/// A histogram bucket: the cumulative number of objects and bytes that can be purged once the purge horizon reaches
+/// `at`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) struct Bucket {
     pub(super) at: u64,

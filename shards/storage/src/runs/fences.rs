@@ -1,7 +1,8 @@
-//! Sparse index of a run: for about each page of records, some bits of the first token and its offset.
+//! The sparse index of a run (sorted file). It has about one entry, called a *fence*, per page of records, holding some
+//! bits of the first record's token and its offset.
 //!
-//! A get finds the last fence that is not above its token, and reads the bytes up to the next one. Tokens are hashes, so 32 bits of them
-//! tell the pages of a run apart, regardless of the length of the keys.
+//! A get finds the last fence that is not above its token, and reads the bytes up to the next fence. Tokens are hashes,
+//! so 32 of their bits are enough to tell the pages of a run apart, regardless of the length of the keys.
 
 use crate::limits::PAGE_BYTES;
 use core::ops::Range;
@@ -16,8 +17,8 @@ pub(super) const FENCE_BYTES: usize = size_of::<Fence>();
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Fence {
-    /// A 32-bit prefix of a token, relative to the run's range. Records before `offset` have a lower prefix, all others
-    /// at least this one.
+    /// A 32-bit prefix of a token, relative to the run's token range. Records before `offset` have a lower prefix; all
+    /// others have this prefix or a higher one.
     pub(super) key: u32,
     pub(super) offset: u32,
 }
@@ -35,16 +36,17 @@ pub(crate) struct Fences {
     pub(super) thinning: u8,
 }
 
-/// The fence key of `token`: the top 32 significant bits of its offset within the range `tokens`.
+/// Returns the sparse index key of `token`: the top 32 significant bits of its offset within the range `tokens`.
 fn key_of(tokens: Tokens, token: u128) -> u32 {
     let shift = (u128::BITS - (tokens.to - tokens.from).leading_zeros()).saturating_sub(u32::BITS);
     ((token - tokens.from) >> shift) as u32
 }
 
-/// The index of the first fence whose key is above `key`.
+/// Returns the index of the first fence (sparse index entry) whose key is greater than `key`.
 ///
-/// Keys are evenly spread, so two interpolations come within a few fences, with two cache misses where a binary search has a dozen. From
-/// there the steps double, which bounds the search for any other spread.
+/// Keys are evenly distributed, so two interpolation steps land within a few fences of the result, at the cost of two
+/// cache misses where a binary search has a dozen. An exponential search continues from there, which bounds the cost
+/// for any other distribution.
 fn first_above(fences: &[Fence], key: u32) -> usize {
     let Some(last) = fences.last().filter(|last| key < last.key) else { return fences.len() };
     let fences_a_key = (fences.len() - 1) as f64 / f64::from(last.key);
@@ -88,11 +90,11 @@ impl Fences {
     }
 }
 
-/// Builds the fences of a run from its entries, in their order.
+/// Builds the sparse index (fences) of a run from its entries, which must be added in order.
 pub(super) struct FenceBuilder {
     tokens: Tokens,
     fences: Vec<Fence>,
-    /// The fence key and the end offset of the previous record; `None` if that record is unknown.
+    /// The sparse index key and the end offset of the previous record, or `None` if that record is unknown.
     previous: Option<(u32, u64)>,
 }
 
@@ -104,7 +106,8 @@ impl FenceBuilder {
 
     pub(super) fn add(&mut self, token: u128, spot: Spot) {
         let (key, last) = (key_of(self.tokens, token), self.last());
-        // A large record gets a window of its own, so that gets of its neighbours do not read it.
+        // Start a new index entry at each new page, and at each large record, so that gets of its neighbours do not
+        // have to read it.
         let is_due = u64::from(last.offset) / PAGE < spot.offset / PAGE || PAGE < spot.bytes.into();
         let is_border = self.previous.is_some_and(|(previous, _)| previous < key);
         if let Ok(offset) = u32::try_from(spot.offset)
@@ -116,7 +119,7 @@ impl FenceBuilder {
         self.previous = Some((key, spot.offset + u64::from(spot.bytes)));
     }
 
-    /// Skips records whose summary entries are unknown. The previous fence then covers them.
+    /// Skips records whose summary entries are unknown. The previous fence (sparse index entry) then covers them.
     pub(super) fn skip(&mut self) {
         self.last();
         self.previous = None;

@@ -1,11 +1,11 @@
-//! The format of a run around its records: summary, directory, footer.
+//! The file format of a run (sorted file), apart from the records themselves: summary, directory and footer.
 //!
 //! ```text
 //! footer │ records … │ summary: the entries, by stretch │ directory │ directory │ footer
 //! ```
-//! A stretch is a group of keys that are neighbours on the ring. The directory says where the records and the entries
-//! of each stretch begin, and has a checksum of the entries. Each part begins on a page of its own, so that the loss of
-//! one page never affects both records and their entries, or both copies of a part.
+//! A *stretch* is a group of keys that are neighbours on the ring. For each stretch, the directory holds the offsets of
+//! its records and of its summary entries, and a checksum of the entries. Each part begins on a new page, so that the
+//! loss of one page never affects both records and their entries, or both copies of a part.
 
 use super::record::{Entry, damaged};
 use crate::bytes_at::{u16_at, u32_at, u64_at, u128_at};
@@ -54,10 +54,11 @@ impl Footer {
         bytes
     }
 
-    /// Decodes the footer of a file with `file_bytes` bytes.
+    /// Decodes the footer of a run file that is `file_bytes` bytes long.
     ///
     /// # Errors
-    /// `InvalidData` describes the damage; `Unsupported`: another version wrote the file.
+    /// `InvalidData`, with a description, if the footer is damaged. `Unsupported` if the file has another format
+    /// version.
     pub(super) fn decode(bytes: &[u8], file_bytes: u64) -> io::Result<Footer> {
         if bytes.len() != FOOTER_BYTES || bytes[0..8] != MAGIC {
             return Err(damaged("it does not begin with RONDORUN".to_owned()));
@@ -94,10 +95,10 @@ impl Footer {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Stretch {
     pub(crate) token: u128,
-    /// The size and checksum of the stretch's summary entries.
+    /// The size and checksum of the summary entries of this stretch (block of consecutive keys).
     pub(super) summary_bytes: u32,
     pub(super) summary_crc: u32,
-    /// The file offsets of the stretch's records and of its summary entries.
+    /// The file offsets of the records and of the summary entries of this stretch (block of consecutive keys).
     pub(super) records_at: u64,
     pub(super) summary_at: u64,
 }

@@ -1,6 +1,7 @@
-//! The files with the filter and the outline of a run: `filter-…` and `outline-…` beside `run-…`.
+//! The index files stored next to each `run-…` file: `filter-…` holds its Bloom filter, and `outline-…` its sparse
+//! index and purge times.
 //!
-//! Nothing depends on them: a missing or damaged one is rebuilt from the summary of its run. An empty run has neither.
+//! These files are derived data: a missing or damaged one is rebuilt from the run's summary. An empty run has neither.
 
 use super::RunDisk;
 use super::name::{PREFIX, RunName};
@@ -11,7 +12,8 @@ use crate::filter::{FilterBuilder, RunFilter};
 use crate::planted::{Planted, is_planted};
 use rkyv::util::AlignedVec;
 
-/// The name prefix of filter files. Like that of outline files, it replaces `run-` in the name of the run.
+/// The name prefix of Bloom filter files. A filter file is named after its run, with this prefix in place of `run-`;
+/// outline files are named the same way.
 const FILTER: &str = "filter-";
 const OUTLINE: &str = "outline-";
 
@@ -19,12 +21,13 @@ fn name_of(prefix: &str, run: &RunName) -> String {
     run.to_string().replacen(PREFIX, prefix, 1)
 }
 
-/// The names of a run's filter file and outline file.
+/// Returns the names of a run's two index files: the Bloom filter and the outline (sparse index and purge times).
 pub(crate) fn index_files(run: &RunName) -> [String; 2] {
     [FILTER, OUTLINE].map(|prefix| name_of(prefix, run))
 }
 
-/// The run that the file `name` belongs to; `None` if it is neither a filter nor an outline.
+/// Returns the run that the index file `name` belongs to, or `None` if the name is not that of a filter or outline
+/// file.
 pub(super) fn run_of_index_file(name: &str) -> Option<RunName> {
     let rest = name.strip_prefix(FILTER).or_else(|| name.strip_prefix(OUTLINE))?;
     RunName::parse(&format!("{PREFIX}{rest}"))

@@ -1,5 +1,5 @@
-//! Keeps the filters and fences of the runs in memory, as far as [`super::residency`] allows: loads them, rebuilds
-//! missing ones from the summaries, and drops others.
+//! Keeps the Bloom filters and sparse indexes (fences) of the runs in memory, as far as [`super::residency`] allows. It
+//! loads those that fit, rebuilds missing ones from the runs' summaries, and drops the rest.
 
 use super::RunDisk;
 use super::format::entries;
@@ -17,7 +17,8 @@ use crate::sorted_store::token_at;
 use std::io;
 
 impl<D: RunDisk> RunSet<D> {
-    /// Plans which indexes each run keeps in memory. The directories of the runs always stay.
+    /// Plans which filters and sparse indexes each run keeps in memory, within `bytes_max`. The runs' directories
+    /// always stay in memory.
     fn residency(&self, bytes_max: usize) -> Vec<Residency> {
         let need = |part: &Part<D>| {
             let (filter, fences) = part.run.index_bytes();
@@ -41,7 +42,8 @@ impl<D: RunDisk> StoreState<D> {
             match self.load_index(part, wanted, may_build) {
                 Ok((index, was_built)) => {
                     changed.push((part.run.name.number, index));
-                    // Building takes long, and gets should not wait for the other runs.
+                    // Publish a rebuilt index immediately: rebuilding is slow, and gets should not have to wait for the
+                    // indexes of the other runs.
                     if was_built {
                         self.set_indexes(core::mem::take(&mut changed));
                     }
@@ -93,15 +95,16 @@ impl<D: RunDisk> StoreState<D> {
         Ok((RunIndex { filter, fences, is_filter_dropped: !wanted.has_filter }, is_built))
     }
 
-    /// Calls `write` unless the disk is full, when merges need the space more. The next start rebuilds a skipped file.
+    /// Calls `write` to save an index file, unless the disk is full and merges need the space more. The next startup
+    /// rebuilds a skipped file.
     pub(super) fn write_index_file(&self, write: impl FnOnce(&D)) {
         if !self.is_full() {
             write(&self.disk);
         }
     }
 
-    /// Builds filter and outline from the summary of a run. They cover the keys of other shards too, so that those
-    /// shards' links to the files stay valid.
+    /// Builds a run's Bloom filter and outline (sparse index and purge times) from its summary. Both also cover the
+    /// keys of other shards, so that they stay valid for those shards' hard links to the files.
     fn build_index(&self, part: &Part<D>) -> io::Result<(RunFilter, Outline)> {
         let run = &*part.run;
         let mut filter = FilterBuilder::default();

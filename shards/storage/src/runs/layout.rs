@@ -1,4 +1,4 @@
-//! Determines which runs are live for which tokens, from their names alone.
+//! Determines which runs (sorted files) are live for which tokens, from their file names alone.
 //!
 //! ```text
 //! position
@@ -9,22 +9,24 @@
 //!    1  │ piece   │ piece    │ empty run  │ piece   │
 //!       0 ──────────────── tokens ───────────────► max
 //! ```
-//! The borders of all runs cut the ring into *columns*. The live runs of a column form its *stack*. A key's record is
-//! the one in the newest run of its stack that has the key.
+//! A run's *positions* order it by age: a higher position is newer. The token boundaries of all runs cut the ring into
+//! *columns*. The live runs of a column form its *stack*. A key's current record is the one in the newest run of its
+//! stack that has the key.
 //!
-//! A merge of a large range cannot replace its inputs at once: that would need as much free space as the inputs take,
-//! and would block all other merges for minutes. So it writes pieces in ring order, and each piece is live as soon as
-//! its name is durable. There is no manifest of runs and no state of a merge in progress: after a crash the file names
-//! determine everything.
+//! A merge of a large range cannot replace its inputs in one step: that would need as much free space as the inputs
+//! take, and would block all other merges for minutes. So it writes its output as several files (*pieces*) in ring
+//! order, and each piece is live as soon as its name is durable. There is no manifest of runs and no saved state for a
+//! merge in progress: after a crash the file names determine everything.
 //!
 //! Invariants:
 //!
 //! 1. In a column, a run is replaced by a run with a higher number that has all of its positions.
 //! 2. The positions of a stack do not overlap. A merge therefore takes whole runs of each column, and is discarded if
-//!    they change before it is placed.
-//! 3. Each stack has all positions from 1 to the last one, also where the shard keeps no key. A missing position is a
-//!    lost file.
-//! 4. The token ranges in which a run is live only shrink. So holes may be punched over the records of other tokens.
+//!    they change before its output is installed.
+//! 3. Each stack has all positions from 1 to the last one, even where the shard stores no key. A missing position means
+//!    a lost file.
+//! 4. The token ranges in which a run is live only shrink. So holes can safely be punched over the records of other
+//!    tokens.
 //!
 //! `Layout::of` implements 1, and 4 follows from it. `StoreState::place` asserts that a merge takes whole runs (2). The
 //! simulator's checker `runs` verifies that a piece changes no object (1, 4) and leaves no gap (3).
@@ -75,7 +77,7 @@ impl Layout {
         self.starts.iter().zip(ends).zip(&self.stacks).map(|((&from, to), stack)| (Tokens { from, to }, &stack[..]))
     }
 
-    /// The most runs that may hold one key.
+    /// The maximum number of live runs that cover any one key.
     pub(super) fn depth(&self) -> usize {
         self.stacks.iter().map(Vec::len).max().unwrap_or(0)
     }
@@ -95,7 +97,8 @@ impl Layout {
         live
     }
 
-    /// The areas up to position `last` that no run covers, each with the index of the run that follows it.
+    /// Finds the gaps left by lost runs: the areas (token range and positions) up to position `last` that no run
+    /// covers. Each comes with the index of the next newer run, if any.
     pub(super) fn gaps(&self, area_of: impl Fn(u32) -> Area, last: u32) -> Vec<(Area, Option<u32>)> {
         let mut gaps: Vec<(Area, Option<u32>)> = Vec::new();
         for (tokens, stack) in self.columns() {

@@ -1,4 +1,5 @@
-//! Finds many keys in the runs of a store. The keys must ascend: then each stretch of a run is read at most once.
+//! Looks up many keys in the runs of a store. The keys must be in ascending order, so that each stretch (block of keys)
+//! of a run is read at most once.
 
 use super::RunDisk;
 use super::format::read_entry;
@@ -52,7 +53,8 @@ impl<'a, D: RunDisk> Lookup<'a, D> {
         Lookup { run_set, cursors: Vec::new() }
     }
 
-    /// Finds the newest entry of `key` in the runs whose areas `is_wanted` accepts. Returns the entry with its run.
+    /// Finds the newest entry of `key`, searching only the runs whose area (token range and positions) passes
+    /// `is_wanted`. Returns the entry with its run.
     pub(super) fn find(
         &mut self,
         key: &[u8],

@@ -21,13 +21,13 @@ const NEW_MERGE: &str = "new-merge";
 /// nodes, so that later merges split at the same tokens.
 struct Cut {
     tokens: Tokens,
-    /// True once the end token is planned: a round one is chosen when the output run is half full.
+    /// True once the end token has been chosen. A round token is chosen when the output run is half full.
     is_planned: bool,
 }
 
 impl Cut {
-    /// True if the output run must end before `token`. `last` is the run's last token so far, and `fill` its fill ratio
-    /// with the next record.
+    /// True if the output run must end before `token`. `last` is the last token written to the run so far, and `fill`
+    /// is how full the run would be with the next record, where 1 means full.
     fn is_before(&mut self, token: u128, last: Option<u128>, fill: f64) -> bool {
         let Some(last) = last.filter(|last| *last < token) else { return false };
         if 1.0 < fill && token <= self.tokens.to {
@@ -41,7 +41,7 @@ impl Cut {
 }
 
 impl<D: RunDisk> StoreState<D> {
-    /// Writes the next piece of `merge`, of at most about `bytes_max` bytes.
+    /// Writes the next output file (piece) of `merge`, limited to roughly `bytes_max` bytes.
     pub(super) fn merge_piece(
         &self,
         run_set: &RunSet<D>,
@@ -50,7 +50,8 @@ impl<D: RunDisk> StoreState<D> {
         horizon: u64,
     ) -> io::Result<()> {
         let Merge { area, weight, reason } = *merge;
-        // Looking up each key in the newer runs is expensive. If they replace little, leave that to the next merge.
+        // Drop the records that newer runs supersede only if enough of the data is dead or the disk is full, because
+        // looking up each key is expensive. Otherwise leave them to the next merge.
         let drops_replaced = weight.total() <= 8 * weight.dead || reason == Reason::FullDisk;
         let mut merged = Merged::new(run_set.within(area).map(|part| part.source(&[area.tokens])), MERGE_AHEAD_BYTES);
         let mut lookup = Lookup::new(run_set);
@@ -72,13 +73,14 @@ impl<D: RunDisk> StoreState<D> {
                 } else if !matches!(lookup.find(&newest.key, |other| other.last < area.first), Ok(None))
                     && !is_planted(Planted::PurgeUncoversOlder)
                 {
-                    // A removed key must stay hidden while an older run has it.
+                    // Keep a removal marker while an older run still has the key, or the old value would reappear.
                     writer.append(&newest.key, newest.entry.lsn, Kind::Removed, &[])?;
                 }
             }
             merged.gaps.retain(|gap| gap.from <= cut.tokens.to);
             self.check_recorded(&merged.gaps)?;
-            // The planted bug: the piece claims the tokens up to the end of the merge.
+            // Planted bug (`CutLeavesGap`): the output run claims all tokens of the merge, even those beyond its last
+            // record.
             let area =
                 Area { tokens: if is_planted(Planted::CutLeavesGap) { area.tokens } else { cut.tokens }, ..area };
             let (since, upto) = records_of(run_set, area);
@@ -112,8 +114,8 @@ pub(super) fn copy_record<D: RunDisk>(
     }
 }
 
-/// The LSN range (`since`, `upto`) for the run that replaces the runs in `area`: the store's last LSN before and after
-/// they were added.
+/// Returns the LSN range (`since`, `upto`) for a run that replaces the runs in `area`. These are the store's last LSN
+/// before and after the replaced runs were added.
 pub(super) fn records_of<D: RunDisk>(run_set: &RunSet<D>, area: Area) -> (Lsn, Lsn) {
     let oldest = run_set.within(area).filter(|part| part.run.name.area.first == area.first);
     let since = oldest.map(|part| part.run.footer().since).max().unwrap_or_default();

@@ -1,4 +1,5 @@
-//! A catalogue's directory: `ENGINE-NUMBER` with the engine's files, and the empty file `seal-NUMBER`.
+//! Manages the directory of a catalogue (the index of key names). It contains a subdirectory `ENGINE-NUMBER` with the
+//! engine's files, and an empty marker file `seal-NUMBER`.
 
 use super::{CatalogueEngine, CatalogueHome};
 use crate::sorted_store::Engine;
@@ -51,7 +52,7 @@ impl CatalogueHome for DirectoryHome {
         let number = self.numbers(self.engine.name())?.pop().unwrap_or(0).max(self.next);
         let path = self.path_of(self.engine.name(), number);
         self.next = number.saturating_add(1);
-        // Not `create_dir_all`: a shard's directory that has vanished must not come back.
+        // Avoid `create_dir_all`, which would recreate the shard's directory if it has been removed.
         for directory in [&self.path, &path] {
             match fs::create_dir(directory) {
                 Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(error),
@@ -86,7 +87,8 @@ impl CatalogueHome for DirectoryHome {
     fn take_seal(&mut self) -> io::Result<Option<u64>> {
         let seals = self.numbers(SEAL)?;
         seals.iter().try_for_each(|number| fs::remove_file(self.path_of(SEAL, *number)))?;
-        // Sync even if no seal was found: an earlier attempt may have removed it and then failed to sync.
+        // Sync the directory even if no seal file was found: an earlier attempt may have removed the file and then
+        // failed to sync.
         match File::open(&self.path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             directory => directory?.sync_all()?,

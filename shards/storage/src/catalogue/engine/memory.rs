@@ -1,4 +1,4 @@
-//! In-memory engine that can fail in all the ways that a real one may. For tests and the simulator.
+//! An in-memory catalogue engine for tests and the simulator, which can simulate all failures of a real engine.
 
 use super::{CatalogueEngine, CatalogueHome, EnginePairs};
 use crate::catalogue::lock;
@@ -28,8 +28,8 @@ impl MemoryHome {
         MemoryHome(Arc::new(Mutex::new(lock(&self.0).clone())))
     }
 
-    /// Rolls back to the last sync, or `syncs_lost` syncs further, and keeps at most `changes_kept` of the later
-    /// changes.
+    /// Simulates a crash by rolling back to the last sync, or to `syncs_lost` syncs before it. At most `changes_kept`
+    /// of the changes after that sync survive.
     pub fn roll_back(&self, syncs_lost: usize, changes_kept: usize) {
         let content = &mut *lock(&self.0);
         content.syncs.truncate(content.syncs.len().saturating_sub(syncs_lost));
@@ -42,7 +42,7 @@ impl MemoryHome {
         }
     }
 
-    /// Flips a bit of one entry, or deletes the entry. `choice` selects both.
+    /// Corrupts one entry by flipping a bit or by deleting it. `choice` selects both the entry and the kind of damage.
     pub fn damage(&self, choice: usize) {
         let entries = &mut lock(&self.0).entries;
         let Some(key) = entries.keys().nth(choice / 2 % entries.len().max(1)).cloned() else { return };
@@ -66,7 +66,7 @@ impl MemoryHome {
     fn content<T>(&self, call: impl FnOnce(&mut Content) -> T) -> io::Result<T> {
         let mut content = lock(&self.0);
         if content.is_broken {
-            // A panic without a message on the terminal.
+            // `resume_unwind` panics without printing a message.
             std::panic::resume_unwind(Box::new("broken on purpose"));
         }
         Ok(call(&mut content))

@@ -1,6 +1,8 @@
-//! The embedded engines that can hold a catalogue: ordered maps of small entries.
+//! The embedded storage engines that can hold a catalogue (the index of key names). Each is an ordered map of small
+//! entries.
 //!
-//! Nothing is expected of an engine after a crash. It may return to any earlier state, refuse to open, or panic.
+//! An engine need not be crash-safe: after a crash it is allowed to revert to any earlier state, refuse to open, or
+//! panic.
 
 mod directory;
 mod lsm;
@@ -41,9 +43,10 @@ pub trait CatalogueHome: Send {
     /// Opens the engine, which is empty at first and after [`CatalogueHome::erase`].
     fn open(&mut self) -> io::Result<Arc<dyn CatalogueEngine>>;
     fn erase(&mut self) -> io::Result<()>;
-    /// Writes the seal. No seal may exist when this is called.
+    /// Writes the seal, the number that marks the catalogue as up to date. Must not be called while a seal exists.
     fn seal(&mut self, number: u64) -> io::Result<()>;
-    /// Removes the seal durably, and returns it. Needs no space on the disk.
+    /// Durably removes the seal (the marker of an up-to-date catalogue) and returns its number. Works even on a full
+    /// disk.
     fn take_seal(&mut self) -> io::Result<Option<u64>>;
 }
 

@@ -37,12 +37,12 @@ fn options(memory_bytes: usize) -> Result<Options, Error> {
     let mut options = Options::default();
     options.create_if_missing(true);
     options.set_block_based_table_factory(&tables);
-    // Hashes do not compress.
+    // Disable compression, because hashes do not compress.
     options.set_compression_type(DBCompressionType::None);
     options.set_write_buffer_size(memory_bytes / 4);
     options.set_max_write_buffer_number(2);
     options.set_max_open_files(OPEN_FILES_MAX);
-    // Its errors reach our log, so it needs no log or statistics of its own.
+    // RocksDB's errors appear in rondo's log, so its own log and statistics are not needed.
     options.set_log_level(LogLevel::Fatal);
     options.set_keep_log_file_num(1);
     options.set_stats_dump_period_sec(0);

@@ -8,9 +8,9 @@ use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// Interval of sled's own flushes; its garbage collection runs only with them.
+/// The interval of sled's background flushes. sled collects garbage only during these flushes.
 const FLUSH_EVERY_MS: u64 = 1000;
-/// The longest wait for the threads of an instance that is being closed.
+/// The longest time to wait for the threads of a closing sled instance to finish.
 const CLOSED_WITHIN: Duration = Duration::from_secs(1);
 const LOCK_LOOK_INTERVAL: Duration = Duration::from_millis(5);
 
@@ -24,7 +24,7 @@ struct SledEngine {
 pub(super) fn open(path: &Path, cache_bytes: u64) -> io::Result<Arc<dyn CatalogueEngine>> {
     for file in fs::read_dir(path)? {
         let file = file?.path();
-        // sled refuses to open beside a snapshot that a crash has interrupted.
+        // Remove any half-written snapshot left by a crash, because sled refuses to open while one exists.
         if file.extension().is_some_and(|extension| extension == "generating") {
             fs::remove_file(file)?;
         }
@@ -38,7 +38,8 @@ pub(super) fn open(path: &Path, cache_bytes: u64) -> io::Result<Arc<dyn Catalogu
     Ok(Arc::new(SledEngine { db, file: File::open(path.join("db"))? }))
 }
 
-/// Waits for the file lock: the threads of a closed instance release it with a short delay.
+/// Waits until sled's data file is unlocked. The threads of a closed sled instance release the lock after a short
+/// delay.
 fn wait_until_unlocked(file: &File) -> io::Result<()> {
     let until = Instant::now() + CLOSED_WITHIN;
     loop {
@@ -83,7 +84,8 @@ impl CatalogueEngine for SledEngine {
 }
 
 impl Drop for SledEngine {
-    /// Closes sled on another thread, because closing waits for sled's flusher, forever if that has panicked.
+    /// Closes sled on another thread, because closing waits for sled's flusher thread and hangs forever if that thread
+    /// has panicked.
     fn drop(&mut self) {
         let (db, (closing, closed)) = (self.db.take(), flume::bounded::<()>(0));
         if thread::Builder::new().name("sled-close".to_owned()).spawn(move || drop((db, closing))).is_ok()
