@@ -1,4 +1,5 @@
-//! `redis.call`: turns Lua values into a command on the script's key, within the script's memory.
+//! Implements `redis.call`: converts Lua values to a command on the script's key, and runs it within the script's
+//! memory limit.
 
 use ahash::AHashMap;
 use mlua::{Function, Lua, MultiValue, Table, Value};
@@ -43,7 +44,7 @@ fn words_of(lua: &Lua, arguments: &MultiValue) -> Result<Vec<Vec<u8>>, String> {
     arguments.iter().map(word).collect()
 }
 
-/// How often the reply to this command may contain the key's value.
+/// Returns the maximum number of copies of the key's value that the reply to this command can contain.
 fn copies_in_reply(words: &[Vec<u8>]) -> usize {
     let Some((name, arguments)) = words.split_first() else { return 1 };
     if !REPEATING.iter().any(|repeating| name.eq_ignore_ascii_case(repeating)) {
@@ -62,7 +63,7 @@ pub(crate) fn word_of(lua: &Lua, value: &Value) -> Option<Vec<u8>> {
         Value::String(text) => Some(text.as_bytes().to_vec()),
         Value::Integer(number) if number.unsigned_abs() < 1 << 53 => Some(number.to_string().into_bytes()),
         Value::Integer(_) | Value::Number(_) => {
-            // 17 digits, as Redis has them.
+            // Format the number with 17 significant digits, as Redis does.
             let format = lua.globals().get::<Table>("string").and_then(|string| string.get::<Function>("format"));
             let text = format.and_then(|format| format.call::<mlua::LuaString>(("%.17g", value))).ok()?;
             Some(text.as_bytes().to_vec())

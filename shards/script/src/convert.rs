@@ -28,7 +28,8 @@ pub(crate) fn value_of<'a>(lua: &Lua, reply: &'a [u8], meter: &Meter) -> mlua::R
         b'*' => {
             let (list, mut rest) = (lua.create_table()?, rest);
             for index in 1..=number() {
-                // Lua hashes only some bytes of a string, so each new one may be compared with all others.
+                // Check the script's budget for each item: Lua hashes only some bytes of a string, so creating one may
+                // compare it with all existing strings.
                 meter.check(0)?;
                 let (item, after) = value_of(lua, rest, meter)?;
                 list.raw_set(index, item)?;
@@ -42,7 +43,8 @@ pub(crate) fn value_of<'a>(lua: &Lua, reply: &'a [u8], meter: &Meter) -> mlua::R
 
 /// Appends a script's return value to `reply`.
 ///
-/// The value is too large or too deeply nested; `reply` is then incomplete.
+/// # Errors
+/// The value is too large or too deeply nested. `reply` is then incomplete.
 pub(crate) fn append(value: &Value, reply: &mut Reply<'_>) -> Result<(), String> {
     Writer { reply, items: 0 }.append(value, 0)
 }

@@ -77,7 +77,7 @@ impl Interpreter {
         out
     }
 
-    /// Carries out the commands of a transaction. The error names the limit that it has reached.
+    /// Runs the commands of a transaction. On failure, the error names the limit that was exceeded.
     fn run_all(
         &mut self,
         commands: &[Queued],
@@ -126,7 +126,7 @@ impl Interpreter {
             None => Machine::new(&kept.text, &hash)?,
         };
         let outcome = machine.run(script, key, protocol, out);
-        // After an error its state is unknown.
+        // Keep the Lua state only after a successful run, because its contents are unknown after an error.
         if outcome.is_ok() && machine.is_small() {
             kept.machine = Some(machine);
             self.forget_machines();
@@ -150,7 +150,7 @@ impl Interpreter {
             self.bytes -= self.scripts.remove(&oldest).map_or(0, |kept| kept.text.len());
         }
         self.bytes += text.len();
-        // Copied: it would keep the whole command in memory.
+        // Copy the script text, because a slice would keep the whole command buffer in memory.
         self.scripts.insert(hash, KeptScript { text: Bytes::copy_from_slice(text), machine, last_use });
         self.forget_machines();
         Ok(hash)

@@ -1,7 +1,8 @@
 //! Runs the Lua scripts of Redis clients.
 //!
-//! A script reads and changes one key, by the commands of `rondo-redis`. It cannot reach anything else, and ends at its limits. The caller
-//! stores what the key holds afterwards. An [`Interpreter`] belongs on a thread of its own: a script may run for a tenth of a second.
+//! A script reads and changes one key, using the commands of `rondo-redis`. It has access to nothing else, and is
+//! aborted when it reaches a resource limit. The caller stores the key's resulting content. Run an [`Interpreter`] on a
+//! dedicated thread, because a script may take a tenth of a second.
 
 #![forbid(unsafe_code)]
 

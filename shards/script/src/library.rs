@@ -7,7 +7,7 @@ use mlua::{Lua, LuaString, Table};
 use crate::limits::{MEMORY_BYTES_MAX, MOVES_UNCHECKED};
 use crate::meter::Meter;
 
-/// Adds the functions and their limits to the table that `sandbox.lua` gets.
+/// Adds the Rust library functions and their limits to the `host` table that is passed to `sandbox.lua`.
 pub(crate) fn add_to(host: &Table, lua: &Lua, meter: &Rc<Meter>) -> mlua::Result<()> {
     host.set("memory", MEMORY_BYTES_MAX)?;
     host.set("moves_unchecked", MOVES_UNCHECKED)?;
@@ -26,7 +26,8 @@ pub(crate) fn add_to(host: &Table, lua: &Lua, meter: &Rc<Meter>) -> mlua::Result
     )
 }
 
-/// The first and the last position of `wanted` in `text`, in linear time. All positions count from 1.
+/// Finds the first match of `wanted` in `text`, starting at `from`, in linear time. Returns the match's start and end
+/// positions. All positions are 1-based, as in Lua.
 fn find(text: &[u8], wanted: &[u8], from: usize) -> Option<(usize, usize)> {
     let first = from + memchr::memmem::find(text.get(from.checked_sub(1)?..)?, wanted)?;
     Some((first, first + wanted.len() - 1))

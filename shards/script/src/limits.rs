@@ -7,15 +7,16 @@ use core::time::Duration;
 pub const SCRIPTS_MAX: usize = 1000;
 /// Maximum total bytes of the source text of cached scripts.
 pub const SCRIPTS_BYTES_MAX: usize = 8 * 1024 * 1024;
-/// Scripts whose interpreter state is kept, so that they need not be compiled again. A state takes some 30 KiB.
+/// Maximum number of scripts whose Lua state is cached, so that they need not be recompiled. One state takes about 30
+/// KiB.
 pub const MACHINES_MAX: usize = 64;
 /// Maximum Lua instructions per script run, excluding the sandbox's own code.
 pub const INSTRUCTIONS_MAX: u32 = 100_000;
-/// Lua instructions between two limit checks; few, because one comparison of long strings can take 10 ms. The number is
-/// prime, so that the checks sample all instructions of a loop.
+/// Number of Lua instructions between two checks of a script's limits. It is small because one comparison of long
+/// strings can take 10 ms, and prime so that the checks land on every instruction of a loop.
 pub const INSTRUCTIONS_UNCHECKED: u32 = 17;
-/// Elements that `table.insert` and `table.remove` move without checking for holes. Each hole can make Lua rebuild the
-/// table.
+/// Number of elements that `table.insert` and `table.remove` may move without checking for holes (`nil` entries). Each
+/// hole can make Lua rebuild the table.
 pub const MOVES_UNCHECKED: usize = 256;
 /// Maximum CPU time per script run, for scripts with few but slow instructions.
 pub const CPU_TIME_MAX: Duration = Duration::from_millis(100);
@@ -38,8 +39,8 @@ pub const REPLY_BYTES_MAX: usize = 2 * MEMORY_BYTES_MAX;
 pub const REPLY_ITEMS_MAX: usize = 65_536;
 /// Maximum nesting depth of tables in a script's reply.
 pub const REPLY_DEPTH_MAX: usize = 64;
-/// Upper bound of the memory of an [`Interpreter`](crate::Interpreter) in bytes: the scripts, the states that are kept, one run with its
-/// reply, and the replies of its transaction.
+/// Upper bound on the memory of an [`Interpreter`](crate::Interpreter), in bytes. It covers the cached scripts and Lua
+/// states, one running script with its reply, and the replies of that script's transaction.
 pub const INTERPRETER_BYTES_MAX: usize = SCRIPTS_BYTES_MAX
     + MACHINES_MAX * MEMORY_BYTES_KEPT
     + 2 * MEMORY_BYTES_MAX

@@ -17,7 +17,7 @@ use crate::meter::Meter;
 use crate::shebang::Source;
 
 const SANDBOX: &str = include_str!("sandbox.lua");
-/// The name of the script in messages, as Redis has it.
+/// The chunk name that identifies the script in error messages, the same as in Redis.
 const CHUNK: &str = "@user_script";
 /// Global variables that Redis offers to scripts and rondo does not.
 const LACKING: [&str; 9] = ["bit", "cjson", "cmsgpack", "coroutine", "debug", "io", "os", "package", "struct"];
@@ -88,7 +88,8 @@ impl Machine {
             Ok((false, value)) => value.to_string().unwrap_or_default(),
             Err(error) => text_of(&error),
         };
-        // Lua tells nobody when it runs out of memory.
+        // Prefer the error saved by the error handler. There is none if Lua ran out of memory, because it does not call
+        // the handler then.
         let error = self.run.error.take().unwrap_or(error);
         if error.contains("not enough memory") {
             return Err(command::out_of_memory());
@@ -111,7 +112,8 @@ impl Machine {
         self.guard.call(&self.script)
     }
 
-    /// True if the state is small enough to be kept until the next run.
+    /// True if the Lua state uses little enough memory to be cached for the next run. Collects garbage first if
+    /// necessary.
     pub(crate) fn is_small(&self) -> bool {
         if self.lua.used_memory() <= MEMORY_BYTES_KEPT {
             return true;
@@ -136,7 +138,7 @@ impl Run {
         command::call(lua, arguments, &mut self.key.borrow_mut(), &self.meter)
     }
 
-    /// Keeps the error that ends the script, with the line where it happened.
+    /// Records the error that aborts the script, with the script line where it occurred.
     fn note_error(&self, lua: &Lua, problem: &Value) {
         let line = |level| lua.inspect_stack(level, |place| place.current_line().filter(|_| is_in_script(place)));
         let line = (0..).map_while(line).flatten().next();
@@ -210,7 +212,7 @@ fn host(lua: &Lua, run: &Rc<Run>) -> mlua::Result<Table> {
             Ok(())
         })?,
     )?;
-    // Since Redis 5 it has no effect.
+    // `redis.replicate_commands` is a no-op, as it has been since Redis 5.
     redis.set("replicate_commands", lua.create_function(|_, ()| Ok(true))?)?;
     for (level, name) in ["LOG_DEBUG", "LOG_VERBOSE", "LOG_NOTICE", "LOG_WARNING"].iter().enumerate() {
         redis.set(*name, level)?;

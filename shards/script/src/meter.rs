@@ -1,4 +1,4 @@
-//! Measures a run of a script against its limits of instructions and CPU time.
+//! Enforces the instruction and CPU time limits of a script run.
 
 use core::cell::Cell;
 use core::time::Duration;
@@ -8,14 +8,14 @@ use rustix::time::{ClockId, clock_gettime};
 
 use crate::limits::{CPU_TIME_MAX, INSTRUCTIONS_MAX};
 
-/// The instructions and the time of the current run.
+/// Tracks the instruction count and CPU time of the current script run.
 #[derive(Debug)]
 pub(crate) struct Meter {
     instructions: Cell<u32>,
     /// CPU time of the thread at the beginning of the run.
     began: Cell<Duration>,
-    /// The earliest time at which the run can reach its CPU time limit. Saves reading the CPU time, which unlike the
-    /// wall clock takes a system call.
+    /// The earliest wall-clock time at which the script can reach its CPU time limit. Until then the CPU time is not
+    /// read, because that takes a system call.
     safe_until: Cell<Instant>,
     is_over: Cell<bool>,
 }
@@ -49,7 +49,7 @@ impl Meter {
         Err(mlua::Error::RuntimeError(format!("ERR the script runs for more than {limit}")))
     }
 
-    /// True if the run has reached a limit and must end, whatever catches the error.
+    /// True if the script has reached a limit and must be aborted, even if it catches the error.
     pub(crate) fn is_over(&self) -> bool {
         self.is_over.get()
     }
