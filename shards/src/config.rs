@@ -28,7 +28,7 @@ pub struct NodeConfig {
     pub rack: String,
     /// The data directory; created if it is absent.
     pub data: PathBuf,
-    /// Address for clients. Port 0 takes any free one (see [`crate::NodeStatus::listen`]).
+    /// The listen address for clients. Port 0 selects any free port (see [`crate::NodeStatus::listen`]).
     pub listen: SocketAddr,
     pub peer_listen: SocketAddr,
     /// Additional listen addresses for clients, with the same port, since a host name may resolve to several. Addresses
@@ -37,10 +37,11 @@ pub struct NodeConfig {
     pub peer_listen_beside: Vec<SocketAddr>,
     /// The port for Redis clients; `None` disables it.
     pub redis: Option<RedisPort>,
-    /// The address advertised to peers, HOST:PORT; `None` for the one bound at `peer_listen`. Peers resolve a name at each connection, so
-    /// it need not have an address yet.
+    /// The address advertised to peers, as HOST:PORT. `None` means the address bound at `peer_listen`. Peers resolve a
+    /// host name on each connection, so it need not resolve yet.
     pub peer_addr: Option<String>,
-    /// The address advertised to clients, HOST:PORT; `None` for the one bound at `listen`. Clients resolve a name themselves.
+    /// The address advertised to clients, as HOST:PORT. `None` means the address bound at `listen`. Clients resolve a
+    /// host name themselves.
     pub advertise: Option<String>,
     /// The address of the admin port, if there is one; it is advertised to clients.
     pub admin_listen: Option<SocketAddr>,
@@ -58,8 +59,8 @@ pub struct NodeConfig {
     pub keyspaces: Vec<Keyspace>,
     /// The number of shards. Each has its own executor, virtual nodes, log and store.
     pub shards: NonZeroU16,
-    /// The cores to pin the shards to: the i-th shard to the i-th core, starting over if there are fewer cores than shards. Empty: not
-    /// pinned.
+    /// The CPU cores to pin the shards to: the i-th shard to the i-th core, wrapping around if there are fewer cores
+    /// than shards. An empty list means no pinning.
     pub cores: Vec<usize>,
     /// Memtable size at which a checkpoint starts, in bytes per shard.
     pub memtable_bytes: usize,
@@ -68,11 +69,12 @@ pub struct NodeConfig {
     pub cache_sizing: CacheSizing,
     /// Cache of the sorted store, in bytes per shard.
     pub store_cache_bytes: usize,
-    /// Memory for the sorted store's filters, fences and directories, in bytes per shard.
+    /// Memory for the sorted store's in-memory indexes (filters, fence pointers and directories), in bytes per shard.
     pub filter_bytes: usize,
     /// The engine that stores the index of the objects.
     pub engine: Engine,
-    /// Bytes to keep free on the file system of each shard, at most an eighth of it. Below that only deletes are accepted.
+    /// Bytes to keep free on each shard's file system, capped at an eighth of its size. With less free space, only
+    /// deletes are accepted.
     pub disk_free_min_bytes: u64,
     /// Limits on the resources of a shard that repair may use.
     pub repair: RepairLimits,

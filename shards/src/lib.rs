@@ -1,13 +1,14 @@
-//! Runs the shards of a node: performs with threads, sockets and files what `rondo-driver` decides.
+//! Runs the shards of a node: uses threads, sockets and files to perform the actions that `rondo-driver` decides on.
 //!
-//! Each shard is one executor, pinned to one core, with its own slice of the ring, its own log and its own store. Only this crate
-//! uses glommio, and all its `unsafe` code is in the module `runtime`.
+//! Each shard is one executor, pinned to one core, with its own slice of the ring, its own log and its own store. Only
+//! this crate uses glommio, and all its `unsafe` code is in the module `runtime`.
 
 #[cfg(test)]
 #[macro_use]
 extern crate rondo_time_limit;
 
-// The tests of nodes also run as a program of their own, where this crate has its name.
+// The node tests are also built as a separate test binary, where they refer to this crate by name, so make that name
+// work here too.
 #[cfg(test)]
 extern crate self as rondo_shards;
 

@@ -7,10 +7,10 @@ use rondo_protocol::limits::CONNECTION_IN_FLIGHT_MAX;
 
 /// Duration above which an event loop turn is counted as long, because it delays the core's other tasks.
 pub const LONG_TURN: Duration = Duration::from_millis(1);
-/// Unsent bytes for one peer at which a turn ends.
+/// Number of unsent bytes for one peer at which the event loop ends its turn to send them.
 pub const PEER_UNSENT_BYTES_MAX: usize = 64 * 1024;
-/// Maximum bytes received from all sockets in one turn; the next constant limits the requests started. Both take about
-/// a millisecond.
+/// Maximum bytes received from all sockets in one turn of the event loop. `TURN_REQUESTS_MAX` likewise limits the
+/// requests started. Each limit corresponds to about a millisecond of work.
 pub const TURN_BYTES_MAX: usize = 64 * 1024;
 pub const TURN_REQUESTS_MAX: usize = 1024;
 /// Maximum encrypted bytes per read from a TLS connection.
@@ -21,40 +21,42 @@ pub const SEALED_READ_BYTES_MIN: usize = 512;
 pub const RECORD_BYTES_MAX: usize = 17 * 1024;
 /// Maximum unsent encrypted bytes per connection: the default limit of rustls plus the record headers.
 pub const SEALED_BYTES_MAX: usize = 65 * 1024;
-/// Batches that may wait in a shard's inbox; beyond it the sender answers `Busy`.
+/// Maximum number of request batches waiting in a shard's inbox. If it is full, the sending shard answers the requests
+/// with `Busy`.
 pub const INBOX_BATCHES_MAX: usize = 256;
-/// Maximum reply batches in a shard's inbox. Further batches stay with the sender, which retries each turn; their
-/// number is bounded by the requests in progress.
+/// Maximum number of reply batches in a shard's inbox. Further batches stay with the sender, which retries on each
+/// event loop turn; their number is bounded by the requests in progress.
 pub const REPLY_BATCHES_MAX: usize = 256;
 /// How long a thread outside the executors waits for space in an inbox.
 pub const TELL_LIMIT: Duration = Duration::from_secs(1);
 /// The initial capacity of a batch of requests or replies to another core: enough for a few reads.
 pub const MESH_BATCH_ITEMS_FIRST: usize = 64;
-/// Messages taken from an inbox before other tasks run.
+/// Maximum number of messages that a shard takes from its inbox before yielding to other tasks.
 pub const INBOX_BATCHES_A_TURN: usize = 64;
 /// Maximum calls from other nodes that wait for the admin service; further ones are answered as busy.
 pub const CALLS_WAITING_MAX: usize = 16;
-/// Scripts that may wait for the interpreter; further ones are answered as busy. They end within a tenth of a second each, usually within a
-/// tenth of a millisecond.
+/// Maximum number of scripts waiting for the interpreter; further ones are refused as busy. Each script takes at most
+/// 100 ms, and usually less than 0.1 ms.
 pub const SCRIPTS_WAITING_MAX: usize = 1024;
 /// Time without progress after which a script interpreter with pending work counts as stuck: five times the limit of
 /// the longest task.
 pub const SCRIPTS_STUCK_AFTER: Duration = Duration::from_secs(5);
-/// Limits on the connections of one port that have not completed their handshake. A handshake takes a tenth of a
-/// millisecond, so a full second of them takes a fifth of a core.
+/// Limits on the connections of one port that have not completed their handshake. A handshake takes 0.1 ms, so at the
+/// maximum rate handshakes use a fifth of a core.
 pub const PENDING: PendingLimits = PendingLimits { room: 1024, stay: Duration::from_secs(5), rate: 2000 };
-/// Pause after a failed accept (lack of descriptors), so that other connections may close.
+/// Pause after `accept` fails for lack of file descriptors, to give other connections time to close.
 pub const ACCEPT_RETRY_AFTER: Duration = Duration::from_millis(50);
 /// Maximum unsent bytes per peer link: several objects of the largest size. Above the limit new messages are dropped,
 /// and request deadlines cover the loss.
 pub const OUTBOX_BYTES_MAX: usize = 32 * 1024 * 1024;
-/// Unsent bytes of all peer links of a shard.
+/// Maximum total of unsent bytes over all peer links of a shard.
 pub const OUTBOXES_BYTES_MAX: usize = 48 * 1024 * 1024;
-/// Timeout for dialling a shard of a peer, its answer included.
+/// Timeout for connecting to a peer's shard, including its handshake reply.
 pub const LINK_DIAL_LIMIT: Duration = Duration::from_secs(2);
 /// Maximum number of a host name's addresses that are tried when connecting.
 pub const ADDRESSES_TRIED_MAX: usize = 4;
-/// How long a stopping node waits for executors after the drain. Threads that hang with their disk are left to the kernel.
+/// How long a stopping node waits for its executors after draining. Threads that are stuck on a hung disk are then
+/// abandoned.
 pub const STOP_WITHIN: Duration = Duration::from_secs(15);
 /// Time between two checks of a file system: its free space, and whether it responds.
 pub const SPACE_LOOK_INTERVAL: Duration = Duration::from_millis(750);
@@ -62,23 +64,25 @@ pub const SPACE_LOOK_INTERVAL: Duration = Duration::from_millis(750);
 pub const LOCK_LOOK_INTERVAL: Duration = Duration::from_millis(250);
 /// Inodes to keep free: log segments and the files of a checkpoint need some.
 pub const INODES_FREE_MIN: u64 = 32;
-/// Time without a run of its executor after which a shard counts as silent.
+/// A shard is reported as silent (unresponsive) if its executor has not run for this long.
 pub const SHARD_SILENT_AFTER: Duration = Duration::from_secs(1);
 /// Time between two published reports of a shard.
 pub const REPORT_INTERVAL: Duration = Duration::from_millis(100);
-/// Time between two logs of slow requests. With [`rondo_driver::clients::limits::SLOW_REQUESTS_KEPT`] it bounds their number.
+/// Interval at which slow requests are logged. Together with [`rondo_driver::clients::limits::SLOW_REQUESTS_KEPT`] it
+/// limits the rate of these log lines.
 pub const SLOW_REQUESTS_INTERVAL: Duration = Duration::from_secs(1);
-/// Time between two reports of a shard to the first one of its node, which combines them.
+/// Interval at which each shard reports its state to the node's first shard, which combines the reports.
 pub const PART_INTERVAL: Duration = Duration::from_millis(250);
-/// Descriptors that a node needs beside connections and links: for rings, logs, stores and listeners.
+/// File descriptors that a node needs in addition to client connections and peer links: for io_uring instances, logs,
+/// stores and listeners.
 pub const DESCRIPTORS_BESIDE_CONNECTIONS: u64 = 512;
-/// File descriptors that each shard reserves for its runs, at one per run: enough for 1.3 TB, or half of that during a
-/// backup.
+/// File descriptors that each shard reserves for its runs (sorted files), one per run. This is enough for 1.3 TB, or
+/// half of that during a backup.
 pub const RUN_DESCRIPTORS: u64 = 4096;
-/// Size in bytes of a shard's object cache, and also of its filter memory, if half of the machine's memory does not
-/// allow more.
+/// Fallback size, in bytes, of a shard's object cache and of its filter memory. It applies if half of the machine's
+/// memory is not enough for larger ones.
 pub const MEMORY_PART_BYTES_SMALL: usize = 64 << 20;
-/// Least memory for the object cache and the filters of a shard together, in bytes.
+/// Minimum combined memory of a shard's object cache and filters, in bytes.
 pub const MEMORY_SHARED_BYTES_MIN: usize = 16 << 20;
 /// Time between two checks of the machine's available memory.
 pub const MEMORY_LOOK_INTERVAL: Duration = Duration::from_millis(500);
@@ -86,9 +90,10 @@ pub const MEMORY_LOOK_INTERVAL: Duration = Duration::from_millis(500);
 pub const DEVICE_READS_IN_FLIGHT_MAX: usize = 64;
 /// Maximum total bytes of a shard's concurrent device reads. A larger read runs alone.
 pub const DEVICE_READ_BYTES_IN_FLIGHT_MAX: usize = 4 << 20;
-/// Maximum device reads queued for submission: a tenth of a second of a fast disk. Further reads are refused.
+/// Maximum number of device reads queued for submission; a fast disk serves this many in a tenth of a second. Further
+/// reads are refused.
 pub const DEVICE_READS_QUEUED_MAX: usize = 4096;
-/// Largest read buffer that is reused, in bytes. Reads of one get are smaller, unless its value is large.
+/// Maximum size, in bytes, of a read buffer that is kept for reuse. A get needs less, unless its value is large.
 pub const DEVICE_BUFFER_KEPT_BYTES_MAX: usize = 32 << 10;
 /// How often a read is repeated after `EAGAIN` or `EINTR` without progress, before it fails.
 pub const DEVICE_READ_RETRIES_MAX: u8 = 16;
@@ -106,10 +111,11 @@ const _: () = assert!(CONNECTION_IN_FLIGHT_MAX <= u16::MAX as usize);
 
 /// Maximum number of virtual nodes with data loss that a log line lists; the rest are only counted.
 pub const WOUNDED_VNODES_NAMED_MAX: usize = 64;
-/// Idle time after which a connection is probed. With the next two values, a connection whose other side has vanished ends after 40 s.
+/// Idle time before TCP keepalive probes start. With `KEEPALIVE_INTERVAL` and `KEEPALIVE_PROBES`, a connection to a
+/// vanished peer is closed after 40 s.
 pub const KEEPALIVE_AFTER: Duration = Duration::from_secs(15);
 pub const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(5);
-/// Unanswered probes after which the connection ends.
+/// Number of unanswered TCP keepalive probes after which the connection is closed.
 pub const KEEPALIVE_PROBES: u32 = 5;
 /// TCP user timeout: a connection ends if its data stays unacknowledged this long, even if the other side is alive but
 /// not reading.
@@ -141,11 +147,11 @@ pub const ANONYMOUS_NAME_CHARACTERS_MAX: usize = 64;
 pub const CERTIFICATE_HOSTS_MAX: usize = 256;
 pub const CERTIFICATE_VALID_FOR: Duration = Duration::from_hours(90 * 24);
 pub const CERTIFICATE_RENEWED_AFTER: Duration = Duration::from_hours(30 * 24);
-/// How long before its expiry an operator's certificate causes a warning. That covers two weekends, and begins after
-/// certificates of 90 days are usually renewed.
+/// How long before an operator-supplied certificate expires the node starts to warn. The period covers two weekends,
+/// and starts later than 90-day certificates are usually renewed.
 pub const CERTIFICATE_WARNED_BEFORE: Duration = Duration::from_secs(14 * 24 * 3600);
-/// How far a client's clock may be behind that of the node when a certificate is new.
+/// How far a client's clock may lag behind the node's and still accept a newly issued certificate.
 pub const CLOCKS_APART: Duration = Duration::from_hours(7 * 24);
-/// How long a member with a new data directory waits for members that may know a later topology. The wait is bounded
-/// because no member answers if all were moved to new disks at once.
+/// How long a member with a new data directory waits for answers from members that may know a later topology. The wait
+/// is bounded because no member answers if all were moved to new disks at the same time.
 pub const OTHERS_HEARD_WITHIN: Duration = Duration::from_secs(3);

@@ -1,7 +1,7 @@
-//! Discovers the members' TLS keys in a cluster that has not agreed on any, because an older version founded it.
+//! Discovers the members' TLS keys in a cluster whose topology has none, because an older version founded it.
 //!
-//! Each key is the one with which the member authenticates at its peer address. This trusts the network as much as the
-//! cluster has done so far.
+//! Each key is taken from a TLS handshake with the member's peer address. This trusts the network no more than the
+//! cluster already does without TLS.
 
 use std::thread;
 
@@ -15,8 +15,9 @@ use crate::node::Node;
 use crate::security::tls::{NodeTls, peer_key};
 
 impl Node {
-    /// The data directory number and key of each member that has no key in `topology`.
+    /// Fetches the data directory id and TLS key of each member that has no key in `topology`.
     ///
+    /// # Errors
     /// A message that names the first member that cannot authenticate with a key, and the remedy.
     pub fn member_keys(&self, topology: &Topology) -> Result<Vec<(u64, NodeKey)>, String> {
         let unknown: Vec<&Member> = topology.members.iter().filter(|member| member.key.is_none()).collect();

@@ -5,8 +5,8 @@
 //! `join` ──► asks these nodes repeatedly ──one is a member, and the members agree──► member
 //!                 ╰──all of them wait, too, and an operator orders it here──► founds a cluster with all of them
 //! ```
-//! So a node that has lost its disk never founds a second cluster by itself, and none is founded while one of the named nodes may know the
-//! first.
+//! So a node that has lost its disk never founds a second cluster automatically, and no cluster is founded while any
+//! seed node in `join` may know of an existing one.
 
 mod member_keys;
 mod new_disk;
@@ -35,19 +35,20 @@ use crate::security::tls::NodeTls;
 pub(crate) use new_disk::rejoin_with_new_disk;
 use newcomer::{JoinAnswer, Newcomer};
 
-/// An operator's command to a waiting node to found a cluster with the nodes of `join`. The sender gets the topology,
-/// or the reason why not.
+/// An operator's command that tells a waiting node to found a cluster with the seed nodes in `join`. It is the channel
+/// on which the operator receives the new topology or an error message.
 pub type FoundingOrder = Sender<Result<Topology, String>>;
 
-/// A node that has become a member.
+/// The result of joining or founding a cluster.
 pub(crate) struct Entered {
     pub(crate) disk: u64,
     pub(crate) topology: Topology,
-    /// The command that founded the cluster. Its sender is notified when the topology is durable.
+    /// The operator's command that founded the cluster, if any. It is answered once the topology is durable.
     pub(crate) order: Option<FoundingOrder>,
 }
 
-/// Waits until this node, whose data directory is new, belongs to a cluster. `cluster_id` is that of a directory restored from a backup.
+/// Blocks until this node, whose data directory is new, has joined or founded a cluster. `cluster_id` is set if the
+/// directory was restored from a backup.
 pub(crate) fn enter(
     config: &NodeConfig,
     cluster_id: Option<u64>,
@@ -76,7 +77,8 @@ pub(crate) fn enter(
     thread::scope(|scope| {
         scope.spawn(|| newcomer.answer_others(&listener));
         let outcome = wait(&newcomer, config, on_step, orders);
-        // Ends the thread that answers other nodes. An error means that it has ended already.
+        // Shut the listener down to stop the thread that answers other nodes. An error means that the thread has
+        // already stopped.
         let _ = rustix::net::shutdown(&listener, rustix::net::Shutdown::Both);
         let (topology, order) = outcome?;
         let is_known = topology.named(&config.name).is_some_and(|own| own.disk == disk);
@@ -94,7 +96,7 @@ fn found(config: &NodeConfig, cluster_id: Option<u64>, members: Vec<Member>) -> 
     topology.map_err(|error| error.to_string())
 }
 
-/// The number of virtual nodes of a new cluster, whose members are taken to have as many shards as this one.
+/// Chooses the number of virtual nodes for a new cluster, assuming that all members have as many shards as this node.
 fn founding_bits(config: &NodeConfig, members: &[Member]) -> VNodeBits {
     if !config.may_raise_vnode_bits {
         return config.vnode_bits;
@@ -113,7 +115,7 @@ pub(crate) fn draw() -> u64 {
     RandomState::new().build_hasher().finish().max(1)
 }
 
-/// Asks the nodes of `join` until one admits this node, or a command founds a cluster.
+/// Polls the seed nodes in `join` until one admits this node, or an operator's command founds a cluster.
 fn wait(
     newcomer: &Newcomer<'_>,
     config: &NodeConfig,
@@ -131,7 +133,7 @@ fn wait(
         if let Some(order) = order.take() {
             match found_with(newcomer, config, &answers) {
                 Ok(topology) => return Ok((topology, Some(order))),
-                // The sender may have given up.
+                // Ignore a failed send: the operator's request may have stopped waiting.
                 Err(why) => drop(FoundingOrder::try_send(&order, Err(why))),
             }
         }
@@ -146,7 +148,8 @@ fn wait(
                     return Ok((topology, None));
                 }
                 JoinAnswer::Waits(_) | JoinAnswer::Rejected(PeerReject { reason: RejectReason::NotYet, .. }) => {}
-                // The members consider a node that has just lost its disk to be running until they notice its silence.
+                // Keep trying for a while: if this node has just lost its disk, the members consider its name in use
+                // until they notice that the old process is gone.
                 JoinAnswer::Rejected(PeerReject { reason: RejectReason::NameTaken, message })
                     if began.elapsed() < NAME_FREE_WITHIN =>
                 {
@@ -174,7 +177,7 @@ fn wait(
     }
 }
 
-/// Founds a cluster of all named nodes, unless one of them may be a member already.
+/// Founds a cluster of this node and all its seed nodes. Fails if any of them may already be a member of a cluster.
 fn found_with(
     newcomer: &Newcomer<'_>,
     config: &NodeConfig,

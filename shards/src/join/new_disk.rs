@@ -1,8 +1,8 @@
-//! How a member returns with another data directory: the old one was lost, or this one is a copy of it.
+//! How a member rejoins with a different data directory, because the old one was lost or the new one is a copy of it.
 //!
-//! The votes that the old directory recorded in the topology agreement may be lost, so the new directory counts as a
-//! different voter without earlier votes. The node announces the directory once it serves, and has no vote until the
-//! members have agreed on it.
+//! The votes that the old directory recorded in the topology consensus may be lost, so the new directory counts as a
+//! different voter with no earlier votes. The node announces the directory once it is serving, and has no vote until
+//! the members have agreed on it.
 
 use std::thread;
 use std::time::Instant;
@@ -18,8 +18,9 @@ use crate::node::start_error::{StartError, contradiction};
 use crate::security::cluster_proof::ClusterProof;
 use crate::security::tls::NodeTls;
 
-/// Returns the topology with which this member starts: the latest one that other members know, or `known`. `disk` is the number of its data
-/// directory, `former` the one of which it is a copy, or 0.
+/// Returns the topology with which a member starts on a new data directory: the latest one that other members know, or
+/// else `known`. `disk` is the id of the new directory. `former` is the id of the directory that it was copied from, or
+/// 0 if it is not a copy.
 pub(crate) fn rejoin_with_new_disk(
     config: &NodeConfig,
     (disk, former): (u64, u64),
@@ -33,7 +34,7 @@ pub(crate) fn rejoin_with_new_disk(
     let mut join: Vec<String> = others.map(|member| member.peer_addr.clone()).collect();
     let others = join.len();
     if 0 < others {
-        // The members may have moved, too.
+        // Also ask the configured seed nodes, because the other members' addresses may have changed as well.
         let is_new = |address: &&String| **address != own.peer_addr && !join.contains(address);
         let named: Vec<String> = config.join.iter().filter(is_new).cloned().collect();
         join.extend(named);
@@ -69,7 +70,8 @@ pub(crate) fn rejoin_with_new_disk(
             }
             Some(_) => {}
             None if is_to_wait => {}
-            // All nodes that can know its decisions were asked, and no other node can decide.
+            // This node is the only voter, and every node that could know its earlier decisions has answered, so it can
+            // amend the topology alone.
             None if decides_alone && (told == join.len() || others == 1 && 0 < told) => {
                 let next = known.amended(&Change::Join(own));
                 return next.map_err(|error| contradiction(error.to_string()));

@@ -21,7 +21,8 @@ use crate::security::tls::{FIRST_BYTE, NodeTls, peer_key};
 pub(super) enum JoinAnswer {
     /// This node was admitted, and is a member of the returned topology.
     Admitted(Topology),
-    /// The other node waits for admission, too. This node gives itself this answer if its own address is named.
+    /// The seed node is itself waiting for admission. A node that lists its own address as a seed gets this answer from
+    /// itself.
     Waits(PeerJoin),
     Rejected(PeerReject),
     Failed(io::Error),
@@ -39,7 +40,7 @@ pub(super) struct Newcomer<'a> {
 }
 
 impl Newcomer<'_> {
-    /// Asks all named nodes, [`ASKED_AT_ONCE`] at a time.
+    /// Sends a join request to every seed node, [`ASKED_AT_ONCE`] at a time.
     pub(super) fn ask_all(&self) -> Vec<(String, JoinAnswer)> {
         self.join.chunks(ASKED_AT_ONCE).flat_map(|some| self.ask_at_once(some)).collect()
     }
@@ -53,11 +54,12 @@ impl Newcomer<'_> {
         })
     }
 
-    /// Answers admission requests of other nodes with the reply that this node waits for admission, too.
+    /// Answers other nodes' join requests by saying that this node is also waiting for admission. Runs until the
+    /// listener is shut down.
     pub(super) fn answer_others(&self, listener: &TcpListener) {
         loop {
             match listener.accept() {
-                // A node that does not read the answer asks again.
+                // Ignore errors: a node that does not get the answer asks again.
                 Ok((stream, _)) => drop(self.answer(stream)),
                 Err(error) if error.kind() == io::ErrorKind::InvalidInput => return, // It is shut down.
                 Err(_) => thread::sleep(JOIN_AGAIN_AFTER),
@@ -101,7 +103,8 @@ impl Newcomer<'_> {
         stream.flush()
     }
 
-    /// Tries each cluster key: during a change of the key, the other node may have only the old one.
+    /// Sends a join request to `address`, trying each cluster key in turn. During a key rotation, the other node may
+    /// only have the old key.
     fn ask(&self, address: &str) -> io::Result<JoinAnswer> {
         let mut answer = self.ask_with_key(address, 0)?;
         for attempt in 1..self.proof.attempts() {
@@ -125,7 +128,8 @@ impl Newcomer<'_> {
             }
             Err(error) if speaks_no_tls(&error) && stream.conn.is_handshaking() => {
                 if self.proof.is_needed() {
-                    // A node that starts or stops hangs up, too. An answer in plain bytes leaves no doubt.
+                    // Only a plaintext answer proves that the peer lacks TLS. A closed connection may just mean that it
+                    // is starting or stopping.
                     let is_answer = error.kind() == io::ErrorKind::InvalidData;
                     return if is_answer {
                         Ok(lacks_cluster_key("it does not support TLS: upgrade it"))
@@ -208,7 +212,7 @@ fn read_frame(stream: &mut impl Read) -> io::Result<PeerFrame> {
     next_message(stream, &mut BytesMut::new())
 }
 
-/// Reads the next message. `received` keeps the bytes after it.
+/// Reads the next peer message from `stream`. Any bytes that follow it remain in `received`.
 fn next_message(stream: &mut impl Read, received: &mut BytesMut) -> io::Result<PeerFrame> {
     let mut piece = [0; 16 * 1024];
     loop {

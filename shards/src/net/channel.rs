@@ -1,7 +1,8 @@
-//! The layer between a connection's bytes and its socket: none, or TLS.
+//! The transport layer between a connection's bytes and its socket: plaintext or TLS.
 //!
-//! rustls does no input or output itself. Received bytes are passed to it, and the kernel takes the records that it has
-//! encrypted. An idle connection holds no buffer: the one for reading is shared by all connections of one kind.
+//! rustls does no I/O itself: this module feeds it received bytes and writes its encrypted records to the socket. An
+//! idle connection holds no buffer, because the read buffer is shared by all connections of one kind (clients or
+//! peers).
 
 use core::cell::RefCell;
 use core::task::{Context, Poll, ready};
@@ -21,7 +22,7 @@ use crate::security::tls::{self, FIRST_BYTE};
 #[derive(Debug)]
 pub(crate) enum Channel {
     Plain,
-    /// An accepted connection from which nothing was received. Its first byte shows whether the other side speaks TLS.
+    /// An accepted connection that has not received anything yet. Its first byte shows whether the other side uses TLS.
     Undecided(Arc<ServerConfig>),
     Tls(Box<TlsChannel>),
 }
@@ -65,7 +66,7 @@ impl Channel {
         tls.connection.export_keying_material([0; 32], BINDING_LABEL, None).ok()
     }
 
-    /// Ready when the handshake of a connection that this node has opened is complete.
+    /// Drives the TLS handshake of an outgoing connection. Returns `Ready` when it is complete.
     pub(crate) fn poll_handshake(
         &mut self,
         stream: &Stream,
@@ -82,7 +83,8 @@ impl Channel {
             }
             match ready!(stream.poll_read(cx, &mut received))? {
                 0 => return Poll::Ready(Err(ErrorKind::UnexpectedEof.into())),
-                // The other side sends nothing before it has our first message.
+                // Discard the plaintext output, which is empty: the peer sends no application data before it has
+                // received our first message.
                 count => tls.open(&received[..count], &mut BytesMut::new())?,
             };
         }
@@ -96,8 +98,8 @@ impl Channel {
         }
     }
 
-    /// Appends received bytes to `buffer` as far as there is space, or registers for a wake-up. 0 means that the other
-    /// side has closed.
+    /// Appends received bytes to `buffer`, up to its capacity, or registers the task's waker if none are available. A
+    /// result of 0 means that the other side has closed the connection.
     pub(crate) fn poll_read(
         &mut self,
         stream: &Stream,
@@ -112,15 +114,16 @@ impl Channel {
         received.resize(SEALED_READ_BYTES_MAX, 0);
         loop {
             if let Channel::Tls(tls) = self {
-                // Replies of the handshake. If the kernel does not take all of them, the task is woken when it does.
+                // Send any pending TLS handshake replies. If the socket does not accept all of them, the task is woken
+                // when it becomes writable.
                 let _ = tls.poll_send(stream, cx)?;
                 match tls.take_opened(buffer) {
                     Err(error) if error.kind() == ErrorKind::WouldBlock => {}
                     opened => return Poll::Ready(opened),
                 }
             }
-            // Decrypted bytes never exceed the encrypted ones, but the start of the first record may have arrived
-            // earlier.
+            // Size the read so that the plaintext fits in `buffer`. Plaintext is never longer than its ciphertext, but
+            // part of the first record may have arrived in an earlier read.
             let room = received.len().min(room_of(buffer).saturating_sub(RECORD_BYTES_MAX).max(SEALED_READ_BYTES_MIN));
             let count = ready!(stream.poll_read(cx, &mut received[..room]))?;
             let sealed = &received[..count];
@@ -138,8 +141,8 @@ impl Channel {
                 Channel::Tls(tls) => {
                     let is_greeting = tls.connection.is_handshaking();
                     match tls.open(sealed, buffer) {
-                        // Many clients send their first request only when the end of the handshake is confirmed (Nagle's algorithm),
-                        // for which the kernel would take 40 ms.
+                        // Acknowledge the end of the handshake immediately. Because of Nagle's algorithm, many clients
+                        // hold their first request until this ACK, which the kernel would delay by 40 ms.
                         Ok(0) if is_greeting && !tls.connection.is_handshaking() => stream.confirm(),
                         Ok(0) => {}
                         Ok(opened) => return Poll::Ready(Ok(opened)),
@@ -175,14 +178,14 @@ impl Channel {
         }
     }
 
-    /// Sends as much of `bytes` as the kernel takes, or registers for a wake-up when it takes some.
+    /// Sends as much of `bytes` as the socket accepts, or registers the task's waker if it accepts nothing yet.
     pub(crate) fn poll_send(&mut self, stream: &Stream, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         let Channel::Tls(tls) = self else { return stream.poll_send(cx, bytes) };
         ready!(tls.poll_send(stream, cx))?;
         let taken = tls.seal(bytes)?;
         let _ = tls.poll_send(stream, cx)?;
-        // Until the handshake is complete there is space for some bytes only. The task is woken by the next ones that
-        // come.
+        // Until the handshake is complete, rustls buffers only a limited amount of plaintext. If it took none, the task
+        // is woken when more handshake bytes arrive.
         if taken == 0 { Poll::Pending } else { Poll::Ready(Ok(taken)) }
     }
 
@@ -203,7 +206,7 @@ impl Channel {
     pub(crate) fn close(&mut self, stream: &Stream) {
         if let Channel::Tls(tls) = self {
             tls.connection.send_close_notify();
-            // The end of the stream says the same.
+            // Ignore a failed send, because the end of the TCP stream also signals the close.
             let _ = tls.try_send(stream);
         }
     }
@@ -246,12 +249,13 @@ impl TlsChannel {
         Ok(taken)
     }
 
-    /// Encrypts as much of `bytes` as the send buffer holds: a few records beyond those that the kernel has accepted.
+    /// Encrypts as much of `bytes` as fits in the TLS send buffer, which holds a few records. Returns the number of
+    /// bytes consumed.
     fn seal(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.connection.writer().write_vectored(&pieces_of(bytes))
     }
 
-    /// Sends the encrypted records that the kernel takes now.
+    /// Writes as many encrypted records as the socket accepts without blocking.
     fn try_send(&mut self, stream: &Stream) -> io::Result<()> {
         while self.connection.wants_write() {
             match self.connection.write_tls(&mut Records(stream)) {
@@ -263,7 +267,7 @@ impl TlsChannel {
         Ok(())
     }
 
-    /// Ready when the kernel has taken all encrypted records.
+    /// Writes the pending encrypted records to the socket. Returns `Ready` when all are written.
     fn poll_send(&mut self, stream: &Stream, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         while self.connection.wants_write() {
             ready!(stream.poll_writable(cx));
@@ -297,7 +301,7 @@ impl Write for Records<'_> {
     }
 }
 
-/// Converts a TLS error between nodes into an error that explains it.
+/// Converts a TLS error into an I/O error, with a clearer message if the other side does not support TLS.
 fn explain(error: rustls::Error) -> io::Error {
     match error {
         rustls::Error::InvalidMessage(InvalidMessage::InvalidContentType) => {

@@ -1,4 +1,4 @@
-//! The sockets of client connections. Performs what [`rondo_driver::clients`] decides.
+//! The sockets of client connections. Performs the I/O that [`rondo_driver::clients`] decides on.
 
 use core::task::{Context, Poll, ready};
 use std::rc::Rc;
@@ -72,7 +72,7 @@ impl Reactor {
                 let is_first = self.received == 0;
                 self.received += count;
                 self.clients.take_received(client, self.now.instant);
-                // The first input of a turn may be its only one.
+                // Never postpone the first input of an event loop turn for batching, because no other input may follow.
                 if is_first || !self.clients.postpone(client, self.now.instant) {
                     self.process_client(client);
                 } else if self.clients.has_many_postponed() {
@@ -120,7 +120,7 @@ impl Reactor {
         self.admit_gathered();
     }
 
-    /// Processes the connections that were postponed in this turn.
+    /// Processes the connections whose input was postponed for batching in this turn of the event loop.
     pub(crate) fn process_postponed(&mut self) {
         while let Some(client) = self.clients.next_postponed(self.now.instant, &self.driver) {
             self.process_client(client);
@@ -142,7 +142,8 @@ impl Reactor {
         }
     }
 
-    /// At the end of a turn: sends new replies, once per client, and wakes the read tasks that can continue.
+    /// Sends the new replies with one write per client, and wakes the read tasks that can continue. Called at the end
+    /// of each event loop turn.
     pub(crate) fn flush_clients(&mut self) {
         let now = self.now.instant;
         while let Some(client) = self.clients.next_listed(now) {
@@ -165,7 +166,7 @@ impl Reactor {
         }
     }
 
-    /// A few times a second: closes the connections of stalled clients.
+    /// Closes the connections of stalled clients. Called a few times a second.
     pub(crate) fn sweep_clients(&mut self) {
         let stalled = self.clients.take_stalled(self.now.instant);
         stalled.into_iter().for_each(|client| self.client_sockets.close(client));

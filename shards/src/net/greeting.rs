@@ -26,7 +26,7 @@ use crate::limits::LINK_DIAL_LIMIT;
 use crate::runtime::{Stream, sleep, spawn_detached};
 use crate::shard::reactor::{Reactor, SharedReactor};
 
-/// Bytes that are read at once until a peer has answered a greeting. Most answers are shorter.
+/// Read size, in bytes, while waiting for a peer's reply to the link handshake. Most replies are shorter.
 const ANSWER_READ_BYTES: usize = 512;
 
 /// Why a shard could not be dialled.
@@ -62,7 +62,7 @@ impl DialError {
     }
 }
 
-/// Dials the shards that the driver asks for, as long as the executor runs.
+/// Task that opens the peer links that the driver requests. Runs for the lifetime of the executor.
 pub(crate) async fn dial_loop(reactor: SharedReactor) {
     let notify = reactor.with(|reactor| Rc::clone(&reactor.peers.dial_notify));
     loop {
@@ -175,7 +175,8 @@ impl Reactor {
         self.driver.dial_failed(self.now, to, error.failure());
     }
 
-    /// Checks the first frame of a peer. Returns the shard for its link, or the encoded reply with which the connection ends.
+    /// Checks the first frame of a peer. Returns the shard that should own the link or, as the error, the encoded reply
+    /// to send before closing the connection.
     pub(super) fn identify_peer(
         &mut self,
         frame: Frame,
@@ -204,7 +205,8 @@ impl Reactor {
             Ok(_) => malformed("the first frame of a link must be PEER_HELLO".to_owned()),
             Err(error) => malformed(error.to_string()),
         };
-        // A member tries all known addresses of another one, so this is no error.
+        // Reaching the wrong node is not an error, because a member tries all known addresses of the peer that it is
+        // looking for.
         if reject.reason == RejectReason::WrongTarget {
             tracing::info!(message = reject.message, "a peer expected a different member at this address");
         } else {

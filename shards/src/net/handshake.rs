@@ -1,8 +1,9 @@
 //! Reads the first frame of each connection, which identifies the other side and names the shard that it wants.
 //!
-//! Shard 0 accepts the connections of both ports and reads their first frames. A connection for another shard is handed over: a duplicate of
-//! its descriptor goes through the mesh with the bytes read so far, and that shard replies. An unidentified connection may send one small
-//! frame within a few seconds, and is evicted earlier if many others come.
+//! Shard 0 accepts the connections of both ports and reads their first frames. A connection for another shard is handed
+//! over: a duplicate of its descriptor and the bytes read so far are sent through the mesh (the channels between
+//! shards), and that shard replies. An unidentified connection has a few seconds to send one small frame, and is
+//! evicted earlier if many others arrive.
 
 use std::net::SocketAddr;
 use std::rc::Rc;
@@ -52,7 +53,8 @@ struct RefusedLogins {
 }
 
 impl RefusedLogins {
-    /// Logs a refusal, or how many there were beyond [`AUDIT_REFUSALS_PER_SECOND`] in an earlier second.
+    /// Logs a refused login, up to [`AUDIT_REFUSALS_PER_SECOND`] times a second. The number of suppressed lines is
+    /// logged with the first refusal of a later second.
     fn log(&mut self, from: SocketAddr, why: &str, now: Instant) {
         let second = now.millis() / 1000;
         if second != self.second {
@@ -119,12 +121,13 @@ impl Arrivals {
         self.all.get(&arrival).map(|pending| Rc::clone(&pending.socket))
     }
 
-    /// The buffer to which the next bytes of a connection are to be appended. [`Reactor::take_first`] handles them.
+    /// Returns the buffer into which the next bytes of an unidentified connection should be read.
+    /// [`Reactor::take_first`] then processes them.
     pub(super) fn room(&mut self, arrival: Arrival) -> &mut BytesMut {
         self.received.room(self.all.get(&arrival).map_or(&[], |pending| &pending.received))
     }
 
-    /// Logs a refused login, unless there are too many.
+    /// Logs a refused login, subject to a rate limit.
     pub(super) fn log_refused_login(&mut self, from: SocketAddr, why: &str, now: Instant) {
         self.refused_logins.log(from, why, now);
     }
@@ -164,7 +167,7 @@ impl Arrivals {
         }
     }
 
-    /// Chooses the shard for a client: the requested one, or each in turn.
+    /// Chooses the shard for a client: the one that it requests, or otherwise the next in round-robin order.
     pub(super) fn shard_for(&mut self, wanted: Option<ShardIndex>, shards: u16) -> ShardIndex {
         let Some(wanted) = wanted else {
             self.last_shard = (self.last_shard + 1) % shards;
@@ -178,7 +181,7 @@ impl Reactor {
     /// Registers an accepted connection, for which the caller starts the read task. Returns `None` if it is refused
     /// because too many arrive at once.
     pub(super) fn arrive(&mut self, kind: ListenerKind, stream: Stream) -> Option<Source> {
-        // A connection without an address is closed already.
+        // If the socket's addresses cannot be read, the connection is already closed.
         let (from, own) = (stream.peer_addr().ok()?, stream.local_addr().ok()?.ip());
         let address = from.ip();
         let Admission::Admitted { pending, evicted } =
@@ -261,7 +264,8 @@ impl Reactor {
         }
     }
 
-    /// Checks the first frame of a client. Returns the shard for it, or the encoded reply with which the connection ends.
+    /// Checks the first frame of a client. Returns the shard that should serve it or, as the error, the encoded reply
+    /// to send before closing the connection.
     fn identify_client(
         &mut self,
         frame: Frame,
@@ -294,8 +298,8 @@ impl Reactor {
             Ok((descriptor, channel)) => {
                 match self.mesh.hand_over(shard, HandedConnection { descriptor, channel, first, rest }) {
                     Ok(()) => self.counters.connections_handed_over += 1,
-                    // Closed without a reply: the requested shard has no space, and on another one each request would
-                    // need a hop.
+                    // The requested shard's inbox is full, so close the connection without a reply. Serving it on
+                    // another shard would add a hop to every request.
                     Err(_closed) => self.counters.connections_refused += 1,
                 }
             }
@@ -325,8 +329,8 @@ impl Reactor {
         }
     }
 
-    /// Accepts a connection that another shard has handed over. The caller starts the read task. `None` if the kernel cannot poll another
-    /// socket; the connection is closed.
+    /// Accepts a connection that another shard has handed over. The caller starts the read task. Returns `None` and
+    /// closes the connection if the kernel cannot poll another socket.
     pub(crate) fn accept_handed(&mut self, connection: HandedConnection) -> Option<Source> {
         let HandedConnection { descriptor, channel, first, rest } = connection;
         let traffic = match &first {

@@ -1,6 +1,7 @@
 //! Accepts the connections of clients and peers. All listeners belong to shard 0.
 //!
-//! After a failure, such as a lack of descriptors, the accepting task pauses and continues, as other connections may close.
+//! After a failure, such as running out of file descriptors, the accepting task pauses and then retries, since other
+//! connections may have closed in the meantime.
 
 use std::io;
 
@@ -40,7 +41,7 @@ pub(crate) async fn accept_loop(reactor: SharedReactor, port: Port, listener: Li
                 });
                 arrival.into_iter().for_each(|source| spawn_detached(read_loop(reactor.clone(), source)));
             }
-            // The listener was shut down: the node drains, and this shard does not know it yet.
+            // The listener was shut down because the node is draining, which this shard has not learned yet.
             Err(error) if error.kind() == io::ErrorKind::InvalidInput => return,
             Err(error) => {
                 note_failure(&reactor, &error);
@@ -55,7 +56,8 @@ fn note_failure(reactor: &SharedReactor, error: &io::Error) {
         reactor.counters.accept_failures += 1;
         reactor.counters.accept_failures
     });
-    // Logged at each power of two, because a node without descriptors must not fill its disk with log lines.
+    // Log only when the failure count is a power of two, so that a node that is out of file descriptors does not fill
+    // its disk with log lines.
     if failures.is_power_of_two() {
         tracing::warn!(%error, failures, "a connection could not be accepted; trying again");
     }

@@ -1,4 +1,4 @@
-//! The sockets of links to other nodes. Performs what the driver decides about links.
+//! The sockets of links to other nodes. Performs the link actions that the driver decides on.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -32,14 +32,15 @@ pub(crate) struct Peers {
     /// Shards to dial; `dial_notify` wakes the task that does it.
     pub(super) dials: Vec<Dial>,
     pub(super) dial_notify: Rc<Notify>,
-    /// Why a shard is unreachable, by the dialled address. The reason for which a link was broken is stored under an
-    /// empty address.
+    /// The last connection error for each peer shard, by dialled address. The reason why an established link was closed
+    /// is stored under the empty address.
     pub(super) troubles: AHashMap<PeerShard, BTreeMap<Arc<str>, String>>,
-    /// The number of dials per peer shard that have failed the cluster key proof. Selects the key for the next dial.
+    /// The number of dials to each peer shard that have failed the cluster key proof. The count selects which cluster
+    /// key the next dial tries.
     pub(super) failed_proofs: AHashMap<PeerShard, usize>,
 }
 
-/// A request to dial a shard. `at` is the time in the stamp of the first message.
+/// A request to dial a peer's shard. `at` is the timestamp to put in the first message.
 #[derive(Debug)]
 pub(super) struct Dial {
     pub(super) to: PeerShard,
@@ -62,7 +63,8 @@ impl Peers {
         self.sockets.get(&link).map(|link| Rc::clone(&link.socket))
     }
 
-    /// The buffer to which the next bytes of a link are to be appended. [`Reactor::on_link_bytes`] handles them.
+    /// Returns the buffer into which the next bytes of a peer link should be read. [`Reactor::on_link_bytes`] then
+    /// processes them.
     pub(super) fn room(&mut self, link: Ticket) -> &mut BytesMut {
         self.received.room(self.sockets.get(&link).map_or(&[], |link| &link.received))
     }
@@ -101,7 +103,7 @@ impl Reactor {
         self.driver.links().states().map(status).collect()
     }
 
-    /// Performs a decision about a link.
+    /// Performs an action that the driver has requested on a peer link: dial, send, drain or close.
     pub(crate) fn perform_link(&mut self, action: LinkAction) {
         match action {
             LinkAction::Dial { to, address, at } => {

@@ -1,7 +1,7 @@
 //! Copies TLS buffers in small chunks.
 //!
-//! For more than 2 KiB the C library (glibc 2.36) uses the instruction `rep movsb`. On AMD's processors it can take several times as long as a
-//! loop, depending on where the two buffers lie.
+//! For copies larger than 2 KiB, the C library (glibc 2.36) uses the instruction `rep movsb`. On AMD processors it can
+//! take several times as long as a loop, depending on the addresses of the two buffers.
 
 use core::array;
 use std::io::{self, IoSlice, Read};

@@ -1,7 +1,9 @@
-//! The task of each socket: reads input, and sends the output that could not be written at the end of a turn.
+//! The task of each socket: reads input, and sends any output that could not be written at the end of an event loop
+//! turn.
 //!
-//! The bytes of a read are processed before another task runs, so that connections can share buffers. A panic while a client's bytes are processed closes that connection and is counted. A panic inside the core or the store, which also
-//! process the messages of peers, ends the shard, because their state is unknown afterwards.
+//! The bytes of a read are processed before another task runs, so that connections can share buffers. A panic while
+//! processing a client's bytes closes that connection and is counted. A panic inside the core or the store, which also
+//! process the messages of peers, terminates the shard, because their state is unknown afterwards.
 
 use core::future::poll_fn;
 use core::task::{Context, Poll, ready};
@@ -28,9 +30,9 @@ pub(crate) enum Source {
 #[derive(Debug)]
 pub(crate) enum Next {
     Read,
-    /// The connection was identified: read it as this source.
+    /// The handshake has identified the connection: continue reading it as this client or peer link.
     Become(Source),
-    /// The other side sends nothing more: send the rest, then close.
+    /// The other side has closed its sending side: send the remaining output, then close the socket.
     Finish(Rc<Socket>),
     /// The socket is closed, or another task serves the connection.
     End,

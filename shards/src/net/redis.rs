@@ -22,7 +22,7 @@ impl Reactor {
     /// Assigns an accepted Redis connection to the next shard, round-robin. If that is this shard, the caller starts
     /// the read task.
     pub(super) fn arrive_redis(&mut self, stream: Stream) -> Option<Source> {
-        // A connection without an address is closed already.
+        // If the socket's addresses cannot be read, the connection is already closed.
         let (from, to) = (stream.peer_addr().ok()?, stream.local_addr().ok()?);
         let greeting = RedisGreeting::new(from, to, &self.driver.view().access, self.local.is_open);
         let connected = (!greeting.needs_login).then(|| self.local.anonymous_clients.connect(from.ip(), CLIENT_NAME));
@@ -37,7 +37,7 @@ impl Reactor {
         None
     }
 
-    /// Asks the members to create a keyspace. The result arrives with the next view.
+    /// Asks the cluster to create a keyspace. If that succeeds, the keyspace appears in a later cluster view.
     pub(super) fn create_keyspace(&self, keyspace: Keyspace) {
         tracing::info!(
             keyspace = keyspace.name,

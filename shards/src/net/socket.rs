@@ -1,7 +1,7 @@
 //! A TCP socket of this executor.
 //!
-//! One task reads. Bytes appended in a turn are sent at its end with one call. If the kernel does not take all of them, the socket is
-//! *congested*: the task is woken and sends the rest.
+//! Each socket is read by one task. Bytes appended during a turn of the event loop are sent at its end with one system
+//! call. If the kernel does not accept all of them, the socket is *congested*: its task is woken and sends the rest.
 
 use core::cell::{Cell, RefCell};
 use core::task::{Context, Poll};
@@ -24,7 +24,7 @@ use crate::security::cluster_proof::Binding;
 pub(crate) struct Traffic {
     pub(crate) bytes_in: Cell<u64>,
     pub(crate) bytes_out: Cell<u64>,
-    /// Memory of the send buffers.
+    /// Total memory of the sockets' send buffers, in bytes.
     waiting: Cell<usize>,
     buffers: TlsBuffers,
 }
@@ -36,7 +36,7 @@ pub(crate) struct Socket {
     traffic: Rc<Traffic>,
     /// The send buffer of a peer link. Send buffers of clients are in [`rondo_driver::clients::Clients`].
     outgoing: RefCell<Outgoing>,
-    /// Memory of `outgoing`, as included in `traffic`.
+    /// Bytes of send buffer memory that this socket currently contributes to the total in `traffic`.
     waiting: Cell<usize>,
     is_listed: Cell<bool>,
     ends_when_sent: Cell<bool>,
@@ -74,14 +74,15 @@ impl Socket {
         polled
     }
 
-    /// Sends as much of `bytes` as the kernel takes, or registers the task's waker until it accepts some.
+    /// Sends as much of `bytes` as the socket accepts, or registers the task's waker if it accepts nothing yet.
     pub(crate) fn poll_send(&self, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         let polled = self.channel.borrow_mut().poll_send(&self.stream, cx, bytes);
         add(&self.traffic.bytes_out, &polled);
         polled
     }
 
-    /// Sends as much of `bytes` as the kernel takes now. The task is woken to send the rest.
+    /// Sends as much of `bytes` as the socket accepts without blocking. If anything is left, wakes the socket's task to
+    /// send it.
     pub(crate) fn try_send(&self, bytes: &[u8]) -> io::Result<usize> {
         let mut channel = self.channel.borrow_mut();
         let sent = channel.try_send(&self.stream, bytes)?;
@@ -93,8 +94,8 @@ impl Socket {
         Ok(sent)
     }
 
-    /// True if the last send was incomplete because the kernel's buffer was full. The task must then pass the rest to
-    /// [`Socket::poll_send`], and call [`Socket::poll_sent`] when there is none.
+    /// True if the last send was incomplete because the kernel's buffer was full. The socket's task must then send the
+    /// remaining bytes with [`Socket::poll_send`], and call [`Socket::poll_sent`] once none are left.
     pub(crate) fn is_congested(&self) -> bool {
         self.is_congested.get()
     }
@@ -103,11 +104,11 @@ impl Socket {
     pub(crate) fn poll_sent(&self, cx: &mut Context<'_>) -> Poll<()> {
         let rest = self.channel.borrow_mut().poll_rest(&self.stream, cx);
         self.is_congested.set(rest.is_pending());
-        // The next read finds the same error.
+        // Ignore a send error here, because the next read reports the same error.
         rest.map(drop)
     }
 
-    /// True if the task does not read until it is woken by [`Socket::wake`].
+    /// True if the socket's task has stopped reading until [`Socket::wake`] is called.
     pub(crate) fn is_paused(&self) -> bool {
         self.is_paused.get()
     }
@@ -116,7 +117,8 @@ impl Socket {
         self.is_paused.set(is_paused);
     }
 
-    /// True if another message may be appended. The send buffer is limited, and so are those of all peers together.
+    /// True if another message may be appended: both this socket's send buffer and the total over all peer links are
+    /// below their limits.
     pub(crate) fn has_room(&self) -> bool {
         self.unsent() < OUTBOX_BYTES_MAX && self.traffic.waiting.get() < OUTBOXES_BYTES_MAX
     }
@@ -177,7 +179,7 @@ impl Socket {
         Poll::Ready(())
     }
 
-    /// Updates the memory counts.
+    /// Recounts this socket's send buffer memory and updates the shared total.
     fn count(&self) {
         let waiting = self.outgoing.borrow().capacity() + self.channel.borrow().waiting_bytes();
         self.traffic.waiting.set(self.traffic.waiting.get() + waiting - self.waiting.replace(waiting));
@@ -193,7 +195,7 @@ impl Socket {
         self.stream.listen(cx);
     }
 
-    /// Shuts the connection down and wakes the task, which then reads the end.
+    /// Shuts the connection down and wakes its task, which then reads end-of-stream.
     pub(crate) fn shutdown(&self) {
         self.stream.shutdown();
         self.wake();
@@ -231,7 +233,8 @@ impl Socket {
         self.channel.borrow_mut().poll_handshake(&self.stream, &self.traffic.buffers, cx)
     }
 
-    /// A second descriptor of the connection and its TLS state, for another executor.
+    /// Prepares the connection for handover to another executor: returns a duplicate of its descriptor and moves out
+    /// its TLS state.
     pub(crate) fn hand_over(&self) -> io::Result<(OwnedFd, Channel)> {
         Ok((self.stream.duplicate()?, self.channel.replace(Channel::Plain)))
     }

@@ -1,4 +1,5 @@
-//! Ends connections whose other side has vanished without closing them, for example after a power cut or behind a restarted firewall.
+//! Closes connections whose other side has vanished without closing them, for example after a power cut or a firewall
+//! restart.
 
 use std::io;
 use std::os::fd::AsFd;
@@ -7,8 +8,8 @@ use rustix::net::sockopt;
 
 use crate::limits::{KEEPALIVE_AFTER, KEEPALIVE_INTERVAL, KEEPALIVE_PROBES, UNACKNOWLEDGED_MAX};
 
-/// Makes the kernel end a connection whose other side does not answer. Accepted connections inherit this from their
-/// listener.
+/// Enables TCP keepalive and a user timeout, so that the kernel closes a connection whose other side stops responding.
+/// Accepted connections inherit these options from their listener.
 ///
 /// # Errors
 /// The kernel does not support an option. The socket can still be used.
@@ -18,12 +19,12 @@ pub fn notice_vanished_peers(socket: impl AsFd) -> io::Result<()> {
     sockopt::set_tcp_keepintvl(socket, KEEPALIVE_INTERVAL)?;
     sockopt::set_tcp_keepcnt(socket, KEEPALIVE_PROBES)?;
     sockopt::set_socket_keepalive(socket, true)?;
-    // Keepalive probes are sent only while no data are unacknowledged.
+    // Also set a user timeout, because keepalive probes are not sent while data is unacknowledged.
     sockopt::set_tcp_user_timeout(socket, UNACKNOWLEDGED_MAX.as_millis() as u32)?;
     Ok(())
 }
 
-// Idle connections and those with unacknowledged data end after the same time.
+// Check that the keepalive timeout of idle connections equals the timeout for unacknowledged data.
 const _: () = assert!(
     KEEPALIVE_AFTER.as_secs() + KEEPALIVE_PROBES as u64 * KEEPALIVE_INTERVAL.as_secs() == UNACKNOWLEDGED_MAX.as_secs()
 );

@@ -32,9 +32,9 @@ pub(crate) struct OpenShard {
     pub(crate) repair: RepairLimits,
 }
 
-/// Recovers every shard of the directory.
+/// Recovers every shard of the data directory, in parallel.
 ///
-/// `lacks_nothing`: a new directory is complete, because no other node can hold data for it.
+/// If `lacks_nothing` is true, a new, empty directory counts as complete, because no other node can hold data for it.
 pub(crate) fn open_shards(
     config: &NodeConfig,
     directory: &NodeDir,
@@ -101,7 +101,8 @@ pub(crate) fn salt() -> u64 {
     (unix_time().as_nanos() as u64) ^ (u64::from(std::process::id()) << 32)
 }
 
-/// Listens without `SO_REUSEPORT`: a second node on the port must fail, not share it.
+/// Opens a listening socket on `address`. `SO_REUSEPORT` is not set, so that a second node on the same port fails
+/// instead of sharing it.
 pub(crate) fn listen_on(address: SocketAddr) -> Result<(TcpListener, SocketAddr), StartError> {
     let listen = || {
         let listener = TcpListener::from(bind_patiently(address)?);
@@ -111,7 +112,8 @@ pub(crate) fn listen_on(address: SocketAddr) -> Result<(TcpListener, SocketAddr)
     listen().map_err(|error| StartError::Listen { address, error })
 }
 
-/// Listens on `address` and, as far as possible, on the addresses `beside`. Returns the bound address of the first.
+/// Listens on `address`, and on those of the additional addresses in `beside` that can be bound. Returns the listeners
+/// and the bound address of the first.
 pub(crate) fn listen_on_each(
     address: SocketAddr,
     beside: &[SocketAddr],
@@ -138,7 +140,8 @@ pub(crate) fn listen_for_redis(port: &RedisPort) -> Result<Option<(Vec<TcpListen
     listen_on_each(port.listen, &port.beside).map(Some)
 }
 
-/// Binds `address`. If the port is taken, retries for [`PORT_FREE_WITHIN`], because a killed node needs a moment to end.
+/// Binds `address`. If the port is in use, retries for [`PORT_FREE_WITHIN`], because a killed node takes a moment to
+/// release it.
 pub(crate) fn bind_patiently(address: SocketAddr) -> io::Result<Socket> {
     let until = Instant::now() + PORT_FREE_WITHIN;
     loop {
@@ -156,7 +159,7 @@ fn bind(address: SocketAddr) -> io::Result<Socket> {
     socket.set_reuse_address(true)?;
     socket.bind(&address.into())?;
     notice_vanished_peers(&socket)?;
-    // Only `listen` reveals that another process listens there.
+    // Call `listen` here, because only it reveals that another process is already listening on the address.
     socket.listen(BACKLOG)?;
     Ok(socket)
 }

@@ -13,7 +13,7 @@ use crate::node::Node;
 use crate::shard::mesh::{FIRST_SHARD, WaitForRoom};
 use crate::shard::reactor::Reactor;
 
-/// A call from another node or this one.
+/// An admin call received from another node or from this one.
 #[derive(Debug)]
 pub struct IncomingCall {
     pub(crate) caller: CallerTicket,
@@ -27,7 +27,7 @@ impl IncomingCall {
     }
 }
 
-/// The answer to a call, or why there is none and whether the call may have been carried out.
+/// The answer to an admin call, or a failure that says why there is none and whether the call may have been executed.
 pub type CallOutcome = Result<CallAnswer, CallFailure>;
 
 /// The queue of incoming calls that the admin service has not taken yet.
@@ -45,8 +45,8 @@ impl Default for CallQueue {
 }
 
 impl Node {
-    /// Calls the admin service of a member, which may be this node. The receiver yields the answer within `within`, or
-    /// the reason why there is none. It yields nothing if this node stops.
+    /// Calls the admin service of a member, which may be this node. The returned channel yields the answer, or the
+    /// reason for failure, before the timeout `within` has passed. It yields nothing if this node stops.
     pub fn call(&self, to: NodeId, kind: u16, body: Vec<u8>, within: Duration) -> Receiver<CallOutcome> {
         let (sender, answer) = flume::bounded(1);
         let call = Call { to, kind, body: body.into(), within };
@@ -57,7 +57,7 @@ impl Node {
         answer
     }
 
-    /// The received calls, to be answered with [`Node::answer`].
+    /// Returns the channel of incoming admin calls, each of which is to be answered with [`Node::answer`].
     pub fn calls(&self) -> Receiver<IncomingCall> {
         self.local.calls.calls.clone()
     }

@@ -19,7 +19,8 @@ const CPU: Limit = Limit { controller: "cpu", unified: "cpu.max", legacy: "cpu.c
 /// The cgroup v1 file that holds the period of the CPU quota.
 const CPU_PERIOD: &str = "cpu.cfs_period_us";
 
-/// The number of cores that the CPU quota allows the process to keep busy, rounded down, at least 1. `None` without a quota.
+/// Returns the number of cores that the cgroup CPU quota lets the process keep busy, rounded down but at least 1.
+/// Returns `None` if there is no quota.
 pub fn cores_of_quota() -> Option<usize> {
     let quota = |file: String| {
         let text = read_limit(&file)?;
@@ -36,7 +37,7 @@ fn cores_of(text: &str) -> Option<usize> {
     usize::try_from(quota / period).ok().map(|cores| cores.max(1))
 }
 
-/// The groups of this process, in the format of `/proc/self/cgroup`.
+/// Returns the cgroups of this process, in the format of `/proc/self/cgroup`.
 pub(crate) fn own_groups() -> String {
     fs::read_to_string("/proc/self/cgroup").unwrap_or_default()
 }
@@ -45,14 +46,14 @@ pub(crate) fn read_limit(file: &str) -> Option<String> {
     fs::read_to_string(file).ok().map(|text| text.trim().to_owned())
 }
 
-/// The limit files of the process' own groups and their ancestors, whether or not they exist.
+/// Returns the paths of the limit files of this process's cgroups and their ancestors, whether or not the files exist.
 pub(crate) fn limit_files(groups: &str, limit: &Limit) -> Vec<String> {
     let of_line = |line: &str| {
         let mut parts = line.splitn(3, ':').skip(1);
         let (controllers, group) = (parts.next()?, parts.next()?);
         let (root, file) = match controllers {
             "" => ("/sys/fs/cgroup".to_owned(), limit.unified),
-            // Controllers that share a directory have a link each.
+            // In cgroup v1, controllers that share a directory each have a symlink to it under their own name.
             _ if controllers.split(',').any(|one| one == limit.controller) => {
                 (format!("/sys/fs/cgroup/{}", limit.controller), limit.legacy)
             }

@@ -11,7 +11,7 @@ use crate::node::start_error::StartError;
 /// The progress of a starting node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum StartStep {
-    /// The directory had another number of shards: its virtual nodes are moved to `shards` shards.
+    /// The shard count has changed, so the data directory's virtual nodes are being redistributed over `shards` shards.
     Moving {
         shards: u16,
         /// Progress in tenths of a percent.
@@ -21,7 +21,7 @@ pub enum StartStep {
     Joining,
     /// The node asks for admission, but none of the nodes that it knows is a member of a cluster.
     Unfounded,
-    /// The shards read their logs.
+    /// The shards are replaying their write-ahead logs.
     Recovering,
 }
 
@@ -44,7 +44,8 @@ pub(crate) fn open(config: &NodeConfig, cluster_id: u64, on_step: OnStep<'_>) ->
     Ok(directory)
 }
 
-/// Moves the virtual nodes to the shards of `config`. The old layout stays in force until the move is complete.
+/// Redistributes the virtual nodes over the number of shards in `config`. The old layout remains valid until the move
+/// is complete.
 fn move_vnodes(config: &NodeConfig, directory: &mut NodeDir, on_step: OnStep<'_>) -> Result<(), StartError> {
     let (found, shards) = (directory.identity().shards, config.shards.get());
     tracing::info!(from = found, to = shards, "moving vnodes to another number of shards");

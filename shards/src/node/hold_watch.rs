@@ -1,7 +1,8 @@
-//! Checks periodically that the data directory still belongs to this node alone.
+//! Checks periodically that this node still has exclusive use of the data directory.
 //!
-//! If the file `LOCK` is removed, a node of version 0.1.0 could start in the same directory. The check creates the file again. If another
-//! process was faster, this node stops writing at once and ends, because both would overwrite each other's files.
+//! If the file `LOCK` is removed, a node of version 0.1.0 could start in the same directory. The check recreates the
+//! file. If another process has taken the lock first, this node immediately stops writing and exits, because the two
+//! would overwrite each other's files.
 
 use std::io;
 use std::sync::Arc;
@@ -35,7 +36,7 @@ impl HoldWatch {
                 if hold.look() == HoldState::Taken {
                     spaces.iter().for_each(|space| space.take_away());
                     let reason = "the file LOCK was removed, and another process has taken the data directory since";
-                    // Without a receiver the node is about to end anyway.
+                    // Ignore a failed send: if the receiver is gone, the node is already shutting down.
                     let _ = failed.send(ShardFailure { shard: ShardIndex(0), reason: reason.to_owned() });
                     return;
                 }

@@ -1,4 +1,4 @@
-//! Asks all replicas of a key what they hold, for a thread outside the executors.
+//! Lets a thread outside the executors ask all replicas of a key what they store for it.
 
 use rondo_protocol::Event;
 use rondo_protocol::effect::Holding;

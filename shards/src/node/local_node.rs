@@ -59,8 +59,8 @@ pub(crate) struct LocalNode {
     pub(crate) anonymous_clients: Arc<AnonymousClients>,
     pub(crate) certificate: Arc<ServerCertificate>,
     pub(crate) proof: ClusterProof,
-    /// True if this node shares no cluster key with other members; see [`Trouble::ClusterKeyApart`]. Set by the admin
-    /// service.
+    /// True if this node has no cluster key in common with other members; see [`Trouble::ClusterKeyApart`]. Set by the
+    /// admin service.
     pub(crate) is_key_apart: AtomicBool,
     /// The fields `good_at` and `overdue_at` of a [`BackupAge`]. Set by the admin service, which makes the backups.
     pub(crate) backup_age: [AtomicU64; 2],
@@ -75,7 +75,7 @@ pub(crate) fn check(config: &NodeConfig) -> Result<(), StartError> {
 }
 
 impl LocalNode {
-    /// The facts for Redis clients that never change.
+    /// Returns the unchanging information about this node that is reported to Redis clients.
     pub(crate) fn redis_facts(&self) -> NodeFacts {
         let mut master_names = self.redis_master_names.clone();
         master_names.extend(Some(self.cluster.clone()).filter(|name| !self.redis_master_names.contains(name)));
@@ -149,7 +149,7 @@ impl LocalNode {
         BackupAge { good_at, overdue_at }
     }
 
-    /// The troubles with the node's certificate and keys at `unix_millis`.
+    /// Returns the health problems of the node's certificate and cluster keys at the time `unix_millis`.
     pub(crate) fn troubles(&self, unix_millis: u64) -> Troubles {
         let is_expired = self.certificate.expires_at().is_some_and(|at| at < unix_millis / 1000);
         let is_apart = self.is_key_apart.load(Ordering::Relaxed);

@@ -12,11 +12,12 @@ use crate::config::CacheSizing;
 use crate::limits::MEMORY_LOOK_INTERVAL;
 
 const MEMORY: Limit = Limit { controller: "memory", unified: "memory.max", legacy: "memory.limit_in_bytes" };
-/// Divisor of the total memory that gives the reserve, which caches leave for other uses by nodes and for other
+/// The caches leave `1 / RESERVE_PARTS` of the total memory free, as a reserve for other uses by nodes and for other
 /// programs.
 const RESERVE_PARTS: u64 = 4;
 
-/// Memory available to the process in bytes: that of the machine or of its control group. `None` if the system does not say.
+/// Returns the total memory that the process may use, in bytes: that of the machine, or its cgroup limit if that is
+/// lower. Returns `None` if it cannot be determined.
 pub fn memory_of_machine() -> Option<u64> {
     scopes().map(|scope| scope.total).min()
 }

@@ -1,4 +1,5 @@
-//! The upper bound of a node's memory: the sum of what its parts can hold at their fullest, regardless of clients and peers.
+//! Computes an upper bound on a node's memory: the sum of each component's maximum, regardless of what clients and
+//! peers do.
 
 use core::fmt;
 
@@ -14,7 +15,8 @@ use rondo_storage::limits::{BATCH_BYTES_MAX, BUCKET_PART_BYTES};
 use crate::config::{CacheSizing, NodeConfig};
 use crate::limits::OUTBOXES_BYTES_MAX;
 
-/// Memory of a sorted store besides its caches and filters, in bytes: 96 MiB for a merge, 16 for scans and 8 for cold reads.
+/// Memory of a sorted store besides its caches and filters, in bytes: 96 MiB for a compaction, 16 MiB for scans and 8
+/// MiB for reads from disk.
 const ENGINE_BYTES_BESIDE_CACHE: u64 = 120 << 20;
 /// The part of a sorted store's working memory that only the largest merges use, in bytes.
 const ENGINE_PEAK_BYTES: u64 = 56 << 20;
@@ -28,8 +30,9 @@ pub const HTTP_BYTES_MAX: usize = 88 << 20;
 /// Memory of the program, its HTTP threads, the script interpreter and allocator overhead, in bytes.
 const PROCESS_BYTES: u64 = (48 << 20) + (HTTP_BYTES_MAX + INTERPRETER_BYTES_MAX) as u64;
 
-/// Memory of repair between replicas, in bytes. One object of the largest size may exceed the usual size of an answer. Ingestion counts
-/// twice: while one batch is ingested, the next one gathers. The Merkle trees are included.
+/// Memory for repair between replicas, in bytes, including the Merkle trees. Each response may exceed its usual size by
+/// one maximum-size object. The ingestion buffer counts twice, because the next batch is collected while one is
+/// ingested.
 const REPAIR_BYTES: usize = SURVEYS_BYTES_MAX
     + PULLS_MAX * (OBJECTS_ANSWER_BYTES + OBJECT_BYTES_MAX)
     + 2 * INGEST_BYTES
@@ -85,9 +88,9 @@ impl MemoryBound {
         log + memtables + cache + filter + engine + clients + peers + repair + fixed
     }
 
-    /// The minimum memory with which a node with `config` starts, in bytes: the bound without the peaks of merges,
-    /// uploads, watches, repair, HTTP and scripts. The peaks are short and seldom coincide, and must not rule out a machine that
-    /// sufficed for an earlier version.
+    /// Returns the minimum memory that a node with `config` needs to start, in bytes. This is the upper bound minus the
+    /// peaks of compaction, uploads, watches, repair, HTTP and scripts. These peaks are short and seldom coincide, and
+    /// must not rule out a machine that was sufficient for an earlier version.
     pub fn required(config: &NodeConfig) -> u64 {
         let bound = MemoryBound::of(config);
         let peaks = u64::from(config.shards.get()) * (ENGINE_PEAK_BYTES + UPLOAD_BYTES + WATCH_MEMORY_BYTES as u64);
@@ -126,7 +129,7 @@ impl NodeConfig {
                 CacheSizing::Fixed => self.cache_bytes,
                 CacheSizing::Borrowing | CacheSizing::Yielding => self.cache_bytes + self.filter_bytes,
             },
-            // Otherwise more than a memtable of records would wait for a log that does not progress.
+            // Cap the pending records at one memtable, so that no more than that piles up if the log stalls.
             pending_bytes_max: defaults.pending_bytes_max.min(self.memtable_bytes),
             ..defaults
         }

@@ -1,7 +1,8 @@
 //! Divides a node's memory between the filters and the object caches of its shards.
 //!
-//! The two share what the other parts of the [bound](MemoryBound) leave of the node's memory. Filters come first, because a byte of them
-//! saves more reads than a byte of cached objects: they may take seven eighths, and the cache gets all that they do not use.
+//! Filters and caches share the memory that is left after the other parts of the [bound](MemoryBound). Filters have
+//! priority, because a byte of filter saves more reads than a byte of cached objects. They may take up to seven
+//! eighths, and the cache gets whatever they do not use.
 
 use core::num::NonZeroU16;
 
@@ -9,10 +10,10 @@ use super::memory::MemoryBound;
 use crate::config::{CacheSizing, NodeConfig};
 use crate::limits::{MEMORY_PART_BYTES_SMALL, MEMORY_SHARED_BYTES_MIN};
 
-/// Divisor of the memory shared by filters and object cache that gives the cache's minimum share.
+/// The object cache gets at least `1 / CACHE_PARTS` of the memory that it shares with the filters.
 const CACHE_PARTS: usize = 8;
 
-/// The memory settings that an operator has made, in bytes.
+/// The memory limits that an operator has configured, in bytes.
 #[derive(Clone, Copy, Debug)]
 pub struct MemorySettings {
     /// The memory budget of the whole node.
@@ -24,9 +25,9 @@ pub struct MemorySettings {
 }
 
 impl NodeConfig {
-    /// Reduces the shard count, to one at least, until the memory bound with small caches and filters fits into
-    /// `machine` bytes. Keeps `existing`, the data directory's shard count, if the node can start with it: a change
-    /// would move all data.
+    /// Reduces the shard count, but not below one, until the memory bound with small caches and filters fits into
+    /// `machine` bytes. Keeps the data directory's current shard count (`existing`) if the node can start with it,
+    /// because a change would move all data.
     pub fn fit_shards(&mut self, machine: u64, existing: Option<u16>) {
         (self.cache_bytes, self.filter_bytes) = (MEMORY_PART_BYTES_SMALL, MEMORY_PART_BYTES_SMALL);
         while let Some(fewer) = NonZeroU16::new(self.shards.get() - 1) {
@@ -39,8 +40,8 @@ impl NodeConfig {
         self.cores.truncate(self.shards.get().into());
     }
 
-    /// Sets the memory of object cache and filters, from `settings` and the bytes of the `machine` or control group, if those are known.
-    /// The resulting bound may exceed either: the caller checks it.
+    /// Sizes the object cache and the filters from `settings` and from `machine`, the memory of the machine or cgroup
+    /// in bytes, if known. The resulting memory bound may exceed either limit, so the caller must check it.
     pub fn divide_memory(&mut self, settings: MemorySettings, machine: Option<u64>) {
         (self.cache_bytes, self.filter_bytes) = (0, 0);
         let (others, shards) = (MemoryBound::of(self).total(), u64::from(self.shards.get()));
@@ -52,7 +53,8 @@ impl NodeConfig {
             (None, None) => small,
         };
         let shared = shared.max(MEMORY_SHARED_BYTES_MIN);
-        // A large setting for one part does not starve the other.
+        // If only the cache or only the filter size is configured, give the other a minimum share, so that a large
+        // setting does not starve it.
         let beside = |set: usize| shared.saturating_sub(set).max((shared / 2).min(MEMORY_PART_BYTES_SMALL));
         (self.cache_bytes, self.filter_bytes) = match (settings.cache, settings.filter) {
             (Some(cache), Some(filter)) => (cache, filter),

@@ -64,7 +64,8 @@ const FAILURE_REPORT_LIMIT: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Stopped {
-    /// True if everything acknowledged is durable and the data directory is marked clean: the next start keeps the incarnation.
+    /// True if everything acknowledged is durable and the data directory is marked clean. The next start then needs no
+    /// new incarnation number.
     pub is_clean: bool,
     /// Requests that were unanswered when the time limit passed.
     pub cut_short: usize,
@@ -76,7 +77,7 @@ pub struct Stopped {
 pub struct Node {
     pub(crate) local: Arc<LocalNode>,
     pub(crate) outlook: Arc<Outlook>,
-    /// The saved agreement state, until the first shard takes it.
+    /// The saved state of the topology consensus, held here until it is passed to the first shard.
     durable_state: Option<DurableState>,
     tasks: Sender<TopologyTask>,
     scripts: ScriptThread,
@@ -115,16 +116,16 @@ struct Life {
 }
 
 impl Node {
-    /// Locks the data directory, recovers every shard, starts the executors and returns when all of them serve.
+    /// Locks the data directory, recovers every shard and starts the executors. Returns when all of them are serving.
     ///
-    /// Call it from a thread that is not pinned: the threads of the stores inherit its cores.
+    /// Call it from a thread that is not pinned, because the store threads inherit its CPU affinity.
     pub fn start(config: NodeConfig) -> Result<Node, StartError> {
         let (_, no_orders) = flume::bounded(0);
         Node::start_watched(config, &|_| ControlFlow::Continue(()), &no_orders)
     }
 
-    /// Like [`Node::start`], and reports its progress to `on_step`. While the node waits to be admitted to a cluster, it accepts `orders`
-    /// to found one.
+    /// Like [`Node::start`], but reports its progress to `on_step`. While the node waits for admission to a cluster, an
+    /// operator's command on `orders` can make it found one.
     pub fn start_watched(
         mut config: NodeConfig,
         on_step: OnStep<'_>,
@@ -148,7 +149,8 @@ impl Node {
         }
         let view = topology.view(own.id()).map_err(|error| contradiction(error.to_string()))?;
         write_topology(directory.path(), directory.keyring(), &durable_state.encode())?;
-        // The sender may have given up waiting.
+        // Answer the operator's command that founded the cluster, if any. Ignore a failed send, because the operator
+        // may have stopped waiting.
         order.into_iter().for_each(|order| drop(order.try_send(Ok(topology.clone()))));
         if on_step(StartStep::Recovering).is_break() {
             return Err(StartError::Interrupted);
@@ -222,7 +224,7 @@ impl Node {
         }
     }
 
-    /// Sets whether the node reports that it shares no cluster key with other members.
+    /// Sets whether the node reports the health problem that it has no cluster key in common with other members.
     pub fn set_key_apart(&self, is_apart: bool) {
         self.local.is_key_apart.store(is_apart, std::sync::atomic::Ordering::Relaxed);
     }
@@ -241,7 +243,8 @@ impl Node {
         self.watches.iter().map(|watch| now - watch.ticked_at()).collect()
     }
 
-    /// The lineage of each shard's record numbers. While it is unchanged, later records have higher numbers.
+    /// Returns each shard's lineage: the id of the log history that its record numbers belong to. While it is
+    /// unchanged, later records have higher numbers.
     pub fn lineages(&self) -> &[u64] {
         &self.lineages
     }
@@ -272,7 +275,8 @@ impl Node {
 
     /// Reports damaged data to a shard, which treats the data as unreadable from then on, also after restarts.
     pub fn add_wounds(&self, shard: ShardIndex, wounds: Vec<Wound>) {
-        // A shard that has ended finds the damage itself at the next start.
+        // If the shard has already stopped, the report is dropped. The shard then finds the damage itself at the next
+        // start.
         self.mesh.run(shard, WaitForRoom::Always, move |reactor| {
             reactor.drive(|driver, now, out| driver.add_wounds(now, wounds, out));
         });
@@ -283,13 +287,14 @@ impl Node {
         &self.failures
     }
 
-    /// Refuses new connections and requests. Returns when those in progress are answered or `limit` has passed, with the number of
-    /// unanswered ones. The node still answers peers; [`Node::stop`] ends it.
+    /// Refuses new connections and requests, then waits until the requests in progress are answered or `limit` has
+    /// passed. Returns the number still unanswered. The node keeps serving peers until [`Node::stop`].
     pub fn drain(&self, limit: Duration) -> usize {
         self.life.is_draining.store(true, Ordering::Release);
         self.watches.iter().for_each(|watch| watch.order(rondo_driver::Phase::Draining));
         for listener in &self.listeners {
-            // Wakes the accepting task, which then ends. It may have ended already.
+            // Shutting the listener down wakes the accepting task, which then exits. Ignore errors, because it may have
+            // exited already.
             let _ = rustix::net::shutdown(listener, rustix::net::Shutdown::Both);
         }
         let until = self.local.clock.instant() + limit;
@@ -401,7 +406,7 @@ impl Node {
                 life.has_failed.store(true, Ordering::Release);
                 let reason = ended.as_ref().err().cloned().unwrap_or_else(|| "it returned".to_owned());
                 tracing::error!(shard = shard.0, reason, "an executor has ended");
-                // Without a receiver the node is about to end anyway.
+                // Ignore a failed send: if the receiver is gone, the node is already shutting down.
                 let _ = failed.send(ShardFailure { shard, reason });
             }
             ended.unwrap_or(false)

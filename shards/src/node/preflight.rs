@@ -14,7 +14,7 @@ use crate::node::boot::bind_patiently;
 
 /// Minimum client connections per shard that the descriptor limit must allow for the node to start.
 const CONNECTIONS_AT_LEAST: u64 = 128;
-/// Levels of directories in a data directory that may contain runs.
+/// Maximum directory depth at which the data directory can contain runs (sorted data files).
 const DATA_DEPTH_MAX: usize = 5;
 
 /// A failed startup check of ports or resource limits. Nothing was changed; the message names the remedy.
@@ -41,14 +41,14 @@ impl PreflightError {
     }
 }
 
-/// Checks that the ports are free, and raises the limit of locked memory, which the rings of io_uring count against.
+/// Checks that the ports are free, and raises the locked-memory limit, which io_uring's rings count against.
 pub fn preflight(config: &NodeConfig) -> Result<(), PreflightError> {
     raise(Resource::Memlock, u64::MAX);
     check_port("clients", config.listen)?;
     check_port("peers", config.peer_listen)
 }
 
-/// Client connections that each shard may hold within the descriptor limit.
+/// Returns how many client connections each shard may have within the file descriptor limit.
 pub(crate) fn connections_max(config: &NodeConfig, members: usize) -> usize {
     DescriptorNeeds::of(config, members).connections_max(getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX))
 }
@@ -73,7 +73,7 @@ pub(crate) fn check_descriptors(config: &NodeConfig, members: usize) -> Result<(
     Ok(())
 }
 
-/// The descriptors that a node uses.
+/// The numbers of file descriptors that a node needs, by purpose.
 struct DescriptorNeeds {
     shards: u64,
     /// Client connections of each shard, as configured.
@@ -99,13 +99,15 @@ impl DescriptorNeeds {
         self.others + self.runs + self.shards * self.connections.min(CONNECTIONS_AT_LEAST)
     }
 
-    /// The descriptor limit that covers all configured connections and the full reserve for runs.
+    /// Returns the file descriptor limit that covers all configured connections and the full reserve for runs (sorted
+    /// data files).
     fn wanted(&self) -> u64 {
         self.others + self.runs + self.shards * (RUN_DESCRIPTORS + self.connections)
     }
 
-    /// The number of descriptors reserved for run files, which clients cannot use. Future runs get a quarter of what
-    /// `limit` leaves, or all that clients do not need.
+    /// Returns the number of file descriptors reserved for runs (sorted data files), which clients cannot use. Future
+    /// runs get a quarter of what `limit` leaves above the minimum, or everything that clients do not need if that is
+    /// more.
     fn for_runs(&self, limit: u64) -> u64 {
         let quarter = limit.saturating_sub(self.least()) / 4;
         let unused = limit.saturating_sub(self.others + self.runs + self.shards * self.connections);

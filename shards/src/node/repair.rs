@@ -1,4 +1,4 @@
-//! Repair on a running node, for operators: its state, and commands.
+//! Lets operators inspect and control repair on a running node.
 
 use rondo_protocol::Event;
 use rondo_protocol::repair::{RepairCommand, Wounded};
@@ -13,15 +13,16 @@ use crate::shard::reactor::Reactor;
 pub struct RepairView {
     /// The counters of the shard's protocol core.
     pub stats: Stats,
-    /// Where data is missing, and from which replicas it is awaited.
+    /// The ranges in which data is missing, and the replicas from which it is awaited.
     pub wounded: Vec<Wounded>,
-    /// Ranges repaired since the start from replicas that lacked data themselves: writes may be lost there.
+    /// Ranges that were repaired, since the node started, from replicas that were missing data themselves. Writes in
+    /// these ranges may be lost.
     pub uncertain: Vec<TokenRange>,
 }
 
 impl Node {
-    /// Runs the command `order` on each shard, if there is one, and returns the state of its repair afterwards, in
-    /// shard order. `None` if a shard does not answer in time; it may still run the command later.
+    /// Runs the repair command `order`, if any, on each shard, and returns each shard's resulting repair state in shard
+    /// order. Returns `None` if a shard does not answer in time; that shard may still run the command later.
     pub fn repair(&self, order: Option<RepairCommand>) -> Option<Vec<RepairView>> {
         self.ask_each(move |reactor| reactor.command_repair(order.clone()))
     }

@@ -1,6 +1,8 @@
-//! The thread that runs the scripts of Redis clients. A script may run for a tenth of a second, so no executor does it.
+//! The thread that runs the scripts of Redis clients. A script may take a tenth of a second, which is too long to run
+//! on an executor.
 //!
-//! Nothing can interrupt the thread. If it makes no progress, the shards report a trouble and refuse further scripts.
+//! Nothing can interrupt the thread. If it makes no progress, the shards report a health problem and refuse further
+//! scripts.
 
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -38,7 +40,7 @@ struct CallCounts {
 /// The progress of the interpreter thread, as one shard has observed it.
 #[derive(Clone, Copy, Debug, Default)]
 struct ScriptProgress {
-    /// The count of finished calls, and since when calls have waited at that count.
+    /// While calls are pending: the number of finished calls, and the time since which that number has not changed.
     waiting: Option<(u64, Instant)>,
     is_stuck: bool,
 }
@@ -52,8 +54,8 @@ impl ScriptThread {
         Ok(ScriptThread { calls: sender, counts, progress: ScriptProgress::default() })
     }
 
-    /// Checks the interpreter thread's progress, and returns a trouble if it is stuck. A shard calls this for each
-    /// report.
+    /// Checks the interpreter thread's progress, and returns a health problem if it is stuck. A shard calls this for
+    /// each status report.
     pub(crate) fn troubles(&mut self, now: Instant) -> Troubles {
         let CallCounts { sent, finished } = &*self.counts;
         self.progress.observe(sent.load(Ordering::Relaxed), finished.load(Ordering::Relaxed), now);
@@ -74,7 +76,8 @@ fn run(calls: &Receiver<Box<ScriptCall>>, counts: &CallCounts, mesh: &Mesh) {
     for mut call in calls {
         let work = || interpreter.perform(&call.task, &mut call.key, call.protocol);
         let reply = catch_unwind(AssertUnwindSafe(work)).unwrap_or_else(|_| {
-            // Its state is unknown, and the panic is in the log. Clients send the texts of their scripts again.
+            // Replace the interpreter, because its state is unknown after a panic, which is already logged. Clients
+            // then resend their script texts.
             interpreter = Interpreter::default();
             b"-ERR the interpreter has failed on this script\r\n".to_vec()
         });

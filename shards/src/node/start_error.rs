@@ -1,4 +1,4 @@
-//! Errors that prevent a start or end a node.
+//! Errors that prevent a node from starting or that stop a running node.
 
 use std::io;
 use std::net::SocketAddr;
@@ -56,11 +56,13 @@ impl StartError {
     }
 
     /// True if the error may be transient, so that a retry can succeed with the same settings, permissions and files.
-    /// Also true in doubt: a futile retry costs some log lines, an omitted one costs a node.
+    /// Also true when in doubt, because a futile retry only costs some log lines, while a missed one leaves a node
+    /// down.
     pub fn may_pass(&self) -> bool {
         match self {
             StartError::Preflight(error) => error.may_pass(),
-            // This includes a name that is taken: a retrying node would take the other node's place as soon as that restarts.
+            // Configuration errors are permanent. This includes a name that is already in use: a retrying node would
+            // replace the other node as soon as that one restarts.
             StartError::Config { .. } => false,
             StartError::Directory(error) => error.may_pass(),
             StartError::Move { error, .. } => match &**error {
@@ -80,7 +82,8 @@ pub(crate) fn contradiction(reason: String) -> StartError {
     StartError::Config { reason }
 }
 
-/// An executor ended without a command to stop. The node cannot continue; the process should end soon.
+/// Reports that an executor has exited without being told to stop. The node cannot continue, and the process should
+/// exit soon.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("shard {} ended unexpectedly: {reason}", shard.0)]
 pub struct ShardFailure {

@@ -9,8 +9,8 @@ use crate::shard::mesh::WaitForRoom;
 use crate::shard::reactor::Reactor;
 
 impl Node {
-    /// Runs `call` on a shard. The receiver yields its result, or nothing if the shard has no space within
-    /// [`TELL_LIMIT`] or ends.
+    /// Runs `call` on a shard. The returned channel yields its result, or nothing if the shard's inbox stays full for
+    /// [`TELL_LIMIT`] or the shard stops.
     pub(crate) fn ask<T: Send + 'static>(
         &self,
         shard: ShardIndex,
@@ -18,14 +18,14 @@ impl Node {
     ) -> Receiver<T> {
         let (sender, answer) = flume::bounded(1);
         self.mesh.run(shard, WaitForRoom::Briefly, move |reactor| {
-            // The caller may have given up.
+            // Ignore a failed send: the caller may have stopped waiting.
             let _ = sender.try_send(call(reactor));
         });
         answer
     }
 
-    /// Runs `call` on each shard and returns the results in shard order. `None` if a shard does not answer within [`TELL_LIMIT`]; it may
-    /// still run `call` later.
+    /// Runs `call` on each shard and returns the results in shard order. Returns `None` if a shard does not answer
+    /// within [`TELL_LIMIT`]; that shard may still run `call` later.
     pub(crate) fn ask_each<T: Send + 'static>(
         &self,
         call: impl Fn(&mut Reactor) -> T + Clone + Send + 'static,
@@ -49,7 +49,7 @@ impl<T> Default for WaitingThreads<T> {
 }
 
 impl<T> WaitingThreads<T> {
-    /// Registers a thread. Returns the number for its operation, which is never 0.
+    /// Registers a waiting thread. Returns the id for the operation that it waits for, which is never 0.
     pub(crate) fn add(&mut self, thread: Sender<T>) -> u64 {
         self.last += 1;
         self.waiting.push((self.last, thread));
@@ -59,7 +59,7 @@ impl<T> WaitingThreads<T> {
     /// Passes the outcome of an operation to the thread that waits for it.
     pub(crate) fn complete(&mut self, number: u64, outcome: T) {
         if let Some(place) = self.waiting.iter().position(|(waiting, _)| *waiting == number) {
-            // The thread may have given up.
+            // Ignore a failed send: the thread may have stopped waiting.
             let _ = self.waiting.swap_remove(place).1.try_send(outcome);
         }
     }

@@ -45,7 +45,7 @@ pub(crate) struct Outlook {
     has_left: AtomicBool,
 }
 
-/// The epoch that contains a proposed change, or why it was not made.
+/// The outcome of a proposed topology change: the epoch that contains it, or the reason why it was not made.
 pub(crate) type ChangeOutcome = Result<u64, Undecided>;
 
 /// True if the node of this data directory was removed from its cluster.
@@ -54,7 +54,8 @@ pub fn has_left(data: &Path, keyring: &Keyring, name: &str) -> bool {
     kept.is_some_and(|durable_state| durable_state.topology.is_over_for(NodeId::of_name(name), durable_state.disk))
 }
 
-/// The users of the cluster of this data directory, before its node has started. `None` if it belongs to none yet.
+/// Reads the cluster's users from the data directory, without starting the node. Returns `None` if the directory does
+/// not belong to a cluster yet.
 pub fn stored_access(data: &Path, keyring: &Keyring) -> Option<Access> {
     let kept = DurableState::decode(&read_topology(data, keyring).ok()??).ok()?;
     Some(kept.topology.access)
@@ -65,7 +66,7 @@ pub(crate) struct StartTopology {
     pub(crate) durable_state: DurableState,
     /// The node founds the cluster with this start, so no data can exist elsewhere.
     pub(crate) is_founding: bool,
-    /// The command to found the cluster. Its sender is notified when the topology is durable.
+    /// The operator's command that founded the cluster, if any. It is answered once the topology is durable.
     pub(crate) order: Option<FoundingOrder>,
     pub(crate) tls: Arc<NodeTls>,
 }
@@ -88,7 +89,7 @@ pub(crate) fn find(
             let copy = DurableState::of_copy(kept.clone(), join::draw(), &config.name, kept.topology.clone());
             let (disk, known) = (copy.disk, copy.topology);
             let topology = join::rejoin_with_new_disk(config, (disk, kept.disk), known, &tls, on_step)?;
-            // A member that was given up or replaced must not return under another number.
+            // A member that was written off or replaced must not rejoin under a new data directory id.
             if topology.is_over_for(NodeId::of_name(&config.name), kept.disk) {
                 return Err(no_member(&config.name));
             }
@@ -96,7 +97,7 @@ pub(crate) fn find(
                 return Err(superseded(&config.name));
             }
             let durable_state = DurableState::of_copy(kept, disk, &config.name, topology);
-            // Must happen before the directory is marked as this node's own.
+            // Save the new state first: this must happen before the copied directory is marked as this node's own.
             write_topology(&config.data, &config.keyring(), &durable_state.encode())?;
             (durable_state, None)
         }
@@ -170,7 +171,8 @@ impl Outlook {
                 let view = Arc::clone(&current);
                 mesh.run(shard, WaitForRoom::Always, move |reactor| reactor.adopt(&view));
             }
-            // A request that follows from this task reaches each shard behind its view.
+            // Mark the keyspaces as ready in a second pass, so that any request that this unblocks reaches each shard
+            // after the new view.
             for shard in mesh.shards() {
                 let view = Arc::clone(&current);
                 mesh.run(shard, WaitForRoom::Always, move |reactor| {
@@ -181,8 +183,8 @@ impl Outlook {
     }
 }
 
-/// Persists and distributes topologies for the first shard until that shard ends. The members know this node by the
-/// directory number `disk`, or still by `replaces`.
+/// The body of the topology thread: saves and distributes topologies for the first shard until that shard stops. The
+/// members know this node by its data directory id `disk`, or possibly still by the previous id `replaces`.
 pub(crate) fn keep(
     (directory, keyring): (PathBuf, Keyring),
     (me, disk, replaces): (NodeId, u64, u64),
@@ -206,7 +208,8 @@ pub(crate) fn keep(
                 tracing::info!(epoch = topology.epoch, "this node is no longer a member of the cluster; exiting");
                 outlook.has_left.store(true, Ordering::Release);
             }
-            // If this node continued, the two would keep replacing each other.
+            // Another node has taken over this node's name. Exit, because otherwise the two would keep replacing each
+            // other.
             TopologyTask::Adopt(topology)
                 if topology.member(me).is_some_and(|own| ![disk, replaces].contains(&own.disk)) =>
             {
@@ -248,7 +251,8 @@ impl Node {
         topology.recv_timeout(TELL_LIMIT).ok()?
     }
 
-    /// Proposes a change to the members and waits for the result. `None` if the first shard does not answer; the change may still be made.
+    /// Proposes a topology change to the members and waits for the result. Returns `None` if the first shard does not
+    /// answer; the change may still take effect.
     pub fn change(&self, change: Change) -> Option<ChangeOutcome> {
         let (sender, outcome) = flume::bounded(1);
         let proposed = self.ask(FIRST_SHARD, move |reactor| {

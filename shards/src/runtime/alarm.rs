@@ -1,6 +1,6 @@
-//! A timer of the kernel that ends the sleep of an executor.
+//! A kernel timer (timerfd) that wakes a sleeping executor.
 //!
-//! A timeout on each sleep would instead make the kernel reprogram the hardware timer every time.
+//! Passing a timeout to each sleep instead would make the kernel reprogram the hardware timer every time.
 
 use core::cell::Cell;
 use core::time::Duration;
@@ -43,7 +43,7 @@ impl Alarm {
         self.at.set(Some(at));
     }
 
-    /// True once after the timer has fired.
+    /// Returns true if the timer has fired since the last call.
     pub(super) fn has_gone_off(&self) -> bool {
         let has_gone_off = self.timer.readiness.is_readable();
         if has_gone_off {

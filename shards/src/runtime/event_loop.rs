@@ -1,14 +1,15 @@
 //! The event loop, in which an executor waits for its sockets, timers, reads and other threads with one `epoll_wait`.
 //!
-//! A [`Scheduler`] polls the tasks. Left alone, glommio would also wait for them, with six system calls and a memory barrier each time. So one task is
-//! always ready, the *idle task*. It runs after all tasks that were woken before it, and waits when there are none.
+//! A [`Scheduler`] polls the tasks. By default glommio would also do the waiting, at a cost of six system calls and a
+//! memory barrier each time. To prevent that, one task, the *idle task*, is always ready. It runs after all tasks that
+//! were woken before it, and blocks in `epoll_wait` when there are none.
 //!
 //! ```text
 //! woken tasks ─► idle task: epoll_wait ─► sockets, timers, reads, wakes by other threads ─► woken tasks
 //! ```
-//! The idle task must observe every wake. So tasks get wakers of their own (see [`Task`]), and no waker of glommio
-//! leaves its thread. glommio's files, sockets, timers and channels must not be used: it looks at them once in
-//! [`PREEMPT_AFTER`](super::scheduler).
+//! The idle task must observe every wake-up. So tasks get wakers of their own (see [`Task`]), and no glommio waker
+//! leaves its thread. glommio's files, sockets, timers and channels must not be used, because it polls them only once
+//! every [`PREEMPT_AFTER`](super::scheduler).
 
 use core::cell::{Cell, RefCell};
 use core::future::{Future, poll_fn};
@@ -31,9 +32,9 @@ use super::task::Task;
 use super::tasks::Tasks;
 use super::timers::Timers;
 
-/// Number of idle task turns after which the loop polls for new events even if tasks are runnable.
+/// Number of event loop iterations after which the loop polls for new I/O events even if tasks are runnable.
 const TURNS_WITHOUT_EVENTS: u32 = 4;
-/// How often a task may call [`yield_if_needed`] in one turn before it yields.
+/// Number of times that a task may call [`yield_if_needed`] within one poll before the call really yields.
 const STEPS_PER_TURN: u32 = 4;
 
 thread_local! {
@@ -47,22 +48,23 @@ pub(super) struct EventLoop {
     /// The eventfd through which other threads wake the executor.
     _eventfd: Polled<Arc<RemoteWakes>>,
     pub(super) poller: Rc<Poller>,
-    /// The rings of the executor's device readers.
+    /// The io_uring instances of the executor's disk readers.
     pub(super) rings: RefCell<Vec<Weak<Ring>>>,
     pub(super) timers: RefCell<Timers>,
     /// The kernel timer that wakes the executor when the next timer expires.
     alarm: Alarm,
     remotely_woken: RefCell<Vec<Ticket>>,
-    /// Turns of the idle task since it has last taken events.
+    /// Number of event loop iterations since the loop last polled for I/O events.
     turns: Cell<u32>,
-    /// The steps that the current task has left of [`STEPS_PER_TURN`].
+    /// The current task's remaining budget of `yield_if_needed` calls, out of [`STEPS_PER_TURN`].
     steps_left: Cell<u32>,
     has_ended: Cell<bool>,
 }
 
-/// Runs `main` and all tasks that it starts. When `main` returns, the other tasks are dropped.
+/// Runs `main` and all tasks that it spawns. When `main` returns, the other tasks are dropped.
 ///
-/// The kernel refuses to create the event loop's descriptors.
+/// # Errors
+/// The kernel refuses to create the event loop's file descriptors.
 pub(super) fn run<T: 'static>(scheduler: &Scheduler, main: impl Future<Output = T> + 'static) -> io::Result<T> {
     let event_loop = Rc::new(EventLoop::new()?);
     let _entered = Entered::new(Rc::clone(&event_loop));
@@ -85,8 +87,8 @@ pub(super) fn run<T: 'static>(scheduler: &Scheduler, main: impl Future<Output = 
     }))
 }
 
-/// Starts a task that runs until it returns or its executor ends. It is polled once before this returns, so the caller must not hold a borrow
-/// that the task needs.
+/// Spawns a task that runs until it completes or its executor stops. The task is polled once before this function
+/// returns, so the caller must not hold a borrow that the task needs.
 pub(crate) fn spawn(future: impl Future<Output = ()> + 'static) {
     scheduler::spawn(Task::new(EventLoop::current(), future));
 }
@@ -135,23 +137,26 @@ impl EventLoop {
 
     /// Calls `call` with the event loop of this thread, if it has one.
     pub(super) fn with_current<R>(call: impl FnOnce(&Rc<EventLoop>) -> R) -> Option<R> {
-        // Fails if the thread is ending.
+        // `try_with` fails if the thread is exiting and its thread-local is already destroyed.
         CURRENT.try_with(|current| current.borrow().as_ref().map(call)).ok().flatten()
     }
 
-    /// Calls `poll` as a turn of a task, or ends the task if `main` has returned.
+    /// Polls a task by calling `poll` with a fresh yield budget. If `main` has already returned, completes the task
+    /// without polling it.
     pub(super) fn poll_task(&self, poll: impl FnOnce() -> Poll<()>) -> Poll<()> {
         if self.has_ended.get() {
             return Poll::Ready(());
         }
-        // A task that is started in a turn has its first one inside it.
+        // Save and restore the outer task's yield budget, because a newly spawned task is first polled inside the task
+        // that spawns it.
         let outer = self.steps_left.replace(STEPS_PER_TURN);
         let polled = poll();
         self.steps_left.set(outer);
         polled
     }
 
-    /// A turn of the idle task: wakes the tasks that have a reason to run, and waits if none is woken.
+    /// Runs one iteration of the event loop: wakes the tasks whose events have arrived, and blocks if no task is
+    /// runnable.
     fn turn(&self) {
         self.turns.set(self.turns.get() + 1);
         self.announce_completed_reads();
@@ -181,14 +186,14 @@ impl EventLoop {
         self.rings.borrow_mut().retain(|ring| ring.upgrade().inspect(|ring| ring.announce_completed()).is_some());
     }
 
-    /// Wakes each task for a last poll, which drops it.
+    /// Shuts the event loop down: wakes every task for a final poll, which drops it.
     fn end(&self) {
         self.has_ended.set(true);
         self.tasks.wake_all();
     }
 }
 
-/// Makes an event loop the current one of this thread, until it is dropped.
+/// Guard that makes an event loop the current one of this thread until the guard is dropped.
 struct Entered;
 
 impl Entered {
@@ -200,7 +205,7 @@ impl Entered {
 
 impl Drop for Entered {
     fn drop(&mut self) {
-        // Dropped after the borrow has ended.
+        // Take the event loop out first, so that it is dropped only after the borrow of `CURRENT` has ended.
         let _event_loop = CURRENT.take();
     }
 }

@@ -40,9 +40,10 @@ impl<T: Send + 'static> Executor<T> {
         Ok(Executor { thread: thread::Builder::new().name(name.to_owned()).spawn(run)? })
     }
 
-    /// Waits until the executor has ended.
+    /// Waits until the executor has exited, and returns its result.
     ///
-    /// The executor panicked or did not start; the text says which.
+    /// # Errors
+    /// The executor panicked or failed to start; the message says which.
     pub(crate) fn join(self) -> Result<T, String> {
         self.thread.join().unwrap_or_else(|_| Err("it panicked".to_owned()))
     }

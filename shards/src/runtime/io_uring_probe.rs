@@ -27,7 +27,7 @@ fn probe() -> io::Result<()> {
     let (ring, mut operations) = (IoUring::new(2)?, Probe::new());
     ring.submitter().register_probe(&mut operations)?;
     ring.submit()?;
-    // The latest operation that glommio asks for; it came with Linux 5.6.
+    // `Recv` is the newest io_uring operation that glommio requires; it was added in Linux 5.6.
     if !operations.is_supported(opcode::Recv::CODE) {
         return Err(io::Error::new(io::ErrorKind::Unsupported, "the kernel is older than Linux 5.6"));
     }

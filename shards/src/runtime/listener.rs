@@ -28,10 +28,11 @@ impl Listener {
         Ok(Listener { socket: polled(socket)? })
     }
 
-    /// Returns the next connection.
+    /// Waits for the next incoming connection.
     ///
-    /// # Errors [`InvalidInput`](io::ErrorKind::InvalidInput) if the socket was shut down. Other errors concern one
-    /// connection or are transient.
+    /// # Errors
+    /// [`InvalidInput`](io::ErrorKind::InvalidInput) if the socket was shut down. Other errors concern one connection
+    /// or are transient.
     pub(crate) async fn accept(&self) -> io::Result<Stream> {
         loop {
             poll_fn(|cx| self.socket.readiness.poll_readable(cx)).await;

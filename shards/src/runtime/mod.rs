@@ -42,8 +42,8 @@ pub(crate) use thread_disk::ThreadDisk;
 /// Scheduler time slice of latency-critical threads on a contended core: the minimum that Linux grants.
 const SHORT_SLICE: Duration = Duration::from_micros(100);
 
-/// Gives the current thread precedence over store threads, which work for milliseconds at a time. For executors and log
-/// threads, which have short tasks for which requests wait. Without effect on older kernels.
+/// Gives the current thread scheduling precedence over store threads, which run for milliseconds at a time. Meant for
+/// executors and log threads, whose short tasks are on the critical path of requests. Has no effect on older kernels.
 fn go_before_others() {
     if let Err(error) = raw::run_in_slices(SHORT_SLICE) {
         tracing::debug!(%error, "cannot shorten the scheduler time slice of latency-critical threads");

@@ -1,6 +1,6 @@
-//! A wake-up inside one executor, for one waiting task.
+//! A wake-up signal for one waiting task, within one executor.
 //!
-//! A wake-up signal for one task. A notification is stored if no task waits; several count as one.
+//! A notification is stored if no task is waiting; several notifications count as one.
 
 use core::cell::{Cell, RefCell};
 use core::future::poll_fn;
@@ -18,7 +18,7 @@ impl Notify {
         if self.notified.replace(true) {
             return; // The next wait returns at once.
         }
-        // Taken out first, so that no borrow is held while the waker runs.
+        // Take the waker out first, so that no borrow is held while it runs.
         let waiter = self.waiter.borrow_mut().take();
         if let Some(waiter) = waiter {
             waiter.wake();

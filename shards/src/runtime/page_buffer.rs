@@ -1,7 +1,8 @@
 //! Page-aligned buffers for direct I/O.
 //!
 //! Large buffers use huge pages where the kernel grants them. The kernel then pins one page for a write instead of
-//! hundreds, and the disk gets one request: scattered pages exceed what many disks take at once.
+//! hundreds, and the disk gets a single request, whereas many disks cannot take that many scattered pages in one
+//! request.
 //!
 //! The memory of the last buffer is kept for the next one. Otherwise it would be faulted in again with each batch.
 
@@ -13,9 +14,10 @@ use std::sync::{Arc, Mutex, PoisonError};
 use memmap2::{Advice, MmapMut};
 use rondo_storage::limits::{BATCH_BYTES_WANTED, PAGE_BYTES};
 
-/// Size and alignment of a huge page in bytes, where pages have 4 KiB.
+/// Size and alignment of a huge page, in bytes, on systems with 4 KiB base pages.
 const HUGE_PAGE_BYTES: usize = 2 << 20;
-/// Largest buffer in ordinary pages, in bytes. Clearing a huge page takes longer than reading a small file.
+/// Maximum size, in bytes, of a buffer that uses ordinary pages instead of huge pages. Zeroing a huge page takes longer
+/// than reading a small file.
 const ORDINARY_BYTES_MAX: usize = 64 << 10;
 /// Size of the largest allocation kept for reuse, in bytes. Larger ones are freed.
 const SPARE_BYTES_MAX: usize = HUGE_PAGE_BYTES;
@@ -29,7 +31,8 @@ pub(super) type Spare = Arc<Mutex<Option<Pages>>>;
 #[derive(Debug)]
 pub(crate) struct Pages {
     mapping: MmapMut,
-    /// The offset of the aligned part. The rest is never touched, and takes no memory.
+    /// Offset of the aligned region within the mapping. Bytes outside that region are never touched, so they use no
+    /// physical memory.
     start: usize,
     bytes: usize,
 }
@@ -43,7 +46,7 @@ impl Pages {
         let mapping = map(bytes + HUGE_PAGE_BYTES);
         let address = mapping.as_ptr().addr();
         let start = address.next_multiple_of(HUGE_PAGE_BYTES) - address;
-        // A kernel without huge pages refuses. Ordinary ones work as well.
+        // Ignore errors: a kernel without huge pages rejects the advice, and ordinary pages also work.
         let _ = mapping.advise_range(Advice::HugePage, start, bytes);
         Pages { mapping, start, bytes }
     }

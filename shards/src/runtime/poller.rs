@@ -1,4 +1,4 @@
-//! The epoll of an executor: one descriptor that waits for all others.
+//! An executor's epoll instance, through which it waits for all its file descriptors.
 
 use core::cell::RefCell;
 use core::mem::MaybeUninit;
@@ -14,7 +14,7 @@ use rustix::io::Errno;
 
 use super::readiness::Readiness;
 
-/// Events taken from the kernel at once. Further ones come with the next call.
+/// Maximum number of events fetched by one `epoll_wait`. Any further events are returned by the next call.
 const EVENTS_MAX: usize = 256;
 const NO_TIME: Timespec = Timespec { tv_sec: 0, tv_nsec: 0 };
 
@@ -37,13 +37,14 @@ impl Poller {
         Ok(Poller { epoll, sources: RefCell::default() })
     }
 
-    /// Takes events from the kernel, and updates the descriptors concerned.
+    /// Fetches events from epoll and updates the readiness of the affected file descriptors.
     pub(super) fn poll(&self, wait: Wait) {
         let mut memory = [const { MaybeUninit::<Event>::uninit() }; EVENTS_MAX];
         let limit = (wait == Wait::No).then_some(&NO_TIME);
         let events = match epoll::wait(&self.epoll, &mut memory, limit) {
             Ok((events, _)) => events,
-            // Most completions of io_uring end the wait in this way. The caller looks for them, and polls again.
+            // Most io_uring completions interrupt the wait with `EINTR`. The caller checks for completions and polls
+            // again.
             Err(Errno::INTR) => return,
             Err(error) => panic!("epoll failed in an executor: {error}"),
         };
@@ -77,13 +78,16 @@ pub(super) struct Polled<T: AsFd> {
 }
 
 impl<T: AsFd> Polled<T> {
-    /// # Errors The kernel has no memory for the registration, or the user has reached
-    /// `/proc/sys/fs/epoll/max_user_watches`.
+    /// Registers `io` with `poller` for read and write readiness.
+    ///
+    /// # Errors
+    /// The kernel has no memory for the registration, or the user has reached `/proc/sys/fs/epoll/max_user_watches`.
     pub(super) fn new(poller: &Rc<Poller>, io: T) -> io::Result<Polled<T>> {
         Polled::with_events(poller, io, EventFlags::IN | EventFlags::OUT | EventFlags::RDHUP)
     }
 
-    /// Like [`Polled::new`], for a descriptor that is always writable and must not end a sleep for that.
+    /// Like [`Polled::new`], but registers only for read readiness. Use it for a descriptor that is always writable,
+    /// which would otherwise wake the executor needlessly.
     pub(super) fn for_reading(poller: &Rc<Poller>, io: T) -> io::Result<Polled<T>> {
         Polled::with_events(poller, io, EventFlags::IN)
     }
@@ -102,7 +106,8 @@ impl<T: AsFd> AsFd for Polled<T> {
 
 impl<T: AsFd> Drop for Polled<T> {
     fn drop(&mut self) {
-        // The kernel would do this only when the last duplicate of the descriptor is closed, which may belong to another executor.
+        // Deregister explicitly, because the kernel only does so when the last duplicate of the descriptor is closed,
+        // and that one may belong to another executor.
         let _ = epoll::delete(&self.poller.epoll, self.io.as_fd());
         self.poller.sources.borrow_mut().remove(self.source);
     }

@@ -40,8 +40,8 @@ pub(super) fn run_in_slices(slice: Duration) -> io::Result<()> {
     Ok(())
 }
 
-/// Appends what a socket has received to `buffer`, as far as there is space. Returns the number of bytes, and does not
-/// wait.
+/// Appends the bytes that a socket has received to `buffer`, up to its capacity, without blocking. Returns the number
+/// of bytes appended.
 pub(super) fn receive_behind(socket: impl AsFd, buffer: &mut BytesMut) -> Result<usize, Errno> {
     let ((received, _), _) = rustix::net::recv(socket, buffer.spare_capacity_mut(), RecvFlags::DONTWAIT)?;
     let count = received.len();
@@ -54,9 +54,9 @@ pub(super) fn receive_behind(socket: impl AsFd, buffer: &mut BytesMut) -> Result
 /// The thread that starts a read in the kernel.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Issuer {
-    /// The submitting thread. The kernel passes the read to a worker if it foresees a wait.
+    /// The submitting thread starts the read. The kernel passes it to a worker thread if it expects to block.
     Submitter,
-    /// A worker thread of the kernel, which may wait. It costs about twice the CPU.
+    /// A kernel worker thread starts the read, and may block. This costs about twice the CPU.
     Worker,
 }
 
@@ -68,9 +68,10 @@ pub(super) struct ReadRing {
 }
 
 impl ReadRing {
-    /// A ring for `depth` reads at once.
+    /// Creates an io_uring for up to `depth` concurrent reads.
     pub(super) fn new(depth: u32) -> io::Result<ReadRing> {
-        // Completions then wait for the thread's next system call instead of interrupting it. Linux has this since 5.19.
+        // With `COOP_TASKRUN` (Linux 5.19 and later), completions wait for the thread's next system call instead of
+        // interrupting it.
         let uring = IoUring::builder().setup_coop_taskrun().build(depth).or_else(|_| IoUring::new(depth))?;
         Ok(ReadRing { uring, in_flight: Slab::default() })
     }
@@ -98,7 +99,8 @@ impl ReadRing {
         !self.uring.submission().is_empty()
     }
 
-    /// Passes the pushed reads to the kernel, and does not wait for them. Those that the kernel does not take stay for the next call.
+    /// Submits the queued reads to the kernel without waiting for them. Reads that the kernel does not accept stay
+    /// queued for the next call.
     pub(super) fn submit(&mut self) -> io::Result<()> {
         self.uring.submit().map(drop)
     }
@@ -124,7 +126,8 @@ impl AsFd for ReadRing {
 }
 
 impl Drop for ReadRing {
-    /// Leaks the buffers of unfinished reads. The device may still write to them, and a wait for a hung disk would not end.
+    /// Leaks the buffers of unfinished reads, because the device may still write to them. Waiting for them instead
+    /// would block forever on a hung disk.
     fn drop(&mut self) {
         while self.pop().is_some() {}
         self.in_flight.iter_mut().for_each(|(_, transfer)| transfer.leak_buffer());

@@ -1,14 +1,16 @@
-//! Reads from the device for one executor, many at once and without waiting.
+//! Asynchronous disk reads for one executor, with many in flight concurrently.
 //!
 //! ```text
 //! read ─► queued ─submit─► in flight (io_uring, or threads) ─► Completions::wait returns ─► completed
 //!                              ▲  short read, EAGAIN, EINTR  │
 //!                              └─────────────────────────────┘
 //! ```
-//! Reads complete in any order and cannot be cancelled. The reader holds the file and the buffer of each until its completion.
+//! Reads complete in any order and cannot be cancelled. The reader holds each read's file and buffer until it
+//! completes.
 //!
-//! The caller opens files with `O_DIRECT` and `O_NOATIME` where it can, and loads their extent maps. Otherwise the kernel may have to read
-//! or write metadata while it starts a read, on the executor's thread. [`Ring`] limits the harm of that.
+//! The caller opens files with `O_DIRECT` and `O_NOATIME` where it can, and loads their extent maps. Otherwise the
+//! kernel may block the executor's thread on metadata I/O while it starts a read. [`Ring`] limits the impact of such
+//! stalls.
 
 mod pool;
 mod ring;
@@ -60,7 +62,8 @@ struct QueuedRead<T> {
     tag: T,
 }
 
-/// The read was not accepted, because [`DEVICE_READS_QUEUED_MAX`] others wait. Holds its tag.
+/// Error for a read that was rejected because [`DEVICE_READS_QUEUED_MAX`] reads are already queued. Holds the read's
+/// tag.
 #[derive(PartialEq, Eq, Debug)]
 pub(crate) struct QueueFull<T>(pub(crate) T);
 
@@ -85,15 +88,16 @@ impl Completions {
 
     /// Wakes the waiting task. May be called from any thread.
     fn announce(&self) {
-        // If the channel is full, the task is woken already.
+        // If the channel is full, a wake-up is already pending.
         let _ = self.announce.try_send(());
     }
 }
 
 impl<T> DeviceReader<T> {
-    /// Creates a reader; must be called inside an executor. Without io_uring it starts threads, whose names begin with
-    /// `name`.
+    /// Creates a reader; must be called inside an executor. If io_uring is unavailable, it starts reader threads whose
+    /// names begin with `name`.
     ///
+    /// # Errors
     /// The reader threads could not be started.
     pub(crate) fn new(name: &str) -> io::Result<DeviceReader<T>> {
         static LOGGED: Once = Once::new();
@@ -148,8 +152,8 @@ impl<T> DeviceReader<T> {
         self.queued.len() + self.in_flight.len()
     }
 
-    /// Starts queued reads as far as the limits allow, with one system call, or none if there is nothing to start. Call it at the end of
-    /// each turn, also of one that has only called [`DeviceReader::completed`].
+    /// Starts as many queued reads as the limits allow, with at most one system call. Call it at the end of every event
+    /// loop turn, even one that only called [`DeviceReader::completed`].
     pub(crate) fn submit(&mut self) {
         if self.unfinished() == 0 {
             return;
@@ -172,8 +176,8 @@ impl<T> DeviceReader<T> {
 
     /// Calls `take` for each read that has completed. Needs no system call.
     ///
-    /// The bytes are fewer than requested only at the end of the file. The reader has dropped its handle of the file by then, so a handle
-    /// in the tag decides on which thread the file is closed.
+    /// A read returns fewer bytes than requested only at the end of the file. The reader drops its file handle before
+    /// calling `take`, so a caller that keeps a handle in the tag controls which thread closes the file.
     pub(crate) fn completed(&mut self, mut take: impl FnMut(T, io::Result<&mut [u8]>)) {
         while let Some(Finished { read, bytes_wanted, mut buffer, outcome }) = self.next_finished() {
             self.bytes_in_flight -= bytes_wanted;

@@ -1,4 +1,5 @@
-//! Reads on a few threads, where io_uring is unavailable. The threads inherit the executor's core.
+//! Fallback that performs disk reads on a few threads when io_uring is unavailable. The threads inherit the executor's
+//! CPU affinity.
 
 use std::{io, thread};
 

@@ -1,8 +1,8 @@
-//! Reads through an io_uring that belongs to the executor's event loop.
+//! Disk reads through an io_uring that belongs to the executor's event loop.
 //!
-//! The kernel starts a read inside the submitting call, and passes it to a worker thread if it foresees a wait: for a lock, or for a full
-//! or throttled device. It does not foresee all waits, for example that for an extent map which is not in memory. So after a slow
-//! submission the workers start all reads for a while.
+//! The kernel starts a read inside the submitting system call, and passes it to a worker thread if it expects to block
+//! on a lock or on a full or throttled device. It does not predict every wait, such as loading an extent map that is
+//! not in memory. So after a slow submission, all reads are delegated to the worker threads for a while.
 
 use core::cell::{Cell, RefCell};
 use std::io;
@@ -71,7 +71,7 @@ impl Ring {
         }
     }
 
-    /// Takes a finished read. Unfinished ones become part of the next submission.
+    /// Pops a finished read. Reads that were short or interrupted are queued again for the next submission.
     pub(super) fn pop(&self) -> Option<Finished> {
         let mut reads = self.reads.borrow_mut();
         loop {
@@ -91,7 +91,7 @@ impl Ring {
         }
     }
 
-    /// Schedules another submission after a short pause, in case no further turn comes.
+    /// Schedules another submission after a short pause, in case nothing else wakes the event loop.
     fn retry_soon(self: &Rc<Ring>) {
         if self.is_retry_planned.replace(true) {
             return;

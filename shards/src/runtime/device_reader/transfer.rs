@@ -1,4 +1,4 @@
-//! One read in flight: its file, its aligned buffer, and what to do after each answer of the kernel.
+//! One disk read in flight: its file, its aligned buffer, and the handling of short reads and retries.
 
 use std::os::fd::BorrowedFd;
 
@@ -9,10 +9,10 @@ use rustix::io::Errno;
 use super::FileHandle;
 use crate::limits::DEVICE_READ_RETRIES_MAX;
 
-/// Smallest buffer in bytes. Most reads fit, so that any spare buffer serves them.
+/// Minimum size of a read buffer, in bytes. Most reads fit in this size, so they can reuse any spare buffer.
 const BUFFER_BYTES_MIN: usize = 4 * PAGE_BYTES;
 
-/// Heap memory that begins at a page border, as `O_DIRECT` requires.
+/// A page-aligned heap buffer, as `O_DIRECT` requires.
 pub(super) struct Buffer {
     memory: Vec<u8>,
     start: usize,
@@ -54,7 +54,7 @@ pub(super) struct Finished {
 }
 
 pub(super) enum Progress {
-    /// The missing part must be read again.
+    /// The read is incomplete, and its remaining part must be submitted again.
     Unfinished(Transfer),
     Finished(Finished),
 }
@@ -76,7 +76,7 @@ impl Transfer {
             Ok(bytes) => {
                 self.bytes_read += bytes;
                 self.retries = 0;
-                // Only the end of the file cuts a page.
+                // A read returns zero bytes or a partial page only at the end of the file.
                 let is_at_end = bytes == 0 || !bytes.is_multiple_of(PAGE_BYTES);
                 if self.bytes_read < self.bytes_wanted && !is_at_end {
                     return Progress::Unfinished(self);
@@ -92,7 +92,7 @@ impl Transfer {
         Progress::Finished(Finished { read: self.read, bytes_wanted: self.bytes_wanted, buffer: self.buffer, outcome })
     }
 
-    /// Keeps the buffer allocated for ever. The transfer must only be dropped afterwards.
+    /// Leaks the buffer, so that it is never freed. After this call, the only valid use of the transfer is to drop it.
     pub(in crate::runtime) fn leak_buffer(&mut self) {
         core::mem::take(&mut self.buffer.memory).leak();
     }
