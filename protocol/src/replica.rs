@@ -1,16 +1,17 @@
-//! Serves the coordinators on other nodes: returns stored objects and merges replicated ones.
+//! The replica's side of reads and writes: returns stored objects to coordinators on other nodes, and merges the
+//! objects that they replicate.
 //!
 //! ```text
 //! fetch:     loading ──► (waiting until the object is durable) ──► fetched
 //! replicate: queued, loading ──► merged ──appended if changed; in any case durable──► replicated
 //! ```
-//! Objects from a pull or a read repair are merged the same way, but answered to this shard itself.
+//! Objects from a repair pull or a read repair are merged the same way, but the outcome is reported within this shard.
 //!
-//! A request is valid in its epoch: after a view change the answer is `EpochTooOld`. Each request ends after
-//! [`PEER_WAIT_MAX`], when the coordinator has given up. Otherwise requests would pile up behind a disk that hangs.
+//! A request is valid only in its epoch: after a view change the answer is `EpochTooOld`. Each request times out after
+//! [`PEER_WAIT_MAX`], by which time the coordinator has given up. Otherwise requests would pile up behind a hung disk.
 //!
-//! An acknowledgement covers everything that the key holds after the merge. So it waits for the last record of the key,
-//! even if nothing was appended.
+//! An acknowledgement covers everything that the key holds after the merge. So it waits until the key's last log record
+//! is durable, even if the merge appended nothing.
 
 use crate::coordinator::context::Context;
 use crate::coordinator::in_flight::{InFlight, Operation, Progress};
@@ -37,7 +38,8 @@ pub(crate) struct PeerRequest {
 }
 
 impl PeerRequest {
-    /// Is the request of an older epoch than the current one? Such requests are refused and counted.
+    /// True if the request was sent in an older topology epoch than the current one. Such a request must be refused,
+    /// and is counted in the statistics.
     pub(crate) fn is_outdated(self, cx: &mut Context<'_>) -> bool {
         let is_outdated = self.epoch < cx.state.view.epoch;
         cx.state.stats.epoch_refused += u64::from(is_outdated);
@@ -132,11 +134,11 @@ enum MergeSource {
     Pull(PulledBy),
     /// A read repair of the local copy. If the merge fails, the whole replica group is pulled.
     ReadRepair(Option<ReplicaGroup>),
-    /// The write-back of a watch get that this shard coordinates.
+    /// The write-back (writing a read's result to the replicas) of a watch's get that this shard coordinates.
     WriteBack(Ticket),
 }
 
-/// The pull that has fetched an object.
+/// Identifies the repair pull that fetched an object.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct PulledBy {
     pub(crate) ticket: Ticket,
@@ -179,7 +181,8 @@ pub(crate) fn absorb(
     merge(merge_source, key, (object, None), operations, cx);
 }
 
-/// Merges the object of the write-back `ticket`, which is notified when the result is durable.
+/// Merges into the local store an object that a read writes back to its replicas. The write-back operation `ticket` is
+/// notified when the result is durable.
 pub(crate) fn merge_for_write_back(
     ticket: Ticket,
     key: ObjectKey,
@@ -233,7 +236,8 @@ fn admit(
     if cx.state.is_overloaded || !operations.has_room_for_write(object.bytes().len()) {
         return Err(Refusal::Busy);
     }
-    // Observed before it is stored, so that later dots of this shard are later than the versions that they replace.
+    // Advance the clock past the object's timestamps before storing it, so that this shard's future versions are newer
+    // than the versions that they replace.
     let is_in_time = cx.state.clock.observe(cx.now, object.latest()).is_ok();
     if !is_in_time {
         cx.state.stats.clock_refused += 1;
@@ -287,7 +291,8 @@ impl Merge {
         }
         let (merged, lsn_known) = match current.as_deref() {
             Some(LoadResult::Unreadable) => return self.refuse(Refusal::Unreadable, cx),
-            // An acknowledgement would claim that earlier versions, which are lost, are stored here too.
+            // The local copy is lost, so refuse: an acknowledgement would claim that the key's earlier versions are
+            // stored here too.
             Some(LoadResult::Lost) if matches!(self.merge_source, MergeSource::Peer(_) | MergeSource::WriteBack(_)) => {
                 return self.refuse(Refusal::Unreadable, cx);
             }
@@ -316,8 +321,8 @@ impl Merge {
         if is_early || cx.await_durable(lsn, ticket) { self.durable(cx) } else { Progress::Waits }
     }
 
-    /// Merges the received register record with the stored one, `held`; `None` if that would break this replica's
-    /// promise.
+    /// Merges the received register record with the stored record `held`. Returns `None` if the merge would break this
+    /// replica's Paxos promise.
     fn meet(&self, held: &EncodedObject, cx: &Context<'_>) -> Option<EncodedObject> {
         let (Some(own), Some(offered)) = (RegisterRecord::of(held), RegisterRecord::of(&self.object)) else {
             return Some(self.object.clone());

@@ -86,8 +86,8 @@ impl ShardCore {
         ShardCore { operations: InFlight::new(boot.salt), state }
     }
 
-    /// Handles one event and appends the resulting effects to `effects`. Never blocks, and never panics on foreign
-    /// input.
+    /// Handles one event and appends the resulting effects to `effects`. Never blocks, and never panics on input from
+    /// clients or peers.
     pub fn handle(&mut self, now: Now, event: Event, effects: &mut Effects) {
         let cx = &mut Context { now, state: &mut self.state, effects };
         let operations = &mut self.operations;
@@ -173,12 +173,12 @@ impl ShardCore {
         finish_event(&mut self.operations, cx);
     }
 
-    /// Prefetches the state that writes to keys with these tokens modify.
+    /// Prefetches into the CPU cache the repair fingerprints that writes to these tokens will update.
     pub fn prefetch(&self, tokens: impl Iterator<Item = Token> + Clone) {
         self.state.repair.fingerprints.prefetch(tokens);
     }
 
-    /// Prefetches the operation that a peer has answered.
+    /// Prefetches into the CPU cache the operation that a peer's answer belongs to.
     #[inline]
     pub fn prefetch_call(&self, ticket: Ticket) {
         self.operations.prefetch(ticket);
@@ -192,8 +192,8 @@ impl ShardCore {
         &mut self.state
     }
 
-    /// The time at which [`ShardCore::handle_deadline`] must be called next. At most a millisecond late, and early only
-    /// if the operation with this deadline has ended.
+    /// Returns the time at which [`ShardCore::handle_deadline`] must be called next. It is at most a millisecond after
+    /// the earliest deadline. It is too early only if the operation that set the deadline has since ended.
     pub fn next_deadline(&self) -> Option<Instant> {
         let repair = if self.state.is_stopping { None } else { repair::next_deadline(&self.state.repair) };
         let watches = self.state.watches.next_deadline(self.state.is_stopping);
@@ -215,7 +215,7 @@ impl ShardCore {
         finish_event(&mut self.operations, cx);
     }
 
-    /// Counters since the start.
+    /// Returns the shard's counters since startup, and the current values of its gauges.
     pub fn stats(&self) -> Stats {
         let repair = &self.state.repair;
         let Tally { pairs, behind, put_off, asked, cursors, .. } = repair.rounds.tally();
@@ -249,19 +249,19 @@ impl ShardCore {
         &self.state.hot_keys
     }
 
-    /// Virtual nodes that lack data which other replicas may have, in order.
+    /// Returns the wounded virtual nodes in ascending order: those that lack data which other replicas may have.
     pub fn wounded_vnodes(&self) -> impl ExactSizeIterator<Item = VNode> {
         self.state.repair.wounds.vnodes()
     }
 
-    /// The number of virtual nodes for which this shard still lacks data that it must hold in the next ring. Each is
-    /// counted once for each distinct N among the keyspaces.
+    /// The number of virtual nodes for which this shard still lacks data that it must hold after the ring change. A
+    /// virtual node is counted once for each distinct replication factor among the keyspaces.
     pub fn incomplete(&self) -> usize {
         self.state.repair.incomplete.count()
     }
 
-    /// True if this shard is ready for the next sweep. It has no hints and no keys of dropped keyspaces. All operations
-    /// begun before the view change have ended.
+    /// True if this shard is ready for the next tombstone sweep. Among other conditions, it must hold no hints and no
+    /// keys of dropped keyspaces, and all operations started before the last view change must have ended.
     pub fn is_settled(&self) -> bool {
         let repair = &self.state.repair;
         let is_done = || !repair.begun_before.iter().any(|ticket| self.operations.has(*ticket));
@@ -272,7 +272,8 @@ impl ShardCore {
             && is_done()
     }
 
-    /// The wounded virtual nodes, with the replicas that they still wait for.
+    /// Returns the wounded virtual nodes (those with lost data), each with the replicas from which it must still be
+    /// repaired.
     pub fn wounded(&self) -> impl Iterator<Item = Wounded> {
         self.state.repair.wounded()
     }
@@ -293,7 +294,7 @@ impl ShardCore {
         self.state.clock.may_keep_actor()
     }
 
-    /// The actor ID in the dots that this shard creates. It changes after a loss of data.
+    /// The actor ID in the dots (version identifiers) that this shard creates. It changes after a data loss.
     pub fn actor(&self) -> ActorId {
         self.state.clock.actor()
     }
@@ -317,7 +318,7 @@ impl ShardCore {
         self.state.view.epoch
     }
 
-    /// The number of client requests without a reply.
+    /// The number of client requests that have not been answered yet.
     pub fn in_flight(&self) -> usize {
         usize::try_from(self.state.stats.in_flight).expect("as many as there are places")
     }
@@ -332,13 +333,14 @@ impl ShardCore {
         self.operations.requests()
     }
 
-    /// Refuses new client requests with `Stopping`. Those in progress go on, but watches wait no longer.
+    /// Starts refusing new client requests with `Stopping`. Requests in progress continue, but watches stop waiting for
+    /// changes.
     pub fn stop(&mut self) {
         self.state.is_stopping = true;
     }
 
-    /// Reports the share of time since the last call in which this shard was busy. Repair slows down while the core is
-    /// busy.
+    /// Reports the share of time since the last call in which this shard was busy. Repair slows down while the CPU core
+    /// is busy.
     pub fn set_load(&mut self, busy_percent: u8) {
         self.state.repair.adapt_rate(busy_percent);
     }
@@ -370,7 +372,8 @@ fn on_message(
     }
 }
 
-/// Checks that a message is about this shard's virtual nodes and within the limits. Otherwise the peer is disconnected.
+/// Checks that a peer's message concerns this shard's virtual nodes and is within the protocol's limits. If not,
+/// disconnects the peer and returns false.
 fn makes_sense(from: PeerShard, message: &PeerMessage, cx: &mut Context<'_>) -> bool {
     let state = &*cx.state;
     let is_ours = message.vnode(&state.view.ring).is_none_or(|vnode| {
@@ -466,7 +469,7 @@ fn deliver(
     }
 }
 
-/// Handles the messages of repair.
+/// Dispatches a peer's repair or hinted handoff message to its handler.
 fn handle_repair(peer: PeerShard, epoch: u64, message: PeerMessage, operations: &mut InFlight, cx: &mut Context<'_>) {
     let question = |ticket| PeerRequest { peer, ticket, epoch };
     let from = (peer, epoch);
@@ -498,7 +501,7 @@ fn handle_repair(peer: PeerShard, epoch: u64, message: PeerMessage, operations: 
         PeerMessage::PullRefused { ticket, .. } => pull::refused(ticket, peer, operations, cx),
         PeerMessage::HintsHeld { group, .. } => {
             let view = &cx.state.view;
-            // A replica's own data are not hints.
+            // If the peer is itself a replica of the group, its data are regular copies and not hints.
             let is_hint = !view.replicas(group).any(|replica| replica == peer.node);
             if view.has(group) && view.is_replica(group) && is_hint {
                 cx.state.repair.rounds.offered(group, peer.node);
@@ -508,7 +511,8 @@ fn handle_repair(peer: PeerShard, epoch: u64, message: PeerMessage, operations: 
             let shards = cx.state.reach.shards(peer.node);
             shards.into_iter().for_each(|shards| cx.state.repair.rounds.missed_from(peer, shards, cx.now.instant));
         }
-        // In another epoch the group may have other replicas.
+        // Accept the hint confirmation only from the current epoch, because in another epoch the group may have
+        // different replicas.
         PeerMessage::HintsTaken { group, mark } if epoch == cx.state.view.epoch => {
             hints::handed_over(peer.node, group, mark, operations, cx);
         }

@@ -1,7 +1,7 @@
-//! A slab whose tickets are never reused.
+//! A slab whose tickets (handles to its values) are never reused.
 //!
-//! A ticket consists of the slot and its generation, which changes with each use of the slot. So an old ticket does not
-//! match a later value in the same slot.
+//! A ticket consists of a slot index and the slot's generation, which changes each time the slot is reused. So an old
+//! ticket does not match a later value in the same slot.
 
 use crate::ticket::Ticket;
 
@@ -10,7 +10,7 @@ use crate::ticket::Ticket;
 pub struct Slab<T> {
     places: Vec<Place<T>>,
     vacant: Vec<u32>,
-    /// The generation of the first ticket of each slot.
+    /// The generation at which each new slot starts.
     generation_first: u32,
 }
 
@@ -27,11 +27,12 @@ impl<T> Default for Slab<T> {
 }
 
 impl<T> Slab<T> {
-    /// An empty slab. If tickets are sent to other nodes, `salt` must differ between starts: peers may still answer
-    /// requests of the previous run, whose tickets would match new ones if all runs counted from 0.
+    /// Creates an empty slab. If its tickets (handles) are sent to other nodes, `salt` must differ between process
+    /// starts. Peers may still answer requests from before a restart, and those tickets would match new ones if
+    /// generations always started at 0.
     pub fn new(salt: u64) -> Slab<T> {
-        // Salts may be close together, such as times. The multiplication spreads them, so that two runs use different
-        // generations.
+        // Salts may be close together, for example if they are timestamps. The multiplication spreads them out, so that
+        // two process starts use different generations.
         let generation_first = (salt.wrapping_mul(0x9E37_79B9_7F4A_7C15) >> 32) as u32;
         Slab { places: Vec::new(), vacant: Vec::new(), generation_first }
     }
@@ -44,8 +45,8 @@ impl<T> Slab<T> {
         self.len() == 0
     }
 
-    /// Inserts a value and returns its ticket. Always inlined: otherwise a small enum variant is copied with the size
-    /// of the largest.
+    /// Inserts a value and returns its ticket (handle). Always inlined, because otherwise a small enum variant is
+    /// copied with the size of the largest variant.
     #[inline(always)]
     pub fn insert(&mut self, thing: T) -> Ticket {
         let index = self.vacant.pop().unwrap_or_else(|| {
@@ -60,7 +61,7 @@ impl<T> Slab<T> {
         Ticket { index, generation: place.generation }
     }
 
-    /// Prefetches the value of `ticket`, which is changed soon.
+    /// Prefetches the slot of `ticket` into the CPU cache, for a write that follows soon.
     #[inline]
     pub fn prefetch(&self, ticket: Ticket) {
         self.places.get(ticket.index as usize).into_iter().for_each(rondo_prefetch::for_write);

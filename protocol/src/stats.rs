@@ -1,6 +1,6 @@
-//! The counters of a core. Its caller publishes them.
+//! The counters of a shard's protocol core. The core's caller publishes them.
 
-/// Counters since the start of the core, and a few gauges.
+/// The counters of a shard's protocol core since startup, and a few gauges.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Stats {
     pub gets: u64,
@@ -16,28 +16,29 @@ pub struct Stats {
     pub late_answers: u64,
     /// Reads that asked further replicas because the first were slow.
     pub read_hedges: u64,
-    /// Slow reads that asked no further replicas, because too many others had done so.
+    /// Slow reads that were not hedged to further replicas, because too many other reads had been hedged.
     pub read_hedges_saved: u64,
     /// Reads that shared the answer of another read of the same key.
     pub reads_shared: u64,
     pub read_mismatches: u64,
-    /// Keys named in replies to `CHANGES`.
+    /// Changed keys reported to watching clients in replies to `CHANGES` requests.
     pub watch_notifications: u64,
-    /// `CHANGES` requests without a valid position, for which all keys were loaded.
+    /// Watch (`CHANGES`) requests that had no valid position to resume from, so that all their keys were loaded.
     pub watch_listings: u64,
     /// `CHANGES` requests refused because the shard had its maximum of watches.
     pub watches_refused: u64,
-    /// Watch gets. They count in `gets` too.
+    /// Gets issued for watches. They are also counted in `gets`.
     pub watch_gets: u64,
-    /// Watch gets that wrote their result to the replicas, without those of registers.
+    /// Gets issued for watches that wrote their result back to the replicas. Gets of registers are not counted.
     pub watch_write_backs: u64,
-    /// Requests of feeds that were refused because their cursor had expired.
+    /// Change feed requests that were refused because their cursor had expired.
     pub feed_resets: u64,
-    /// Keys that were read from the store for feeds.
+    /// Keys that were read from the store for change feeds.
     pub feed_scanned_keys: u64,
-    /// Gauge: requests of feeds in progress.
+    /// Gauge: change feed requests in progress.
     pub feeds: u64,
-    /// Gauge: the age of the oldest watermark among the feeds that were recently behind, in milliseconds.
+    /// Gauge: the largest lag among the change feeds that were recently behind, in milliseconds. A feed's lag is the
+    /// age of its watermark, the time up to which it has been notified of all changes.
     pub feed_lag_millis: u64,
     /// Gauge: `CHANGES` requests for single keys in progress.
     pub watches: u64,
@@ -57,24 +58,24 @@ pub struct Stats {
     pub clock_refused: u64,
     /// Replicas that had not acknowledged a write when it ended.
     pub copies_missed: u64,
-    /// Objects merged for peers.
+    /// Objects received from peers and merged into the local store.
     pub replicated_in: u64,
     /// Objects fetched because a read found this replica stale.
     pub read_repairs: u64,
-    /// Stale keys that were not fetched, because there was no space or no answer.
+    /// Stale keys that read repair did not fetch, because its limit was reached or the other replica did not answer.
     pub read_repairs_dropped: u64,
-    /// Completed pulls of replica groups, by reason (see [`crate::repair::scheduler::Urgency`]).
+    /// Completed repair pulls of replica groups, indexed by reason (see [`crate::repair::scheduler::Urgency`]).
     pub pulls_done: [u64; 5],
-    /// Completed pulls that were incremental, using a cursor.
+    /// Completed repair pulls that were incremental: they fetched only the changes after a repair cursor.
     pub pulls_by_cursor: u64,
     /// Objects that a full comparison found although an incremental pull should have delivered them. Anything but 0
     /// means a bug or undetected corruption.
     pub cursor_misses: u64,
     /// Keys that scans for repair have listed or read.
     pub repair_scanned_keys: u64,
-    /// The number of sweeps. A deleted object is purged by the third sweep after the delete.
+    /// The number of tombstone sweeps. A deleted object is purged by the third sweep after the delete.
     pub sweeps: u64,
-    /// Failed pulls. They are retried.
+    /// Repair pulls that failed. Failed pulls are retried.
     pub pulls_failed: u64,
     /// Bytes of digests received from other replicas for repair.
     pub repair_compared_bytes: u64,
@@ -91,19 +92,19 @@ pub struct Stats {
     pub heals_uncertain: u64,
     /// Hints stored for other nodes.
     pub hints_taken: u64,
-    /// Hints removed because every replica has them.
+    /// Hints removed because all replicas have received them.
     pub hints_handed_over: u64,
-    /// Virtual nodes that had moved away and were dropped as a whole.
+    /// Virtual nodes whose local data were dropped in one piece after they had moved to other nodes.
     pub vnodes_dropped: u64,
     /// Hints refused because there was no space.
     pub hints_refused: u64,
-    /// Gauge: memory of the fingerprints, in bytes.
+    /// Gauge: memory used by the Merkle tree fingerprints, in bytes.
     pub fingerprint_bytes: u64,
-    /// Gauge: the configured rate of bulk fills.
+    /// Gauge: the configured rate limit for filling empty ranges in bulk, in bytes per second.
     pub fill_bytes_a_second: u64,
     /// Gauge: bytes of hints.
     pub hint_bytes: u64,
-    /// Gauge: maximum bytes of hints.
+    /// Gauge: the limit on the total size of hints, in bytes.
     pub hint_bytes_max: u64,
     /// Gauge: virtual nodes that lack data.
     pub vnodes_wounded: u64,
@@ -111,12 +112,14 @@ pub struct Stats {
     pub pairs: u64,
     /// Gauge: repair pairs that have a cursor for incremental pulls.
     pub pairs_with_cursor: u64,
-    /// Gauge: repair pairs that were not compared since the start, or since either side was unreachable.
+    /// Gauge: repair pairs (a replica group and one other replica) that have not been compared since startup, or since
+    /// either side was last unreachable.
     pub pairs_behind: u64,
-    /// Gauge: pairs of `pairs_behind` whose other replica is unreachable.
+    /// Gauge: the repair pairs counted in `pairs_behind` whose other replica is unreachable.
     pub pairs_put_off: u64,
-    /// Gauge: repair pairs whose comparison an operator has asked for.
+    /// Gauge: repair pairs (a replica group and one other replica) with a pending comparison that an operator has
+    /// requested.
     pub pairs_asked: u64,
-    /// Gauge: client requests without a reply.
+    /// Gauge: client requests that have not been answered yet.
     pub in_flight: u64,
 }

@@ -1,8 +1,9 @@
-//! Decodes small text files as editors and shells save them.
+//! Decodes small text files in the encodings that editors and shells use when saving them.
 
 use std::borrow::Cow;
 
-/// The text of a file in UTF-8 or UTF-16, without its byte-order mark. PowerShell saves what a command prints as UTF-16.
+/// Converts the contents of a UTF-8 or UTF-16 file to UTF-8 without a byte-order mark. UTF-16 is supported because
+/// PowerShell saves command output in it.
 pub fn without_mark(file: &[u8]) -> Cow<'_, [u8]> {
     let unit_of: fn([u8; 2]) -> u16 = match file {
         [0xff, 0xfe, ..] => u16::from_le_bytes,

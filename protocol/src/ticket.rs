@@ -17,7 +17,8 @@ pub struct Ticket {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Origin(pub u64, pub u64);
 
-/// The log sequence number of a shard: the number of a record since the log began. 0 is before the first record.
+/// A shard's log sequence number: the position of a record, counted from the start of the log. 0 is the position before
+/// the first record.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct Lsn(pub u64);
 

@@ -1,8 +1,7 @@
 //! The troubles of a node: the reasons why it is unhealthy.
 //!
-//! A node reports its troubles to clients and other nodes, and every view of the health of a node or cluster is derived
-//! from them. Each trouble has a sentence for operators, and the match over all of them ensures that a new one gets its
-//! own.
+//! A node reports its troubles to clients and other nodes, and every health report on a node or cluster is derived from
+//! them. Each trouble has a message for operators. An exhaustive match ensures that a new trouble gets one too.
 
 use crate::encoding::{newtypes, numbered};
 
@@ -13,7 +12,7 @@ numbered! {
     Trouble: u8 {
         /// A shard has terminated, or has not responded for a long time.
         ShardSilent = 1,
-        /// Data are lost, and a replica that may have them is unreachable.
+        /// The node has lost data, and cannot restore them because a replica that may have them is unreachable.
         LossWaits = 2,
         DiskFailing = 3,
         /// Writes to the disk do not complete.
@@ -31,10 +30,10 @@ numbered! {
         OutOfReach = 9,
         /// The node is shutting down, and refuses new requests.
         Stopping = 10,
-        /// Registers were lost, and the replica does not vote on them yet.
+        /// The replica has lost register data, and does not vote on those registers yet.
         NonVoting = 11,
-        /// Not all data were compared with the other replicas. On the wire this is reported as counts, not in the set
-        /// of troubles.
+        /// The node has not yet compared all its data with the other replicas. On the wire this is reported as counts,
+        /// not in the set of troubles.
         Behind = 12,
         /// The thread that runs the scripts of Redis clients makes no progress.
         ScriptsStuck = 13,
@@ -42,11 +41,11 @@ numbered! {
         MergeBacklog = 14,
         /// The node reaches too few replicas of some keys, in the current ring or in the next one.
         NoQuorum = 15,
-        /// Syncs of the log have taken hundreds of milliseconds for some seconds.
+        /// For several seconds, syncs of the log to disk have been taking hundreds of milliseconds each.
         DiskSlow = 16,
         /// The operator's certificate for clients has expired.
         CertificateExpired = 20,
-        /// The node's cluster key differs from that of some members, and the node is not in the larger group.
+        /// The members disagree on the cluster key, and this node is not in the larger group that shares one key.
         ClusterKeyApart = 21,
         /// A trouble that this version of rondo does not know.
         Unknown = 63,
@@ -104,7 +103,8 @@ impl Trouble {
     }
 }
 
-/// A set of troubles, as one bit each. Numbers that this version does not know are kept and passed on.
+/// A set of troubles (reasons why a node is unhealthy), with one bit for each. Bits that this version does not know are
+/// preserved and passed on.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Troubles(pub u64);
 
@@ -125,7 +125,7 @@ impl Troubles {
         Troubles(self.0 | others.0)
     }
 
-    /// The troubles, the worst first.
+    /// Iterates over the troubles in the set, from most to least severe.
     pub fn iter(self) -> impl Iterator<Item = Trouble> {
         let known = Trouble::ALL.into_iter().collect::<Troubles>().0;
         let unknown = if self.0 & !known == 0 { 0 } else { 1 << Trouble::Unknown as u8 };

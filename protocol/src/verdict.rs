@@ -1,8 +1,10 @@
-//! The verdict of `rondo status`, from what each member reports of itself and of its links.
+//! Computes the verdict of `rondo status` from what each member reports about itself and its links.
 //!
-//! The rule: if a quorum request fails or would fail, [`Verdict::is_well`] is false, and so is [`Verdict::keeps_quorum`] unless the node was only busy. The
-//! simulator holds both to it (`checkers/status.rs`). Whether the caller reaches a member proves nothing about the
-//! links between members, so each member is asked what it reaches, and whether that suffices for its quorums.
+//! If a quorum request fails or would fail, [`Verdict::is_well`] must be false. [`Verdict::keeps_quorum`] must then be
+//! false too, unless the node was only busy. The simulator checks both rules (`checkers/status.rs`).
+//!
+//! That the caller can reach a member proves nothing about the links between members. So each member is asked which
+//! members it reaches, and whether they suffice for its quorums.
 
 use std::collections::BTreeMap;
 
@@ -23,7 +25,8 @@ pub struct MemberReport {
 /// The health of a cluster: all problems that its members' reports show.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Verdict {
-    /// The members that have each trouble. Those without a report are [`Trouble::OutOfReach`].
+    /// For each trouble (health problem), the members that have it. Members that sent no report are listed under
+    /// [`Trouble::OutOfReach`].
     pub troubles: BTreeMap<Trouble, Vec<NodeId>>,
     /// Network partitions: each member that cannot reach other running members, with those members.
     pub partitions: Vec<(NodeId, Vec<NodeId>)>,
@@ -55,7 +58,8 @@ impl Verdict {
             let cut_off: Vec<NodeId> = unreachable.iter().copied().filter(reports).collect();
             if !cut_off.is_empty() && !is_planted(Planted::PartitionUnreported) {
                 verdict.partitions.push((*id, cut_off));
-                // One side may have removed the other from the ring, which that one cannot know.
+                // Assume that a partition breaks quorums: one side may have removed the other from the ring without the
+                // removed side knowing.
                 verdict.keeps_quorum = false;
             }
         }

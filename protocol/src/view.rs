@@ -1,4 +1,4 @@
-//! The cluster as a core sees it. A view is immutable and replaced as a whole.
+//! The cluster as a shard's protocol core sees it. A view is immutable and is replaced as a whole.
 
 use core::time::Duration;
 
@@ -22,9 +22,9 @@ pub struct Keyspace {
     pub name: String,
     /// The number of replicas of each key (N): 1 to 16. Smaller clusters have fewer.
     pub replicas: u8,
-    /// The default number of answers for a read.
+    /// The default consistency level for reads: how many replicas must answer.
     pub read: Level,
-    /// The default number of durable copies for a write.
+    /// The default consistency level for writes: how many copies must be durable.
     pub write: Level,
     /// The default kind of quorum: strict or sloppy.
     pub quorum: QuorumKind,
@@ -72,7 +72,7 @@ pub struct ClusterView {
     pub next: Option<NextRing>,
     /// The keyspaces, sorted by name.
     pub keyspaces: Vec<Keyspace>,
-    /// Members that are lost for good. Their copies do not count.
+    /// Members that an operator has declared permanently lost, and whose copies do not count towards quorums.
     pub written_off: Vec<NodeId>,
     /// Dropped keyspaces of which some member may still store keys.
     pub dropped: Vec<String>,
@@ -92,7 +92,7 @@ pub struct Placement<'a> {
 }
 
 impl<'a> Placement<'a> {
-    /// The replicas in either ring.
+    /// Returns the nodes that are replicas in the current ring or in the next one.
     pub fn replicas(self) -> impl Iterator<Item = NodeId> + Clone + use<'a> {
         let replicas = self.ring.or(self.next);
         self.nodes.iter().enumerate().filter(move |(place, _)| replicas.has(*place)).map(|(_, node)| *node)
@@ -105,7 +105,8 @@ impl<'a> Placement<'a> {
 }
 
 impl ClusterView {
-    /// A cluster as `me` sees it, without ring change, written-off members, dropped keyspaces or users.
+    /// Creates the view of the node `me`, with no ring change in progress, no lost members, no dropped keyspaces and no
+    /// users.
     pub fn new(epoch: u64, cluster_id: u64, me: NodeId, ring: Ring, keyspaces: Vec<Keyspace>) -> ClusterView {
         let (written_off, dropped, sweeps, access) = Default::default();
         ClusterView { epoch, cluster_id, me, ring, next: None, keyspaces, written_off, dropped, sweeps, access }
@@ -116,7 +117,7 @@ impl ClusterView {
         keyspace.replicas.clamp(1, self.ring.copies_max())
     }
 
-    /// The keyspace with this name, and its N.
+    /// Returns the keyspace with this name, and its replication factor in the current and the next ring.
     pub fn place(&self, name: &[u8]) -> Option<(&Keyspace, Copies)> {
         let place = self.keyspaces.iter().position(|keyspace| keyspace.name.as_bytes() == name)?;
         Some((&self.keyspaces[place], self.copies_at(place)))
@@ -133,7 +134,8 @@ impl ClusterView {
         copies.into_iter()
     }
 
-    /// The old and the new N of all keyspaces of `before` that still exist.
+    /// Returns the (old, new) replication factors of all keyspaces from the view `before` that still exist in this
+    /// view.
     pub fn regrouped(&self, before: &ClusterView) -> BTreeSet<(Copies, Copies)> {
         let known = before.keyspaces.iter().zip(0..);
         let both = known.filter_map(|(was, place)| Some((before.copies_at(place), self.place(was.name.as_bytes())?.1)));
@@ -147,7 +149,8 @@ impl ClusterView {
         self.regrouped(before).iter().any(|(was, is)| was != is) || before.keyspaces.iter().any(is_gone)
     }
 
-    /// True if some keyspace has the N of `group`. A node in another epoch may name groups that do not exist here.
+    /// True if some keyspace has the replication factor of `group`. A node in another epoch may refer to replica groups
+    /// that do not exist in this view.
     pub fn has(&self, group: ReplicaGroup) -> bool {
         self.copies().any(|copies| copies == group.copies)
     }
@@ -169,8 +172,8 @@ impl ClusterView {
         placement
     }
 
-    /// The virtual nodes in which no majority of the replicas `answers`, for some keyspace. While keys move, requests need
-    /// a majority in the current ring and in the next one.
+    /// Returns the virtual nodes in which some keyspace lacks a majority of answering replicas, according to `answers`.
+    /// While keys move, requests need a majority in both the current ring and the next one.
     pub fn vnodes_without_quorum(&self, answers: impl Fn(VNode, NodeId) -> bool) -> impl Iterator<Item = VNode> {
         let all_copies: Vec<Copies> = self.copies().collect();
         let lacks_quorum = move |vnode: &VNode| {
@@ -185,7 +188,8 @@ impl ClusterView {
         (0..self.ring.bits().count()).map(|vnode| VNode(vnode as u16)).filter(lacks_quorum)
     }
 
-    /// The replicas that are not written off. If none is left, the next node of the list takes over without data.
+    /// Returns `replicas` without the members that are written off (permanently lost). If none remains, the next node
+    /// on the preference list takes over, without the data.
     #[inline]
     fn left_of(&self, nodes: &[NodeId], replicas: ReplicaSet) -> ReplicaSet {
         if self.written_off.is_empty() {
@@ -208,9 +212,9 @@ impl ClusterView {
         is_still && are_same && self.ring.fingerprint() == before.ring.fingerprint()
     }
 
-    /// Can the next ring replace the current one? Each new replica must have its data (`is_complete`), and so must a
-    /// majority of the replicas of each group. Then each majority in the next ring includes a replica that has all
-    /// acknowledged writes.
+    /// True if the next ring can replace the current one. Every new replica must have all its data (`is_complete`), and
+    /// so must a majority of each group's replicas. Every majority in the next ring then includes a replica that has
+    /// all acknowledged writes.
     pub fn may_replace_ring(&self, is_complete: impl Fn(NodeId) -> bool) -> bool {
         let vnodes = 0..self.ring.bits().count();
         let groups = vnodes
@@ -226,17 +230,17 @@ impl ClusterView {
         self.next.is_some() && groups.into_iter().all(is_ready)
     }
 
-    /// The replicas of a group, in either ring.
+    /// Returns the nodes that are replicas of `group` in the current ring or in the next one.
     pub fn replicas(&self, group: ReplicaGroup) -> impl Iterator<Item = NodeId> + Clone {
         self.placement(group).replicas()
     }
 
-    /// Is this node a replica of the group, in either ring?
+    /// True if this node is a replica of the group in the current ring or in the next one.
     pub fn is_replica(&self, group: ReplicaGroup) -> bool {
         self.replicas(group).any(|node| node == self.me)
     }
 
-    /// Is this node a replica of the group in the current ring?
+    /// True if this node is a replica of the group in the current ring.
     pub fn is_present(&self, group: ReplicaGroup) -> bool {
         let placement = self.placement(group);
         placement.place(self.me).is_some_and(|me| placement.ring.has(me))
@@ -249,8 +253,8 @@ impl ClusterView {
         ring != next && placement.place(self.me).is_some_and(|me| next.has(me))
     }
 
-    /// True if a deleted or expired object is behind the sweep horizon, and so counts as absent. `gone` is the time
-    /// from which it may be purged, or 0 if it must stay.
+    /// True if a deleted or expired object is older than the tombstone purge horizon, and so counts as absent. `gone`
+    /// is the time from which the object may be purged, or 0 if it must be kept.
     #[inline]
     pub fn is_gone(&self, gone: Hlc) -> bool {
         let Sweeps { latest, horizon, .. } = self.sweeps;

@@ -1,11 +1,12 @@
-//! The rate limiter of repair: as fast as the operator allows, and slower while the CPU core is busy.
+//! The rate limiter for repair. Repair runs as fast as the operator allows, and slows down while the CPU core is busy.
 //!
-//! Work is paid back as time passes. This crate cannot measure how long its work takes, so it counts bytes: each object
-//! costs as many extra bytes as could be read in the time that it takes.
+//! Work adds to a debt that is paid off as time passes. This crate cannot measure how long work takes, so it counts
+//! bytes. Each object is charged a fixed overhead: the number of bytes that could be read in the time needed to process
+//! it.
 //!
-//! The driver reports how busy the core is ([`RepairRateLimiter::adapt`]). The rate is halved at once, and rises again
-//! in small steps, as in TCP (additive increase, multiplicative decrease; Chiu and Jain, 1989). So requests wait less
-//! for repair, and operators need not know how much time other processes leave.
+//! The driver reports how busy the core is ([`RepairRateLimiter::adapt`]). On a busy core the rate is halved
+//! immediately, and it rises again in small steps, as in TCP (additive increase, multiplicative decrease; Chiu and
+//! Jain, 1989). Repair thus delays requests less, and operators need not know how much CPU time other processes use.
 
 use core::num::NonZeroU64;
 use core::time::Duration;
@@ -25,8 +26,8 @@ impl RepairRateLimiter {
         RepairRateLimiter { most, bytes_a_second: most, paid_until: Instant(0) }
     }
 
-    /// Adapts the rate. `busy_percent` is the share of time since the last call in which the core had something to do,
-    /// whether it ran or not.
+    /// Adapts the repair rate to the CPU load. `busy_percent` is the share of time since the last call in which the
+    /// shard had work to do, whether it was running or waiting for the CPU.
     pub(super) fn adapt(&mut self, busy_percent: u8) {
         let (most, now) = (self.most.get(), self.bytes_a_second.get());
         let next = if BUSY_PERCENT < busy_percent { now / 2 } else { now + most.div_ceil(PACE_STEPS) };

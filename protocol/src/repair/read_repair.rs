@@ -1,7 +1,8 @@
-//! Read repair: a replica that a read has found behind fetches the key from one with a newer version.
+//! Read repair: when a read finds a stale replica, that replica fetches the key from a replica with a newer version.
 //!
-//! It runs after the reply, so no reader waits for it. There is one fetch at a time for each key, and a limit for all
-//! of them. At that limit, or without an answer, the whole replica group is compared.
+//! The repair runs after the reply, so no reader waits for it. Each key has at most one fetch in progress, and the
+//! total number of fetches is limited. If that limit is reached or a fetch gets no answer, the whole replica group is
+//! compared instead.
 
 use crate::coordinator::context::Context;
 use crate::coordinator::in_flight::{InFlight, Operation, Progress};
@@ -21,13 +22,15 @@ pub(crate) struct ReadRepair {
     holder: NodeId,
 }
 
-/// A shard's read repair state: the fetches in progress, and the staleness reports from future epochs.
+/// A shard's read repair state: the fetches in progress, and the staleness reports sent in a topology epoch that this
+/// node has not reached yet.
 #[derive(Debug, Default)]
 pub(crate) struct Repairs {
     /// The keys being fetched, by token. The value is the replica to fetch from next, if another report arrived during
     /// the fetch.
     under_way: BTreeMap<Token, Option<NodeId>>,
-    /// The latest future epoch in which a peer reported this node as stale for a key that it does not replicate yet.
+    /// The latest future topology epoch in which a peer reported this node as stale for a key that this node does not
+    /// replicate yet.
     early: Option<u64>,
 }
 
@@ -36,8 +39,8 @@ impl Repairs {
         self.early = self.early.max(Some(epoch));
     }
 
-    /// Returns true if a staleness report from a future epoch was pending. Clears the reports up to `epoch`, which has
-    /// begun.
+    /// Returns true if a peer had reported this node as stale in a topology epoch that the node had not reached yet.
+    /// Clears the reports up to `epoch`, which has just begun.
     pub(super) fn take_early(&mut self, epoch: u64) -> bool {
         let had_some = self.early.is_some();
         self.early = self.early.filter(|early| epoch < *early);
@@ -63,7 +66,8 @@ pub(super) fn repair_key(finding: Finding, operations: &mut InFlight, cx: &mut C
         Finding::There { key, behind, holder } if behind == cx.state.view.me => begin(key, holder, operations, cx),
         Finding::There { key, behind, holder } => {
             let (state, vnode) = (&*cx.state, cx.state.view.ring.vnode(key.token()));
-            // Also to a node that is unreachable: its link remembers that it has missed something.
+            // Send the notice even to an unreachable node: the link to it then records that the node has missed a
+            // message.
             let shards = state.reach.shards(behind).unwrap_or(state.shards);
             let to = PeerShard { node: behind, shard: shard_of(vnode, shards) };
             cx.send_back(to, PeerMessage::Stale { key, holder });
@@ -93,7 +97,8 @@ fn begin(key: ObjectKey, holder: NodeId, operations: &mut InFlight, cx: &mut Con
     let state = &mut *cx.state;
     let repairs = &mut state.repair.repairs.under_way;
     if let Some(again) = repairs.get_mut(&key.token()) {
-        // The expected answer may be older than what is missing.
+        // The fetch in progress may return a version older than the one just reported, so fetch the key again
+        // afterwards.
         *again = Some(holder);
         return;
     }

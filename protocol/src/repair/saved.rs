@@ -1,8 +1,10 @@
-//! Saves cursors, history and the timeline of feeds, so that a restart reads only what has changed.
+//! Saves the repair cursors, the repair history and the timeline of change feeds, so that a restart reads only what has
+//! changed.
 //!
-//! The saved state may be lost, or come back in an earlier state. Both are safe: an earlier cursor only claims less.
-//! But a cursor must not come back from before something that has voided it. A change of the ring is recognised here by
-//! the epoch, and a wound by the caller, which saves its count of wounds beside these bytes.
+//! The saved state may be lost or rolled back to an earlier version. Both are safe, because an earlier cursor only
+//! claims less progress. However, a cursor must not be restored if an event has invalidated it since. This module
+//! detects a ring change by the epoch. The caller detects a wound (lost data) by saving its count of wounds next to
+//! these bytes.
 
 use bytes::Bytes;
 
@@ -24,7 +26,7 @@ const VERSION: u8 = 1;
 struct SavedCursors {
     version: u8,
     epoch: u64,
-    /// The shard's recent runs (one per start), ending with the run that saved this state.
+    /// The shard's recent process runs (one per start), ending with the run that saved this state.
     runs: Vec<FormerRun>,
     lineages: Vec<(VNode, u64)>,
     pairs: Vec<SavedPair>,
@@ -42,8 +44,8 @@ fields!(SavedCursors: version, epoch, runs, lineages, pairs, timeline);
 fields!(SavedPair: group, source, cursor, own);
 
 impl RepairState {
-    /// Encodes the cursors and history for [`Boot::cursors`] at the next start.
-    /// The merges that the cursors cover must be in the log up to `durable`.
+    /// Encodes the repair cursors and history, to be passed in [`Boot::cursors`] at the next start. All merges that the
+    /// cursors cover must be in the log at or before position `durable`.
     pub(crate) fn save(&self, epoch: u64, durable: Lsn, timeline: SavedTimeline) -> Vec<u8> {
         let mut vnodes: Vec<VNode> = self.rounds.groups().map(|group| group.vnode).collect();
         vnodes.dedup();
@@ -82,7 +84,7 @@ impl RepairState {
     }
 }
 
-/// The timeline that was saved before the restart, with the epoch of that time.
+/// Returns the change feed timeline that was saved before the restart, and the topology epoch in which it was saved.
 pub(crate) fn saved_timeline(boot: &Boot) -> Option<(u64, SavedTimeline)> {
     let saved: SavedCursors = read_body(Bytes::clone(&boot.cursors), "cursors").ok()?;
     (saved.version == VERSION).then_some((saved.epoch, saved.timeline))

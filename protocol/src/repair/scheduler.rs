@@ -1,8 +1,8 @@
-//! Schedules pulls: the next replica group, and the source to pull it from.
+//! Schedules repair pulls: chooses the next replica group, and the replica (the source) to pull it from.
 //!
-//! A *pair* is a replica group that this shard keeps, and one other replica of it. Pairs are pulled in the order of
-//! [`Urgency`]. In addition each pair has its turn once in [`REPAIR_INTERVAL`], however much urgent work there is, and
-//! once in [`CURSOR_INTERVAL`] if it has a cursor.
+//! A *pair* is a replica group that this shard stores, plus one other replica of that group. Pairs are pulled in the
+//! order of [`Urgency`]. In addition, each pair is pulled once per [`REPAIR_INTERVAL`] regardless of urgent work, and
+//! once per [`CURSOR_INTERVAL`] if it has a repair cursor.
 
 use core::num::NonZeroU16;
 use core::ops::Range;
@@ -38,7 +38,7 @@ pub enum Urgency {
     Wounded,
     /// This replica may have missed writes, for example because it or the source was unreachable.
     Returned,
-    /// The source keeps hints for this node.
+    /// The source node holds hints (writes stored for hinted handoff) for this node.
     Hints,
     Asked,
     Round,
@@ -59,14 +59,15 @@ pub(crate) struct PullTask {
     pub(crate) patience: u8,
     /// True if the pull may fill locally empty ranges in bulk.
     pub(crate) may_fill: bool,
-    /// The position at which the previous pull ended, if the source provided a cursor.
+    /// The repair position at which the previous pull from this source ended. `None` if the source provided no repair
+    /// cursor.
     pub(crate) position: Option<PullPosition>,
     /// True if an operator has requested a full comparison, which runs even if there is a cursor.
     pub(crate) is_asked: bool,
 }
 
-/// A queued pull: of a pair, by its index, or of the hints that a node holds. Its ordering breaks ties between entries
-/// of equal urgency and time.
+/// An entry in the repair queue: a pull of a (replica group, source) pair, given by its index, or a pull of the hints
+/// that a node holds. The enum's ordering breaks ties between entries of equal urgency and time.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 enum Duty {
     Pair(u32),
@@ -82,8 +83,8 @@ pub(crate) struct RepairScheduler {
     /// The nodes whose hints this replica has pulled in this epoch. They may still hold the hints for other replicas,
     /// so they are asked again if this replica loses data.
     hint_holders: BTreeSet<(ReplicaGroup, NodeId)>,
-    /// The hint holders that are being asked again. They count their hints as delivered and do not offer them, so this
-    /// replica retries a failed pull itself.
+    /// The nodes whose hints are being pulled a second time, after a data loss. They consider those hints delivered and
+    /// do not offer them again, so this replica must retry a failed pull itself.
     hints_owed: BTreeSet<(ReplicaGroup, NodeId)>,
     /// The peer shards that have coordinated changes of this shard's registers without being replicas of them.
     outside_coordinators: BTreeSet<PeerShard>,
@@ -95,8 +96,9 @@ pub(crate) struct RepairScheduler {
 }
 
 impl RepairScheduler {
-    /// Rebuilds the (replica group, source) pairs at startup or for a new view, and queues a pull for each. A pair that
-    /// was pulled before and keeps its replicas gets the lowest urgency; a ring change waits for the other pairs.
+    /// Rebuilds the (replica group, source) pairs at startup or for a new cluster view, and queues a pull for each. A
+    /// pair that is already up to date and whose replicas do not change gets the lowest urgency. A ring change waits
+    /// until the other pairs have been pulled.
     pub(super) fn adopt(&mut self, view: &ClusterView, own: ShardIndex, shards: NonZeroU16, now: Instant) {
         let mute = self.pairs.iter().filter_map(|pair| Some((pair.group.vnode, pair.mute_until?)));
         let mute: Vec<(VNode, Instant)> = mute.collect();
@@ -117,7 +119,8 @@ impl RepairScheduler {
                     let first = self.pairs.len();
                     let others = replicas.filter(|node| *node != view.me);
                     self.pairs.extend(others.map(|source| Pair::new(group, source)));
-                    // Rotated, so that one source does not have all the work after the loss of a disk.
+                    // Rotate the order of sources per virtual node, so that no single source gets all the work after
+                    // the loss of a disk.
                     let others = &mut self.pairs[first..];
                     others.rotate_left(vnode / usize::from(shards.get()) % others.len().max(1));
                 }
@@ -130,7 +133,8 @@ impl RepairScheduler {
             self.want(place, if can_wait { Urgency::Round } else { Urgency::Returned }, now);
         }
         mute.into_iter().for_each(|(vnode, until)| self.mute(vnode, until));
-        // This node has kept these groups all along, so it still has what it has merged.
+        // Keep the repair positions: this node has stored these groups without interruption, so it still has all that
+        // it merged.
         positions.into_iter().for_each(|(group, source, position)| self.set_position(group, source, Some(position)));
     }
 
@@ -159,8 +163,9 @@ impl RepairScheduler {
         None
     }
 
-    /// True if the pair at index `place` must wait, because its group is already being pulled: two sources would send
-    /// the same objects twice. A retry from another source does not make it wait.
+    /// True if the pull of the (replica group, source) pair at index `place` must wait because its group is already
+    /// being pulled. Otherwise two sources would send the same objects. A running pull from another source does not
+    /// count if it is a retry.
     fn must_wait(&self, place: usize) -> bool {
         let Pair { group, source, .. } = self.pairs[place];
         let first = self.pairs.partition_point(|pair| pair.group < group);
@@ -222,11 +227,11 @@ impl RepairScheduler {
             pair.is_running = false;
             pair.patience = if is_pulled { 0 } else { (pair.patience + 1).min(PULL_PATIENCE_MAX) };
             if is_pulled {
-                // Data that was missed after this pull began is left to the next one.
+                // If this replica missed more writes after the pull began, it stays behind until the next pull.
                 let is_behind_again = matches!(pair.queued, Some((Urgency::Wounded | Urgency::Returned, _)));
                 (pair.is_pulled, pair.is_owed, pair.is_filled) = (!is_behind_again, false, false);
                 pair.mute_until = pair.mute_until.filter(|until| task.begun < *until);
-                // An operator who has asked after this pull began waits for the next one.
+                // An operator's request that arrived after this pull began stays pending until the next pull.
                 pair.is_asked &= pair.queued.is_some();
             }
             !is_pulled && (!pair.is_pulled || pair.is_asked)
@@ -257,8 +262,8 @@ impl RepairScheduler {
         }
     }
 
-    /// Records whether the source of a finished pull was unwounded (`is_whole`). The pair is queued again until one
-    /// pull has succeeded with an unwounded source.
+    /// Records whether the source of a finished pull was intact (`is_whole`), meaning that it had no lost data to
+    /// restore. The pull is queued again until it has succeeded once with an intact source.
     pub(super) fn came(&mut self, task: PullTask, is_whole: bool, now: Instant) {
         let Some(place) = self.place(task.group, task.source) else { return };
         self.pairs[place].is_heard_whole |= is_whole;
@@ -267,7 +272,7 @@ impl RepairScheduler {
         }
     }
 
-    /// Queues all pairs once more after a sweep, with the lowest urgency.
+    /// Queues a pull of every (replica group, source) pair at the lowest urgency. Called after a tombstone sweep.
     pub(super) fn compare_anew(&mut self, now: Instant) {
         for place in 0..self.pairs.len() {
             self.pairs[place].is_heard_whole = false;
@@ -275,12 +280,14 @@ impl RepairScheduler {
         }
     }
 
-    /// True if every pair was pulled from an unwounded source since the last sweep and the last change of replicas.
+    /// True if every replica group has been pulled from each of its sources while that source had no lost data. Only
+    /// pulls since the last tombstone sweep and the last change of replicas count.
     pub(crate) fn has_heard_all(&self) -> bool {
         self.pairs.iter().all(|pair| pair.is_heard_whole)
     }
 
-    /// Queues the pull again after a short pause, because its source was wounded.
+    /// Queues the pull again after a short pause, because its source was wounded (had lost data that it has not
+    /// restored yet).
     pub(super) fn pull_again(&mut self, task: PullTask, now: Instant) {
         if let Some(place) = self.place(task.group, task.source) {
             self.change(place, |pair| pair.is_pulled = false);
@@ -288,8 +295,8 @@ impl RepairScheduler {
         }
     }
 
-    /// The sources that `group` was pulled from while they were unwounded, since the last sweep and the last change of
-    /// replicas.
+    /// Returns the replicas from which `group` was pulled while they had no lost data. Only pulls since the last
+    /// tombstone sweep and the last change of replicas count.
     pub(super) fn heard_whole(&self, group: ReplicaGroup) -> impl Iterator<Item = NodeId> {
         let first = self.pairs.partition_point(|pair| pair.group < group);
         let of_group = self.pairs[first..].iter().take_while(move |pair| pair.group == group);
@@ -301,8 +308,8 @@ impl RepairScheduler {
         self.pairs.chunk_by(|one, other| one.group == other.group).map(|pairs| pairs[0].group)
     }
 
-    /// Handles the end of a pull's bulk fill, which has partly failed if `is_whole` is false. The group is pulled
-    /// again, because a fill compares nothing.
+    /// Handles the end of a pull's bulk fill. `is_whole` is false if part of the fill failed. The group is pulled
+    /// again, because a fill copies data without comparing the replicas.
     pub(super) fn filled(&mut self, task: PullTask, is_whole: bool, now: Instant) {
         if !is_whole {
             return self.ended(task, false, now);
@@ -385,13 +392,14 @@ impl RepairScheduler {
 
     /// Queues a pull of the hints that `holder` keeps for this node in `group`.
     pub(crate) fn offered(&mut self, group: ReplicaGroup, holder: NodeId) {
-        // The time is constant, so that a repeated offer is the same entry.
+        // Use a constant due time, so that a repeated offer of the same hints does not add a second queue entry.
         if self.queue.len() < self.pairs.len() + HINT_OFFERS_MAX {
             self.queue.insert((Urgency::Hints, Instant(0), Duty::Hints(group, holder)));
         }
     }
 
-    /// Queues urgent pulls of a wounded vnode from all its other replicas. Returns false if it has no other replica.
+    /// Queues urgent pulls of a wounded vnode (one with lost data) from all its other replicas. Returns false if it has
+    /// no other replica.
     pub(super) fn owe(&mut self, vnode: VNode, now: Instant) -> bool {
         let places = self.places_of(vnode);
         for place in places.clone() {
@@ -411,7 +419,8 @@ impl RepairScheduler {
         !places.is_empty()
     }
 
-    /// Stops a wounded vnode from waiting for the sources for which `is_gone` returns true.
+    /// Stops a wounded vnode (one with lost data) from waiting for pulls from the replicas for which `is_gone` returns
+    /// true.
     pub(super) fn forgive(&mut self, vnode: VNode, is_gone: impl Fn(NodeId) -> bool) {
         for place in self.places_of(vnode) {
             self.change(place, |pair| {
@@ -422,8 +431,8 @@ impl RepairScheduler {
         }
     }
 
-    /// Stops this replica from voting on the registers of `vnode` until it has pulled the vnode from every other
-    /// replica, in pulls that begin at `until` or later.
+    /// Suspends this replica's voting on the registers of `vnode`. Voting resumes once the vnode has been pulled from
+    /// every other replica, in pulls that began at `until` or later.
     pub(super) fn mute(&mut self, vnode: VNode, until: Instant) {
         for place in self.places_of(vnode) {
             self.change(place, |pair| pair.mute_until = pair.mute_until.max(Some(until)));
@@ -431,7 +440,7 @@ impl RepairScheduler {
         }
     }
 
-    /// True if there are registers that this replica does not vote on.
+    /// True if this replica has suspended voting on some of its registers until they are repaired.
     pub(super) fn is_mute(&self) -> bool {
         0 < self.tally.mute
     }
@@ -441,7 +450,7 @@ impl RepairScheduler {
         !self.is_mute() || self.pairs[self.places_of(vnode)].iter().all(|pair| pair.mute_until.is_none())
     }
 
-    /// The sources that a wounded vnode is still to be pulled from.
+    /// Returns the replicas from which a wounded vnode (one with lost data) must still be pulled.
     pub(super) fn owing(&self, vnode: VNode) -> impl Iterator<Item = NodeId> {
         self.pairs[self.places_of(vnode)].iter().filter(|pair| pair.is_owed).map(|pair| pair.source)
     }

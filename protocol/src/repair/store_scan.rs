@@ -41,10 +41,10 @@ const PAUSE_BETWEEN_STEPS: Duration = Duration::from_nanos(1);
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum ScanRequester {
-    /// A pull of this shard.
+    /// A repair pull that this shard runs.
     Pull(Ticket),
     Peer(PeerRequest),
-    /// This shard itself, for its hints or for dropped keyspaces.
+    /// The scan serves this shard's own housekeeping: counting or removing hints, or removing dropped keyspaces.
     Own,
 }
 
@@ -77,14 +77,14 @@ pub(crate) enum Task {
         bytes: usize,
         left: u16,
     },
-    /// Deletes resurrected objects: those under the tree nodes `parts` whose hash is in `marks` and that are unchanged
-    /// since `until`.
+    /// Deletes resurrected objects (deleted data that has reappeared). An object is deleted if it is under one of the
+    /// Merkle tree nodes `parts`, its hash is in `marks`, and it is unchanged since `until`.
     Doubt { parts: Vec<TreeNode>, marks: BTreeSet<u64>, until: Hlc },
-    /// Reads stored records for the bulk fill of a peer.
+    /// Reads raw stored records for a peer that is filling an empty range in bulk.
     Export(RecordExport),
     /// Reads nothing, and reports to the requester that its cursor is invalid.
     RefuseCursor,
-    /// Removes hints that every replica has.
+    /// Removes the stored hints that all replicas have already received.
     Forget,
     /// Counts the stored hints at startup.
     Count,
@@ -92,7 +92,7 @@ pub(crate) enum Task {
     RemoveDropped,
 }
 
-/// A scan in progress.
+/// A scan of the local store that is in progress.
 #[derive(Debug)]
 pub(crate) struct StoreScan {
     requester: ScanRequester,
@@ -172,7 +172,8 @@ fn admit(
     if !cx.state.view.has(group) {
         return Err(Refusal::UnknownKeyspace);
     }
-    // A peer that asks again has given up waiting for the first answer. The fingerprints that were read for it are kept.
+    // If the peer repeats a request, it has stopped waiting for the first answer, so cancel the earlier scan. The
+    // fingerprints that this scan has computed stay cached.
     let surveys = &mut cx.state.repair.surveys;
     if let Some(place) =
         surveys.iter().position(|store_scan| (store_scan.peer, store_scan.group) == (question.peer, group))
@@ -210,7 +211,7 @@ fn in_order<T>(mut asked: Vec<T>, part: impl Fn(&T) -> TreeNode) -> Vec<T> {
     asked
 }
 
-/// Begins a scan, or answers at once if nothing has to be read.
+/// Starts a scan of the local store, or answers the requester immediately if nothing has to be read.
 pub(crate) fn begin(
     requester: ScanRequester,
     group: ReplicaGroup,
@@ -244,7 +245,7 @@ pub(crate) fn scanned(ticket: Ticket, page: ScannedPage, operations: &mut InFlig
     if let Task::Changes(scan) = &mut store_scan.task {
         scan.after_page(&mut store_scan.rest, cx.now.instant);
     }
-    // The last page counts too: most virtual nodes have only one.
+    // Apply the rate limit after the last page too, because most virtual nodes have only one page.
     match cx.state.repair.rate_limiter.rests_until(cx.now.instant) {
         Some(rested) => operations.wake_at(ticket, rested),
         None => go_on(ticket, operations, cx),
@@ -264,7 +265,7 @@ pub(crate) fn go_on(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<
     if store_scan.has_step_left() {
         store_scan.plan(cx);
         if store_scan.has_step_left() {
-            // Nothing has to be read for this step. Client requests run first, then the next step.
+            // This step needs no read from the store. Yield, so that client requests can run before the next step.
             return operations.wake_at(ticket, cx.now.instant + PAUSE_BETWEEN_STEPS);
         }
     }
@@ -281,7 +282,7 @@ pub(crate) fn go_on(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<
     }
     let speaks_of_disk =
         matches!(store_scan.requester, ScanRequester::Peer(_)) || matches!(store_scan.task, Task::RemoveDropped);
-    // A pull waits for durability once, at its end.
+    // A scan for a local pull need not wait for durability here, because the pull waits once, at its end.
     if !speaks_of_disk || cx.await_all_durable(ticket) {
         answer(ticket, operations, cx);
     }
@@ -430,7 +431,8 @@ impl StoreScan {
                 let keyed = KeyedObject { key: found.key, object };
                 let more = keyed.bytes();
                 *bytes += more;
-                // The largest object and a second one exceed the size of a message.
+                // Limit the answer's bytes as well as its object count: an object of maximum size plus a second one
+                // would not fit into a message.
                 let is_full = OBJECTS_ANSWER_BYTES < *bytes || *objects_max <= objects.len();
                 if is_full && !objects.is_empty()
                     || !take_room(&mut cx.state.repair.surveys, self.requester, self.group, more)

@@ -1,9 +1,9 @@
-//! The nodes of a virtual node's Merkle tree, called parts: its token range is split into eight, each of these into
-//! eight, and so on.
+//! The nodes of a virtual node's Merkle tree, called *parts*. The virtual node's token range is split into eight parts,
+//! each of these into eight more, and so on.
 //!
-//! The fingerprint of a part is the XOR over its objects of a hash of key and object. Two replicas hold the same
-//! objects of a part if the fingerprints are equal. The fingerprint of a part is the XOR of those of its eight
-//! children, however deep each side has split.
+//! A part's fingerprint is the XOR of the hashes of its objects, where each hash covers the key and the object. If two
+//! replicas have equal fingerprints for a part, they hold the same objects in it. A part's fingerprint also equals the
+//! XOR of its eight children's fingerprints, regardless of how deep each replica has split the tree.
 
 use core::fmt;
 

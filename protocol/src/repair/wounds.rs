@@ -20,25 +20,25 @@ use crate::watch::feed::{self, timeline};
 #[derive(Debug, Default)]
 pub(crate) struct Wounds {
     ranges: BTreeMap<VNode, Vec<TokenRange>>,
-    /// For each wounded vnode, the results of the pulls since it was wounded.
+    /// For each wounded vnode (one with lost data), the results of the repair pulls since the loss.
     heard: BTreeMap<VNode, Heard>,
-    /// The ranges that were repaired while a source was wounded too. Writes that only that source and this replica had
-    /// may be lost.
+    /// The ranges that were repaired from a source replica that had lost data too. Writes that only that source and
+    /// this replica had may be lost.
     uncertain: BTreeMap<VNode, Vec<TokenRange>>,
     /// The keys of damaged objects in the store. If repair brings no replacement for such an object, it is removed.
     damaged: BTreeSet<ObjectKey>,
 }
 
-/// Results of the pulls of a wounded vnode.
+/// The combined results of the repair pulls of a wounded vnode (one with lost data).
 #[derive(Clone, Copy, Debug, Default)]
 struct Heard {
-    /// True if one of the sources was wounded too.
+    /// True if one of the replicas that the vnode was pulled from had lost data too.
     is_doubtful: bool,
     /// True if some replica has objects in the vnode. A new cluster has none, and so has lost nothing.
     has_objects: bool,
 }
 
-/// A virtual node with a wounded range.
+/// A virtual node with a wounded range: a token range in which this replica may have lost data.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Wounded {
     pub vnode: VNode,
@@ -47,14 +47,14 @@ pub struct Wounded {
 }
 
 impl Wounds {
-    /// True if the token is in a wounded range. Fast if there is none.
+    /// True if the token is in a wounded range (one with lost data). The check is fast when there are no such ranges.
     #[inline]
     pub(crate) fn covers(&self, vnode: VNode, token: Token) -> bool {
         !self.ranges.is_empty()
             && self.ranges.get(&vnode).is_some_and(|ranges| ranges.iter().any(|range| range.contains(token)))
     }
 
-    /// True if the vnode has a wounded range.
+    /// True if the vnode has a wounded range (one in which data may be lost).
     pub(crate) fn touch(&self, vnode: VNode) -> bool {
         self.ranges.contains_key(&vnode)
     }
@@ -63,17 +63,18 @@ impl Wounds {
         self.ranges.is_empty()
     }
 
-    /// The vnodes with wounded ranges.
+    /// Returns the vnodes that have wounded ranges (ranges in which data may be lost).
     pub(crate) fn vnodes(&self) -> impl ExactSizeIterator<Item = VNode> {
         self.ranges.keys().copied()
     }
 
-    /// Ranges that were repaired since the start while a source was wounded too.
+    /// Returns the ranges that were repaired since startup from a replica that had lost data too. They may still lack
+    /// writes.
     pub(crate) fn uncertain(&self) -> &BTreeMap<VNode, Vec<TokenRange>> {
         &self.uncertain
     }
 
-    /// Records the result of a pull, if the vnode is wounded.
+    /// Records the result of a repair pull, if the vnode is wounded (has lost data).
     pub(super) fn on_pulled(&mut self, vnode: VNode, is_whole: bool, has_objects: bool) {
         if self.touch(vnode) {
             let heard = self.heard.entry(vnode).or_default();
@@ -82,20 +83,22 @@ impl Wounds {
         }
     }
 
-    /// Marks the range `part` of `vnode` as wounded. The vnode must have other replicas.
+    /// Marks the range `part` of `vnode` as wounded (data may be lost). The vnode must have other replicas.
     pub(super) fn add(&mut self, vnode: VNode, part: TokenRange) {
         self.ranges.entry(vnode).or_default().push(part);
-        // Every replica is pulled from again.
+        // Discard the results of earlier pulls, because the new data loss requires a new pull from every replica.
         self.heard.remove(&vnode);
     }
 
-    /// True if all of this range, which lies within a vnode, is known to be wounded.
+    /// True if the whole `range` is already known to be wounded (to have lost data). The range must not span several
+    /// vnodes.
     pub(super) fn cover(&self, bits: VNodeBits, range: &TokenRange) -> bool {
         let known = self.ranges.get(&bits.vnode(range.first)).into_iter().flatten();
         known.into_iter().any(|known| known.first <= range.first && range.last <= known.last)
     }
 
-    /// The tokens of the damaged objects in `vnode`, which are its wounded ranges of a single token.
+    /// Returns the tokens of the damaged objects in `vnode`. Each damaged object is recorded as a wounded range of a
+    /// single token.
     pub(super) fn single_tokens(&self, vnode: VNode) -> impl Iterator<Item = Token> {
         let ranges = self.ranges.get(&vnode).into_iter().flatten();
         ranges.filter(|range| range.first == range.last).map(|range| range.first)
@@ -109,14 +112,15 @@ impl Wounds {
         }
     }
 
-    /// Keeps only the wounds of the vnodes for which `owe` returns true: the vnodes that have other replicas.
+    /// Keeps a vnode's wounds (ranges with lost data) only if `owe` returns true for it, meaning that the vnode has
+    /// other replicas.
     pub(super) fn keep(&mut self, mut owe: impl FnMut(VNode) -> bool) {
         self.ranges.retain(|vnode, _| owe(*vnode));
     }
 }
 
-/// Clears the wounds of `vnode` if it has been pulled from every other replica. `was_non_voting` is true if voting on
-/// some registers was suspended before the pull.
+/// Clears the wounds (ranges with lost data) of `vnode` if it has been pulled from every other replica.
+/// `was_non_voting` is true if voting on some registers was suspended before the pull.
 pub(super) fn pulled(vnode: VNode, was_non_voting: bool, cx: &mut Context<'_>) {
     let repair = &mut cx.state.repair;
     let is_whole = repair.rounds.owing(vnode).next().is_none() || is_planted(Planted::HealedAfterOne);
@@ -143,8 +147,8 @@ pub(super) fn accept(vnode: VNode, cx: &mut Context<'_>) {
     pulled(vnode, was_non_voting, cx);
 }
 
-/// Removes the damaged objects that remain outside wounded vnodes. Either no other replica has them, or they were
-/// hints.
+/// Removes the damaged objects that remain in vnodes that are not awaiting repair. No replacement will arrive: either
+/// no other replica has the object, or it was a hint.
 fn clean_up(cx: &mut Context<'_>) {
     if cx.state.durability.check_append(true).is_err() {
         return; // Later reads find them again.
@@ -160,7 +164,8 @@ fn clean_up(cx: &mut Context<'_>) {
     }
 }
 
-/// Emits the `Healed` effect if no wound is left, so that the persisted list of wounds can be removed.
+/// Emits the `Healed` effect if no wound (range with lost data) is left, so that the persisted list of wounds can be
+/// removed.
 pub(super) fn conclude(cx: &mut Context<'_>) {
     let RepairState { wounds, rounds, .. } = &cx.state.repair;
     if wounds.is_whole() {
@@ -176,7 +181,7 @@ pub(crate) fn met(ranges: &[TokenRange], keys: Vec<ObjectKey>, operations: &mut 
     let room = DAMAGED_KEYS_MAX.saturating_sub(wounds.damaged.len());
     let known = wounds.damaged.len();
     wounds.damaged.extend(keys.into_iter().take(room));
-    // Ranges of one token belong to `keys`.
+    // A range of a single token stands for one of the damaged `keys`, which are checked separately.
     let is_known = |range: &TokenRange| range.first == range.last || wounds.cover(bits, range);
     if known < wounds.damaged.len() || !ranges.iter().all(is_known) {
         found(ranges, operations, cx);
@@ -185,7 +190,8 @@ pub(crate) fn met(ranges: &[TokenRange], keys: Vec<ObjectKey>, operations: &mut 
 }
 
 /// Handles a data loss detected at run time: marks `ranges` as wounded, and ends or restarts the affected operations.
-/// The shard may have lost its own versions and promises, so it switches to a new actor id.
+/// The shard also switches to a new actor ID, because it may have lost versions that it wrote and Paxos promises that
+/// it made.
 pub(crate) fn found(ranges: &[TokenRange], operations: &mut InFlight, cx: &mut Context<'_>) {
     cx.state.clock.renew_actor(cx.now);
     let state = &mut *cx.state;
@@ -197,7 +203,8 @@ pub(crate) fn found(ranges: &[TokenRange], operations: &mut InFlight, cx: &mut C
             Some(Operation::Pull(pull)) if wounds.touch(pull.group().vnode) => {
                 super::pull::fail(ticket, operations, cx);
             }
-            // Operations without a plan serve peers. They are few, so all of them end.
+            // Operations without a replica plan serve peers. There are few of them, so end them all, whichever vnode
+            // they concern.
             Some(operation) if operation.plan().is_none_or(|plan| wounds.touch(plan.group.vnode)) => {
                 wake::lost(ticket, operations, cx);
             }
@@ -212,23 +219,23 @@ pub(crate) fn found(ranges: &[TokenRange], operations: &mut InFlight, cx: &mut C
 }
 
 impl RepairState {
-    /// The wounded vnodes, with the replicas that each is still to be pulled from.
+    /// Returns the wounded vnodes (those with lost data), each with the replicas from which it must still be pulled.
     pub(crate) fn wounded(&self) -> impl Iterator<Item = Wounded> {
         self.wounds.vnodes().map(|vnode| {
             let mut waits_for: Vec<NodeId> = self.rounds.owing(vnode).collect();
-            // A source appears once for each replica group.
+            // Remove duplicates, because a source replica is listed once for each replica group of the vnode.
             waits_for.sort_unstable();
             waits_for.dedup();
             Wounded { vnode, waits_for }
         })
     }
 
-    /// True if there are no wounds, and this replica votes on all its registers.
+    /// True if this replica has no wounds (ranges with lost data) and votes on all its registers.
     pub(crate) fn is_whole(&self) -> bool {
         self.wounds.is_whole() && !self.rounds.is_mute()
     }
 
-    /// True if there are registers that this replica does not vote on.
+    /// True if this replica has suspended voting on some of its registers until they are repaired.
     pub(crate) fn is_non_voting(&self) -> bool {
         self.rounds.is_mute()
     }
@@ -238,12 +245,14 @@ impl RepairState {
         !self.is_recovering(group, token) && self.rounds.votes(group.vnode)
     }
 
-    /// True if this replica must not answer for some keys of the group.
+    /// True if this replica must not serve some keys of the group, because it has lost data there that repair has not
+    /// restored yet.
     pub(crate) fn is_recovering_in(&self, group: ReplicaGroup) -> bool {
         1 < group.copies.most() && self.wounds.touch(group.vnode) && !is_planted(Planted::WoundedAnswers)
     }
 
-    /// True if this replica must not answer for a key, because its range is wounded and other nodes have copies.
+    /// True if this replica must not serve the key at `token`, because it may have lost data in that range and other
+    /// nodes have copies.
     #[inline]
     pub(crate) fn is_recovering(&self, group: ReplicaGroup, token: Token) -> bool {
         1 < group.copies.most() && self.wounds.covers(group.vnode, token) && !is_planted(Planted::WoundedAnswers)

@@ -1,23 +1,25 @@
-//! Chooses the number of vnodes of a new cluster, so that the shards of each node keep about equally many.
+//! Chooses the number of vnodes for a new cluster, so that all shards of a node store about the same number.
 //!
-//! A shard keeps whole vnodes, so few vnodes make uneven shards: with 1,024 on 15 nodes of 16 shards, the fullest one
-//! has 1.4 times the mean. More vnodes cost a larger topology and more comparisons, so the smallest sufficient number
-//! is taken.
+//! A shard stores whole vnodes, so too few vnodes load the shards unevenly: with 1,024 vnodes on 15 nodes of 16 shards,
+//! the fullest shard has 1.4 times the mean. More vnodes mean a larger topology and more repair comparisons, so the
+//! smallest sufficient number is chosen.
 
 use core::num::NonZeroU16;
 
 use super::{Ring, RingNode, VNode, VNodeBits, shard_of};
 
-/// The maximum load of a node's fullest shard, in thousandths of the mean of its shards. Nodes differ by up to 4 %
-/// more.
+/// The maximum load of a node's fullest shard, in thousandths of the mean load of that node's shards. Differences
+/// between nodes add up to 4 % on top of this.
 const FULLEST_PERMILLE_MAX: usize = 1100;
 
-/// The smallest number of vnode bits, from `least` on, with which a new ring of `nodes` loads the shards evenly, for
-/// keys with `copies` copies. If there is none, the number that gives the most even load.
+/// Returns the smallest number of vnode bits, at least `least`, with which a new ring of `nodes` loads the shards
+/// evenly. `copies` is the replication factor. If no number is even enough, returns the one that gives the most even
+/// load.
 pub fn bits_for_even_shards(least: VNodeBits, nodes: &[RingNode], shards: NonZeroU16, copies: u8) -> VNodeBits {
     let mut best = (usize::MAX, least);
     for bits in (least.get()..).map_while(VNodeBits::new) {
-        // Fails with more nodes than vnodes, or with names that the founding refuses.
+        // The layout fails if there are more nodes than vnodes, or if a name is invalid and cluster creation will
+        // reject it anyway.
         let Ok(ring) = Ring::lay_out(bits, nodes.to_vec()) else { continue };
         let of_node = |held: &[usize]| {
             let (fullest, all) = (held.iter().max().unwrap_or(&0), held.iter().sum::<usize>());
@@ -33,7 +35,7 @@ pub fn bits_for_even_shards(least: VNodeBits, nodes: &[RingNode], shards: NonZer
     best.1
 }
 
-/// The number of vnodes that each shard keeps, node by node.
+/// Returns the number of vnodes that each shard stores, as a flat list with the shards of each node next to each other.
 fn held_by_shards(ring: &Ring, shards: NonZeroU16, copies: u8) -> Vec<usize> {
     let count = usize::from(shards.get());
     let mut held = vec![0; ring.nodes().len() * count];

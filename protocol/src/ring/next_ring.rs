@@ -1,8 +1,8 @@
-//! The ring that is to replace the current one while requests go on.
+//! The next ring, which replaces the current one while the cluster keeps serving requests.
 //!
 //! Until all keys have moved, a quorum must be reached in both rings (joint consensus, as in Ongaro's thesis on Raft,
-//! 2014, chapter 4). So the plan of a request uses one list for each vnode: the nodes of the current ring, then those
-//! that only the next one names.
+//! 2014, chapter 4). So requests use one combined preference list for each vnode: the nodes from the current ring,
+//! followed by the nodes that appear only in the next ring.
 
 use crate::node::NodeId;
 use crate::ring::{Ring, VNode};
@@ -40,7 +40,8 @@ impl NextRing {
         &self.replicas
     }
 
-    /// The preference list of the current ring, then the nodes that only the next one names.
+    /// Returns the combined preference list of `vnode`: its nodes in the current ring, followed by those that it has
+    /// only in the next ring.
     pub fn nodes(&self, vnode: VNode) -> &[NodeId] {
         let vnode = usize::from(vnode.0);
         let begin = vnode.checked_sub(1).map_or(0, |before| self.ends[before]);

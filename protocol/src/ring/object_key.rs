@@ -1,7 +1,7 @@
 //! A key with its keyspace and its token, cheap to clone.
 //!
-//! Requests, records and peer messages contain the routed form, so a key is sliced from a frame as a whole and never
-//! assembled again.
+//! Requests, records and peer messages all contain the *routed form*: keyspace length, keyspace and key in one byte
+//! string. So a key is sliced out of a frame in one piece and never has to be reassembled.
 
 use bytes::{BufMut, Bytes, BytesMut};
 
@@ -20,7 +20,8 @@ pub struct KeyRef<'a> {
 }
 
 impl<'a> KeyRef<'a> {
-    /// See [`ObjectKey::from_routed`].
+    /// Parses a key in routed form (keyspace length, keyspace, key) from a borrowed buffer. See
+    /// [`ObjectKey::from_routed`].
     #[inline]
     pub fn from_routed(routed: &'a [u8]) -> Option<KeyRef<'a>> {
         is_routed(routed).then(|| KeyRef { token: Token::of_routed(routed), routed })
@@ -48,7 +49,7 @@ impl<'a> KeyRef<'a> {
         keyspace_of(self.routed)
     }
 
-    /// An owned copy.
+    /// Copies the borrowed key into an owned `ObjectKey`.
     pub fn to_owned(self) -> ObjectKey {
         ObjectKey { token: self.token, routed: Bytes::copy_from_slice(self.routed) }
     }
@@ -68,7 +69,8 @@ impl ObjectKey {
         is_routed(&routed).then(|| ObjectKey { token: Token::of_routed(&routed), routed })
     }
 
-    /// Builds the routed form of `keyspace` and `key` with one allocation. `None` if one of them is empty or too long.
+    /// Builds an object key from `keyspace` and `key` with one allocation. Returns `None` if either is empty or too
+    /// long.
     pub fn new(keyspace: &[u8], key: &[u8]) -> Option<ObjectKey> {
         are_lengths_valid(keyspace.len(), key.len()).then(|| {
             let mut routed = BytesMut::with_capacity(LENGTH_BYTES + keyspace.len() + key.len());
@@ -92,14 +94,14 @@ impl ObjectKey {
         ObjectKey::new(keyspace, b"-").map(|key| ObjectKey { token, routed: key.routed })
     }
 
-    /// A copy in `arena`, so that the key does not keep a larger buffer in memory.
+    /// Copies the key into `arena`, so that it does not keep a larger buffer alive.
     pub(crate) fn copied_to(&self, arena: &mut BytesMut) -> ObjectKey {
         arena.clear();
         arena.extend_from_slice(&self.routed);
         ObjectKey { token: self.token, routed: arena.split().freeze() }
     }
 
-    /// A copy with an allocation of its own, for operations that may wait long.
+    /// Copies the key into its own allocation, so that a long-running operation does not keep a larger buffer alive.
     pub(crate) fn copied(&self) -> ObjectKey {
         ObjectKey { token: self.token, routed: Bytes::copy_from_slice(&self.routed) }
     }
@@ -131,7 +133,7 @@ impl ObjectKey {
     }
 }
 
-/// The keyspace of a valid routed key.
+/// Extracts the keyspace name from a valid routed key (keyspace length, keyspace, key).
 #[inline]
 fn keyspace_of(routed: &[u8]) -> &[u8] {
     let length = usize::from(u16::from_le_bytes([routed[0], routed[1]]));

@@ -1,9 +1,8 @@
-//! Plans the change of a ring: balances it by weight, and moves as few copies as possible.
+//! Plans a ring change: balances the nodes by weight while moving as few copies as possible.
 //!
-//! Vnodes move one by one from nodes that have too much to nodes that have too little, where the gain in balance
-//! exceeds the price of the moved copies. The first rounds weigh balance low, so that they make only the cheapest
-//! moves, and later rounds weigh it higher. The plan is deterministic: the same ring gives the same plan on every
-//! machine.
+//! Vnodes move one at a time from overloaded to underloaded nodes, whenever the gain in balance exceeds the cost of the
+//! moved copies. Early rounds give balance a low weight, so they make only the cheapest moves. Later rounds give it a
+//! higher weight. The plan is deterministic: the same ring gives the same plan on every machine.
 
 mod deal;
 mod draft;
@@ -17,15 +16,17 @@ use super::topology::stops;
 use super::{RingNode, VNode, VNodeBits};
 use crate::limits::{REPLICAS_MAX, RING_STEPS_MAX};
 
-/// The steps of a ring change, and their effects. Nodes are indices in the planned list.
+/// The steps of a ring change, and their effects. Nodes are identified by their index in the node list given to the
+/// planner.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct RingPlan {
     /// The owner of each vnode after each step. Empty if there is nothing to do.
     pub steps: Vec<Vec<u16>>,
-    /// The copies that move, step by step. A new ring has none.
+    /// The vnode copies that move between nodes, in step order. Empty for a new ring.
     pub moves: Vec<CopyMove>,
     pub shares: Vec<PlannedShare>,
-    /// Racks whose nodes cannot keep the share of their weights, within five percent. Sorted by name.
+    /// The racks whose possible share of the copies differs by more than five percent from the share that their nodes'
+    /// weights call for. Sorted by name.
     pub uneven_racks: Vec<UnevenRack>,
 }
 
@@ -51,8 +52,8 @@ pub struct PlannedShare {
     pub owned_after: usize,
     /// The number of vnode copies that corresponds to the node's weight.
     pub held_wanted: usize,
-    /// The number of vnode copies that the node can hold: at most one of each vnode, and no more than its rack's share
-    /// allows.
+    /// The number of vnode copies that the node can hold, given that it holds at most one copy of each vnode and that
+    /// its rack's share is limited.
     pub held_possible: usize,
 }
 
@@ -76,21 +77,25 @@ const PRICES: [Price; 4] = [
 /// The cost of imbalance in each round of planning a new ring, where moves cost nothing.
 const PRICES_NEW: [Price; 2] =
     [Price { held: 1000, owned: 1000, slack: 15 }, Price { held: 4000, owned: 1000, slack: 15 }];
-/// The cost parameters by which the balance of a finished ring is judged.
+/// The cost parameters used to judge whether a planned ring is balanced well enough.
 const PROMISE: Price = Price { held: UNIT, owned: UNIT, slack: 50 };
-/// The number of emptiest nodes that are considered for a vnode, among all nodes and in the rack of its owner.
+/// How many of the least loaded nodes are considered as a vnode's new owner: this many from the whole ring, and this
+/// many from the current owner's rack.
 const OFFERS: usize = 3;
 /// The number of candidate vnodes that are compared for a new node's first vnode.
 const PLACES: usize = 16;
 
-/// Plans a ring of `nodes` (in the order of [`super::Ring::nodes`]), balanced by `weights` for keys with `copies`
-/// copies. `before` has the current owners, and is empty for a new ring. Nodes with weight 0 own nothing after the last
-/// step: they leave, or are members only.
+/// Plans a ring of `nodes` (in the order of [`super::Ring::nodes`]), balanced by `weights` for a replication factor of
+/// `copies`. `before` lists the current owners, and is empty for a new ring. Nodes with weight 0 own nothing after the
+/// last step: they either leave or stay as members without data.
 ///
-/// The plan balances first the vnodes that nodes *keep*, then those that they own. No step changes more than one copy
-/// of a vnode. One node that joins or leaves takes nearly always one step, and half of a hundred nodes take five. The
-/// table was measured with three copies (`cargo bench --bench ring_plan`, and thousands of nodes that came and went one
-/// after the other). *The least* is the sum of what nodes have too much or too little:
+/// The plan first balances the vnodes that nodes *replicate*, then the vnodes that they own. No step changes more than
+/// one copy of a vnode. Adding or removing one node nearly always takes one step; doing so for half of a hundred nodes
+/// takes five.
+///
+/// The table was measured with three copies (`cargo bench --bench ring_plan`, and thousands of nodes that joined and
+/// left one after the other). *The least* is the minimum possible movement: the sum of the nodes' surpluses or
+/// deficits.
 ///
 /// | | copies moved | fullest node |
 /// |---|---|---|
@@ -101,7 +106,7 @@ const PLACES: usize = 16;
 /// | from one node to five at once | 16 % more: the second and third get all keys first | 2 % over |
 /// | from equal weights to 1:2:4 | 5 % more | 3 % over |
 ///
-/// To plan one node more or less among 1,000, with 65,536 vnodes, takes about a second.
+/// Planning to add or remove one node out of 1,000, with 65,536 vnodes, takes about a second.
 ///
 /// # Panics
 /// If there is not a weight for each node, or if `before` is neither empty nor a valid owner for each vnode.
@@ -161,7 +166,8 @@ impl RingPlan {
     }
 }
 
-/// Nodes that have not joined or left yet.
+/// Returns the nodes whose join or departure is still pending: joining nodes that own no vnode yet, and leaving nodes
+/// that still own some.
 fn waiting(draft: &Draft) -> Vec<u16> {
     draft.nodes().filter(|node| draft.leaves(*node) != (draft.owned(*node) == 0)).collect()
 }
@@ -180,16 +186,17 @@ fn is_much_better(old: Excess, new: Excess) -> bool {
     if old.held > 0 { new.held * 4 <= old.held * 3 } else { new.held == 0 && new.owned * 2 <= old.owned }
 }
 
-/// Gives each joining node its first vnode. Returns false if the step must end here, because no vnode could be assigned
-/// and another one was moved to make that possible.
+/// Gives each joining node its first vnode. Returns false if the plan's current step must end early: no joining node
+/// could get a vnode, so another vnode was moved to make that possible in the next step.
 fn admit(draft: &mut Draft) -> bool {
     let pending_connections = waiting(draft).into_iter().filter(|node| !draft.leaves(*node));
     for (admitted, newcomer) in pending_connections.collect::<Vec<u16>>().into_iter().enumerate() {
         if give_one(draft, |_, _| newcomer) {
             continue;
         }
-        // If some nodes have joined in this step, the others can follow in the next one. If none can, a rack has one
-        // place too few in some list. Where one node owns two successive vnodes there is space for another.
+        // This node cannot get a vnode now. If other nodes have joined in this step, it can follow in the next step.
+        // Otherwise some preference list has one slot too few for a rack. Giving one node two successive vnodes then
+        // makes space for another node.
         return admitted > 0 || !give_one(draft, |draft, vnode| draft.owners()[(vnode + 1) % draft.owners().len()]);
     }
     true
@@ -258,7 +265,8 @@ fn heirs(draft: &Draft, vnode: usize, owner: u16, emptiest: &[u16]) -> impl Iter
     heirs.into_iter().filter(move |heir| *heir != owner)
 }
 
-/// True if `owner` has too many vnodes, or another node too few. This check skips most vnodes of a large ring.
+/// True if moving a vnode away from `owner` is worth considering: `owner` has too many vnodes, or another node has too
+/// few. This check skips most vnodes of a large ring.
 fn has_reason(draft: &Draft, owner: u16, emptiest: &[u16], price: Price) -> bool {
     let excess = draft.excess(owner, price);
     let lacks = |node: &u16| {
@@ -280,15 +288,16 @@ fn may_pay(draft: &Draft, owner: u16, heir: u16, price: Price) -> bool {
     draft.leaves(owner) || held * price.held >= UNIT * UNIT || owned >= UNIT
 }
 
-/// Can the owner lose a vnode? A node that stays keeps at least one.
+/// True if `owner` can give up a vnode. A node that stays in the ring must keep at least one.
 fn can_spare(draft: &Draft, owner: u16) -> bool {
     draft.leaves(owner) || draft.owned(owner) > 1
 }
 
-/// Visits all vnodes once in a pseudo-random order that alternates between remainders. So the vnodes that a node wins
-/// are spread over the ring, and over its shards, to which vnodes are assigned by remainder.
+/// Yields every vnode once, in a pseudo-random order that varies the remainder of the vnode number. The vnodes that a
+/// node gains are thus spread over the ring, and also over the node's shards, because a vnode's shard is its number
+/// modulo the shard count.
 fn around(vnodes: usize) -> impl Iterator<Item = usize> {
-    // A linear congruential generator, whose period is full for powers of two.
+    // A linear congruential generator with a full period when `vnodes` is a power of two, so it yields each vnode once.
     core::iter::successors(Some(0), move |vnode| Some((vnode * 12_829 + 4_001) % vnodes)).take(vnodes)
 }
 

@@ -1,8 +1,8 @@
-//! The preference lists: for each vnode, the nodes that keep its keys, in order.
+//! The preference lists: for each vnode, the nodes that store its keys, in order.
 //!
-//! The list of a vnode has the owners of the following vnodes, each once, and first those whose rack is not on the list
-//! yet. All lists are computed in one backward walk around the ring. A queue holds the nodes in the order in which a
-//! forward walk would meet them: the owner of each vnode that is passed moves to its front.
+//! A vnode's list contains the owners of the vnodes that follow on the ring, each owner once. Nodes whose rack is not
+//! on the list yet come first. All lists are computed in one backward walk around the ring. A queue holds the nodes in
+//! the order in which a forward walk would find them: at each vnode, its owner moves to the front of the queue.
 
 use crate::node::NodeId;
 
@@ -21,15 +21,15 @@ pub(super) struct Stop {
 }
 
 impl PreferenceLists {
-    /// Computes the preference list of each vnode from `owners`, which are indices in `stops`. It has `length_max`
-    /// nodes, or all nodes that own a vnode if there are fewer.
+    /// Computes the preference list of each vnode from `owners`, which are indices in `stops`. Each list has
+    /// `length_max` nodes, or all nodes that own a vnode if there are fewer.
     pub(super) fn walk(owners: &[u16], stops: &[Stop], length_max: usize) -> PreferenceLists {
         let mut queue = owners.to_vec();
         queue.sort_unstable();
         queue.dedup();
         let length = queue.len().min(length_max);
         let mut lists = PreferenceLists { length, nodes: vec![NodeId::default(); owners.len() * length] };
-        // The ring has no end, so the first round only brings the queue into order.
+        // The ring wraps around, so a first pass is needed just to put the queue into the right order.
         for owner in owners.iter().rev() {
             move_to_front(&mut queue, *owner);
         }

@@ -90,8 +90,8 @@ impl Ring {
         Ok(Ring::assemble(bits, nodes, by_number, owners))
     }
 
-    /// A ring with given `owners`, which are indices in `nodes`. The nodes must be sorted by name. Members that own
-    /// nothing are on no preference list.
+    /// Creates a ring with the given vnode `owners`, which are indices in `nodes`. The nodes must be sorted by name.
+    /// Members that own no vnode are on no preference list.
     pub fn from_owners(bits: VNodeBits, nodes: Vec<RingNode>, owners: &[u16]) -> Result<Ring, RingError> {
         let by_number = check_and_number(&nodes, usize::from(u16::MAX))?;
         let are_sorted = nodes.is_sorted_by(|a, b| a.name < b.name);
@@ -132,7 +132,8 @@ impl Ring {
         self.bits.vnode(token)
     }
 
-    /// The owner of each vnode, as index in [`Ring::nodes`]. [`Ring::from_owners`] creates the same ring from them.
+    /// Returns the owner of each vnode, as an index in [`Ring::nodes`]. Passing the result to [`Ring::from_owners`]
+    /// recreates the ring.
     pub fn owners(&self) -> &[u16] {
         &self.owners
     }

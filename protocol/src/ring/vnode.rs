@@ -7,8 +7,8 @@ use crate::encoding::{DecodeError, Field, Reader, newtypes};
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct VNode(pub u16);
 
-/// The number of token bits b that select a virtual node, so that the ring has 2^b of them. 1 to 16, fixed when the
-/// cluster is created.
+/// The number of token bits, b, that select a virtual node; the ring has 2^b virtual nodes. The value is from 1 to 16,
+/// and is fixed when the cluster is created.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Hash)]
 pub struct VNodeBits(u8);
 

@@ -1,16 +1,17 @@
 //! Assigns the vnodes of a new ring to nodes.
 //!
-//! All nodes are arranged in one order, the *cycle*, which repeats around the ring with one vnode for each node. The
-//! largest rack takes its places in the cycle first, evenly spaced, and the others take free places in the same way. So
-//! a node is seldom next to one of its own rack.
+//! All nodes are arranged in one sequence, the *cycle*, which repeats around the ring and gives each node one vnode per
+//! repetition. The largest rack takes evenly spaced positions in the cycle first, and the other racks take free
+//! positions in the same way. So a node is seldom next to a node of its own rack.
 //!
-//! From cycle to cycle the nodes of a rack exchange their places, because these are not equal: a node in front of many
-//! nodes of one other rack gets a copy of all their keys. And the cycle is shifted by one vnode several times around
-//! the ring. Otherwise a node would own only vnodes of a few remainders, and because vnodes are assigned to shards by
-//! remainder, some of its shards would own nothing.
+//! The nodes of a rack rotate their positions from one repetition to the next, because positions carry unequal load: a
+//! node next to a long stretch of nodes from one other rack gets a copy of all their keys. The cycle is also shifted by
+//! one vnode at several points around the ring. Otherwise a node's vnode numbers would have only a few remainders.
+//! Vnodes are assigned to shards by remainder, so some of the node's shards would own nothing.
 //!
-//! The result must never change. Data directories that are restored from backups found their cluster again, and each
-//! must get the vnodes that it had. [`super::bits_for_even_shards`] evens out the copies of shards instead.
+//! The result must never change. Data directories that are restored from backups create their cluster anew, and each
+//! must get the vnodes that it had. [`super::bits_for_even_shards`] evens out the load of the shards without changing
+//! this algorithm.
 
 use super::{RingNode, VNodeBits};
 
@@ -35,22 +36,24 @@ pub(super) fn assign_vnodes(bits: VNodeBits, nodes: &[RingNode]) -> Vec<u16> {
     (0..bits.count())
         .map(|vnode| {
             let (cycle, place) = (vnode / places.len(), vnode % places.len());
-            // The last cycle may be incomplete. It is shifted like the one before it.
+            // The last repetition of the node cycle may be incomplete. It gets the same shift as the repetition before
+            // it.
             let moved = cycle.min(cycles - 1) * moves / cycles;
             node_at(places[(place + moved) % places.len()], cycle, &racks)
         })
         .collect()
 }
 
-/// The node at position `place` in repetition `cycle`. Racks rotate at different rates, so that neighbours vary and a
-/// failed node's requests spread over many nodes.
+/// Returns the node at position `place` in repetition number `cycle` of the node sequence around the ring. Racks rotate
+/// at different rates, so that neighbours vary and a failed node's requests spread over many nodes.
 fn node_at(place: Place, cycle: usize, racks: &[Rack]) -> u16 {
     let rack = &racks[place.rack];
     let change = cycle + cycle / rack.len() * place.rack;
     rack[(place.member + change) % rack.len()]
 }
 
-/// Lays out the cycle: one position for each node, with the racks spread evenly.
+/// Builds the node sequence that repeats around the ring: one position for each node, with each rack's positions spread
+/// evenly.
 fn order_cycle(racks: &[Rack], nodes: usize) -> Vec<Place> {
     let mut places: Vec<Option<Place>> = vec![None; nodes];
     for (rack, members) in racks.iter().enumerate() {

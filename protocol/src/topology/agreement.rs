@@ -1,20 +1,21 @@
-//! Decides the next epoch, without a leader.
+//! Leaderless agreement on the topology of the next epoch.
 //!
-//! The keepers of an epoch vote on the topology of the next one. Each epoch is one instance of Paxos (Lamport, "Paxos
-//! Made Simple", 2001). A node that wants a change proposes a whole topology. If another one was accepted before, the
-//! node completes that one, and then proposes its change on top of it.
+//! The keepers (voting members) of an epoch vote on the topology of the next one. Each epoch is one instance of Paxos
+//! (Lamport, "Paxos Made Simple", 2001). A node that wants a change proposes a whole topology. If another topology was
+//! already accepted, the node completes that one first, and then proposes its change on top of it.
 //!
 //! ```text
 //! change ──► preparing ──a majority of keepers has promised──► accepting ──a majority has accepted──► decided
 //!              ▲  ╰──a later ballot exists──► pause ──╮                                                  │
 //!              ╰──────────────────────────────────────┴────────── another topology was decided ──────────╯
 //! ```
-//! A node stores a decided topology durably before it acts by it, and a keeper stores its promise before it answers. A
-//! keeper that has lost its disk does not vote until an epoch names its new one. Other members ask for the topology
-//! when they see a later epoch than theirs.
+//! A node stores a decided topology durably before it acts on it, and a keeper stores its promise before it answers. A
+//! keeper that has lost its disk does not vote until a topology records its new disk. Other members ask for the
+//! topology when they see a later epoch than their own.
 //!
-//! `messages` defines the messages, and `recovery` the decision when most keepers are gone for good. This module is
-//! pure: time and randomness are arguments, and the caller sends, writes and adopts.
+//! `messages` defines the messages, and `recovery` defines how an epoch is decided when most keepers are permanently
+//! lost. This module is pure: time and randomness are arguments, and the caller sends the messages, writes the state
+//! and adopts the topologies.
 
 mod messages;
 mod recovery;
@@ -37,7 +38,7 @@ use std::collections::{BTreeSet, VecDeque};
 /// The `id` of a change whose outcome no caller waits for.
 pub const NOBODY: u64 = 0;
 
-/// An action for the caller.
+/// An action that the topology agreement asks its caller to perform.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum AgreementAction {
     Send(NodeId, AgreementMessage),
@@ -46,17 +47,18 @@ pub enum AgreementAction {
     Keep(Box<DurableState>),
     /// Use this topology from now on.
     Adopt(Topology),
-    /// Report the outcome of the change with this `id`: the epoch that contains it, or why there is none.
+    /// Report the outcome of the change with this `id`: the epoch in which it took effect, or why it failed or is
+    /// undecided.
     Tell(u64, Result<u64, Undecided>),
 }
 
 /// Why a topology change failed, or why its outcome is unknown.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Undecided {
-    /// The change is not possible.
+    /// The change cannot be applied to the current topology.
     #[error(transparent)]
     Senseless(#[from] ChangeError),
-    /// Too few voters have answered. The change may still be made.
+    /// Too few voters answered in time. The outcome is unknown: the change may still take effect.
     #[error(
         "too few of the voting nodes ({voters}) answered in time; the change may still be made: check rondo \
          cluster status"
@@ -71,12 +73,12 @@ pub struct Agreement {
     life: u64,
     random: u64,
     durable_state: DurableState,
-    /// The number of changes made to `durable_state`. `writing` and `written` are the values of this counter that are
-    /// being written and that are durable.
+    /// A counter of the modifications to `durable_state`. `writing` holds the counter's value for the state being
+    /// written to disk, and `written` its value for the last durable state.
     changes: u64,
     writing: Option<u64>,
     written: u64,
-    /// Actions that wait for a write, each with the value that `written` must reach.
+    /// Actions deferred until the state is durable, each with the value that the `written` counter must reach first.
     waiting: VecDeque<(u64, AgreementAction)>,
     pending: VecDeque<PendingChange>,
     proposal: Option<Proposal>,
@@ -101,20 +103,20 @@ struct PendingChange {
 struct Proposal {
     ballot: TopologyBallot,
     by: Voters,
-    /// The latest topology that is known to be decided. If all members vote, its members are the voters: a node that
-    /// becomes a member only later may not know that yet.
+    /// The latest topology that is known to be decided. When all members vote, the voters are this topology's members,
+    /// because a node that joins in a later topology may not know yet that it is a member.
     known: Topology,
     /// The topology that the first pending change applies to.
     base: Topology,
     /// The topology that results from applying the first pending change to `base`.
     wanted: Topology,
-    /// The proposed topology: `wanted`, or one that was accepted before.
+    /// The topology being proposed: `wanted`, or a topology that a voter has accepted in an earlier ballot.
     topology: Topology,
-    /// The ballot in which `topology` was accepted before; the default if it was not.
+    /// The earlier ballot in which a voter accepted `topology`, or the default ballot if none did.
     taken: TopologyBallot,
     is_accepting: bool,
     heard: BTreeSet<NodeId>,
-    /// When the voters are asked again.
+    /// The time at which the request to the voters is retried.
     again_at: Instant,
 }
 
@@ -152,15 +154,17 @@ impl Agreement {
         &self.durable_state.topology
     }
 
-    /// True if this node was removed, and so has a topology without users and authorities. The node must neither
-    /// forward nor amend that topology, or the members would lose both.
+    /// True if this node was removed from the cluster, and so has a topology without users and certificate authorities.
+    /// The node must neither forward nor amend that topology, or the members would lose their users and authorities
+    /// too.
     pub fn lacks_secrets(&self) -> bool {
         self.topology().has_keys() && self.topology().member(self.me).is_none()
     }
 
     /// Requests a change. Its outcome is reported under `id`.
     pub fn request(&mut self, id: u64, change: Change, now: Instant, actions: &mut Vec<AgreementAction>) {
-        // Changes that members decide are proposed first. Those that need the keepers might never complete.
+        // Changes that all members vote on go first in the queue, because changes that need the keepers (the regular
+        // voters) might never complete.
         let waits_for_keepers = |pending: &PendingChange| pending.change.by() == Voters::Keepers;
         let place = match change.by() {
             Voters::Keepers => self.pending.len(),
@@ -177,7 +181,7 @@ impl Agreement {
         }
     }
 
-    /// True if a change that was requested here is undecided.
+    /// True if a topology change that was requested at this node is still undecided.
     pub fn is_busy(&self) -> bool {
         !self.pending.is_empty()
     }
@@ -221,7 +225,7 @@ impl Agreement {
         self.keep(actions);
     }
 
-    /// Handles a message from a member. Messages of this node to itself come in here too.
+    /// Handles an agreement message from a member, which may be this node itself.
     pub fn on_message(
         &mut self,
         from: NodeId,
@@ -280,7 +284,7 @@ impl Agreement {
                 self.latest = self.latest.max(promised);
                 let pause = Duration::from_nanos(self.draw() % AGREE_PAUSE_MAX.as_nanos() as u64);
                 if let Some(proposal) = self.proposal.as_mut().filter(|proposal| proposal.ballot == ballot) {
-                    // The next attempt uses a later ballot.
+                    // Reset the ballot, so that the next attempt picks a higher one after the pause.
                     (proposal.ballot, proposal.again_at) = (TopologyBallot::default(), now + pause);
                 }
             }
@@ -289,7 +293,7 @@ impl Agreement {
         }
     }
 
-    /// True if this node may vote. Otherwise the reason is sent to the proposer.
+    /// True if this node may vote on `ballot` for `epoch`. Otherwise it may send the reason to the proposer.
     fn may_vote(
         &mut self,
         from: NodeId,
@@ -387,7 +391,8 @@ impl Agreement {
         }
         proposal.heard.insert(from);
         match accepted {
-            // Members decide, and this is the latest topology that one of them knows or has accepted.
+            // In a recovery, where all members vote, a promise can carry a topology of another epoch: the latest one
+            // that its sender knows or has accepted.
             Some((taken, topology)) if topology.epoch != proposal.topology.epoch => {
                 if taken == TopologyBallot::default() && proposal.known.epoch < topology.epoch {
                     proposal.known = topology.clone();
@@ -419,8 +424,8 @@ impl Agreement {
         proposal.heard.insert(from);
         let topology = proposal.topology.clone();
         if self.is_enough() {
-            // The next keepers, removed members and some others are notified. The others see the epoch and request the
-            // topology.
+            // Announce the decision to the next keepers (voting members), to removed members and to some other members.
+            // The rest notice the new epoch in later messages and request the topology.
             let members = |topology: &Topology| topology.members.iter().map(Member::id).collect::<Vec<_>>();
             let mut gone = members(&self.durable_state.topology);
             gone.retain(|member| topology.member(*member).is_none());
@@ -442,8 +447,8 @@ impl Agreement {
             return self.end_recovery(now, actions);
         }
         self.asked_until = Instant(0);
-        // A pending join is dropped if that member has left since, perhaps in an epoch that this node has missed: an
-        // old request must not bring it back. A node that still wants to join asks again.
+        // Drop a pending join if that member has since left, perhaps in an epoch that this node has missed. An old
+        // request must not bring the member back. A node that still wants to join asks again.
         let known = &self.durable_state.topology;
         let has_missed_some = known.epoch + 1 < topology.epoch;
         let joining = self.pending.iter().filter_map(|pending| match &pending.change {

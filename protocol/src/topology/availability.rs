@@ -1,6 +1,6 @@
-//! Judges which requests the answering nodes can serve, and how many of these nodes may still fail.
+//! Computes which requests the reachable nodes can serve, and how many more nodes can fail.
 //!
-//! The plan of a change, its refusal and the status of the cluster all use this judgement.
+//! The result is used to plan a topology change, to decide whether to refuse it, and to report the cluster's status.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,9 +12,10 @@ use crate::wire::request::{Level, QuorumKind};
 /// The availability of a ring's keyspaces, given the nodes that answer.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Availability {
-    /// Virtual nodes in which no majority of the replicas answers, for some keyspace.
+    /// The number of virtual nodes that lack a reachable majority of replicas for at least one keyspace.
     pub vnodes_below_quorum: usize,
-    /// The number of arbitrary nodes that may fail at once while a majority of each key's replicas still answers.
+    /// How many more nodes, chosen arbitrarily, can be down at the same time while a majority of each key's replicas
+    /// still answers.
     pub spare_nodes: usize,
     /// True if a majority of each key's replicas still answers when any one rack fails.
     pub has_spare_rack: bool,
@@ -37,7 +38,7 @@ pub struct RefusedDefault {
 struct Worst {
     copies: u8,
     answering: u8,
-    /// The number of answering nodes that are replicas or can store hints for one.
+    /// The number of reachable nodes that are replicas or can store hints in place of a replica.
     standing_in: u8,
     /// The number of answering replicas beyond a majority.
     spare: u8,
@@ -102,7 +103,7 @@ fn serve(list: &[NodeId], answering: &[bool], size: u8, racks: &BTreeMap<NodeId,
     }
 }
 
-/// The default levels of a keyspace that are refused in the worst case.
+/// Returns the keyspace's default consistency levels that cannot be met in its least available virtual node.
 fn refused(keyspace: &Keyspace, worst: Worst) -> Vec<RefusedDefault> {
     if keyspace.policy == ConflictPolicy::Register {
         return Vec::new(); // Registers always use majorities.

@@ -1,4 +1,4 @@
-//! The backup schedule that the members agree on, and the settings of a cluster as a backup stores them.
+//! The backup schedule that the members agree on, and the cluster settings that a backup stores.
 
 use core::time::Duration;
 
@@ -14,20 +14,21 @@ pub struct BackupSchedule {
     /// The backup destination: a directory on each machine, or an `s3://` URL. It contains no secret.
     pub to: String,
     pub every_seconds: u64,
-    /// Backups begin this long after each multiple of the interval since 1970.
+    /// The offset of the schedule: backups start this many seconds after each multiple of the interval, counted from
+    /// 1970.
     pub offset_seconds: u64,
     pub full_every_seconds: u64,
     pub keep_seconds: u64,
-    /// When the schedule was set. Its first backup is due at once.
+    /// The time at which the schedule was set. Its first backup is due immediately.
     pub since_millis: u64,
 }
 
 /// How old the last good backup of the cluster is. Times are seconds since 1970.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct BackupAge {
-    /// When the last backup that holds every key was begun; 0 if none is known.
+    /// The start time of the last backup that contains every key, or 0 if none is known.
     pub good_at: u64,
-    /// The time from which the next backup counts as overdue; 0 without a schedule.
+    /// The time from which the next backup counts as overdue, or 0 if there is no schedule.
     pub overdue_at: u64,
 }
 
@@ -45,14 +46,14 @@ fields!(ClusterSettings: keyspaces, access, schedule);
 optional!(BackupSchedule);
 
 impl BackupSchedule {
-    /// The last time up to `now_millis` at which a backup became due.
+    /// Returns the most recent time, at or before `now_millis`, at which a backup became due.
     pub fn due_since(&self, now_millis: u64) -> u64 {
         let (every, offset) = (millis(self.every_seconds).max(1), millis(self.offset_seconds));
         (now_millis - now_millis.saturating_sub(offset) % every).max(self.since_millis)
     }
 
-    /// The time at which backups are overdue, if the last good one began at `good_millis`: two intervals later, plus
-    /// `grace` (at most one interval).
+    /// Returns the time at which the next backup is overdue: two intervals plus `grace` after `good_millis`, the start
+    /// of the last good backup. `grace` is capped at one interval.
     pub fn overdue_at(&self, good_millis: u64, grace: Duration) -> u64 {
         let every = millis(self.every_seconds);
         let grace = every.min(grace.as_millis() as u64);

@@ -1,4 +1,4 @@
-//! The possible changes. Each is a pure function from one topology to the next.
+//! The possible topology changes. Each is a pure function from one topology to the next.
 //!
 //! ```text
 //! join ──► member that owns nothing ──begin──► keys move ──finish──► owner ──begin, with weight 0──► keys move ──finish──► remove
@@ -19,8 +19,8 @@ use crate::wire::request::Level;
 /// A topology change that an operator or a member requests.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Change {
-    /// Adds a member that owns nothing yet, or gives a member another data directory or address. For another directory
-    /// [`Member::since`] has to be that of the current entry.
+    /// Adds a member that owns nothing yet, or gives an existing member a new data directory or address. To replace the
+    /// directory, [`Member::since`] must match the member's current entry.
     Join(Member),
     /// Starts moving keys towards the ring `goal`. If keys are already moving, the new goal replaces the old one.
     Begin {
@@ -47,28 +47,30 @@ pub enum Change {
         disks: Vec<u64>,
         /// If true, keys with too few copies left are served from the remaining copies.
         writes_off: bool,
-        /// The nodes that vote on this change: the members instead of the keepers if too many keepers are lost.
+        /// The nodes that vote on this change: normally the keepers (the regular voters), but all members if too many
+        /// keepers are lost.
         by: Voters,
     },
-    /// Restores the votes of members whose data directories were copied, restored or moved to other disks, and so have
-    /// new IDs. Each pair is the ID in the topology and the current ID.
+    /// Restores the votes of members whose data directories have new IDs because they were copied, restored or moved to
+    /// other disks. Each pair holds a directory's ID in the topology and its current ID.
     Readmit {
         copies: Vec<(u64, u64)>,
     },
-    /// Ends a recovery that members have promised but never completed. The recovery epoch begins, and no member is
-    /// given up.
+    /// Ends a recovery that members have promised but never completed. The cluster advances to the recovery epoch
+    /// without declaring any member lost.
     EndRecovery {
         epoch: u64,
     },
     CreateKeyspace(Keyspace),
     /// Changes the settings of a keyspace, except its conflict policy. Changing N starts moving keys.
     AlterKeyspace {
-        /// The keyspace when the change was requested ([`Topology::keyspace`]).
+        /// The keyspace's settings at the time of the request ([`Topology::keyspace`]), used to detect a concurrent
+        /// change.
         known: Keyspace,
         /// The keyspace after the change.
         wanted: Keyspace,
     },
-    /// Drops a keyspace with the rights that name it, and removes its keys.
+    /// Drops a keyspace and the user rights that refer to it, and removes its keys.
     DropKeyspace {
         name: String,
     },
@@ -77,13 +79,15 @@ pub enum Change {
         /// The epoch in which no member had keys of dropped keyspaces.
         epoch: u64,
     },
-    /// Starts the next sweep ([`super::sweeps`]), once all members are settled.
+    /// Starts the next tombstone sweep ([`super::sweeps`]), once all members are settled (fully repaired and without
+    /// hints).
     Sweep {
-        /// The epoch in which all members were settled.
+        /// The epoch in which all members were found ready for the tombstone sweep.
         epoch: u64,
         time: Hlc,
     },
-    /// Replaces users, rights and authorities. All members must have a key afterwards, so that links use TLS.
+    /// Replaces the users, their rights and the certificate authorities. Every member must have a node key afterwards,
+    /// so that the links between nodes use TLS.
     SetAccess {
         /// The access settings at the time of the request, to detect a concurrent change.
         known: Access,
@@ -91,7 +95,7 @@ pub enum Change {
         /// The node keys for the members that have none yet, by data directory ([`Member::disk`]).
         keys: Vec<(u64, NodeKey)>,
     },
-    /// Replaces or ends the backup schedule. No member may run version 0.1.0.
+    /// Replaces the backup schedule, or removes it if `None`. Requires that no member runs version 0.1.0.
     SetBackups(Option<BackupSchedule>),
 }
 
@@ -99,10 +103,11 @@ pub enum Change {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Voters {
     Keepers,
-    /// A majority of the members, including a majority of the keepers or all keepers that are not given up.
+    /// A majority of the members must agree. It must include a majority of the keepers (the regular voters), or all
+    /// keepers that are not declared lost.
     Members,
-    /// All members that are not given up, however few. The operator has confirmed that the given-up members are
-    /// switched off.
+    /// All members that are not declared lost must agree, however few they are. The operator has confirmed that the
+    /// lost members are switched off.
     WhoeverIsLeft,
 }
 
@@ -112,10 +117,11 @@ pub enum ChangeError {
     /// The node is already a member, with the same data directory and address.
     #[error("{name} is a member already")]
     MemberExists { name: String },
-    /// The member's data directory was given up. Its data may be older than what the cluster has since agreed on.
+    /// The member's data directory was declared lost. Its data may be older than what the cluster has since agreed on.
     #[error("the data directory of {name} was declared lost; start it with an empty one and --join")]
     GivenUp { name: String },
-    /// The join would replace a data directory that the request does not know about.
+    /// The join request is outdated: the member has received yet another data directory in the meantime, which the join
+    /// would replace.
     #[error("the data directory of {name} has changed again in the meantime")]
     TakenBefore { name: String },
     #[error("these nodes are already declared lost, and the cluster continues without them")]
@@ -128,7 +134,7 @@ pub enum ChangeError {
     /// The member still owns keys, which would be lost.
     #[error("{name} still owns or is about to own a part of the ring; run `rondo cluster leave` for it first")]
     OwnsKeys { name: String },
-    /// A member can only take another one's place if it owns nothing.
+    /// The member cannot replace another member, because it already owns keys or is about to.
     #[error("{name} already stores or is about to receive keys: start a new node with --join, and use that one")]
     KeepsKeys { name: String },
     /// The topology has changed since the change was planned.
@@ -144,7 +150,8 @@ pub enum ChangeError {
     /// No member would be left to store keys.
     #[error("the last member cannot leave, because no node would store the keys; stop it to shut down the cluster")]
     NobodyKeeps,
-    /// No sweep can start, because a ring change is in progress: some replicas still have to receive objects.
+    /// No tombstone sweep can start, because a ring change is in progress and some replicas still have to receive
+    /// objects.
     #[error("keys are moving: tombstones are kept until the move completes")]
     KeysMove,
     #[error("keyspace {name} already exists")]
@@ -167,7 +174,8 @@ pub enum ChangeError {
     BadLevel { name: String, count: u8, replicas: u8 },
     #[error("a keyspace must have 1 to {REPLICAS_MAX} replicas, not {replicas}")]
     BadReplicas { replicas: u8 },
-    /// The default time to live exceeds the maximum, so writes without their own would be refused.
+    /// The keyspace's default time to live (TTL) exceeds its maximum TTL, so writes that rely on the default would be
+    /// refused.
     #[error("the TTL of a keyspace ({ttl:?}) is longer than its maximum TTL ({ttl_max:?})")]
     BadTtl { ttl: Duration, ttl_max: Duration },
     #[error("the users were changed concurrently; check rondo user list and try again")]
@@ -183,7 +191,7 @@ pub enum ChangeError {
         /// Maximum number of `what`.
         max: usize,
     },
-    /// The members and owners make no valid ring.
+    /// The members and vnode owners do not form a valid ring.
     #[error(transparent)]
     Ring(#[from] RingError),
 }
@@ -199,7 +207,7 @@ impl Change {
 }
 
 impl Topology {
-    /// The topology after a change.
+    /// Returns the topology that results from applying `change` to this one.
     ///
     /// # Errors
     /// The change is not possible in this epoch.
@@ -276,7 +284,8 @@ impl Topology {
         if self.lost(wanted).is_some() {
             return Err(ChangeError::GivenUp { name: wanted.name.clone() });
         }
-        // The request may come from a node that does not know yet that the members have keys.
+        // Fall back to the TLS key already recorded for this data directory. The request may come from a node that does
+        // not know yet that the members have keys.
         let known_key = self.members.iter().find(|known| known.disk == wanted.disk).and_then(|known| known.key);
         let key = wanted.key.filter(|_| self.has_keys()).or(known_key);
         if self.has_keys() && key.is_none() {
@@ -289,12 +298,13 @@ impl Topology {
             Ok(known) if is_same(&self.members[known]) => {
                 return Err(ChangeError::MemberExists { name: member.name });
             }
-            // A late request would give the place back to a lost directory, and deprive a keeper of its vote.
+            // Reject an outdated join request. It would restore a lost data directory as the member's current one, and
+            // so take the vote away from a keeper (voting member).
             Ok(known) if self.members[known].disk != member.disk && self.members[known].since != wanted.since => {
                 return Err(ChangeError::TakenBefore { name: member.name });
             }
             Ok(known) => {
-                // The ring was made with the current rack and weight.
+                // Keep the member's current rack and weight, because the ring was planned with them.
                 let Member { rack, weight, since, disk, .. } = self.members[known].clone();
                 let since = if disk == member.disk { since } else { member.since };
                 self.members[known] = Member { rack, weight, since, ..member };
@@ -317,7 +327,8 @@ impl Topology {
     }
 
     fn give_up(&mut self, disks: &[u64], is_written_off: bool, by: Voters) -> Result<(), ChangeError> {
-        // A member is not lost if it has come back with an empty directory meanwhile, or was about to when the keepers failed.
+        // Only data directories that are still in the topology count as lost. A member is not lost if it has since
+        // rejoined with an empty directory, or was about to when the keepers (voting members) failed.
         let lost: Vec<u64> =
             self.members.iter().map(|member| member.disk).filter(|disk| disks.contains(disk)).collect();
         let is_done =
@@ -382,7 +393,7 @@ impl Topology {
             return Err(ChangeError::TooMany { what: "dropped keyspaces that still have keys", max: KEYSPACES_MAX });
         }
         self.dropped.push(self.keyspaces.remove(place).name);
-        // They would otherwise apply to a later keyspace of this name.
+        // Remove the users' rights on the dropped keyspace, or they would apply to a later keyspace with the same name.
         self.access.users.iter_mut().for_each(|user| user.rights.keyspaces.retain(|right| right.keyspace != name));
         if let Some(next) = &mut self.next {
             next.replicas.remove(place);
@@ -421,8 +432,8 @@ impl Topology {
     }
 }
 
-/// Checks the number of replicas, the default levels and the times to live. `replicas` is the current N, which counts
-/// until keys have moved.
+/// Validates a keyspace's replication factor, default consistency levels and times to live. `replicas` is the current
+/// replication factor, which still applies until the keys have moved.
 fn check_keyspace(keyspace: &Keyspace, replicas: u8) -> Result<(), ChangeError> {
     if !(1..=REPLICAS_MAX).contains(&usize::from(keyspace.replicas)) {
         return Err(ChangeError::BadReplicas { replicas: keyspace.replicas });
@@ -443,12 +454,14 @@ fn check_keyspace(keyspace: &Keyspace, replicas: u8) -> Result<(), ChangeError> 
     Ok(())
 }
 
-/// The epoch that members decide in the keepers' place. It is later than any that the keepers could still decide alone.
+/// Returns the epoch number for a recovery, in which all members vote instead of the keepers (the regular voters). It
+/// is higher than any epoch that the keepers could still decide alone.
 pub(super) fn recovery_epoch(known: u64) -> u64 {
     (known / RECOVERY_EPOCHS + 1) * RECOVERY_EPOCHS
 }
 
-/// True if `epoch` is decided by members instead of keepers, when `known` is the latest one.
+/// True if `epoch` is a recovery or readmission epoch, which all members decide instead of the keepers (the regular
+/// voters). `known` is the latest decided epoch.
 pub(super) fn is_decided_by_members(epoch: u64, known: u64) -> bool {
     [readmission_epoch(known), recovery_epoch(known)].contains(&epoch)
 }

@@ -1,4 +1,4 @@
-//! Targets of ring changes: operators plan them before the members agree on one.
+//! The targets of ring changes. An operator plans a target, and the members then agree on it.
 
 use super::{ChangeError, Topology, ring_nodes};
 use crate::encoding::{fields, optional};
@@ -9,14 +9,14 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The target of a ring change.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Goal {
-    /// The successive rings, each as [`Topology::owners`]; at least one. A change is split into steps so that at most
-    /// one copy of a key moves at a time.
+    /// The rings to pass through in order, each in the format of [`Topology::owners`]. There is at least one. A change
+    /// is split into steps so that at most one copy of a key moves at a time.
     pub steps: Vec<Vec<u16>>,
     /// The final weight of each member.
     pub weights: Vec<u16>,
-    /// The rack of each member, from the first step on.
+    /// The new rack of each member. It already applies in the first step.
     pub racks: Vec<String>,
-    /// N of each keyspace, from the first step on.
+    /// The new replication factor of each keyspace. It already applies in the first step.
     pub replicas: Vec<u8>,
 }
 
@@ -24,12 +24,12 @@ fields!(Goal: steps, weights, racks, replicas);
 optional!(Goal);
 
 impl Topology {
-    /// The target of the ring; the current ring if no keys move.
+    /// Returns the target of the ring change in progress, or the current ring if there is no such change.
     pub fn goal(&self) -> Goal {
         self.next.clone().unwrap_or_else(|| self.standing())
     }
 
-    /// The current ring as a goal.
+    /// Returns a `Goal` that describes the current ring, so that reaching it moves no keys.
     pub fn standing(&self) -> Goal {
         Goal {
             steps: vec![self.owners.clone()],
@@ -45,11 +45,11 @@ impl Topology {
         crate::ring::plan(self.vnode_bits, &self.nodes_at(goal), &goal.weights, &self.owners, copies)
     }
 
-    /// The goal in which the member `new` takes over the vnodes and weight of `old`. Nothing else moves if both are in
-    /// the same rack.
+    /// Returns the ring change in which the member `new` takes over the vnodes and weight of `old`. If both are in the
+    /// same rack, no other data move.
     ///
     /// # Errors
-    /// One of them is not a member, `old` owns nothing, or `new` owns something or is planned to.
+    /// `old` or `new` is not a member, `old` owns nothing, or `new` owns vnodes or is planned to.
     pub fn replaced(&self, old: &str, new: &str) -> Result<Goal, ChangeError> {
         let place = |name: &str| {
             let place = self.members.iter().position(|member| member.name == name);
@@ -75,10 +75,10 @@ impl Topology {
         Ok(goal)
     }
 
-    /// The copies that move on the way to `goal`, for the keyspace with the most moves.
+    /// Returns the vnode copies that must move to reach `goal`, for the keyspace that needs the most moves.
     ///
     /// # Errors
-    /// A step of `goal` makes no valid ring.
+    /// A step of `goal` does not form a valid ring.
     pub fn moves(&self, goal: &Goal) -> Result<Vec<CopyMove>, RingError> {
         let mut rings = vec![Ring::from_owners(self.vnode_bits, ring_nodes(&self.members), &self.owners)?];
         for step in &goal.steps {

@@ -43,7 +43,7 @@ pub struct Member {
     pub rack: String,
     /// The `HOST:PORT` at which peers reach the member.
     pub peer_addr: String,
-    /// The member's share of the keys, relative to the other members. 0 means that it is to own nothing.
+    /// The member's share of the keys, relative to the other members. 0 means that the member should own no keys.
     pub weight: u16,
     /// The epoch in which the member joined or got another data directory; 0 for a founding member.
     pub since: u64,
@@ -65,13 +65,14 @@ pub struct Topology {
     pub members: Vec<Member>,
     /// The index in `members` of the owner of each vnode.
     pub owners: Vec<u16>,
-    /// The rings that are to replace the current one, while keys move.
+    /// The target of the ring change in progress, with the rings that will replace the current one. `None` unless keys
+    /// are moving.
     pub next: Option<Goal>,
     /// The keyspaces, sorted by name.
     pub keyspaces: Vec<Keyspace>,
-    /// Data directories that an operator has given up. They are refused for good, even if they come back.
+    /// Data directories that an operator has declared lost. They are refused permanently, even if they come back.
     pub lost: Vec<LostDisk>,
-    /// Names of dropped keyspaces, until all members have removed their keys.
+    /// The names of dropped keyspaces. A name stays here until all members have removed that keyspace's keys.
     pub dropped: Vec<String>,
     pub sweeps: Sweeps,
     /// The users and their rights. Has the default value unless the members have node keys, because passwords and
@@ -91,10 +92,11 @@ pub struct LostDisk {
 
 fields!(Member: name, disk, rack, peer_addr, weight, since; key);
 fields!(LostDisk: disk, is_written_off);
-/// A flag in the byte of the vnode bits: the members' keys and the access settings follow at the end. Versions without
-/// TLS refuse such a topology.
+/// A flag in the encoded topology's vnode bits byte. If set, the members' TLS keys and the access settings follow at
+/// the end. Versions of rondo without TLS refuse such a topology.
 const HAS_KEYS: u8 = 0x80;
-/// A flag in the byte of the vnode bits: the backup schedule follows at the end. Version 0.1.0 does not know it.
+/// A flag in the encoded topology's vnode bits byte. If set, the backup schedule follows at the end. Version 0.1.0 does
+/// not know this flag.
 const HAS_BACKUPS: u8 = 0x40;
 
 /// Encoded as all fields in order. If the members have keys, the keys follow in member order, and then the access
@@ -165,10 +167,11 @@ impl Member {
 
 impl Topology {
     /// Creates the topology of a new cluster. If `cluster_id` is 0, it is derived from the other arguments, so that
-    /// members that found the cluster concurrently get the same ID. `access` applies only if all members have keys.
+    /// members that create the cluster concurrently get the same ID. `access` applies only if all members have TLS
+    /// keys.
     ///
     /// # Errors
-    /// The members make no valid ring.
+    /// The members do not form a valid ring.
     pub fn found(
         (cluster_id, cluster): (u64, &str),
         vnode_bits: VNodeBits,
@@ -176,7 +179,7 @@ impl Topology {
         mut keyspaces: Vec<Keyspace>,
         mut access: Access,
     ) -> Result<Topology, RingError> {
-        // With one founder of a version without TLS, no links use it.
+        // If any founding member runs a version without TLS, the whole cluster starts without TLS.
         if members.iter().any(|member| member.key.is_none()) {
             members.iter_mut().for_each(|member| member.key = None);
             access = Access::default();
@@ -213,10 +216,10 @@ impl Topology {
         Some(Keyspace { replicas: self.goal().replicas[place], ..self.keyspaces[place].clone() })
     }
 
-    /// The cluster as seen by its member `me`.
+    /// Returns the cluster as seen by its member `me`.
     ///
     /// # Errors
-    /// The owners make no valid ring. The members never agree on such a topology.
+    /// The vnode owners do not form a valid ring. The members never agree on such a topology.
     pub fn view(&self, me: NodeId) -> Result<ClusterView, RingError> {
         let ring = Ring::from_owners(self.vnode_bits, ring_nodes(&self.members), &self.owners)?;
         let next = self.next.as_ref().map(|goal| self.next_ring(&ring, goal)).transpose()?;
@@ -228,22 +231,23 @@ impl Topology {
         Ok(ClusterView { epoch, cluster_id, me, ring, next, keyspaces, written_off, dropped, sweeps, access })
     }
 
-    /// The entry of the member's data directory in `lost`, if it was given up and not replaced yet.
+    /// Returns the entry in `lost` for the member's data directory, if that directory was declared lost and has not
+    /// been replaced yet.
     pub fn lost(&self, member: &Member) -> Option<&LostDisk> {
         self.lost.iter().find(|lost| lost.disk == member.disk)
     }
 
-    /// The members that were not given up, or that have come back with another data directory.
+    /// Returns the members that were not declared lost, or that have since rejoined with a new data directory.
     pub fn present(&self) -> impl Iterator<Item = &Member> {
         self.members.iter().filter(|member| self.lost(member).is_none())
     }
 
-    /// True if `node` was removed from the cluster, or its data directory `disk` was given up.
+    /// True if `node` was removed from the cluster, or its data directory `disk` was declared lost.
     pub fn is_over_for(&self, node: NodeId, disk: u64) -> bool {
         self.member(node).is_none() || self.lost.iter().any(|lost| lost.disk == disk)
     }
 
-    /// True if the members have agreed on keys, so that their links use TLS.
+    /// True if the members have node keys, which means that the links between them use TLS.
     pub fn has_keys(&self) -> bool {
         self.members.iter().any(|member| member.key.is_some())
     }
@@ -266,9 +270,9 @@ impl Topology {
         self.members.iter().find(|member| member.name == name)
     }
 
-    /// The *keepers*: the members of which a majority decides the next epoch. They are the longest-standing members
-    /// that own keys, from different racks as far as possible. A cluster of up to two members has one keeper, a larger
-    /// one three, and one with at least five racks five.
+    /// Returns the *keepers*: the members that vote on the next epoch, which a majority of them decides. They are the
+    /// longest-standing members that own keys, from different racks as far as possible. There is one keeper in a
+    /// cluster of up to two members, five in a cluster with at least five racks, and three otherwise.
     pub fn keepers(&self) -> Vec<NodeId> {
         let mut members: Vec<&Member> = self.present().filter(|member| 0 < member.weight).collect();
         if members.is_empty() {

@@ -1,9 +1,10 @@
-//! Readmission: restores the votes of members that run on copied data directories, when most keepers are among them.
+//! Readmission: restores the votes of members that run on copied data directories, when most keepers (voting members)
+//! are among them.
 //!
-//! A directory that was copied, restored or moved to another disk gets another number. It has no vote until an epoch
-//! names that number, because the original may have made later promises. If this happens to most keepers at once, they
-//! cannot decide such an epoch. Then most members, and most keepers among them, decide one together that names all
-//! these numbers.
+//! A directory that was copied, restored or moved to another disk gets a new ID. It has no vote until a topology
+//! records that ID, because the original may have made later promises. If this happens to most keepers at the same
+//! time, they cannot decide such a topology. Instead, a majority of the members, including a majority of the keepers,
+//! decides one that records all the new IDs.
 
 use std::collections::BTreeMap;
 
@@ -24,15 +25,15 @@ pub(super) fn is_copy(disk: u64, other: u64) -> bool {
     disk != other && disk & !COPY_BITS == other & !COPY_BITS
 }
 
-/// The epoch of a readmission that follows the epoch `known`.
+/// Returns the epoch number to use for readmitting copied data directories, when `known` is the latest epoch.
 pub(super) fn readmission_epoch(known: u64) -> u64 {
     (known / READMISSION_EPOCHS + 1) * READMISSION_EPOCHS
 }
 
 impl Topology {
-    /// The copied data directories to readmit, each as the ID in the topology and the current ID. `None` if most
-    /// keepers have a vote, because they can decide normally, or if too few members answer. `disk` returns the current
-    /// ID of a node that answers.
+    /// Returns the copied data directories to readmit, each as its ID in the topology and its current ID. Returns
+    /// `None` if too few members answer, or if most keepers (regular voters) still have a vote and can decide normally.
+    /// `disk` returns the current directory ID of a node that answers.
     pub fn copies_to_readmit(&self, disk: impl Fn(NodeId) -> Option<u64>) -> Option<Vec<(u64, u64)>> {
         let there: BTreeMap<NodeId, (u64, u64)> =
             self.present().filter_map(|member| Some((member.id(), (member.disk, disk(member.id())?)))).collect();
@@ -48,7 +49,7 @@ impl Topology {
     }
 
     /// Records the current IDs of the copied data directories, and advances to the next readmission epoch. Directories
-    /// that were given up are not readmitted.
+    /// that were declared lost are not readmitted.
     pub(super) fn readmit(&mut self, copies: &[(u64, u64)]) -> Result<(), ChangeError> {
         let before = self.epoch - 1;
         let mut is_news = false;

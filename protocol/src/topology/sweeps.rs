@@ -48,7 +48,8 @@ pub struct Sweep {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Sweeps {
     pub latest: Sweep,
-    /// The second-latest sweep. Each replica without wounds has every write up to its time, or a newer version.
+    /// The second-latest tombstone sweep. Every replica that has not lost data has all writes up to this sweep's time,
+    /// or newer versions of them.
     pub swept: Sweep,
     /// The third-latest sweep. Objects that were deleted up to its time count as absent, and may be purged.
     pub horizon: Sweep,

@@ -1,8 +1,8 @@
 //! The client side of a watch, as a state machine without I/O or clock.
 //!
-//! The follower keeps one `CHANGES` request open at each shard that replicates some of its keys: a *stream*. It reads a
-//! key at the replica that notifies an unknown digest, and turns the results into events. `key` has the state of one
-//! key.
+//! The follower keeps one `CHANGES` request open at each shard that replicates some of its keys. This sequence of
+//! requests is a *stream*. When a replica reports an unknown digest for a key, the follower reads the key at that
+//! replica, and turns the result into an event. The `key` module holds the state of one key.
 
 mod key;
 #[cfg(test)]
@@ -27,14 +27,14 @@ use crate::ring::{ObjectKey, Ring, shard_of};
 use crate::wire::DataAnswer;
 use key::WatchedKey;
 
-/// Follows keys of one keyspace.
+/// The client-side state machine of a watch. It follows the changes of individual keys in one keyspace.
 #[derive(Debug)]
 pub struct Follower {
-    /// The wait of each `CHANGES` request.
+    /// How long a shard may hold each `CHANGES` request open while it waits for a change.
     wait: Duration,
-    /// How long a key may lack a working majority before [`FollowerEvent::Stalled`].
+    /// How long a key may lack a working majority of replicas before the follower emits [`FollowerEvent::Stalled`].
     patience: Duration,
-    /// The epoch of the last [`Follower::route`].
+    /// The topology epoch passed to the last call of [`Follower::route`].
     epoch: u64,
     keys: BTreeMap<ObjectKey, WatchedKey>,
     streams: Streams,
@@ -50,26 +50,29 @@ pub struct Follower {
 
 type Streams = BTreeMap<PeerShard, Stream>;
 
-/// The `CHANGES` requests to one shard.
+/// The state of the successive `CHANGES` requests to one shard.
 #[derive(Debug, Default)]
 struct Stream {
-    /// Sorted, and not empty.
+    /// The watched keys that this shard replicates. The list is sorted and never empty.
     keys: Vec<ObjectKey>,
     position: Bytes,
     /// The request in progress, and when it was sent.
     asked: Option<(FollowerRequestId, Instant)>,
-    /// The epoch of the last reply, and when its request was sent. `None` while keys move.
+    /// The epoch of the last reply, and the time at which its request was sent. `None` while a ring change is moving
+    /// the keys.
     answered: Option<(u64, Instant)>,
     failures: Option<Failures>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum FollowerEvent {
-    /// The first state of a key, or a later one. The read that returned it began at `asked_at`.
+    /// The initial or a changed state of a watched key. `asked_at` is the start time of the read that returned it.
     Key { key: ObjectKey, answer: DataAnswer, asked_at: Instant },
-    /// The earlier events cover all writes that a strict majority acknowledged before this time.
+    /// The watch is up to date as of this time: the events so far cover all writes that a strict majority acknowledged
+    /// before it.
     Current(Instant),
-    /// Requests fail at too many replicas of some key, among them `node`. The follower keeps trying.
+    /// Requests are failing at so many replicas of some key that no majority is left. `node` is one of these replicas.
+    /// The follower keeps retrying.
     Stalled { node: NodeId },
 }
 
@@ -90,12 +93,13 @@ impl Follower {
         }
     }
 
-    /// Adds a key. [`Follower::route`] must follow. The caller keeps the keys within the limits of a request.
+    /// Adds a key to the watch. Call [`Follower::route`] afterwards. The caller must keep the set of keys within the
+    /// limits of one request.
     pub fn add(&mut self, key: ObjectKey) {
         self.keys.entry(key).or_default();
     }
 
-    /// Removes a key. [`Follower::route`] must follow.
+    /// Removes a key from the watch. Call [`Follower::route`] afterwards.
     pub fn remove(&mut self, key: &ObjectKey) {
         self.keys.remove(key);
     }
@@ -105,8 +109,9 @@ impl Follower {
         self.keys.get_mut(key).into_iter().for_each(|watched| watched.repeat(self.last_id));
     }
 
-    /// Assigns the keys to their replicas in the topology of `epoch`. `copies` is the keyspace's N, and `shards` returns
-    /// a node's number of shards. A stream keeps its position if its keys stay the same.
+    /// Assigns the watched keys to their replicas in the topology of `epoch`. `copies` is the keyspace's replication
+    /// factor, and `shards` returns a node's number of shards. The stream of requests to a shard keeps its position if
+    /// its keys stay the same.
     pub fn route(&mut self, epoch: u64, ring: &Ring, copies: u8, shards: impl Fn(NodeId) -> NonZeroU16) {
         let mut streams = Streams::new();
         for (key, watched) in &mut self.keys {
@@ -129,7 +134,7 @@ impl Follower {
         (self.epoch, self.streams) = (epoch, streams);
     }
 
-    /// Begins the reads that are due, first for the keys that were read longest ago.
+    /// Starts the key reads that are due, beginning with the least recently read keys.
     fn take_reads(&mut self, now: Instant) -> Vec<FollowerRequest> {
         let mut busy: BTreeMap<PeerShard, usize> = BTreeMap::new();
         self.reads.values().for_each(|(_, replica)| *busy.entry(*replica).or_default() += 1);

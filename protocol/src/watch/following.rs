@@ -1,4 +1,5 @@
-//! The interface between a follower, of keys or of a feed, and the code that sends its requests.
+//! The interface between a follower (the client-side state machine of a watch or feed) and the code that sends its
+//! requests.
 
 use core::time::Duration;
 
@@ -8,20 +9,21 @@ use crate::node::PeerShard;
 use crate::now::Instant;
 use crate::ring::ObjectKey;
 
-/// A follower as its driver sees it.
+/// The interface of a follower (the client-side state machine of a watch or feed) to its driver, the code that does the
+/// I/O.
 ///
-/// The driver sends what [`Following::take_requests`] returns, and reports one reply or failure for each request. It
-/// asks for requests again after each report, after a new topology and at [`Following::next_wake`], but only when it has
-/// taken all events. That bounds the queue of events.
+/// The driver sends the requests that [`Following::take_requests`] returns, and reports one reply or failure for each.
+/// It asks for more requests after each report, after a new topology, and at [`Following::next_wake`]. It must take all
+/// pending events before it asks, which bounds the event queue.
 pub trait Following {
-    /// Changes the wait of later `CHANGES` requests.
+    /// Sets how long a shard may hold future `CHANGES` requests open while it waits for a change.
     fn set_wait(&mut self, wait: Duration);
 
     /// Returns the requests that are due.
     fn take_requests(&mut self, now: Instant) -> Vec<FollowerRequest>;
 
-    /// When further requests or events become due without a reply. `now` must be the time of the last
-    /// [`Following::take_requests`].
+    /// Returns the next time at which requests or events become due even if no reply arrives. `now` must be the time of
+    /// the last [`Following::take_requests`] call.
     fn next_wake(&self, now: Instant) -> Option<Instant>;
 
     /// Handles the reply to a [`FollowerQuery::Changes`].
@@ -48,22 +50,24 @@ pub struct FollowerRequest {
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum FollowerQuery {
-    /// Answered with [`Following::on_changes`].
+    /// A request for change notifications. Pass its reply to [`Following::on_changes`].
     Changes(ChangesQuery),
-    /// A watch get. Answered with [`Following::on_read`].
+    /// A read of a changed key (`WATCH_GET`). Pass its reply to [`Following::on_read`].
     Read(ObjectKey),
 }
 
-/// The kind of a failed request. The follower retries both.
+/// Whether a failure of a follower's request is transient or lasting. The follower retries in both cases.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum FollowerFailure {
-    /// The failure may end by itself, such as a lost connection.
+    /// A failure that may clear up without intervention, such as a lost connection.
     Transient,
-    /// The node rejects the watch, for example because it is too old. A stall is reported without delay.
+    /// The node rejects the watch, for example because it runs too old a version. The follower reports a stall without
+    /// delay.
     Lasting,
 }
 
-/// Consecutive failures of a stream, or of the reads of one key at one replica.
+/// The backoff state after consecutive failures, either of the `CHANGES` requests to one shard or of the reads of one
+/// key at one replica.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Failures {
     pub(super) count: u32,
@@ -81,7 +85,8 @@ impl Failures {
         Failures { count: count.saturating_add(1), since, retry_at: now + backoff, is_lasting }
     }
 
-    /// True if the failures are to be reported.
+    /// True if the replica counts as down, so that a stall may be reported: the failure is lasting, or failures have
+    /// continued for `patience`.
     pub(super) fn is_down(&self, patience: Duration, now: Instant) -> bool {
         self.is_lasting || self.since + patience <= now
     }

@@ -20,19 +20,19 @@ pub struct ChangesQuery<Filter = ChangesFilter> {
     pub epoch: u64,
     /// How long the shard waits for a change before it sends an empty reply.
     pub wait: Duration,
-    /// The position of the shard's last reply for the same filter; empty for none.
+    /// The position from the shard's last reply for the same filter. Empty if there was no such reply.
     pub position: Bytes,
     pub filter: Filter,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ChangesFilter {
-    /// 1 to [`crate::limits::WATCH_KEYS_MAX`] keys of one keyspace.
+    /// Watches individual keys: 1 to [`crate::limits::WATCH_KEYS_MAX`] keys of one keyspace.
     Keys(Vec<ObjectKey>),
     Feed(Box<FeedFilter>),
 }
 
-/// A [`ChangesQuery`] on its way from the connection to the core of the same shard.
+/// A [`ChangesQuery`] with its requester, as a client connection passes it to the protocol core of the same shard.
 #[derive(Clone, Debug)]
 pub struct ChangesRequest<Filter = ChangesFilter> {
     /// Identifies the requester; returned with [`crate::Effect::Changes`].
@@ -41,26 +41,27 @@ pub struct ChangesRequest<Filter = ChangesFilter> {
     pub query: ChangesQuery<Filter>,
 }
 
-/// The keys that a shard may have changed since the position of a [`ChangesQuery`].
+/// The reply to a [`ChangesQuery`]: the keys that may have changed on the shard since the query's position.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ChangesReply {
     pub epoch: u64,
-    /// True if the replicas of one of the requested keys differ between the current ring and the next one. For a
-    /// feed: if there is a next ring.
+    /// True if a ring change is moving one of the requested keys to other replicas. For a feed, true if any ring change
+    /// is in progress.
     pub is_moving: bool,
     /// The opaque position for the next request.
     pub position: Bytes,
     pub notifications: Vec<Notification>,
-    /// Set in the replies to a feed.
+    /// The feed's status and watermark. `None` unless the request came from a feed.
     pub feed: Option<FeedProgress>,
 }
 
-/// A replica's copy of a key. It may not be durable, and other replicas may lack it.
+/// A notice that a replica's copy of a key may have changed. That copy may not be durable yet, and other replicas may
+/// lack it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Notification {
     /// The key without its keyspace.
     pub key: Bytes,
-    /// Comparable with [`StateIdentity::digest`].
+    /// The digest of the replica's copy. It can be compared with [`StateIdentity::digest`].
     pub digest: u64,
 }
 
@@ -69,28 +70,29 @@ pub struct Notification {
 pub enum ChangesOutcome {
     Reply(Box<ChangesReply>),
     Refused(Refusal),
-    /// The shard has its maximum of watches. A retry helps when others have ended.
+    /// The shard has reached its limit of watches. A retry can succeed once other watches have ended.
     TooManyWatches,
 }
 
-/// The fields that a watch get returns in addition to those of a get.
+/// The extra fields that a `WATCH_GET` returns compared with a normal get. They identify the key's state.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct StateIdentity {
     /// The digest of the stored state; 0 if nothing is stored.
     pub digest: u64,
     /// The digest of the live values and their versions; 0 if there are none.
     pub live_digest: u64,
-    /// The latest expiry time among the values that the node has left out as expired; 0 if there are none.
+    /// The latest expiry time among the values that the node omitted from its answer because they had expired. 0 means
+    /// that it omitted none.
     pub expired_until: Hlc,
     /// The time until the first live value expires, by the node's clock; zero if none expires.
     pub expires_in: Duration,
 }
 
-/// The reply to a watch get, as a client decodes it.
+/// The reply to a `WATCH_GET` request, as decoded by a client.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct WatchedAnswer {
     pub identity: StateIdentity,
-    /// [`DataAnswer::Found`] or [`DataAnswer::NotFound`].
+    /// The result of the read: either [`DataAnswer::Found`] or [`DataAnswer::NotFound`].
     pub answer: DataAnswer,
 }
 

@@ -6,7 +6,7 @@
 //!          ──WATCH_GET: key───────────────► the replica that sent an unknown digest; reads a majority, writes back
 //!          ◄─state, digest────────────────
 //! ```
-//! A node keeps nothing for a watch between two requests. So a slow client holds no memory and delays no writer.
+//! A node keeps no state for a watch between two requests. So a slow client holds no memory and delays no writer.
 //!
 //! Sending values with the notifications would be wrong: one replica's copy may be older than the last event, or may
 //! never reach a majority. An ordinary quorum read would be wrong too. It can return a minority's version that the next
@@ -14,12 +14,15 @@
 //!
 //! Invariants:
 //!
-//! 1. A replica notifies each change of its copy: from its `tail`, or by listing all keys if the position is invalid.
+//! 1. A replica reports each change of its copy: from its `tail` (the buffer of recent writes), or by listing all keys
+//!    if the request's position is invalid.
 //! 2. A watch get includes the copy of the node that coordinates it.
 //! 3. A watch get returns only a state that a strict majority holds durably.
-//! 4. A [`Follower`] accepts one read of a key at a time. With 3, no event is older than the previous one.
-//! 5. A key is current as of a time if a read began after it. It is also current if a majority of its replicas, in one
-//!    epoch without a move, have answered requests sent after that time, and all their notifications are read.
+//! 4. A [`Follower`] accepts one read of a key at a time. Together with invariant 3, this ensures that no event is
+//!    older than the previous one.
+//! 5. A key is current as of a time if a read began after that time. It is also current if a majority of its replicas
+//!    have answered requests sent after that time, and all their notifications are read. These answers must come from
+//!    one epoch in which the key is not moving.
 //!
 //! The simulator's checker `watch` detects violations of all five. [`feed`] builds on this for prefixes.
 

@@ -5,10 +5,10 @@
 //!   │ ╲──some were, or the position is invalid──► listing: these keys are loaded in turn ────────► replied
 //!   ╰──no right, not a replica, wounded, stopping, too many──► refused
 //! ```
-//! A view change, a wound and a bulk fill invalidate all positions, and each request in progress begins again.
+//! A view change, a data loss or a bulk fill invalidates all positions, and restarts each request in progress.
 //!
-//! Requests are not operations of the core, so that thousands of watches of one key take no capacity from its writers.
-//! A reply does not wait for the log: the watch get that follows does.
+//! These requests are kept outside the core's table of operations, so that thousands of watches of one key take no
+//! capacity from its writers. A reply does not wait until the log is durable. The `WATCH_GET` that follows it does.
 
 use core::time::Duration;
 use std::collections::{BTreeSet, VecDeque};
@@ -32,9 +32,11 @@ use crate::slab::Slab;
 use crate::ticket::Ticket;
 use crate::wire::reply::Refusal;
 
-/// The digest of a copy that cannot be read. It matches no state, so the client tries to read the key.
+/// The digest reported for a local copy that cannot be read. It matches no real state, so the watching client tries to
+/// read the key.
 const DIGEST_UNREADABLE: u64 = u64::MAX;
-/// A wait ends at a multiple of this fraction of its length, so that the empty replies of many watches share a send.
+/// A watch's deadline is rounded down to a multiple of its wait time divided by this number. Many watches then time out
+/// together, and their empty replies share one send.
 const WAIT_STEPS: u64 = 16;
 
 type KeysRequest = ChangesRequest<Vec<ObjectKey>>;
@@ -43,25 +45,26 @@ type KeysRequest = ChangesRequest<Vec<ObjectKey>>;
 #[derive(Debug)]
 pub(crate) struct Watches {
     requests: Slab<OpenRequest>,
-    /// The memory of `requests`, by [`bytes_of`].
+    /// The memory used by `requests` in bytes, as estimated by [`bytes_of`].
     bytes: usize,
     tail: Tail,
-    /// Until when writes are recorded; `None` while they are not.
+    /// The time until which writes are recorded for watches. `None` means that recording is off.
     active_until: Option<Instant>,
-    /// The keys of the waiting requests, each with the slot of its request.
+    /// An index of the waiting requests by key: pairs of a key's token and a slot in `requests`.
     waiting: BTreeSet<(Token, u32)>,
-    /// The ends of the waits, each with the slot of its request.
+    /// The deadlines of the waiting requests, each with the request's slot in `requests`.
     wait_ends: BTreeSet<(Instant, u32)>,
     /// The waiting requests whose keys were written during the current event.
     notified: Vec<Ticket>,
-    /// The listing requests that wait for one of the [`WATCH_LOADS_MAX`] loads.
+    /// The requests that need to load a key from the store, and are waiting because at most [`WATCH_LOADS_MAX`] loads
+    /// run concurrently.
     load_queue: VecDeque<Ticket>,
     loads: usize,
 }
 
 #[derive(Debug)]
 struct OpenRequest {
-    /// Its keys are sorted by token.
+    /// The client's request, with its keys sorted by token.
     request: KeysRequest,
     is_moving: bool,
     notifications: Vec<Notification>,
@@ -70,7 +73,8 @@ struct OpenRequest {
 
 #[derive(Debug)]
 enum RequestStage {
-    /// `left` has the indexes of the keys to load, the next one last. `position` precedes the first load.
+    /// The request is loading keys from the store to report their digests. `left` holds the indexes of the keys still
+    /// to load, with the next one last. `position` is the position in the recent writes from before the first load.
     Listing {
         left: Vec<usize>,
         position: Bytes,
@@ -81,7 +85,7 @@ enum RequestStage {
 }
 
 impl Watches {
-    /// Creates the state without requests. `salt` must differ between starts.
+    /// Creates a shard's watch state, with no requests. `salt` must differ between process starts.
     pub(crate) fn new(salt: u64) -> Watches {
         Watches {
             requests: Slab::default(),
@@ -101,7 +105,7 @@ impl Watches {
         (self.requests.len(), self.bytes)
     }
 
-    /// Notes an appended record. Without a recent request this is one branch.
+    /// Records a write for the watches. If there has been no recent watch request, this costs only one branch.
     #[inline]
     pub(crate) fn on_write(&mut self, key: &ObjectKey, record: &Record, now: Instant) {
         if self.active_until.is_some() {
@@ -129,7 +133,7 @@ impl Watches {
         }
     }
 
-    /// When [`end_waits`] must be called next. A stopping shard ends all waits at once.
+    /// Returns the time at which [`end_waits`] must be called next. A stopping shard ends all waits immediately.
     pub(crate) fn next_deadline(&self, is_stopping: bool) -> Option<Instant> {
         self.wait_ends.first().map(|(until, _)| if is_stopping { Instant(0) } else { *until })
     }
@@ -147,7 +151,7 @@ impl Watches {
     }
 }
 
-/// Starts a client's request.
+/// Starts serving a client's `CHANGES` request for single keys.
 pub(crate) fn begin(mut request: KeysRequest, operations: &mut InFlight, cx: &mut Context<'_>) {
     let origin = request.origin;
     let is_moving = match admit(&request, cx.state) {
@@ -179,13 +183,15 @@ pub(crate) fn begin(mut request: KeysRequest, operations: &mut InFlight, cx: &mu
     begin_loads(operations, cx);
 }
 
-/// Checks that this shard can serve all keys. Returns true if the replicas of one of them are changing.
+/// Checks that this shard can serve all keys of the request. Returns `Ok(true)` if a ring change is moving any of the
+/// keys to other replicas.
 fn admit(ChangesRequest { principal, query, .. }: &KeysRequest, state: &CoreState) -> Result<bool, Refusal> {
     let keyspace = query.filter.first().ok_or(Refusal::BadRequest)?.keyspace();
     if state.is_stopping {
         return Err(Refusal::Stopping);
     }
-    // Checked first, because an unknown keyspace ends the watch. This node may not know a new one yet.
+    // Check the epoch before the keyspace: this node may not know a new keyspace yet, and an unknown keyspace would end
+    // the watch.
     if state.view.epoch < query.epoch {
         return Err(Refusal::EpochTooOld);
     }
@@ -227,7 +233,7 @@ pub(super) fn end_of_wait(wait: Duration, now: Instant) -> Instant {
     Instant(end - end % step)
 }
 
-/// Loads the next key of the queued requests, as far as the limit allows.
+/// Starts loading the next key of each queued request, until the limit on concurrent loads is reached.
 fn begin_loads(operations: &mut InFlight, cx: &mut Context<'_>) {
     while cx.state.watches.loads < WATCH_LOADS_MAX
         && let Some(request) = cx.state.watches.load_queue.pop_front()
@@ -262,7 +268,7 @@ pub(crate) fn finish_event(cx: &mut Context<'_>) {
     }
 }
 
-/// Replies to the requests whose wait has ended.
+/// Replies to the waiting watch requests whose deadline has passed.
 pub(crate) fn end_waits(cx: &mut Context<'_>) {
     while cx.state.watches.next_deadline(cx.state.is_stopping).is_some_and(|until| until <= cx.now.instant)
         && let Some((_, slot)) = cx.state.watches.wait_ends.pop_first()
@@ -271,7 +277,8 @@ pub(crate) fn end_waits(cx: &mut Context<'_>) {
     }
 }
 
-/// Invalidates all positions, and begins the requests in progress again. This also checks their rights again.
+/// Invalidates the positions of all watches, and restarts the requests in progress. The restart also rechecks their
+/// access rights.
 pub(crate) fn restart_all(operations: &mut InFlight, cx: &mut Context<'_>) {
     let watches = &mut cx.state.watches;
     watches.tail.reset();
@@ -334,7 +341,7 @@ fn digest_of(record: &Record) -> u64 {
     }
 }
 
-/// The memory of a request in progress, with its index entries and notifications.
+/// The estimated memory of a request in progress in bytes, including its index entries and notifications.
 fn bytes_of(request: &KeysRequest) -> usize {
     let keys = request.query.filter.iter().map(|key| WATCH_KEY_OVERHEAD_BYTES + key.routed().len());
     WATCH_REQUEST_OVERHEAD_BYTES + keys.sum::<usize>()

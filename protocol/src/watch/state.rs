@@ -1,4 +1,4 @@
-//! Computes the digests by which a follower recognises the states of a key, and builds the reply to a watch get.
+//! Computes the digests by which a watching client recognises the states of a key, and builds the reply to `WATCH_GET`.
 
 use core::time::Duration;
 
@@ -13,13 +13,13 @@ use crate::register::RegisterRecord;
 use crate::ring::ObjectKey;
 use crate::wire::reply::{DataReply, Receipt, Refusal};
 
-/// The digest of a stored object in notifications. A register is identified by its accepted ballot, because replicas
-/// with the same record may differ in their promises.
+/// Returns the digest that identifies a stored object in watch notifications. A register is identified by its accepted
+/// ballot only, because replicas with the same record may have made different promises.
 pub(crate) fn digest(object: &EncodedObject) -> u64 {
     RegisterRecord::of(object).map_or_else(|| object.digest(), |record| ballot_digest(record.accepted))
 }
 
-/// The reply for the versions `stored`, which a majority holds.
+/// Builds the reply to a `WATCH_GET` from the versions in `stored`, which a majority of the replicas holds.
 pub(crate) fn reply_of_versions(
     key: &ObjectKey,
     stored: Option<EncodedObject>,
@@ -50,8 +50,8 @@ pub(crate) fn reply_of_versions(
     DataReply::Watched { identity, reply: Box::new(reply) }
 }
 
-/// Adds the identity of `record` to the `reply` of a register get. The replicas agree on an expiry before it is
-/// reported, so no value is left out by this node's clock.
+/// Turns the `reply` to a register get into a reply to `WATCH_GET`, by adding the digests of `record`. The replicas
+/// agree on an expiry before it is reported, so this node's clock never causes a value to be omitted.
 pub(crate) fn reply_of_register(record: &RegisterRecord, reply: DataReply, wall: Hlc) -> DataReply {
     let version = ballot_digest(record.written) ^ record.expires_at.unwrap_or_default().0;
     let identity = StateIdentity {
@@ -72,7 +72,8 @@ fn ballot_digest(ballot: Ballot) -> u64 {
     xxh3_64(&bytes)
 }
 
-/// Rounded up, so that the result is not zero and a read after it finds the value expired.
+/// Returns the time until `expiry`, or zero if there is no expiry. The time is rounded up, so that it is never zero
+/// otherwise and a read after it finds the value expired.
 fn expires_in(expiry: Option<Hlc>, wall: Hlc) -> Duration {
     expiry.map_or(Duration::ZERO, |expiry| Duration::from_millis(expiry.millis().saturating_sub(wall.millis()) + 1))
 }

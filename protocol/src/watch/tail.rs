@@ -1,7 +1,8 @@
-//! The tokens of a shard's latest writes. They show what was written between a reply and the client's next request.
+//! The *tail*: a buffer with the tokens of a shard's latest writes. It shows what was written between a reply to a
+//! watch and the client's next request.
 //!
-//! A position consists of the tail's generation and the number of writes in it. A new generation begins whenever copies
-//! may have changed without a recorded write, and invalidates all earlier positions.
+//! A position consists of the tail's generation and the number of writes in that generation. A new generation begins
+//! whenever stored objects may have changed without a recorded write. It invalidates all earlier positions.
 
 use std::collections::VecDeque;
 
@@ -14,19 +15,22 @@ use crate::ring::Token;
 #[derive(Debug)]
 pub(super) struct Tail {
     generation: u64,
-    /// The number of writes of this generation that precede `tokens`.
+    /// The number of writes in this generation that have already been evicted from `tokens`.
     dropped: u64,
     tokens: VecDeque<Token>,
 }
 
 impl Tail {
-    /// Creates an empty tail. `salt` must differ between starts.
+    /// Creates an empty buffer of recent writes. `salt` must differ between process starts, so that positions from
+    /// before a restart are invalid.
     pub(super) fn new(salt: u64) -> Tail {
-        // Salts may be close together. The hash keeps the generations of two starts apart.
+        // Hash the salt, because salts may be close together and the generations of two process starts must not
+        // overlap.
         Tail { generation: xxhash_rust::xxh3::xxh3_64(&salt.to_le_bytes()), dropped: 0, tokens: VecDeque::new() }
     }
 
-    /// Begins a new generation, and frees the memory.
+    /// Discards the buffered writes, frees their memory, and starts a new generation, which invalidates all earlier
+    /// positions.
     pub(super) fn reset(&mut self) {
         *self = Tail { generation: self.generation.wrapping_add(1), dropped: 0, tokens: VecDeque::new() };
     }
@@ -45,7 +49,8 @@ impl Tail {
         [self.generation.to_le_bytes(), writes.to_le_bytes()].concat().into()
     }
 
-    /// The tokens written after `position`; `None` if the tail does not have that position.
+    /// Returns the tokens of the keys written after `position`, or `None` if that position is invalid or has been
+    /// evicted from the buffer.
     pub(super) fn since(&self, position: &[u8]) -> Option<impl Iterator<Item = Token>> {
         let (generation, writes) = position.split_first_chunk()?;
         let (generation, writes) = (u64::from_le_bytes(*generation), u64::from_le_bytes(writes.try_into().ok()?));

@@ -1,10 +1,11 @@
-//! The requests of clients.
+//! Encodes and decodes the requests of clients.
 //!
-//! Invalid bytes are a [`DecodeError`], and the stream cannot be decoded any further. A valid message with an
-//! impossible request, such as an empty key or a value that is too long, is [`Decoded::Refused`], or a refused item of
-//! a batch. Then the connection stays.
+//! Invalid bytes cause a [`DecodeError`], after which the stream cannot be decoded any further. A well-formed message
+//! with an impossible request, such as an empty key or an oversized value, becomes [`Decoded::Refused`] or a refused
+//! item of a batch. In that case the connection stays open.
 //!
-//! The routed key is contiguous in each request, so its token is computed from the read buffer without a copy.
+//! Each request contains its keyspace and key contiguously (the routed form), so the key's token is computed from the
+//! read buffer without a copy.
 
 use bytes::Bytes;
 
@@ -17,7 +18,7 @@ use crate::key_list::{KeyCursor, KeyQuery};
 use crate::limits;
 use crate::watch::ChangesQuery;
 
-/// The first version of the client protocol that lists keys.
+/// The first version of the client protocol that supports listing keys.
 pub const KEYS_SINCE_VERSION: u8 = 2;
 
 /// A message from a client.
@@ -53,7 +54,7 @@ numbered! {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct BatchRequest {
     pub kind: BatchKind,
-    /// The options of all items. Each valid item has a copy.
+    /// The options shared by all items. Each valid item also holds a copy of them.
     pub options: RequestOptions,
     /// The requests of the batch. An invalid item is decoded as a refusal, and does not affect the other items.
     pub items: Vec<Result<DataRequest, Refusal>>,
@@ -146,7 +147,7 @@ fn decode_data(kind: BatchKind, body: Bytes) -> Result<Decoded, DecodeError> {
     })
 }
 
-/// Decodes a watch get, which has the body of a get.
+/// Decodes a `WATCH_GET` request, whose body has the same format as that of a get.
 fn decode_watch_get(body: Bytes) -> Result<Decoded, DecodeError> {
     Ok(match decode_data(BatchKind::Get, body)? {
         Decoded::Message(ClientMessage::Data(DataRequest::Get { key, options })) => {
@@ -203,7 +204,8 @@ pub fn encode_data(
     Ok(())
 }
 
-/// Appends the frame of a get of the key `routed`, which is in routed form and of valid lengths.
+/// Appends the frame of a get request. `routed` is the key in routed form (keyspace length, keyspace, key), and its
+/// lengths must be valid.
 pub fn encode_get(request_id: u32, options: &RequestOptions, routed: &[u8], out: &mut Vec<u8>) {
     let frame = begin_frame(out, Opcode::Get, request_id);
     data_body::append_options(options, out);

@@ -1,10 +1,10 @@
 //! The replies of nodes to clients.
 //!
-//! A node encodes a reply from the stored object directly into the connection's buffer. A client gets slices of the
-//! body.
+//! A node encodes a reply from the stored object directly into the connection's buffer. A client decodes it into slices
+//! of the frame's body.
 //!
-//! The replies to a batch of gets may exceed the largest frame. An item that does not fit is refused with `ReplyFull`.
-//! Space for such a refusal is reserved for each remaining item.
+//! The replies to a batch of gets may exceed the maximum frame size. An item that does not fit is refused with
+//! `ReplyFull`. The encoder reserves space for such a refusal for each remaining item.
 
 mod decode;
 mod encode;
@@ -27,9 +27,9 @@ use crate::now::Instant;
 use crate::object::{EncodedObject, SiblingKind};
 use crate::watch::{ChangesReply, WatchedAnswer};
 
-/// Bytes of an [`AnswerHead`].
+/// The encoded size of an [`AnswerHead`] in bytes.
 const HEAD_BYTES: usize = 24;
-/// Bytes of an answer without context and values, such as a refusal.
+/// The encoded size in bytes of an answer without context and values, such as a refusal.
 const ANSWER_BYTES_MIN: usize = HEAD_BYTES + 8;
 
 const _: () =
@@ -60,17 +60,17 @@ numbered! {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct AnswerHead {
     pub(super) status: Status,
-    /// A field that depends on the status. Refused: the reason. Stored: the number of live versions of the key. Found:
-    /// the low 16 bits of the expiry time.
+    /// A field whose meaning depends on the status. For `Refused` it is the reason, for `Stored` the key's number of
+    /// live versions, and for `Found` the low 16 bits of the expiry time.
     detail: u16,
-    /// A second field that depends on the status. Refused: milliseconds until a retry may help, or 0. Found: the higher
-    /// bits of the expiry time.
+    /// A second field whose meaning depends on the status. For `Refused` it is the delay in milliseconds until a retry
+    /// may help, or 0. For `Found` it is the upper bits of the expiry time.
     more: u32,
     pub(super) receipt: Receipt,
 }
 
-/// Encoded as `u8 status | u8 zero | u16 detail | u32 more | receipt`. It is appended in one copy, because every get
-/// needs it.
+/// Encoded as `u8 status | u8 zero | u16 detail | u32 more | receipt`. The header is assembled on the stack and
+/// appended with a single copy, because every get needs it.
 impl Field for AnswerHead {
     #[inline]
     fn append(&self, out: &mut Vec<u8>) {
@@ -104,7 +104,8 @@ impl AnswerHead {
             DataReply::NotFound { receipt, .. } => head(Status::NotFound, *receipt, 0),
             DataReply::Stored { receipt, object, .. } => head(Status::Stored, *receipt, live_versions(object)),
             DataReply::Refused { refusal, retry_after } => {
-                // Rounded up, so that a short time does not become 0, which means none.
+                // Round the retry delay up, so that a short delay does not become 0, which means that none is
+                // suggested.
                 let millis = retry_after.unwrap_or_default().as_nanos().div_ceil(1_000_000);
                 let more = u32::try_from(millis).unwrap_or(u32::MAX);
                 AnswerHead { more, ..head(Status::Refused, Receipt::default(), *refusal as u16) }
@@ -126,13 +127,13 @@ impl AnswerHead {
         Ok((refusal, (self.more != 0).then(|| Duration::from_millis(self.more.into()))))
     }
 
-    /// When the first of the found values expires, if one does.
+    /// Returns the earliest expiry time of the returned values, or `None` if none of them expires.
     fn expires_at(&self) -> Option<Hlc> {
         let millis = u64::from(self.more) << 16 | u64::from(self.detail);
         (millis != 0).then(|| Hlc::from_millis(millis))
     }
 
-    /// The error for a field that an answer of this status does not have.
+    /// Returns the decoding error for an answer with a field that its status does not allow.
     pub(super) fn makes_no_sense(&self) -> DecodeError {
         DecodeError::BadValue { what: "status", found: self.status as u64 }
     }
@@ -174,7 +175,7 @@ pub enum ClientReply {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct KeysReply {
     pub receipt: Receipt,
-    /// Where the next page begins; [`KeyCursor::is_end`] if there is none.
+    /// The cursor at which the next page begins. After the last page, [`KeyCursor::is_end`] is true for it.
     pub next: KeyCursor,
     /// The keys of the page, in no particular order. They are slices of the frame's body.
     pub keys: Vec<Bytes>,
@@ -216,7 +217,7 @@ pub enum DataAnswer {
         receipt: Receipt,
         /// The context of the version that the change has created.
         context: Bytes,
-        /// After an addition: the sum, as decimal digits.
+        /// If the change added to a number, the resulting sum as decimal digits.
         sum: Option<Bytes>,
     },
     /// The condition of the change was not met, and the register is unchanged.

@@ -26,8 +26,8 @@ const ROUTED_PREFIX_BYTES: usize = 2;
 /// One item: the request, or why it is refused.
 pub(super) type Item = Result<DataRequest, Refusal>;
 
-/// Appends `u8 level | u8 quorum | u8 has a time to live | u8 zero | u32 deadline`, and the `u64` milliseconds to live
-/// if there are any.
+/// Appends the request options: `u8 level | u8 quorum | u8 has a time to live | u8 zero | u32 deadline`. If there is a
+/// time to live, it follows as `u64` milliseconds.
 pub(super) fn append_options(options: &RequestOptions, out: &mut Vec<u8>) {
     out.extend_from_slice(&[options.level.code(), options.quorum as u8, u8::from(options.ttl.is_some()), 0]);
     out.extend_from_slice(&options.deadline.0.to_le_bytes());
@@ -53,8 +53,8 @@ pub(super) fn read_options(reader: &mut Reader) -> Result<Result<RequestOptions,
     Ok(options.ok_or(Refusal::BadQuorum))
 }
 
-/// The byte strings of an item, and their number: the routed key, the context unless it is a get, and the value of a
-/// put.
+/// Returns the byte strings of a request item, and how many there are. Every item has a routed key (keyspace and key).
+/// A put or delete adds a context, and a put also adds a value.
 fn runs(request: &DataRequest) -> ([&[u8]; 3], usize) {
     let routed = request.key().routed();
     match request {
@@ -65,7 +65,7 @@ fn runs(request: &DataRequest) -> ([&[u8]; 3], usize) {
     }
 }
 
-/// Bytes of one item in a body.
+/// Returns the encoded size in bytes of one request item in a frame's body.
 pub fn item_bytes(request: &DataRequest) -> usize {
     let (runs, count) = runs(request);
     let change_bytes = if let DataRequest::Change { change, .. } = request { change_bytes(change) } else { 0 };
@@ -109,8 +109,8 @@ pub(super) fn read_item(reader: &mut Reader, kind: BatchKind, options: RequestOp
     Ok(key.and_then(|key| request_of(kind, key, options, context, value)))
 }
 
-/// Reads a routed key. A keyspace name that extends past its end is a decoding error. An invalid name length, or a key
-/// that is empty or too long, is a refusal.
+/// Reads a routed key (keyspace length, keyspace, key). A keyspace name that extends past the end of the routed key is
+/// a decoding error. An invalid name length, or a key that is empty or too long, only refuses the request.
 fn read_key(reader: &mut Reader, routed_bytes: usize) -> Result<Result<ObjectKey, Refusal>, DecodeError> {
     let routed = reader.bytes(routed_bytes, "routed key")?;
     let Some(prefix) = routed.first_chunk::<ROUTED_PREFIX_BYTES>() else {
@@ -150,7 +150,7 @@ fn request_of(kind: BatchKind, key: ObjectKey, options: RequestOptions, context:
 
 fields!(Change: client, number, since, context, condition, action);
 
-/// Bytes of a change in a body.
+/// Returns the encoded size in bytes of a register change in a frame's body.
 fn change_bytes(change: &Change) -> usize {
     let condition = if let Condition::Value(_) = change.condition { 4 } else { 0 };
     let action = match change.action {

@@ -13,23 +13,24 @@ numbered! {
     ErrorCode: u16 {
         /// The frame or its body is invalid. Ends the connection.
         Malformed = 1,
-        /// Wrong checksum: the data were damaged on the way. Ends the connection; a new one may work.
+        /// The checksum is wrong, so the data were damaged in transit. The connection is closed, but a new one may
+        /// work.
         Damaged = 2,
-        /// No common version. Ends the connection.
+        /// The client and the node support no common protocol version. The connection is closed.
         Version = 3,
-        /// An unknown opcode, or one that clients do not send. The connection stays.
+        /// The opcode is unknown, or is not one that clients may send. The connection stays open.
         UnknownOpcode = 4,
         /// The frame exceeds the limits in the hello reply. Ends the connection.
         TooLong = 5,
-        /// The first frame was not `HELLO`, or a later one was. Ends the connection.
+        /// The first frame was not `HELLO`, or `HELLO` was sent again later. The connection is closed.
         HelloExpected = 6,
         /// The authentication has failed. Ends the connection.
         Authentication = 7,
         /// The node has too many connections, and closes this one. Another node may accept the client.
         TooManyConnections = 8,
-        /// The node is stopping. Ends the connection; another node may accept it.
+        /// The node is stopping and closes the connection. Another node may accept the client.
         Stopping = 9,
-        /// Another node has to be upgraded first. The connection stays.
+        /// The request needs a feature that another node supports only after an upgrade. The connection stays open.
         PeerTooOld = 10,
     }
 }

@@ -16,11 +16,11 @@ use super::{DecodeError, Opcode};
 use crate::encoding::Field;
 use rondo_checksum::{KEPT_BYTES_MAX, KEPT_BYTES_MIN, joined};
 
-/// Bytes of the header.
+/// The size of a frame header in bytes.
 pub const HEADER_BYTES: usize = 20;
 /// The first two bytes of each frame, little-endian: `R`, `D`.
 pub const MAGIC: u16 = 0x4452;
-/// The version of the frame's layout. `HELLO` always travels in a frame of version 1.
+/// The version of the frame layout. `HELLO` is always sent in a frame of version 1.
 pub const FRAME_VERSION: u8 = 1;
 /// The number of header bytes that the checksum covers: all before the checksum field.
 const COVERED_BYTES: usize = 16;
@@ -111,10 +111,10 @@ impl Header {
         Ok((header, u32::from_le_bytes([c0, c1, c2, c3])))
     }
 
-    /// The opcode of a frame without flags.
+    /// Returns the frame's opcode, after checking that it is known and that no flags are set.
     ///
     /// # Errors
-    /// Unknown opcode, or a flag that version 1 does not have.
+    /// The opcode is unknown, or a flag is set. Version 1 defines no flags.
     pub fn known_opcode(&self) -> Result<Opcode, DecodeError> {
         if self.flags != 0 {
             return Err(DecodeError::BadValue { what: "flags", found: u64::from(self.flags) });
@@ -156,7 +156,7 @@ pub(super) fn append_frame(opcode: Opcode, request_id: u32, body: &impl Field, o
 }
 
 impl FrameStart {
-    /// Bytes of the body so far.
+    /// Returns the number of body bytes appended to the frame so far.
     pub fn body_bytes(&self, out: &[u8]) -> usize {
         out.len() - self.at - HEADER_BYTES
     }
@@ -166,8 +166,8 @@ impl FrameStart {
         self.finish_with(out, checksum);
     }
 
-    /// Like `finish`, for a frame that ends with a value of `value_bytes` bytes. `kept` caches the value's checksum,
-    /// and is 0 at first.
+    /// Like `finish`, for a frame that ends with a value of `value_bytes` bytes. `kept` caches the value's checksum; 0
+    /// means that it has not been computed yet.
     pub(super) fn finish_with_value(self, out: &mut [u8], value_bytes: usize, kept: &AtomicU32) {
         if !(KEPT_BYTES_MIN..=KEPT_BYTES_MAX).contains(&value_bytes) {
             return self.finish(out);

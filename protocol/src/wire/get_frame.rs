@@ -1,7 +1,7 @@
-//! Parses a get in place in the receive buffer.
+//! Parses a get request in place in the receive buffer.
 //!
-//! Most gets are answered at once from memory, so their frames are not split off the buffer. All other frames, incomplete and
-//! damaged ones included, are left to [`super::next_frame`] and [`super::decode_client`].
+//! Most gets are answered immediately from memory, so their frames need not be split off the buffer. All other frames,
+//! including incomplete and damaged ones, are left to [`super::next_frame`] and [`super::decode_client`].
 
 use super::Opcode;
 use super::frame::{FRAME_VERSION, HEADER_BYTES, Header, MAGIC, checksum};
@@ -15,7 +15,7 @@ pub struct GetFrame<'a> {
     pub request_id: u32,
     pub options: RequestOptions,
     pub key: KeyRef<'a>,
-    /// Bytes of the whole frame.
+    /// The size of the whole frame in bytes.
     pub bytes: usize,
 }
 
@@ -33,7 +33,8 @@ impl<'a> GetFrame<'a> {
         let (header, crc) = Header::read(head).ok()?;
         let bytes = HEADER_BYTES + header.body_bytes as usize;
         let whole = buffer.get(..bytes)?;
-        // Gets have no time to live, and there are no flags yet.
+        // The two zero bytes in the pattern are the time-to-live flag, which a get never sets, and a reserved byte. No
+        // frame flags are defined yet.
         let [level, quorum, 0, 0, d0, d1, d2, d3, k0, k1, k2, k3, routed @ ..] = &whole[HEADER_BYTES..] else {
             return None;
         };

@@ -1,4 +1,4 @@
-//! The data of gossip. `cluster::gossip` has the rules by which it spreads.
+//! The data that gossip carries. `cluster::gossip` has the rules for spreading them.
 
 use core::num::NonZeroU16;
 use core::time::Duration;
@@ -13,8 +13,8 @@ use crate::trouble::Troubles;
 /// A gossip message. Each part may be empty.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct GossipMessage {
-    /// The latest version that the sender knows of each member, in the order of the ring's nodes. The receiver answers
-    /// with newer ones.
+    /// For each member, in the order of the ring's nodes, the latest version of its state that the sender knows. The
+    /// receiver answers with any newer states.
     pub versions: Vec<Version>,
     pub news: Vec<News>,
     pub wanted: Vec<MemberIndex>,
@@ -28,7 +28,7 @@ pub struct Version(pub u32);
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct MemberIndex(pub u16);
 
-/// A state that a member has reported.
+/// A member's self-reported state, as spread by gossip.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct News {
     pub node: NodeId,
@@ -40,12 +40,13 @@ pub struct News {
     pub state: NodeState,
 }
 
-/// The state of a node. Each shard reports its part, and the first shard sends the sum to the cluster.
+/// The state that a node reports by gossip. Each shard contributes its part, and the node's first shard sends the total
+/// to the cluster.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct NodeState {
     /// The start time of the node's process, which distinguishes its restarts.
     pub life: u64,
-    /// The ID of the node's data directory, on which the members may not have agreed yet; 0 if unknown.
+    /// The ID of the node's data directory, or 0 if it is unknown. The agreed topology may not contain this ID yet.
     pub disk: u64,
     /// The epoch of the node's topology.
     pub epoch: u64,
@@ -54,30 +55,33 @@ pub struct NodeState {
     pub clock_ahead_millis: i32,
     /// The recent rate of client requests.
     pub requests_per_second: u32,
-    /// Client requests without a reply.
+    /// The number of client requests that have not been answered yet.
     pub in_flight: u32,
     /// The number of virtual nodes in which the node has lost data, and which it does not serve until they are
     /// repaired.
     pub wounded_vnodes: u32,
-    /// The number of pending repair comparisons: pairs of a replica group and another replica that were not compared
-    /// since either side was unreachable.
+    /// The number of pending repair comparisons. Each is a pair of a replica group and another replica, and has not
+    /// been compared since either side was last unreachable.
     pub pairs_behind: u32,
     pub hint_bytes: u64,
-    /// The epoch in which the node has all its data for the next ring; 0 if there is none.
+    /// The epoch in which the node has received all data that it needs for the next ring. 0 means that there is no such
+    /// epoch.
     pub complete: u64,
-    /// The epoch in which the node is ready for the next sweep (see [`crate::topology::sweeps`]); 0 if there is none.
+    /// The epoch in which the node is ready for the next tombstone sweep (see [`crate::topology::sweeps`]). 0 means
+    /// that it is not ready.
     pub settled: u64,
     /// The estimated number of the node's objects that wait to be purged by sweeps, mostly tombstones.
     /// At least 1 while the node serves a feed.
     pub dead_objects: u64,
-    /// The shards of other nodes that share virtual nodes with this node and that it cannot reach: at most
-    /// [`GOSSIP_SILENT_MAX`].
+    /// The peer shards that this node cannot reach, among those that share virtual nodes with it. At most
+    /// [`GOSSIP_SILENT_MAX`] are listed.
     pub silent: Vec<PeerShard>,
-    /// The fields that links of version 1 do not carry. `None` if the state has come only over such links.
+    /// The fields added after version 1 of the peer protocol. `None` if the state has arrived only over links of
+    /// version 1.
     pub details: Option<NodeDetails>,
 }
 
-/// The part of a node's state that links of version 1 do not carry.
+/// The part of a node's gossip state that was added after version 1 of the peer protocol.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct NodeDetails {
     /// The address of the node's admin port, if other machines can reach it.
@@ -105,8 +109,8 @@ impl Version {
         Version(self.0.wrapping_add(1).max(1))
     }
 
-    /// Is this version later than `other`? The comparison allows for wrapped numbers (RFC 1982), so there is a later
-    /// version than any that a peer claims.
+    /// True if this version is later than `other`. The comparison allows for wraparound (RFC 1982), so whatever version
+    /// a peer claims, a later one exists.
     pub fn is_after(self, other: Version) -> bool {
         self != Version::NONE && (other == Version::NONE || 0 < self.0.wrapping_sub(other.0).cast_signed())
     }
@@ -146,7 +150,7 @@ impl NodeState {
         self.settled = if self.settled == part.settled { self.settled } else { 0 };
         self.dead_objects = self.dead_objects.saturating_add(part.dead_objects);
         self.silent.extend_from_slice(&part.silent);
-        // Two shards may report the same peer.
+        // Remove duplicates, because two shards may report the same unreachable peer.
         self.silent.sort_unstable();
         self.silent.dedup();
         self.silent.truncate(GOSSIP_SILENT_MAX);
@@ -167,7 +171,7 @@ impl NodeState {
 }
 
 impl GossipMessage {
-    /// Appends the fields that a link of this version carries behind those of version 1.
+    /// Appends the fields added after version 1 of the peer protocol, as far as a link of this `version` carries them.
     pub(super) fn append_later_fields(&self, version: PeerVersion, out: &mut Vec<u8>) {
         if PeerVersion::Two <= version {
             self.news.iter().for_each(|news| news.state.details.append(out));

@@ -108,7 +108,7 @@ pub struct Limits {
 }
 
 impl Limits {
-    /// The values of [`crate::limits`].
+    /// The limits of this build, taken from [`crate::limits`].
     pub const OURS: Limits = Limits {
         frame_body_bytes_max: limits::FRAME_BODY_BYTES_MAX as u32,
         key_bytes_max: limits::KEY_BYTES_MAX as u32,
@@ -129,8 +129,8 @@ fields!(
 pub struct AdminPort {
     /// The admin port's `host:port`. The host may be a wildcard address.
     pub address: Arc<str>,
-    /// The port at which the node listens for clients. If a client has connected to another port, there is a port
-    /// mapping between them, and `address` may lead to another node.
+    /// The port on which the node listens for clients. If a client has connected to a different port, a port mapping is
+    /// in use, and `address` may lead to a different node.
     pub client_port: u16,
 }
 
@@ -149,11 +149,12 @@ pub struct ServerHello {
     pub clock: Instant,
     pub limits: Limits,
     pub topology: TopologyReply,
-    /// The admin port. Version 1 does not carry it.
+    /// The node's admin port. Not sent in version 1 of the protocol.
     pub admin: Option<AdminPort>,
-    /// The troubles of the node. Version 1 does not carry them.
+    /// The node's troubles (reasons why it is unhealthy). Not sent in version 1 of the protocol.
     pub troubles: Troubles,
-    /// Further information on the node. `None` from rondo 0.1.0, and in version 1 of the protocol.
+    /// Further information about the node. `None` if the node runs rondo 0.1.0, or if the connection uses version 1 of
+    /// the protocol.
     pub extras: Option<HelloExtras>,
 }
 
@@ -162,7 +163,8 @@ pub struct ServerHello {
 pub struct HelloExtras {
     /// The rondo version that the node runs.
     pub program: String,
-    /// The troubles that the other members report by gossip, for a client that cannot ask them.
+    /// The troubles (health problems) that the other members report by gossip, for a client that cannot ask those
+    /// members itself.
     pub troubles_of_others: Troubles,
     pub backup: BackupAge,
 }
@@ -202,7 +204,7 @@ impl ClientHello {
             found => return Err(DecodeError::BadValue { what: "authentication mechanism", found: found.into() }),
         };
         let wanted_shard = (shard != SHARD_ANY).then_some(ShardIndex(shard));
-        // Later versions may add fields.
+        // Ignore any trailing bytes, because later versions may add fields.
         Ok(ClientHello { version_min, version_max, wanted_shard, client_name, login })
     }
 }

@@ -25,7 +25,7 @@ numbered! {
         BatchGet = 0x18,
         BatchPut = 0x19,
         BatchDelete = 0x1a,
-        /// Client: changes of registers.
+        /// Client: a batch of register changes.
         BatchChange = 0x1b,
         /// Node: answers `Hello`.
         HelloReply = 0x41,
@@ -53,7 +53,8 @@ numbered! {
         /// Peer: the first frame of a node that wants to become a member.
         PeerJoin = 0x87,
         PeerAdmitted = 0x88,
-        /// Peer: the first frame on a connection with TLS, if the node has a cluster key.
+        /// Peer: proves knowledge of the cluster key. It is the first frame on a TLS connection if the node has such a
+        /// key.
         PeerProof = 0x8b,
         /// The opcode of the peer message [`crate::wire::peer::PeerMessage::Alive`].
         Alive = 0x83,
@@ -96,7 +97,7 @@ numbered! {
         /// The opcode of the peer message [`crate::wire::peer::PeerMessage::Want`].
         Want = 0xa2,
         Objects = 0xa3,
-        /// Peer: refuses a request of a pull.
+        /// Peer: refuses a request from a repair pull.
         PullRefused = 0xa4,
         /// Since peer version 4: the opcode of [`crate::wire::peer::PeerMessage::WantChanges`].
         WantChanges = 0xa5,

@@ -22,10 +22,10 @@ use crate::wire::request::DataRequest;
 /// The header of each peer message: the sender's epoch and clocks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Stamp {
-    /// The epoch of the topology in which the message was planned.
+    /// The sender's topology epoch at the time when it decided to send the message.
     pub epoch: u64,
     pub wall: Hlc,
-    /// The sender's monotonic clock, which starts anew with each process.
+    /// The sender's monotonic clock, which is reset when its process restarts.
     pub clock: Instant,
 }
 
@@ -60,8 +60,8 @@ pub enum PeerMessage {
         ticket: Ticket,
         answer: FetchAnswer,
     },
-    /// Asks the receiver to coordinate this write, because the sender has no usable copy of the key. In memory the
-    /// request's deadline is in the local shard's clock; on the wire it is in the receiver's.
+    /// Asks the receiver to coordinate this write, because the sender has no usable copy of the key. In memory, the
+    /// request's deadline is relative to the local shard's clock. On the wire, it is relative to the receiver's clock.
     Forward {
         /// Identifies the request at the sender; the answer repeats it.
         ticket: Ticket,
@@ -72,7 +72,8 @@ pub enum PeerMessage {
         ticket: Ticket,
         reply: DataReply,
     },
-    /// A read has found the receiver's copy stale. It should fetch the key from `holder`.
+    /// Tells the receiver that a read has found its copy of `key` stale, and that it should fetch the key from
+    /// `holder`.
     Stale { key: ObjectKey, holder: NodeId },
     /// Asks a replica for the record of a register.
     RegRead {
@@ -124,7 +125,7 @@ pub enum PeerMessage {
         /// Identifies the sender's repair pull; the answer repeats it.
         ticket: Ticket,
         group: ReplicaGroup,
-        /// The parts, each with hashes of the objects that the sender has.
+        /// The requested Merkle tree nodes, each with the hashes of the objects that the sender already has.
         wanted: Vec<Wanted>,
         /// Maximum number of objects in the answer, up to [`crate::limits::OBJECTS_ANSWER_MAX`].
         objects_max: u16,
@@ -134,10 +135,12 @@ pub enum PeerMessage {
         ticket: Ticket,
         /// The state of the answering replica when its scan began.
         source_state: Box<SourceState>,
-        /// The number of requested parts, counted from the end, that may have more objects.
+        /// The number of Merkle tree nodes at the end of the request that may have more objects than this answer
+        /// contains.
         left: u16,
         objects: Vec<KeyedObject>,
-        /// Hashes that the requester has sent and the source does not know, from the parts that are complete.
+        /// The object hashes from the request that the answering replica does not have. Only fully answered tree nodes
+        /// are covered.
         unknown: Vec<u64>,
         /// The log sequence number of each object at the source replica. Empty on links before version 4.
         lsns: Vec<Lsn>,
@@ -168,25 +171,28 @@ pub enum PeerMessage {
     Records {
         /// The ticket of the repair pull that this message answers.
         ticket: Ticket,
-        /// The state of the source replica when it began to read. It has no cursor.
+        /// The state of the answering replica when it began to read. The repair cursor is omitted in this message.
         source_state: SourceState,
         page: Box<RecordPage>,
     },
-    /// The source refuses a request of a pull.
+    /// The answer of a replica that refuses a request from a repair pull.
     PullRefused {
         /// The ticket of the pull whose request is refused.
         ticket: Ticket,
         refusal: Refusal,
     },
-    /// The sender keeps hints of this group. The receiver is a replica of it, and should pull them.
+    /// Tells the receiver, a replica of `group`, that the sender holds hints for that group. The receiver should pull
+    /// them.
     HintsHeld { group: ReplicaGroup, bytes: u64 },
-    /// Reports that the hints which the sender has pulled are durable on the sender.
+    /// Confirms to the holder of hints that the sender has pulled them and stored them durably.
     HintsTaken {
         group: ReplicaGroup,
-        /// The position in the receiver's sequence of hints that the first answer of the pull reported.
+        /// The position in the receiver's sequence of hints up to which they are confirmed. The receiver reported it in
+        /// its first answer to the pull.
         mark: HintMark,
     },
-    /// The receiver was unreachable, and may have missed writes. It should compare its data with the sender.
+    /// Tells the receiver that it was unreachable and may have missed writes, so it should compare its data with the
+    /// sender.
     Missed,
     /// A heartbeat. Each side of a link sends one twice a second.
     Alive,
@@ -280,7 +286,7 @@ impl PeerMessage {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum FetchAnswer {
     Nothing,
-    /// See [`EncodedObject::digest`].
+    /// The digest of the stored object, instead of the object itself. See [`EncodedObject::digest`].
     Digest(u64),
     Object(EncodedObject),
     Refused(Refusal),
@@ -289,7 +295,7 @@ pub enum FetchAnswer {
 kinds!(FetchAnswer: Nothing = 1, Digest(digest) = 2, Object(object) = 3, Refused(refusal) = 4);
 
 impl Stamp {
-    /// The stamp of a message that was planned in `epoch` and is sent `now`.
+    /// Creates the stamp (epoch and clock readings) for a message that was prepared in `epoch` and is sent `now`.
     pub fn new(epoch: u64, now: Now) -> Stamp {
         Stamp { epoch, wall: now.wall, clock: now.instant }
     }

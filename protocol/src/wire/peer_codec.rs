@@ -1,7 +1,7 @@
 //! The encoding of messages between nodes.
 //!
-//! Most messages carry an object in its canonical bytes, which are sent as they are and decoded as a slice. Each body
-//! begins with the sender's stamp and the ticket.
+//! Most messages carry an object in its canonical bytes, which are sent unchanged and decoded as a slice. Each body
+//! begins with the sender's stamp (epoch and clocks) and the ticket (request ID).
 
 use bytes::Bytes;
 
@@ -69,9 +69,9 @@ pub fn decode_message(version: PeerVersion, header: Header, body: Bytes) -> Resu
     Ok((stamp, message))
 }
 
-/// Appends the frame of a message that is sent at `stamp`, on a link of this version, which must support the message.
-/// `theirs` is the receiver's clock as reported on this connection; the deadline of a forwarded request is converted to
-/// it.
+/// Appends the frame of a peer message, with `stamp` as the sender's epoch and clocks. The link's protocol `version`
+/// must support the message. `theirs` is the receiver's clock as reported on this connection; the deadline of a
+/// forwarded request is converted to that clock.
 pub fn encode_envelope(
     version: PeerVersion,
     stamp: Stamp,
@@ -96,7 +96,8 @@ pub fn encode_envelope(
     frame.finish(out);
 }
 
-/// Appends the fields that a link of this version carries behind those of the message's first version.
+/// Appends the fields that later protocol versions have added to the message, as far as a link of this `version`
+/// carries them.
 fn append_later_fields(version: PeerVersion, message: &PeerMessage, out: &mut Vec<u8>) {
     match message {
         PeerMessage::Gossip { gossip } => gossip.append_later_fields(version, out),
@@ -200,7 +201,8 @@ impl Field for DataRequest {
 
     fn read(reader: &mut Reader, what: &'static str) -> Result<DataRequest, DecodeError> {
         let kind = reader.read(what)?;
-        // The sender has checked the request, so an invalid one is an error of the peer.
+        // The sender has already validated the forwarded request, so an invalid one is a protocol error and not a
+        // refusal.
         let refused = |refusal: Refusal| DecodeError::BadValue {
             what: "forwarded request, which would be refused with code",
             found: refusal as u64,
@@ -210,8 +212,8 @@ impl Field for DataRequest {
     }
 }
 
-/// Encoded as the header of a client's answer, followed by the object from which the receiver builds the rest: `u32
-/// length | object | u32 low bits of the token`, or a length of 0.
+/// Encoded as the same header as in an answer to a client, followed by `u32 length | object | u32 low bits of the
+/// token`. Without an object, only a length of 0 follows. The receiver builds the rest of the answer from the object.
 impl Field for DataReply {
     fn append(&self, out: &mut Vec<u8>) {
         AnswerHead::of(self).append(out);

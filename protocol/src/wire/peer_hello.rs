@@ -22,7 +22,7 @@ pub struct PeerGreeting {
     pub from: PeerShard,
     /// The number of shards of the node.
     pub shards: NonZeroU16,
-    /// Identifies the start of the sender's process, so that peers detect a restart.
+    /// Identifies the current run of the sender's process, so that peers can detect a restart.
     pub life: u64,
     /// The address at which clients reach the sender; `None` if it is not configured.
     pub client_addr: Option<Arc<str>>,
@@ -59,8 +59,8 @@ pub struct PeerJoin {
     pub cluster: String,
     /// The ID of the cluster whose backup was restored into the data directory; 0 if there is none.
     pub cluster_id: u64,
-    /// The ID of the data directory with which the node was a member; 0 if there is none. If set, the node only asks
-    /// whether it still is a member, and does not want to join.
+    /// The ID of the data directory with which the node was previously a member, or 0 if there is none. If it is set,
+    /// the node only asks whether it is still a member, and does not want to join.
     pub former: u64,
     pub member: Member,
 }
@@ -68,7 +68,7 @@ pub struct PeerJoin {
 /// The proof that the sender knows the cluster key. The called node answers a valid proof with its own.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct PeerProof {
-    /// HMAC-SHA-256 of the sender's side and the channel binding of the connection.
+    /// An HMAC-SHA-256 over the sender's role in the connection and the connection's TLS channel binding.
     pub proof: [u8; 32],
 }
 
@@ -87,7 +87,7 @@ numbered! {
         OtherCluster = 2,
         /// The caller is not a member.
         UnknownNode = 3,
-        /// Another node than the expected one answers at this address.
+        /// The node that answers at this address is not the expected one.
         WrongTarget = 4,
         /// The hello is invalid.
         Malformed = 5,
@@ -95,7 +95,8 @@ numbered! {
         NameTaken = 6,
         /// The members have not agreed on the caller yet, or the answering node is not a member itself yet: try again.
         NotYet = 7,
-        /// The members do not know the caller's data directory, and it has not proved that it knows the cluster key.
+        /// The members do not know the caller's data directory, and the caller has not proved that it knows the cluster
+        /// key.
         NoClusterKey = 8,
     }
 }
@@ -103,7 +104,7 @@ numbered! {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct PeerReject {
     pub reason: RejectReason,
-    /// For the operator: what was expected, what was found, and what to do.
+    /// An explanation for the operator: what was expected, what was found, and what to do.
     pub message: String,
 }
 

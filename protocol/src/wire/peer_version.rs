@@ -12,7 +12,7 @@ numbered! {
         Two = 2,
         /// Adds the address for Redis clients to gossip.
         Three = 3,
-        /// Adds incremental pulls by cursor, and bulk fills with stored records.
+        /// Adds incremental repair from a cursor, and bulk fills of empty ranges with raw stored records.
         Four = 4,
     }
 }

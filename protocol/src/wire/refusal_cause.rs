@@ -13,7 +13,7 @@ pub enum Cause {
     Moment,
     /// Replicas are unreachable, or lack data until they are repaired.
     Replicas,
-    /// The refusing node has one of these troubles.
+    /// The cause is a health problem of the refusing node: one of the listed troubles.
     Node(&'static [Trouble]),
 }
 

@@ -16,7 +16,7 @@ pub struct Receipt {
     /// The epoch in which the request was executed.
     pub epoch: u64,
     pub coordinator: NodeId,
-    /// N of the keyspace, or the number of nodes if that is smaller.
+    /// The keyspace's replication factor (N), or the number of nodes if that is smaller.
     pub replicas: u8,
     /// The required number of answers, R or W.
     pub required: u8,
@@ -39,7 +39,8 @@ pub enum DataReply {
         token_low: u32,
         object: EncodedObject,
     },
-    /// A get has found no live version. `object`, if any, has only tombstones, and still gives a context.
+    /// A get has found no live version. If `object` is set, it contains only tombstones, from which the causal context
+    /// is encoded.
     NotFound {
         receipt: Receipt,
         /// The low 32 bits of the key's token.
@@ -74,12 +75,12 @@ pub enum DataReply {
     Edited { receipt: Receipt, answer: Bytes },
     /// The result of a watch get. `reply` is `Found` or `NotFound`.
     Watched { identity: StateIdentity, reply: Box<DataReply> },
-    /// Keys of one shard's virtual nodes: a part of a [`crate::key_list::KeyPage`].
+    /// The keys listed from one shard's virtual nodes, which form part of a [`crate::key_list::KeyPage`].
     Keys {
         receipt: Receipt,
         /// The keys, sorted by token.
         keys: Vec<ObjectKey>,
-        /// All keys of these virtual nodes before this position are listed.
+        /// The position at which the listing continues. All keys of these virtual nodes before it have been listed.
         next: KeyCursor,
     },
     /// Keys cannot be listed, because the node `name` runs a version that does not support it.
@@ -129,7 +130,7 @@ numbered! {
         ValueTooLarge = 6,
         /// The context is invalid, or belongs to another key.
         BadContext = 7,
-        /// The context has a time that is further ahead than [`crate::limits::CLOCK_SKEW_MAX`].
+        /// The causal context contains a timestamp that is more than [`crate::limits::CLOCK_SKEW_MAX`] in the future.
         ContextFromFuture = 8,
         /// R or W is 0, more than N, or invalid.
         BadQuorum = 9,
@@ -138,7 +139,7 @@ numbered! {
         TooManySiblings = 10,
         /// The clocks of this node and its peers differ too much. Another node may accept the request.
         ClockSkew = 11,
-        /// The disk fails or does not respond, so there are no writes. Another node may accept the request.
+        /// The disk is failing or unresponsive, so the node accepts no writes. Another node may accept the request.
         DiskFailed = 12,
         /// The stored bytes are unreadable. Another node may accept the request.
         Unreadable = 13,
@@ -146,17 +147,17 @@ numbered! {
         Stopping = 14,
         /// The batch, option or opcode is invalid.
         BadRequest = 15,
-        /// The earlier replies have filled the frame of a batch, or the siblings of one key exceed a frame. Nothing has
-        /// changed. The client should request this key in a smaller batch.
+        /// The reply does not fit into the frame: earlier replies of the batch have filled it, or the siblings of one
+        /// key exceed a frame. Nothing has changed. The client should request this key in a smaller batch.
         ReplyFull = 16,
         /// The disk is full, and only deletes are accepted. Another node may accept the request.
         DiskFull = 17,
         /// The node does not know the current epoch yet. Another node may accept the request.
         EpochTooOld = 18,
-        /// Between nodes: there is no space for more hints.
+        /// The node has no space for more hints. Used only between nodes.
         HintsFull = 19,
-        /// The keyspace's conflict policy does not support this operation: registers accept only changes, other keys
-        /// only puts and deletes.
+        /// The keyspace's conflict policy does not support this operation. Registers accept only register changes as
+        /// writes, and other keys accept only puts and deletes.
         OtherPolicy = 20,
         /// The register no longer remembers whether this change was applied by an earlier attempt. If the change was
         /// sent only once, nothing has happened. The client should read the key and send a new change.

@@ -15,7 +15,7 @@ pub enum Level {
     #[default]
     Default,
     One,
-    /// More than half of N.
+    /// A majority: more than half of the N replicas.
     Quorum,
     All,
     Count(u8),
@@ -37,7 +37,7 @@ impl Level {
 impl core::str::FromStr for Level {
     type Err = &'static str;
 
-    /// Parses `one`, `quorum`, `all` or a number from 1, in any case.
+    /// Parses `one`, `quorum`, `all` or a positive number, ignoring letter case.
     fn from_str(word: &str) -> Result<Level, &'static str> {
         match word.to_ascii_lowercase().as_str() {
             "one" => Ok(Level::One),
@@ -70,13 +70,13 @@ pub struct RequestOptions {
     /// The consistency level: R for a get, W for a put or delete.
     pub level: Level,
     pub quorum: QuorumKind,
-    /// The time at which the requester gives up, in the clock of the node that holds the request.
+    /// The time at which the requester gives up, relative to the clock of the node that currently holds the request.
     pub deadline: Deadline,
-    /// The lifetime of the written value, more than zero; a time beyond the year 10889 means for ever. `None`: the
-    /// keyspace's default. Gets and deletes have none.
+    /// The time to live of the written value, which must be greater than zero. `None` means the keyspace's default, and
+    /// an expiry beyond the year 10889 means that the value never expires. Gets and deletes have no time to live.
     pub ttl: Option<Duration>,
-    /// If true, a single replica may answer a get, even of a register. The answer may be stale or show a change in
-    /// progress. This option has no wire encoding: the context of such an answer must not be sent with a change.
+    /// If true, a single replica may answer a get, even for a register. The answer may be stale or show a change in
+    /// progress, so its context must not be sent with a register change. This option has no wire encoding.
     pub takes_any_copy: bool,
 }
 
@@ -87,7 +87,8 @@ pub enum DataRequest {
         key: ObjectKey,
         options: RequestOptions,
     },
-    /// A get for a [`crate::watch`]: a strict majority that includes this node's copy, with write-back.
+    /// A get for a [`crate::watch`]. It reads a strict majority that includes this node's copy, and writes the result
+    /// back to the replicas.
     WatchGet {
         key: ObjectKey,
         options: RequestOptions,
@@ -111,15 +112,16 @@ pub enum DataRequest {
         options: RequestOptions,
         change: Box<Change>,
     },
-    /// Edit a register. Requests of this kind begin inside a node: they have no opcode, and no node forwards them.
+    /// Applies an edit (a function of the current content) to a register. Such requests originate inside a node: they
+    /// have no opcode and are never forwarded.
     Edit {
         key: ObjectKey,
         options: RequestOptions,
         edit: Arc<dyn Edit>,
     },
-    /// List keys of the virtual nodes that one shard owns: a part of a [`crate::key_list::KeyQuery`].
+    /// Lists keys from the virtual nodes that one shard owns, as part of a [`crate::key_list::KeyQuery`].
     ListKeys {
-        /// The keyspace, and the first token.
+        /// A placeholder key that gives the keyspace to list and the token at which to start.
         from: ObjectKey,
         options: RequestOptions,
         prefix: Bytes,
@@ -130,14 +132,15 @@ pub enum DataRequest {
 /// A change of a register. It is applied once, however often it is retried. All retries are identical.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Change {
-    /// A random number that identifies the client. It stays the same while the client remembers its next `number`.
+    /// A random number that identifies the client. It stays the same as long as the client keeps its sequence counter
+    /// (`number`).
     pub client: u64,
     /// The sequence number of the change, which grows with each change of this client.
     pub number: u64,
-    /// An epoch that the client knew at its first attempt; 0 if none. If the register has forgotten changes since that
-    /// epoch, this change may be one of them.
+    /// A topology epoch that the client knew when it first sent this change, or 0 if it knew none. If the register has
+    /// since dropped changes from its deduplication history, this change may be one of them.
     pub since: u64,
-    /// The context of the client's last reply for the key; empty for none.
+    /// The context from the last reply that the client received for the key. Empty if there was no such reply.
     pub context: Bytes,
     pub condition: Condition,
     pub action: Action,
@@ -158,13 +161,13 @@ pub enum Condition {
 pub enum Action {
     Put(Bytes),
     Delete,
-    /// Adds to the value, which is a decimal number; an absent value counts as 0. It is a conflict if the value is not
-    /// a 64-bit integer, or the sum overflows.
+    /// Adds to the register's value, which is a decimal number. An absent value counts as 0. The result is a conflict
+    /// if the value is not a 64-bit integer, or if the sum overflows.
     Add(i64),
 }
 
 impl Change {
-    /// Bytes of all contexts and values.
+    /// The total size in bytes of the change's context, expected value and new value.
     pub fn payload_bytes(&self) -> usize {
         let expected = if let Condition::Value(value) = &self.condition { value.len() } else { 0 };
         let value = if let Action::Put(value) = &self.action { value.len() } else { 0 };
@@ -185,7 +188,7 @@ impl DataRequest {
         }
     }
 
-    /// Bytes of context and value.
+    /// The total size in bytes of the request's context and value.
     pub fn payload_bytes(&self) -> usize {
         match self {
             DataRequest::Get { .. } | DataRequest::WatchGet { .. } | DataRequest::ListKeys { .. } => 0,

@@ -34,8 +34,8 @@ pub struct TopologyNode {
 pub struct SyncState {
     /// The number of virtual nodes in which the node lacks data, and which it does not serve until they are repaired.
     pub wounded_vnodes: u32,
-    /// The number of comparisons with reachable replicas that are pending since the node's start, or since either side
-    /// was unreachable.
+    /// The number of pending repair comparisons with reachable replicas. A comparison becomes pending when the node
+    /// starts, or when either side has been unreachable.
     pub comparisons_left: u32,
     /// The total number of comparisons: one for each replica group and each of its other replicas.
     pub comparisons: u32,
@@ -79,7 +79,8 @@ pub struct TopologyReply {
 }
 
 impl TopologyReply {
-    /// The reply for the cluster of `view`. `tell` adds to each node what gossip has reported.
+    /// Builds the topology reply for the cluster in `view`. `tell` is called for each node, to fill in what gossip has
+    /// reported about it.
     pub fn of_view(view: &ClusterView, tell: impl Fn(&mut TopologyNode)) -> TopologyReply {
         let describe = |RingNode { id, name, rack, .. }: &RingNode| {
             let (name, rack) = (name.clone(), rack.clone());
@@ -97,10 +98,10 @@ impl TopologyReply {
         }
     }
 
-    /// The ring, with the same preference lists as on the nodes.
+    /// Builds the ring, with the same preference lists as on the nodes.
     ///
     /// # Errors
-    /// The nodes or owners make no valid ring. The answering node is at fault.
+    /// The nodes or owners do not form a valid ring, which is a fault of the answering node.
     pub fn ring(&self) -> Result<Ring, RingError> {
         let ring_node = |node: &TopologyNode| RingNode { id: node.id, ..RingNode::new(&node.name, &node.rack) };
         Ring::from_owners(self.vnode_bits, self.nodes.iter().map(ring_node).collect(), &self.owners)

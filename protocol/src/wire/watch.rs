@@ -16,8 +16,8 @@ use crate::watch::{ChangesFilter, ChangesQuery, ChangesReply, Notification, Stat
 
 /// The first version of the client protocol that has watches.
 pub const WATCH_SINCE_VERSION: u8 = 3;
-/// The filter that names single keys. The fields after an unknown filter are not read, so that later versions can
-/// define them.
+/// The wire code of the `CHANGES` filter that lists individual keys. The fields after an unknown filter code are not
+/// read, so that later versions can define them.
 const FILTER_KEYS: u8 = 1;
 const FILTER_FEED: u8 = 2;
 

@@ -1,5 +1,6 @@
-//! Merges the objects that a pull receives, or adds them to the bulk fill. A source that has lost data may hold
-//! resurrected objects, so its old objects are accepted only if there is no more reliable source.
+//! Merges the objects that a pull (a repair from another replica) receives, or adds them to the bulk fill of an empty
+//! range. A source that has lost data may hold deleted objects that have reappeared, so its old objects are accepted
+//! only if there is no more reliable source.
 
 use super::{Pull, PullStage, fail, go_on, pull_from};
 use crate::coordinator::context::Context;
@@ -17,9 +18,11 @@ use crate::replica::{self, PulledBy};
 use crate::ticket::{Lsn, Ticket};
 use crate::wire::reply::Refusal;
 
-/// Handles the objects that the source sends. `unknown` are the hashes from the request that the source does not have.
-/// The last `left` of the requested tree nodes may have more objects. `lsns` are the objects' log sequence numbers at
-/// the source, if it sends them.
+/// Handles a batch of objects from the replica being pulled from (the source).
+///
+/// `unknown` lists the object hashes in the request that the source does not have. `left` is the number of Merkle tree
+/// nodes at the end of the request that may have more objects. `lsns` holds the objects' log sequence numbers at the
+/// source, if it sends them.
 pub(crate) fn on_objects(
     ticket: Ticket,
     (from, epoch): (PeerShard, u64),
@@ -59,7 +62,7 @@ pub(crate) fn on_objects(
     take_in(ticket, objects, fills, operations, cx);
 }
 
-/// Merges the objects that have arrived, or adds them to the bulk fill.
+/// Merges the objects received from another replica or, if `fills` is set, adds them to the batch for a bulk import.
 pub(super) fn take_in(
     ticket: Ticket,
     objects: Vec<KeyedObject>,
@@ -86,7 +89,8 @@ pub(super) fn take_in(
     }
 }
 
-/// Adds objects to the bulk fill. Objects that a merge would refuse are skipped and left to the follow-up pull.
+/// Adds received objects to the batch for a bulk import. Objects that a merge would refuse are skipped and left to the
+/// follow-up repair pull.
 fn fill(ticket: Ticket, mut objects: Vec<KeyedObject>, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(Operation::Pull(pull)) = operations.get_mut(ticket) else { return };
     pull.has_filled = true;
@@ -113,7 +117,7 @@ fn fill(ticket: Ticket, mut objects: Vec<KeyedObject>, operations: &mut InFlight
 pub(crate) fn merged(operations: &mut InFlight, cx: &mut Context<'_>) {
     while let Some((ticket, outcome)) = cx.state.repair.merged.pop() {
         let Some(Operation::Pull(pull)) = operations.get_mut(ticket) else { continue };
-        // The refusal of one object must not hide one that concerns the whole shard.
+        // Prefer an error that concerns the whole shard over an error that concerns only one object.
         pull.refusal = outcome.err().filter(|refusal| !is_of_one(*refusal)).or(pull.refusal).or(outcome.err());
         let PullStage::Merging { left } = &mut pull.stage else { continue };
         *left -= 1;
@@ -141,13 +145,15 @@ impl Pull {
     /// known.
     fn covered_upto(&self, current: SourceState) -> Option<Lsn> {
         let (first, current) = (self.source_state?.cursor?, current.cursor?);
-        // After a refusal the pull fails and keeps no cursor, so it claims nothing.
+        // A pull in which a write was refused will fail and keep no repair cursor, so it reports no position as
+        // covered.
         let claims = self.is_caught_up && self.refusal.is_none();
         (claims && (first.run, first.lineage) == (current.run, current.lineage)).then_some(first.upto)
     }
 
-    /// True if the pull accepts objects from its source that are unchanged since the second-last sweep. It rejects them
-    /// if a data loss may have resurrected them on the source and other replicas are more reliable.
+    /// True if this repair pull accepts old objects from its source: those unchanged since the second-last tombstone
+    /// sweep. They are rejected if a data loss may have resurrected them on the source and other replicas are more
+    /// reliable.
     fn takes_old(&self, cx: &Context<'_>) -> bool {
         let RepairState { wounds, rounds, .. } = &cx.state.repair;
         let group = self.task.group;

@@ -1,7 +1,8 @@
-//! The receiver's side of a bulk fill: requests pages of stored records, and passes them to the store unread.
+//! The receiver's side of a bulk fill of an empty range: requests pages of stored records and passes them to the store
+//! without decoding them.
 //!
-//! The records are checked beside the executor ([`crate::repair::RecordCheck`]). Objects that the source has in its
-//! memtable are not among them; the comparison after the fill brings those.
+//! The records are validated outside the executor thread ([`crate::repair::RecordCheck`]). They exclude the objects in
+//! the source's memtable, which the comparison after the fill fetches.
 
 use super::{Pull, PullStage, fail, go_on, pull_from};
 use crate::coordinator::context::Context;
@@ -14,9 +15,9 @@ use crate::ring::{Token, TokenRange, VNodeBits};
 use crate::ticket::Ticket;
 
 impl Pull {
-    /// The next token range to request as raw records; `None` if none is left, or if the source must send objects
-    /// instead. Only a source that provides a cursor supports the request and has no objects that must be rejected for
-    /// their age.
+    /// Returns the next token range to request as raw records, or `None` if no range is left or the source must send
+    /// objects instead. Raw records require a source that provides a repair cursor: only such a source supports the
+    /// request and has no objects that must be rejected as too old.
     pub(super) fn next_records(&mut self, bits: VNodeBits) -> Option<TokenRange> {
         self.source_state?.cursor?;
         if self.filling.is_none() {
@@ -35,7 +36,7 @@ impl Pull {
     }
 }
 
-/// Handles a page of the source's records.
+/// Handles a page of raw stored records that another replica has sent to fill an empty range in bulk.
 pub(crate) fn on_records(
     ticket: Ticket,
     (from, epoch): (PeerShard, u64),
@@ -45,7 +46,8 @@ pub(crate) fn on_records(
     cx: &mut Context<'_>,
 ) {
     let Some(pull) = pull_from(from, ticket, operations) else { return };
-    // A message may arrive twice, and the first copy may have moved the pull on.
+    // Ignore a page that is not the expected one: a message may arrive twice, and its first copy may have advanced the
+    // pull.
     let is_awaited = |tokens: &TokenRange| matches!(pull.stage, PullStage::FetchingRecords) && tokens.first == first;
     let Some(asked) = pull.filling.filter(is_awaited) else { return };
     pull.refusal = cx.state.durability.check_append(false).err();
@@ -55,7 +57,8 @@ pub(crate) fn on_records(
     }
     pull.filling = next.map(|next| TokenRange { first: next, ..asked });
     (pull.has_filled, pull.record_bytes) = (true, pull.record_bytes + records.len());
-    // The time limit is for sources that send little. It must not interrupt the fill of a large virtual node.
+    // Extend the deadline in proportion to the bytes received. It is meant to catch slow sources, and must not
+    // interrupt the fill of a large virtual node.
     pull.end = pull.end + PULL_ANSWER_MIN.mul_f64(records.len() as f64 / OBJECTS_ANSWER_BYTES as f64);
     let (now, repair) = (cx.now.instant, &mut cx.state.repair);
     cx.state.stats.repair_moved_bytes += records.len() as u64;

@@ -25,16 +25,16 @@ pub(super) struct WantedNode {
 }
 
 pub(super) enum Step {
-    /// Lists the hashes of the recently written local objects.
+    /// Lists the hashes of the recently written local objects, so that the source replica can skip them.
     Name(ChangeScan),
     FetchChanges(ChangeAsk),
     Compare(Vec<TreeNode>),
     List(Vec<TreeNode>),
-    /// Fetches the objects of these tree nodes, with the maximum number of objects in the answer.
+    /// Fetches the objects under these Merkle tree nodes. The `u16` is the maximum number of objects in the answer.
     Fetch(Vec<Wanted>, u16),
     FetchRecords(TokenRange),
     Settle,
-    /// Ends the pull after its bulk fill. It is repeated once the store has written the batch.
+    /// Ends the repair pull after its bulk fill. The pull runs again once the store has written the imported batch.
     Leave,
 }
 
@@ -63,7 +63,8 @@ impl Pull {
         if !self.fills.is_empty() {
             return self.next_fills();
         }
-        // Known differences are fetched before further parts are compared. That bounds both lists.
+        // Fetch the known differences before comparing more tree nodes. This bounds both the fetch list and the compare
+        // list.
         let may_look = self.begun.is_none() && self.wanted_nodes.len() < WANTED_PARTS_MAX;
         if may_look && !self.parts.is_empty() {
             let rest = self.parts.len().saturating_sub(COMPARE_PARTS_MAX);
@@ -73,7 +74,8 @@ impl Pull {
             return Step::Compare(parts);
         }
         if self.wanted_nodes.is_empty() && !self.has_filled {
-            // Not together with other parts, which may contain them.
+            // Fetch the tree nodes with damaged objects separately, because other requested tree nodes may contain
+            // them.
             self.wanted_nodes = core::mem::take(&mut self.damaged);
         }
         let mut wanted_nodes = Vec::new();
@@ -146,7 +148,8 @@ impl Pull {
         let done = wanted_nodes.len().saturating_sub(left);
         let begun = self.begun.take();
         let Some(first) = wanted_nodes.get(done).map(|wanted| wanted.part) else { return true };
-        // The source reads the parts in order: it has sent some objects of the first unfinished part, and none of the others.
+        // The source reads the tree nodes in order. It has sent some objects of the first unfinished node, and none of
+        // the later nodes.
         let mut had = begun.filter(|(part, _)| *part == first).map_or_else(BTreeSet::new, |(_, had)| had);
         let (known, tokens) = (had.len(), first.tokens(self.task.group.vnode, bits));
         let of_first = objects.iter().filter(|keyed| tokens.contains(keyed.key.token()));

@@ -13,8 +13,8 @@ use crate::ticket::Lsn;
 pub(crate) struct PullPosition {
     /// The position in the source's log up to which all its objects are durably merged into this replica.
     pub(crate) cursor: RepairCursor,
-    /// A position in the local log. The next pull sends the hashes of local objects written after it, because the
-    /// source probably has the same objects after `cursor`.
+    /// A position in the local log. The next pull sends the hashes of the local objects written after this position.
+    /// The source can then skip those objects, which it probably also has after `cursor`.
     pub(crate) own: Lsn,
 }
 
@@ -25,7 +25,7 @@ impl RepairScheduler {
         }
     }
 
-    /// The group, source and position of each pair that has a cursor.
+    /// Returns the replica group, source replica and repair position of every pair that has a repair cursor.
     pub(crate) fn positions(&self) -> impl Iterator<Item = (ReplicaGroup, NodeId, PullPosition)> {
         self.pairs.iter().filter_map(|pair| Some((pair.group, pair.source, pair.position?)))
     }
@@ -41,8 +41,8 @@ impl RepairScheduler {
         self.place(group, source).is_some_and(|place| !self.pairs[place].is_pulled)
     }
 
-    /// Starts the next periodic incremental pull, if it is due. These pulls visit all pairs with a cursor evenly over
-    /// [`CURSOR_INTERVAL`].
+    /// Starts the next periodic incremental pull, if it is due. These pulls are spread evenly over [`CURSOR_INTERVAL`],
+    /// and visit every (replica group, source) pair that has a repair cursor.
     pub(super) fn next_by_cursor(&mut self, now: Instant) -> Option<PullTask> {
         if self.next_cursor_round().is_none_or(|at| now < at) {
             return None;

@@ -9,14 +9,16 @@ use crate::ring::ReplicaGroup;
 pub(super) struct Pair {
     pub(super) group: ReplicaGroup,
     pub(super) source: NodeId,
-    /// True if a pull has succeeded since startup and since this replica last may have missed writes.
+    /// True if a pull from this source has succeeded, and this replica has not restarted or possibly missed writes
+    /// since.
     pub(super) is_pulled: bool,
-    /// True if the group was pulled while the source was unwounded, since the last sweep and the last change of
+    /// True if the group was pulled while the source had no lost data. Reset by each tombstone sweep and each change of
     /// replicas.
     pub(super) is_heard_whole: bool,
-    /// True if the group is wounded and must still be pulled from this source.
+    /// True if the group is wounded (has lost data locally) and must still be pulled from this source.
     pub(super) is_owed: bool,
-    /// This replica does not vote on registers of the group until a pull that began at this time or later has ended.
+    /// If set, this replica's voting on the group's registers is suspended. It resumes when a pull that began at this
+    /// time or later has ended.
     pub(super) mute_until: Option<Instant>,
     /// True if an operator has requested a full comparison that is still pending.
     pub(super) is_asked: bool,
@@ -37,15 +39,17 @@ pub(super) struct Pair {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Tally {
     pub(crate) pairs: usize,
-    /// The number of pairs that need a pull, because writes may have been missed or voting on registers is suspended.
+    /// The number of (replica group, source) pairs that need a repair pull, because writes may have been missed or
+    /// voting on registers is suspended.
     pub(crate) behind: usize,
-    /// The number of pairs that must be pulled before this replica votes on their registers again.
+    /// The number of (replica group, source) pairs that must be pulled before this replica votes on their registers
+    /// again.
     pub(crate) mute: usize,
     /// The number of pairs counted in `behind` whose source is unreachable.
     pub(crate) put_off: usize,
     /// The number of pairs with a pending comparison that an operator has requested.
     pub(crate) asked: usize,
-    /// The number of pairs that have a cursor.
+    /// The number of (replica group, source) pairs that have a repair cursor.
     pub(crate) cursors: usize,
 }
 

@@ -25,15 +25,16 @@ impl RecordExport {
         RecordExport { tokens, reserved: 0, page: None }
     }
 
-    /// An empty page, sent when there is no memory for records. The peer tries again later.
+    /// Returns an empty page that does not advance the transfer. It is sent when there is no memory for records, and
+    /// the peer retries later.
     fn no_progress(&self) -> RecordPage {
         RecordPage { first: self.tokens.first, next: Some(self.tokens.first), records: Bytes::new() }
     }
 }
 
 impl StoreScan {
-    /// Asks the store for a page of records, if this scan is an export without one. Returns true if the store was
-    /// asked.
+    /// Asks the store for a page of records, if this scan exports records and has no page yet. Returns true if the
+    /// store was asked.
     pub(super) fn begin_export(&mut self, ticket: Ticket, cx: &mut Context<'_>) -> bool {
         let Task::Export(export @ RecordExport { page: None, .. }) = &mut self.task else { return false };
         let bytes_max = cx.state.repair.fill_limiter.page_bytes();
@@ -51,7 +52,8 @@ impl StoreScan {
     }
 }
 
-/// Handles the records that the store has read. `next` is the first token that they do not cover.
+/// Handles the records that the store has read for a peer's bulk fill. `next` is the first token that the records do
+/// not cover.
 pub(crate) fn exported(
     ticket: Ticket,
     (records, next): (Bytes, Option<Token>),
@@ -61,10 +63,11 @@ pub(crate) fn exported(
     let Some(Operation::StoreScan(scan)) = operations.get_mut(ticket) else { return };
     let Task::Export(export) = &mut scan.task else { return };
     let repair = &mut cx.state.repair;
-    // A page that ends early has read that much, including records that were left out.
+    // If the page ends before the range does, the store has read the full reserved size, including records that it
+    // skipped. Charge the rate limiter for that size.
     let bytes = records.len().max(if next.is_some() { export.reserved } else { 0 });
     repair.fill_limiter.spend(0, 0, bytes as u64, cx.now.instant);
-    // Records that fit into no message are left to the comparison that follows the fill.
+    // If the records are too large for a message, send none. The comparison that follows the bulk fill transfers them.
     let records = if records.len() <= RECORDS_BYTES_MAX { records } else { Bytes::new() };
     let excess = records.len().saturating_sub(export.reserved);
     export.page = Some(match take_room(&mut repair.surveys, scan.requester, scan.group, excess) {

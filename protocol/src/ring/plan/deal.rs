@@ -1,13 +1,13 @@
-//! Assigns the vnodes of a new ring before it is balanced.
+//! Makes the initial assignment of vnodes for a new ring, before the ring is balanced.
 //!
-//! In each round every node gets one vnode, in a new order. So the neighbours of a node change, and if it fails, its
-//! requests go to many others. A vnode goes to a node that has few with its remainder, so that the shards of the node
-//! get equal shares.
+//! In each round every node gets one vnode, in a different order each time. So a node has varying neighbours, and if it
+//! fails, its requests spread over many other nodes. Shards are assigned vnodes by the remainder of the vnode number.
+//! To load them equally, each vnode goes to a node that has few vnodes with the same remainder.
 
 use super::draft::REMAINDERS;
 use crate::ring::VNodeBits;
 
-/// The owner of each vnode. Nodes with weight 0 get none, and all others equal shares.
+/// Returns the initial owner of each vnode. Nodes with weight 0 get no vnodes, and all other nodes get equal shares.
 pub(super) fn deal(bits: VNodeBits, weights: &[u16]) -> Vec<u16> {
     let members: Vec<u16> = (0..).zip(weights).filter(|(_, weight)| **weight > 0).map(|(node, _)| node).collect();
     let mut remainders = vec![[0_u16; REMAINDERS]; weights.len()];
@@ -17,7 +17,7 @@ pub(super) fn deal(bits: VNodeBits, weights: &[u16]) -> Vec<u16> {
         if waiting.is_empty() {
             waiting.clone_from(&members);
         }
-        // Knuth's generator (MMIX). Its upper bits are the random ones.
+        // Knuth's linear congruential generator (MMIX). Only its upper bits are random enough to use.
         chance = chance.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         let first = (chance >> 33) as usize % waiting.len();
         let crowd = |place: &usize| remainders[usize::from(waiting[*place])][vnode % REMAINDERS];

@@ -1,7 +1,8 @@
-//! A ring during planning: the owner of each vnode, and the copies that each node keeps.
+//! A ring during planning: the owner of each vnode, and the copies that each node stores.
 //!
-//! The preference lists of the preceding vnodes pass a vnode too, so a new owner changes some of them. They are found
-//! by going backwards until a list stays the same. So a change has the same cost in a ring of any size.
+//! A preference list is built by walking the ring forwards, so changing a vnode's owner also changes the lists of some
+//! preceding vnodes. These are found by going backwards until a list is unchanged. A change therefore costs the same in
+//! a ring of any size.
 
 use super::quota::{Quota, UNIT};
 use crate::limits::REPLICAS_MAX;
@@ -10,28 +11,28 @@ use crate::limits::REPLICAS_MAX;
 pub(super) type Row = [u16; REPLICAS_MAX];
 const NOBODY: u16 = u16::MAX;
 
-/// The modulus by which a node's vnodes are spread evenly. Vnodes are assigned to shards by remainder, so an even
-/// spread modulo this number is even for each shard count that divides it.
+/// The planner spreads each node's vnode numbers evenly modulo this number. A vnode's shard is its number modulo the
+/// shard count, so this loads the shards evenly for every shard count that divides this number.
 pub(super) const REMAINDERS: usize = 48;
-/// The penalty for giving a node another vnode of a remainder that it already has enough of, which would load its
-/// shards unevenly.
+/// The penalty for giving a node yet another vnode whose number has the same remainder as many of its others. Such
+/// vnodes land on the same shard, which loads the shards unevenly.
 const CROWD: i64 = UNIT / 2;
 
-/// The first nodes that a walk around the ring from a vnode meets, as many as a key has copies. The preceding vnode's
-/// preference list is derived from them.
+/// The first N nodes found when walking the ring forwards from a vnode, where N is the replication factor. The
+/// preceding vnode's preference list is derived from them.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Met {
     nodes: Row,
-    /// The first nodes of the walk that are in distinct racks.
+    /// The first node of each distinct rack found when walking the ring forwards from the vnode.
     racks: Row,
 }
 
 /// The cost parameters for imbalance, in thousandths like all costs. Moving one copy costs [`UNIT`].
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Price {
-    /// The cost of each copy that a node has too many or too few.
+    /// The cost per vnode copy by which a node is above or below its quota.
     pub(super) held: i64,
-    /// The cost of each vnode that a node owns too many or too few.
+    /// The cost per owned vnode by which a node is above or below its quota.
     pub(super) owned: i64,
     /// The tolerated deviation from a node's quota of copies, in thousandths of the quota. The tolerance for owned
     /// vnodes is twice as large.
@@ -53,20 +54,21 @@ pub(super) struct Draft {
     racks: Vec<u16>,
     quotas: Vec<Quota>,
     met: Vec<Met>,
-    /// The replicas of each vnode when the step began. Empty for a new ring, where nothing has to move.
+    /// The replicas of each vnode at the start of the plan's current step. Empty for a new ring, where nothing has to
+    /// move.
     kept_before: Vec<Row>,
     held: Vec<i64>,
     owned: Vec<i64>,
     rack_owned: Vec<i64>,
-    /// For each node the number of its vnodes with each remainder.
+    /// For each node, a histogram of its vnode numbers modulo `REMAINDERS`. Used to load the node's shards evenly.
     remainders: Vec<[u16; REMAINDERS]>,
     /// A reused scratch buffer: for each node that a move affects, the change in its copies and in its owned vnodes.
     tally: Vec<(u16, i64, i64)>,
 }
 
 impl Draft {
-    /// Creates a draft from the `owners` of the vnodes. `racks` and `quotas` are indexed by node. Moves are free until
-    /// a step begins.
+    /// Creates a draft ring from the `owners` of the vnodes. `racks` and `quotas` are indexed by node. Moving a copy
+    /// costs nothing until `begin_step` is called.
     pub(super) fn new(owners: Vec<u16>, racks: Vec<u16>, quotas: Vec<Quota>, copies: usize) -> Draft {
         let nobody = Met { nodes: [NOBODY; REPLICAS_MAX], racks: [NOBODY; REPLICAS_MAX] };
         let mut draft = Draft {
@@ -83,7 +85,7 @@ impl Draft {
             quotas,
         };
         let mut met = nobody;
-        // The ring has no end, so this takes two rounds.
+        // Walk the ring twice, because it wraps around: the last vnodes' lists depend on the first vnodes.
         for vnode in (0..draft.owners.len()).rev().chain((0..draft.owners.len()).rev()) {
             draft.meet(&mut met, draft.owners[vnode]);
             draft.met[vnode] = met;
@@ -136,7 +138,7 @@ impl Draft {
             + (self.owned(node) * UNIT * 10_000) / quota.owned.max(1)
     }
 
-    /// The surplus of the node; negative if it has too little.
+    /// Returns how far the node exceeds its quotas beyond the tolerance. The values are negative if it is below them.
     pub(super) fn excess(&self, node: u16, price: Price) -> Excess {
         let quota = self.quotas[usize::from(node)];
         let held = beyond(self.held(node) * UNIT - quota.held, self.copies_slack(quota, price));
@@ -153,7 +155,7 @@ impl Draft {
     fn cost(&self, node: u16, held: i64, owned: i64, price: Price) -> i64 {
         let quota = self.quotas[usize::from(node)];
         if quota.owned == 0 {
-            // More than any other change can cost, because the node must leave.
+            // The node must leave, so make anything that it still holds cost more than any other change can.
             return (held + owned * self.owners.len() as i64) * 50 * UNIT;
         }
         let held = beyond(held * UNIT - quota.held, self.copies_slack(quota, price)).abs();
@@ -161,8 +163,8 @@ impl Draft {
         (held * price.held + owned * price.owned) / UNIT
     }
 
-    /// The change of the ring's cost if `owner` got `vnode`. `None` if a vnode would then have changed two copies in
-    /// this step.
+    /// Returns how the ring's total cost would change if `vnode` were given to `owner`. Returns `None` if the move is
+    /// not allowed, because two copies of some vnode would then move in one step.
     pub(super) fn weigh(&mut self, vnode: usize, owner: u16, price: Price) -> Option<i64> {
         let mut tally = core::mem::take(&mut self.tally);
         tally.clear();
@@ -179,15 +181,15 @@ impl Draft {
         cost
     }
 
-    /// The shard imbalance cost when `node` gains (`change` is 1) or loses (-1) `vnode`. It grows with the node's other
-    /// vnodes of the same remainder.
+    /// Returns the cost of uneven shard load when `node` gains (`change` is 1) or loses (`change` is -1) `vnode`. The
+    /// cost grows with the number of the node's other vnodes whose numbers have the same remainder.
     fn crowd(&self, vnode: usize, node: u16, change: i64) -> i64 {
         let others = i64::from(self.remainders[usize::from(node)][vnode % REMAINDERS]) * 2 + change;
         others * REMAINDERS as i64 * CROWD * UNIT / self.quotas[usize::from(node)].owned.max(UNIT) / 2
     }
 
-    /// Collects the nodes that gain and lose copies, and returns how many more copies have to move. `None` if a vnode
-    /// would change two copies in this step.
+    /// Adds to `tally` the nodes that would gain or lose copies if `owner` got `vnode`, and returns how many more
+    /// copies would have to move. Returns `None` if two copies of some vnode would move in one step.
     fn tally_copies(&self, vnode: usize, owner: u16, tally: &mut Vec<(u16, i64, i64)>) -> Option<i64> {
         let mut moved = 0;
         for (vnode, met) in self.walks_changed(vnode, owner) {
@@ -227,7 +229,8 @@ impl Draft {
         }
     }
 
-    /// The vnodes whose walks would change if `owner` got `vnode`, with the nodes that they would meet.
+    /// Returns the vnodes whose forward walk around the ring would find different nodes if `owner` got `vnode`. Each
+    /// comes with the nodes that its walk would then find.
     fn walks_changed(&self, vnode: usize, owner: u16) -> impl Iterator<Item = (usize, Met)> {
         let vnodes = self.owners.len();
         let mut met = self.met_behind(vnode, owner);
@@ -239,8 +242,8 @@ impl Draft {
         walks.take_while(|(vnode, met)| *met != self.met[*vnode])
     }
 
-    /// The nodes that the walk from the next vnode would meet. It reaches `vnode` last, so the part that depends on its
-    /// owner is at the end.
+    /// Returns the nodes that a walk around the ring would find, starting just after `vnode`, if `owner` got `vnode`.
+    /// That walk reaches `vnode` last, so only the end of the result depends on the owner.
     fn met_behind(&self, vnode: usize, owner: u16) -> Met {
         let mut met = self.met[(vnode + 1) % self.owners.len()];
         let (old, old_rack, rack) = (self.owners[vnode], self.rack(self.owners[vnode]), self.rack(owner));
@@ -255,14 +258,16 @@ impl Draft {
         met
     }
 
-    /// Extends a walk backwards by one vnode, which belongs to `owner`.
+    /// Updates `met`, the nodes found by a walk around the ring, for a walk that starts one vnode earlier. That vnode
+    /// belongs to `owner`.
     fn meet(&self, met: &mut Met, owner: u16) {
         let rack = self.rack(owner);
         meet_first(&mut met.nodes[..self.copies], owner, |node| node == owner);
         meet_first(&mut met.racks[..self.copies], owner, |node| node != NOBODY && self.rack(node) == rack);
     }
 
-    /// The replicas that result from a walk: the first node of each rack, then the other nodes in order.
+    /// Returns a vnode's replicas, given the nodes found by walking the ring from it: the first node of each rack, then
+    /// the other nodes in order.
     fn kept(&self, met: &Met) -> Row {
         let mut kept = met.racks;
         let racks = kept[..self.copies].iter().take_while(|node| **node != NOBODY).count();
@@ -275,7 +280,8 @@ impl Draft {
         self.kept(&self.met[vnode]).into_iter().filter(|node| *node != NOBODY)
     }
 
-    /// The moved copies of this step: vnode, old and new node. A new copy has no old node.
+    /// Returns the copies that move in the plan's current step, as (vnode, old node, new node). An additional copy has
+    /// no old node.
     pub(super) fn moves(&self) -> impl Iterator<Item = (usize, Option<u16>, u16)> {
         self.kept_before.iter().zip(&self.met).enumerate().filter_map(|(vnode, (before, met))| {
             let kept = self.kept(met);
@@ -290,8 +296,8 @@ fn beyond(difference: i64, slack: i64) -> i64 {
     difference.signum() * (difference.abs() - slack).max(0)
 }
 
-/// The tolerated deviation from a node's quota of owned vnodes: twice that for copies, because changing owners moves
-/// copies.
+/// The tolerated deviation from a node's quota of owned vnodes. It is twice the relative tolerance for copies, because
+/// a change of owner also moves copies.
 fn vnodes_slack(quota: Quota, price: Price) -> i64 {
     (quota.owned * price.slack * 2 / UNIT).max(UNIT)
 }

@@ -1,4 +1,4 @@
-//! The share of each node, from its weight and the sizes of the racks.
+//! Computes each node's target share of the ring from its weight and the sizes of the racks.
 
 /// The fixed-point scale for numbers of copies and vnodes, so that fractional shares are integers.
 pub(super) const UNIT: i64 = 1000;
@@ -14,11 +14,11 @@ pub(super) struct Quota {
     pub(super) owned: i64,
 }
 
-/// The quotas of nodes with these `weights` in these `racks` (indices), for keys with `copies` copies.
+/// Computes the quota of each node from its weight and its rack index, for a replication factor of `copies`.
 ///
-/// The copies of a vnode are on distinct nodes, and in distinct racks if there are enough. So neither a node nor a rack
-/// can keep more copies than there are vnodes. If there are fewer racks than copies, each rack keeps every vnode at
-/// least once. The others share by weight what a node cannot take or give.
+/// The copies of a vnode are on distinct nodes, and in distinct racks if there are enough racks. So neither a node nor
+/// a rack can store more copies than there are vnodes. If there are fewer racks than copies, each rack stores every
+/// vnode at least once. When these limits change a node's share, the other nodes divide the difference by weight.
 pub(super) fn quotas(vnodes: usize, weights: &[u16], racks: &[u16], copies: usize) -> Vec<Quota> {
     let vnodes = vnodes as f64;
     let weight_sum: f64 = weights.iter().map(|weight| f64::from(*weight)).sum();

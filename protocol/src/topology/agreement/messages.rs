@@ -1,4 +1,4 @@
-//! The messages for the decision of an epoch, and the state that a node stores for it.
+//! The Paxos messages that decide the next topology, and the state that a node persists for that agreement.
 
 use bytes::Bytes;
 
@@ -12,15 +12,17 @@ use crate::topology::{Member, Topology};
 pub struct TopologyBallot {
     pub round: u32,
     pub node: NodeId,
-    /// Identifies the start of the proposer's process. It keeps ballots unique, because a restart forgets the ballots
-    /// used.
+    /// Identifies the current run of the proposer's process. It keeps ballots unique, because a node forgets which
+    /// ballots it has used when it restarts.
     pub life: u64,
 }
 
-/// The Paxos acceptor state of a node: a keeper's vote on the next epoch, or a member's vote on a recovery epoch.
+/// A node's Paxos acceptor state. It holds either the vote of a keeper (regular voter) on the next epoch, or the vote
+/// of any member on a recovery epoch.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct TopologyVote {
-    /// The recovery epoch, decided by the members instead of the keepers, that this vote is for; 0 if there is none.
+    /// The recovery epoch that this vote is for, or 0 for a normal vote. A recovery epoch is decided by all members
+    /// instead of the keepers (the regular voters).
     pub recovery: u64,
     /// The highest ballot promised. Lower ballots are refused.
     pub promised: TopologyBallot,
@@ -31,11 +33,11 @@ pub struct TopologyVote {
 /// The state of the topology agreement that a node persists across restarts.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct DurableState {
-    /// The ID of the data directory that holds this state. If the topology has another ID for this node, the node has
-    /// no vote: its promises belong to another directory, or may be out of date.
+    /// The ID of the data directory that holds this state. If the topology records a different ID for this node, the
+    /// node cannot vote, because its promises belong to another directory or may be out of date.
     pub disk: u64,
-    /// The ID of the data directory that this one replaces, which stays in the topology until the members agree on this
-    /// one; 0 if there is none.
+    /// The ID of the data directory that this directory replaces, or 0 if there is none. The old ID stays in the
+    /// topology until the members agree on the new one.
     pub replaces: u64,
     /// The latest topology that is known to be decided.
     pub topology: Topology,
@@ -50,17 +52,17 @@ impl DurableState {
         DurableState { disk, replaces, topology, vote: TopologyVote::default() }
     }
 
-    /// The state for a copy of a data directory whose state was `kept`; `topology` is the latest one. The copy gets a
-    /// new ID that shows which directory was copied. Promises and accepted proposals stay: they count if the members
-    /// give the copy a vote.
+    /// Creates the agreement state for a copied data directory. `kept` is the state found in the copy, and `topology`
+    /// is the latest topology. The copy gets a new ID that shows which directory was copied. Promises and accepted
+    /// proposals are kept, because they count if the members give the copy a vote.
     pub fn of_copy(kept: DurableState, drawn: u64, name: &str, topology: Topology) -> DurableState {
         let disk = number_of_copy(kept.disk, drawn);
         let vote = if topology.epoch == kept.topology.epoch { kept.vote } else { TopologyVote::default() };
         DurableState { vote, ..DurableState::new(disk, name, topology) }
     }
 
-    /// True if the topology has a data directory for the node `name` that is neither this one nor the one it replaces.
-    /// The members may then have decided many changes without this directory.
+    /// True if the topology records a data directory for the node `name` that is neither this directory nor its
+    /// predecessor. The members may then have decided many changes without this directory.
     pub fn has_successor(&self, name: &str) -> bool {
         self.topology.named(name).is_some_and(|own| ![self.disk, self.replaces].contains(&own.disk))
     }
@@ -74,7 +76,7 @@ impl DurableState {
     /// Decodes the output of [`DurableState::encode`].
     ///
     /// # Errors
-    /// The bytes are something else.
+    /// The bytes are not a valid encoding of the state.
     pub fn decode(bytes: &[u8]) -> Result<DurableState, DecodeError> {
         read_body(Bytes::copy_from_slice(bytes), "state of the agreement")
     }
@@ -82,7 +84,7 @@ impl DurableState {
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum AgreementMessage {
-    /// Asks for a later topology than the sender's.
+    /// Asks the receiver for its topology, if that is newer than the sender's.
     Wanted {
         /// The epoch of the sender's topology.
         epoch: u64,
@@ -98,8 +100,8 @@ pub enum AgreementMessage {
     Promise {
         epoch: u64,
         ballot: TopologyBallot,
-        /// The proposal that the sender has accepted before, with its ballot. If members decide and there is none, the
-        /// latest topology that the sender knows, with the default ballot.
+        /// The proposal that the sender has already accepted, with its ballot. In a recovery, where all members vote, a
+        /// sender that has accepted nothing sends its latest known topology with the default ballot.
         accepted: Option<(TopologyBallot, Topology)>,
     },
     /// Paxos phase 2: asks the receiver to accept this topology for its epoch.
@@ -111,7 +113,7 @@ pub enum AgreementMessage {
         epoch: u64,
         ballot: TopologyBallot,
     },
-    /// The sender has promised a later ballot.
+    /// Rejects a proposal, because the sender has promised a higher ballot.
     Refused {
         epoch: u64,
         ballot: TopologyBallot,

@@ -1,9 +1,10 @@
-//! Recovery: the members decide an epoch instead of the keepers, when most keepers are permanently lost or run on
-//! copies of their data directories.
+//! Recovery: all members decide an epoch instead of the keepers (the regular voters). It is used when most keepers are
+//! permanently lost or run on copies of their data directories.
 //!
-//! The members decide a far later epoch. Most keepers take part in that, or all that are left. A member that has
-//! promised the epoch accepts no earlier one, so a keeper that was given up decides nothing if it comes back. Each
-//! member reports the latest earlier topology that it knows, and the members continue from the latest of these.
+//! The members decide an epoch with a much higher number. A majority of the keepers must take part, or all keepers that
+//! are left. A member that has promised this epoch accepts no earlier one, so a keeper that was declared lost cannot
+//! decide anything if it comes back. Each member reports the latest earlier topology that it knows, and the members
+//! continue from the latest of these.
 
 use super::{Agreement, AgreementAction, NOBODY, Proposal, TopologyBallot};
 use crate::node::NodeId;
@@ -24,9 +25,9 @@ impl Agreement {
         }
     }
 
-    /// True if this node may vote on readmitting copied data directories, its own included: it runs on a copy of the
-    /// directory recorded for `own`, at the recorded address. At another address the original cluster may still be
-    /// running, and must not learn a later epoch from its copy.
+    /// True if this node may vote on readmitting copied data directories, including its own. It must run on a copy of
+    /// the directory recorded for `own`, and at the recorded address. If it runs at another address, the original
+    /// cluster may still be running, and must not learn a later epoch from its copy.
     pub(super) fn may_be_readmitted(&self, own: &Member) -> bool {
         self.is_in_place && is_copy(self.durable_state.disk, own.disk)
     }
@@ -36,9 +37,12 @@ impl Agreement {
         if is_planted(Planted::LostKeepersDecide) { 0 } else { self.durable_state.vote.recovery }
     }
 
-    /// Requests the end of an unfinished recovery, after another node was seen deciding epochs before the one that this
-    /// member has promised. Either this member was given up, or the recovery's proposer has stopped. The other members
-    /// would continue without this one, so it completes the recovery, or makes all members continue from that epoch.
+    /// Proposes to end an unfinished recovery. Called when another node is seen deciding epochs below the recovery
+    /// epoch that this member has promised.
+    ///
+    /// In that case either this member was declared lost, or the recovery's proposer has stopped. The other members
+    /// would continue without this member. So it completes the recovery, or makes all members continue from the
+    /// promised epoch.
     pub(super) fn end_recovery(&mut self, now: Instant, actions: &mut Vec<AgreementAction>) {
         let change = Change::EndRecovery { epoch: self.promised_recovery() };
         if self.pending.iter().all(|change| change.change.by() == Voters::Keepers) {
@@ -46,7 +50,8 @@ impl Agreement {
         }
     }
 
-    /// Applies the first pending change to `base`, which is later than the topology that was known here.
+    /// Rebases the proposal: applies the first pending change to `base`, a newer topology than the one that this node
+    /// knew.
     pub(super) fn build_on(&mut self, base: Topology, actions: &mut Vec<AgreementAction>) {
         let (Some(change), Some(proposal)) = (self.pending.front(), &mut self.proposal) else { return };
         match base.amended(&change.change) {
@@ -64,8 +69,9 @@ impl Agreement {
         }
     }
 
-    /// True if enough voters have agreed to the proposal. In a recovery they must include a majority of the keepers, or
-    /// all surviving keepers, so that every decision in which those keepers took part is known.
+    /// True if enough voters have agreed to the proposal. In a recovery they must include a majority of the keepers
+    /// (the regular voters) or all surviving keepers. This ensures that every decision in which those keepers took part
+    /// is known.
     pub(super) fn is_enough(&self) -> bool {
         let Some(Proposal { by, known, base, heard, .. }) = &self.proposal else { return false };
         let voters = self.voters();

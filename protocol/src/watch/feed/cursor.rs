@@ -1,4 +1,5 @@
-//! The cursor of a feed: the watermarks of all members in at most 145 bytes.
+//! The cursor from which a change feed resumes. It encodes the watermarks (times up to which changes are delivered) of
+//! all members in at most 145 bytes.
 
 use core::fmt;
 use core::str::FromStr;
@@ -14,10 +15,11 @@ use crate::planted::{Planted, is_planted};
 
 const VERSION: u8 = 1;
 const CHECKSUM_BYTES: usize = 4;
-/// The longest text of a cursor, in hexadecimal digits.
+/// The maximum length of a feed cursor's text form, in hexadecimal digits.
 const DIGITS_MAX: usize = 2 * (45 + 12 * FEED_CURSOR_BEHIND_MAX + CHECKSUM_BYTES);
 
-/// The place at which a feed resumes. Its text is opaque, has at most 290 characters, and grants no rights.
+/// The position at which a change feed resumes. Its text form is opaque, has at most 290 characters, and grants no
+/// access rights.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct FeedCursor {
     version: u8,
@@ -25,7 +27,7 @@ pub struct FeedCursor {
     /// The hash of the [`FeedSelection`].
     selection: u64,
     pub(super) floor: Watermark,
-    /// The watermark of all members that are not in `behind`.
+    /// The watermark (time up to which changes are delivered) shared by all members that are not listed in `behind`.
     time: Hlc,
     behind: Vec<(NodeId, Hlc)>,
 }
@@ -47,8 +49,8 @@ pub enum CursorError {
 }
 
 impl FeedCursor {
-    /// Creates the cursor for the watermarks `times` of the members. A few members that are far behind keep their own
-    /// times, so that an unreachable one does not make all others repeat their changes.
+    /// Creates a feed cursor from each member's watermark in `times`. Most members share one watermark, but a few that
+    /// are far behind keep their own. An unreachable member thus does not make all others repeat their changes.
     pub(super) fn new(
         (cluster_id, selection): (u64, &FeedSelection),
         floor: Watermark,
@@ -97,7 +99,7 @@ impl fmt::Display for FeedCursor {
 impl FromStr for FeedCursor {
     type Err = CursorError;
 
-    /// Parses the text of [`fmt::Display`]. Surrounding whitespace is ignored.
+    /// Parses a cursor from the text that [`fmt::Display`] produces. Surrounding whitespace is ignored.
     fn from_str(text: &str) -> Result<FeedCursor, CursorError> {
         let digits = text.trim().as_bytes();
         let digit = |digit: &u8| char::from(*digit).to_digit(16);

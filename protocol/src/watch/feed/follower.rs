@@ -1,12 +1,13 @@
-//! The client side of a feed, as a state machine without I/O or clock.
+//! The client side of a change feed, as a state machine without I/O or clock.
 //!
 //! ```text
 //! without a cursor ──Reset──► starting ──each shard has a watermark, or fails──► listing ──Loaded──► following
 //!                                ▲                                                  │                    │  ▲
 //!                                ╰──────────────Reset: a shard reports `Expired`────┴────────────────────╯  ╰──with a cursor
 //! ```
-//! The follower keeps one `stream` of changes open at each shard of each member, and a second one while it lists.
-//! `reads` turns their notifications into states. [`Following`] describes the driver.
+//! The follower keeps one `stream` of changes open at each shard of each member, and a second one while it lists the
+//! existing keys. `reads` fetches the state of each key that the streams report. [`Following`] describes the contract
+//! with the code that sends the requests.
 
 mod reads;
 mod stream;
@@ -32,13 +33,13 @@ use crate::wire::DataAnswer;
 use reads::Reads;
 use stream::{FeedStream, StreamId};
 
-/// Follows all keys of a [`FeedSelection`].
+/// The client-side state machine of a change feed. It follows the changes of all keys in a [`FeedSelection`].
 #[derive(Debug)]
 pub struct FeedFollower {
     selection: FeedSelection,
-    /// The wait of each request for changes.
+    /// How long a shard may hold each request open while it waits for a change.
     wait: Duration,
-    /// How long too many members may fail before [`FeedFollowerEvent::Stalled`].
+    /// How long requests may keep failing at too many members before the follower emits [`FeedFollowerEvent::Stalled`].
     patience: Duration,
     memory_bytes: usize,
     stage: FeedStage,
@@ -50,7 +51,7 @@ pub struct FeedFollower {
     reads: Reads,
     last_id: FollowerRequestId,
     events: VecDeque<FeedFollowerEvent>,
-    /// True if a stream has advanced since the last [`FeedFollowerEvent::Progress`].
+    /// True if the feed has advanced at some shard since the last [`FeedFollowerEvent::Progress`].
     has_advanced: bool,
     next_progress_at: Instant,
     current: Option<Instant>,
@@ -60,10 +61,10 @@ pub struct FeedFollower {
 /// Where a feed begins.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub enum FeedBeginning {
-    /// With a listing of all keys.
+    /// Start with a listing of all existing keys.
     #[default]
     Listing,
-    /// With the changes from its first [`FeedFollowerEvent::Progress`] on.
+    /// Start without a listing, and deliver only the changes made after the first [`FeedFollowerEvent::Progress`].
     Now,
     Cursor(FeedCursor),
 }
@@ -75,13 +76,13 @@ enum FeedStage {
     Following,
 }
 
-/// The topology by which a follower sends its requests.
+/// The cluster topology that a feed's client uses to route its requests.
 #[derive(Clone, Copy, Debug)]
 pub struct FeedRoute<'a> {
     pub cluster_id: u64,
     pub epoch: u64,
     pub ring: &'a Ring,
-    /// The keyspace's N.
+    /// The keyspace's replication factor (N).
     pub copies: u8,
 }
 
@@ -97,32 +98,33 @@ struct Routed {
 /// Why a follower cannot use a topology.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RouteError {
-    /// The feed has ended.
+    /// The resume cursor does not fit this cluster or selection of keys, so the feed cannot continue.
     Cursor(CursorError),
-    /// The topology is older than the cursor. A newer one helps.
+    /// The topology is older than the feed's cursor. Retry with a newer topology.
     Outdated,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum FeedFollowerEvent {
-    /// A state of a key that is not older than its previous one.
+    /// The state of a key. It is never older than the state in the previous event for that key.
     Key { key: ObjectKey, answer: DataAnswer },
-    /// A listing begins.
+    /// A listing of all existing keys begins.
     Reset,
-    /// The listing has ended. Keys without an event since the last `Reset` are absent.
+    /// The listing of all keys is complete. Any key without an event since the last `Reset` does not exist.
     Loaded(FeedCursor),
-    /// A feed that resumes from `cursor` misses nothing. The earlier events cover all writes that a strict majority
-    /// acknowledged before `current`.
+    /// A checkpoint: a feed that resumes from `cursor` misses no change. The events so far cover all writes that a
+    /// strict majority acknowledged before the time `current`.
     Progress { cursor: FeedCursor, current: Option<Instant> },
-    /// Requests fail at too many members, among them `node`. The follower keeps trying.
+    /// Requests are failing at so many members that the feed cannot advance. `node` is one of these members. The
+    /// follower keeps retrying.
     Stalled { node: NodeId },
     /// The feed has ended, because its keyspace was dropped and created again.
     Recreated,
 }
 
 impl FeedFollower {
-    /// Creates a follower that uses about `memory_bytes`, or 40 KiB for each shard of the cluster if that is more.
-    /// [`FeedFollower::route`] must follow.
+    /// Creates a feed follower that uses about `memory_bytes` of memory, or 40 KiB for each shard of the cluster if
+    /// that is more. Call [`FeedFollower::route`] next.
     pub fn new(
         selection: FeedSelection,
         beginning: FeedBeginning,
@@ -154,7 +156,8 @@ impl FeedFollower {
         }
     }
 
-    /// Opens a stream at each shard of each member. `shards` returns a node's number of shards.
+    /// Adopts a topology and opens a stream of changes at each shard of each member. `shards` returns a node's number
+    /// of shards.
     ///
     /// # Errors
     /// See [`RouteError`]. The follower is unchanged.
@@ -189,7 +192,8 @@ impl FeedFollower {
                 }
             }
         }
-        // A node may have stopped being a replica of the keys that it has notified.
+        // Cancel the pending reads, because a node may no longer be a replica of the keys that it has reported as
+        // changed.
         self.reads.cancel();
         if before.epoch == 0 && self.stage == (FeedStage::Starting { lists: true }) {
             self.events.push_back(FeedFollowerEvent::Reset);
@@ -218,12 +222,13 @@ impl FeedFollower {
         Some(FeedFollowerEvent::Progress { cursor: self.cursor(), current: self.current })
     }
 
-    /// The number of members that can be missing from a majority of each key's replicas.
+    /// The number of members that the feed can do without, while still hearing from some replica in every majority of
+    /// each key's replicas.
     fn tolerated(&self) -> usize {
         usize::from(self.routed.copies / 2)
     }
 
-    /// The least value among the streams of each node.
+    /// Returns, for each node, the minimum of `value` over the node's streams (one stream per shard).
     fn per_node<T: Ord + Copy>(&self, is_listing: bool, value: impl Fn(&FeedStream) -> T) -> BTreeMap<NodeId, T> {
         let mut least = BTreeMap::new();
         for (id, stream) in self.streams.iter().filter(|(id, _)| id.is_listing == is_listing) {
@@ -235,7 +240,8 @@ impl FeedFollower {
         least
     }
 
-    /// True if each stream `is_done` or fails, and those that fail belong to few enough members.
+    /// True if every stream either satisfies `is_done` or is failing, and the failing streams belong to no more members
+    /// than the feed can tolerate.
     fn have_enough(&self, is_listing: bool, is_done: impl Fn(&FeedStream) -> bool) -> bool {
         let mut open = self.streams.iter().filter(|(id, stream)| id.is_listing == is_listing && !is_done(stream));
         open.all(|(id, stream)| stream.failures.or(self.reads.failures_of(*id)).is_some())
@@ -255,12 +261,13 @@ impl FeedFollower {
         FeedCursor::new((self.routed.cluster_id, &self.selection), self.floor, times.into_iter().collect())
     }
 
-    /// The size of a reply, so that two of each stream fit into half of the memory.
+    /// The maximum size of a reply in bytes, chosen so that two replies per stream fit into half of the memory budget.
     fn reply_bytes(&self) -> usize {
         (self.memory_bytes / 4 / self.streams.len().max(1)).clamp(FEED_REPLY_BYTES_MIN, FEED_REPLY_BYTES_MAX)
     }
 
-    /// Ends the starting stage if enough shards have a watermark. The others begin at the earliest of these.
+    /// Ends the feed's starting stage once enough shards have reported a watermark (their start time). The remaining
+    /// shards start at the earliest of these watermarks.
     fn finish_start(&mut self) {
         let FeedStage::Starting { lists } = self.stage else { return };
         let watermarks = || self.streams.values().filter_map(|stream| stream.done.watermark);
@@ -288,7 +295,8 @@ impl FeedFollower {
         self.events.push_back(FeedFollowerEvent::Reset);
     }
 
-    /// Advances the stream past the replies whose notifications are all read, and the floor with it.
+    /// Advances the stream past the replies whose changed keys have all been read. Also advances the floor, the
+    /// watermark that all streams have reached.
     fn advance(&mut self, id: StreamId) {
         if !self.streams.get_mut(&id).is_some_and(FeedStream::advance) || id.is_listing {
             return;
@@ -325,7 +333,8 @@ impl Following for FeedFollower {
                 _ if id.is_listing => (FeedStart::Listing, Duration::ZERO),
                 None => (FeedStart::Now, WATCH_RETRY_AFTER),
                 Some(_) if is_starting => continue,
-                // The first reply in an epoch comes at once, because `current` and the floor need it.
+                // Ask for the first reply in an epoch without waiting, because `current` and the floor (the watermark
+                // of all members) cannot advance without it.
                 Some(watermark) => {
                     let wait = if stream.is_answered { self.wait } else { Duration::ZERO };
                     (FeedStart::After(FeedResume { watermark, floor: self.floor.time }), wait)

@@ -14,66 +14,70 @@ use crate::ring::{ObjectKey, Token, TokenRange};
 pub struct FeedSelection {
     pub keyspace: Bytes,
     pub prefix: Bytes,
-    /// The slice of the ring.
+    /// The token range of the ring that the feed covers.
     pub tokens: TokenRange,
 }
 
-/// A request of a feed to one shard.
+/// A change feed's request to one shard.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct FeedFilter {
     pub selection: FeedSelection,
-    /// The node and the shard that the client means, and the node's number of shards. Any other shard refuses, because
-    /// the client would miss keys.
+    /// The node that the client intends to reach; `shard` and `shards` give the intended shard and the node's shard
+    /// count. Any other shard refuses the request, because the client would miss keys.
     pub node: NodeId,
     pub shard: u16,
     pub shards: NonZeroU16,
-    /// The reply ends with the notification that reaches this size, by [`crate::watch::Notification::cost`].
+    /// The size limit of the reply in bytes, as measured by [`crate::watch::Notification::cost`]. The notification that
+    /// reaches the limit is the last one included.
     pub bytes_max: u32,
     pub start: FeedStart,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum FeedStart {
-    /// Asks only for a position and a watermark.
+    /// Asks for no keys, only for the shard's current position and watermark (the time from which the feed continues).
     Now,
-    /// Asks for the keys that have a value, without digests.
+    /// Asks for a listing of all keys that have a value, without their digests.
     Listing,
-    /// Asks for the keys that were stored after the position; if that is invalid, after the watermark.
+    /// Asks for the keys stored after the request's position. If that position is invalid, asks for the keys stored
+    /// after the watermark (a time) instead.
     After(FeedResume),
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct FeedResume {
     pub watermark: Watermark,
-    /// The time of the floor: invariant 4 of [`super`].
+    /// The time of the feed's floor: the watermark that all members have reached. See invariant 4 of [`super`].
     pub floor: Hlc,
 }
 
-/// A time up to which a shard has notified all that it has stored, and the epoch in which it did.
+/// A time up to which a shard has reported all its stored changes to a feed, together with the epoch of that report.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Watermark {
     pub epoch: u64,
     pub time: Hlc,
 }
 
-/// The fields that a reply to a feed adds.
+/// The additional fields of a `CHANGES` reply when the request comes from a feed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct FeedProgress {
     pub status: FeedStatus,
-    /// The time of the next watermark; 0 if the previous one stays.
+    /// The feed's new watermark at this shard (the time up to which all changes are reported). 0 means that the
+    /// previous watermark still applies.
     pub watermark: Hlc,
 }
 
 numbered! {
-    /// How far a reply to a feed reaches.
+    /// The status of a reply to a change feed: whether it is complete, or why the feed cannot continue.
     FeedStatus: u8 {
-        /// More notifications follow at once.
+        /// More notifications are available immediately.
         Partial = 1,
-        /// The reply covers all that the shard had stored when the request came, or it ends the listing.
+        /// The reply covers everything that the shard had stored when the request arrived, or it is the last page of a
+        /// listing.
         Complete = 2,
-        /// The floor is too old: deletes may be missing.
+        /// The feed's cursor is too old: tombstones may have been purged since, so deletes could be missed.
         Expired = 3,
-        /// The keyspace was dropped and created again since the watermark.
+        /// The keyspace was dropped and created again after the point from which the feed resumes.
         Recreated = 4,
     }
 }
@@ -87,7 +91,8 @@ fields!(FeedProgress: status, watermark);
 optional!(FeedProgress);
 
 impl FeedSelection {
-    /// The slice of the ring with this `index`, of `count` slices of equal size. `None` unless `index < count`.
+    /// Divides the ring into `count` equal token ranges, and returns the one at `index`. Returns `None` unless `index <
+    /// count`.
     pub fn slice(index: u16, count: u16) -> Option<TokenRange> {
         let size = (u128::MAX / u128::from(count.max(1))).saturating_add(1);
         let first = size.checked_mul(index.into()).filter(|_| index < count)?;

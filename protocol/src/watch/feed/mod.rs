@@ -1,29 +1,32 @@
 //! Feeds: the changes of all keys with a prefix, which a consumer can resume from a small cursor.
 //!
-//! A feed uses the notifications and reads of a watch. It adds a way to ask a shard what it has stored since some time.
+//! A feed uses the same notifications and reads as a watch. It adds a way to ask a shard what it has stored since a
+//! given time.
 //!
 //! ```text
 //! follower ──position, watermark──► shard: position in the tail? ──yes──► the tail's keys, or wait for a write
 //!                                             ╰──no──► timeline: watermark → log record ──► scan of later records
 //! ```
-//! Record numbers would make a large cursor, and end with a disk. Times of versions miss hints and repairs, which arrive
-//! late. So a cursor holds *watermarks*: times of arrival, by the clock of the shard.
+//! A cursor of log record numbers would be large, and would become invalid when a disk is lost. A cursor of version
+//! timestamps would miss hints and repairs, which arrive late. So a cursor holds *watermarks*: arrival times, by the
+//! shard's clock.
 //!
 //! Invariants:
 //!
 //! 1. A shard sends a watermark only with or after the keys of all records that it has appended before.
 //! 2. A watermark is at most the durable bound of the shard's clock. So later records arrive at later times, even after
 //!    a restart with a clock that was set back.
-//! 3. Objects can enter a virtual node without a record: by a bulk fill, or because the ring changes. The `timeline`
-//!    notes that, and a scan from before it reads the whole virtual node.
+//! 3. Objects can enter a virtual node without a log record: through a bulk fill, or because the ring changes. The
+//!    `timeline` records when that happens, and a scan from an earlier time reads the whole virtual node.
 //! 4. The *floor* is a watermark that all members of one epoch have reached. A scan is refused as expired unless the
-//!    floor is later than the second-latest sweep. Everything behind the sweep horizon had reached all replicas by then,
-//!    and was notified. So tombstones can be purged, and the scan of 3 skips objects behind the horizon.
+//!    floor is later than the second-latest tombstone sweep. Everything behind the sweep horizon had reached all
+//!    replicas by then, and was reported to the feed. So tombstones can be purged, and the scan in invariant 3 skips
+//!    objects behind the horizon.
 //! 5. The follower advances a watermark only when it has queued the events for all notifications before it.
-//! 6. A listing begins after each shard has a watermark, and runs beside the changes. It is complete when a majority of
-//!    each key's replicas has listed its keys in one ring.
+//! 6. A listing begins after each shard has a watermark, and runs concurrently with the changes. It is complete when a
+//!    majority of each key's replicas has listed its keys in one ring.
 //!
-//! The simulator's checker `feed` detects violations of them.
+//! The simulator's checker `feed` detects violations of these invariants.
 
 mod cursor;
 mod follower;

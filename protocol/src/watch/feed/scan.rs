@@ -1,7 +1,8 @@
-//! Serves a request of a feed from the store: a listing, or the changes after a watermark.
+//! Serves a feed request from the store: either a listing of keys, or the changes after a watermark (an arrival time).
 //!
-//! Each request reads one page. Its position holds the progress, so a scan survives restarts of the shard. What is
-//! stored behind the scan's back is in the tail, or in the next scan: both continue from the time of the first page.
+//! Each request reads one page. The position in the request holds the progress, so a scan survives restarts of the
+//! shard. A write to a range that the scan has already passed is found in the tail (the buffer of recent writes) or by
+//! the next scan. Both continue from the time of the first page.
 
 use super::serve::{self, FeedPosition, FeedRequest, Page};
 use super::tail::TailPosition;
@@ -20,19 +21,20 @@ use crate::ticket::{Lsn, Ticket};
 use crate::watch::state;
 use crate::wire::reply::Refusal;
 
-/// The progress of a scan.
+/// The progress of a feed's scan of the store.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ScanPosition {
     /// The first token that is still to be read.
     next: Token,
-    /// The end of the tail and the watermark before the first page.
+    /// The end of the tail (the buffer of recent writes) just before the scan read its first page. `watermark` is from
+    /// the same moment. The feed continues from both after the scan.
     tail: TailPosition,
     watermark: Hlc,
 }
 
 fields!(ScanPosition: next, tail, watermark);
 
-/// A page that the store is reading.
+/// A feed request that is waiting for the store to read one page.
 #[derive(Debug)]
 pub(crate) struct FeedScan {
     request: FeedRequest,
@@ -40,22 +42,23 @@ pub(crate) struct FeedScan {
     method: Method,
     /// The last token of the requested ranges.
     last: Token,
-    /// The generation of the tail. It changes if the page may be incomplete.
+    /// The generation of the tail (the buffer of recent writes) when the read began. If it has changed since, the page
+    /// may be incomplete.
     generation: u64,
 }
 
-/// How a virtual node is read.
+/// How a feed's scan reads a virtual node from the store.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Method {
-    /// The names of the keyspace's keys.
+    /// Lists the names of the keyspace's keys.
     Names,
-    /// The digests of the objects that later records have written.
+    /// Reads the digests of the objects written after this log sequence number.
     After(Lsn),
-    /// All objects, to find those that are not behind the sweep horizon.
+    /// Reads all objects, to find those that are newer than the tombstone purge horizon.
     Recent,
 }
 
-/// Reads the page at `position`, or the first one.
+/// Starts reading the page of a feed's scan at `position`, or the first page if `position` is `None`.
 pub(super) fn begin(
     request: FeedRequest,
     position: Option<ScanPosition>,
@@ -89,7 +92,8 @@ pub(super) fn begin(
     }
 }
 
-/// The next ranges from `first` on that must be read, as far as they have the same method. Not empty.
+/// Returns the next token ranges to scan, starting at `first`, with the read method that they share. The list is never
+/// empty: `None` means that nothing is left.
 fn next_ranges(request: &FeedRequest, first: Token, state: &CoreState) -> Option<(Method, Vec<TokenRange>)> {
     let (filter, view) = (&request.query.filter, &state.view);
     let (_, copies) = view.place(&filter.selection.keyspace)?;
@@ -111,7 +115,7 @@ fn next_ranges(request: &FeedRequest, first: Token, state: &CoreState) -> Option
     Some((method, [range].into_iter().chain(others).collect()))
 }
 
-/// Replies with a page of the store.
+/// Handles a page that the store has read for a feed, and replies with its keys.
 pub(crate) fn scanned(ticket: Ticket, found: ScannedPage, operations: &mut InFlight, cx: &mut Context<'_>) {
     let Some(Operation::FeedScan(scan)) = operations.remove(ticket) else { return };
     let FeedScan { request, position, method, last, generation } = *scan;
@@ -145,7 +149,8 @@ fn digest_to_notify(found: &ScannedObject, method: Method, cx: &Context<'_>) -> 
     }
 }
 
-/// Replies with the last page. The changes continue in the tail, so only a listing is complete.
+/// Replies with the last page of a scan. Only a listing is marked complete, because a scan of changes continues in the
+/// tail (the buffer of recent writes).
 fn finish(page: Page, request: &FeedRequest, mut position: ScanPosition, cx: &mut Context<'_>) {
     if is_planted(Planted::WatermarkAtScanEnd) {
         (position.tail, position.watermark) = (cx.state.feeds.tail.end(), serve::watermark(cx));

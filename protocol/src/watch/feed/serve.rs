@@ -1,4 +1,5 @@
-//! Serves the requests of feeds at one shard, from its tail. `scan` serves those that need the store.
+//! Serves feed requests at one shard from its tail, the in-memory buffer of recent writes. `scan` serves the requests
+//! that need the store.
 //!
 //! ```text
 //! begin ──the tail has no later key──► waiting ──such a key is written, or the wait ends──► replied
@@ -45,20 +46,21 @@ pub(super) type FeedRequest = ChangesRequest<Box<FeedFilter>>;
 pub(crate) struct Feeds {
     pub(crate) timeline: Timeline,
     pub(super) tail: FeedTail,
-    /// Until when writes are recorded; `None` while they are not.
+    /// The time until which writes are recorded for feeds. `None` means that recording is off.
     active_until: Option<Instant>,
     waiting: Slab<WaitingRequest>,
-    /// The memory of `waiting`.
+    /// The memory used by the requests in `waiting`, in bytes.
     bytes: usize,
-    /// The slots of the waiting requests, by the length of their prefix and then by its hash.
+    /// An index of the waiting requests by key prefix: maps a prefix length to pairs of prefix hash and slot in
+    /// `waiting`.
     prefixes: BTreeMap<usize, BTreeSet<(u64, u32)>>,
-    /// The ends of the waits, each with the slot of its request.
+    /// The deadlines of the waiting requests, each with the request's slot in `waiting`.
     wait_ends: BTreeSet<(Instant, u32)>,
     /// The waiting requests for which a key was written during the current event.
     notified: Vec<Ticket>,
     /// The number of scans in progress.
     pub(super) scans: usize,
-    /// The greatest recent lag of a feed in milliseconds, and until when it counts.
+    /// The largest recent lag of any feed in milliseconds, and the time at which this measurement expires.
     lag: Option<(u64, Instant)>,
 }
 
@@ -66,11 +68,12 @@ pub(crate) struct Feeds {
 struct WaitingRequest {
     request: FeedRequest,
     until: Instant,
-    /// The position before the first write that concerns the request, once there is one.
+    /// The position in the buffer of recent writes just before the first write that matches the request. `None` until
+    /// there is such a write.
     notified_at: Option<TailPosition>,
 }
 
-/// The content of the opaque position in requests and replies.
+/// The decoded form of the position that feed requests and replies carry. It is opaque to clients.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum FeedPosition {
     Tail(TailPosition),
@@ -107,7 +110,8 @@ impl Feeds {
         self.waiting.len() + self.scans
     }
 
-    /// The age of the oldest watermark among the feeds that were recently behind, in milliseconds.
+    /// The largest lag among the feeds that were recently behind, in milliseconds. A feed's lag is the age of its
+    /// watermark, the time up to which it has received all changes.
     pub(crate) fn lag_millis(&self) -> u64 {
         self.lag.map_or(0, |(millis, _)| millis)
     }
@@ -118,7 +122,8 @@ impl Feeds {
         self.active_until.is_some()
     }
 
-    /// Notes an object that this node stores as a replica in the current ring.
+    /// Records a write for the feeds, and marks the waiting requests that match its key. Called for objects that this
+    /// node stores as a replica in the current ring.
     #[inline(never)]
     pub(crate) fn record(&mut self, key: &ObjectKey, object: &EncodedObject, now: Instant) {
         if self.waiting.is_empty() && self.active_until.take_if(|until| *until <= now).is_some() {
@@ -139,13 +144,14 @@ impl Feeds {
         }
     }
 
-    /// When [`end_waits`] must be called next. A stopping shard ends all waits at once.
+    /// Returns the time at which [`end_waits`] must be called next. A stopping shard ends all waits immediately.
     pub(crate) fn next_deadline(&self, is_stopping: bool) -> Option<Instant> {
         let wait = self.wait_ends.first().map(|(until, _)| if is_stopping { Instant(0) } else { *until });
         wait.into_iter().chain(self.lag.map(|(_, until)| until)).min()
     }
 
-    /// True if another request can wait. New feeds leave some capacity to those that are between two requests.
+    /// True if there is capacity for another waiting request. New feeds get a lower limit, which reserves capacity for
+    /// established feeds that are between two requests.
     fn has_capacity(&self, filter: &FeedFilter) -> bool {
         let bytes_max =
             if filter.start == FeedStart::Now { FEED_WAITING_BYTES_MAX / 8 * 7 } else { FEED_WAITING_BYTES_MAX };
@@ -177,7 +183,7 @@ impl Feeds {
     }
 }
 
-/// Starts a client's request.
+/// Starts serving a client's feed request.
 pub(crate) fn begin(request: FeedRequest, operations: &mut InFlight, cx: &mut Context<'_>) {
     let is_recreated = match admit(&request, cx.state) {
         Ok(is_recreated) => is_recreated,
@@ -215,13 +221,15 @@ pub(crate) fn begin(request: FeedRequest, operations: &mut InFlight, cx: &mut Co
     }
 }
 
-/// Checks that this shard can serve the request. Returns true if its keyspace is not the one that the client knows.
+/// Checks that this shard can serve the feed request. Returns `Ok(true)` if the keyspace was dropped and created again
+/// after the point from which the feed resumes.
 pub(super) fn admit(ChangesRequest { principal, query, .. }: &FeedRequest, state: &CoreState) -> Result<bool, Refusal> {
     let (view, filter) = (&state.view, &query.filter);
     if state.is_stopping {
         return Err(Refusal::Stopping);
     }
-    // Checked first, because an unknown keyspace ends the feed. This node may not know a new one yet.
+    // Check the epoch before the keyspace: this node may not know a new keyspace yet, and an unknown keyspace would end
+    // the feed.
     if view.epoch < query.epoch {
         return Err(Refusal::EpochTooOld);
     }
@@ -245,13 +253,15 @@ fn durable_bound(cx: &Context<'_>) -> Hlc {
     if is_planted(Planted::WatermarkNotDurable) { cx.now.wall } else { cx.state.clock.bound() }
 }
 
-/// True if the watermark would be stale, and the disk can take a new bound of the clock.
+/// True if the clock's durable upper bound should be raised. That is the case if the bound is so old that a feed's
+/// watermark would be stale, and the disk accepts writes.
 fn lacks_bound(cx: &Context<'_>) -> bool {
     let is_stale = durable_bound(cx).plus(FEED_WATERMARK_STALE_AFTER) < cx.now.wall;
     is_stale && cx.state.durability.check_append(false).is_ok()
 }
 
-/// The time of a watermark for all records so far; 0 if this node's clock cannot be trusted.
+/// Returns a watermark: a time up to which the log records so far cover all arrivals at this shard. Returns 0 if this
+/// node's clock cannot be trusted.
 pub(super) fn watermark(cx: &mut Context<'_>) -> Hlc {
     cx.state.feeds.timeline.advance(cx.now.wall, cx.state.durability.durable());
     if cx.state.clock_skew.is_ours_off(cx.now) { Hlc(0) } else { cx.now.wall.min(durable_bound(cx)) }
@@ -265,7 +275,7 @@ pub(crate) fn finish_event(operations: &mut InFlight, cx: &mut Context<'_>) {
     }
 }
 
-/// Replies to the requests whose wait has ended.
+/// Replies to the waiting feed requests whose deadline has passed.
 pub(crate) fn end_waits(operations: &mut InFlight, cx: &mut Context<'_>) {
     cx.state.feeds.lag.take_if(|(_, until)| *until <= cx.now.instant);
     while cx.state.feeds.next_deadline(cx.state.is_stopping).is_some_and(|until| until <= cx.now.instant)
@@ -283,7 +293,7 @@ fn end_wait(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_>) {
     reply_from_tail(&request, position, cx);
 }
 
-/// Adapts to a new view. The waiting requests are of an earlier epoch, so they are refused.
+/// Updates the feed state for a new cluster view. The waiting requests belong to an earlier epoch, so they are refused.
 pub(crate) fn view_changed(before: &ClusterView, operations: &mut InFlight, cx: &mut Context<'_>) {
     let state = &mut *cx.state;
     state.feeds.timeline.advance(cx.now.wall, state.durability.durable());
@@ -294,7 +304,7 @@ pub(crate) fn view_changed(before: &ClusterView, operations: &mut InFlight, cx: 
     restart_all(operations, cx);
 }
 
-/// Handles objects that have entered `vnodes` without a log record, or will.
+/// Tells the feeds that objects have entered, or will enter, `vnodes` without a log record, as in a bulk fill.
 pub(crate) fn filled(vnodes: &[VNode], operations: &mut InFlight, cx: &mut Context<'_>) {
     let (feeds, view) = (&mut cx.state.feeds, &cx.state.view);
     feeds.timeline.advance(cx.now.wall, cx.state.durability.durable());
@@ -312,10 +322,10 @@ fn restart_all(operations: &mut InFlight, cx: &mut Context<'_>) {
     all.into_iter().for_each(|(request, _)| begin(request, operations, cx));
 }
 
-/// Replies with the writes after `position`, which must be valid.
+/// Replies to a feed request with the buffered recent writes after `position`, which must be valid.
 fn reply_from_tail(request: &FeedRequest, mut position: TailPosition, cx: &mut Context<'_>) {
     let (filter, tail) = (&request.query.filter, &cx.state.feeds.tail);
-    // A feed reads no key before it has begun at all shards.
+    // A feed that is starting gets no keys, because it reads none until it has started at all shards.
     if filter.start == FeedStart::Now {
         position = tail.end();
     }
@@ -327,7 +337,8 @@ fn reply_from_tail(request: &FeedRequest, mut position: TailPosition, cx: &mut C
         }
         position.writes += 1;
     }
-    // A feed must not begin with a stale watermark, which might count as expired.
+    // A new feed must not start from a stale watermark (resume time), which might later be refused as expired. Reply
+    // `Partial`, so that the client asks again.
     if filter.start == FeedStart::Now && lacks_bound(cx) {
         status = FeedStatus::Partial;
     }
@@ -338,7 +349,7 @@ fn reply_from_tail(request: &FeedRequest, mut position: TailPosition, cx: &mut C
     page.reply(request, FeedPosition::Tail(position), FeedProgress { status, watermark }, cx);
 }
 
-/// Replies that the feed cannot continue.
+/// Replies that the feed cannot continue, with `status` as the reason.
 pub(super) fn reject(request: &FeedRequest, status: FeedStatus, cx: &mut Context<'_>) {
     cx.state.stats.feed_resets += u64::from(status == FeedStatus::Expired);
     let position = FeedPosition::Tail(TailPosition { generation: 0, writes: u64::MAX });
@@ -396,7 +407,7 @@ fn hash_of(keyspace: &[u8], prefix: &[u8]) -> u64 {
     xxhash_rust::xxh3::xxh3_64_with_seed(prefix, xxhash_rust::xxh3::xxh3_64(keyspace))
 }
 
-/// The memory of a waiting request.
+/// The estimated memory of a waiting feed request, in bytes.
 fn bytes_of(filter: &FeedFilter) -> usize {
     WATCH_REQUEST_OVERHEAD_BYTES + filter.selection.prefix.len()
 }

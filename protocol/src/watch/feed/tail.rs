@@ -9,30 +9,33 @@ use crate::ring::ObjectKey;
 
 #[derive(Debug)]
 pub(super) struct FeedTail {
-    /// The position before the first of `writes`.
+    /// The position just before the oldest entry of `writes`.
     first: TailPosition,
     writes: VecDeque<(ObjectKey, u64)>,
     bytes: usize,
 }
 
-/// A new generation begins whenever copies may have changed without a recorded write.
+/// A position in a shard's buffer of recent writes. A new generation begins whenever stored objects may have changed
+/// without a recorded write, which invalidates all older positions.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct TailPosition {
     pub(super) generation: u64,
-    /// The number of earlier writes in this generation.
+    /// The number of writes before this position in its generation.
     pub(super) writes: u64,
 }
 
 fields!(TailPosition: generation, writes);
 
 impl FeedTail {
-    /// Creates an empty tail. `salt` must differ between starts.
+    /// Creates an empty buffer of recent writes. `salt` must differ between process starts, so that positions from
+    /// before a restart are invalid.
     pub(super) fn new(salt: u64) -> FeedTail {
         let generation = xxhash_rust::xxh3::xxh3_64(&salt.to_le_bytes());
         FeedTail { first: TailPosition { generation, writes: 0 }, writes: VecDeque::new(), bytes: 0 }
     }
 
-    /// Begins a new generation, and frees the memory.
+    /// Discards the buffered writes, frees their memory, and starts a new generation, which invalidates all earlier
+    /// positions.
     pub(super) fn reset(&mut self) {
         let first = TailPosition { generation: self.first.generation.wrapping_add(1), writes: 0 };
         *self = FeedTail { first, writes: VecDeque::new(), bytes: 0 };

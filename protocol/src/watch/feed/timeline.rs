@@ -1,6 +1,7 @@
-//! A shard's index from times of arrival to log records.
+//! A shard's index from arrival times to log positions, for feeds.
 //!
-//! It only saves reading. A shard that has lost it treats all its virtual nodes as filled at its start.
+//! The index only saves reads from the store. A shard that has lost it treats all its virtual nodes as bulk-filled at
+//! startup, so a feed that resumes from an earlier time reads them in full.
 
 use std::collections::BTreeMap;
 
@@ -15,25 +16,25 @@ use crate::view::ClusterView;
 
 use super::Watermark;
 
-/// The time of the shard's start, until the first event supplies a clock.
+/// A placeholder for the shard's start time, used until the first event supplies a clock reading.
 const AT_START: Hlc = Hlc(u64::MAX);
 
 #[derive(Debug)]
 pub(crate) struct Timeline {
     /// The latest wall time seen. It never decreases, also across restarts.
     time: Hlc,
-    /// Pairs of a time and the last durable record at that time, oldest first. Older ones are further apart.
+    /// Samples of (time, last durable log record at that time), oldest first. Older samples are spaced further apart.
     samples: Vec<(Hlc, Lsn)>,
-    /// When the timeline began. It knows nothing about earlier times.
+    /// The time and epoch at which the timeline began. It has no information about earlier times.
     begun: Watermark,
-    /// When objects last entered a virtual node without a log record.
+    /// For each virtual node, the last time that objects entered it without a log record, as in a bulk fill.
     filled: BTreeMap<VNode, Watermark>,
     /// For each keyspace, an epoch before which it did not exist; 0 if none is known.
     created: BTreeMap<String, u64>,
     has_clock: bool,
 }
 
-/// A [`Timeline`] as it is saved beside the cursors of repair.
+/// The persistent form of a [`Timeline`], which is saved together with the repair cursors.
 #[derive(Debug)]
 pub(crate) struct SavedTimeline {
     samples: Vec<(Hlc, Lsn)>,
@@ -45,7 +46,8 @@ pub(crate) struct SavedTimeline {
 fields!(SavedTimeline: samples, begun, filled, created);
 
 impl Timeline {
-    /// Creates the timeline at a start. `saved` comes with the epoch in which it was saved.
+    /// Creates the timeline at startup. `saved` is the timeline from before the restart, if any, with the epoch in
+    /// which it was saved.
     pub(crate) fn new(boot: &Boot, saved: Option<(u64, SavedTimeline)>) -> Timeline {
         let (view, start) = (&boot.view, Watermark { epoch: boot.view.epoch, time: AT_START });
         let created_of = |name: &String| {
@@ -98,7 +100,7 @@ impl Timeline {
         }
         self.samples.push((self.time, durable));
         if FEED_SAMPLES_MAX < self.samples.len() {
-            // Removes the sample that leaves the smallest gap for its age.
+            // Remove the sample whose removal leaves the smallest gap relative to its age.
             let loss = |index: &usize| {
                 let (before, after) = (self.samples[index - 1].0.millis(), self.samples[index + 1].0.millis());
                 u128::from(after.saturating_sub(before)) * 1_000_000
@@ -109,15 +111,16 @@ impl Timeline {
         }
     }
 
-    /// Notes that objects may enter `vnodes` without a log record. [`Timeline::advance`] must precede it.
+    /// Records that objects may enter `vnodes` without a log record, as in a bulk fill. Call [`Timeline::advance`]
+    /// first.
     pub(crate) fn fill(&mut self, vnodes: impl Iterator<Item = VNode>, epoch: u64) {
         self.filled.extend(vnodes.map(|vnode| (vnode, Watermark { epoch, time: self.time })));
     }
 
-    /// Adapts to a new view. [`Timeline::advance`] must precede it.
+    /// Updates the timeline for a new cluster view. Call [`Timeline::advance`] first.
     ///
-    /// A virtual node counts as filled if this node becomes one of its replicas. It also does if it loses replicas,
-    /// because a copy that only a minority had may then be on a majority.
+    /// A virtual node is marked as filled (changed without log records) if this node becomes one of its replicas. It is
+    /// also marked if it loses replicas, because a version that only a minority had may then be on a majority.
     pub(crate) fn adopt(&mut self, before: &ClusterView, view: &ClusterView, own: impl Iterator<Item = VNode>) {
         self.created.retain(|name, _| view.keyspace(name.as_bytes()).is_some());
         for keyspace in &view.keyspaces {
@@ -139,9 +142,10 @@ impl Timeline {
         self.created.get(keyspace).is_some_and(|created| epoch < *created)
     }
 
-    /// A record after which `vnode` has all its objects that arrived after `watermark`; `None` if there is no such record.
+    /// Returns a log position such that all objects that arrived in `vnode` after `watermark` have later log records.
+    /// Returns `None` if there is no such position.
     ///
-    /// The watermark may come from another member's clock, so the answer reaches back by [`FEED_OVERLAP`].
+    /// The watermark may come from another member's clock, so the lookup goes back by an extra [`FEED_OVERLAP`].
     pub(super) fn record_before(&self, vnode: VNode, watermark: Watermark) -> Option<Lsn> {
         let time = watermark.time.minus(FEED_OVERLAP);
         let is_later = |mark: &Watermark| watermark.epoch < mark.epoch || time <= mark.time;
@@ -154,7 +158,7 @@ impl Timeline {
     }
 }
 
-/// The virtual nodes that `ranges` touch.
+/// Returns the virtual nodes that overlap `ranges`.
 pub(crate) fn vnodes_of(ranges: &[TokenRange], bits: VNodeBits) -> impl Iterator<Item = VNode> {
     ranges.iter().flat_map(move |range| bits.vnode(range.first).0..=bits.vnode(range.last).0).map(VNode)
 }

@@ -12,26 +12,28 @@ use crate::wire::DataAnswer;
 #[derive(Debug, Default)]
 pub(super) struct WatchedKey {
     replicas: Vec<ReplicaState>,
-    /// True if the streams have asked for this key since it was added.
+    /// True if this key has been included in the `CHANGES` requests to its replicas since it was added.
     is_routed: bool,
     /// The last accepted state.
     state: Option<StateIdentity>,
-    /// The latest expiry that an accepted state has applied.
+    /// The latest expiry time of any value that an accepted read has treated as expired.
     expired_until: Hlc,
-    /// When a value of the state expires, so that the key must be read without a notification.
+    /// The time at which one of the key's values expires. Expiry sends no notification, so the key must be read again
+    /// then.
     expires_at: Option<Instant>,
-    /// If set, the first accepted read with a greater id is an event in any case.
+    /// If set, the first accepted read with a greater request ID produces an event, even if the key is unchanged.
     repeat_after: Option<FollowerRequestId>,
     read: Option<Read>,
     last_read: FollowerRequestId,
-    /// The time as of which `state` covers all writes of a majority.
+    /// The time as of which `state` is up to date: it reflects all writes that a majority had acknowledged by then.
     current: Option<Instant>,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct ReplicaState {
     shard: PeerShard,
-    /// The digest of the latest unread notification, and the id of the last request before it arrived.
+    /// This replica's latest change notification for which the key has not been read yet: its digest, and the ID of the
+    /// last request sent before it arrived.
     unread: Option<(u64, FollowerRequestId)>,
     failures: Option<Failures>,
 }
@@ -39,14 +41,14 @@ struct ReplicaState {
 #[derive(Clone, Copy, Debug)]
 struct Read {
     id: FollowerRequestId,
-    /// The replica whose notification this read covers.
+    /// The replica at which the key is being read, and whose change notification the read resolves.
     replica: PeerShard,
     asked_at: Instant,
-    /// The number of slow reads that were replaced in a row.
+    /// The number of consecutive earlier reads that were abandoned for another replica because they were slow.
     replaced: u32,
 }
 
-/// A read whose result is the key's new state.
+/// A completed read whose result is accepted as the key's new state.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct AcceptedRead {
     pub(super) asked_at: Instant,
@@ -54,7 +56,7 @@ pub(super) struct AcceptedRead {
 }
 
 impl WatchedKey {
-    /// Sets the replicas. Those that stay keep their unread notifications.
+    /// Replaces the key's list of replicas. Replicas that remain on the list keep their unread notifications.
     pub(super) fn set_replicas(&mut self, shards: impl Iterator<Item = PeerShard>) {
         let known = |shard| self.replicas.iter().find(|replica| replica.shard == shard).copied();
         let new = |shard| ReplicaState { shard, unread: None, failures: None };
@@ -82,8 +84,8 @@ impl WatchedKey {
         self.drop_known_notifications();
     }
 
-    /// Drops the notifications of the accepted state. A read in progress may replace that state, so they are kept until
-    /// it ends.
+    /// Drops the notifications whose digest matches the key's accepted state, because they need no read. Does nothing
+    /// while a read is in progress, since that read may replace the state.
     fn drop_known_notifications(&mut self) {
         let (None, Some(state)) = (self.read, self.state) else { return };
         for replica in &mut self.replicas {
@@ -95,7 +97,7 @@ impl WatchedKey {
         self.last_read
     }
 
-    /// The times from which the key is to be read at its replicas.
+    /// Returns, for each replica at which the key needs to be read, the earliest time for that read.
     pub(super) fn read_times(&self) -> impl Iterator<Item = Instant> {
         self.replicas.iter().filter_map(|replica| self.read_time(replica))
     }
@@ -106,15 +108,15 @@ impl WatchedKey {
         let free_at = match self.read {
             None => Instant(0),
             Some(read) if read.replica == replica.shard => return None,
-            // A node that hangs must not block the key until the timeout. The delay doubles, so that some read ends even
-            // if all are slow.
+            // A hung node must not block the key until the timeout, so try another replica after a delay. The delay
+            // doubles each time, so that some read finishes even if all replicas are slow.
             Some(read) => read.asked_at + WATCH_READ_SLOW_AFTER.saturating_mul(2u32.saturating_pow(read.replaced)),
         };
         Some(wanted_at.max(free_at).max(retry_at(replica.failures)))
     }
 
-    /// Begins the read `id` at the due replica with the fewest failures, and returns that replica. The result of a read
-    /// in progress will be ignored.
+    /// Starts the read `id`, and returns the replica to send it to: the one with the fewest failures among those where
+    /// a read is due. The result of any earlier read still in progress will be ignored.
     pub(super) fn begin_read(
         &mut self,
         id: FollowerRequestId,
@@ -143,7 +145,8 @@ impl WatchedKey {
         now: Instant,
     ) -> Option<AcceptedRead> {
         let Read { replica, asked_at, .. } = self.read.filter(|read| read.id == id)?;
-        // This node's clock is behind that of an earlier read. Its answer could bring an expired value back.
+        // The answer contains a value that an earlier read treated as expired, so the answering node's clock is behind.
+        // Retry, because accepting it could bring the expired value back.
         if matches!(answer, DataAnswer::Found { expires_at: Some(expiry), .. } if *expiry <= self.expired_until) {
             self.fail_read(id, replica, FollowerFailure::Transient, now);
             return None;
@@ -177,13 +180,15 @@ impl WatchedKey {
         self.drop_known_notifications();
     }
 
-    /// Returns a replica that `is_down`, if the others are no majority.
+    /// If too many replicas are down (according to `is_down`) for the rest to form a majority, returns one of the
+    /// failing replicas.
     pub(super) fn stalled_by(&self, streams: &Streams, is_down: impl Fn(&Failures) -> bool) -> Option<NodeId> {
         let mut down = self.replicas.iter().filter(|replica| replica.all_failures(streams).any(|all| is_down(&all)));
         down.nth(self.replicas.len().checked_sub(self.majority())?).map(|replica| replica.shard.node)
     }
 
-    /// Returns the time as of which the key is current: invariant 5 of [`crate::watch`].
+    /// Updates and returns the time as of which the key's state is known to be up to date. See invariant 5 of
+    /// [`crate::watch`].
     pub(super) fn advance_current(&mut self, streams: &Streams, epoch: u64) -> Option<Instant> {
         let mut times = [None; REPLICAS_MAX];
         for (replica, time) in self.replicas.iter().zip(&mut times).filter(|(replica, _)| replica.unread.is_none()) {

@@ -19,7 +19,7 @@ pub fn encode_pong(request_id: u32, clock: Instant, echo: &[u8], out: &mut Vec<u
     frame.finish(out);
 }
 
-/// Appends the frame of one data reply. Only `out` allocates.
+/// Appends the frame of one data reply. Allocates nothing except to grow `out`.
 pub fn encode_data_reply(request_id: u32, reply: &DataReply, out: &mut Vec<u8>) {
     if let DataReply::Watched { identity, reply } = reply {
         return encode_watch_get_reply(request_id, identity, reply, out);
@@ -37,8 +37,8 @@ fn encode_watch_get_reply(request_id: u32, identity: &StateIdentity, reply: &Dat
     frame.finish(out);
 }
 
-/// Like `encode_data_reply`, for a reply from a local object that stays in memory. `kept` caches the checksum of the
-/// value; it must be 0 at first and after each change of the value.
+/// Like `encode_data_reply`, but for a reply built from a local object that stays in memory. `kept` caches the checksum
+/// of the object's value. It must be 0 initially, and reset to 0 whenever the value changes.
 pub fn encode_own_copy(request_id: u32, reply: &DataReply, kept: &AtomicU32, out: &mut Vec<u8>) {
     let frame = begin_frame(out, Opcode::DataReply, request_id);
     let value_bytes = append_answer(reply, limits::FRAME_BODY_BYTES_MAX, out);
@@ -78,7 +78,8 @@ pub fn encode_batch_reply<'a>(
     frame.finish(out);
 }
 
-/// Appends one answer of at most `room` bytes (at least [`ANSWER_BYTES_MIN`]). Returns the length of the value at its end.
+/// Appends one answer of at most `room` bytes, where `room` is at least [`ANSWER_BYTES_MIN`]. Returns the length of the
+/// value with which the answer ends.
 fn append_answer(reply: &DataReply, room: usize, out: &mut Vec<u8>) -> usize {
     let start = out.len();
     AnswerHead::of(reply).append(out);

@@ -1,7 +1,7 @@
-//! Parses the usual reply to a get in place in the read buffer, for clients that inspect the value and do not keep it.
+//! Parses the common reply to a get in place in the read buffer, for clients that inspect the value without keeping it.
 //!
-//! `decode_reply` returns slices that keep the buffer alive; counting their references and allocating their list takes
-//! longer than reading them.
+//! This is faster than `decode_reply`, which returns slices that keep the buffer alive. Counting their references and
+//! allocating their list takes longer than reading them.
 
 use super::{HEAD_BYTES, Status};
 use crate::encoding::DecodeError;
@@ -43,7 +43,7 @@ pub fn take_found_value<'a>(buffer: &mut &'a [u8]) -> Option<FoundValue<'a>> {
     }
     let (frame, rest) = buffer.split_at_checked(HEADER_BYTES + body_bytes)?;
     let (head, content) = frame[HEADER_BYTES..].split_first_chunk::<HEAD_BYTES>()?;
-    // The reserved byte and the flag at the end have no other values in a valid head.
+    // In a valid header of a `Found` answer, the reserved byte is 0 and the final flag byte is 0 or 1.
     if head[0] != Status::Found as u8 || head[1] != 0 || 1 < head[HEAD_BYTES - 1] {
         return None;
     }

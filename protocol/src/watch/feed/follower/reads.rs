@@ -1,7 +1,8 @@
-//! Reads the keys that the streams of a feed have notified, each at the replica that did.
+//! Reads the keys that a feed's streams have reported as changed. Each key is read at the replica that reported it.
 //!
-//! One read of a key is in progress at a time. If it is slow, another replica's read may run beside it. The first result
-//! is accepted and voids the other read. So each accepted read began after the previous one ended, and is not older.
+//! A key normally has one read in progress at a time. If that read is slow, a read at another replica may run
+//! concurrently. The first result is accepted, and the other one is discarded. So each accepted read began after the
+//! previous accepted read ended, and cannot return an older state.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -15,20 +16,22 @@ use crate::wire::DataAnswer;
 
 #[derive(Debug)]
 pub(super) struct Reads {
-    /// The unread notifications of each key: at most two of each stream.
+    /// For each key, the change notifications that have not yet been resolved by reading the key. There are at most two
+    /// per stream.
     notices: BTreeMap<ObjectKey, Vec<Notice>>,
     queues: BTreeMap<StreamId, ReadQueue>,
-    /// The reads without a reply, including void ones.
+    /// The reads that await a reply, including those whose result will be discarded.
     in_progress: BTreeMap<FollowerRequestId, KeyRead>,
-    /// The reads up to this one are slow.
+    /// Reads with an ID up to and including this one count as slow, so another replica may be read concurrently.
     slow_upto: FollowerRequestId,
-    /// The digest and the live digest of the last accepted state, for the keys that were read last.
+    /// A cache of the last accepted state of recently read keys: the digest of the stored state, and the digest of its
+    /// live values.
     states: BTreeMap<Token, (u64, u64)>,
-    /// The tokens of `states`, oldest first.
+    /// The keys of the `states` cache, oldest first, which is the order of eviction.
     order: VecDeque<Token>,
-    /// Half of it is for `states`, and half for the values in transit.
+    /// The memory budget in bytes: half for the `states` cache, and half for values in transit.
     memory_bytes: usize,
-    /// The size of the largest recent result.
+    /// The size in bytes of the largest recent read result.
     value_bytes: usize,
 }
 
@@ -36,16 +39,17 @@ pub(super) struct Reads {
 struct Notice {
     stream: StreamId,
     batch: u64,
-    /// `None` in a listing, which any state of the key satisfies.
+    /// The digest that the replica reported for the key. `None` if the key comes from a listing, in which case any
+    /// state of the key will do.
     digest: Option<u64>,
     stage: NoticeStage,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum NoticeStage {
-    /// The key is in a queue of the stream.
+    /// The key is waiting in the stream's read queue.
     Queued,
-    /// Waits for another read of the key.
+    /// The notification is waiting for another read of the same key to finish.
     Parked,
     Reading(FollowerRequestId),
 }
@@ -53,7 +57,7 @@ enum NoticeStage {
 #[derive(Debug, Default)]
 struct ReadQueue {
     fresh: VecDeque<ObjectKey>,
-    /// Keys whose read has failed. Only they wait for the backoff.
+    /// The keys whose read has failed and must be retried. The backoff delays only these keys.
     retries: VecDeque<ObjectKey>,
     reads: usize,
     failures: Option<Failures>,
@@ -66,12 +70,13 @@ struct KeyRead {
     asked_at: Instant,
 }
 
-/// A read whose result is the key's new state.
+/// A completed read whose result is accepted as the key's new state.
 #[derive(Debug)]
 pub(super) struct AcceptedKey {
     pub(super) key: ObjectKey,
     pub(super) is_event: bool,
-    /// The stream and the batch of each notification that the read covers.
+    /// The notifications that this read resolves, each as its stream and the number of the reply batch that contained
+    /// it.
     pub(super) covered: Vec<(StreamId, u64)>,
 }
 
@@ -81,7 +86,8 @@ impl Reads {
         Reads { notices, queues, in_progress, slow_upto, states, order, memory_bytes, value_bytes: VALUE_BYTES_MAX }
     }
 
-    /// Adds a notification. Returns false if it needs no read of its own.
+    /// Adds a notification that `key` has changed. Returns false if no additional read is needed, because the state is
+    /// already known or a read is already queued.
     pub(super) fn add(&mut self, stream: StreamId, batch: u64, key: ObjectKey, digest: Option<u64>) -> bool {
         let state = self.states.get(&key.token());
         if state.is_some_and(|(known, _)| digest.is_none_or(|digest| digest == *known)) {
@@ -90,7 +96,8 @@ impl Reads {
         let notices = self.notices.entry(key.clone()).or_default();
         let is_unread =
             |notice: &&mut Notice| notice.stream == stream && !matches!(notice.stage, NoticeStage::Reading(_));
-        // The earlier batch stays open, and holds up this one.
+        // Merge the notification into the unread earlier one from the same stream. The earlier reply batch stays open
+        // until the key is read, which also holds back this batch.
         if let Some(earlier) = notices.iter_mut().find(is_unread) {
             earlier.digest = digest;
             return false;
@@ -100,7 +107,8 @@ impl Reads {
         true
     }
 
-    /// Begins the reads that are due. `last_id` is the id of the follower's last request.
+    /// Starts the key reads that are due, and returns their requests. `last_id` is the ID of the follower's last
+    /// request.
     pub(super) fn take_due(&mut self, last_id: &mut FollowerRequestId, now: Instant) -> Vec<FollowerRequest> {
         while let Some((id, read)) = self.first_quick().filter(|(_, read)| read.asked_at + WATCH_READ_SLOW_AFTER <= now)
         {
@@ -136,14 +144,16 @@ impl Reads {
         requests
     }
 
-    /// The times at which [`Reads::take_due`] may have more to do.
+    /// Returns the times at which [`Reads::take_due`] should be called again, because a retry becomes due or a read
+    /// becomes slow.
     pub(super) fn wake_times(&self) -> impl Iterator<Item = Instant> {
         let retries = self.queues.values().filter(|queue| !queue.retries.is_empty());
         let slow = self.first_quick().map(|(_, read)| read.asked_at + WATCH_READ_SLOW_AFTER);
         retries.map(|queue| retry_at(queue.failures)).chain(slow)
     }
 
-    /// Handles the result of the read `id`. Returns `None` if the read is void.
+    /// Handles the result of the read `id`. Returns `None` if the result is discarded, because the read was cancelled
+    /// or superseded.
     pub(super) fn end(&mut self, id: FollowerRequestId, read: &WatchedAnswer) -> Option<AcceptedKey> {
         let KeyRead { key, stream, .. } = self.remove_read(id)?;
         let bytes = match &read.answer {
@@ -172,7 +182,7 @@ impl Reads {
         let Some(notice) = notices.find(|notice| notice.stage == NoticeStage::Reading(id)) else { return };
         notice.stage = NoticeStage::Queued;
         let queue = self.queues.entry(stream).or_default();
-        // Reads that fail together count once.
+        // Reads that fail within the same backoff period count as one failure.
         if retry_at(queue.failures) <= now {
             queue.failures = Some(Failures::add(queue.failures, failure, now));
         }
@@ -184,14 +194,14 @@ impl Reads {
         self.queues.get(&stream)?.failures
     }
 
-    /// Drops all notifications, and voids the reads in progress.
+    /// Drops all pending notifications. The results of the reads in progress will be discarded.
     pub(super) fn cancel(&mut self) {
         self.notices.clear();
         self.queues.retain(|_, queue| 0 < queue.reads);
         self.queues.values_mut().for_each(|queue| *queue = ReadQueue { reads: queue.reads, ..ReadQueue::default() });
     }
 
-    /// Drops the notifications of listings.
+    /// Drops the pending notifications that come from listing the existing keys, and keeps those of changes.
     pub(super) fn cancel_listings(&mut self) {
         self.queues.retain(|stream, _| !stream.is_listing);
         self.notices.retain(|_, notices| {
@@ -202,7 +212,7 @@ impl Reads {
         keys.iter().for_each(|key| self.requeue(key, |stage| stage == NoticeStage::Parked));
     }
 
-    /// Makes the next read of each key an event.
+    /// Forgets the cached key states, so that the next read of each key produces an event.
     pub(super) fn forget_states(&mut self) {
         (self.states, self.order) = Default::default();
     }
@@ -218,7 +228,7 @@ impl Reads {
         Some(read)
     }
 
-    /// Queues the notifications of `key` whose stage `is_due`.
+    /// Puts the notifications of `key` back into their read queues, if `is_due` returns true for their stage.
     fn requeue(&mut self, key: &ObjectKey, is_due: impl Fn(NoticeStage) -> bool) {
         for notice in self.notices.get_mut(key).into_iter().flatten().filter(|notice| is_due(notice.stage)) {
             notice.stage = NoticeStage::Queued;
@@ -226,7 +236,7 @@ impl Reads {
         }
     }
 
-    /// Stores the state of a key, and returns its previous one if that is still known.
+    /// Caches the state of a key, and returns the key's previous state if that is still cached.
     fn remember(&mut self, token: Token, state: (u64, u64)) -> Option<(u64, u64)> {
         let previous = self.states.insert(token, state);
         if previous.is_none() {

@@ -1,7 +1,7 @@
-//! The progress of a feed at one shard.
+//! The progress of a change feed at one shard.
 //!
-//! The next request does not wait for the reads of the previous reply. So a stream has two places: the one from which
-//! it asks, and the one up to which all notifications are read.
+//! The next request is sent without waiting for the keys in the previous reply to be read. So a stream has two
+//! positions: the one from which it requests changes, and the one up to which all changed keys have been read.
 
 use core::num::NonZeroU16;
 use std::collections::VecDeque;
@@ -25,20 +25,21 @@ pub(super) struct StreamId {
 pub(super) struct FeedStream {
     /// The number of shards of the node.
     pub(super) shards: NonZeroU16,
-    /// The place after the last reply.
+    /// The stream's position after the last reply received. The next request continues from here.
     pub(super) ahead: StreamPlace,
-    /// The place after the last reply up to which all notifications are read.
+    /// The position up to which every changed key in the stream's replies has been read.
     pub(super) done: StreamPlace,
-    /// The replies between these two places, oldest first.
+    /// The replies between the positions `done` and `ahead`, oldest first.
     batches: VecDeque<ReplyBatch>,
     last_batch: u64,
-    /// The cost of the notifications that are not read yet.
+    /// The memory, in bytes, of the notifications whose keys have not been read yet.
     open_bytes: usize,
     /// The request in progress, and when it was sent.
     pub(super) asked: Option<(FollowerRequestId, Instant)>,
     /// True if the shard has sent all its changes at least once in this epoch.
     pub(super) is_answered: bool,
-    /// All that the shard had stored at this time is read. Counts only in this epoch, and while no keys move.
+    /// A time such that everything that the shard had stored by then has been read. It is valid only in the current
+    /// epoch, and only while no ring change is in progress.
     pub(super) caught_up: Option<Instant>,
     pub(super) failures: Option<Failures>,
 }
@@ -47,14 +48,14 @@ pub(super) struct FeedStream {
 pub(super) struct StreamPlace {
     pub(super) position: Bytes,
     pub(super) watermark: Option<Watermark>,
-    /// True at the end of a listing.
+    /// True if this position is the end of a listing of the existing keys.
     pub(super) is_end: bool,
 }
 
 #[derive(Debug)]
 struct ReplyBatch {
     number: u64,
-    /// The number of notifications that are not read yet.
+    /// The number of notifications in this reply whose keys have not been read yet.
     open: usize,
     place: StreamPlace,
     caught_up: Option<Instant>,
@@ -77,8 +78,9 @@ impl FeedStream {
         }
     }
 
-    /// Returns to the place up to which all is read. In another ring the position is invalid: a scan or a listing that
-    /// continued there would miss the virtual nodes that the shard has gained.
+    /// Rewinds the stream to the point up to which all changed keys have been read. After a ring change
+    /// `keeps_position` must be false, so that only the watermark is kept. A scan or listing that continued at the old
+    /// position would miss the virtual nodes that the shard has gained.
     pub(super) fn rewind(&mut self, keeps_position: bool) {
         let mut stream = FeedStream::new(self.shards, self.done.watermark);
         if keeps_position {
@@ -87,12 +89,14 @@ impl FeedStream {
         *self = FeedStream { failures: self.failures, ..stream };
     }
 
-    /// True if the next request may be sent, whose reply has up to `reply_bytes`.
+    /// True if the stream may send its next request. `reply_bytes` is the maximum size of a reply, and also limits the
+    /// backlog of unread notifications.
     pub(super) fn is_ready(&self, reply_bytes: usize) -> bool {
         self.asked.is_none() && !self.ahead.is_end && self.open_bytes < reply_bytes
     }
 
-    /// Adds a reply, and returns the number of its batch. `asked_at` is set if the reply may count for `caught_up`.
+    /// Records a shard's reply as a new batch, and returns the batch's number. `asked_at` is the time of the request,
+    /// and is set only if the reply may advance `caught_up`.
     pub(super) fn add_reply(
         &mut self,
         reply: &ChangesReply,
@@ -108,7 +112,8 @@ impl FeedStream {
             watermark: watermark.or(self.ahead.watermark),
             is_end: is_listing && is_complete,
         };
-        // A batch without open notifications is replaced, so that there are no more batches than notifications.
+        // Replace the last batch if all its keys have been read, so that there are never more batches than unread
+        // notifications.
         let replaced =
             self.batches.back().is_some_and(|batch| batch.open == 0).then(|| self.batches.pop_back()).flatten();
         let caught_up = asked_at.filter(|_| is_complete).or(replaced.and_then(|batch| batch.caught_up));
@@ -117,13 +122,14 @@ impl FeedStream {
         self.last_batch
     }
 
-    /// Counts a notification of the last reply that must be read.
+    /// Records that the latest reply contains one more notification whose key must be read. `cost` is its memory in
+    /// bytes.
     pub(super) fn open(&mut self, cost: usize) {
         self.batches.back_mut().into_iter().for_each(|batch| batch.open += 1);
         self.open_bytes += cost;
     }
 
-    /// Counts a notification of the batch `number` as read.
+    /// Records that the key of one notification in the reply batch `number` has been read.
     pub(super) fn close(&mut self, number: u64, cost: usize) {
         let Ok(index) = self.batches.binary_search_by_key(&number, |batch| batch.number) else { return };
         self.batches[index].open -= 1;
@@ -133,7 +139,8 @@ impl FeedStream {
         }
     }
 
-    /// Moves `done` past the batches that are read. Returns true if there were any.
+    /// Moves the `done` position past the leading reply batches whose keys have all been read. Returns true if there
+    /// were any.
     pub(super) fn advance(&mut self) -> bool {
         let count = self.batches.iter().take_while(|batch| batch.open == 0).count();
         for batch in self.batches.drain(..count) {
