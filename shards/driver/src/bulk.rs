@@ -1,4 +1,5 @@
-//! Passes the bulk transfers of repair between the core and the store thread: exports, imports, and ranges that are dropped.
+//! Passes repair's bulk operations between the protocol core and the store thread: exporting records, importing them,
+//! and dropping token ranges.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -19,9 +20,9 @@ use crate::shard::Shard;
 /// The bulk requests of a shard to its store thread.
 #[derive(Debug, Default)]
 pub(crate) struct BulkRequests {
-    /// Requests to send to the store thread at the end of the turn.
+    /// The requests to send to the store thread at the end of this turn of the event loop.
     unsent: Vec<StoreRequest>,
-    /// The change that the store thread has not answered yet.
+    /// The bulk change (ingest, import or range drop) that the store thread has not completed yet.
     pending: Option<PendingChange>,
 }
 
@@ -41,7 +42,7 @@ struct AcceptedRecords {
 }
 
 impl BulkRequests {
-    /// Queues a request, or takes back one for which the store thread had no space.
+    /// Queues a request for the store thread. Also used to requeue a request that did not fit into that thread's queue.
     pub(crate) fn push(&mut self, request: StoreRequest) {
         self.unsent.push(request);
     }
@@ -126,8 +127,9 @@ impl Shard {
         self.handle(now, Event::Ingested { is_whole, imported }, out);
     }
 
-    /// True if the store can make a bulk change; otherwise reports the change to the core as failed. Until a data loss
-    /// is recorded, the gap in the store is its only sign, and must not be filled.
+    /// True if the store can accept a bulk change. Otherwise reports the change to the core as failed. A bulk change is
+    /// refused while a data loss is still unrecorded, because the gap in the store is then the only evidence of the
+    /// loss.
     fn may_change_in_bulk(&mut self) -> bool {
         let may_change = !self.cold_reads.has_ended && !self.log.has_unrecorded_loss;
         if !may_change {

@@ -26,7 +26,7 @@ use crate::shard::Shard;
 /// A remote call to the admin service of a node.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Call {
-    /// The called node; may be this one.
+    /// The node to call, which may be the local node.
     pub to: NodeId,
     pub kind: u16,
     pub body: Bytes,
@@ -34,7 +34,7 @@ pub struct Call {
     pub within: Duration,
 }
 
-/// Identifies a received call when it is answered.
+/// Identifies a received call, so that its answer can be sent back to the caller.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct CallerTicket {
     pub from: NodeId,
@@ -70,8 +70,8 @@ pub enum CallFailure {
 /// The calls of this node that wait for their answers.
 #[derive(Debug, Default)]
 pub(crate) struct Calls {
-    /// The last ticket issued. Tickets count up from [`Introduction::life`](crate::Introduction::life), so that answers
-    /// to an earlier run of the process match no call.
+    /// The last ticket (call ID) issued. Tickets count up from [`Introduction::life`](crate::Introduction::life), so
+    /// that answers meant for an earlier run of the process match no call.
     last: u64,
     waiting: BTreeMap<u64, Waiting>,
 }
@@ -90,7 +90,8 @@ impl Calls {
 }
 
 impl Shard {
-    /// Calls another node. [`Output::CallEnded`] returns the result under `id`. Only for the first shard of a node.
+    /// Calls the admin service of another node. [`Output::CallEnded`] returns the result under `id`. Must be called
+    /// only on a node's first shard.
     pub fn call(&mut self, now: Now, id: u64, call: Call, out: &mut Outputs) {
         let Call { to, kind, body, within } = call;
         let (peer, me) = (PeerShard { node: to, shard: CONTROL }, self.view().me);
@@ -135,13 +136,13 @@ impl Shard {
 
     /// Handles a call from a member.
     pub(crate) fn on_call(&mut self, from: NodeId, (ticket, kind, body): (Ticket, u16, Bytes), out: &mut Outputs) {
-        // Calls are addressed to the shard with the control part only.
+        // Only the node's first shard, which has the control state, accepts calls.
         if self.control.is_some() && body.len() <= CALL_BODY_BYTES_MAX {
             out.push(Output::Call { caller: CallerTicket { from, ticket }, kind, body });
         }
     }
 
-    /// Handles an answer from a member; ignored unless that member was called.
+    /// Handles a member's answer to a call. The answer is ignored unless the call was sent to that member.
     pub(crate) fn on_call_answer(&mut self, from: NodeId, ticket: Ticket, answer: CallAnswer, out: &mut Outputs) {
         let number = ticket.to_u64();
         if self.calls.waiting.get(&number).is_some_and(|waiting| waiting.to == from)

@@ -1,9 +1,10 @@
-//! Schedules the steps of the catalogue on the store thread, and keeps its last report.
+//! Schedules the maintenance steps of the catalogue (the index of key names) on the store thread, and keeps its last
+//! report.
 //!
 //! ```text
 //! ticks: sample the memtable, some entries each ──► job: step, count ──► report, polled at a later tick
 //! ```
-//! One job is under way at a time, so the catalogue's background work takes a bounded share of the store thread.
+//! Only one job runs at a time, so the catalogue's background work takes a bounded share of the store thread.
 
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, TryRecvError, sync_channel};
@@ -21,20 +22,23 @@ pub(crate) struct CatalogueJobs {
     /// Receives the report of the running job. The channel closes if the job is cancelled.
     answer: Option<Receiver<CatalogueReport>>,
     asked_at: Option<Instant>,
-    /// An unfinished sample of the memtable.
+    /// The sample of the memtable's keys that is currently being collected.
     recent: Option<RecentKeys>,
-    /// The last record and the number of checkpoints when the last sample was begun; `None` if the stored names have changed since.
+    /// The last log sequence number and the checkpoint count at the start of the last memtable sample, used to skip a
+    /// sample if nothing has changed. `None` if the stored key names have changed since.
     sampled: Option<(Lsn, u64)>,
     next_sample: Instant,
 }
 
 impl Shard {
-    /// The counts of this shard's keyspaces, a few seconds old at most unless checkpoints keep the store thread busy.
+    /// Returns the key counts of this shard's keyspaces. They are at most a few seconds old, unless checkpoints keep
+    /// the store thread busy.
     pub fn catalogue_report(&self) -> &Arc<CatalogueReport> {
         &self.catalogue.report
     }
 
-    /// At each tick: takes the answer of the last job, and sends the next one if it is due.
+    /// Collects the report of the last catalogue job, and sends the next job to the store thread if it is due. Called
+    /// on each tick.
     pub(crate) fn tick_catalogue(&mut self, now: Now) {
         let jobs = &mut self.catalogue;
         match jobs.answer.as_ref().map(Receiver::try_recv) {
@@ -61,7 +65,7 @@ impl Shard {
         (jobs.answer, jobs.asked_at) = (Some(answer), Some(now.instant));
         self.jobs.take_back(StoreJob::new(move |store| {
             if let Some(store) = store.catalogue() {
-                // The shard may have ended.
+                // Ignore a failed send, because the shard may have stopped.
                 let _ = sender.try_send(store.step(now.wall.0, recent));
             }
         }));

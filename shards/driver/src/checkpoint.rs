@@ -3,11 +3,12 @@
 //! ```text
 //! due ──frozen──► wanted ──taken by the store thread──► being written ──applied──► named by the log's manifest ──► finished
 //! ```
-//! On a full disk every delete makes a checkpoint due, because deleted data leaves the disk only after one. If there is no space for the
-//! whole memtable, the deletes alone are written ([`Shard::relieve_disk`]).
+//! On a full disk every delete makes a checkpoint due, because only a checkpoint frees the space of deleted data. If
+//! there is no space for the whole memtable, only the deletes are written ([`Shard::relieve_disk`]).
 //!
-//! The next memtable fills during a checkpoint, and a full one refuses writes. To avoid that, log batches are delayed briefly while writes
-//! are ahead of the checkpoint. This slows all writers down evenly and leaves the store time for reads.
+//! The next memtable fills during a checkpoint, and writes are refused once it is full. To avoid that, log batches are
+//! delayed briefly while writes outpace the checkpoint. This slows all writers down evenly and leaves the store time
+//! for reads.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -26,27 +27,29 @@ pub(crate) struct Checkpoint {
     pub(crate) wanted: Option<Arc<FrozenTable>>,
     /// The frozen memtable that is durable in the sorted store but not yet recorded in the manifest.
     pub(crate) applied: Option<Arc<FrozenTable>>,
-    /// When the last checkpoint was finished, initially the start of the shard.
+    /// The time at which the last checkpoint finished, or the shard's start time if there has been none.
     pub(crate) finished_at: Instant,
-    /// When the last checkpoint was begun.
+    /// The time at which the last checkpoint started.
     pub(crate) begun_at: Instant,
     /// Duration of the last checkpoint per byte of its memtable.
     pub(crate) seconds_a_byte: f64,
     /// When space was last freed on a full disk.
     pub(crate) relieved_at: Instant,
-    /// The sorted store holds all deletes up to this record, written ahead of their checkpoint.
+    /// The log sequence number up to which all deletes were written to the sorted store early, before their checkpoint.
     pub(crate) deletes_written: Arc<AtomicU64>,
 }
 
-/// Returns how full the next memtable may be, `taken` seconds into a checkpoint that is expected to take `expected`. The limit rises with
-/// the progress of the checkpoint to 0.75; if the checkpoint is late, it rises ever more slowly towards 1.
+/// Returns the fraction of the next memtable that may be filled, `taken` seconds into a checkpoint that is expected to
+/// take `expected` seconds. The limit rises to 0.75 as the checkpoint progresses. If the checkpoint overruns, the limit
+/// approaches 1 ever more slowly.
 fn fill_allowed(taken: f64, expected: f64) -> f64 {
     let part = taken / expected.max(f64::MIN_POSITIVE);
     FILL_FREE.max(if part <= 1.0 { 0.75 * part } else { 1.0 - 0.25 / part })
 }
 
 impl Shard {
-    /// Until when log batches are delayed because writes are ahead of the checkpoint.
+    /// Returns the time until which log batches are delayed because writes are outpacing the checkpoint. `None` means
+    /// no delay.
     pub(crate) fn writes_wait_until(&self, now: Instant) -> Option<Instant> {
         let (fill, until) = (self.store.fill_beside_checkpoint(), self.log.written_at + WRITES_WAIT_MAX);
         if fill <= FILL_FREE || until <= now || self.phase == Phase::Stopping {
@@ -68,7 +71,8 @@ impl Shard {
         }
     }
 
-    /// On a full disk: writes deletes to the sorted store at intervals, so that deleted data can leave the disk.
+    /// While the disk is full, periodically writes deletes to the sorted store, so that the space of the deleted data
+    /// can be freed.
     pub(crate) fn relieve_disk(&mut self, now: Now) {
         let is_idle =
             self.checkpoint.wanted.is_none() && self.checkpoint.applied.is_none() && !self.cold_reads.has_ended;
@@ -118,7 +122,7 @@ impl Shard {
         self.jobs.checkpointed(table);
     }
 
-    /// When the last checkpoint was finished, initially the start of the shard.
+    /// Returns the time at which the last checkpoint finished, or the shard's start time if there has been none.
     pub fn checkpoint_at(&self) -> Instant {
         self.checkpoint.finished_at
     }

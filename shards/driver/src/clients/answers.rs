@@ -16,7 +16,7 @@ use crate::histogram::Histogram;
 /// The outcome of a request for its client.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Outcome {
-    /// Found, not found, or stored.
+    /// The request succeeded: the key was found, not found, or stored.
     Done,
     /// The request had no effect and is invalid: for example, its key is too long or its keyspace unknown.
     Invalid,
@@ -66,8 +66,8 @@ pub struct ReplyCounters {
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct KeyspaceAnswers {
-    /// The keyspace name, or `(other)` (not a valid name) for the entry shared by all keyspaces without their own
-    /// counters.
+    /// The keyspace's name. The entry shared by all keyspaces without their own counters is called `(other)`, which is
+    /// not a valid keyspace name.
     pub name: Arc<str>,
     /// Requests for single keys, by [`RequestKind`] and [`Outcome`].
     pub requests: [[u64; Outcome::ALL.len()]; RequestKind::ALL.len()],
@@ -96,7 +96,8 @@ impl Default for ReplyCounters {
 }
 
 impl ReplyCounters {
-    /// The entry `(other)`, then all keyspaces with counters of their own.
+    /// Returns the counters of all keyspaces: first the shared `(other)` entry, then each keyspace that has its own
+    /// counters.
     pub fn keyspaces(&self) -> &[KeyspaceAnswers] {
         &self.keyspaces
     }
