@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::files::shard_path;
 use super::{Outcome, output};
 
-/// `rondo engine`.
+/// The subcommands of `rondo engine`.
 #[derive(clap::Subcommand, Debug)]
 pub(crate) enum EngineCommand {
     /// Show engine, shards and sizes of a data directory

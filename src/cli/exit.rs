@@ -34,7 +34,7 @@ pub(crate) enum Exit {
     CutShort = 75,
     /// The configuration or the machine is unsuitable; a restart does not help.
     Config = 78,
-    /// A second signal ended the node at once.
+    /// A second signal terminated the node immediately.
     Interrupted = 130,
     /// The reader of the output closed the pipe.
     BrokenPipe = 141,
@@ -56,7 +56,7 @@ impl Failure {
         Failure { exit, message: message.to_string() }
     }
 
-    /// The failure of a read, which never changes anything.
+    /// Converts the error of a read. The outcome is never "unknown", because a read changes nothing.
     pub(crate) fn of_read(error: &Error) -> Failure {
         let exit = if matches!(error, Error::BadInput(_)) { Exit::BadInput } else { Exit::Refused };
         Failure::new(exit, error)

@@ -10,7 +10,8 @@ pub(crate) fn shard_path(data: &Path, identity: &Identity, shard: u16) -> PathBu
     data.join(format!("layout-{:04}", identity.layout)).join(format!("shard-{shard:03}"))
 }
 
-/// The files and directories that were set aside below `path`, with their disk usage, sorted by path.
+/// Lists the damaged files and directories under `path` that were set aside (renamed and kept for inspection), with
+/// their disk usage in bytes, sorted by path.
 pub(crate) fn set_aside_in(path: &Path) -> Vec<(PathBuf, u64)> {
     let mut found = Vec::new();
     // Unreadable entries are skipped: a running node creates and removes files.

@@ -1,7 +1,6 @@
-//! `rondo health`: the health check of a container, which does not know on which address the node listens.
+//! `rondo health`: a health check for containers that works without being given the node's listen address.
 //!
-//! The command reads the address from the command line of the node's process, and from the configuration file that it
-//! names.
+//! The command reads the address from the node process's command line and from the configuration file named there.
 
 use std::ffi::OsString;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -20,7 +19,7 @@ pub(crate) const HELP: &str = "Example, in a Dockerfile:
 
 Exits with 0 if every node on this machine serves clients, wherever it listens, and with 3 if not.";
 
-/// `rondo health`.
+/// The arguments of `rondo health`.
 #[derive(clap::Args, Debug)]
 pub(crate) struct HealthArguments {
     /// Check the node with this process id [default: all nodes that run here]
@@ -66,7 +65,7 @@ fn flags_of_node(pid: u32) -> Option<ServeFlags> {
     Some(*flags)
 }
 
-/// The address at which this machine reaches a listener.
+/// Returns the address for connecting to a local listener: a wildcard IP is replaced with loopback.
 fn reachable(mut listener: SocketAddr) -> SocketAddr {
     if listener.ip().is_unspecified() {
         let is_v4 = listener.is_ipv4();

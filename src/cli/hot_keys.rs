@@ -19,7 +19,7 @@ minute. A key is listed if it has about a hundredth of the requests of its core;
 not plain text is shown as 0x and hexadecimal digits, as `rondo get --key-hex` takes it.
 To relieve a hot key, cache its value briefly in clients (`max_staleness` of the Rust client), or spread it over several keys.";
 
-/// `rondo hotkeys`.
+/// The arguments of `rondo hotkeys`.
 #[derive(clap::Args, Debug)]
 pub(crate) struct HotKeysArguments {
     /// The admin ports of the nodes [env: RONDO_ADMIN] [default: as reported by the nodes at --addr]

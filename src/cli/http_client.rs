@@ -49,7 +49,7 @@ pub(crate) struct HttpAnswer {
     pub(crate) body: String,
 }
 
-/// Advice for users who may not open a socket.
+/// Advice for users who lack permission to open the admin socket.
 pub(crate) const SOCKET_REMEDY: &str = "run it as the node's user, or set RONDO_USER and RONDO_PASSWORD";
 
 /// Advice for users whose request needs a login.
@@ -59,7 +59,7 @@ const LOGIN_REMEDY: &str =
 /// Advice for users who lack the CA file that TLS needs.
 const CA_FILE: &str = "the CA file that `rondo cluster ca` prints: set RONDO_CACERT to its path";
 
-/// The client name under which nodes list this program.
+/// The client name that this program sends, and that nodes show in their client lists.
 const NAME: &str = concat!("rondo/", env!("CARGO_PKG_VERSION"));
 
 const UNAUTHORIZED: u16 = 401;
@@ -88,7 +88,7 @@ impl Display for AdminAddress {
     }
 }
 
-/// The login of the environment, which is read once.
+/// Returns the login configured in environment variables, which are read only once.
 pub(crate) fn login() -> Result<Login, Failure> {
     static LOGIN: OnceLock<Result<Login, String>> = OnceLock::new();
     let read = || login_of_environment().map(|login| login.unwrap_or_else(Login::anonymous).client_name(NAME));
@@ -144,7 +144,7 @@ pub(crate) fn order(server: &AdminAddress, path: &str, order: &Value) -> Result<
     outcome_of(server, &answer)
 }
 
-/// Converts the answer to a command into its JSON result, or into a failure with the matching exit code.
+/// Converts the HTTP response to an admin command into its JSON result, or into a failure with the matching exit code.
 pub(crate) fn outcome_of(server: &AdminAddress, answer: &HttpAnswer) -> Result<Value, Failure> {
     let said = answer.body.trim();
     match answer.status {
@@ -158,7 +158,7 @@ pub(crate) fn outcome_of(server: &AdminAddress, answer: &HttpAnswer) -> Result<V
 
 /// True if `server` requires a login.
 pub(crate) fn needs_login(server: &AdminAddress) -> bool {
-    // This path has no route, but the login is checked before that matters.
+    // This path has no route, but the server checks the login before routing.
     get(server, "/admin").is_ok_and(|answer| answer.status == UNAUTHORIZED)
 }
 
@@ -200,8 +200,8 @@ fn request(
     request.body(body).map_err(|error| Failure::new(Exit::BadInput, format!("cannot request {path:?}: {error}")))
 }
 
-/// Connects and sends one request, and waits at most `within` for the answer. The outer error means that nothing was
-/// sent; after the inner one the server may have received the request.
+/// Connects, sends one request, and waits at most `within` for the response. An outer error means that nothing was
+/// sent; an inner error means that the server may have received the request.
 fn exchange(
     server: &AdminAddress,
     login: &Login,
@@ -247,7 +247,7 @@ async fn send(stream: impl AsyncRead + AsyncWrite + Unpin, request: Request<Full
         Ok(HttpAnswer { status: head.status.as_u16(), body })
     };
     let drive = async {
-        // The answer reports the errors of the connection, too.
+        // Ignore connection errors here: the `answer` future reports them too.
         drop(connection.await);
         future::pending().await
     };
@@ -259,8 +259,8 @@ pub(crate) trait Stream: Read + Write {}
 
 impl<T: Read + Write> Stream for T {}
 
-/// Prepares a blocking connection to `host` for `login`, with TLS if the login has authorities. No data is sent before
-/// the server's certificate is verified.
+/// Prepares a blocking connection to `host` for `login`, with TLS if the login has CA certificates. No data is sent
+/// before the server's certificate is verified.
 pub(crate) fn secure(mut stream: TcpStream, host: &str, login: &Login) -> io::Result<Box<dyn Stream>> {
     let Some(config) = login.tls() else {
         check_plain(login, stream.local_addr()?, stream.peer_addr()?)?;
@@ -285,7 +285,7 @@ fn server_name(host: &str) -> io::Result<ServerName<'static>> {
     ServerName::try_from(host.to_owned()).map_err(io::Error::other)
 }
 
-/// Adds the remedy to an error of a TLS handshake.
+/// Adds advice on how to fix a TLS handshake error to its message.
 fn explained(error: io::Error) -> io::Error {
     explain(&error).map_or(error, io::Error::other)
 }

@@ -30,7 +30,7 @@ Ctrl-C cancels the repair; data that was already fetched is kept.";
 /// Resolution of the progress bar.
 const BAR_STEPS: u64 = 1000;
 
-/// `rondo scrub`.
+/// The arguments of `rondo scrub`.
 #[derive(clap::Args, Debug)]
 pub(crate) struct ScrubArguments {
     /// Maximum share of the stores' time that the scrub may use, in percent
@@ -40,10 +40,10 @@ pub(crate) struct ScrubArguments {
     job: AdminTarget,
 }
 
-/// `rondo repair`.
+/// The arguments of `rondo repair`.
 #[derive(clap::Args, Debug)]
 pub(crate) struct RepairArguments {
-    /// Only this keyspace, and others with the same number of replicas
+    /// Repair only this keyspace, along with any others that have the same number of replicas
     #[arg(long, value_name = "NAME")]
     keyspace: Option<String>,
     /// Compare with this node only
@@ -78,8 +78,8 @@ pub(crate) fn repair(arguments: &RepairArguments) -> Outcome {
 }
 
 impl AdminTarget {
-    /// Runs the job that `order` starts at `path`, and prints its outcome: the JSON field `word` is true if all went
-    /// well, and `text` formats the result for people.
+    /// Starts a job by posting `order` to `path`, waits for it, and prints the outcome. In JSON output, the field named
+    /// by `word` is true on success. Otherwise `text` formats the result.
     pub(super) fn perform(
         &self,
         path: &str,

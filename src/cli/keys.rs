@@ -1,4 +1,4 @@
-//! `rondo keys`: the keys of a keyspace.
+//! `rondo keys`: lists the keys of a keyspace.
 
 use std::io::{self, Write};
 
@@ -22,12 +22,12 @@ hexadecimal digits, as `rondo get --key-hex` takes it. If there are more, the la
 A prefix does not use an index: all keys of the keyspace are read.
 A key that exists throughout the listing is listed exactly once, also while the cluster changes.";
 
-/// `rondo keys`.
+/// The arguments of `rondo keys`.
 #[derive(clap::Args, Debug)]
 pub(crate) struct KeysArguments {
     /// The keyspace
     keyspace: String,
-    /// Only keys that begin with this
+    /// List only keys that start with this prefix
     #[arg(long, value_name = "TEXT", default_value = "")]
     prefix: String,
     /// The prefix is given as hexadecimal digits

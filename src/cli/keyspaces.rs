@@ -11,10 +11,10 @@ use super::{AdminTarget, Exit, Failure, Fields, NodeOrder, Outcome, show};
 use crate::admin::cluster::{CLUSTER_PATH, ClusterOrder, KeyspaceOrder};
 use crate::cli::http_client;
 
-/// `rondo keyspace`.
+/// The subcommands of `rondo keyspace`.
 #[derive(clap::Subcommand, Debug)]
 pub(crate) enum KeyspaceCommand {
-    /// List the keyspaces, with their keys and the bytes of one copy; ~ marks an estimate
+    /// List the keyspaces with their key count and the size of one copy; ~ marks an estimate
     List(AdminTarget),
     /// Create a keyspace
     #[command(
@@ -92,7 +92,8 @@ pub(crate) fn keyspace(command: KeyspaceCommand) -> Outcome {
     }
 }
 
-/// A warning about the commands that a new keyspace will refuse, if it is a Redis database.
+/// If the new keyspace serves as a Redis database, returns a warning about the Redis commands that its policy will
+/// refuse.
 fn refused_to_redis_clients(order: &KeyspaceOrder) -> Option<String> {
     let (database, policy) = (rondo_shards::database_of(&order.name)?, order.policy.as_deref().unwrap_or("lww"));
     let refused = match policy {
@@ -151,7 +152,8 @@ fn size_in_words(keyspace: &Value) -> Value {
     row
 }
 
-/// Explains the policy, because it cannot be changed later. An older node does not report it.
+/// Prints what the keyspace's conflict policy means, because it cannot be changed later. Prints nothing for older
+/// nodes, which do not report the policy.
 fn print_policy(out: &mut dyn Write, policy: &str) -> io::Result<()> {
     let meaning = match policy {
         "lww" => "the last of concurrent writes to a key wins, and the others are dropped",
@@ -169,7 +171,7 @@ fn print_users(out: &mut dyn Write, sentence: &str, answer: &Value) -> io::Resul
     }
 }
 
-/// Prints the consequences of a change of N.
+/// Prints the consequences of changing a keyspace's number of replicas.
 fn print_replicas(out: &mut dyn Write, answer: &Value, replicas: u8) -> io::Result<()> {
     let owners = answer.list("members").iter().filter(|member| member["owned_vnodes_then"] != 0).count();
     if owners < replicas.into() {

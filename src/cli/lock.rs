@@ -1,7 +1,7 @@
 //! `rondo lock`: holds a lock while a command runs.
 //!
-//! The command is started through `rondo lock-exec`, which asks the kernel to kill it when this process ends. So even
-//! `kill -9` leaves no command running without its lock.
+//! The command is started through `rondo lock-exec`, which asks the kernel to kill the command when this process exits.
+//! So even after `kill -9`, the command does not keep running without its lock.
 
 use std::ffi::OsString;
 use std::io::{self, IsTerminal};
@@ -33,7 +33,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 /// The time between SIGTERM and SIGKILL. Another client can acquire a lost lock after half a second at the earliest.
 const KILL_AFTER: Duration = Duration::from_millis(400);
 
-/// `rondo lock`.
+/// The arguments of `rondo lock`.
 #[derive(clap::Args, Debug)]
 pub(crate) struct LockArguments {
     /// The name of the lock
@@ -41,20 +41,20 @@ pub(crate) struct LockArguments {
     /// The command and its arguments
     #[arg(last = true, required = true)]
     command: Vec<OsString>,
-    /// A keyspace of registers
+    /// The keyspace that stores the lock; its policy must be `register`
     #[arg(long, value_name = "NAME", default_value = "registers")]
     keyspace: String,
-    /// How long the lock outlives this process: 2s to 24h
+    /// How long the lock stays held if this process dies: 2s to 24h
     #[arg(long, value_name = "TIME", value_parser = parse_time, default_value = "10s")]
     lease: Duration,
-    /// How long to wait for another holder [default: for ever]
+    /// How long to wait if another client holds the lock [default: forever]
     #[arg(long, value_name = "TIME", value_parser = parse_time)]
     wait: Option<Duration>,
     #[command(flatten)]
     target: Target,
 }
 
-/// `rondo lock-exec`.
+/// The arguments of `rondo lock-exec`.
 #[derive(clap::Args, Debug)]
 pub(crate) struct ExecArguments {
     /// The process that holds the lock
@@ -67,7 +67,8 @@ pub(crate) struct ExecArguments {
 /// The running command.
 struct Running {
     child: Child,
-    /// True if the command leads a process group. On a terminal it stays in the foreground group, so that it can read.
+    /// True if the command runs in its own process group. On a terminal it stays in the foreground group instead, so
+    /// that it can read input.
     has_group: bool,
 }
 
@@ -88,7 +89,8 @@ pub(crate) fn lock(arguments: &LockArguments) -> Outcome {
                 format!("the lock {:?} was lost: the command was ended", arguments.name),
             ));
         }
-        // The terminal sends Ctrl-C to its whole foreground group.
+        // Forward signals to the command, except Ctrl-C on a terminal, which already reaches the whole foreground
+        // group.
         match signals.recv_timeout(CHECK_INTERVAL) {
             Ok("SIGINT") if !running.has_group => {}
             Ok(_) => running.signal(Signal::TERM),
@@ -138,7 +140,8 @@ impl Running {
         let _ = if self.has_group { kill_process_group(pid, signal) } else { kill_process(pid, signal) };
     }
 
-    /// The command is reaped last, so that its id cannot belong to another process.
+    /// Terminates the command with SIGTERM, then SIGKILL. The child is reaped only after both signals, so that its PID
+    /// cannot have been reused.
     fn end(&mut self) -> io::Result<()> {
         self.signal(Signal::TERM);
         std::thread::sleep(KILL_AFTER);
@@ -156,6 +159,6 @@ pub(crate) fn exec(ExecArguments { parent, command }: &ExecArguments) -> Outcome
     let error = Command::new(&command[0]).args(&command[1..]).exec();
     eprint_line(format!("rondo: cannot run {}: {error}", command[0].display()));
     crate::logging::flush();
-    // The codes of a shell.
+    // Use the shell's exit codes: 127 for "not found", 126 for "cannot execute".
     std::process::exit(if error.kind() == io::ErrorKind::NotFound { 127 } else { 126 })
 }

@@ -12,10 +12,11 @@ pub(super) const HELP: &str = "Examples:
 
 Each line names the area that wrote it. The change lasts until the next start, which restores the configured levels.";
 
-/// `rondo log-level`.
+/// The arguments of `rondo log-level`.
 #[derive(clap::Args, Debug)]
 pub(crate) struct LogLevelArguments {
-    /// error, warn, info, debug, trace or off, or several by area [default: only show the current levels]
+    /// The new level (error, warn, info, debug, trace or off), or a list of levels by area [default: only show the
+    /// current levels]
     levels: Option<String>,
     #[command(flatten)]
     node: AdminTarget,

@@ -11,10 +11,11 @@ use super::{AdminTarget, Exit, Fields, NodeOrder, Outcome, advice, authorities, 
 use crate::admin::cluster::{CLUSTER_PATH, ClusterOrder, RackOrder, RecoveryOrder, ReplaceOrder};
 use crate::cli::http_client;
 
-/// `rondo cluster`.
+/// The subcommands of `rondo cluster`.
 #[derive(clap::Subcommand, Debug)]
 pub(crate) enum ClusterCommand {
-    /// Form a cluster from the nodes that wait for each other (`join` in their settings); run it once, on one of them
+    /// Create a cluster from nodes that are waiting to join each other (`join` in their settings); run it once, on one
+    /// node
     #[command(after_help = INIT_HELP)]
     Init(AdminTarget),
     /// Show the members, their shares of the keys, and whether keys are moving
@@ -23,7 +24,7 @@ pub(crate) enum ClusterCommand {
     /// Redistribute the keys by the members' weights; gives newly joined members their share
     #[command(visible_alias = "add", after_help = REBALANCE_HELP)]
     Rebalance(MoveArguments),
-    /// Move the keys of members to the others, so that these members leave the cluster
+    /// Make members leave the cluster, moving their keys to the other members
     #[command(after_help = LEAVE_HELP)]
     Leave {
         /// The names of the members
@@ -39,7 +40,7 @@ pub(crate) enum ClusterCommand {
     SetWeight {
         /// The name of the member
         name: String,
-        /// Its weight, relative to those of the other members
+        /// The member's new weight, relative to the weights of the other members
         weight: u16,
         #[command(flatten)]
         arguments: MoveArguments,
@@ -157,7 +158,7 @@ fn rebalance(
     target.order(&ClusterOrder::Rebalance { weights: weights.into_iter().collect(), commit: *yes }, print)
 }
 
-/// Sends a command that needs no plan, and prints `done` on success.
+/// Sends a cluster command that has no planning step, and prints the message `done` on success.
 pub(super) fn simple(target: &AdminTarget, wanted: &ClusterOrder, done: &str) -> Outcome {
     target.order(wanted, |out, answer| {
         writeln!(out, "{done} (epoch {})", answer["epoch"])?;
@@ -213,7 +214,8 @@ fn status(target: &AdminTarget) -> Outcome {
     Ok(if steps == 0 { Exit::Done } else { Exit::Unwell })
 }
 
-/// Prints the moves of a command. If `plan` has an epoch, the moves have begun; otherwise they are only planned.
+/// Prints the data movements that a cluster command causes. If `plan` has an epoch, they have started; otherwise they
+/// are only planned.
 fn print(out: &mut dyn Write, plan: &Value) -> io::Result<()> {
     if plan["steps"] == 0 {
         return writeln!(out, "Nothing to do: the keys are already distributed according to the weights.");

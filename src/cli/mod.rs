@@ -133,7 +133,7 @@ const PING_HELP: &str = "Example:
 const COMPLETIONS_HELP: &str = "Example:
   rondo completions bash > ~/.local/share/bash-completion/completions/rondo";
 
-/// What to do.
+/// The subcommands of `rondo`.
 #[derive(Subcommand, Debug)]
 enum Command {
     /// Run a node
@@ -157,73 +157,73 @@ enum Command {
     /// List the keys of a keyspace
     #[command(after_help = keys::HELP)]
     Keys(keys::KeysArguments),
-    /// Print the state of keys and each later one, or follow a prefix
+    /// Print the current state of keys and every later change, or follow a prefix
     #[command(after_help = watch::HELP)]
     Watch(watch::WatchArguments),
     /// Hold a lock while a command runs
     #[command(after_help = lock::HELP)]
     Lock(lock::LockArguments),
-    /// Run the command of `rondo lock`
+    /// Run a command on behalf of `rondo lock`
     #[command(hide = true)]
     LockExec(lock::ExecArguments),
-    /// Do many operations, JSON lines in and out
+    /// Run many operations, reading and writing JSON lines
     #[command(after_help = BATCH_HELP)]
     Batch(batch::BatchArguments),
-    /// Store the rows of a CSV or JSON file, or the keys of a Redis server
+    /// Import the rows of a CSV or JSON file, or the keys of a Redis server
     #[command(after_help = import::HELP)]
     Import(Box<import::ImportArguments>),
-    /// Write a keyspace as JSON lines, or to a Redis server
+    /// Export a keyspace as JSON lines, or to a Redis server
     #[command(after_help = export::HELP)]
     Export(export::ExportArguments),
-    /// Say whether all is well and what to do if not; show the nodes, or one in detail
+    /// Report the cluster's health and how to fix problems; show all nodes, or one in detail
     #[command(after_help = STATUS_HELP)]
     Status(cluster::StatusArguments),
-    /// Show load, times and members of a node, again and again
+    /// Show a live view of a node's load, latencies and cluster members
     #[command(after_help = top::HELP)]
     Top(top::TopArguments),
-    /// Show who owns how much of the ring
+    /// Show how much of the ring each node owns
     #[command(after_help = RING_HELP)]
     Ring(Target),
-    /// Show which keys clients ask for most
+    /// Show the most frequently requested keys
     #[command(name = "hotkeys", after_help = hot_keys::HELP)]
     HotKeys(hot_keys::HotKeysArguments),
-    /// Measure the time to nodes and back
+    /// Measure the round-trip time to nodes
     #[command(after_help = PING_HELP)]
     Ping(Target),
-    /// Say whether the node on this machine answers clients, wherever it listens: for health checks
+    /// Check that the node on this machine answers clients, whatever its address; for health checks
     #[command(after_help = health::HELP)]
     Health(health::HealthArguments),
-    /// Show the members of the cluster, give new ones their keys, let others leave
+    /// Show the members of the cluster, move keys to new members, or let members leave
     #[command(subcommand)]
     Cluster(members::ClusterCommand),
     /// List, create and change keyspaces
     #[command(subcommand)]
     Keyspace(keyspaces::KeyspaceCommand),
-    /// Create users and say what they may do; close the cluster to clients without a login
+    /// Create users, set their rights, and require clients to log in
     #[command(subcommand)]
     User(users::UserCommand),
-    /// Make, list, verify and restore backups
+    /// Create, list, verify and restore backups
     #[command(subcommand)]
     Backup(backup::BackupCommand),
-    /// Have a running node check everything that it stores
+    /// Verify all data that a running node stores
     #[command(after_help = jobs::SCRUB_HELP)]
     Scrub(jobs::ScrubArguments),
-    /// Have a running node compare its keys with the other replicas, and take over what it lacks
+    /// Compare a running node's keys with the other replicas, and fetch missing data
     #[command(after_help = jobs::REPAIR_HELP)]
     Repair(jobs::RepairArguments),
-    /// Show which log lines a running node writes, or change it
+    /// Show or change the log levels of a running node
     #[command(after_help = log_level::HELP)]
     LogLevel(log_level::LogLevelArguments),
-    /// Show what a data directory has
+    /// Inspect a data directory
     #[command(subcommand)]
     Engine(EngineCommand),
-    /// List what a node has lost, or accept it
+    /// List the data that a node has lost, or accept the loss
     #[command(subcommand)]
     Damage(damage::DamageCommand),
     /// Check a configuration file
     #[command(subcommand)]
     Config(ConfigCommand),
-    /// Print docs/metrics.md, made from the catalogue
+    /// Print docs/metrics.md, generated from the metrics catalogue
     #[command(hide = true)]
     Metrics,
     /// Print shell completions
@@ -234,18 +234,18 @@ enum Command {
     },
 }
 
-/// `rondo config`.
+/// The subcommands of `rondo config`.
 #[derive(Subcommand, Debug)]
 enum ConfigCommand {
-    /// Say what is wrong with a configuration file, or print what it means
+    /// Report the errors in a configuration file, or print the resulting settings
     #[command(after_help = "Example:\n  rondo config check /etc/rondo/rondo.toml")]
     Check {
-        /// The file
+        /// The configuration file to check
         file: PathBuf,
     },
 }
 
-/// Reads the command line, does what it says, and tells how that ended.
+/// Parses the command line, runs the command, and returns its exit code.
 pub(crate) fn run() -> ExitCode {
     let outcome = perform(rondo_command_line::parse::<CommandLine>().command);
     let exit = match outcome {
@@ -300,7 +300,7 @@ fn perform(command: Command) -> Outcome {
             Ok(Exit::Done)
         }
         Command::Completions { shell } => {
-            // Into memory first: the generator panics when its output goes away.
+            // Generate into memory first, because the generator panics if its output is closed.
             let mut script = Vec::new();
             clap_complete::generate(shell, &mut CommandLine::command(), "rondo", &mut script);
             std::io::stdout().write_all(&script)?;

@@ -1,4 +1,4 @@
-//! `rondo cluster recover`: continues without members that are lost for good.
+//! `rondo cluster recover`: lets the cluster continue without permanently lost members.
 
 use std::io::{self, Write};
 
@@ -21,7 +21,8 @@ exist only on those nodes. With this flag the remaining copies are authoritative
 Without --yes it only prints what would happen. Afterwards let the lost nodes leave (`rondo cluster leave n1 n2 --yes`), so that all keys
 have all their copies again, and then remove them.";
 
-/// Prints the consequences of the loss. If `said` has an epoch, the command was executed; otherwise it is only a plan.
+/// Prints the consequences of continuing without the lost members. If the response `said` has an epoch, the command was
+/// executed; otherwise it is only a plan.
 pub(super) fn print(out: &mut dyn Write, said: &Value) -> io::Result<()> {
     let (names, voters, epoch) = (said.words("lost").join(", "), said.text("decided_by"), &said["epoch"]);
     let (is_done, is_written_off) = (!epoch.is_null(), said["is_written_off"] == true);

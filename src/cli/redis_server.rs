@@ -9,7 +9,7 @@ use crate::limits::REDIS_SERVER_WITHIN;
 pub(super) struct RedisServer {
     pub(super) connection: Connection,
     pub(super) database: i64,
-    /// The URL without its login.
+    /// The server's URL without user name and password.
     pub(super) name: String,
 }
 

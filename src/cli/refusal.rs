@@ -1,4 +1,4 @@
-//! Explains a refusal of the cluster, with the valid alternatives.
+//! Explains why the cluster refused a request, and lists the valid alternatives.
 
 use rondo_client::{Error, Level, Refusal, Routing};
 use rondo_protocol::view::{ConflictPolicy, Keyspace};
@@ -24,7 +24,7 @@ fn describe(
             let names: Vec<&str> = keyspaces.iter().map(|known| known.name.as_str()).collect();
             Some(format!("there is no keyspace {asked:?}; there are: {}", names.join(", ")))
         }
-        // Nodes also return this refusal to users who lack the right.
+        // The keyspace exists, so the user lacks permission: nodes return the same refusal in both cases.
         (Refusal::UnknownKeyspace, Some(_)) => Some(format!(
             "this user has no right to do that in keyspace {asked:?}: an admin grants it with `rondo user set`"
         )),

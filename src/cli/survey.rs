@@ -23,13 +23,14 @@ pub(super) struct Survey {
 }
 
 pub(super) enum Answer {
-    /// The member has answered a ping after `time`.
+    /// The member answered a ping directly; `time` is the round-trip time.
     Direct {
         time: Duration,
         version: String,
         report: MemberReport,
     },
-    /// The member's certificate is not for the address that it advertises, so another member reports for it.
+    /// The member's certificate does not match its advertised address, so its report is derived from another member's
+    /// gossip.
     ByGossip {
         reason: String,
         report: MemberReport,
@@ -40,7 +41,7 @@ pub(super) enum Answer {
 }
 
 impl Survey {
-    /// Asks the members that `client` knows.
+    /// Collects a status report from every member that `client` knows.
     pub(super) fn take(client: &Client, login: &Login) -> Survey {
         let routing = client.routing();
         let answers = routing.nodes().iter().map(|node| ask(login, &routing, node)).collect();
@@ -51,7 +52,7 @@ impl Survey {
         self.routing.nodes().iter().zip(&self.answers)
     }
 
-    /// The summary, and the availability as the member with the fewest links sees it.
+    /// Computes the cluster's health summary, and its availability as seen by the worst-connected member.
     pub(super) fn judge(&self) -> (Summary, Availability) {
         let (ring, keyspaces) = (self.routing.ring(), self.routing.keyspaces());
         let reports = || self.members().filter_map(|(node, answer)| Some((node.id, answer.report()?)));
@@ -89,7 +90,8 @@ impl Answer {
     }
 }
 
-/// Asks a member at the address that it advertises. `entry` comes from the node that the operator has named.
+/// Requests a member's report at its advertised address. `entry` is the routing table from the node that the operator
+/// specified.
 fn ask(login: &Login, entry: &Routing, node: &TopologyNode) -> Answer {
     let Some(address) = &node.client_addr else {
         return Answer::None { reason: "its address is not known yet".to_owned() };
@@ -103,7 +105,8 @@ fn ask(login: &Login, entry: &Routing, node: &TopologyNode) -> Answer {
             report: MemberReport::new(own.troubles(), own.sync(), own.nodes()),
         },
         Err(error) if node.up && is_for_another_name(&error) => {
-            // Gossip does not say which member has a trouble, so assume that any of them may.
+            // Gossip does not say which member has a problem, so assume that this member may have any of the reported
+            // ones.
             let of_others = entry.extras().map(|extras| extras.troubles_of_others).unwrap_or_default();
             let report = MemberReport::new(entry.troubles().and(of_others), entry.sync(), entry.nodes());
             Answer::ByGossip { reason: error.to_string(), report }

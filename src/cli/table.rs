@@ -68,7 +68,7 @@ fn stack(heading: &str, width: usize) -> String {
     wrap_words(words.iter().map(String::as_str), width).join("\n")
 }
 
-/// Joins words with spaces, in lines of at most `width` characters as long as no word is longer.
+/// Joins words with spaces into lines of at most `width` characters. A longer word gets a line of its own.
 pub(super) fn wrap_words<'a>(words: impl Iterator<Item = &'a str>, width: usize) -> Vec<String> {
     let mut lines: Vec<String> = Vec::new();
     for word in words {

@@ -27,7 +27,7 @@ pub(crate) struct Target {
     pub(crate) json: bool,
 }
 
-/// The flags of every command on keys.
+/// The flags shared by all commands that read or write keys.
 #[derive(clap::Args, Debug)]
 pub(crate) struct Request {
     /// The keyspace
@@ -54,14 +54,14 @@ pub(crate) struct WriteLevel {
 /// The read level, R.
 #[derive(clap::Args, Debug)]
 pub(crate) struct ReadLevel {
-    /// Answers to wait for: one, quorum, all or a number [default: the keyspace's]
+    /// Replica replies to wait for: one, quorum, all or a number [default: the keyspace's]
     #[arg(long, value_name = "LEVEL")]
     pub(crate) r: Option<Level>,
 }
 
 impl Target {
-    /// Connects to the first address that answers. If none was given and the default is unreachable, connects to the
-    /// installed node.
+    /// Connects to the first address that answers. If no address was given and the default is unreachable, tries the
+    /// address of the node installed on this machine.
     pub(crate) fn connect(&self) -> Result<Client, Failure> {
         let login = login_of_environment().map_err(|reason| Failure::new(Exit::BadInput, reason))?;
         self.connect_as(login.unwrap_or_else(Login::anonymous))
@@ -97,7 +97,7 @@ impl Target {
 }
 
 impl Request {
-    /// The options of a request that waits for `level`.
+    /// Builds the client options for a request at the consistency level `level`.
     pub(crate) fn options(&self, level: Option<Level>) -> Options {
         let quorum = match (self.strict, self.sloppy) {
             (true, _) => QuorumKind::Strict,
@@ -111,7 +111,7 @@ impl Request {
             .timeout(self.target.timeout)
     }
 
-    /// Adds the valid alternatives to `failure`, if `error` refuses a keyspace or a level.
+    /// Adds the valid alternatives to `failure` if the cluster refused the request's keyspace or consistency level.
     pub(crate) fn explain(&self, client: &Client, level: Option<Level>, error: &Error, failure: Failure) -> Failure {
         match explain(error, &client.routing(), self.keyspace.as_bytes(), level) {
             Some(words) => Failure { message: format!("refused: {words}"), ..failure },

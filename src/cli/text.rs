@@ -16,7 +16,7 @@ use super::{Exit, Failure};
 use crate::cli::http_client::AdminAddress;
 use crate::limits::{ADDRESS_TRIED_FOR, ADMIN_PORT, KEY_CHARACTERS_SHOWN};
 
-/// A key as it was typed: text, or hexadecimal digits if `is_hex`.
+/// Decodes a key given on the command line: as text, or as hexadecimal digits if `is_hex` is set.
 pub(crate) fn key_bytes(typed: &str, is_hex: bool) -> Result<Vec<u8>, Failure> {
     if !is_hex {
         return Ok(typed.as_bytes().to_vec());
@@ -30,11 +30,11 @@ pub(crate) fn key_bytes(typed: &str, is_hex: bool) -> Result<Vec<u8>, Failure> {
         .ok_or_else(|| Failure::new(Exit::BadInput, format!("{typed:?} is not an even number of hexadecimal digits")))
 }
 
-/// A key for people: text as it is, or what `--key-hex` takes if that is not text, or has characters that a terminal would obey or
-/// hide.
+/// Formats a key for display. Printable text is shown as it is. A key that is not UTF-8, or has control or invisible
+/// characters, is shown in the hex form that `--key-hex` accepts.
 pub(crate) fn whole_key_text(key: &[u8]) -> String {
     let is_shown = |c: char| matches!(c, '"' | '\'' | '\\') || c.escape_debug().len() == 1;
-    // Such a text would look like the digits of another key.
+    // Text such as `0x41` is shown in hex too, because it could be mistaken for the hex form of another key.
     let looks_like_digits = |text: &str| text.starts_with("0x") && key_bytes(text, true).is_ok();
     match str::from_utf8(key) {
         Ok(text) if text.chars().all(is_shown) && !looks_like_digits(text) => text.to_owned(),
@@ -42,7 +42,7 @@ pub(crate) fn whole_key_text(key: &[u8]) -> String {
     }
 }
 
-/// The same, but of a long key only the beginning.
+/// Formats a key for display like `whole_key_text`, but truncates a long key.
 pub(crate) fn key_text(key: &[u8]) -> String {
     let text = whole_key_text(key);
     match text.char_indices().nth(KEY_CHARACTERS_SHOWN) {
@@ -55,7 +55,7 @@ fn hex_digit(digit: u8) -> Option<u8> {
     char::from(digit).to_digit(16).map(|value| value as u8)
 }
 
-/// A value as it was typed: `-` reads standard input, `@FILE` reads the file, all else is the value itself.
+/// Resolves a value argument: `-` reads standard input, `@FILE` reads that file, and anything else is the value itself.
 pub(crate) fn value_bytes(typed: &str) -> Result<Vec<u8>, Failure> {
     if typed == "-" {
         return read_bounded(std::io::stdin().lock(), "standard input");
@@ -67,7 +67,7 @@ pub(crate) fn value_bytes(typed: &str) -> Result<Vec<u8>, Failure> {
     read_bounded(file, path)
 }
 
-/// Reads a value, and stops soon after it has become too long.
+/// Reads a value from `source`, and fails as soon as it exceeds the maximum value size.
 fn read_bounded(source: impl Read, name: &str) -> Result<Vec<u8>, Failure> {
     let mut value = Vec::new();
     let read = source.take(VALUE_BYTES_MAX as u64 + 1).read_to_end(&mut value);
@@ -79,12 +79,12 @@ fn read_bounded(source: impl Read, name: &str) -> Result<Vec<u8>, Failure> {
     Ok(value)
 }
 
-/// A context as printable text, without characters that a shell would look at.
+/// Encodes a causal context as URL-safe base64, which needs no quoting in a shell.
 pub(crate) fn context_text(context: &Context) -> String {
     URL_SAFE_NO_PAD.encode(context.as_bytes())
 }
 
-/// The context of such text.
+/// Parses a causal context from the text that `context_text` produces.
 pub(crate) fn parse_context(text: &str) -> Result<Context, String> {
     URL_SAFE_NO_PAD
         .decode(text.trim())
@@ -92,7 +92,8 @@ pub(crate) fn parse_context(text: &str) -> Result<Context, String> {
         .map_err(|error| format!("not a context that rondo printed: {error}"))
 }
 
-/// `object` with `"NAME": text` if the bytes are UTF-8, else with `"NAME_base64"`.
+/// Adds `bytes` to a JSON object: as text in the field `NAME` if they are UTF-8, and otherwise as base64 in the field
+/// `NAME_base64`.
 pub(crate) fn set_bytes(mut object: Value, name: &str, bytes: &[u8]) -> Value {
     match std::str::from_utf8(bytes) {
         Ok(text) => object[name] = text.into(),
@@ -101,13 +102,13 @@ pub(crate) fn set_bytes(mut object: Value, name: &str, bytes: &[u8]) -> Value {
     object
 }
 
-/// The bytes of base64 in JSON input.
+/// Decodes a base64 string from JSON input.
 pub(crate) fn parse_base64(text: &str) -> Result<Vec<u8>, String> {
     STANDARD.decode(text).map_err(|error| format!("not base64: {error}"))
 }
 
-/// An admin port: HOST:PORT, HOST, a URL, or the path of a socket. Of the addresses of a host name the first one that somebody listens on
-/// counts, IPv4 before IPv6.
+/// Parses an admin port address: HOST:PORT, HOST, a URL, or the path of a socket. If a host name has several addresses,
+/// uses the first that accepts a connection, trying IPv4 before IPv6.
 pub(crate) fn parse_address(typed: &str) -> Result<AdminAddress, String> {
     let typed = typed.trim();
     let is_url = typed.contains("://");
@@ -124,7 +125,7 @@ pub(crate) fn parse_address(typed: &str) -> Result<AdminAddress, String> {
     Ok(AdminAddress::on(host, *open.unwrap_or(&addresses[0]), https.is_some()))
 }
 
-/// How long a command waits: `500ms`, `2s`, `1m`; a bare number is seconds.
+/// Parses a command's timeout, such as `500ms`, `2s` or `1m`. A bare number means seconds.
 pub(crate) fn parse_duration(typed: &str) -> Result<Duration, String> {
     let duration = parse_time(typed)?;
     if duration.is_zero() || duration > REQUEST_TIMEOUT_MAX {
@@ -136,7 +137,7 @@ pub(crate) fn parse_duration(typed: &str) -> Result<Duration, String> {
     Ok(duration)
 }
 
-/// How long a value stays: `30s`, `12h`, `90d`, or `never` if it does not expire.
+/// Parses a TTL, such as `30s`, `12h` or `90d`, or `never` for a value that does not expire.
 pub(crate) fn parse_ttl(typed: &str) -> Result<Duration, String> {
     if typed == "never" {
         return Ok(Duration::MAX);
@@ -147,7 +148,7 @@ pub(crate) fn parse_ttl(typed: &str) -> Result<Duration, String> {
     }
 }
 
-/// The same in the largest unit that has no fractions; `None` is never.
+/// Formats a TTL in the largest unit that gives a whole number. `None` is formatted as `never`.
 pub(crate) fn ttl_word(ttl: Option<Duration>) -> String {
     let Some(ttl) = ttl else { return "never".to_owned() };
     let millis = u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX);
@@ -160,7 +161,7 @@ pub(crate) fn unix_millis_of(time: SystemTime) -> u64 {
     time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_millis() as u64
 }
 
-/// In milliseconds, the largest first.
+/// The time unit suffixes with their lengths in milliseconds, largest first.
 const TIME_UNITS: [(&str, u64); 5] = [("d", 86_400_000), ("h", 3_600_000), ("m", 60_000), ("s", 1000), ("ms", 1)];
 
 /// Parses a duration of whole milliseconds, the unit of the protocol. A bare number is seconds.
@@ -173,7 +174,7 @@ pub(crate) fn parse_time(typed: &str) -> Result<Duration, String> {
     Ok(duration)
 }
 
-/// Parses a part of a feed: `INDEX/COUNT`.
+/// Parses `INDEX/COUNT`, which selects one partition of a change feed.
 pub(crate) fn parse_part(typed: &str) -> Result<(u16, u16), String> {
     let part =
         typed.split_once('/').and_then(|(index, count)| Some((index.trim().parse().ok()?, count.trim().parse().ok()?)));

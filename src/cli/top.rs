@@ -1,4 +1,4 @@
-//! `rondo top`: the overview of the admin page, in a terminal.
+//! `rondo top`: shows the overview from the admin web page in a terminal.
 
 use std::io::{self, IsTerminal, Write};
 use std::time::Duration;
@@ -27,12 +27,12 @@ const ENDS: [u8; 3] = [b'q', 3, 4];
 const KEY_WITHIN: Timespec = Timespec { tv_sec: 0, tv_nsec: 50_000_000 };
 /// The bars of the sparkline, by height.
 const COLUMNS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
-/// Width of the sparkline: the last 80 seconds.
+/// The number of bars in the sparkline, which together cover the last 80 seconds.
 const COLUMNS_SHOWN: usize = 40;
 /// Width at which text is wrapped.
 const TEXT_COLUMNS: usize = 80;
 
-/// `rondo top`.
+/// The arguments of `rondo top`.
 #[derive(clap::Args, Debug)]
 pub(crate) struct TopArguments {
     #[command(flatten)]
@@ -146,7 +146,7 @@ fn text_of(overview: &Value, rows: usize) -> String {
         lines_of(&table_of("requests per_second p50 p99 p99.9", &requests)),
         wrap(&format!("{name} {healing}")),
     ];
-    // The headings of two lists take a line each.
+    // Reserve two more lines for the headings of the member and core tables.
     let mut room = rows.saturating_sub(head.len() + tail.iter().map(Vec::len).sum::<usize>() + 2);
     let (mut members, mut cores) = (list("members"), list("cores"));
     if room < members.len() + cores.len() {

@@ -22,18 +22,18 @@ use super::{Exit, Failure};
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Record {
     pub(super) key: Bytes,
-    /// At least one; several are siblings.
+    /// The key's values. There is at least one; multiple values are siblings.
     pub(super) values: Vec<ExpiringValue>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct ExpiringValue {
     pub(super) bytes: Bytes,
-    /// Milliseconds since 1970.
+    /// The expiry time in milliseconds since 1970. `None` means that the record specifies none.
     pub(super) expires_at: Option<u64>,
 }
 
-/// A line of an export, or one of its siblings.
+/// The JSON form of one line of an export. The entries of its `siblings` list use the same form.
 #[derive(Serialize, Deserialize, Default)]
 #[serde(deny_unknown_fields, default)]
 struct Line<'a> {
@@ -116,7 +116,7 @@ fn bytes_of(name: &str, text: Option<Cow<'_, str>>, base64: Option<String>) -> R
     }
 }
 
-/// The message of an error in one record, without serde's line number, which counts from that record.
+/// Returns the message of a JSON error without serde's position, which is relative to the record and not to the file.
 pub(super) fn without_position(error: &serde_json::Error) -> String {
     let text = error.to_string();
     text.rsplit_once(" at line ").map_or(text.clone(), |(message, _)| message.to_owned())
@@ -142,7 +142,7 @@ pub(super) fn find_keyspace(client: &Client, name: &str) -> Result<Keyspace, Fai
 /// The file in which a transfer keeps its position for `--resume`. It is removed when the transfer is complete.
 pub(super) struct ProgressFile {
     path: PathBuf,
-    /// The cluster, keyspace and options that a resumed transfer must share.
+    /// Identifies the cluster, keyspace and options of the transfer. Resuming requires the same ones.
     job: String,
 }
 
@@ -185,7 +185,7 @@ impl ProgressFile {
     }
 
     pub(super) fn remove(&self) {
-        // A short transfer has written no file.
+        // Ignore errors: a short transfer may never have written the file.
         let _ = std::fs::remove_file(&self.path);
     }
 }

@@ -12,7 +12,7 @@ use super::{AdminTarget, Exit, Failure, Fields, Outcome, Table, eprint_line, sho
 use crate::cli::http_client::{self, AdminAddress, HttpAnswer};
 use crate::http_server::USERS_PATH;
 
-/// `rondo user`.
+/// The subcommands of `rondo user`.
 #[derive(clap::Subcommand, Debug)]
 pub(crate) enum UserCommand {
     /// Create a user and print the password, which is shown only once
@@ -62,23 +62,23 @@ const REMOVE_HELP: &str = "Examples:
 The user's connections are closed. Without `anonymous` the cluster is closed: each client needs a user and a password. Because that
 stops all programs without one, the command shows the users first, changes nothing, and exits with 3, unless you pass --yes.";
 
-/// `rondo user create` and `rondo user set`. Here `--admin` is short for the right `--all-rights`, elsewhere for
-/// `--admin-port`.
+/// The arguments of `rondo user create` and `rondo user set`. In these two commands `--admin` is an alias for
+/// `--all-rights`; in all others it is an alias for `--admin-port`.
 #[derive(clap::Args, Debug)]
 pub(crate) struct UserArguments {
     /// The name: 1 to 64 of the characters A-Z a-z 0-9 . _ @ -
     #[arg(value_parser = parse_user)]
     name: String,
-    /// May read the keys of these keyspaces; * stands for all
+    /// Allow reading the keys of these keyspaces; * means all keyspaces
     #[arg(long, value_name = "KEYSPACE,…", value_delimiter = ',')]
     read: Vec<String>,
-    /// May read and change the keys of these keyspaces; * stands for all
+    /// Allow reading and writing the keys of these keyspaces; * means all keyspaces
     #[arg(long, value_name = "KEYSPACE,…", value_delimiter = ',')]
     write: Vec<String>,
-    /// May monitor the cluster: metrics, status, members
+    /// Allow monitoring the cluster: metrics, status, members
     #[arg(long)]
     monitor: bool,
-    /// May do everything
+    /// Grant all rights
     #[arg(long = "all-rights", visible_alias = "admin")]
     admin: bool,
     /// The admin port of the node: HOST:PORT, a URL or the path of its socket [env: RONDO_ADMIN] [default: as reported
@@ -129,7 +129,7 @@ pub(crate) fn user(command: UserCommand) -> Outcome {
 fn create(arguments: &UserArguments) -> Outcome {
     let name = &arguments.name;
     let created = arguments.order("create").map_err(|Failure { exit, message }| match exit {
-        // The user may exist, but its password was never received.
+        // The user may have been created, but the response with the password never arrived.
         Exit::Unknown => {
             Failure::new(exit, format!("{message}\n  if `rondo user list` shows {name}, remove it and create it again"))
         }
@@ -191,7 +191,8 @@ pub(super) fn lets_anonymous_in(admin: &AdminAddress) -> Option<bool> {
 
 /// Fails if the answer comes from a version of rondo that does not support users.
 pub(super) fn known(admin: &AdminAddress, answer: HttpAnswer) -> Result<HttpAnswer, Failure> {
-    // A node that knows the path answers in JSON, or names what it did not find.
+    // A node that supports this path answers in JSON or names what it did not find. A generic 404 page means an older
+    // version.
     if answer.status == 404 && answer.body.starts_with("rondo\n") {
         let what = format!("{admin} runs a version that has no users: upgrade all nodes first");
         return Err(Failure::new(Exit::Refused, what));
@@ -218,7 +219,7 @@ fn print_anonymous(out: &mut dyn Write, nodes: &[Value]) -> io::Result<()> {
     writeln!(out, "Clients without a login in the last hour (`rondo status --admin ADDR` lists those of one node):")?;
     let mut table = Table::new(["node", "clients"]);
     for node in nodes {
-        // Older versions do not report this.
+        // Older nodes do not report the number of clients.
         let clients = node["clients"].as_u64().map_or_else(|| "not known".to_owned(), |clients| clients.to_string());
         table.add_row([node.text("node").to_owned(), clients]);
     }

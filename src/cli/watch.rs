@@ -1,4 +1,4 @@
-//! `rondo watch`: prints the states of some keys, or a feed, as JSON lines.
+//! `rondo watch`: prints the changing states of specific keys, or a change feed, as JSON lines.
 
 use std::fs::File;
 use std::io::{self, Read, Write};
@@ -30,17 +30,17 @@ named are absent. With --cursor-file a later run continues where this one ended,
 
 /// The shortest time between two writes of the cursor file.
 const SAVE_INTERVAL: Duration = Duration::from_secs(1);
-/// A longer file is not a cursor.
+/// The maximum number of bytes read from a cursor file. No valid cursor is longer.
 const CURSOR_FILE_BYTES_MAX: u64 = 4096;
 
-/// `rondo watch`.
+/// The arguments of `rondo watch`.
 #[derive(clap::Args, Debug)]
 #[command(group(clap::ArgGroup::new("selection").required(true).args(["keys", "prefix", "all"])))]
 pub(crate) struct WatchArguments {
     /// The keys to watch, at most 1,024
     #[arg(value_name = "KEY", conflicts_with_all = ["cursor_file", "from_now", "part"])]
     keys: Vec<String>,
-    /// Follow all keys that begin with this
+    /// Follow all keys that start with this prefix
     #[arg(long, value_name = "TEXT")]
     prefix: Option<String>,
     /// Follow all keys of the keyspace
@@ -52,16 +52,16 @@ pub(crate) struct WatchArguments {
     /// The keyspace
     #[arg(long, value_name = "NAME", default_value = "default")]
     keyspace: String,
-    /// Resume from this file if it exists, and keep the position in it
+    /// Save the feed position in this file, and resume from it if it exists
     #[arg(long, value_name = "FILE")]
     cursor_file: Option<PathBuf>,
-    /// Without a cursor, skip the first listing
+    /// Skip the initial listing of all keys, unless resuming from a cursor
     #[arg(long)]
     from_now: bool,
-    /// Follow one part of the keys, counted from 0, so that several consumers can divide them
+    /// Follow one partition of the keys (INDEX counts from 0), so that several consumers can share the work
     #[arg(long, value_name = "INDEX/COUNT", value_parser = parse_part)]
     part: Option<(u16, u16)>,
-    /// Exit when all writes from before the start are printed
+    /// Exit once all writes made before the command started have been printed
     #[arg(long)]
     once: bool,
     #[command(flatten)]
@@ -132,12 +132,14 @@ fn key_json(key: &[u8], get: &Get) -> Value {
     object
 }
 
-/// Standard output is flushed at each line end, so a saved cursor never precedes its lines.
+/// Prints one JSON line. Standard output is flushed after each line, so a cursor is never saved before the lines that
+/// it covers are written.
 fn print(line: &Value) -> io::Result<()> {
     writeln!(io::stdout().lock(), "{line}")
 }
 
-/// Prints an error after which the watch goes on, and returns any other.
+/// Prints a retryable error so that the watch can continue. Returns any other error, and every error with `--once`, as
+/// a failure.
 fn report(error: &Error, arguments: &WatchArguments, client: &Client) -> Result<(), Failure> {
     if error.is_retryable() && !arguments.once {
         eprint_line(format!("rondo: changes may be delayed; trying again: {error}"));
@@ -150,7 +152,7 @@ fn report(error: &Error, arguments: &WatchArguments, client: &Client) -> Result<
     })
 }
 
-/// `None` if the file is missing or empty.
+/// Reads the saved feed cursor from `file`. Returns `None` if the file is missing or empty.
 fn load_cursor(file: &Path) -> Result<Option<FeedCursor>, Failure> {
     let mut text = Vec::new();
     match File::open(file).and_then(|file| TextReader::new(file).take(CURSOR_FILE_BYTES_MAX).read_to_end(&mut text)) {

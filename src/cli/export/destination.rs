@@ -25,7 +25,8 @@ enum Place {
     StandardOutput,
     File {
         path: PathBuf,
-        /// False for a device, a pipe or a symbolic link, which is written directly.
+        /// True if the file is written as `NAME.partial` and then renamed. False for a device, a pipe or a symbolic
+        /// link, which is written directly.
         is_renamed: bool,
         file: Option<File>,
     },
@@ -60,7 +61,7 @@ impl Destination {
         matches!(self.place, Place::StandardOutput) && io::stdout().is_terminal()
     }
 
-    /// `None` if the export cannot be resumed.
+    /// The path of the progress file, or `None` if the export cannot be resumed.
     pub(super) fn progress_path(&self) -> Option<PathBuf> {
         match &self.place {
             Place::File { path, is_renamed: true, .. } if !self.is_dry_run => {
@@ -73,7 +74,8 @@ impl Destination {
         }
     }
 
-    /// Opens a file, and keeps its first `bytes`, which an interrupted export has written.
+    /// Opens the output file, if there is one. Keeps the first `bytes` bytes, which an interrupted export has already
+    /// written.
     pub(super) fn open(&mut self, bytes: u64) -> Result<(), Failure> {
         let (Place::File { path, is_renamed, file }, false) = (&mut self.place, self.is_dry_run) else { return Ok(()) };
         let written = if *is_renamed { path.with_added_extension("partial") } else { path.clone() };
@@ -93,7 +95,7 @@ impl Destination {
         Ok(())
     }
 
-    /// Returns the keys that the destination cannot hold, each with the reason.
+    /// Writes `records`, and returns the keys that the destination cannot store, each with the reason.
     pub(super) fn write(&mut self, records: &[Record]) -> Result<Vec<(Bytes, String)>, Failure> {
         let lines = || {
             let mut lines = Vec::new();
@@ -110,7 +112,7 @@ impl Destination {
         Ok(Vec::new())
     }
 
-    /// Makes a file durable, and returns its length.
+    /// Syncs the output file to disk, and returns its length in bytes.
     pub(super) fn sync(&mut self) -> Result<u64, Failure> {
         let Place::File { path, is_renamed: true, file: Some(file) } = &mut self.place else { return Ok(0) };
         file.sync_data().and_then(|()| file.stream_position()).map_err(|error| unwritable(path, &error))
@@ -127,7 +129,8 @@ impl Destination {
     }
 }
 
-/// In a gzip file each call writes a member of its own, so that the file can be cut after any of them.
+/// Appends `lines` to the file. In a gzip file each call writes a separate gzip member, so that the file can be
+/// truncated after any call.
 fn append(path: &Path, file: &mut File, lines: &[u8]) -> io::Result<()> {
     if path.extension().is_none_or(|extension| extension != "gz") {
         return file.write_all(lines);

@@ -33,16 +33,16 @@ Writes one object a line, in no particular order: {"key"|"key_base64":…, "valu
 A key with several values has "siblings": [{"value":…, "expires_at":…}, …]. `rondo import` reads this.
 An export is not a snapshot: each key has a value that it had during the export. The summary goes to standard error."#;
 
-/// `rondo export`.
+/// The arguments of `rondo export`.
 #[derive(clap::Args, Debug)]
 pub(crate) struct ExportArguments {
     /// The keyspace [default: default]
     #[arg(value_name = "KEYSPACE", conflicts_with = "keyspace")]
     name: Option<String>,
-    /// The keyspace, as a flag
+    /// The keyspace, as an alternative to the positional argument
     #[arg(long, value_name = "NAME")]
     keyspace: Option<String>,
-    /// Only keys that begin with this
+    /// Export only keys that start with this prefix
     #[arg(long, value_name = "TEXT", default_value = "")]
     prefix: String,
     /// The prefix is given as hexadecimal digits
@@ -69,10 +69,10 @@ pub(crate) struct ExportArguments {
 struct Progress {
     /// The cursor of the next page; empty before the first.
     cursor: String,
-    /// The length of the file up to that page.
+    /// The length of the output file in bytes, up to the page at `cursor`.
     bytes: u64,
     keys: u64,
-    /// Keys that a Redis server cannot hold.
+    /// The number of keys that the destination Redis server could not store.
     rejected: u64,
 }
 

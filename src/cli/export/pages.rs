@@ -33,7 +33,7 @@ pub(super) struct Pages {
     level: Option<Level>,
     options: Options,
     wanted: KeysWanted,
-    /// Adapts to the size of the values.
+    /// The number of keys to fetch in the next batch. It adapts to the size of the values.
     chunk_keys: usize,
 }
 
@@ -46,7 +46,8 @@ impl Pages {
         Pages { client, addresses, keyspace: keyspace.to_owned(), level, options, wanted, chunk_keys: FIRST_CHUNK_KEYS }
     }
 
-    /// Starts the thread. Its last message is [`Part::End`] or an error.
+    /// Starts the thread that reads the keyspace from `cursor` on. The thread's last message is [`Part::End`] or an
+    /// error.
     pub(super) fn read_from(mut self, cursor: KeyCursor) -> Result<Receiver<Result<Part, Failure>>, Failure> {
         let (sender, parts) = flume::bounded(2);
         std::thread::Builder::new().name("cluster".to_owned()).spawn(move || {
@@ -85,7 +86,8 @@ impl Pages {
         }
     }
 
-    /// Gets the first keys of `left`, and returns one of the errors. Keys whose get has failed stay in `left`.
+    /// Fetches the next chunk of keys from `left`, and returns their records and the last error, if any. Keys that
+    /// could not be fetched stay in `left`.
     fn get_chunk(&mut self, left: &mut VecDeque<Bytes>) -> Result<(Vec<Record>, Option<Error>), Failure> {
         let keys: Vec<Bytes> = left.drain(..self.chunk_keys.min(left.len())).collect();
         let answers = self.client.batch(keys.iter().cloned().map(Operation::get).collect(), &self.options);
@@ -120,8 +122,10 @@ impl Pages {
         Ok(Record { key, values })
     }
 
-    /// A get returns only the earliest expiry time of several siblings. A sibling that the admin port does not report
-    /// has expired or was replaced since the get, and keeps that time.
+    /// Looks up each sibling's expiry time at the admin port, because a get returns only the earliest one.
+    ///
+    /// A sibling that the admin port does not report has expired or been replaced since the get, and keeps the time
+    /// that the get returned.
     fn set_expiry_times(&self, key: &[u8], values: &mut [ExpiringValue]) -> Result<(), Failure> {
         let key: String = key.iter().map(|byte| format!("%{byte:02x}")).collect();
         let admin = admin_port::find(None, &self.addresses)?;

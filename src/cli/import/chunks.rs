@@ -18,7 +18,7 @@ pub(super) struct Item {
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum Origin {
-    /// The first line of the row, counted from 1.
+    /// The number of the line on which the row starts, counted from 1.
     Line(u64),
     Key(Bytes),
 }
@@ -27,14 +27,14 @@ pub(super) enum Origin {
 #[derive(PartialEq, Eq, Debug)]
 pub(super) struct Reject {
     pub(super) reason: String,
-    /// The row as it was read, or the record as a line of an export. Empty if it was not read.
+    /// The rejected row as it was read, or the record formatted as an export line. Empty if the item could not be read.
     pub(super) row: Vec<u8>,
 }
 
 #[derive(Debug)]
 pub(super) struct Chunk {
     pub(super) items: Vec<Item>,
-    /// The position after these items.
+    /// The position in the input after the last item of this chunk.
     pub(super) position: Position,
 }
 
@@ -46,14 +46,14 @@ pub(super) struct Position {
     digest: u64,
 }
 
-/// The reader's end of the channel. The same items always form the same chunks.
+/// Collects items from the input reader and sends them on in chunks. The same items always form the same chunks.
 pub(super) struct Sink {
     prefix: Bytes,
     items: Vec<Item>,
     bytes: usize,
     count: u64,
     digest: Xxh3,
-    /// The cursor of a source that can seek. Otherwise positions count items.
+    /// The current cursor, if the source can seek. With `None`, a position is the number of items read.
     cursor: Option<u64>,
     chunks: Sender<Chunk>,
 }
@@ -72,7 +72,7 @@ impl Reject {
 }
 
 impl Sink {
-    /// `prefix` is put before each key.
+    /// Creates a sink that prepends `prefix` to every key, and the receiver of its chunks.
     pub(super) fn new(prefix: &str) -> (Sink, Receiver<Chunk>) {
         let ((chunks, receiver), prefix) = (flume::bounded(1), Bytes::copy_from_slice(prefix.as_bytes()));
         (Sink { prefix, items: Vec::new(), bytes: 0, count: 0, digest: Xxh3::new(), cursor: None, chunks }, receiver)
@@ -96,7 +96,7 @@ impl Sink {
         if is_full { self.flush() } else { Ok(()) }
     }
 
-    /// Declares that reading from `cursor` yields all items that are not pushed yet.
+    /// Records the resume point: reading from `cursor` yields all items that have not been pushed yet.
     pub(super) fn set_cursor(&mut self, cursor: u64) {
         self.cursor = Some(cursor);
     }

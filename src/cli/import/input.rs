@@ -20,7 +20,7 @@ use crate::limits::IMPORT_HEAD_BYTES;
 
 pub(super) type Text = Box<dyn Read + Send>;
 
-/// The first bytes of files that are not text, and what to do with each.
+/// Magic bytes of binary file formats, each with advice on how to convert the file.
 const SIGNATURES: [(&[u8], &str); 7] = [
     (b"PK\x03\x04", "a ZIP archive or a spreadsheet: unpack it, or save it as CSV"),
     (b"\xd0\xcf\x11\xe0", "an Excel workbook: save it as CSV"),
@@ -31,7 +31,7 @@ const SIGNATURES: [(&[u8], &str); 7] = [
     (b"PAR1\x15", "a Parquet file: convert it to CSV"),
 ];
 
-/// The flags that describe a file.
+/// The flags that describe the format of an input file.
 #[derive(clap::Args, Clone, PartialEq, Eq, Default, Debug)]
 pub(super) struct FileFlags {
     /// The column or JSON field with the key [default: the columns `key` and `value`, or the fields of an export]
@@ -62,7 +62,7 @@ enum Format {
     /// CSV or TSV
     #[value(alias = "tsv")]
     Csv,
-    /// One JSON object a line
+    /// One JSON object per line
     #[value(alias = "ndjson")]
     Jsonl,
     /// A JSON array of objects
@@ -78,7 +78,7 @@ pub(super) struct Input {
 }
 
 impl Input {
-    /// Opens the file `name`, or standard input for `-`. `bar` follows the bytes of a file.
+    /// Opens the file `name`, or standard input for `-`. For a regular file, `bar` shows how much has been read.
     pub(super) fn open(name: &str, flags: &FileFlags, bar: &ProgressBar) -> Result<Input, Failure> {
         let file: File = open(name)?;
         if let Some(metadata) = file.metadata().ok().filter(std::fs::Metadata::is_file) {
@@ -112,7 +112,7 @@ impl Input {
         &self.name
     }
 
-    /// The beginning of the names of the progress and rejects files.
+    /// The file name prefix for the progress file and the file of rejected rows.
     pub(super) fn stem(&self) -> String {
         let name = Path::new(&self.name).file_name().filter(|_| self.name != "-");
         name.map_or_else(|| "stdin".to_owned(), |name| name.to_string_lossy().into_owned())
@@ -147,7 +147,7 @@ fn detect(head: &[u8]) -> Format {
     }
 }
 
-/// Returns the first `count` bytes, and a reader that begins with them.
+/// Returns the first `count` bytes, and a reader that still yields the whole input.
 fn peek(mut bytes: Text, count: usize) -> io::Result<(Vec<u8>, Text)> {
     let mut head = Vec::new();
     bytes.by_ref().take(count as u64).read_to_end(&mut head)?;

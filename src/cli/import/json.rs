@@ -21,7 +21,7 @@ pub(super) fn read_lines(text: Text, flags: &FileFlags, sink: &mut Sink) -> Resu
     for number in 1.. {
         let line = next_line(&mut text, IMPORT_ROW_BYTES_MAX);
         let Some(line) = line.map_err(|error| bad_input(format!("line {number}: {error}")))? else { break };
-        // Files that were concatenated have a byte-order mark at each seam.
+        // Concatenated files can have a byte-order mark at the start of each original file.
         let row = line.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&line).trim_ascii();
         if row.is_empty() {
             continue;
@@ -46,7 +46,7 @@ pub(super) fn read_array(text: Text, flags: &FileFlags, sink: &mut Sink) -> Resu
         .map_err(|error| bad_input(format!("line {}: {}", line.get(), without_position(&error))))
 }
 
-/// Detects files in which every row would fail for the same reason.
+/// Checks the first row for errors that would make every row of the file fail.
 fn check_first(row: &[u8], flags: &FileFlags) -> Result<(), String> {
     match serde_json::from_slice::<BTreeMap<String, &RawValue>>(row) {
         Err(error) if error.is_eof() && [b"{", b",", b"["].iter().any(|end| row.ends_with(*end)) => {
@@ -77,7 +77,8 @@ fn record_of(row: &[u8], flags: &FileFlags) -> Result<Record, Reject> {
     })
 }
 
-/// The record of an object: the field `key`, with the field `value` or else the whole object.
+/// Builds a record from a JSON object. The key comes from the field `key`; the value comes from the field `value`, or
+/// is the whole object if `value` is `None`.
 fn select(object: &str, key: &str, value: Option<&str>) -> Result<Record, String> {
     let fields: BTreeMap<String, &RawValue> = serde_json::from_str(object).map_err(|error| without_position(&error))?;
     let field = |name: &str| {
@@ -90,7 +91,7 @@ fn select(object: &str, key: &str, value: Option<&str>) -> Result<Record, String
     Ok(Record::new(bytes_of(key)?, bytes_of(value.map_or(Ok(object), field)?)?))
 }
 
-/// The content of a string, or other JSON without the white space between its tokens.
+/// Converts JSON to the bytes to store: a string yields its content, and any other JSON is minified.
 fn bytes_of(json: &str) -> Result<Vec<u8>, String> {
     if json.starts_with('"') {
         return serde_json::from_str(json).map(String::into_bytes).map_err(|error| without_position(&error));
@@ -108,7 +109,8 @@ fn names_of(fields: &BTreeMap<String, &RawValue>) -> String {
     format!("{:?}", fields.keys().collect::<Vec<_>>()).chars().take(400).collect()
 }
 
-/// Counts the lines of an array, and bounds the size of an element. The parser reads one byte at a time.
+/// A reader that counts the lines of a JSON array and limits the size of each element. It relies on the parser reading
+/// one byte at a time.
 struct Counted<'a> {
     text: BufReader<Text>,
     line: &'a Cell<u64>,

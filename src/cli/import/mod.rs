@@ -46,10 +46,10 @@ pub(super) const HELP: &str = "Examples:
 Existing keys are replaced, and the last of several rows with the same key wins. Rows that cannot be stored are named, and written to
 NAME.rejected.jsonl in the current directory; the command then exits with 2. After an interruption, repeat it with --resume.";
 
-/// `rondo import`.
+/// The arguments of `rondo import`.
 #[derive(clap::Args, Debug)]
 pub(crate) struct ImportArguments {
-    /// A CSV, TSV, JSON or JSON lines file, also gzipped; `-` reads standard input
+    /// A CSV, TSV, JSON or JSON lines file, optionally gzipped; `-` reads standard input
     #[arg(required_unless_present = "from", conflicts_with = "from")]
     file: Option<String>,
     /// A Redis or Valkey server, `redis://[USER:PASSWORD@]HOST[:PORT][/DATABASE]`; or a file
@@ -61,8 +61,8 @@ pub(crate) struct ImportArguments {
     /// Put this text before each key
     #[arg(long, value_name = "TEXT", default_value = "")]
     prefix: String,
-    /// The TTL of values without an expiry time: 30s, 12h, 90d or never [default: for exports and Redis never, else the
-    /// keyspace's]
+    /// The TTL for values without an expiry time: 30s, 12h, 90d or never [default: never for exports and Redis,
+    /// otherwise the keyspace's TTL]
     #[arg(long, value_name = "TIME", value_parser = parse_ttl)]
     ttl: Option<Duration>,
     #[command(flatten)]
@@ -87,14 +87,14 @@ enum Source {
     Redis(Box<RedisServer>),
 }
 
-/// The counts of the summary. Each record that was read is stored, expired or rejected.
+/// Record counts for the import summary. Every record that is read counts as stored, expired or rejected.
 #[derive(Serialize, Deserialize, Clone, Copy, Default, Debug)]
 struct Tally {
     read: u64,
     stored: u64,
     expired: u64,
     rejected: u64,
-    /// Stored records whose key had occurred before.
+    /// The number of stored records whose key appeared earlier in the input.
     duplicates: u64,
 }
 
@@ -110,11 +110,12 @@ struct Import {
     store: Store,
     rejects: Rejects,
     tally: Tally,
-    /// Hashes of the keys so far, at most [`IMPORT_KEYS_REMEMBERED_MAX`].
+    /// Hashes of the keys seen so far, used to count duplicates. Holds at most [`IMPORT_KEYS_REMEMBERED_MAX`].
     seen: HashSet<u64>,
-    /// `None` in a dry run, and if the file cannot be written.
+    /// The progress file. `None` in a dry run, or if the file cannot be written.
     progress: Option<ProgressFile>,
-    /// The position up to which an earlier run has stored the input, until it is reached.
+    /// When resuming, the position up to which the interrupted import stored the input. Reset to `None` once that
+    /// position is reached.
     skip_to: Option<Position>,
 }
 
@@ -160,7 +161,7 @@ impl Source {
             Source::Redis(server) => redis_source::read(*server, start.unwrap_or_default().cursor, &mut sink),
             Source::File(input) => {
                 let notes = input.read(flags, &mut sink);
-                // The records before an error are stored too, so that the import ends at the line that it names.
+                // Flush even after an error, so that the import stores everything before the line that the error names.
                 sink.flush().and(notes)
             }
         }
@@ -168,7 +169,7 @@ impl Source {
 }
 
 impl Import {
-    /// Also returns the position of the interrupted import that this one continues.
+    /// Sets up the import. When resuming, also returns the position at which the interrupted import stopped.
     fn begin(arguments: &ImportArguments, source: &Source) -> Result<(Import, Option<Position>), Failure> {
         let ImportArguments { prefix, flags, ttl, dry_run, .. } = arguments;
         let (stem, name, default_keyspace, has_expiry_times) = match source {
@@ -245,7 +246,7 @@ impl Import {
         Ok(())
     }
 
-    /// Passes over a chunk that an earlier run has stored, and checks that the input is still the same.
+    /// Skips a chunk that the interrupted import has already stored, and checks that the input has not changed.
     fn skip(&mut self, items: &[Item], position: Position, end: Position) -> Result<(), Failure> {
         for record in items.iter().filter_map(|item| item.content.as_ref().ok()) {
             self.is_duplicate(record);

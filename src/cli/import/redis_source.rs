@@ -1,7 +1,7 @@
-//! Reads the strings and hashes of a Redis or Valkey database, as rondo's Redis port stores them.
+//! Reads the strings and hashes of a Redis or Valkey database, and encodes them the way rondo's Redis port does.
 //!
-//! The size of each value is checked before it is fetched, so that a huge one costs no memory. Each value is read by
-//! one command, so none is stored in part. The copy is not a snapshot of the database.
+//! Each value's size is checked before it is fetched, so that an oversized value uses no memory. Each value is read
+//! with a single command, so it is never stored partially. The copy is not a snapshot of the database.
 
 use bytes::Bytes;
 use redis::{Value, pipe};
@@ -14,16 +14,16 @@ use crate::cli::redis_server::RedisServer;
 use crate::cli::transfer::{ExpiringValue, Record, now_millis};
 use crate::limits::{REDIS_SCAN_COUNT, TRANSFER_CHUNK_BYTES};
 
-/// Bytes that a hash stores for each field besides its name and value.
+/// The bytes that an encoded hash needs for each field, in addition to the field's name and value.
 const FIELD_OVERHEAD_BYTES: usize = 8;
 
-/// A key whose value fits.
+/// A key to fetch, whose value is within the size limit.
 struct Wanted {
     key: Bytes,
     is_hash: bool,
 }
 
-/// Passes all keys from the cursor `start` on to `sink`. Returns notes for the summary.
+/// Scans the database from the cursor `start`, and passes every key to `sink`. Returns notes for the summary.
 pub(super) fn read(mut server: RedisServer, start: u64, sink: &mut Sink) -> Result<Vec<String>, Failure> {
     let (notes, has_field_ttls) = survey(&mut server);
     let mut cursor = start;
@@ -39,7 +39,8 @@ pub(super) fn read(mut server: RedisServer, start: u64, sink: &mut Sink) -> Resu
     }
 }
 
-/// Returns notes on the keys that this import does not reach, and whether fields of hashes can expire.
+/// Inspects the server. Returns notes about keys that this import will miss, and whether the server supports TTLs on
+/// hash fields.
 fn survey(server: &mut RedisServer) -> (Vec<String>, bool) {
     // Hosted servers and restricted users may refuse these commands.
     let (info,): (String,) = server.query(pipe().cmd("INFO")).unwrap_or_default();
@@ -69,7 +70,7 @@ fn read_keys(server: &mut RedisServer, keys: Vec<Bytes>, has_field_ttls: bool, s
         let size = match replies {
             [Value::SimpleString(kind), Value::Int(bytes), _] if kind == "string" => Ok((false, *bytes as usize)),
             [Value::SimpleString(kind), _, Value::Int(_)] if kind == "hash" => Ok((true, hash_bytes(server, &key)?)),
-            // The key has expired or was deleted since the scan; the fetch counts it.
+            // The key has expired or been deleted since the scan. Pass it to `fetch`, so that it counts as expired.
             [Value::SimpleString(kind), ..] if kind == "none" => Ok((false, 0)),
             [Value::SimpleString(kind), ..] if kind != "string" && kind != "hash" => {
                 Err(format!("it is a {kind}; rondo stores only strings and hashes"))
@@ -93,14 +94,14 @@ fn read_keys(server: &mut RedisServer, keys: Vec<Bytes>, has_field_ttls: bool, s
     fetch(server, group, has_field_ttls, sink)
 }
 
-/// The size of a hash, or a size above the limit as soon as that is certain.
+/// Returns the encoded size of a hash in bytes. Stops scanning as soon as the size exceeds the limit for a value.
 fn hash_bytes(server: &mut RedisServer, key: &[u8]) -> Result<usize, Failure> {
     let (mut cursor, mut bytes) = (0, 0);
     loop {
         let mut scan = pipe();
         scan.cmd("HSCAN").arg(key).arg(cursor).ignore_errors();
         let (reply,): (Value,) = server.query(&scan)?;
-        // If the key has another type by now, the fetch reports that.
+        // If the key's type has changed in the meantime, `fetch` reports the error.
         let (next, fields): (u64, Vec<(Bytes, Bytes)>) = redis::from_redis_value(reply).unwrap_or_default();
         bytes += fields.iter().map(|(name, value)| name.len() + value.len() + FIELD_OVERHEAD_BYTES).sum::<usize>();
         if next == 0 || VALUE_BYTES_MAX < bytes {
@@ -137,7 +138,7 @@ fn fetch(server: &mut RedisServer, group: Vec<Wanted>, has_field_ttls: bool, sin
     Ok(())
 }
 
-/// The value that rondo stores for a string or hash, or the reason why there is none.
+/// Encodes a Redis string or hash as the value that rondo stores, or returns the reason why it cannot be stored.
 fn encode(
     server: &mut RedisServer,
     key: &[u8],

@@ -14,15 +14,15 @@ use crate::limits::REJECTS_SHOWN;
 
 pub(super) struct Rejects {
     path: Option<PathBuf>,
-    /// Opened for the first reject, so that a clean import leaves no file.
+    /// The rejects file. It is opened at the first rejected item, so that a clean import leaves no file.
     file: Option<File>,
     bytes: u64,
     count: usize,
 }
 
 impl Rejects {
-    /// Keeps the first `bytes` of an existing file, which an interrupted import has written. `input` is the name of
-    /// the input, which must be another file.
+    /// Creates the reporter of rejected items. If the file at `path` exists, its first `bytes` bytes (written by an
+    /// interrupted import) are kept. Fails if `path` is the same file as `input`.
     pub(super) fn new(path: Option<PathBuf>, bytes: u64, input: &str) -> Result<Rejects, Failure> {
         let is_input = |path: &Path| {
             path.canonicalize().is_ok_and(|path| Path::new(input).canonicalize().is_ok_and(|input| input == path))
@@ -37,7 +37,7 @@ impl Rejects {
         self.path.as_deref()
     }
 
-    /// The length of the file.
+    /// The length of the rejects file in bytes.
     pub(super) fn bytes(&self) -> u64 {
         self.bytes
     }

@@ -1,4 +1,4 @@
-//! Checks records against the keyspace, and puts them so that each replaces the values of its key.
+//! Validates records against the keyspace's limits and writes them, replacing all existing values of each key.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -23,7 +23,7 @@ pub(super) struct Store {
     pub(super) is_dry_run: bool,
     reads: Options,
     level: Option<Level>,
-    /// The TTL of values without an expiry time; `None` is the keyspace's default.
+    /// The TTL for values without an expiry time. `None` means the keyspace's default.
     ttl: Option<Duration>,
 }
 
@@ -65,7 +65,7 @@ impl Store {
         value.expires_at.map(|at| Duration::from_millis(at.saturating_sub(now).max(1))).or(self.ttl)
     }
 
-    /// Stores the last record of each key, and returns those that the cluster has refused for their content.
+    /// Stores the last record of each key, and returns the records that the cluster refused because of their content.
     pub(super) fn put(&self, records: Vec<(Origin, Record)>) -> Result<Vec<(Origin, Reject)>, Failure> {
         if self.is_dry_run {
             return Ok(Vec::new());
@@ -92,8 +92,10 @@ impl Store {
         Ok(refused)
     }
 
-    /// Returns the error of each record. The first value replaces the siblings that a get has returned, and the others
-    /// follow one by one, so a record can be put again after any error.
+    /// Makes one attempt to write `records`, and returns each record's error, if any.
+    ///
+    /// A record's first value replaces the siblings returned by a get, and its other values are then added one by one.
+    /// So a record can be retried after any error.
     fn put_once(&self, records: &[&Record]) -> Vec<Option<Error>> {
         let (mut errors, mut contexts) = (vec![None; records.len()], vec![Context::default(); records.len()]);
         if self.keyspace.policy == ConflictPolicy::Siblings {

@@ -21,13 +21,14 @@ struct Layout {
     head_rows: usize,
     names: Vec<String>,
     key: usize,
-    /// `None`: the value is the row as JSON.
+    /// The index of the value column. `None` means that the value is the whole row as JSON.
     value: Option<usize>,
     /// True if the header has spaces around its delimiters. Cells are then trimmed.
     is_padded: bool,
 }
 
-/// A reader that keeps the bytes of the current row, for line numbers, rejects and the check of quotes.
+/// A reader that keeps the raw bytes of the current row, in order to count lines, report rejected rows and validate
+/// quotes.
 struct Recorder {
     text: Text,
     kept: Vec<u8>,
@@ -39,7 +40,8 @@ struct Recorder {
     is_after_return: bool,
 }
 
-/// Passes the rows of `text`, which begins with `head`, to `sink`. Returns notes for the summary.
+/// Parses the rows of `text` and passes them to `sink`; `head` is a copy of the start of `text`. Returns notes for the
+/// summary.
 pub(super) fn read(head: &[u8], text: Text, flags: &FileFlags, sink: &mut Sink) -> Result<Vec<String>, Failure> {
     let layout = Layout::find(head, flags)?;
     let recorder = Recorder { text, kept: Vec::new(), offset: 0, row_start: 0, line: 1, is_after_return: false };
@@ -106,7 +108,8 @@ impl Layout {
         Ok(layout)
     }
 
-    /// The layout if the row at `index` is the header.
+    /// Returns the layout that results from treating the row at `index` as the header, or `None` if that row cannot be
+    /// the header.
     fn of(delimiter: u8, index: usize, cells: &ByteRecord, flags: &FileFlags) -> Option<Layout> {
         let names = names_of(cells, flags);
         let column = |wanted: &str| {
@@ -116,7 +119,7 @@ impl Layout {
         let (key, value) = match (&flags.key, &flags.value) {
             (Some(key), Some(value)) => (column(key)?, Some(column(value)?)),
             (Some(key), None) => (column(key)?, None),
-            // With further columns, the default would drop them.
+            // Without `--key`, accept at most two columns, because any others would be silently dropped.
             (None, _) if 2 < names.iter().filter(|name| !name.is_empty()).count() => return None,
             (None, _) if flags.no_header => (column("1")?, Some(column("2")?)),
             (None, _) => (column("key")?, Some(column("value")?)),
@@ -181,7 +184,7 @@ fn no_header(likely: Option<&ByteRecord>, flags: &FileFlags) -> Failure {
     bad_input(format!("{problem}\n  the columns seem to be {names}; see also --no-header and --delimiter"))
 }
 
-/// Finds quotes that the parser tolerates: with them, one cell can swallow the following rows.
+/// Rejects malformed quoting that the CSV parser tolerates, because it can make one cell swallow the following rows.
 fn check_quotes(row: &[u8], delimiter: u8) -> Result<(), String> {
     let wrong = |what: &str| {
         let lines = row.iter().filter(|byte| **byte == b'\n').count() + 1;
@@ -208,7 +211,8 @@ fn check_quotes(row: &[u8], delimiter: u8) -> Result<(), String> {
 }
 
 impl Recorder {
-    /// Returns the first line and the bytes of the row that ends at the offset `end`, without line ends around it.
+    /// Returns the starting line number and the bytes of the row that ends at input offset `end`, without surrounding
+    /// line breaks.
     fn take_row(&mut self, end: u64) -> (u64, &[u8]) {
         let (start, end) = (self.row_start, (end - self.offset) as usize);
         let is_text = |byte: &u8| !matches!(byte, b'\r' | b'\n');

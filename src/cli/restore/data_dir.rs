@@ -44,8 +44,8 @@ pub(super) fn restore(chain: &Chain, data: &Path, keyring: &Keyring, wanted: &Re
     }
 }
 
-/// Builds the directory with the backup's shard count, then converts it to the requested count. Returns the incarnation
-/// and the losses.
+/// Builds the data directory with the backup's shard count, then converts it to the requested count. Returns the
+/// directory's incarnation, and the data that could not be restored.
 fn build(chain: &Chain, wanted: &RestoreArguments, path: &Path, keyring: &Keyring) -> Result<(u32, Losses), Failure> {
     let manifest = chain.newest();
     let unfit = |error: &dyn core::fmt::Display| Failure::new(Exit::BadInput, error);
@@ -65,7 +65,8 @@ fn build(chain: &Chain, wanted: &RestoreArguments, path: &Path, keyring: &Keyrin
     Ok((incarnation, losses))
 }
 
-/// The next incarnation is greater than that of the backup, and never behind the clock.
+/// Creates the new data directory. Its incarnation is greater than the backup's, and at least the current Unix time in
+/// seconds.
 fn open_directory(
     manifest: &BackupManifest,
     engine: Engine,

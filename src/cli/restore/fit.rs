@@ -1,7 +1,8 @@
-//! Checks before a restore whether the cluster's keyspaces accept the keys of the backup unchanged.
+//! Checks, before a restore, that the cluster's keyspaces can store the backup's keys unchanged.
 //!
-//! A keyspace may be missing, may limit the time to live below that of a value, or may keep one version of a key that
-//! has several in the backup. The backups are read for this check only if a keyspace could conflict.
+//! Three things can prevent that: a keyspace is missing, its maximum TTL is below a value's TTL, or it keeps one
+//! version per key while the backup has several. The backups are read for this check only if such a conflict is
+//! possible.
 
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
@@ -22,7 +23,7 @@ pub(super) type Keyspaces = HashMap<Vec<u8>, Keyspace>;
 /// Counts of the keys that a keyspace cannot accept unchanged.
 #[derive(Default)]
 struct Misfits {
-    /// Keys of a keyspace that the cluster does not have.
+    /// The number of keys whose keyspace does not exist in the cluster.
     homeless: u64,
     /// Values whose TTL exceeds the keyspace's maximum.
     too_long: u64,
@@ -30,10 +31,11 @@ struct Misfits {
     versions: u64,
 }
 
-/// Reads the backups if some keys may not fit, and prints a remedy for each affected keyspace.
+/// Checks that the cluster's keyspaces can store the backed-up keys unchanged, and reports a remedy for each keyspace
+/// that cannot. Reads the backups only if a conflict is possible.
 ///
 /// # Errors
-/// Some keys do not fit, and `is_fitted` does not allow changing them. Nothing was written.
+/// Some keys would have to be changed, and `is_fitted` (the `--fit` flag) is false. Nothing was written.
 pub(super) fn check(
     keyspaces: &Keyspaces,
     chains: &[Chain],
@@ -100,7 +102,7 @@ impl Misfits {
         self.versions += u64::from(restored.values.len() > 1 && keeps_one(keyspace));
     }
 
-    /// Describes the keys that do not fit, and the remedy.
+    /// Returns one message for each kind of key that the keyspace cannot store unchanged, with the remedy.
     fn lines(&self, rule: &KeyspaceRule, keyspace: Option<&Keyspace>, chains: &[Chain]) -> Vec<String> {
         let (Misfits { homeless, too_long, versions }, KeyspaceRule { name, policy }) = (self, rule);
         let mut lines = Vec::new();

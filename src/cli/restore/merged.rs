@@ -1,7 +1,7 @@
 //! Merges several backups, so that each key appears once.
 //!
-//! Every backup is in ring order, so the first keys of all backups determine the next one. Versions of a key merge by
-//! the policy of its keyspace, as between replicas.
+//! Every backup is sorted in ring order, so this is a k-way merge. The versions of a key are merged by its keyspace's
+//! conflict policy, just as between replicas.
 
 use std::collections::HashMap;
 use std::time::UNIX_EPOCH;
@@ -45,7 +45,7 @@ impl<'a> Selection<'a> {
 pub(super) struct Merged {
     sources: Vec<(ChainReader, Option<ScanEntry>)>,
     policies: HashMap<Vec<u8>, ConflictPolicy>,
-    /// The only keyspace that is read, and its new name.
+    /// If only one keyspace is restored, its name in the backup and its destination name.
     only: Option<(String, String)>,
     /// The number of records in all backups: an upper bound on the number of keys.
     pub(super) records: u64,
@@ -54,7 +54,7 @@ pub(super) struct Merged {
 }
 
 impl Merged {
-    /// Opens all chains at their first key.
+    /// Opens every backup chain (a backup and its parents), positioned at its first key.
     pub(super) fn open(chains: &[Chain], selection: &Selection<'_>) -> Result<Merged, Failure> {
         let cluster = chains.first().map(|chain| chain.newest().cluster.clone()).unwrap_or_default();
         if let Some(other) = chains.iter().map(Chain::newest).find(|manifest| manifest.cluster != cluster) {
@@ -81,7 +81,7 @@ impl Merged {
         Ok(merged)
     }
 
-    /// The losses found in the backups so far. Complete after the last key.
+    /// The data found to be unreadable in the backups so far. The result is complete once the last key has been read.
     pub(super) fn losses(&self) -> Losses {
         let mut all = Losses::default();
         self.sources.iter().for_each(|(reader, _)| all.add(reader.losses()));
@@ -115,8 +115,8 @@ impl Merged {
         let name = || format!("token {:032x}, key {}", first.0, first.1.escape_ascii());
         let key = ObjectKey::from_routed(first.1.clone()).filter(|key| key.token().0 == first.0);
         let Some(key) = key else { return Ok(Some(Err(name()))) };
-        // If the backups do not describe the keyspace, keep all siblings: an extra value is visible, a missing one is
-        // not.
+        // If the backups do not record the keyspace's policy, keep all siblings: users can notice an extra value, but
+        // not a missing one.
         let policy = self.policies.get(key.keyspace()).copied().unwrap_or(ConflictPolicy::Siblings);
         let object = merge(objects, policy, &mut self.arena);
         Ok(Some(object.map(|object| Restored { key, values: live_values(&object, now()) }).ok_or_else(name)))
@@ -138,7 +138,7 @@ fn policies_of(chains: &[Chain]) -> HashMap<Vec<u8>, ConflictPolicy> {
     rules.map(|rule| (rule.name.clone().into_bytes(), policy(&rule.policy))).collect()
 }
 
-/// The live values in dot order, so that the last put is the latest write.
+/// Returns the live values sorted by dot (write time and writer), so that the latest write is restored last.
 fn live_values(object: &EncodedObject, now: Hlc) -> Vec<(Bytes, Option<Hlc>)> {
     let kinds = object.siblings().map(|sibling| sibling.kind);
     let alive = kinds.filter(|kind| kind.expires_at().is_none_or(|expiry| now < expiry));

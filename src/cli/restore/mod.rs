@@ -1,4 +1,5 @@
-//! `rondo backup restore`: through the ring of a running cluster, or as a node's own data directory.
+//! `rondo backup restore`: restores a backup by writing its keys to a running cluster, or by rebuilding a node's data
+//! directory.
 
 mod data_dir;
 mod fit;
@@ -57,12 +58,12 @@ pub(super) enum Existing {
     Overwrite,
 }
 
-/// `rondo backup restore`.
+/// The arguments of `rondo backup restore`.
 #[derive(clap::Args, Debug)]
 pub(crate) struct RestoreArguments {
     /// The directory of backups, or s3://BUCKET/PREFIX
     dir: PathBuf,
-    /// The backup, of the whole cluster or of one node, or latest; its parents are read too
+    /// The ID of a cluster or node backup, or `latest`; its parent backups are read too
     id: String,
     /// Further backups to merge in, such as those of other nodes
     #[arg(long, value_name = "DIR:ID")]
@@ -79,7 +80,7 @@ pub(crate) struct RestoreArguments {
     /// Restore only this keyspace, and create it if it is missing
     #[arg(long, value_name = "NAME")]
     keyspace: Option<String>,
-    /// Give that keyspace another name
+    /// Restore the keyspace given by --keyspace under this name
     #[arg(long = "as", value_name = "NAME", requires = "keyspace")]
     new_name: Option<String>,
     /// The admin port or socket, for creating keyspaces and users [env: RONDO_ADMIN] [default: that of the node at
@@ -95,7 +96,7 @@ pub(crate) struct RestoreArguments {
     /// Shards of the data directory [default: as many as were backed up]
     #[arg(long, value_name = "COUNT", requires = "to_data", value_parser = clap::value_parser!(u16).range(1..=1024))]
     shards: Option<u16>,
-    /// Engine of the data directory: sled, lsm, or rocksdb if this was built with the feature of that name
+    /// The storage engine of the data directory: sled, lsm, or rocksdb (only in builds with the `rocksdb` feature)
     #[arg(long, value_name = "ENGINE", requires = "to_data", default_value = "sled")]
     engine: Engine,
     #[command(flatten)]
@@ -151,7 +152,8 @@ fn restore_keys(chains: &[Chain], arguments: &RestoreArguments) -> Outcome {
 }
 
 impl RestoreArguments {
-    /// As for other commands, `RONDO_ADMIN` wins over `RONDO_ADDR` and the default, but not over `--addr`.
+    /// Finds the admin port. As in other commands, `RONDO_ADMIN` takes precedence over `RONDO_ADDR` and the default
+    /// address, but not over `--addr`.
     fn find_admin(&self) -> Result<AdminAddress, Failure> {
         let addr = &self.target.addr;
         let is_implied =
@@ -167,8 +169,8 @@ fn allow_many_files() {
     let _ = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit });
 }
 
-/// Resolves `id` to one chain, or to one per member for a cluster backup. Skips a member's part that is unusable,
-/// because other replicas may have its keys.
+/// Resolves `id` to backup chains (a backup and its parents): one for a node backup, or one per member for a cluster
+/// backup. Skips a member's backup if it is unusable, because other replicas may have its keys.
 fn chains(place: &Path, keyring: &Keyring, id: &str) -> Result<Vec<Chain>, Failure> {
     let repository = Repository::open(location_of(place)?.open()?, keyring)?;
     let common = CommonBackup::find(&repository, id)?;
@@ -191,7 +193,7 @@ fn chains(place: &Path, keyring: &Keyring, id: &str) -> Result<Vec<Chain>, Failu
     Ok(chains)
 }
 
-/// Selects the chain from which a data directory is built.
+/// Selects the backup chain to build a data directory from: the only one, or else the one made by node `name`.
 fn chain_of_node<'a>(chains: &'a [Chain], name: Option<&str>) -> Result<&'a Chain, Failure> {
     if let [chain] = chains {
         return Ok(chain);

@@ -1,4 +1,5 @@
-//! Restores backups through the ring. Several workers put groups of keys concurrently.
+//! Restores backups by writing their keys to a running cluster, as a client does. Several workers put groups of keys
+//! concurrently.
 //!
 //! ```text
 //! read ──group──► get ──► put what is missing ──► get again what is uncertain
@@ -27,7 +28,7 @@ use crate::cli::{Exit, Failure, Outcome, bar_of, eprint_line};
 use crate::jobs::cover::judge;
 use crate::limits::{RESTORE_END_TOLERANCE, RESTORE_GROUPS_AT_ONCE, RESTORE_PAUSE, RESTORE_ROUNDS_MAX};
 
-/// Restores the backups through the ring, and prints the result.
+/// Restores the backups by writing their keys to a running cluster, and prints the result.
 pub(super) fn restore(
     client: Client,
     chains: &[Chain],
@@ -64,20 +65,20 @@ struct Worker {
     timeout: Duration,
 }
 
-/// The action that a key needs.
+/// The action needed to restore one key.
 #[derive(Clone, PartialEq, Eq, Debug)]
 enum Action {
     /// Run these puts in order.
     Put(Vec<Operation>),
     Nothing,
-    /// The key has another value, which is kept.
+    /// The cluster already has a different value for the key, and that value is kept.
     LeaveAlone,
-    /// All its values have expired since they were read.
+    /// All of the key's values have expired since they were read from the backup.
     Expired,
 }
 
-/// Chooses the action for a key whose get returned `found`. After a put by this restore, expiry times are not compared,
-/// because the stored ones may be slightly later.
+/// Decides how to restore a key, given the result `found` of reading it from the cluster. If this restore has already
+/// put the key (`put_before`), expiry times are not compared, because the stored ones may be slightly later.
 fn action_for(restored: &Restored, found: &Get, keyspace: &Keyspace, existing: Existing, put_before: bool) -> Action {
     let now = now();
     let alive: Vec<_> = restored.values.iter().filter(|(_, expiry)| expiry.is_none_or(|expiry| now < expiry)).collect();
@@ -139,7 +140,8 @@ impl Worker {
     fn restore(&self, keys: Vec<Restored>) -> Result<Tally, Failure> {
         let name = keys[0].key.keyspace();
         let Some(keyspace) = self.keyspaces.get(name) else {
-            // The earlier check reported missing keyspaces that the backups describe. Any others had been dropped.
+            // Count the keys as deleted. The earlier check reported every missing keyspace that the backups describe,
+            // so any other had been dropped before the backup.
             return Ok(Tally { deleted: keys.len() as u64, ..Tally::default() });
         };
         let options = Options::new().keyspace(name).timeout(self.timeout);
@@ -155,7 +157,8 @@ impl Worker {
         Ok(work.tally)
     }
 
-    /// Runs one round: gets the remaining keys, and puts the missing values.
+    /// Makes one attempt to restore the remaining keys of a group: reads them from the cluster, and puts the missing
+    /// values.
     fn round(&self, work: &mut Work, keyspace: &Keyspace, options: &Options) -> Result<(), Failure> {
         let keys = core::mem::take(&mut work.left);
         let gets = keys.iter().map(|restored| Operation::get(Bytes::copy_from_slice(restored.key.key()))).collect();
@@ -172,7 +175,7 @@ impl Worker {
             };
             let put_before = work.put_before.contains(restored.key.routed());
             match action_for(&restored, &found, keyspace, self.existing, put_before) {
-                // Put by an earlier round whose answer was lost.
+                // An earlier attempt stored the key, but the reply was lost.
                 Action::Nothing if put_before => work.tally.restored += 1,
                 Action::Nothing => work.tally.already += 1,
                 Action::LeaveAlone => work.tally.left_alone += 1,

@@ -21,13 +21,14 @@ use crate::cli::{Exit, Failure, Fields, Target, eprint_line};
 use crate::config::keyspaces::{parse_policy, with_defaults};
 use crate::http_server::USERS_PATH;
 
-/// Users per admin request. A user takes at most 5 KiB, and a request at most 16 KiB in base64.
+/// The maximum number of users restored per admin request. A user takes up to 5 KiB, and a request may have at most 16
+/// KiB in base64.
 const USERS_AT_ONCE: usize = 2;
 
-/// The settings of the newest of several backups.
+/// The cluster settings recorded in the newest of the backups being restored.
 pub(super) struct Settings {
     saved: ClusterSettings,
-    /// Version 0.1.0 saved only a part of each keyspace's settings, and no users.
+    /// False for a backup made by version 0.1.0, which contains only some of each keyspace's settings, and no users.
     is_complete: bool,
     cluster_id: u128,
 }
@@ -53,7 +54,7 @@ impl Settings {
             ..ClusterSettings::default()
         });
         saved.keyspaces.retain(|keyspace| chains.iter().any(|chain| holds(chain.newest(), &keyspace.name)));
-        // A backup may have been made during a restore.
+        // Drop the temporary restore user, which the backup contains if it was made during a restore.
         saved.access.remove(RESTORE_USER);
         Settings { saved, is_complete, cluster_id }
     }
@@ -66,7 +67,7 @@ impl Settings {
         })
     }
 
-    /// Prints a note that a restore of only the keys omits the users.
+    /// If the backup contains users, prints a note that they are restored only with `--cluster`.
     pub(super) fn mention_users(&self) {
         let users = self.saved.access.users.len();
         if 0 < users {
@@ -86,7 +87,8 @@ impl Destination {
         Ok(Destination { admin, is_new: !is_same || !users.list("users").iter().any(is_known) })
     }
 
-    /// Creates the missing keyspaces. In a new cluster the existing ones get their former settings.
+    /// Creates the missing keyspaces. When restoring into a new cluster, also applies the backed-up settings to
+    /// existing keyspaces.
     pub(super) fn restore_keyspaces(&self, settings: &Settings) -> Result<(), Failure> {
         let replaces = self.is_new && settings.is_complete;
         settings
@@ -108,7 +110,7 @@ impl Destination {
     }
 
     fn temporary_login(&self) -> Result<Login, Failure> {
-        // An interrupted restore may have left the user behind.
+        // Remove the temporary user first, in case an interrupted restore left it behind.
         http_client::post(&self.admin, USERS_PATH, &json!({ "do": "remove", "name": RESTORE_USER }))?;
         let order = json!({ "do": "create", "name": RESTORE_USER, "write": [ALL_KEYSPACES] });
         let created = http_client::order(&self.admin, USERS_PATH, &order)?;
@@ -120,14 +122,16 @@ impl Destination {
             .map_err(|error| Failure::new(Exit::Failed, error))
     }
 
-    /// Adds the missing users and the CA. Over TLS the CA comes last, because this command trusts the current one.
+    /// Restores the missing users and the certificate authority (CA). Over TLS the CA is restored last, because this
+    /// command trusts the cluster's current CA.
     pub(super) fn restore_access(&self, settings: &Settings) -> Result<(), Failure> {
         let Access { allows_anonymous, users, authorities } = &settings.saved.access;
         let send = |access, is_last| {
             send(&self.admin, &ClusterSettings { access, ..ClusterSettings::default() }, self.is_new, is_last)
         };
         let authorities = Access { authorities: authorities.clone(), ..Access::default() };
-        // A repeated restore leaves the CA alone once it finds users of the backup, so the CA comes first where it can.
+        // Restore the CA first where possible (over a Unix socket), because a repeated restore skips the CA once it
+        // finds users from the backup.
         let is_socket = matches!(self.admin, AdminAddress::Socket(_));
         let mut has_old_ca = is_socket && send(authorities.clone(), false)?["has_other_authorities"] == true;
         let mut added = 0;
@@ -158,7 +162,7 @@ impl Destination {
     }
 }
 
-/// Creates a keyspace that is missing. With `replaces`, an existing one gets these settings.
+/// Creates the keyspace if it is missing. If it exists and `replaces` is set, overwrites its settings.
 pub(super) fn restore_keyspace(admin: &AdminAddress, keyspace: Keyspace, replaces: bool) -> Result<(), Failure> {
     let answer =
         send(admin, &ClusterSettings { keyspaces: vec![keyspace], ..ClusterSettings::default() }, replaces, false)?;
@@ -178,7 +182,7 @@ fn holds(manifest: &BackupManifest, keyspace: &str) -> bool {
     manifest.keyspace.as_ref().is_none_or(|only| only == keyspace)
 }
 
-/// A keyspace as far as a backup of version 0.1.0 describes it.
+/// Builds a keyspace's settings from the partial description in a version 0.1.0 backup, with defaults for the rest.
 fn keyspace_of(rule: &KeyspaceRule, manifest: &BackupManifest) -> Keyspace {
     let policy = parse_policy(&rule.policy).unwrap_or(ConflictPolicy::Siblings);
     let keyspace = Keyspace { policy, ..with_defaults(&rule.name) };

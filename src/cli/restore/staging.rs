@@ -1,8 +1,8 @@
 //! Builds a data directory inside its final location, which may be a mount point whose parent this user cannot write.
 //!
-//! The files are made in `DATA/.restoring` and then moved up, the identity last. A node refuses a directory that has
-//! files but no identity, so an interrupted restore leaves nothing that it would start on, and the next restore removes
-//! what is left.
+//! The files are created in `DATA/.restoring` and then moved up into `DATA`, the identity file last. A node refuses a
+//! directory that has files but no identity file, so it never starts on an interrupted restore. The next restore
+//! removes the leftovers.
 
 use std::ffi::OsString;
 use std::fs::{self, DirBuilder, File};
@@ -13,10 +13,10 @@ use std::path::{Path, PathBuf};
 use rondo_storage::backup::BackupError;
 
 const STAGING: &str = ".restoring";
-/// The file that lists the entries being moved up.
+/// The file that lists the entries being moved from the staging directory into the data directory.
 const MOVED: &str = "moved";
 const IDENTITY: &str = "identity";
-/// Every ext4 file system has it at its root.
+/// The directory at the root of every ext4 file system. It is ignored when checking that the target is empty.
 const LOST_AND_FOUND: &str = "lost+found";
 
 pub(super) struct Staging {
@@ -52,7 +52,7 @@ impl Staging {
 
     /// Frees the space of a restore that has failed.
     pub(super) fn discard(self) {
-        // The next restore tries again.
+        // Ignore errors: the next restore removes whatever is left.
         let _ = fs::remove_dir_all(self.path());
     }
 
@@ -73,7 +73,7 @@ impl Staging {
         }
         fs::remove_dir_all(&staging)?;
         let parent = self.data.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
-        // If this user cannot open the parent, the restore has added no entry to it.
+        // Sync the parent directory if it can be opened. If it cannot, this restore has not added an entry to it.
         File::open(parent).map_or(Ok(()), |parent| parent.sync_all())
     }
 }

@@ -1,4 +1,4 @@
-//! Counts the results of a restore through the ring, and reports them.
+//! Counts and reports the results of restoring keys into a running cluster.
 
 use rondo_storage::backup::Losses;
 use serde_json::json;
@@ -11,21 +11,21 @@ use crate::limits::RESTORE_TROUBLES_NAMED;
 /// The number of keys for each outcome.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct Tally {
-    /// Written with the durability that the keyspace requires.
+    /// Keys written with the durability that their keyspace requires.
     pub(super) restored: u64,
-    /// The cluster already had the same values.
+    /// Keys for which the cluster already had the same values.
     pub(super) already: u64,
-    /// The cluster had other values, which were kept.
+    /// Keys for which the cluster had different values, which were kept.
     pub(super) left_alone: u64,
-    /// Deleted when the backup was made, or expired since.
+    /// Keys that were already deleted when the backup was made, or have expired since.
     pub(super) deleted: u64,
-    /// Not written, and not known to exist.
+    /// Keys that could not be written, and are not known to exist in the cluster.
     pub(super) refused: u64,
-    /// The backup is intact, but the record is not a valid object.
+    /// Records that were read intact from the backup, but do not decode as valid objects.
     pub(super) undecodable: u64,
     /// Descriptions of the first refused or undecodable keys.
     pub(super) troubles: Vec<String>,
-    /// The losses in the backup itself.
+    /// The data that could not be read because the backup itself is damaged.
     pub(super) lost: Losses,
 }
 
@@ -37,7 +37,7 @@ impl Tally {
         }
     }
 
-    /// Adds the counts of a group. Losses are not added: only the reader of the backup knows them.
+    /// Adds the counts from one group of keys. `lost` is not added, because only the backup reader tracks it.
     pub(super) fn add(&mut self, other: Tally) {
         self.restored += other.restored;
         self.already += other.already;
