@@ -5,8 +5,9 @@ use rustix::process::{Resource, Rlimit, setrlimit};
 
 /// Disables core dumps of this process if it has cluster keys.
 ///
-/// A program to which the kernel pipes dumps may ignore the limit, so `coredump_filter` also excludes all memory.
-/// `PR_SET_DUMPABLE` would do both, but also hide `/proc/self/io` from the metrics.
+/// Besides setting the core size limit to 0, it excludes all memory through `coredump_filter`, because a program that
+/// receives dumps through a pipe may ignore the limit. `PR_SET_DUMPABLE` would cover both cases, but would also hide
+/// `/proc/self/io` from the metrics.
 pub(crate) fn forbid_with(keyring: &Keyring) {
     if !keyring.encrypts() {
         return;

@@ -1,8 +1,8 @@
-//! Compares the cluster keys of the members, and finds data that is still unencrypted.
+//! Compares the members' cluster keys (encryption keys), and finds data that is still unencrypted.
 //!
-//! The members exchange key fingerprints. Keys change only with a restart, so a member is asked again only after its
-//! links have reconnected, or while it has unencrypted data. During a key rotation the key files differ, which causes
-//! warnings. Only members that share no key at all are a trouble.
+//! The members exchange key fingerprints. Keys change only with a restart, so a member is queried again only after its
+//! links have reconnected, or while it has unencrypted data. Key files that differ, as during a key rotation, only
+//! cause warnings. A node is reported as unhealthy only if members share no key at all.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -19,23 +19,24 @@ use crate::jobs::calls::{CallError, CallKind, ask};
 use crate::limits::KEYS_COMPARED_EVERY;
 use crate::supervisor::Lifecycle;
 
-/// The warnings of the last comparison.
+/// Holds the warnings from the latest comparison of the members' cluster keys.
 #[derive(Debug, Default)]
 pub(crate) struct KeyWatch(Mutex<Vec<String>>);
 
 /// A member's report on its encryption.
 #[derive(Serialize, Deserialize, Clone, Debug)]
 pub(crate) struct KeyReport {
-    /// One for each cluster key, in the order of the key file. They reveal nothing about the keys.
+    /// One fingerprint for each cluster key, in the order of the key file. Fingerprints reveal nothing about the keys.
     fingerprints: Vec<String>,
     plain_bytes: u64,
 }
 
-/// The last answer of a member.
+/// A member's most recent answer to the query for its key fingerprints.
 struct MemberAnswer {
-    /// The reconnect count of its links at the time of the answer.
+    /// How often the links to the member had reconnected when it answered. A different count means that the answer may
+    /// be stale.
     reconnects: u64,
-    /// `None` if the member's version does not support the call.
+    /// The member's report, or `None` if its version does not support the query.
     report: Option<KeyReport>,
 }
 
@@ -110,8 +111,8 @@ fn refresh(answers: &mut BTreeMap<NodeId, MemberAnswer>, status: &NodeStatus, li
     }
 }
 
-/// True if `own` shares no key with some member whose group is at least as large as its own. A member's group is all
-/// members that share a key with it.
+/// True if this node is on the minority side of a key mismatch: it shares no key with some member whose group is at
+/// least as large as its own. A member's group consists of all members that share a key with it.
 fn is_apart(own: &KeyReport, members: &[Named<'_>]) -> bool {
     let group_of = |report: &KeyReport| members.iter().filter(|(_, other)| report.shares_key_with(other)).count();
     let is_larger_stranger = |(_, other): &Named<'_>| !own.shares_key_with(other) && group_of(own) <= group_of(other);

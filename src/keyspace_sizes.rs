@@ -1,25 +1,26 @@
-//! The keys and bytes of each keyspace, for `rondo keyspace list`, the page and the metrics.
+//! Computes each keyspace's key count and size in bytes, for `rondo keyspace list`, the admin web page and the metrics.
 //!
-//! A node counts what it stores. Keys are spread evenly over the ring, so its share of the virtual nodes gives the size
-//! in the cluster.
+//! A node counts only what it stores. Keys are spread evenly over the ring, so the cluster-wide size is extrapolated
+//! from the node's share of the virtual nodes.
 
 use rondo_protocol::view::Keyspace;
 use rondo_shards::NodeStatus;
 use rondo_storage::catalogue::KeyspaceCount;
 use serde_json::{Value, json};
 
-/// The copies that this node stores of a keyspace's keys.
+/// Counts the keys and bytes of `keyspace` that this node stores, over all its shards.
 pub(crate) fn stored_here(status: &NodeStatus, keyspace: &Keyspace) -> KeyspaceCount {
     let counts =
         status.shards.iter().filter_map(|shard| shard.report.catalogue.keyspaces.get(keyspace.name.as_bytes()));
     counts.copied().fold(KeyspaceCount::default(), KeyspaceCount::and)
 }
 
-/// One object for each keyspace, with the size of one copy in the whole cluster.
+/// Returns one JSON object per keyspace with its cluster-wide key count and size, counting each key once regardless of
+/// replication.
 pub(crate) fn keyspace_sizes_json(status: &NodeStatus) -> Vec<Value> {
     let view = &status.view;
     let is_counted = status.shards.iter().all(|shard| shard.report.catalogue.is_complete);
-    // Cached by the number of copies, of which there are few distinct values.
+    // Caches how many virtual nodes this node stores for each replication factor; there are few distinct factors.
     let mut kept_vnodes = std::collections::BTreeMap::new();
     let size_json = |keyspace: &Keyspace| {
         let kept = *kept_vnodes.entry(view.copies_of(keyspace)).or_insert_with_key(|copies| {
@@ -38,7 +39,8 @@ pub(crate) fn keyspace_sizes_json(status: &NodeStatus) -> Vec<Value> {
     view.keyspaces.iter().map(size_json).collect()
 }
 
-/// Extrapolates from a node that keeps some of the virtual nodes. `None` if it keeps none.
+/// Extrapolates the cluster-wide counts from those of a node that stores `kept_vnodes` of the `vnodes` virtual nodes.
+/// Returns `None` if it stores none.
 fn in_cluster(here: KeyspaceCount, kept_vnodes: u64, vnodes: u64) -> Option<KeyspaceCount> {
     let scale = |count: u64| count.saturating_mul(vnodes).checked_div(kept_vnodes);
     let is_estimate = here.is_estimate || kept_vnodes < vnodes;

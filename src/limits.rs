@@ -1,4 +1,5 @@
-//! The limits of the process outside the shards, with unit and reason. `config/keys.rs` has the bounds of the settings.
+//! Limits for the parts of the process outside the shards, each with its unit and reason. The bounds of settings are in
+//! `config/keys.rs`.
 
 use std::time::Duration;
 
@@ -13,13 +14,13 @@ pub(crate) const PEER_PORT: u16 = 7601;
 pub(crate) const ADMIN_PORT: u16 = 7602;
 /// Default port of the REST API.
 pub(crate) const REST_PORT: u16 = 7603;
-/// Default port for Redis clients: the one that they try by default.
+/// Default port for Redis clients: the standard Redis port.
 pub(crate) const REDIS_PORT: u16 = 6379;
 /// Longest settings file, in bytes: enough for over a thousand keyspaces.
 pub(crate) const SETTINGS_BYTES_MAX: usize = 1024 * 1024;
 /// Maximum number of nodes that a joining node contacts, all concurrently.
 pub(crate) const JOIN_MAX: usize = 64;
-/// Timeout of a request to found a cluster, which contacts all those nodes once more.
+/// Timeout of a request to create a cluster, which contacts every node in the `join` list again.
 pub(crate) const FOUND_WITHIN: Duration = Duration::from_millis(4500);
 /// How long an admin command waits for the node's shards to recover.
 pub(crate) const RECOVERY_AWAITED: Duration = Duration::from_secs(3);
@@ -29,8 +30,8 @@ pub(crate) const TICK_AGE_UNREADY: Duration = Duration::from_secs(1);
 pub(crate) const TICK_AGE_ABORT: Duration = Duration::from_secs(10);
 /// Delay between the failure of a shard and the exit of the process, so that the log line is written.
 pub(crate) const FAILURE_GRACE: Duration = Duration::from_millis(500);
-/// Bytes of log output that may be queued; further lines are dropped and counted. Holds minutes of an ordinary log, or
-/// a second at the level `trace`.
+/// Maximum bytes of queued log output; further lines are dropped and counted. This holds minutes of ordinary logging,
+/// or one second at the level `trace`.
 pub(crate) const LOG_BYTES_WAITING_MAX: usize = 4 * 1024 * 1024;
 pub(crate) const LOG_LINES_WAITING_MAX: usize = 32 * 1024;
 /// Log lines per write call.
@@ -51,112 +52,120 @@ pub(crate) const STORED_ACCESS_AGE_MAX: Duration = Duration::from_secs(1);
 /// Maximum characters of an admin command in the audit log.
 pub(crate) const AUDIT_ORDER_CHARACTERS_MAX: usize = 1024;
 
-/// Timeout for the head of an admin request, from the accept or the previous response, and again for its body. Both
-/// usually arrive together.
+/// Timeout for receiving an admin request's headers, counted from the accept or the previous response. The same timeout
+/// applies again to its body, which usually arrives with the headers.
 pub(crate) const ADMIN_REQUEST_WITHIN: Duration = Duration::from_secs(5);
-/// Connections to the admin port, including idle ones: ample for scrapers, probes and operators. The accept rate per
-/// second is that of the other ports.
+/// Connection limits of the admin port. The maximum includes idle connections, and is ample for scrapers, probes and
+/// operators. The accept rate per second is the same as on the other ports.
 pub(crate) const ADMIN_PENDING: PendingLimits = PendingLimits { room: 256, stay: ADMIN_REQUEST_WITHIN, rate: 2000 };
 /// Longest head of a request to the admin port, in bytes: browsers send some kilobytes.
 pub(crate) const ADMIN_HEAD_BYTES_MAX: usize = 32 * 1024;
-/// Concurrent requests on the admin port, excluding probes. Further requests are told to retry.
+/// Maximum concurrent requests on the admin port, excluding health probes. Further requests get a response that asks
+/// the client to retry.
 pub(crate) const ADMIN_REQUESTS_MAX: usize = 64;
 
-/// Time between two samples of a node's history. The page draws a sample as a pixel or two.
+/// Time between two samples of a node's load history. The admin web page draws each sample one or two pixels wide.
 pub(crate) const HISTORY_INTERVAL: Duration = Duration::from_secs(2);
-/// Samples in the history: five minutes.
+/// Maximum number of samples in a node's load history, which covers five minutes.
 pub(crate) const HISTORY_SAMPLES_MAX: usize = 150;
 pub(crate) const EVENTS_KEPT: usize = 50;
 /// Refresh interval of `rondo top`.
 pub(crate) const TOP_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How long a REST connection may be idle, and how long the head of a request may take: programs keep connections for a
-/// minute.
+/// How long a REST connection may be idle, and how long a request's headers may take to arrive. It exceeds the minute
+/// for which clients typically keep idle connections.
 pub(crate) const REST_IDLE_MAX: Duration = Duration::from_secs(75);
 /// Maximum number of users for which the REST port keeps a client connected to the node.
 pub(crate) const REST_CLIENTS_MAX: usize = 64;
-/// Connections to the REST port, including idle ones, each with one request at a time. The accept rate per second is
-/// that of the other ports.
+/// Connection limits of the REST port. The maximum includes idle connections; each has one request at a time. The
+/// accept rate per second is the same as on the other ports.
 pub(crate) const REST_PENDING: PendingLimits = PendingLimits { room: 1024, stay: REST_IDLE_MAX, rate: 2000 };
-/// Longest head of a REST request, in bytes: the longest key with each byte as `%XX`, a context, and what browsers
-/// send.
+/// Maximum size of a REST request's line and headers, in bytes. It fits the longest key fully percent-encoded, a causal
+/// context, and the headers that browsers send.
 pub(crate) const REST_HEAD_BYTES_MAX: usize = 20 * 1024;
-/// Longest context in a response header, in bytes of text: many programs accept at most 8 KiB of headers.
+/// Maximum length of a causal context in a response header, in bytes of text. Many HTTP clients accept at most 8 KiB of
+/// headers.
 pub(crate) const REST_CONTEXT_HEADER_BYTES_MAX: usize = 4 * 1024;
 /// Timeout for the body of a REST request, from the end of its head: allows 1 MiB over a slow link.
 pub(crate) const REST_BODY_WITHIN: Duration = Duration::from_secs(30);
 /// A client that has been sending its body or reading its response for this long is evicted if others need the
 /// capacity.
 pub(crate) const REST_SLOW_AFTER: Duration = Duration::from_secs(1);
-/// Bytes that are still read from a refused client, so that it receives the error, and the time limit for that.
+/// Maximum bytes that are still read from a client whose request was refused, so that it receives the error response.
 pub(crate) const REST_LEFTOVER_BYTES_MAX: usize = 16 * 1024 * 1024;
-/// See [`REST_LEFTOVER_BYTES_MAX`].
+/// Time limit for reading the rest of a refused request; see [`REST_LEFTOVER_BYTES_MAX`].
 pub(crate) const REST_LEFTOVER_WITHIN: Duration = Duration::from_secs(2);
 
 /// Attempts of a conditional write while other clients change its register concurrently.
 pub(crate) const REST_CONDITION_ATTEMPTS_MAX: usize = 16;
 
-/// Longest message over gRPC, in bytes: a batch, as over REST.
+/// Maximum size of a gRPC message, in bytes: the same as for a REST batch.
 pub(crate) const GRPC_MESSAGE_BYTES_MAX: usize = REST_BATCH_BYTES_MAX;
 /// Longest message for the health service or for reflection, in bytes: they carry one name.
 pub(crate) const GRPC_NAME_MESSAGE_BYTES_MAX: usize = 1000;
 /// Memory for the requests of one reflection call, in bytes: a few hundred requests.
 pub(crate) const GRPC_REFLECTION_BYTES_MAX: usize = 64 * 1024;
-/// Memory of an open call of health or reflection for the buffers of `tonic`, in bytes.
+/// Memory budgeted for `tonic`'s buffers in each open gRPC health or reflection call, in bytes.
 pub(crate) const GRPC_STREAM_BYTES: usize = 16 * 1024;
 /// Time between two status checks for watchers of the health service.
 pub(crate) const GRPC_HEALTH_INTERVAL: Duration = Duration::from_secs(1);
 /// Concurrent requests on one HTTP/2 connection.
 pub(crate) const HTTP2_STREAMS_MAX: u32 = 128;
-/// Cancelled requests that may arrive together before the connection counts as an attack: as many as fit into one turn.
+/// Maximum number of cancelled HTTP/2 requests that may arrive together before the connection is treated as an attack.
+/// This many fit into the bytes that a connection reads in one poll.
 pub(crate) const HTTP2_CANCELLED_MAX: usize = 2048;
 /// Bytes of a response that an HTTP/2 stream buffers before it requests the next piece.
 pub(crate) const HTTP2_SEND_BYTES: usize = 64 * 1024;
 /// The HTTP/2 window of the admin port, in bytes: its bodies are small, and may stay unread.
 pub(crate) const ADMIN_WINDOW_BYTES: u32 = 64 * 1024;
-/// The HTTP/2 window of REST and gRPC, in bytes: the largest value needs no round trip of its own, and a connection
-/// carries 40 MiB a second at 50 ms. It takes no memory, because this port reads or drops each body at once.
+/// The HTTP/2 flow-control window for REST and gRPC, in bytes. It lets the largest value through without an extra round
+/// trip, and allows 40 MiB/s per connection at 50 ms of latency. It costs no memory, because this port reads or drops
+/// each body immediately.
 pub(crate) const API_WINDOW_BYTES: u32 = 4 * 1024 * 1024;
-/// Bytes after which a connection stops reading until its requests have had their turn.
+/// Maximum bytes that an HTTP connection reads before it yields, so that its request handlers can run.
 pub(crate) const HTTP_TURN_BYTES: usize = 32 * 1024;
-/// How long a stopping port waits for a client that sends a body, or that reads less than [`HTTP_STOP_PROGRESS_BYTES`]
-/// of its responses.
+/// How long a port that is shutting down waits for a slow client: one that is still sending a body, or that reads less
+/// than [`HTTP_STOP_PROGRESS_BYTES`] of its responses in this time.
 pub(crate) const HTTP_STOP_GRACE: Duration = Duration::from_secs(1);
-/// Bytes that a client must read to count as making progress: more than the pings of a connection.
+/// Bytes that a client must read during shutdown to count as making progress. Connection pings alone stay below this.
 pub(crate) const HTTP_STOP_PROGRESS_BYTES: u64 = 4096;
 
-/// Memory for the heads and tasks of REST and gRPC requests, in bytes: 1,500 or more at once.
+/// Memory budget for the headers and tasks of REST and gRPC requests, in bytes. It allows 1,500 or more concurrent
+/// requests.
 pub(crate) const API_REQUESTS_BYTES_MAX: usize = 16 * 1024 * 1024;
-/// Memory for their bodies and answers, in bytes.
+/// Memory budget for the bodies and responses of REST and gRPC requests, in bytes.
 pub(crate) const API_VALUES_BYTES_MAX: usize = 32 * 1024 * 1024;
-/// Further memory for one request at a time, in bytes: [`REST_BATCH_ANSWER_BYTES`] and the largest object.
+/// Reserve memory that one request at a time may use beyond the shared budget, in bytes. It fits
+/// [`REST_BATCH_ANSWER_BYTES`] plus the largest object.
 pub(crate) const API_RESERVE_BYTES: usize = HTTP_BYTES_MAX
     - API_REQUESTS_BYTES_MAX
     - API_VALUES_BYTES_MAX
     - API_FOLLOWERS_BYTES_MAX
     - API_WATCH_VALUES_BYTES_MAX;
-/// Memory for the followers of watches and feeds over REST and gRPC, in bytes: 650 watches of one key. They thus leave
+/// Memory budget for open watches and feeds over REST and gRPC, in bytes. It allows 650 single-key watches, which leave
 /// half of [`API_REQUESTS_BYTES_MAX`] to other requests.
 pub(crate) const API_FOLLOWERS_BYTES_MAX: usize = 16 * 1024 * 1024;
-/// Memory for the values that those followers have read and not sent, in bytes: at least the largest object.
+/// Memory budget for values that watches and feeds have read but not yet sent, in bytes. It must fit the largest
+/// object.
 pub(crate) const API_WATCH_VALUES_BYTES_MAX: usize = 8 * 1024 * 1024;
-/// Memory of a watch without its keys, in bytes: its follower, and the tasks of its requests.
+/// Memory budgeted for one watch excluding its keys, in bytes: its own state, and the tasks of its requests.
 pub(crate) const API_WATCH_BYTES: usize = 24 * 1024;
 /// Memory of each key of a watch in addition to its length, in bytes.
 pub(crate) const API_WATCH_KEY_BYTES: usize = 1024;
-/// Memory of a feed, in bytes, and what each shard of the cluster adds to it.
+/// Base memory budgeted for one change feed, in bytes. Each shard in the cluster adds `API_FEED_SHARD_BYTES`.
 pub(crate) const API_FEED_BYTES: usize = 256 * 1024;
-/// See [`API_FEED_BYTES`].
+/// Memory that each shard in the cluster adds to a feed's [`API_FEED_BYTES`], in bytes.
 pub(crate) const API_FEED_SHARD_BYTES: usize = 40 * 1024;
-/// A stream of events ends if its client takes none for this long.
+/// An event stream (watch or feed) is closed if its client reads nothing for this long.
 pub(crate) const API_WATCH_READ_WITHIN: Duration = Duration::from_secs(30);
 /// The longest wait of a long poll.
 pub(crate) const REST_WAIT_MAX: Duration = Duration::from_secs(600);
-/// Longest request of a watch over gRPC, in bytes: the most keys, and their framing.
+/// Maximum size of a gRPC watch request, in bytes: enough for the largest allowed key list and its framing.
 pub(crate) const GRPC_WATCH_BYTES_MAX: usize = 272 * 1024;
-/// Memory of a request besides its head, in bytes: its task, a small body and a small answer.
+/// Memory budgeted for each request in addition to its headers, in bytes: its task, a small body and a small response.
 pub(crate) const API_REQUEST_BYTES: usize = 9 * 1024;
-/// The part of that for a body, so that probes and small requests do not depend on the memory for values.
+/// The part of `API_REQUEST_BYTES` reserved for the body, so that probes and small requests do not depend on the memory
+/// budget for values.
 pub(crate) const API_SMALL_BODY_BYTES: usize = 1024;
 /// Memory of one header besides its name and value, in bytes.
 pub(crate) const API_HEADER_BYTES: usize = 128;
@@ -164,25 +173,25 @@ pub(crate) const API_HEADER_BYTES: usize = 128;
 pub(crate) const API_OPERATION_BYTES: usize = 2 * 1024;
 /// Memory of a write in progress, in bytes: the longest key, and the longest context as text.
 pub(crate) const API_WRITE_BYTES: usize = 26 * 1024;
-/// Longest explanation in an error, in bytes. It may quote the request.
+/// Maximum length of the detail text in an error response, in bytes. The text can quote the request.
 pub(crate) const API_DETAIL_BYTES_MAX: usize = 1024;
-/// Small results are gathered into pieces of this many bytes.
+/// Small results of a batch are coalesced into response chunks of up to this many bytes.
 pub(crate) const API_PIECE_BYTES: usize = 64 * 1024;
-/// How often the first request that waits for memory checks whether some is free.
+/// How often the first request in the queue for memory checks whether enough has become free.
 pub(crate) const API_SPACE_LOOK_INTERVAL: Duration = Duration::from_millis(5);
-/// How long a request waits for the memory of the connections that were closed for it.
+/// How long a request waits for memory to be released after other connections were evicted to make space for it.
 pub(crate) const API_EVICTED_WITHIN: Duration = Duration::from_secs(1);
 
 /// Longest body of a REST batch, in bytes.
 pub(crate) const REST_BATCH_BYTES_MAX: usize = 8 * 1024 * 1024;
-/// Operations of a REST batch.
+/// Maximum number of operations in a REST batch.
 pub(crate) const REST_BATCH_OPERATIONS_MAX: usize = 1024;
-/// Concurrent reads of a REST batch. Their results may exceed the next limit.
+/// Maximum concurrent reads of a REST batch. Their results can push the response beyond `REST_BATCH_ANSWER_BYTES`.
 pub(crate) const REST_BATCH_READS_AT_ONCE: usize = 16;
 /// Size of the response to a REST batch, in bytes, at which no further reads are started.
 pub(crate) const REST_BATCH_ANSWER_BYTES: usize = 8 * 1024 * 1024;
 
-/// Nodes that `rondo dev` starts at most: ports are 10 apart, and one machine carries them all.
+/// Maximum number of nodes that `rondo dev` starts. Their ports are 10 apart, and they all run on one machine.
 pub(crate) const DEV_NODES_MAX: u16 = 16;
 /// How long `rondo dev` waits until all nodes are ready.
 pub(crate) const DEV_READY_WITHIN: Duration = Duration::from_secs(60);
@@ -196,8 +205,8 @@ pub(crate) const ADDRESS_TRIED_FOR: Duration = Duration::from_secs(1);
 pub(crate) const HTTP_WITHIN: Duration = Duration::from_secs(5);
 /// Timeout for each step of asking a node for its admin port. After it, the command tries the default port.
 pub(crate) const GREETING_WITHIN: Duration = Duration::from_secs(2);
-/// How long the command line waits for the result of an admin command: the members take up to five seconds to agree or
-/// fail, and three to learn the result.
+/// How long the command line waits for the result of an admin command. The members need up to five seconds to agree or
+/// fail, and three more to learn the result.
 pub(crate) const ORDER_WITHIN: Duration = Duration::from_secs(12);
 
 /// Characters of a key that the command line shows; longer keys are truncated.
@@ -207,41 +216,47 @@ pub(crate) const KEY_CHARACTERS_SHOWN: usize = 60;
 pub(crate) const ORDER_BYTES_MAX: usize = 16 * 1024;
 /// Jobs that a node remembers, including running ones.
 pub(crate) const JOBS_REMEMBERED: usize = 32;
-/// Attempts of a backup to snapshot the stores while the cluster keeps changing. A snapshot is quick.
+/// Maximum attempts of a backup to snapshot the stores while the topology keeps changing. Each attempt is quick.
 pub(crate) const BACKUP_LOOKS_MAX: u32 = 20;
-/// Rounds in which a cluster backup is repeated for the members whose backups are of an older epoch.
+/// Maximum rounds of a cluster backup. Each further round repeats the backup on members whose backup is from an older
+/// topology epoch.
 pub(crate) const BACKUP_ROUNDS_MAX: u32 = 20;
-/// Time without progress after which a cluster backup ends without a member's part. Verifying a parent reports no progress.
+/// A cluster backup gives up on a member whose backup reports no progress for this long. The limit must allow for
+/// verifying a parent backup, which reports no progress.
 pub(crate) const BACKUP_STALL_MAX: Duration = Duration::from_secs(30 * 60);
 /// Time between two checks of the backup schedule.
 pub(crate) const BACKUP_SCHEDULE_LOOK_INTERVAL: Duration = Duration::from_millis(500);
-/// How much longer each member waits for a due backup than the one before it.
+/// The stagger between members when a scheduled backup is due: each member waits this much longer than the previous one
+/// before starting it.
 pub(crate) const BACKUP_TURN: Duration = Duration::from_secs(10);
 /// Time after a failed scheduled backup until the next attempt, unless the interval is shorter.
 pub(crate) const BACKUP_RETRY_AFTER: Duration = Duration::from_secs(5 * 60);
-/// How long the second missing backup may take before the schedule is overdue, unless the interval is shorter.
+/// Grace period before the backup schedule counts as overdue, which happens two intervals plus this long after the last
+/// good backup started. It is capped at one interval.
 pub(crate) const BACKUP_GRACE: Duration = Duration::from_secs(6 * 3600);
 /// The longest default time between two full backups.
 pub(crate) const BACKUP_FULL_EVERY: Duration = Duration::from_secs(7 * 24 * 3600);
-/// The longest interval or retention of a schedule.
+/// The maximum interval or retention period of a backup schedule.
 pub(crate) const BACKUP_SCHEDULE_TIME_MAX: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
-/// The time of a backup that is further in the future than this comes from a wrong clock.
+/// A backup timestamp that is further in the future than this is attributed to a wrong clock.
 pub(crate) const BACKUP_CLOCK_AHEAD_MAX: Duration = Duration::from_secs(10 * 60);
 /// Time to connect to object storage. Two attempts fit into [`ORDER_WITHIN`].
 pub(crate) const S3_CONNECT_WITHIN: Duration = Duration::from_secs(4);
-/// Time for one request to object storage: a part of 5 MiB at 1 Mbit/s.
+/// Timeout of one request to object storage: enough for a 5 MiB part at 1 Mbit/s.
 pub(crate) const S3_REQUEST_WITHIN: Duration = Duration::from_secs(45);
 /// The longest outage of object storage that a job or command waits out.
 pub(crate) const S3_OUTAGE_MAX: Duration = Duration::from_secs(120);
 /// Time between two attempts of a request to object storage.
 pub(crate) const S3_RETRY_PAUSE: Duration = Duration::from_millis(500);
-/// Keys that an import or export has in progress at once: enough to fill a frame for each of several shards.
+/// Maximum keys in one chunk of an import or export, all processed concurrently. It is enough to fill a protocol frame
+/// for each of several shards.
 pub(crate) const TRANSFER_CHUNK_KEYS: usize = 4096;
-/// The same in bytes of keys and values. A chunk may exceed it by one record.
+/// Maximum bytes of keys and values in one chunk of an import or export. A chunk may exceed this by one record.
 pub(crate) const TRANSFER_CHUNK_BYTES: usize = 4 * 1024 * 1024;
-/// Attempts of an import or export for one chunk, each within `--timeout`. They outlast the restart of a node.
+/// Maximum attempts of an import or export for one chunk, each limited by `--timeout`. Together they outlast a node
+/// restart.
 pub(crate) const TRANSFER_ROUNDS_MAX: u32 = 8;
-/// The pause after the first attempt. It grows by this much with each further one.
+/// The pause after the first failed attempt of an import or export. It grows by this much with each further attempt.
 pub(crate) const TRANSFER_PAUSE: Duration = Duration::from_millis(100);
 /// Bytes of one row of an import: the largest object, with room for JSON escapes.
 pub(crate) const IMPORT_ROW_BYTES_MAX: usize = 48 * 1024 * 1024;
@@ -251,21 +266,22 @@ pub(crate) const IMPORT_HEAD_BYTES: usize = 256 * 1024;
 pub(crate) const IMPORT_TITLE_ROWS_MAX: usize = 100;
 /// Keys whose hashes an import keeps to count duplicates. They fill a table of 144 MiB.
 pub(crate) const IMPORT_KEYS_REMEMBERED_MAX: usize = 14_000_000;
-/// Rejected rows that an import prints, if all are written to a file.
+/// Maximum number of rejected rows that an import prints when it also writes all of them to a file.
 pub(crate) const REJECTS_SHOWN: usize = 20;
-/// Time between two saved positions of an export. Each costs a sync of its file.
+/// How often an export saves its position for `--resume`. Each save requires a sync of the output file.
 pub(crate) const EXPORT_SAVE_INTERVAL: Duration = Duration::from_secs(1);
 /// Timeout of each step of a conversation with a Redis server.
 pub(crate) const REDIS_SERVER_WITHIN: Duration = Duration::from_secs(30);
-/// Keys that an import asks a Redis server for at once. The server does nothing else meanwhile.
+/// Keys that an import requests from a Redis server per `SCAN`. The server serves nothing else during that command.
 pub(crate) const REDIS_SCAN_COUNT: usize = 1000;
-/// Keys in one answer to the page's key browser.
+/// Keys per response to the key browser on the admin web page.
 pub(crate) const PAGE_KEYS: u16 = 50;
-/// Bytes of values in one answer to the key browser, shared by the siblings of the key.
+/// Maximum value bytes per response to the key browser on the admin web page, divided among the key's siblings.
 pub(crate) const PAGE_VALUE_BYTES_MAX: usize = 64 * 1024;
 /// Timeout of a job's call to another node.
 pub(crate) const CALL_WITHIN: Duration = Duration::from_secs(30);
-/// How long the command line waits for a new backup schedule. The node and then its peers write to the target first.
+/// How long the command line waits for a new backup schedule to be set. The node and then its peers first test that
+/// they can write to the destination.
 pub(crate) const SCHEDULE_WITHIN: Duration = S3_REQUEST_WITHIN.saturating_add(CALL_WITHIN).saturating_add(ORDER_WITHIN);
 /// How often the command line polls a job; also how soon Ctrl-C is noticed.
 pub(crate) const JOB_LOOK_INTERVAL: Duration = Duration::from_millis(200);
@@ -277,8 +293,8 @@ pub(crate) const KEYS_COMPARED_EVERY: Duration = Duration::from_secs(2);
 pub(crate) const SCRUB_LOOK_INTERVAL: Duration = Duration::from_secs(5);
 /// Default percentage of time that each shard's scrub thread may work.
 pub(crate) const SCRUB_SHARE_PERCENT: u8 = 10;
-/// Tables name a node that has blocked the removal of tombstones for this many seconds. A full comparison takes as
-/// long.
+/// Status output names a node once it has blocked the removal of tombstones for this many seconds. That is about the
+/// time that a full comparison of replicas takes.
 pub(crate) const SWEEP_WAITS_SECONDS: u64 = 60;
 
 /// How long a node measures the load of its cores before it advises whether another node is needed.
@@ -286,14 +302,14 @@ pub(crate) const ADVICE_LOOK_TIME: Duration = Duration::from_secs(1);
 
 /// Keys that a restore gets and puts as one group.
 pub(crate) const RESTORE_GROUP_KEYS: usize = 128;
-/// Bytes of values at which a group is closed; it may exceed this by one object. With the next limit, this bounds the
-/// memory of a restore.
+/// Bytes of values at which a restore stops adding keys to a group; one object may exceed it. Together with
+/// `RESTORE_GROUPS_AT_ONCE`, this bounds the memory of a restore.
 pub(crate) const RESTORE_GROUP_BYTES: usize = 2 * 1024 * 1024;
 /// Groups that a restore processes concurrently.
 pub(crate) const RESTORE_GROUPS_AT_ONCE: usize = 8;
-/// Attempts for a key whose requests fail: about half a minute, including the pauses.
+/// Maximum attempts to restore a key whose requests fail. With the pauses, they take about half a minute.
 pub(crate) const RESTORE_ROUNDS_MAX: u32 = 12;
-/// The first pause between two attempts; it doubles six times.
+/// The initial pause between two attempts of a restore. It doubles after each attempt, up to six times.
 pub(crate) const RESTORE_PAUSE: Duration = Duration::from_millis(50);
 /// Expiry times that differ by at most this much count as equal: clocks of healthy nodes agree within half a second,
 /// and a put adds some latency.
@@ -301,9 +317,10 @@ pub(crate) const RESTORE_END_TOLERANCE: Duration = Duration::from_secs(2);
 /// Failed keys that a restore lists by name; all are counted.
 pub(crate) const RESTORE_TROUBLES_NAMED: usize = 20;
 
-/// Operations of a batch that are sent at once.
+/// Maximum operations of a batch that are sent concurrently.
 pub(crate) const BATCH_OPERATIONS_AT_ONCE: usize = 256;
-/// How long the first operation of a batch waits for more from a pipe: the time that a fast writer needs to refill it.
+/// How long `rondo batch` waits for more input from a pipe before it sends the operations that it has. This is the time
+/// that a fast writer needs to refill the pipe.
 pub(crate) const BATCH_WAITS_FOR_MORE: Duration = Duration::from_millis(2);
 /// Longest line of a `rondo batch` input, in bytes: the largest key and value in base64, plus a margin.
 pub(crate) const BATCH_LINE_BYTES_MAX: usize = 2 * 1024 * 1024;

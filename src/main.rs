@@ -36,7 +36,8 @@ mod version;
 use mimalloc::MiMalloc;
 use std::process::ExitCode;
 
-/// A put allocates on one thread what another one frees, which costs the system's allocator a fourth of the node's time.
+/// Use mimalloc, because a put allocates memory on one thread and frees it on another. With the system allocator, that
+/// pattern takes a quarter of the node's time.
 #[global_allocator]
 static ALLOCATOR: MiMalloc = MiMalloc;
 

@@ -1,8 +1,8 @@
-//! Operations as JSON: the lines of `rondo batch` and the batches of REST.
+//! The JSON form of operations, used by the input lines of `rondo batch` and by REST batches.
 //!
-//! Consecutive operations form groups that can be sent at once. A group ends where the order matters: between reads and
-//! writes, and before a second write of the same key. The effect of a batch is therefore that of its operations one by
-//! one.
+//! Consecutive operations form groups whose members can be sent concurrently. A group ends where order matters: between
+//! reads and writes, and before a second write of the same key. A batch therefore has the same effect as running its
+//! operations one at a time.
 
 use std::collections::HashSet;
 use std::time::Duration;
@@ -44,7 +44,8 @@ pub(crate) struct Step {
     pub(crate) operation: Operation,
 }
 
-/// Steps that may be sent at once: one keyspace, only reads or only writes, and no key written twice.
+/// Operations of a batch that can be sent concurrently: they share one keyspace, are all reads or all writes, and write
+/// no key twice.
 #[derive(Default)]
 pub(crate) struct Group {
     pub(crate) keyspace: Option<String>,
@@ -72,7 +73,8 @@ impl WrittenOperation {
     }
 }
 
-/// Parses `ttl_ms`. In JSON, 5.0 is an integer too.
+/// Parses `ttl_ms` as a positive whole number of milliseconds. A float without a fraction, such as 5.0, is accepted
+/// too.
 fn parse_ttl(number: &Number) -> Result<Duration, String> {
     let is_whole = |number: &f64| number.fract() == 0.0 && 0.0 <= *number;
     let millis = number.as_u64().or_else(|| number.as_f64().filter(is_whole).map(|number| number as u64));
@@ -92,7 +94,7 @@ fn one_of(name: &str, text: Option<String>, base64: Option<String>) -> Result<Op
 }
 
 impl Group {
-    /// True if `step` may be sent with the others.
+    /// True if `step` can be added to this group and sent concurrently with its other operations.
     pub(crate) fn has_room_for(&self, step: &Step) -> bool {
         let Some(first) = self.operations.first() else { return true };
         self.operations.len() < BATCH_OPERATIONS_AT_ONCE

@@ -7,7 +7,7 @@ use rondo_protocol::ring::Ring;
 use rondo_protocol::topology::{Availability, RefusedDefault};
 use rondo_protocol::view::Keyspace;
 
-/// How many nodes the cluster can still lose, in a sentence.
+/// Describes in one sentence how many more nodes the cluster can lose while keeping its quorums.
 pub(crate) fn can_lose(availability: &Availability) -> String {
     let Availability { vnodes_below_quorum, spare_nodes, has_spare_rack, weakest, .. } = availability;
     let keyspace = weakest.as_deref().unwrap_or_default();
@@ -23,7 +23,8 @@ pub(crate) fn can_lose(availability: &Availability) -> String {
     format!("{nodes}{rack} can be lost, and all keys keep their quorum.")
 }
 
-/// The message, with a remedy, for a default level that needs more replicas than would be available.
+/// Explains that a keyspace's default consistency level needs more replicas than would be available, and how to fix
+/// that.
 pub(crate) fn refused_default(RefusedDefault { keyspace, is_write }: &RefusedDefault) -> String {
     let (requests, flag) = if *is_write { ("writes", "--write") } else { ("reads", "--read") };
     format!(
@@ -32,8 +33,10 @@ pub(crate) fn refused_default(RefusedDefault { keyspace, is_write }: &RefusedDef
     )
 }
 
-/// The nodes that have lost data in most of their virtual nodes. `lost` gives the number of wounded virtual nodes of
-/// each node. Only a node itself knows which ones these are, so such a node counts as unavailable for all.
+/// Returns the nodes that have lost data in more than half of their virtual nodes. `lost` gives each node's number of
+/// virtual nodes with lost data.
+///
+/// Only the node itself knows which virtual nodes are affected, so such a node counts as unavailable for all of them.
 pub(crate) fn emptied(
     ring: &Ring,
     keyspaces: &[Keyspace],

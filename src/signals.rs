@@ -1,4 +1,4 @@
-//! Delivers the signals that end a process as messages.
+//! Delivers termination signals (SIGTERM, SIGINT, SIGHUP) as messages on a channel.
 
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 use signal_hook::iterator::Signals;
@@ -8,13 +8,14 @@ use crate::logging;
 
 /// How the process reacts to SIGHUP.
 pub(crate) enum Hangup {
-    /// The terminal was closed, so the process stops.
+    /// SIGHUP means that the terminal was closed, and stops the process.
     Ends,
     /// The process reloads its files and keeps running, as service managers expect.
     Reloads(Box<dyn Fn() + Send>),
 }
 
-/// Installs the signal handlers. The first signal is sent to the receiver; a second one ends the process at once.
+/// Installs the handlers for termination signals. The first signal is sent to the returned receiver; a second one
+/// terminates the process immediately.
 pub(crate) fn listen(hangup: Hangup) -> Result<flume::Receiver<&'static str>, Failure> {
     let failed = |error| Failure::new(Exit::Failed, format!("cannot listen for signals: {error}"));
     // If SIGHUP was ignored at startup, as under `nohup`, it stays ignored.

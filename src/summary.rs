@@ -1,9 +1,9 @@
 //! Summarises the state of the cluster in one sentence, with a remedy.
 //!
-//! The sentence names the worst trouble and the number of others. `rondo status`, `/status` and the page show the same
-//! one.
+//! The sentence names the worst problem and counts the others. `rondo status`, `/status` and the admin web page all
+//! show the same sentence.
 //!
-//! Pure: the caller provides what the nodes have reported.
+//! This module does no I/O: the caller provides what the nodes have reported.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use rondo_protocol::trouble::Trouble;
 use rondo_protocol::verdict::{MemberReport, Verdict};
 use serde::{Deserialize, Serialize};
 
-/// Maximum number of names in the sentence. With more, it shows only the first.
+/// Maximum number of node names listed in the summary. A longer list is shortened to its first name and a count.
 const NAMES_MAX: usize = 4;
 
 const PARTITION_REMEDY: &str =
@@ -23,13 +23,13 @@ const PARTITION_REMEDY: &str =
 pub(crate) struct Summary {
     /// True if no action is needed and nothing is pending.
     pub(crate) is_well: bool,
-    /// The worst trouble, and the number of others.
+    /// A sentence that describes the worst problem, and counts the others.
     pub(crate) text: String,
-    /// The remedy for the worst trouble; `None` if the cluster is healthy.
+    /// The remedy for the worst problem; `None` if the cluster is healthy.
     pub(crate) remedy: Option<String>,
 }
 
-/// A member of the cluster and its report; `None` if it does not answer.
+/// A member of the cluster with its status report. The report is `None` if the member does not answer.
 #[derive(Clone, Debug)]
 pub(crate) struct Member<'a> {
     pub(crate) id: NodeId,
@@ -37,7 +37,7 @@ pub(crate) struct Member<'a> {
     pub(crate) report: Option<MemberReport>,
 }
 
-/// The facts about the ring that the sentence needs.
+/// The facts about the ring that the health summary needs.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct RingFacts<'a> {
     /// The members that hold no keys.
@@ -92,7 +92,7 @@ impl Summary {
     }
 }
 
-/// The facts about the whole cluster that some sentences need.
+/// Cluster-wide facts that the descriptions of some problems need.
 struct Facts<'a> {
     absent: &'a Names<'a>,
     /// The time until all members have caught up; zero if unknown.
@@ -103,7 +103,7 @@ struct Facts<'a> {
 fn all_is_well(nodes: usize, keyless: Vec<&str>) -> String {
     let note = match keyless.len() {
         0 => String::new(),
-        // This may be intentional.
+        // Nodes without keys may be intentional, so they get a note and do not count as a problem.
         _ => format!(" No keys are stored on {}: run `rondo cluster add` to rebalance.", Names(keyless).list()),
     };
     match nodes {
@@ -112,7 +112,8 @@ fn all_is_well(nodes: usize, keyless: Vec<&str>) -> String {
     }
 }
 
-/// The sentence and remedy for a lost quorum. `is_counted`: the current ring explains the loss.
+/// Returns the description and the remedy for a lost quorum. `is_counted` is true if virtual nodes without a quorum
+/// were found in the current ring.
 fn no_quorum(what: &str, is_counted: bool, absent: &Names<'_>, partition: Option<String>) -> (String, String) {
     let what = format!("{what}, and requests for {} are refused", if is_counted { "their keys" } else { "them" });
     let start = format!("Start {} again.", absent.list());
@@ -135,7 +136,7 @@ fn describe_partition(partition: String) -> (String, String) {
     (format!("{partition}."), PARTITION_REMEDY.to_owned())
 }
 
-/// The sentence for the members that have a trouble, and its remedy.
+/// Returns a sentence saying that the members in `names` have the problem `trouble`, and the remedy for it.
 fn describe(trouble: Trouble, names: &Names<'_>, facts: &Facts<'_>) -> (String, String) {
     let Facts { absent, time_left, keeps_quorum } = *facts;
     let list = names.list();
@@ -235,7 +236,7 @@ fn describe(trouble: Trouble, names: &Names<'_>, facts: &Facts<'_>) -> (String, 
     (text, remedy)
 }
 
-/// Names of nodes in a sentence.
+/// A list of node names, to be formatted as part of a sentence.
 struct Names<'a>(Vec<&'a str>);
 
 impl Names<'_> {

@@ -1,9 +1,10 @@
-//! Watches the shards: a silent shard first makes the node unready, and later ends the process.
+//! Watches the shards: an unresponsive shard first makes the node unready, and later aborts the process.
 //!
-//! Each executor ticks many times per second. A second of silence means that its requests wait. After ten seconds only
-//! a restart helps, and the replicas take over. The failure of a shard ends the process without that wait.
+//! Each executor signals a heartbeat (tick) many times per second. One second without a tick means that its requests
+//! are stalled. After ten seconds only a restart helps, and the other replicas take over. If a shard fails outright,
+//! the process aborts without that wait.
 //!
-//! [`Watchdog`] decides and is pure; the thread at the end of the file acts.
+//! [`Watchdog`] makes the decisions without I/O; the thread at the end of this file acts on them.
 
 use std::io;
 use std::sync::{Arc, PoisonError, RwLock};
@@ -50,8 +51,8 @@ impl Lifecycle {
         &self.orders.1
     }
 
-    /// Tells a node that waits to join a cluster to found one. Returns the topology or the error, or `None` if the node
-    /// does not answer.
+    /// Asks a node that is waiting to join a cluster to create a new one. Returns the topology or the error, or `None`
+    /// if the node does not answer.
     pub(crate) fn found(&self) -> Option<Result<Topology, String>> {
         let (order, outcome) = flume::bounded(1);
         self.orders.0.try_send(order).ok()?;
@@ -65,17 +66,19 @@ impl Lifecycle {
         before
     }
 
-    /// Waits while the shards recover, which mostly takes less than a second, but not longer than [`RECOVERY_AWAITED`].
+    /// Waits until the shards have recovered, for at most [`RECOVERY_AWAITED`]. Recovery usually takes less than a
+    /// second.
     pub(crate) async fn recovered(&self) {
         self.wait_while(|stage| matches!(stage, LifecycleStage::Starting(StartStep::Recovering))).await;
     }
 
-    /// Waits, with the same time limit, until a node that has just founded its cluster has started.
+    /// Waits until a node that has just created its cluster has started, for at most `RECOVERY_AWAITED`.
     pub(crate) async fn entered(&self) {
         self.wait_while(|stage| matches!(stage, LifecycleStage::Starting(_))).await;
     }
 
-    /// Waits while the stage satisfies `awaited`. Later requests get the stage that the node has reached.
+    /// Waits as long as the current stage satisfies `awaited`, for at most `RECOVERY_AWAITED`. After a timeout,
+    /// requests see whichever stage the node has reached.
     async fn wait_while(&self, awaited: impl Fn(&LifecycleStage) -> bool) {
         let ended = async {
             loop {
@@ -102,7 +105,8 @@ impl Lifecycle {
     }
 }
 
-/// Measures how long the shards have been silent. Time in which the watchdog itself was suspended does not count.
+/// Measures how long each shard has been unresponsive. Time during which the watchdog itself was suspended does not
+/// count.
 #[derive(Debug)]
 struct Watchdog {
     /// The watchdog has run without interruption since this time.
@@ -115,8 +119,8 @@ impl Watchdog {
         Watchdog { awake_since: now, looked_at: now }
     }
 
-    /// Checks the ages of the shards' last ticks. Returns the shard that has been silent longest, and for how long, if
-    /// that makes the node unready.
+    /// Checks `ages`, the time since each shard's last heartbeat. If a shard has been unresponsive long enough to make
+    /// the node unready, returns the worst one's index and that duration.
     fn check(&mut self, now: Instant, ages: &[Duration]) -> Option<(usize, Duration)> {
         // After this process was stopped or suspended, the missing ticks are not the fault of the shards.
         if now.duration_since(self.looked_at) >= TICK_AGE_UNREADY {
@@ -166,7 +170,7 @@ pub(crate) fn watch(lifecycle: Arc<Lifecycle>) -> io::Result<()> {
 /// Logs the reason and aborts the process: a node with a dead shard is worse than a dead node.
 fn end(reason: &str) -> ! {
     tracing::error!(reason, "aborting");
-    // Time for the probes to see the node fail, and for the line above to be collected.
+    // Wait briefly, so that health probes see the node fail and the log line above is collected.
     std::thread::sleep(FAILURE_GRACE);
     logging::flush();
     std::process::abort()

@@ -18,10 +18,10 @@ pub(crate) struct ServeFlags {
     /// Keep data in this directory; it is created if absent
     #[arg(long, value_name = "DIR")]
     pub(crate) data: Option<String>,
-    /// Listen for clients here [default: 127.0.0.1:7600]
+    /// The address to listen on for clients [default: 127.0.0.1:7600]
     #[arg(long, value_name = "ADDR")]
     pub(crate) listen: Option<String>,
-    /// Listen for other nodes here [default: 127.0.0.1:7601]
+    /// The address to listen on for other nodes [default: 127.0.0.1:7601]
     #[arg(long, value_name = "ADDR")]
     pub(crate) peer_listen: Option<String>,
     /// The address to advertise to other nodes, if they cannot reach --peer-listen
@@ -52,7 +52,7 @@ pub(crate) struct ServeFlags {
     /// This node's availability zone [default: default]
     #[arg(long, value_name = "RACK")]
     pub(crate) rack: Option<String>,
-    /// The cluster's name; nodes of another one are refused [default: rondo]
+    /// The cluster's name; nodes with a different cluster name are refused [default: rondo]
     #[arg(long, value_name = "NAME")]
     pub(crate) cluster: Option<String>,
     /// Number of shards, one per core [default: the number of cores this process may use]
@@ -61,8 +61,8 @@ pub(crate) struct ServeFlags {
     /// The cores to pin the shards to [default: the first ones this process may use]
     #[arg(long, value_name = "CORE,…", value_delimiter = ',', allow_negative_numbers = true)]
     pub(crate) cores: Option<Vec<i64>>,
-    /// The engine of each shard's catalogue: sled, lsm, or rocksdb if this was built with the feature of that name
-    /// [default: sled]
+    /// The storage engine of each shard's catalogue of key names: sled, lsm, or rocksdb (only in builds with the
+    /// `rocksdb` feature) [default: sled]
     #[arg(long, value_name = "ENGINE")]
     pub(crate) engine: Option<String>,
     /// How long a stopping node waits for requests in flight, in seconds [default: 20]
@@ -78,15 +78,15 @@ pub(crate) struct ServeFlags {
     #[arg(long)]
     #[serde(skip_serializing_if = "Not::not")]
     pub(crate) insecure_no_auth: bool,
-    /// Encrypt all files under the cluster key in this file, the same on each node; to make one: openssl rand -hex 32 >
-    /// FILE
+    /// Encrypt all files with the cluster key in this file, which must be the same on every node; to create a key:
+    /// openssl rand -hex 32 > FILE
     #[arg(long, value_name = "FILE", env = "RONDO_CLUSTER_KEY_FILE")]
     pub(crate) cluster_key_file: Option<String>,
     /// Print the effective settings as TOML, and exit
     #[arg(long)]
     #[serde(skip)]
     pub(crate) print_config: bool,
-    /// Stop when the parent process, which must have this id, exits
+    /// Stop when the parent process exits; PID must be the parent's process id
     #[arg(long, value_name = "PID", hide = true)]
     #[serde(skip)]
     pub(crate) stop_with_parent: Option<u32>,

@@ -130,7 +130,7 @@ impl Default for Keys {
 }
 
 impl Keys {
-    /// Reports integers that are out of bounds, and clamps them so that checking can continue.
+    /// Reports integer settings that are out of bounds, and clamps them so that validation can continue.
     pub(super) fn check_numbers(&mut self, problems: &mut Problems) {
         let numbers: [(&str, &mut i64, RangeInclusive<i64>); _] = [
             ("memtable-mib", &mut self.memtable_mib, 1..=4096),

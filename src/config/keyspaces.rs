@@ -13,10 +13,10 @@ use crate::cli::text::{parse_ttl, ttl_word};
 
 /// The keyspace that exists without being declared.
 pub(crate) const DEFAULT_KEYSPACE: &str = "default";
-/// The default N of a keyspace. While the cluster has fewer nodes, each node has a copy.
+/// The default replication factor (N) of a keyspace. While the cluster has fewer than N nodes, every node holds a copy.
 const REPLICAS_DEFAULT: u8 = 3;
 
-/// All keyspaces, sorted by name.
+/// Validates the declared keyspaces, and returns them together with the default keyspace, sorted by name.
 pub(super) fn resolve_keyspaces(said: &[KeyspaceKeys], problems: &mut Problems) -> Vec<Keyspace> {
     let mut keyspaces: Vec<Keyspace> = Vec::new();
     for (index, keys) in said.iter().enumerate() {

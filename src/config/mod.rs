@@ -1,7 +1,8 @@
-//! The settings of a node: file and flags, merged and checked, with defaults.
+//! The settings of a node: the configuration file and the flags, merged with the defaults and validated.
 //!
 //! [`flags`] and the file provide values under the names in [`keys`], [`resolve`] checks them against each other, and
-//! [`Settings`] holds the result. Whether the machine allows them (ports, descriptors) is checked at the start.
+//! [`Settings`] holds the result. Whether the machine allows them (ports, file descriptors) is checked when the node
+//! starts.
 
 pub(crate) mod flags;
 pub(crate) mod keys;
@@ -42,7 +43,7 @@ pub(crate) struct Settings {
 }
 
 impl Settings {
-    /// Reads the file that `flags` name, if any, and applies `flags` over it.
+    /// Reads the configuration file given by `--config`, if any, and overrides its settings with `flags`.
     pub(crate) fn load(flags: &ServeFlags) -> Result<Settings, Failure> {
         let file = flags.config.clone().unwrap_or_default();
         let text = if flags.config.is_some() { read_text_file(&file, SETTINGS_BYTES_MAX) } else { Ok(String::new()) };

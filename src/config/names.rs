@@ -10,7 +10,7 @@ use super::problem::Complaint;
 /// Longest node, rack or cluster name, in bytes.
 const NAME_BYTES_MAX: usize = 64;
 
-/// Names of nodes, racks and clusters: 1 to 64 of `[A-Za-z0-9._-]`.
+/// Checks that a node, rack or cluster name consists of 1 to 64 characters from `[A-Za-z0-9._-]`.
 pub(super) fn check_name(what: &str, name: &str) -> Result<(), Complaint> {
     if (1..=NAME_BYTES_MAX).contains(&name.len()) && name.bytes().all(is_of_name) {
         return Ok(());
@@ -44,18 +44,19 @@ pub(super) fn is_host_name(name: &str) -> bool {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct ListenAt {
     pub(crate) first: SocketAddr,
-    /// Further addresses of the same name, used if this machine has them.
+    /// Other addresses to which the same host name resolves. They are bound too if this machine has them.
     pub(crate) beside: Vec<SocketAddr>,
 }
 
-/// Resolves a well-formed listen address. `None` if the name does not currently resolve.
+/// Resolves a well-formed listen address. Returns `None` if the name does not currently resolve.
 ///
-/// If a name resolves to more than loopback, only its first address is used, so that the node is not exposed on
-/// addresses that the operator did not expect.
+/// The name's first address is always used. Further ones are used only if they and the first are loopback addresses, so
+/// that the node is not exposed on addresses that the operator did not expect.
 pub(super) fn look_up_listener(address: &str) -> Option<ListenAt> {
     let mut found = look_up(address).ok()?.into_iter();
     let first = found.next()?;
-    // With port 0, each address would get a different port.
+    // Bind additional addresses only if they are loopback and the port is fixed: with port 0, each would get a
+    // different port.
     let beside = found.filter(|address| address.ip().is_loopback() && first.ip().is_loopback() && first.port() != 0);
     Some(ListenAt { first, beside: beside.collect() })
 }

@@ -1,5 +1,5 @@
-//! Problems of a configuration. Each names its location (the flag, or the file and line), the value that was found, and
-//! a remedy. All problems are reported at once.
+//! Collects configuration errors, so that all of them are reported together. Each names its location (the flag, or the
+//! file and line), the value that was found, and a remedy.
 
 use std::fmt::{self, Display};
 use std::path::PathBuf;
@@ -22,20 +22,21 @@ pub(crate) struct Problems {
     file: PathBuf,
     text: String,
     told: Vec<String>,
-    /// True if no problem is in the file, so that this is a usage error.
+    /// True if none of the problems is in the configuration file, so that they count as a command-line usage error.
     pub(crate) is_usage: bool,
     /// The number of transient problems, which may be gone at the next start without any change.
     passing: usize,
 }
 
 impl Problems {
-    /// Creates an empty list for `flags` and the `text` of `file`.
+    /// Creates an empty problem list for a configuration made of `flags` and of `file`, whose content is `text`.
     pub(super) fn none_in(flags: &ServeFlags, file: PathBuf, text: String) -> Problems {
         let flags = Table::try_from(flags).expect("flags are plain values");
         Problems { flags, file, text, told: Vec::new(), is_usage: true, passing: 0 }
     }
 
-    /// Merges the flags over the file over the defaults. `None` if the file cannot be parsed.
+    /// Merges the settings: flags override the file, which overrides the defaults. Returns `None` if the file cannot be
+    /// parsed.
     pub(super) fn merge(&mut self) -> Option<Keys> {
         // Only errors from parsing the text have a line number, so the file is first parsed without the flags.
         if let Err(error) = toml::from_str::<Keys>(&self.text) {
@@ -70,7 +71,7 @@ impl Problems {
         self.passing += 1;
     }
 
-    /// True if all problems are transient, so that the same start may succeed later.
+    /// True if all problems are transient, so that starting again with the same settings may succeed.
     pub(crate) fn may_pass(&self) -> bool {
         self.passing == self.told.len()
     }
@@ -85,7 +86,8 @@ impl Problems {
         if self.told.is_empty() { Ok(value) } else { Err(self) }
     }
 
-    /// If the file is not valid TOML, names a look-alike character in the line at `offset`.
+    /// If the file is not valid TOML, describes the first look-alike or invisible character in the line at `offset`, as
+    /// a hint for the parse error.
     fn odd_character_near(&self, offset: usize) -> Option<String> {
         DeTable::parse(&self.text).err()?;
         let (before, after) = self.text.split_at_checked(offset)?;

@@ -1,7 +1,8 @@
-//! Turns settings into the configuration of a node. Checks each setting by itself, against the others, and against the
-//! machine.
+//! Turns settings into the configuration of a node. Validates each setting on its own, against the other settings, and
+//! against the machine.
 //!
-//! After a problem it continues with a harmless value, so that all problems are reported at once.
+//! After finding a problem, validation continues with a harmless substitute value, so that all problems are reported
+//! together.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -139,8 +140,8 @@ pub(crate) fn resolve(
     })
 }
 
-/// The rate of bulk fills for each shard, in bytes per second. If it is not set, a non-default repair rate applies to
-/// fills too.
+/// The per-shard rate limit for bulk fills (copying whole ranges to an empty replica), in bytes per second. If no fill
+/// rate is configured, a non-default repair rate applies to fills too.
 fn fill_rate(keys: &Keys, shards: NonZeroU16) -> NonZeroU64 {
     let (repair, shards) = (keys.repair_mib_per_second.unsigned_abs() << 20, u64::from(shards.get()));
     let rate = match keys.fill_mib_per_second.unsigned_abs() << 20 {
@@ -184,7 +185,8 @@ fn resolve_listener(key: &str, said: &str, problems: &mut Problems) -> ListenAt 
     })
 }
 
-/// The certificate for clients: the one in the named files, or one that the node issues.
+/// Returns the TLS certificate presented to clients: from the `tls-cert` and `tls-key` files if they are set, and
+/// otherwise one that the node issues.
 fn resolve_certificate(keys: &Keys, problems: &mut Problems) -> Arc<ServerCertificate> {
     let certificate = ServerCertificate::new(own_hosts(keys)).expect("host names were checked");
     let path = |said: &Option<String>| {
@@ -286,7 +288,7 @@ fn resolve_shards(keys: &Keys, machine: &Machine, problems: &mut Problems) -> (N
 fn check_listeners(keys: &Keys, places: &[(&str, &ListenAt)], problems: &mut Problems) {
     let has_cluster_key = keys.cluster_key_file.as_ref().is_some_and(|file| !file.is_empty());
     for (index, (key, ListenAt { first: address, .. })) in places.iter().enumerate() {
-        // The addresses after the first are always loopback.
+        // Checking the first address is enough, because a listener's other addresses are always loopback.
         if !address.ip().is_loopback() && !keys.insecure_no_auth && !has_cluster_key {
             let what = format!("{address} is reachable from other machines, and no cluster-key-file is set");
             problems.add(
@@ -342,8 +344,8 @@ fn check_http_hosts(keys: &Keys, problems: &mut Problems) {
     }
 }
 
-/// Sets the memory of caches and filters. Without settings for shards and memory, a small machine gets fewer shards
-/// than it has cores.
+/// Divides memory among the caches and filters. If neither shards nor memory are configured, a machine with little
+/// memory gets fewer shards than it has cores.
 fn resolve_memory(node: &mut NodeConfig, keys: &Keys, machine: &Machine) {
     let settings = [keys.memory_mib, keys.cache_mib, keys.filter_mib].map(|mib| Some((mib? as usize) << 20));
     if let (Some(memory), [None, None, None], None, None) = (machine.memory, settings, keys.shards, &keys.cores) {
@@ -353,7 +355,7 @@ fn resolve_memory(node: &mut NodeConfig, keys: &Keys, machine: &Machine) {
     node.divide_memory(MemorySettings { total, cache, filter }, machine.memory);
 }
 
-/// Checks that the node's memory bound fits into `memory-mib` and into the machine.
+/// Checks that the node's maximum memory use fits within `memory-mib` and within the machine's memory.
 fn check_memory(node: &NodeConfig, memory: Option<u64>, keys: &Keys, problems: &mut Problems) {
     let bound = MemoryBound::of(node);
     if let Some(allowed) = keys.memory_mib.filter(|mib| (*mib as u64) << 20 < bound.total()) {

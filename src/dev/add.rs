@@ -12,7 +12,7 @@ use crate::cli::{Exit, Failure, Fields, Outcome, eprint_line};
 use crate::limits::DEV_READY_WITHIN;
 use crate::signals::{self, Hangup};
 
-/// Starts the node, rebalances the cluster, and runs until a signal arrives or the node has left.
+/// Starts the new node, rebalances the cluster, and runs until a signal arrives or the node leaves the cluster.
 pub(super) fn add(plan: &Plan) -> Outcome {
     let Some((node, running)) = plan.nodes.split_last() else {
         return Err(Failure::new(Exit::BadInput, "there is no cluster here; start one with `rondo dev`"));

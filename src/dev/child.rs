@@ -33,8 +33,8 @@ impl Child {
             .stdin(Stdio::null())
             .stdout(also)
             .stderr(log)
-            // Ctrl-C signals the whole process group. In its own group, the child gets only the signal that the parent
-            // forwards, and not a second one.
+            // Put the child in its own process group. Ctrl-C signals the parent's whole group, so the child would
+            // otherwise be signalled twice: by the terminal and by the parent.
             .process_group(0)
             .spawn()
             .map_err(failed("start"))?;

@@ -38,7 +38,7 @@ Examples:
   rondo dev --nodes 5 --data /tmp/five --base-port 9000
   rondo dev add        (while it runs: n4 joins, and gets its share of the keys)";
 
-/// `rondo dev`.
+/// The arguments of `rondo dev`.
 #[derive(clap::Args, Debug)]
 pub(crate) struct DevArguments {
     #[command(subcommand)]
@@ -57,7 +57,7 @@ pub(crate) struct DevArguments {
     base_port: u16,
 }
 
-/// `rondo dev add`.
+/// The subcommands of `rondo dev`.
 #[derive(clap::Subcommand, Debug)]
 enum DevCommand {
     /// Add a node to the cluster that runs in --data and give it its share of the keys, or restart a stopped node that
@@ -85,7 +85,7 @@ pub(crate) fn run(arguments: &DevArguments) -> Outcome {
         children.push(Child::start(node)?);
     }
     found(&mut children, &stop);
-    // Ready, and in sync.
+    // Wait until every node is ready and in sync with its replicas.
     match wait_until_well(&mut children, &stop, &["/unready_reason", "/missing_replicas", "/sync/behind"]) {
         Ok(true) => {
             logging::say_on_stdout(welcome(&plan, &children));
@@ -100,15 +100,16 @@ pub(crate) fn run(arguments: &DevArguments) -> Outcome {
     Ok(stop_all(&mut children))
 }
 
-/// Forms a cluster from the new nodes. Also returns on a timeout, a signal or a node's exit, which the caller then
-/// handles.
+/// Initialises a cluster from the newly started nodes. Returns early on a timeout, a signal or a node's exit, and
+/// leaves handling those to the caller.
 fn found(children: &mut [Child], stop: &flume::Receiver<&'static str>) {
     let started = Instant::now();
     while started.elapsed() < DEV_READY_WITHIN
         && stop.is_empty()
         && children.iter_mut().all(|child| child.end().is_none())
     {
-        // The first node refuses until all nodes wait for each other. It answers 409 if the cluster already exists.
+        // The first node refuses to initialise the cluster until all nodes are waiting to join. It answers 409 if the
+        // cluster already exists.
         let answer = http_client::post(&children[0].node.admin_address(), "/admin/cluster/init", &Value::Null);
         if answer.is_ok_and(|answer| matches!(answer.status, 200 | 409)) {
             break;
@@ -117,7 +118,8 @@ fn found(children: &mut [Child], stop: &flume::Receiver<&'static str>) {
     }
 }
 
-/// Waits until no node's status has a reason at the JSON pointers `reasons`. Returns false if a signal arrives first.
+/// Waits until no node reports a problem in its `/status` response. `reasons` lists the JSON pointers of the fields to
+/// check. Returns false if a signal arrives first.
 fn wait_until_well(
     children: &mut [Child],
     stop: &flume::Receiver<&'static str>,

@@ -49,7 +49,8 @@ const PORTS_APART: u16 = 10;
 const LOG_TAIL_BYTES: usize = 2000;
 
 impl Plan {
-    /// Plans the nodes that have data in the directory and have not left their cluster, or new nodes if it has no data.
+    /// Plans the nodes to run: those that have data in the directory and have not left their cluster, or a new set if
+    /// the directory holds no node data.
     pub(super) fn new(arguments: &DevArguments, usable: &[usize]) -> Result<Plan, Failure> {
         let kept = numbers_in(&arguments.data);
         if kept.is_empty() {
@@ -117,8 +118,8 @@ impl Plan {
         Ok(Plan { directory, nodes })
     }
 
-    /// Plans the nodes that run in `directory`, followed by the node that `rondo dev add` starts: a stopped node that
-    /// it added earlier, or a new one.
+    /// Plans the nodes for `rondo dev add`: those already running in `directory`, followed by the node to start. That
+    /// is a stopped node added earlier, if there is one, and otherwise a new node.
     pub(super) fn of_running(directory: &Path, usable: &[usize]) -> Result<Plan, Failure> {
         let kept = numbers_in(directory);
         let settings_of = |number: &u16| {
@@ -133,7 +134,8 @@ impl Plan {
         };
         let port_of = |address: &String| address.parse().ok().map(|address: SocketAddr| address.port());
         let port = port_of(&settings.listen).unwrap_or(CLIENT_PORT);
-        // The nodes in `join` were started by `rondo dev` itself, and are restarted by hand.
+        // The nodes listed in `join` were started by `rondo dev` itself. The user restarts them by hand, so `rondo dev
+        // add` skips them.
         let founders: Vec<u16> = settings.join.iter().filter_map(port_of).collect();
         let arguments = DevArguments {
             command: None,
@@ -158,7 +160,7 @@ impl Plan {
         Ok(plan)
     }
 
-    /// Refuses a directory that is in use.
+    /// Fails if a running node already uses one of the planned data directories.
     pub(super) fn check_directory(&self) -> Result<(), Failure> {
         let Some(node) = self.nodes.iter().find(|node| is_locked(&node.data)) else { return Ok(()) };
         let (name, directory) = (&node.name, self.directory.display());
@@ -172,7 +174,7 @@ impl Plan {
         self.nodes.iter().take(3).map(|node| node.client.to_string()).collect::<Vec<_>>().join(",")
     }
 
-    /// Refuses ports that are in use: another process would answer in place of the nodes.
+    /// Fails if a planned admin or REST port is in use, because another process would answer in place of the node.
     pub(super) fn check_ports(&self) -> Result<(), Failure> {
         let is_taken = |address: &SocketAddr| {
             TcpListener::bind(address).is_err_and(|error| error.kind() == io::ErrorKind::AddrInUse)
@@ -247,7 +249,7 @@ impl PlannedNode {
         format!("{} serve --config {}", word(&self.program), word(&self.config))
     }
 
-    /// The end of its log.
+    /// Returns the last part of the node's log file.
     pub(super) fn log_tail(&self) -> String {
         let log = std::fs::read_to_string(&self.log).unwrap_or_default();
         let start = log.ceil_char_boundary(log.len().saturating_sub(LOG_TAIL_BYTES));
@@ -255,8 +257,8 @@ impl PlannedNode {
     }
 }
 
-/// The Redis port of a node. With the default base port, nodes count up from the standard Redis port. Otherwise it is
-/// the port after REST, or `None` if that overflows.
+/// Returns the Redis port of the node at `index`. With the default base port, the nodes use consecutive ports from the
+/// standard Redis port on. Otherwise each uses the port after its REST port, or `None` if that exceeds 65535.
 fn redis_port(base_port: u16, index: u16) -> Option<u16> {
     if base_port == CLIENT_PORT {
         Some(REDIS_PORT + index)

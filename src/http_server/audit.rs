@@ -22,7 +22,7 @@ struct RefusalCount {
     /// The start of the current one-second window.
     since: Option<Instant>,
     lines: u32,
-    /// Refusals that were not logged.
+    /// The number of refused logins that the rate limit kept out of the log.
     untold: u64,
 }
 
@@ -68,7 +68,7 @@ pub(crate) fn log_command(
     content: Option<&str>,
     status: StatusCode,
 ) {
-    // A body that is not a valid command may contain anything, including passwords.
+    // Do not log the body of an invalid command: it may contain anything, including passwords.
     let content = content.filter(|_| status != StatusCode::BAD_REQUEST);
     let content: String = content.unwrap_or_default().chars().take(AUDIT_ORDER_CHARACTERS_MAX).collect();
     let result = if status.is_success() { "done" } else { "refused" };

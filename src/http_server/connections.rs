@@ -1,12 +1,12 @@
-//! The connections of an HTTP port. Every new connection is accepted, so that a flood cannot lock out a probe.
+//! Accepts, serves and closes the connections of an HTTP port. Every new connection is accepted, so that a flood of
+//! connections cannot lock out a health probe.
 //!
-//! HTTP has no handshake that would identify a client. All connections, idle ones too, therefore count as pending, and
-//! [`PendingConnections`] selects the one to evict when the limit is reached. This module accepts, serves and closes
-//! the sockets. An evicted connection still gets the answer to its current request, unless too many evicted connections
-//! are waiting.
+//! HTTP has no handshake that identifies a client, so all connections, even idle ones, count as pending. At the limit,
+//! [`PendingConnections`] selects one to evict. An evicted connection still gets the response to its current request,
+//! unless too many evicted connections are already waiting.
 //!
-//! The first byte of a connection tells whether it uses TLS. A connection that has not completed its handshake has the
-//! same limits as one that has not completed a request.
+//! The first byte of a connection shows whether it uses TLS. An incomplete TLS handshake has the same limits as an
+//! incomplete request.
 
 use std::collections::HashMap;
 use std::future::{Future, poll_fn};
@@ -67,12 +67,12 @@ impl<T: AsyncRead + AsyncWrite + Unpin + Send> HttpStream for T {}
 /// An open connection.
 struct OpenConnection {
     task: AbortHandle,
-    /// Dropping it makes the connection end after its current answer.
+    /// Dropping this sender evicts the connection: it closes after its current response.
     _eviction: oneshot::Sender<()>,
 }
 
-/// A handle that closes a client's connection at once, even during a transfer. Each request carries it in its
-/// extensions.
+/// A handle that closes a client's connection immediately, even during a transfer. It is stored in the extensions of
+/// each request.
 #[derive(Clone, Default, Debug)]
 pub(crate) struct HangUp(Arc<Notify>);
 
@@ -87,8 +87,8 @@ impl HangUp {
     }
 }
 
-/// Serves until `closing` completes. Returns when all requests are answered, and their clients have read the answers or
-/// have stalled. `evicted` counts the evicted connections.
+/// Serves HTTP connections until `closing` completes. Then waits until all requests are answered and their clients have
+/// read the responses or stalled. `evicted` counts the connections evicted at the connection limit.
 pub(crate) async fn serve(
     listeners: Vec<Listener>,
     routes: Router,
@@ -109,14 +109,14 @@ pub(crate) async fn serve(
         let stream = match accepted {
             Ok(accepted) => accepted,
             Err(error) => {
-                // Usually the process has no free descriptor until a connection ends.
+                // The usual cause is a lack of file descriptors, which lasts until a connection closes.
                 tracing::warn!(%error, "cannot accept an HTTP connection; trying again");
                 tokio::time::sleep(HTTP_ACCEPT_RETRY_AFTER).await;
                 continue;
             }
         };
         while let Some(ended) = serving.try_join_next() {
-            // An aborted task belongs to an evicted connection, which was removed below.
+            // Skip aborted tasks: their connections were already removed on eviction (see below).
             let Ok(ended) = ended else { continue };
             pending_connections.leave(ended);
             open.remove(&ended);
@@ -164,8 +164,8 @@ async fn accept(listeners: &[Listener]) -> io::Result<Accepted> {
 }
 
 impl Accepted {
-    /// The address under which the connection counts towards the limits. The admin socket gets one that no TCP
-    /// connection has, so a local flood does not lock out the operator.
+    /// The IP address under which the connection counts towards the connection limits. The admin socket uses an address
+    /// that no TCP connection has, so that a flood from localhost cannot lock out the operator.
     fn address(&self) -> IpAddr {
         match self {
             Accepted::Tcp(_, from) => from.ip(),
@@ -173,7 +173,8 @@ impl Accepted {
         }
     }
 
-    /// Waits for the first byte of a TCP connection, and for the TLS handshake if it is one.
+    /// Prepares an accepted connection for HTTP. For TCP, waits for the first byte, and performs the TLS handshake if
+    /// that byte starts one.
     async fn open(self, certificate: &ServerCertificate) -> io::Result<(Box<dyn HttpStream>, Arrival)> {
         let (stream, from) = match self {
             Accepted::Tcp(stream, from) => (stream, from),
@@ -182,10 +183,10 @@ impl Accepted {
                 return Ok((Box::new(stream), Arrival::Socket { uid }));
             }
         };
-        // Makes the kernel close the connection of a client that does not read its answer. If this fails, only eviction
-        // does.
+        // Make the kernel close the connection if the client stops reading its response. If setting the option fails,
+        // only eviction closes such a connection.
         let _ = rustix::net::sockopt::set_tcp_user_timeout(&stream, HTTP_ANSWER_TAKEN_WITHIN.as_millis() as u32);
-        // Otherwise the end of a long answer can wait 40 ms for the client's delayed ACK.
+        // Disable Nagle's algorithm, or the end of a long response can wait 40 ms for the client's delayed ACK.
         let _ = stream.set_nodelay(true);
         let own = stream.local_addr()?.ip();
         let mut first = [0];
@@ -198,7 +199,8 @@ impl Accepted {
             return Ok((Box::new(stream), arrival));
         }
         let stream = TlsAcceptor::from(certificate.http_config_at(own)).accept(stream).await?;
-        // A client that uses Nagle's algorithm sends its request only after the end of the handshake is acknowledged.
+        // Send the ACK immediately: a client that uses Nagle's algorithm holds back its request until the end of the
+        // handshake is acknowledged.
         let _ = rustix::net::sockopt::set_tcp_quickack(stream.get_ref().0, true);
         Ok((Box::new(stream), arrival))
     }
@@ -243,8 +245,8 @@ fn http_of(limits: ListenerLimits) -> auto::Builder<TokioExecutor> {
     http
 }
 
-/// Answers requests until the client closes the connection, the connection is evicted, or no request comes within the
-/// limit. The sender of `port` is dropped when the port closes.
+/// Serves one connection until the client closes it, it is evicted, or no request arrives within `limits.head_within`.
+/// The sender of `port` is dropped when the HTTP port shuts down.
 async fn serve_one(
     stream: Accepted,
     routes: Router,
@@ -291,7 +293,7 @@ async fn serve_one(
             }
         }
     }
-    // A graceful shutdown would wait for the end of the first head.
+    // If no request has started, close immediately: a graceful shutdown would wait for the first request's headers.
     if requests.begun.load(Ordering::Relaxed) == 0 {
         return;
     }

@@ -1,7 +1,7 @@
 //! Authentication on the HTTP ports: checks the login of each request against the users of the cluster.
 //!
-//! Until the node serves, the users are read from its data directory. A node that belongs to no cluster yet has no
-//! users: it allows anonymous access only if it has no cluster key.
+//! Until the node has finished starting, the users are read from its data directory. A node that belongs to no cluster
+//! yet has no users, and allows anonymous access only if it has no cluster key.
 
 use rondo_storage::Keyring;
 use std::fmt;
@@ -27,12 +27,12 @@ use crate::supervisor::Lifecycle;
 pub(crate) enum Arrival {
     /// Through the admin socket, whose permissions admit only the node's own user and root.
     Socket {
-        /// The caller's user on this machine.
+        /// The Unix user id of the calling process, if known.
         uid: Option<u32>,
     },
     Network {
         from: SocketAddr,
-        /// From this machine.
+        /// True if the connection comes from this machine.
         is_local: bool,
         is_encrypted: bool,
     },
@@ -41,7 +41,7 @@ pub(crate) enum Arrival {
 /// The authenticated sender of a request. Each admitted request carries it in its extensions.
 #[derive(Clone, Debug)]
 pub(crate) struct Caller {
-    /// `None` for the admin socket, which has all rights.
+    /// The identity whose rights apply to the request. `None` means the admin socket, which has all rights.
     pub(crate) principal: Option<Principal>,
     /// The name of the user.
     pub(crate) name: String,
@@ -62,10 +62,11 @@ pub(crate) struct HttpEntrance {
     refused: RefusedLogins,
 }
 
-/// The path of the commands about users. Requests to it do not count as clients without a login.
+/// The HTTP path for user management. Requests to it are not recorded in the list of clients that connect without a
+/// login.
 pub(crate) const USERS_PATH: &str = "/admin/users";
 
-/// The header `WWW-Authenticate` of answers with status 401. A browser asks for user and password then.
+/// The `WWW-Authenticate` header of 401 responses. It makes a browser prompt for a user name and password.
 pub(crate) const LOGIN_SCHEME: &str = "Basic realm=\"rondo\"";
 
 /// The headers that mark a request as forwarded by a proxy.
@@ -124,7 +125,8 @@ impl HttpEntrance {
         Ok(caller)
     }
 
-    /// Authenticates a probe, which is answered in any case. It needs no login, so only a wrong login is logged.
+    /// Authenticates a health probe, which is answered whether or not that succeeds. Probes need no login, so only
+    /// wrong credentials are logged.
     pub(crate) fn admit_probe(&self, head: &Parts) -> Option<Caller> {
         let has_login = credentials(&head.headers).is_some();
         if has_login { self.admit(head).ok() } else { self.identify(head).ok() }
@@ -138,14 +140,16 @@ impl HttpEntrance {
         let login = credentials(&head.headers);
         let is_forwarded = FORWARDING_HEADERS.iter().any(|name| head.headers.contains_key(*name));
         self.with_access(|access| {
-            // A cluster without users ignores logins: a proxy in front of it may forward its own.
+            // A cluster without users ignores credentials, because a proxy in front of it may forward the proxy's own
+            // login.
             let has_users = !access.allows_anonymous || !access.users.is_empty();
             let login = login.as_ref().filter(|_| has_users).map(|(user, password)| (user.as_str(), password.as_str()));
             // A local proxy may forward a password unencrypted, but its anonymous callers do not count as local.
             let is_trusted = is_local && (login.is_some() || !is_forwarded);
             let entrance = Entrance { is_local: is_trusted, is_encrypted, is_open: self.is_open };
             let principal = access.admit(entrance, login).map_err(|error| match error {
-                // A 401 would prompt the client to send its password unencrypted.
+                // Refuse instead of asking for a login: a 401 would prompt the remote client to send its password
+                // unencrypted.
                 LoginError::Needed if !is_local && !is_encrypted => LoginError::Exposed,
                 LoginError::Needed | LoginError::Wrong | LoginError::Exposed => error,
             })?;
@@ -198,7 +202,7 @@ impl HttpEntrance {
     }
 }
 
-/// How a request arrived. Without that extension it counts as remote and unencrypted.
+/// Returns how a request reached the node. A request without the `Arrival` extension counts as remote and unencrypted.
 fn arrival_of(head: &Parts) -> Arrival {
     let nowhere = SocketAddr::from(([0, 0, 0, 0], 0));
     let unknown = Arrival::Network { from: nowhere, is_local: false, is_encrypted: false };
@@ -248,8 +252,8 @@ pub(crate) mod tests {
         Topology::found((7, "test"), bits, vec![member], keyspaces, access).expect("it fits")
     }
 
-    /// The entrance of a node that has not started, in a cluster with this access. With `None` the node belongs to no
-    /// cluster.
+    /// Creates the `HttpEntrance` of a node that has not started yet, in a cluster with the users and rights in
+    /// `access`. With `None`, the node belongs to no cluster.
     pub(crate) fn entrance(access: Option<Access>) -> (Arc<HttpEntrance>, TempDir) {
         let data = tempfile::tempdir().expect("a directory");
         if let Some(access) = access {

@@ -1,10 +1,10 @@
-//! The listeners of the HTTP ports: which requests they admit, how many connections, and for how long.
+//! The listeners of the HTTP ports: which requests they admit, how many connections they allow, and for how long.
 //!
-//! A web page can point its own host name to this machine, and then send requests from the user's browser (DNS
-//! rebinding). The `Host` header reveals such a page. Requests across origins are recognised by `Origin` and
+//! A web page can point its own host name at this machine, and then send requests from the user's browser (DNS
+//! rebinding). Such requests are detected by their `Host` header. Cross-origin requests are detected by `Origin` and
 //! `Sec-Fetch-Site`.
 //!
-//! Each port handles the admitted requests itself.
+//! Handling the admitted requests is left to each port.
 
 mod audit;
 mod connections;
@@ -32,11 +32,13 @@ pub(crate) use entrance::{Arrival, Caller, HttpEntrance, LOGIN_SCHEME, USERS_PAT
 /// The limits of one port.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ListenerLimits {
-    /// Limits the connections, idle ones included. As many evicted ones may still wait for their last answer.
+    /// Limits the number of connections, including idle ones. The same number of evicted connections may additionally
+    /// be waiting for their last response.
     pub(crate) pending_connections: PendingLimits,
-    /// Time from the start of a connection, or its last answer, to the end of the next request's head.
+    /// The time allowed for receiving a request's headers, measured from the start of the connection or from its
+    /// previous response.
     pub(crate) head_within: Duration,
-    /// Longest head of a request, in bytes.
+    /// The maximum size of a request's head (request line and headers), in bytes.
     pub(crate) head_bytes_max: usize,
     /// The HTTP/2 flow-control window: the body bytes that a client may send before they are read.
     pub(crate) window_bytes: u32,
@@ -47,7 +49,8 @@ pub(crate) struct ListenerLimits {
 pub(crate) struct OwnNames(pub(crate) Vec<String>);
 
 impl OwnNames {
-    /// Refuses requests of foreign web pages, with a status and a reason.
+    /// Rejects requests that a third-party web page sends through a user's browser. The error holds the HTTP status and
+    /// the reason.
     pub(crate) fn admit(&self, request: &Parts) -> Result<(), (StatusCode, &'static str)> {
         // Browsers always send `Host`, or `:authority` in HTTP/2.
         let host = request.headers.get(header::HOST).map(HeaderValue::as_bytes);
@@ -56,7 +59,8 @@ impl OwnNames {
             let text = "unknown Host header: use an IP address, localhost, or a name listed in http-hosts";
             return Err((StatusCode::MISDIRECTED_REQUEST, text));
         }
-        // A page in a browser on this machine reaches loopback. Its requests that change something carry an `Origin`.
+        // Any web page in a browser on this machine can reach loopback. Browsers add an `Origin` header to a page's
+        // state-changing requests, so refuse those.
         let changes_something = !request.method.is_safe();
         if changes_something && request.headers.contains_key(header::ORIGIN) || is_of_another_page(&request.headers) {
             return Err((StatusCode::FORBIDDEN, "requests from web pages are refused here"));
@@ -73,7 +77,7 @@ impl OwnNames {
     }
 }
 
-/// True if a page of another origin sent the request by itself. Following a link is allowed.
+/// True if the request is a cross-origin request from a web page. Navigation, such as following a link, does not count.
 fn is_of_another_page(headers: &HeaderMap) -> bool {
     let says = |name: &str, words: &[&str]| {
         headers.get(name).is_some_and(|value| words.iter().any(|word| value.as_bytes() == word.as_bytes()))
@@ -87,7 +91,8 @@ pub(crate) fn open(listeners: Vec<TcpListener>) -> io::Result<(Runtime, Vec<List
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let entered = runtime.enter();
     let open = |listener: TcpListener| {
-        // A burst would fill the standard library's default backlog while the port's thread is busy.
+        // Enlarge the listen backlog: a burst of connections would fill the standard library's default while the port's
+        // thread is busy.
         rustix::net::listen(&listener, HTTP_BACKLOG)?;
         notice_vanished_peers(&listener)?;
         listener.set_nonblocking(true)?;

@@ -1,8 +1,8 @@
-//! Measures the bytes of one HTTP connection, and limits how many it reads in one turn.
+//! Counts the bytes of one HTTP connection, and limits how many it reads each time it is polled (one turn).
 //!
-//! HTTP/2 moves all received data into its own buffers, up to its window, before any request runs and can count it. So
-//! a connection yields after [`HTTP_TURN_BYTES`]. The rest stays in the kernel until the requests have consumed or
-//! dropped those bytes.
+//! HTTP/2 moves all received data into its own buffers, up to its flow-control window, before any request handler can
+//! account for it. So a connection yields after [`HTTP_TURN_BYTES`]. The rest stays in the kernel until the handlers
+//! have consumed or dropped the bytes already read.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;

@@ -31,7 +31,7 @@ use crate::supervisor::Lifecycle;
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct BackupOrder {
-    /// An absolute path on the node's machine, or a bucket.
+    /// The backup destination: an absolute path on the node's machine, or an S3 bucket.
     to: Location,
     /// Back up only this keyspace.
     pub(super) keyspace: Option<String>,
@@ -40,10 +40,11 @@ pub(crate) struct BackupOrder {
     /// Force a full backup.
     #[serde(default)]
     pub(super) full: bool,
-    /// Make a full backup if the last full one is at least this old. Version 0.1.0 refuses the field.
+    /// Make a full backup if the last full one is at least this many seconds old. Nodes of version 0.1.0 reject this
+    /// field.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) full_after_seconds: Option<u64>,
-    /// Back up all members, each into this directory on its own machine.
+    /// Back up all members of the cluster. If `to` is a directory, each member writes to that path on its own machine.
     #[serde(default)]
     pub(super) cluster: bool,
 }
@@ -71,8 +72,8 @@ impl BackupOrder {
     }
 }
 
-/// Validates the request against the node and a target directory. A bucket may be slow to answer, so the job checks it
-/// later.
+/// Validates a backup request against the node and, if the destination is a directory, against that directory. A bucket
+/// may be slow to respond, so it is checked later by the job.
 pub(super) fn plan(lifecycle: &Lifecycle, order: BackupOrder, common: Option<String>) -> Result<Plan, NotBegun> {
     let seen = |node: &Node| (node.status(), node.lineages().to_vec(), node.data().to_owned(), node.keyring().clone());
     let (status, lineages, data, keyring) = lifecycle.with_node(seen).ok_or(NotBegun::NotServing)?;
@@ -109,7 +110,7 @@ pub(super) fn plan(lifecycle: &Lifecycle, order: BackupOrder, common: Option<Str
 /// Checks that this node can write backups to `to`.
 pub(crate) fn check_target(lifecycle: &Lifecycle, to: Location) -> Result<(), NotBegun> {
     let plan = plan(lifecycle, BackupOrder::scheduled(to, 0), None)?;
-    // Set the stop flag, so that an outage fails immediately.
+    // Open with the stop flag already set, so that an unreachable destination fails immediately.
     let repository = plan.open(Arc::new(AtomicBool::new(true)));
     repository.and_then(|repository| repository.check_writable()).map_err(NotBegun::bad)
 }
@@ -153,7 +154,7 @@ fn make(
         Base::Increment(chain) => {
             (BackupManifest { parent: Some(chain.newest().id.clone()), ..plan.manifest.clone() }, Some(&**chain))
         }
-        // The name of a failed increment may be taken.
+        // Generate a fresh ID, because a failed incremental attempt may have taken the planned one.
         Base::Full(_) => {
             (BackupManifest { id: backup_id(unix_millis(), &plan.manifest.node), ..plan.manifest.clone() }, None)
         }
@@ -202,8 +203,8 @@ fn describe(manifest: &BackupManifest, base: &Base, path: &Path) -> Ended {
     Ended { state, message, result }
 }
 
-/// Takes a snapshot of all stores after a checkpoint, and records the topology in `manifest`. Repeats both if the ring
-/// has changed meanwhile, because keys may have moved.
+/// Checkpoints all shards, takes a snapshot of their stores, and records the topology in `manifest`. Starts over if the
+/// topology epoch changed in the meantime, because keys may have moved.
 fn look(
     lifecycle: &Lifecycle,
     plan: &Plan,
@@ -236,8 +237,8 @@ fn look(
     ))
 }
 
-/// The settings to save. A backup of one keyspace may be shared with others, so it omits users and certificate
-/// authorities.
+/// Selects the cluster settings to save in the backup. A single-keyspace backup omits users and certificate
+/// authorities, because it may be shared with other people.
 fn settings_of(topology: Topology, order: &BackupOrder) -> ClusterSettings {
     let Topology { keyspaces, access, backups, .. } = topology;
     let (access, schedule) = if order.keyspace.is_none() { (access, backups) } else { (Access::default(), None) };
@@ -270,7 +271,8 @@ fn copy(
     others.into_iter().chain(cut).collect()
 }
 
-/// The common prefix of the routed keys of a keyspace.
+/// Returns the prefix shared by all stored keys of `keyspace`: the name's length, then the name. `None` gives an empty
+/// prefix.
 fn prefix_of(keyspace: Option<&str>) -> Vec<u8> {
     let Some(name) = keyspace else { return Vec::new() };
     let length = u16::try_from(name.len()).expect("the name of a keyspace that exists is short");

@@ -7,7 +7,8 @@ use super::BackupOrder;
 /// The base of the next backup: a parent chain, or none.
 pub(super) enum Base {
     Increment(Box<Chain>),
-    /// A full backup, with the reason unless it was requested, is due, or is the first.
+    /// A full backup. Holds the reason why no incremental backup was possible, or `None` if the full backup was
+    /// requested, is due, or is the first.
     Full(Option<String>),
 }
 
@@ -35,7 +36,8 @@ impl NextBackup<'_> {
         let full = |why: &str| Ok(Base::Full((!self.order.full).then(|| format!("{}: {why}", newest.id))));
         match &newest.manifest {
             Err(error) => return full(&error.to_string()),
-            // An increment would add the omitted keys, too, so such a parent is accepted if the operator names it.
+            // Do not choose a version 0.1.0 backup automatically, because it omits some keys. The operator may still
+            // name it as the parent, since an incremental backup adds those keys.
             Ok(parent) if !parent.cover.as_ref().is_some_and(|cover| cover.has_filled_keys) => {
                 return full("version 0.1.0 made it, which omits the keys that a new disk or member received");
             }
@@ -54,7 +56,7 @@ impl NextBackup<'_> {
         is_wanted && !chain.links().iter().all(BackupManifest::is_unfinished)
     }
 
-    /// The chain of `id`, or the reason why it cannot be a parent.
+    /// Returns the chain of backups that ends with `id`, or the reason why that backup cannot be a parent.
     fn examine(&self, id: &str) -> Result<Result<Chain, String>, BackupError> {
         let chain = match Chain::resolve(self.repository, id) {
             Ok(chain) => chain,

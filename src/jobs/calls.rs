@@ -1,7 +1,7 @@
-//! Calls from the jobs of one node to other nodes. They travel on the links between nodes, so an operator needs to
-//! reach one node only.
+//! Remote calls from the jobs of one node to other nodes. Calls use the existing node-to-node links, so an operator
+//! needs to reach only one node.
 //!
-//! A node answers its calls one by one. Long work runs as a job, and the caller polls it.
+//! A node answers calls one at a time. Long-running work is started as a job, which the caller polls.
 
 use std::io;
 use std::sync::Arc;
@@ -32,9 +32,10 @@ pub(crate) enum CallKind {
     Keys = 4,
     /// Checks that the node can write backups to a location. Takes `{"to"}`, returns `{}`.
     CheckTarget = 5,
-    /// Merges a `BackupRecord`. Returns `{"record", "is_busy", "now"}`.
+    /// Merges the caller's `BackupRecord` (the times of the last backups) into the node's own. Returns `{"record",
+    /// "is_busy", "now"}`.
     BackupRecord = 6,
-    /// Starts pruning. Takes a `PruneOrder`, returns `{"job"}`.
+    /// Starts a job that removes expired backups. Takes a `PruneOrder`, returns `{"job"}`.
     Prune = 7,
 }
 
@@ -120,7 +121,7 @@ fn read(CallAnswer { status, body }: CallAnswer) -> Result<Value, CallError> {
     }
 }
 
-/// Answers calls on a thread of its own until the node has ended.
+/// Spawns a thread that answers calls from other nodes until this node stops.
 pub(crate) fn serve(lifecycle: Arc<Lifecycle>, jobs: Arc<Jobs>) -> io::Result<()> {
     let Some(calls) = lifecycle.with_node(Node::calls) else { return Ok(()) };
     let serve = move || {

@@ -1,7 +1,8 @@
 //! Backs up the whole cluster: every member makes its own backup under a common name.
 //!
-//! Keys move between nodes only when the epoch changes, so backups of one epoch hold all keys together. If the epoch
-//! changes meanwhile, the members whose backups are older make an additional increment.
+//! Keys move between nodes only when the topology epoch changes, so backups made in the same epoch together hold all
+//! keys. If the epoch changes during the job, members with a backup from an older epoch make an additional incremental
+//! backup.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -58,7 +59,7 @@ pub(super) fn run(lifecycle: &Lifecycle, plan: &Plan, job: &Job) -> Ended {
             return conclude(plan, &view, &parts);
         }
         if due.is_empty() {
-            // A member is at an epoch that this node has not received yet.
+            // A member's backup is from a newer topology epoch than this node knows. Wait for that epoch to arrive.
             std::thread::sleep(JOB_LOOK_INTERVAL);
         }
         parts.extend(make(lifecycle, plan, due, job));
@@ -123,11 +124,11 @@ struct Running {
 }
 
 impl Running {
-    /// Processes a poll of the job. Returns its result if it has ended.
+    /// Processes the response to one poll of the member's backup job. Returns the job's result if it has ended.
     fn look(&mut self, answer: Result<Value, CallError>) -> Option<Part> {
         let job = match answer {
             Ok(job) => job,
-            // The link may recover soon.
+            // Keep waiting after a missed poll, because the link to the member may recover soon.
             Err(CallError::Unanswered(_)) if self.heard_at.elapsed() < JOB_SILENCE_MAX => return None,
             Err(error) => return Some(Err(error)),
         };
@@ -178,7 +179,8 @@ fn conclude(plan: &Plan, view: &ClusterView, parts: &BTreeMap<NodeId, Part>) -> 
     let manifest =
         |node: &String| BackupManifest { node: node.clone(), cover: Some(cover.clone()), ..plan.pattern.clone() };
     let coverage = judge(&made.keys().map(manifest).collect::<Vec<_>>());
-    // Version 0.1.0 has no field `good`, and may omit keys.
+    // Count only loss-free backups whose result has the field `good`. Version 0.1.0 lacks that field, and its backups
+    // may omit keys.
     let intact = made.iter().filter(|(_, result)| result["good"].is_boolean() && result["losses"] == json!([]));
     let intact: Vec<_> = intact.map(|(node, _)| manifest(node)).collect();
     let is_good = plan.order.keyspace.is_none() && !intact.is_empty() && judge(&intact).is_whole() == Some(true);

@@ -1,8 +1,8 @@
-//! Determines which keys a set of backups holds, from the rings that were in force when the backups were made.
+//! Determines which keys a set of backups holds, from the rings that were current when the backups were made.
 //!
-//! The backups of the replicas hold all keys of a virtual node if its replicas were the same during each of them. If
-//! the replicas changed in between, keys may have left one node before its backup and reached another one after its
-//! backup.
+//! The backups of a virtual node's replicas hold all its keys only if its replica set was the same during every one of
+//! those backups. Otherwise a key may have left one node before that node's backup, and reached another node after that
+//! node's backup.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -22,7 +22,7 @@ pub(crate) struct Coverage {
     pub(crate) unknown: Vec<String>,
     /// Replicas without a usable backup.
     pub(crate) absent: BTreeSet<String>,
-    /// Keyspaces of which keys may be missing.
+    /// The keyspaces in which keys may be missing from the backups.
     pub(crate) gaps: Vec<Gap>,
 }
 
@@ -77,7 +77,8 @@ fn write_of(keyspace: &Keyspace, copies: u8) -> u8 {
 struct Source<'a> {
     manifest: &'a BackupManifest,
     cover: &'a Cover,
-    /// Shared by all backups made in this ring, because the ring of a large cluster is large.
+    /// The ring at the time of the backup. Backups with the same ring share one copy, because a large cluster's ring
+    /// takes much memory.
     ring: Rc<Ring>,
     written_off: BTreeSet<NodeId>,
 }
@@ -98,13 +99,13 @@ impl<'a> Source<'a> {
         Some(Source { manifest, cover, ring, written_off })
     }
 
-    /// The replicas of a virtual node whose copies count, for a replication factor of `copies`.
+    /// The replicas of `vnode` for a replication factor of `copies`, excluding nodes that were written off as lost.
     fn replicas(&self, vnode: VNode, copies: u8) -> BTreeSet<NodeId> {
         let list = self.ring.preference_list(vnode).iter().take(copies.max(1).into());
         list.filter(|node| !self.written_off.contains(node)).copied().collect()
     }
 
-    /// True if the node had lost a token range that overlaps the virtual node.
+    /// True if the backup records a wound (a token range with lost data) that overlaps `vnode`.
     fn is_wounded(&self, vnode: VNode) -> bool {
         let shift = 128 - u32::from(self.manifest.vnode_bits);
         let vnode = u128::from(vnode.0);
@@ -115,14 +116,16 @@ impl<'a> Source<'a> {
     }
 }
 
-/// Computes the coverage of a set of backups, each the newest of its chain, against the latest ring that they record.
+/// Determines which keys may be missing from a set of backups, judged against the latest ring that they record. Each
+/// manifest must be the newest of its chain of incremental backups.
 pub(crate) fn judge<'a>(manifests: impl IntoIterator<Item = &'a BackupManifest>) -> Coverage {
     let mut coverage = Coverage::default();
     let (mut sources, mut unknown) = (Vec::new(), BTreeSet::new());
     for manifest in manifests {
         match Source::new(manifest, &sources) {
             Some(source) => {
-                // Version 0.1.0 omits the keys of bulk fills. Its ring still shows gaps, but proves nothing.
+                // Backups of version 0.1.0 omit keys that the node received by bulk transfer. Their rings can reveal
+                // gaps, but cannot prove completeness.
                 coverage.unknown.extend((!source.cover.has_filled_keys).then(|| manifest.id.clone()));
                 sources.push(source);
             }
@@ -223,7 +226,8 @@ impl Coverage {
 pub(crate) mod tests {
     use super::*;
 
-    /// The backup of a node in a ring of these members; each owns virtual nodes in turn.
+    /// Builds the manifest of a backup of `node`, in a ring of the space-separated `members` that assigns virtual nodes
+    /// round-robin.
     pub(crate) fn backup(node: &str, epoch: u64, members: &str, copies: u8) -> BackupManifest {
         let nodes: Vec<RingNode> = members.split(' ').map(|name| RingNode::new(name, name)).collect();
         let ring = Ring::lay_out(VNodeBits::new(4).expect("a number of bits"), nodes).expect("a ring");

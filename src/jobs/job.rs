@@ -12,14 +12,14 @@ use super::unix_millis;
 /// The kinds of job.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum JobKind {
-    /// A copy of the node's objects.
+    /// A backup of this node's objects.
     Backup,
     ClusterBackup,
     /// The removal of expired backups.
     Prune,
     /// A verification of every checksum.
     Scrub,
-    /// A comparison with the other replicas.
+    /// A repair, which compares this node's data with the other replicas.
     Repair,
 }
 

@@ -1,7 +1,7 @@
 //! Long-running jobs that operators start, list and cancel over the admin port. Each job has its own thread; at most
-//! one job of each kind runs.
+//! one job of each kind runs at a time.
 //!
-//! This module keeps track of the jobs. The modules beside it implement them.
+//! This module keeps track of the jobs, and its submodules implement them.
 
 mod backup;
 mod backup_parent;
@@ -138,7 +138,7 @@ impl Jobs {
         self.begin(JobKind::Scrub, move |lifecycle, job| scrub::run(lifecycle, plan, job))
     }
 
-    /// Starts a comparison with the other replicas.
+    /// Starts a repair job, which compares this node's data with the other replicas.
     pub(crate) fn repair(&self, order: &RepairOrder) -> Result<u64, NotBegun> {
         let order = repair::plan(&self.lifecycle, order)?;
         self.begin(JobKind::Repair, move |lifecycle, job| repair::run(lifecycle, order, job))
@@ -202,18 +202,18 @@ impl Jobs {
         json!({ "jobs": kept.jobs.iter().rev().map(|job| job.to_json()).collect::<Vec<_>>() })
     }
 
-    /// The last job of a kind that has ended.
+    /// The most recent finished job of the given kind, as JSON.
     pub(crate) fn last_ended(&self, kind: JobKind) -> Option<Value> {
         let kept = self.kept.lock().unwrap_or_else(PoisonError::into_inner);
         kept.jobs.iter().rev().find(|job| job.kind == kind && !job.is_running()).map(|job| job.to_json())
     }
 }
 
-/// The nice value of the threads that read all files, so that requests take priority.
+/// The nice value of the backup and scrub threads, which read all files. It gives client requests priority over them.
 const NICE: i32 = 10;
 
-/// Runs a checkpoint on every shard, and returns their states after it, in shard order. Returns fewer if the job is
-/// cancelled or the node stops.
+/// Runs a checkpoint on every shard, and returns each shard's state after the checkpoint, in shard order. Returns fewer
+/// states than shards if the job is cancelled or the node stops.
 fn after_checkpoint(lifecycle: &Lifecycle, job: &Job) -> Vec<JobStart> {
     let (begun, starts) = flume::unbounded();
     lifecycle.with_node(|node| {

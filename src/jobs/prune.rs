@@ -1,4 +1,4 @@
-//! Removes expired backups for the schedule.
+//! The job that removes backups whose retention period in the backup schedule has passed.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use crate::supervisor::Lifecycle;
 #[derive(Serialize, Deserialize, Clone, Debug)]
 pub(crate) struct PruneOrder {
     pub(crate) to: Location,
-    /// Backups since this time are kept, in milliseconds since 1970.
+    /// The retention cutoff, in milliseconds since 1970. Backups made since then are kept.
     pub(crate) cutoff_millis: u64,
 }
 

@@ -1,6 +1,6 @@
-//! Compares all data of this node with the other replicas, and fetches what it lacks.
+//! The repair job: compares all of this node's data with the other replicas, and fetches what is missing.
 //!
-//! The shards do that regularly. This job makes them start at once, and follows their progress.
+//! The shards also repair periodically. This job makes them start immediately, and tracks their progress.
 
 use std::sync::atomic::Ordering;
 use std::time::Instant;
@@ -77,7 +77,7 @@ pub(super) fn run(lifecycle: &Lifecycle, order: RepairCommand, job: &Job) -> End
         match ask(None) {
             Some(views) => now = views,
             None if lifecycle.with_node(|_| ()).is_none() => return Ended::failed("the node is stopping"),
-            // The shard is busy, and reports later.
+            // A shard is too busy to answer; poll again in the next iteration.
             None => {}
         }
         let of_shards = before.iter().zip(&first).zip(&now);

@@ -1,7 +1,7 @@
-//! Starts a scrub with a small share of a thread's time whenever the configured interval has passed.
+//! Starts a throttled scrub (checksum verification of all data) whenever the configured interval has passed.
 //!
 //! A file in the data directory stores the time of the last scrub, so that frequent restarts do not postpone the next
-//! one for ever. If the file is missing or invalid, the interval begins at the start of the process.
+//! one forever. If the file is missing or invalid, the interval counts from the start of the process.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -12,7 +12,7 @@ use std::time::Duration;
 use super::{JobKind, Jobs, NotBegun, ScrubOrder, unix_millis};
 use crate::limits::SCRUB_LOOK_INTERVAL;
 
-/// The file's name in the data directory.
+/// The name of the file, in the data directory, that stores the time of the last scrub.
 const LAST: &str = "last-scrub";
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -23,7 +23,7 @@ pub(crate) struct ScrubSchedule {
     pub(crate) share_percent: u8,
 }
 
-/// Begins a scrub whenever one is due, on a thread of its own, until the process ends.
+/// Spawns a thread that starts a scrub whenever one is due. The thread runs until the process exits.
 pub(crate) fn start(jobs: Arc<Jobs>, data: PathBuf, schedule: ScrubSchedule) -> io::Result<()> {
     let begun_at = unix_millis() / 1000;
     let follow = move || {
@@ -47,7 +47,7 @@ pub(crate) fn start(jobs: Arc<Jobs>, data: PathBuf, schedule: ScrubSchedule) -> 
 fn begin(jobs: &Jobs, schedule: ScrubSchedule) {
     match jobs.scrub(ScrubOrder { share_percent: Some(schedule.share_percent) }) {
         Ok(id) => tracing::info!(job = id, share_percent = schedule.share_percent, "the scheduled scrub has begun"),
-        // The next check retries.
+        // A scrub is already running, or the node is not serving; try again at the next check.
         Err(NotBegun::Running { kind: JobKind::Scrub, .. } | NotBegun::NotServing) => {}
         Err(error) => tracing::warn!(?error, "the scheduled scrub could not begin"),
     }

@@ -1,4 +1,4 @@
-//! A scrub of this node: a thread for each shard reads its files.
+//! The scrub job: verifies the checksums of this node's files, with one thread per shard.
 
 use std::path::PathBuf;
 
@@ -17,7 +17,8 @@ use crate::supervisor::Lifecycle;
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct ScrubOrder {
-    /// The percentage of time that each shard's scrub thread may work, 1 to 100. Defaults to the schedule's default.
+    /// The percentage of time that each shard's scrub thread may work, 1 to 100. The default is the same as for
+    /// scheduled scrubs.
     pub(crate) share_percent: Option<u8>,
 }
 
@@ -40,7 +41,7 @@ pub(super) fn plan(lifecycle: &Lifecycle, order: ScrubOrder) -> Result<Plan, Not
     Ok(Plan { rest_times: rest_times(share), shards, data, keyring })
 }
 
-/// Runs the scrub. It checkpoints first, so that the log holds little that the stores lack.
+/// Runs the scrub. It starts with a checkpoint, so that almost all data is in the stores and not only in the log.
 pub(super) fn run(lifecycle: &Lifecycle, plan: Plan, job: &Job) -> Ended {
     let mut found = Scrubbed::default();
     check_identity(&plan, &mut found);
@@ -63,7 +64,8 @@ pub(super) fn run(lifecycle: &Lifecycle, plan: Plan, job: &Job) -> Ended {
     let ended = of_shards.len();
     of_shards.into_iter().for_each(|of_shard| found.add(of_shard));
     if !job.is_cancelled() {
-        // Pulls by cursor look at recent objects only. This checks the others, in the background.
+        // Start a full comparison with the other replicas in the background, because cursor-based repair checks only
+        // recently written objects.
         lifecycle.with_node(|node| node.repair(Some(RepairCommand::Compare { copies: None, source: None })));
     }
     conclude(&plan, job, found, ended)

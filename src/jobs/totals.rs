@@ -36,7 +36,8 @@ impl Totals {
                     self.scrub_ended_at.store(now, Ordering::Relaxed);
                 }
             }
-            // The shards count all comparisons themselves, and each member counts its own backup.
+            // Nothing to count here: the shards count repair comparisons themselves, and each member counts its own
+            // part of a cluster backup.
             JobKind::Repair | JobKind::ClusterBackup | JobKind::Prune => {}
             JobKind::Backup if is_whole => {
                 add(&self.backup_bytes, "bytes");

@@ -23,7 +23,7 @@ where
         SystemTime.format_time(&mut Writer::new(&mut time))?;
         let mut line = Line(Map::new());
         event.record(&mut line);
-        // Inserted last, so that fields of the same name cannot overwrite them.
+        // Insert the standard fields last, so that event fields with the same names cannot overwrite them.
         line.0.insert("time".to_owned(), time.into());
         line.0.insert("level".to_owned(), event.metadata().level().as_str().into());
         line.0.insert("area".to_owned(), event.metadata().target().into());

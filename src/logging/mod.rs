@@ -65,7 +65,7 @@ impl LogLevels {
     }
 }
 
-/// Parses a level, or several by area: `info,rondo_storage=debug`.
+/// Parses a log level, or a list of levels by area (module), such as `info,rondo_storage=debug`.
 pub(crate) fn parse(levels: &str) -> Result<Targets, String> {
     let targets: Targets = levels.parse().map_err(|_| format!("{levels:?} is not a valid list of log levels"))?;
     // A misspelt level parses as an area, so this check catches it too.

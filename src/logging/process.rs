@@ -26,7 +26,8 @@ pub(crate) fn begin(format: LogFormat) -> io::Result<()> {
     let missing = move |lines| {
         line(format, "WARN", &format!("{lines} lines of the log are missing here: the log output was too slow"))
     };
-    // Duplicate the descriptors: a thread that holds the standard library's lock on a stream may be blocked.
+    // Write to duplicates of the descriptors, bypassing the standard library's stream locks, whose holder may be
+    // blocked.
     let open = |output: BorrowedFd<'_>| output.try_clone_to_owned().map(File::from);
     let _ = STDERR.set(LineWriter::start(open(io::stderr().as_fd())?, missing)?);
     let _ = STDOUT.set(LineWriter::start(open(io::stdout().as_fd())?, |_| String::new())?);
@@ -34,7 +35,8 @@ pub(crate) fn begin(format: LogFormat) -> io::Result<()> {
     Ok(())
 }
 
-/// Writes a line to standard error, and ignores errors. A process that has not [begun](begin) writes it directly.
+/// Writes a line to standard error, and ignores errors. The line is queued for the writer thread if `begin` has been
+/// called, and written directly otherwise.
 pub(crate) fn say(line: impl Display) {
     match STDERR.get() {
         Some(writer) => writer.push(format!("{line}\n").into_bytes()),
@@ -90,7 +92,7 @@ fn log_panic(format: LogFormat, panic: &PanicHookInfo<'_>) {
     if let Some(writer) = STDERR.get() {
         writer.push(line(format, "ERROR", &message).into_bytes());
     }
-    // The process ends with its main thread.
+    // A panic on the main thread ends the process, so flush the log first.
     if name == "main" {
         flush();
     }

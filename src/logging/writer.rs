@@ -31,9 +31,9 @@ struct Counts {
 
 #[derive(Debug)]
 enum Entry {
-    /// One or more whole lines, and how many had been dropped before them.
+    /// One or more complete lines, with the total number of lines dropped before they were queued.
     Line { text: Vec<u8>, dropped_before: u64 },
-    /// A marker that is dropped when everything before it is written.
+    /// A flush marker. The writer thread drops the sender once everything queued before it is written.
     Flush(Sender<()>),
 }
 
@@ -71,7 +71,7 @@ impl LineWriter {
         }
     }
 
-    /// Lines that were not written, since the start.
+    /// The number of lines dropped since the writer started.
     pub(super) fn dropped_lines(&self) -> u64 {
         self.counts.dropped_lines.load(Ordering::Relaxed)
     }
@@ -119,7 +119,8 @@ impl<N: Fn(u64) -> String> WriterThread<N> {
     }
 }
 
-/// Writes all of `text`. The output may have been made non-blocking by another process that shares it.
+/// Writes all of `text`, waiting whenever the output would block. Another process that shares the output may have made
+/// it non-blocking.
 fn write_patiently(mut output: &File, mut text: &[u8]) -> io::Result<()> {
     while !text.is_empty() {
         match output.write(text) {

@@ -1,8 +1,8 @@
-//! The catalogue of all metrics: name, meaning and source of each.
+//! The catalogue of all metrics: the name, meaning and source of each.
 //!
-//! To add a family, add an entry in the fitting area and generate the document again: `cargo run -- metrics >
-//! docs/metrics.md`. Names are `rondo_<area>_<what>_<unit>[_total]` in base units. Label values come from closed lists
-//! and from the configuration, never from clients.
+//! To add a metric family, add an entry to the matching area and regenerate the documentation with `cargo run --
+//! metrics > docs/metrics.md`. Names have the form `rondo_<area>_<what>_<unit>[_total]`, in base units. Label values
+//! come from fixed lists and from the configuration, never from clients.
 
 use rondo_protocol::repair::scheduler::Urgency;
 use rondo_protocol::trouble::Trouble;

@@ -40,11 +40,12 @@ type ReadShard = fn(&ShardStatus) -> u64;
 /// The source of a family's samples.
 pub(super) enum Read {
     Shard(ReadShard),
-    /// One sample for each shard and each value of a fixed list, under a label of this name.
+    /// One sample per shard and label value. Holds the label's name, and a fixed list of its values, each with the
+    /// function that reads it.
     Words(&'static str, &'static [(&'static str, ReadShard)]),
     /// One sample for the whole node.
     Node(fn(&Scrape<'_>) -> f64),
-    /// Any number of samples, under labels of these names.
+    /// Any number of samples. Holds the label names, and the function that writes the samples.
     Each(&'static [&'static str], fn(&Scrape<'_>, &mut Samples<'_>)),
 }
 
@@ -80,7 +81,7 @@ impl Family {
     /// Writes the family's `HELP` and `TYPE` lines, and its samples.
     pub(super) fn write(&self, scrape: &Scrape<'_>, format: Format, text: &mut String) {
         let Family { name, kind, help, read } = self;
-        // In OpenMetrics a counter's family has the name without the suffix of its samples.
+        // In OpenMetrics, a counter family is named without the `_total` suffix that its samples carry.
         let suffix = if format == Format::OpenMetrics && *kind == Kind::Counter { "_total" } else { "" };
         let headed = name.strip_suffix(suffix).unwrap_or(name);
         put(text, format_args!("# HELP {headed} {help}\n# TYPE {headed} {}\n", kind.word()));
@@ -117,7 +118,8 @@ impl Samples<'_> {
         for (end, count) in histogram.cumulative() {
             put(self.text, format_args!("{name}_bucket{{{labels},le=\""));
             match end {
-                // Always with a decimal point, as OpenMetrics requires: both formats must yield the same series.
+                // Format the bucket bound with a decimal point, as OpenMetrics requires. Both exposition formats do so,
+                // to yield the same series.
                 Some(end) => put(self.text, format_args!("{:?}", end.as_secs_f64())),
                 None => self.text.push_str("+Inf"),
             }

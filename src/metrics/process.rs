@@ -19,11 +19,11 @@ pub(super) struct Process {
     pub(super) shard_threads: Vec<ShardThread>,
 }
 
-/// A thread that works for one shard alone.
+/// The CPU usage of a thread that is dedicated to one shard.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct ShardThread {
     pub(crate) shard: u16,
-    /// `executor`, `log` or `store`.
+    /// The thread's role: `executor`, `log` or `store`.
     pub(crate) work: &'static str,
     pub(crate) cpu_time: Duration,
 }
@@ -55,7 +55,8 @@ fn number_of(text: &str, name: &str) -> u64 {
 /// User and system time of the whole process, including threads that have ended. `/proc` always reports 100 ticks per
 /// second, whatever the kernel's own tick rate.
 fn ticks_of(stat: &str) -> Duration {
-    // The name is in parentheses and may contain anything; `utime` and `stime` are the 12th and 13th fields after it.
+    // The process name is in parentheses and may contain any character; `utime` and `stime` are the 12th and 13th
+    // fields after it.
     let fields = stat.rsplit_once(')').map_or("", |(_, fields)| fields);
     let ticks: u64 = fields.split_whitespace().skip(11).take(2).filter_map(|ticks| ticks.parse::<u64>().ok()).sum();
     Duration::from_millis(ticks * 10)
@@ -65,7 +66,7 @@ pub(crate) fn shard_threads() -> Vec<ShardThread> {
     let threads = fs::read_dir("/proc/self/task").into_iter().flatten().flatten();
     let mut found: Vec<ShardThread> = Vec::new();
     for thread in threads.filter_map(|thread| shard_thread(&thread.path())) {
-        // A new thread briefly has the name of its parent, which is listed before it.
+        // Skip duplicates: a new thread briefly has the name of its parent, and the parent is listed first.
         if !found.iter().any(|known| (known.shard, known.work) == (thread.shard, thread.work)) {
             found.push(thread);
         }

@@ -1,4 +1,4 @@
-//! Samples of keyspaces, peers and refusals, and the values of their labels.
+//! Reads the metric samples for keyspaces, peers and refusals, and defines their label values.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 

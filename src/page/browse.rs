@@ -1,6 +1,7 @@
-//! `GET /keys` and `GET /values`: the keys of a keyspace by prefix, and the values of a key with their expiry times.
+//! `GET /keys` and `GET /values`: list the keys of a keyspace by prefix, and return the values of a key with their
+//! expiry times.
 //!
-//! Both read through a client that is logged in as the caller, so they see what that user's programs see.
+//! Both read through a client that is logged in as the caller, so they see the same data as that user's applications.
 
 use axum::http::StatusCode;
 use bytes::Bytes;
@@ -27,8 +28,8 @@ pub(crate) async fn get_values(client: &Client, query: &Query) -> Result<Get, Re
     client.get(&query.key, &Options::new().keyspace(&query.keyspace)).await.map_err(refusal_of)
 }
 
-/// The beginning of each value, with its size and expiry time. A get returns only the earliest time of several
-/// siblings, so `holdings`, the replicas' objects, provide the others.
+/// Formats a key's values as JSON: the first bytes of each value, with its size and expiry time. A get returns only the
+/// earliest expiry time of several siblings, so the individual times come from `holdings`, the replicas' objects.
 pub(crate) fn values_json(key: &[u8], found: &Get, holdings: &[Holding]) -> Value {
     let objects = holdings.iter().filter_map(|holding| match &holding.answer {
         Some(FetchAnswer::Object(object)) => Some(object),
@@ -45,12 +46,12 @@ pub(crate) fn values_json(key: &[u8], found: &Get, holdings: &[Holding]) -> Valu
     set_bytes(json!({ "values": found.values.iter().map(value_json).collect::<Vec<_>>() }), "key", key)
 }
 
-/// Identifies a value of which only the beginning is sent.
+/// Returns a hash that identifies a value, because responses may contain only the value's first bytes.
 pub(crate) fn value_digest(value: &[u8]) -> String {
     format!("{:016x}", xxhash_rust::xxh3::xxh3_64(value))
 }
 
-/// At most `bytes` of a value. Text is cut between characters.
+/// Returns the first `bytes` bytes of a value at most. UTF-8 text is truncated at a character boundary.
 fn beginning(value: &[u8], bytes: usize) -> &[u8] {
     &value[..str::from_utf8(value).map_or(bytes.min(value.len()), |text| text.floor_char_boundary(bytes))]
 }

@@ -15,7 +15,7 @@ use crate::limits::EVENTS_KEPT;
 pub(super) struct Events {
     /// The last known state of each node and job, by name.
     facts: BTreeMap<String, String>,
-    /// The newest first.
+    /// The recent events, newest first.
     pub(super) events: VecDeque<Event>,
 }
 
@@ -26,7 +26,7 @@ pub(super) struct Event {
     is_trouble: bool,
 }
 
-/// The state of a healthy node.
+/// The state text shown for a healthy node.
 pub(super) const ANSWERS: &str = "answers";
 
 impl Events {

@@ -1,7 +1,7 @@
-//! The recent history of a node: rates, latencies and the load of its cores.
+//! The recent history of a node: request rates, latencies and the load of its cores.
 //!
-//! Shards only count. The difference between two samples gives rates and percentiles. At most [`HISTORY_SAMPLES_MAX`]
-//! samples are kept.
+//! Shards keep only cumulative counters; rates and percentiles are computed from the difference between two readings.
+//! At most [`HISTORY_SAMPLES_MAX`] samples are kept.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
@@ -14,7 +14,7 @@ use crate::metrics::ShardThread;
 #[derive(Debug, Default)]
 pub(super) struct History {
     before: Option<(Instant, Counted)>,
-    /// The oldest first.
+    /// The recent samples, oldest first.
     pub(super) samples: VecDeque<Sample>,
     /// The load of each core during the last interval, in shard order.
     pub(super) cores: Vec<CoreLoad>,
@@ -37,7 +37,7 @@ pub(super) type Percentiles = Option<[Duration; 3]>;
 /// The load of a core during one sampling interval.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub(super) struct CoreLoad {
-    /// The fraction of the time in which its executor was busy.
+    /// The fraction of the interval during which the core's executor thread was busy, from 0 to 1.
     pub(super) load: f64,
     /// Requests of the clients that are connected to this shard.
     pub(super) requests_per_second: f64,
@@ -98,7 +98,8 @@ impl Counted {
                         self.writes += answered;
                         self.write_latency.add(latency);
                     }
-                    // The operations of a batch are counted individually, and its latency covers all of them.
+                    // Skip batches: their operations are already counted individually, and a batch's latency spans all
+                    // of them.
                     RequestKind::Batch => {}
                 }
                 self.failed += requests[Outcome::Refused as usize] + requests[Outcome::Unknown as usize];

@@ -1,8 +1,8 @@
-//! `GET /key?keyspace=NAME&key=BYTES`: the position of a key on the ring, and the versions that its replicas currently
-//! hold.
+//! `GET /key?keyspace=NAME&key=BYTES`: returns the position of a key on the ring, and the versions that its replicas
+//! currently hold.
 //!
-//! Keys are bytes: in the query they are percent-encoded, and in the answer base64 if they are not UTF-8. The answer
-//! contains no values. Of replicas that agree, at most one sends the object to this node.
+//! Keys are arbitrary bytes: they are percent-encoded in the query, and base64-encoded in the response if they are not
+//! UTF-8. The response contains no values. Among replicas that agree, at most one sends the full object to this node.
 
 use std::collections::BTreeSet;
 
@@ -87,7 +87,7 @@ fn versions_json(view: &ClusterView, object: &EncodedObject) -> Vec<Value> {
             "written_unix_ms": dot.hlc.millis(),
             "written_by": writer.map_or_else(|| dot.actor.node.to_string(), |node| node.name.clone()),
             "incarnation": dot.actor.incarnation.0,
-            // Equal dots at two replicas identify the same write.
+            // The dot is a version's unique ID: two replicas with the same dot hold the same write.
             "dot": format!("{:016x}", dot.hlc.0),
             "value_bytes": kind.value().map(<[u8]>::len),
             "expires_unix_ms": kind.expires_at().map(Hlc::millis),

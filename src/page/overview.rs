@@ -1,5 +1,5 @@
-//! `GET /overview`: the data of the page and of `rondo top` as one JSON object, small enough to be polled every second. docs/reference.md
-//! describes the fields.
+//! `GET /overview`: the data shown by the admin web page and by `rondo top`, as one JSON object that is small enough to
+//! poll every second. docs/reference.md describes the fields.
 
 use rondo_shards::{NodeStatus, PeerStatus, ShardStatus};
 use serde_json::{Value, json};
@@ -38,7 +38,7 @@ impl Memory {
         })
     }
 
-    /// This node, and then the others.
+    /// Returns the state and load of every member as JSON, starting with this node.
     fn members(&self, status: &NodeStatus) -> Vec<Value> {
         let last = self.history.samples.back().copied().unwrap_or_default();
         let own = json!({
@@ -81,7 +81,7 @@ impl Memory {
         status.shards.iter().enumerate().map(core).collect()
     }
 
-    /// A list for each figure, the oldest first.
+    /// Returns the history as JSON, with one array of samples per metric, oldest first.
     fn history_json(&self) -> Value {
         let rates = |of: fn(&Sample) -> f64| {
             self.history.samples.iter().map(|sample| of(sample).round() as u64).collect::<Vec<_>>()

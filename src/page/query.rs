@@ -21,7 +21,7 @@ impl Default for Query {
 }
 
 impl Query {
-    /// Accepts the parameter `keyspace`, and those in `names`.
+    /// Parses the query string of `uri`. Only the parameter `keyspace` and those listed in `names` are accepted.
     pub(crate) fn parse(uri: &Uri, names: &[&str]) -> Result<Query, Refusal> {
         let bad = |why: &str| refusal(StatusCode::BAD_REQUEST, why);
         let mut query = Query::default();
