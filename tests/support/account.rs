@@ -46,7 +46,7 @@ pub enum Wrong {
 }
 
 impl Account {
-    /// Creates an account of `keys` unwritten keys.
+    /// Creates a write tracker for `keys` keys, none of which has been written yet.
     pub fn open(name: &'static str, keys: usize, value_bytes: usize) -> Arc<Account> {
         let lines = std::iter::repeat_with(Line::default).take(keys).collect();
         Arc::new(Account { name, value_bytes, lines })
@@ -178,7 +178,7 @@ impl Account {
     }
 }
 
-/// A background load: threads that write and read the keys of an account at a quorum until stopped.
+/// A background workload: threads that write and read the keys of an `Account` at quorum level until stopped.
 pub struct Load {
     written: Arc<AtomicU64>,
     stop: Arc<AtomicBool>,

@@ -17,7 +17,7 @@ const MAGIC: &[u8] = b"RONDODIR";
 /// The minimum length of an encoded run. Shorter runs are smaller as literals.
 const RUN_MIN: usize = 12;
 
-/// Packs everything in `directory`.
+/// Packs all files under `directory` into a run-length encoded archive.
 pub fn pack(directory: &Path) -> Vec<u8> {
     let mut archive = MAGIC.to_vec();
     pack_into(directory, directory, &mut archive);

@@ -4,7 +4,7 @@ use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
 
-/// Longest wait for anything that should happen soon; generous, because two cores run many tests.
+/// The timeout for anything that a test expects to happen soon. It is generous, because many tests share two cores.
 pub const SOON: Duration = Duration::from_secs(90);
 
 /// Polls `condition` for at most [`SOON`]. Returns whether it became true.

@@ -1,4 +1,4 @@
-//! Backups that the binary makes of a test's cluster, and puts back.
+//! Test helpers that create and restore backups of a test cluster by running the `rondo` binary.
 
 use std::path::Path;
 use std::time::Duration;
@@ -12,7 +12,7 @@ pub fn options(keyspace: &str) -> Options {
     Options::new().keyspace(keyspace).timeout(Duration::from_secs(20))
 }
 
-/// Has a node make a backup; what it says of it.
+/// Runs `rondo backup create` on the given node with the extra arguments `more`, and returns the JSON result.
 pub fn create(cluster: &TestCluster, node: usize, to: &Path, more: &[&str]) -> Value {
     let (admin, to) = (cluster.nodes()[node].admin.to_string(), to.display().to_string());
     let (code, made) = rondo_json(&[&["backup", "create", "--admin", &admin, "--to", &to], more].concat());
@@ -20,12 +20,13 @@ pub fn create(cluster: &TestCluster, node: usize, to: &Path, more: &[&str]) -> V
     made["result"].clone()
 }
 
-/// Its name.
+/// Extracts the backup's name from the JSON result of `create`.
 pub fn name_of(backup: &Value) -> String {
     backup["backup"].as_str().expect("a name").to_owned()
 }
 
-/// Puts the backups `ids` of several nodes, or one, into a cluster: exit code and answer.
+/// Restores the backups `ids`, from one or several nodes, into `cluster`. Returns the command's exit code and JSON
+/// output.
 pub fn restore(cluster: &TestCluster, from: &Path, ids: &[impl AsRef<str>], more: &[&str]) -> (i32, Value) {
     let (addresses, dir) = (cluster.addresses().join(","), from.display().to_string());
     let with: Vec<String> = ids[1..].iter().map(|id| format!("--with={dir}:{}", id.as_ref())).collect();

@@ -11,9 +11,9 @@ use tempfile::TempDir;
 
 use super::{eventually, skip};
 
-/// Starting a browser takes long on a busy machine.
+/// The timeout for WebDriver responses. It is long because starting a browser is slow on a busy machine.
 const ANSWERS_WITHIN: Duration = Duration::from_secs(60);
-/// Runs headless, without first-run dialogs and without background network traffic.
+/// Chromium flags: run headless, without first-run dialogs and without background network traffic.
 const ARGUMENTS: [&str; 7] = [
     "--headless",
     "--disable-gpu",
@@ -92,7 +92,7 @@ impl Browser {
         assert!(holds, "{condition}; the page:\n{}", self.run("return document.body.innerText"));
     }
 
-    /// Types these keys. WebDriver has special characters for non-printing keys.
+    /// Simulates typing `keys` in the page. WebDriver represents non-printing keys by special characters.
     pub fn press(&self, keys: &str) {
         let press = |key: char| ["keyDown", "keyUp"].map(|what| json!({ "type": what, "value": key }));
         let presses: Vec<Value> = keys.chars().flat_map(press).collect();

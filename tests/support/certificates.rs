@@ -1,12 +1,12 @@
-//! An operator's own certificate authority.
+//! Creates TLS certificates signed by a test CA, which stands in for an operator's own certificate authority.
 
 use std::path::Path;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
 
-/// Writes `server.pem` and `server.key` for `certificate`, signed by a new authority. Returns the settings that name
-/// them, and the CA file.
+/// Writes `server.pem` and `server.key` for `certificate`, signed by a new CA. Returns the configuration lines that
+/// refer to the two files, and the CA certificate as PEM.
 pub fn write_own(directory: &Path, certificate: &CertificateParams) -> (String, String) {
     let [authority_key, key] = [(); 2].map(|()| KeyPair::generate().expect("the system has random numbers"));
     let mut authority = CertificateParams::default();

@@ -1,4 +1,4 @@
-//! A running `rondo dev`.
+//! Test helper that runs and controls a `rondo dev` process.
 
 use std::io::{BufRead, BufReader, Read};
 use std::net::{Ipv4Addr, SocketAddr};
@@ -23,7 +23,7 @@ pub struct Dev {
 impl Dev {
     /// Starts nodes with new data on free ports. They are ready when this returns.
     pub fn start() -> Dev {
-        // The most permissive umask, so that the file modes are rondo's own choice.
+        // Use the most permissive umask, so that the file modes reflect only what rondo sets.
         Dev::start_after("umask 000")
     }
 

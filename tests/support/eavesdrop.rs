@@ -5,7 +5,7 @@ use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::sync::{Arc, Mutex};
 use std::thread;
 
-/// All bytes of both directions, of all connections.
+/// The bytes that the proxy has recorded, from both directions of all connections.
 pub type Heard = Arc<Mutex<Vec<u8>>>;
 
 /// Starts a proxy to `target` that records all bytes in `heard`. Returns the proxy's address.
@@ -34,6 +34,6 @@ fn forward(mut from: TcpStream, mut to: TcpStream, heard: &Mutex<Vec<u8>>) {
             break;
         }
     }
-    // The other direction ends by itself.
+    // Close only this direction; the thread for the opposite direction finishes independently.
     let _ = to.shutdown(Shutdown::Write);
 }

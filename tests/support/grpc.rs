@@ -20,7 +20,7 @@ pub mod messages {
 #[derive(Clone)]
 pub struct Grpc {
     sender: SendRequest<Bytes>,
-    /// Sent with each call.
+    /// The headers sent with every call.
     pub headers: HeaderMap,
 }
 
@@ -30,7 +30,7 @@ pub struct Ended {
     pub status: Status,
     /// The response messages, including their length prefixes.
     pub messages: Vec<u8>,
-    /// The status came in the headers, so a client may retry the call.
+    /// True if the status arrived in the response headers (a trailers-only response), so a client may retry the call.
     pub is_trailers_only: bool,
 }
 
@@ -72,7 +72,7 @@ impl Grpc {
 }
 
 impl Ended {
-    /// The only message of a call that has succeeded.
+    /// Asserts that the call succeeded, and decodes its single response message.
     pub fn reply<M: Message + Default>(&self) -> M {
         assert_eq!(self.status.code(), Code::Ok, "{}", self.status);
         assert_eq!(self.messages[..5], framed(&self.messages[5..])[..5]);

@@ -1,6 +1,7 @@
-//! Real nodes for tests: each a process of its own, on a loopback address of its own, in a directory of its own.
+//! Runs real nodes for tests. Each node is a separate process with its own directory, and each cluster has its own
+//! loopback address.
 //!
-//! A test owns its cluster; when it ends, however it ends, its processes are ended too, by their ids.
+//! A test owns its cluster: when the test ends for any reason, the cluster's processes are killed by their process ids.
 
 pub mod account;
 pub mod archive;
@@ -42,51 +43,53 @@ use tempfile::TempDir;
 /// The settings of a keyspace whose keys are registers.
 pub const REGISTERS: &str = "[[keyspace]]\nname = \"registers\"\npolicy = \"register\"\n";
 
-/// Settings of a node of 24 MiB of memtables and caches, which may take little more than what its few clients may.
+/// Settings for a node with a small memory bound: 24 MiB of memtables, caches and filters, plus what its few client
+/// connections can use.
 pub const SMALL: &str = "memtable-mib = 4\ncache-mib = 8\nstore-cache-mib = 8\nfilter-mib = 4\nconnections-max = 100\n";
-/// The memory of nodes whose test does not set it. They would take half of the machine.
+/// Default memory settings for test nodes. Without them, each node would take half of the machine's memory.
 const MODEST: &str = "cache-mib = 64\nfilter-mib = 64\n";
 
-/// Virtual nodes of a cluster of several nodes, unless its settings name `vnode-bits`. Nodes compare each one before they are in sync.
+/// The number of virtual nodes in a multi-node test cluster, unless its settings specify `vnode-bits`. It is small
+/// because nodes must compare every virtual node before they are in sync.
 pub const VNODES: u32 = 32;
 
-/// Where threads can be frozen one by one: only the first version of cgroups can.
+/// The mount point of the cgroup v1 freezer. Only cgroup v1 can freeze individual threads.
 const FREEZER: &str = "/sys/fs/cgroup/freezer";
 
 thread_local! {
-    /// The password of the user as whom commands of this test run, if its cluster has one.
+    /// The password with which this test's `rondo` commands log in. `None` until `TestCluster::log_in` is called.
     static LOGIN: RefCell<Option<String>> = const { RefCell::new(None) };
 }
 
-/// Some nodes, numbered from 0, each in a rack of its own.
+/// A cluster of node processes for a test. The nodes are numbered from 0, and each is in its own rack.
 pub struct TestCluster {
     pub directory: TempDir,
     nodes: Vec<TestNode>,
 }
 
-/// One node: how to start it, and the process if it runs.
+/// One node of a test cluster: its command line, its addresses, and its process if it is running.
 pub struct TestNode {
-    /// What is started: the binary under test, unless told otherwise.
+    /// The executable to start. It defaults to the binary under test.
     pub program: PathBuf,
     arguments: Vec<String>,
     log: PathBuf,
     child: Option<Child>,
     pub client: SocketAddr,
     pub peer: SocketAddr,
-    /// Where the admin HTTP answers.
+    /// The address of the admin HTTP port.
     pub admin: SocketAddr,
     pub http: SocketAddr,
-    /// Where Redis clients connect.
+    /// The address of the Redis port.
     pub redis: SocketAddr,
 }
 
 impl TestCluster {
-    /// A cluster of `count` nodes of `shards` shards each, which are ready and in sync.
+    /// Starts a cluster of `count` nodes with `shards` shards each, and waits until they are ready and in sync.
     pub fn start(count: usize, shards: usize) -> TestCluster {
         TestCluster::start_with(count, shards, "")
     }
 
-    /// The same with more lines in the configuration of each node.
+    /// Like `start`, but adds the lines in `settings` to each node's configuration.
     pub fn start_with(count: usize, shards: usize, settings: &str) -> TestCluster {
         let mut cluster = TestCluster::lay_out(count, shards);
         cluster.configure(settings);
@@ -94,13 +97,14 @@ impl TestCluster {
         cluster
     }
 
-    /// Starts all nodes, which are new, makes them a cluster, and waits until they are ready and in sync.
+    /// Launches all nodes for the first time, forms a cluster from them, and waits until they are ready and in sync.
     pub fn found(&mut self) {
         self.nodes.iter_mut().for_each(TestNode::launch);
         self.init();
     }
 
-    /// Makes those a cluster that run, are new and wait for each other, and waits until they are ready and in sync.
+    /// Forms a cluster from the running nodes, which must be new and waiting to join. Waits until they are ready and in
+    /// sync.
     pub fn init(&self) {
         if 1 < self.nodes.len() {
             let order = || http(self.nodes[0].admin, "POST /admin/cluster/init", "", "");
@@ -115,7 +119,8 @@ impl TestCluster {
         self.wait_until_in_sync();
     }
 
-    /// Five nodes, of which the first three are a cluster, and run.
+    /// Prepares five nodes, and starts the first three as a cluster. The other two are configured to join it, but not
+    /// started.
     pub fn three_of_five() -> TestCluster {
         let mut cluster = TestCluster::lay_out(5, 1);
         cluster.configure("vnode-bits = 7\n"); // Enough for even shares of five nodes.
@@ -131,7 +136,7 @@ impl TestCluster {
         TestCluster::lay_out_at(&vec![own_loopback_address(); count], shards)
     }
 
-    /// The same for a node at each of these addresses.
+    /// Like `lay_out`, but with one node at each of the addresses in `hosts`.
     pub fn lay_out_at(hosts: &[Ipv4Addr], shards: usize) -> TestCluster {
         let directory = TempDir::new().expect("a temporary directory");
         let count = hosts.len();
@@ -177,7 +182,7 @@ impl TestCluster {
         TestCluster { directory, nodes }
     }
 
-    /// Adds lines to the configuration of all nodes, which do not run yet.
+    /// Adds lines to the configuration of all nodes. Call it before starting them.
     pub fn configure(&self, settings: &str) {
         let config = self.directory.path().join("keyspaces.toml");
         let mut keyspaces = std::fs::read_to_string(&config).expect("config is there");
@@ -187,17 +192,18 @@ impl TestCluster {
         if ["cache-mib", "filter-mib", "memory"].iter().any(|key| settings.contains(key)) {
             keyspaces = keyspaces.replace(MODEST, "");
         }
-        // `settings` may end in a table, which would take in the keys that follow it.
+        // Insert `settings` after the top-level keys: it may end in a TOML table, which would capture any keys that
+        // follow it.
         let (keys, tables) = keyspaces.split_at(keyspaces.find("[[keyspace]]").expect("there is a keyspace"));
         std::fs::write(&config, format!("{keys}{settings}{tables}")).expect("config is written");
     }
 
-    /// The node of that number.
+    /// Returns the node with this index.
     pub fn node(&mut self, index: usize) -> &mut TestNode {
         &mut self.nodes[index]
     }
 
-    /// Waits until all nodes that run are in sync; how long that took.
+    /// Waits until all running nodes are in sync, and returns how long that took.
     pub fn wait_until_in_sync(&self) -> Duration {
         let began = Instant::now();
         let running = || self.nodes.iter().filter(|node| node.child.is_some());
@@ -207,7 +213,7 @@ impl TestCluster {
         began.elapsed()
     }
 
-    /// All of them, in order.
+    /// All nodes, in index order.
     pub fn nodes(&self) -> &[TestNode] {
         &self.nodes
     }
@@ -217,7 +223,7 @@ impl TestCluster {
         self.nodes.iter().map(|node| node.client.to_string()).collect()
     }
 
-    /// A client that knows all of them.
+    /// Connects a client, with all nodes as seed addresses.
     pub fn connect(&self) -> Client {
         Client::connect(&self.addresses()).expect("a node answers")
     }
@@ -228,7 +234,8 @@ impl TestCluster {
         assert!(output.status.success(), "{key}: {}", String::from_utf8_lossy(&output.stderr));
     }
 
-    /// Creates a user with all rights at the first node's admin socket. The commands of this test run as that user from now on.
+    /// Creates a user with all rights through the first node's admin socket. This test's later `rondo` commands log in
+    /// as that user.
     pub fn log_in(&self) {
         let socket = self.directory.path().join("n0/admin.sock").display().to_string();
         let created = rondo(&["user", "create", "tester", "--admin", "--admin-port", &socket]);
@@ -237,7 +244,7 @@ impl TestCluster {
         LOGIN.set(Some(password));
     }
 
-    /// The password of that user.
+    /// The password of the user that `log_in` created.
     pub fn password(&self) -> String {
         LOGIN.with_borrow(Clone::clone).expect("somebody has logged in")
     }
@@ -247,7 +254,7 @@ impl TestCluster {
         rondo(&[arguments, &["--addr", &self.addresses().join(",")]].concat())
     }
 
-    /// Has `rondo batch` do these operations; the answers, in the same order.
+    /// Runs the operations through `rondo batch`, and returns their results in the same order.
     pub fn batch(&self, operations: impl Iterator<Item = Value>) -> Vec<Value> {
         let file = self.directory.path().join("operations");
         std::fs::write(&file, operations.map(|operation| format!("{operation}\n")).collect::<String>())
@@ -257,7 +264,7 @@ impl TestCluster {
         answers.lines().map(|line| serde_json::from_str(line).expect("JSON")).collect()
     }
 
-    /// Flips a bit of `value` in the log of the first node, which does not run.
+    /// Simulates bit rot: flips one bit of `value` in the write-ahead log of the first node, which must be stopped.
     pub fn rot(&self, value: &str) {
         let log = self.directory.path().join("n0/layout-0001/shard-000/wal");
         for segment in std::fs::read_dir(log).expect("a log").map(|file| file.expect("a segment").path()) {
@@ -272,12 +279,12 @@ impl TestCluster {
 }
 
 impl TestNode {
-    /// The arguments it is started with, `serve` first.
+    /// The node's command-line arguments, starting with `serve`.
     pub fn arguments(&self) -> &[String] {
         &self.arguments
     }
 
-    /// The next start has another value of a flag.
+    /// Sets or replaces the value of a command-line flag for the node's next start.
     pub fn set(&mut self, flag: &str, value: &str) {
         match self.arguments.iter().position(|argument| argument == flag) {
             Some(place) => self.arguments[place + 1] = value.to_owned(),
@@ -285,31 +292,31 @@ impl TestNode {
         }
     }
 
-    /// Takes a flag and its value out, for a version that does not know it.
+    /// Removes a flag and its value from the node's command line, for running a version that does not support the flag.
     pub fn unset(&mut self, flag: &str) {
         if let Some(place) = self.arguments.iter().position(|argument| argument == flag) {
             self.arguments.drain(place..place + 2);
         }
     }
 
-    /// The number of its process.
+    /// The process id of the running node.
     pub fn pid(&self) -> u32 {
         self.child.as_ref().expect("the node runs").id()
     }
 
-    /// Ends it in good order.
+    /// Stops the node gracefully with SIGTERM, and asserts that it exits successfully.
     pub fn stop(&mut self) {
         self.signal(Signal::TERM);
         let status = self.wait();
         assert!(status.success(), "it did not stop well: {status}; its log:\n{}", self.log());
     }
 
-    /// Starts the process without waiting.
+    /// Starts the node's process without waiting for it to become ready.
     pub fn launch(&mut self) {
         self.launch_under(&[]);
     }
 
-    /// The same as the last arguments of another program, which becomes the node.
+    /// Like `launch`, but through a wrapper: the node's command line is appended to `program`, which must exec it.
     pub fn launch_under(&mut self, program: &[&str]) {
         let own = self.program.to_str().expect("the path is text");
         let command = [program, &[own]].concat();
@@ -325,13 +332,13 @@ impl TestNode {
         self.child = Some(child);
     }
 
-    /// Starts it again and waits until it is ready.
+    /// Starts the stopped node again, and waits until it is ready.
     pub fn restart(&mut self) {
         self.launch();
         self.wait_until_ready();
     }
 
-    /// Waits until `/health/ready` says yes, and nothing of a peer that is out of reach.
+    /// Waits until `/health/ready` reports that the node is ready, without mentioning any unreachable peer.
     pub fn wait_until_ready(&self) {
         let ready = Some((200, "ready\n".to_owned()));
         let is_ready = eventually(|| http_get(self.admin, "/health/ready") == ready);
@@ -343,7 +350,8 @@ impl TestNode {
         std::fs::remove_dir_all(&self.arguments[place + 1]).expect("the directory goes");
     }
 
-    /// A number of `/status` that tells how far it has healed, of all shards together; `None` if it does not answer.
+    /// Returns the repair statistic `what` from `/status`, summed over all shards, or `None` if the node does not
+    /// answer.
     pub fn repair(&self, what: &str) -> Option<u64> {
         http_json(self.admin, "/status")?["shards"]
             .as_array()?
@@ -352,17 +360,18 @@ impl TestNode {
             .sum()
     }
 
-    /// Does it lack nothing, and has it compared all it holds with everybody else since either was away?
+    /// True if the node is missing no data, and has compared its data with every other replica since either of them was
+    /// last offline.
     pub fn is_in_sync(&self) -> bool {
         http_get(self.admin, "/health/in-sync") == Some((200, "in sync\n".to_owned()))
     }
 
-    /// What it has written to its log so far.
+    /// Returns the node's log output so far.
     pub fn log(&self) -> String {
         std::fs::read_to_string(&self.log).unwrap_or_default()
     }
 
-    /// Runs a command of the binary at the admin port of this node.
+    /// Runs a `rondo` command against this node's admin port.
     pub fn order(&self, words: &[&str]) -> Output {
         rondo(&[words, &["--admin-port", &self.admin.to_string()]].concat())
     }
@@ -371,14 +380,14 @@ impl TestNode {
         send(self.pid(), signal);
     }
 
-    /// `kill -9`.
+    /// Kills the node with SIGKILL, and waits for it to exit.
     pub fn kill(&mut self) {
         self.signal(Signal::KILL);
         let status = self.wait();
         assert_eq!(status.signal(), Some(9));
     }
 
-    /// Waits for the process to end by itself.
+    /// Waits for the node's process to exit, without signalling it, and returns the exit status.
     pub fn wait(&mut self) -> ExitStatus {
         let status = end_of(self.child.as_mut().expect("the node runs"));
         let status = status.unwrap_or_else(|| panic!("the node did not end; its log:\n{}", self.log()));
@@ -396,16 +405,16 @@ impl Drop for TestNode {
     }
 }
 
-/// A mount that lasts as long as this.
+/// A mounted file system that is unmounted on drop.
 pub struct Mount(PathBuf);
 
 impl Mount {
-    /// A file system in memory at `place`; `None` where this user may not mount.
+    /// Mounts a tmpfs at `place`. Returns `None` if this user is not permitted to mount.
     pub fn tmpfs(place: &Path, options: &str) -> Option<Mount> {
         Mount::new(place, &["-t", "tmpfs", "-o", options, "rondo-test"])
     }
 
-    /// `directory` a second time, at `place`; likewise.
+    /// Bind-mounts `directory` at `place`. Returns `None` if this user is not permitted to mount.
     pub fn bind(directory: &Path, place: &Path) -> Option<Mount> {
         Mount::new(place, &["--bind", directory.to_str().expect("the path is text")])
     }
@@ -428,7 +437,7 @@ impl Drop for Mount {
     }
 }
 
-/// A thread of another process that stands still until this is dropped.
+/// A guard that keeps one thread of another process frozen until it is dropped.
 pub struct FrozenThread {
     group: PathBuf,
     thread: String,
@@ -464,7 +473,7 @@ fn small_ring() -> String {
     format!("vnode-bits = {}\n", VNODES.ilog2())
 }
 
-/// Starts the binary, with both ends of what it hears and says in our hands.
+/// Starts the `rondo` binary with its standard input, output and error piped.
 pub fn spawn(arguments: &[&str]) -> Child {
     let login = LOGIN.with_borrow(|password| {
         password.as_ref().map(|password| {
@@ -481,7 +490,7 @@ pub fn spawn(arguments: &[&str]) -> Child {
         .expect("the rondo binary starts")
 }
 
-/// Runs the binary to its end.
+/// Runs the `rondo` binary to completion, and returns its output.
 pub fn rondo(arguments: &[&str]) -> Output {
     spawn(arguments).wait_with_output().expect("our own child can be waited for")
 }
@@ -494,7 +503,7 @@ pub fn rondo_json(arguments: &[&str]) -> (i32, Value) {
     (output.status.code().expect("it ended by itself"), object)
 }
 
-/// The object that a command printed; it must have succeeded.
+/// Asserts that a command succeeded, and parses its standard output as JSON.
 pub fn json_of(output: &Output) -> Value {
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     serde_json::from_slice(&output.stdout).expect("JSON")
@@ -505,7 +514,7 @@ pub fn send(pid: u32, signal: Signal) {
     kill_process(pid, signal).expect("the process is ours and runs");
 }
 
-/// Waits until a process ends by itself; `None` if it does not.
+/// Waits for a child process to exit. Returns `None` on timeout.
 pub fn end_of(child: &mut Child) -> Option<ExitStatus> {
     let mut status = None;
     eventually(|| {
@@ -515,18 +524,18 @@ pub fn end_of(child: &mut Child) -> Option<ExitStatus> {
     status
 }
 
-/// The JSON that a node has at `path`; `None` if it has none now.
+/// Fetches `path` from a node and parses it as JSON. Returns `None` if the node does not answer with JSON.
 pub fn http_json(server: SocketAddr, path: &str) -> Option<Value> {
     serde_json::from_str(&http_get(server, path)?.1).ok()
 }
 
-/// The sum of all series of a metric, as the node's `/metrics` has them now.
+/// Scrapes the node's `/metrics`, and returns the sum of all series of the metric `name`.
 pub fn metric(admin: SocketAddr, name: &str) -> f64 {
     metric_in(&http_get(admin, "/metrics").expect("metrics are served").1, name)
 }
 
-/// The sum of all series of a metric in `text`, or of those with one label: `NAME{LABEL="VALUE"}`. What is not exported is a
-/// mistake of the test, and ends it.
+/// Sums the series of a metric in the scrape `text`. `name` is a metric name, or `NAME{LABEL="VALUE"}` to select series
+/// by one label. Panics if no series matches, because that is a mistake in the test.
 pub fn metric_in(text: &str, name: &str) -> f64 {
     let (family, label) = name.trim_end_matches('}').split_once('{').unwrap_or((name, ""));
     let series = text.lines().filter(|line| line.split([' ', '{']).next() == Some(family) && line.contains(label));
@@ -536,7 +545,7 @@ pub fn metric_in(text: &str, name: &str) -> f64 {
     values.iter().sum()
 }
 
-/// A connection from an address of this machine that is not the usual one.
+/// Connects to `server` from the given local source address instead of the default one.
 pub fn connect_from(source: Ipv4Addr, server: SocketAddr) -> TcpStream {
     let socket = rustix::net::socket(AddressFamily::INET, SocketType::STREAM, None).expect("a socket");
     rustix::net::bind(&socket, &SocketAddr::from((source, 0))).expect("all of 127.0.0.0/8 is ours");
@@ -544,7 +553,8 @@ pub fn connect_from(source: Ipv4Addr, server: SocketAddr) -> TcpStream {
     TcpStream::from(socket)
 }
 
-/// An address of 127.0.0.0/8 that no other test uses, so that ports never clash: process id and a count make it.
+/// Returns an address in 127.0.0.0/8 that no other test uses, so that ports never clash. It is derived from the process
+/// id and a counter.
 fn own_loopback_address() -> Ipv4Addr {
     static COUNT: AtomicU32 = AtomicU32::new(1);
     let pid = std::process::id();
@@ -552,8 +562,8 @@ fn own_loopback_address() -> Ipv4Addr {
     Ipv4Addr::new(127, 1 + (pid % 250) as u8, 1 + (pid / 250 % 250) as u8, 1 + (count % 250) as u8)
 }
 
-/// A base port for five nodes whose ports are free now, and that no other test of this process gets. Somebody else may take one
-/// before we do; then the test fails and says so.
+/// Returns a base port for five nodes whose ports are currently free, and are not given to any other test in this
+/// process. If another process takes one of them first, the test fails with a message saying so.
 pub fn free_ports() -> u16 {
     static NEXT: AtomicU16 = AtomicU16::new(0);
     let bind = |port: u16| TcpListener::bind((Ipv4Addr::LOCALHOST, port));

@@ -27,7 +27,7 @@ pub struct RawClient {
 }
 
 impl RawClient {
-    /// A connection on which no HELLO was sent.
+    /// Opens a connection without sending the HELLO handshake.
     pub fn silent(server: SocketAddr) -> RawClient {
         let stream = TcpStream::connect(server).expect("the node accepts");
         stream.set_read_timeout(Some(REPLY_WITHIN)).expect("a timeout can be set");
@@ -41,7 +41,7 @@ impl RawClient {
         RawClient::open(server, &ClientHello::new("test", wanted.map(ShardIndex))).expect("nobody needs a login")
     }
 
-    /// A connection of the user `name`, whose password is the name.
+    /// Connects and logs in as the user `name`, using the name as the password.
     pub fn user(server: SocketAddr, name: &str) -> RawClient {
         let login = Login { user: name.to_owned(), password: name.to_owned() };
         RawClient::open(server, &ClientHello { login: Some(login), ..ClientHello::new("test", None) })
@@ -159,7 +159,7 @@ pub fn delete(name: &str) -> DataRequest {
     DataRequest::Delete { key: key_of(name), options: RequestOptions::default(), context: Bytes::new() }
 }
 
-/// The frame that sends a request under this id.
+/// Encodes `request` as a frame with the request id `id`.
 pub fn frame(id: u32, request: &DataRequest) -> Vec<u8> {
     let mut out = Vec::new();
     encode_data(id, request.options(), request, &mut out).expect("the request is within bounds");

@@ -1,4 +1,4 @@
-//! A real S3 server, seaweedfs, behind a proxy that a test can cut.
+//! A real S3 server (SeaweedFS) behind a proxy with which a test can simulate outages.
 
 use std::io::{Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
@@ -14,23 +14,24 @@ use super::{eventually, http, own_loopback_address, skip};
 pub const KEY_ID: &str = "KEYIDOFTHETEST";
 pub const SECRET: &str = "secret-of-the-test";
 
-/// It has the bucket `acme-backups`.
+/// A running SeaweedFS S3 server with the bucket `acme-backups`, reached through a proxy.
 pub struct S3Server {
     process: Child,
     proxy: SocketAddr,
-    /// Bytes that the proxy still passes to the server.
+    /// The number of bytes that the proxy will still forward to the server before it simulates an outage.
     budget: Arc<AtomicI64>,
     _directory: TempDir,
 }
 
 impl S3Server {
-    /// `None` if seaweedfs is not installed; the test is then reported as skipped.
+    /// Starts the server and its proxy. If SeaweedFS is not installed, reports the test as skipped and returns `None`.
     pub fn start() -> Option<S3Server> {
         let (directory, host) = (TempDir::new().expect("a temporary directory"), own_loopback_address());
         let identity = json!({ "name": "test", "credentials": [{ "accessKey": KEY_ID, "secretKey": SECRET }], "actions": ["Read", "Write", "List"] });
         std::fs::write(directory.path().join("s3.json"), json!({ "identities": [identity] }).to_string())
             .expect("written");
-        // It names sockets in /tmp by its ports, so these differ between servers although their addresses do.
+        // SeaweedFS names its sockets in /tmp after its ports, so each server needs distinct ports even though it has
+        // its own IP address.
         let [master, volume, filer, s3] = [0, 1, 2, 3].map(|port| 9000 + 4 * u16::from(host.octets()[3]) + port);
         let flags = format!(
             "server -dir=. -ip={host} -ip.bind={host} -master.telemetry=false -master.peers=none -master.volumeSizeLimitMB=256 -volume.max=64 \
@@ -57,7 +58,8 @@ impl S3Server {
                 .is_some_and(|(status, _)| status < 300)
         };
         assert!(eventually(create) && eventually(|| TcpStream::connect(s3).is_ok()), "seaweedfs has not started");
-        // The first write waits for the election of a master, which takes longer than a node waits for its peers.
+        // Do a first write here: it waits for SeaweedFS to elect a master, which takes longer than a node waits for its
+        // peers.
         let write =
             || http(filer, "PUT /first-write", "host: localhost\r\n", "x").is_some_and(|(status, _)| status < 300);
         assert!(eventually(write), "seaweedfs does not take writes");
@@ -65,13 +67,15 @@ impl S3Server {
         Some(server)
     }
 
-    /// Names the endpoint and the keys, so that nothing else is asked.
+    /// Returns the AWS environment variables for this server's endpoint and credentials, so that clients query no other
+    /// source for them.
     pub fn environment(&self) -> [String; 3] {
         let endpoint = format!("AWS_ENDPOINT_URL=http://{}", self.proxy);
         [endpoint, format!("AWS_ACCESS_KEY_ID={KEY_ID}"), format!("AWS_SECRET_ACCESS_KEY={SECRET}")]
     }
 
-    /// Begins an outage after so many more bytes to the server. `i64::MAX` ends it.
+    /// Starts a simulated outage once `bytes` more bytes have been sent to the server. Passing `i64::MAX` ends the
+    /// outage.
     pub fn fail_after(&self, bytes: i64) {
         self.budget.store(bytes, Ordering::SeqCst);
     }

@@ -1,16 +1,17 @@
-//! An operator's shell on the machine of a test's first node.
+//! Runs shell commands as an operator would on the machine of a test cluster's first node.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use super::{TestCluster, eventually};
 
-/// `sudo` leads to the admin socket without a login, as it does beside an installed node.
+/// Defines a fake `sudo` that makes commands use the admin socket without a login, as the real one does on a machine
+/// with an installed node.
 const PRELUDE: &str = r#"sudo() { env -u RONDO_USER -u RONDO_PASSWORD -u RONDO_CACERT RONDO_ADMIN="$SOCKET" "$@"; }"#;
 
 pub struct Shell {
     directory: PathBuf,
-    /// `NAME=value`; later ones win.
+    /// Environment variables for commands, as `NAME=value`. Later entries override earlier ones.
     pub environment: Vec<String>,
     /// Placeholders in commands, with their values.
     placeholders: Vec<(String, String)>,
@@ -28,12 +29,13 @@ impl Shell {
         Shell { directory, environment, placeholders: Vec::new() }
     }
 
-    /// Replaces `placeholder` in later commands. Later definitions are applied first.
+    /// Defines a placeholder that is replaced with `value` in subsequent commands. The most recent definition is
+    /// applied first.
     pub fn define(&mut self, placeholder: &str, value: impl ToString) {
         self.placeholders.insert(0, (placeholder.to_owned(), value.to_string()));
     }
 
-    /// The exit code, and standard output followed by standard error.
+    /// Runs a shell command line. Returns its exit code, and its standard output followed by its standard error.
     pub fn try_run(&self, line: &str) -> (i32, String) {
         let line = self
             .placeholders
