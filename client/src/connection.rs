@@ -113,7 +113,7 @@ impl Connection {
         let command = Command { ask, waiter: Waiter { deadline, reply } };
         match tokio::time::timeout_at(deadline, self.commands.send(command)).await {
             Err(_) => return Err(Error::NotSent),
-            Ok(Err(_)) => return Err(unreachable(&self.address, "the connection has ended")),
+            Ok(Err(_)) => return Err(unreachable(&self.address, "the connection is closed")),
             Ok(Ok(())) => {}
         }
         match tokio::time::timeout_at(deadline + ANSWER_GRACE, answer).await {
@@ -160,15 +160,15 @@ impl Opening {
             None => unreachable(address, error),
         };
         if login.user().is_some_and(|(user, password)| is_too_long(user, password)) {
-            let reason = "no user has so long a name or password: is it the content of a file, or a whole line?";
+            let reason = "the user name or password is too long: was it set to a whole file or line by mistake?";
             return Err(Error::login_refused(address, reason));
         }
         let stream = TcpStream::connect(&**address).await.map_err(not_reached)?;
         stream.set_nodelay(true).map_err(not_reached)?;
         let (own, peer) = (stream.local_addr().map_err(not_reached)?, stream.peer_addr().map_err(not_reached)?);
         if !login.may_be_sent(own.ip(), peer.ip()) {
-            let reason =
-                "passwords are sent to other machines over TLS only: give the CA file that `rondo cluster ca` prints";
+            let reason = "passwords are sent to other machines over TLS only: specify the CA file that `rondo cluster ca` \
+                 prints";
             return Err(Error::node_refused(address, reason));
         }
         let channel = ClientTls::new(login, address).map_err(not_reached)?.map_or(Channel::Plain, Channel::Tls);
@@ -255,7 +255,7 @@ impl Task {
         }
         self.queue.close();
         while let Ok(command) = self.queue.try_recv() {
-            let _ = command.waiter.reply.send(Err(unreachable(&self.address, "the connection has ended")));
+            let _ = command.waiter.reply.send(Err(unreachable(&self.address, "the connection is closed")));
         }
     }
 
@@ -351,7 +351,7 @@ impl Task {
                 Error::Refused { refusal: Refusal::Stopping, retry_after: None }
             }
             SessionError::Rejected { code: ErrorCode::Authentication, .. } => {
-                let reason = "the user of this connection was removed, or has another password";
+                let reason = "the user of this connection was removed, or its password has changed";
                 Error::Rejected { address: self.address.clone(), reason: reason.into() }
             }
             SessionError::Rejected { .. } => {

@@ -243,10 +243,9 @@ impl Error {
 /// Returns a refusal's identifier (for tables, logs and JSON) and its message for users.
 fn words_of(refusal: Refusal) -> (&'static str, &'static str) {
     match refusal {
-        Refusal::NotEnoughReplicas => (
-            "not_enough_replicas",
-            "fewer replicas are reachable than the request requires; try later, or require fewer",
-        ),
+        Refusal::NotEnoughReplicas => {
+            ("not_enough_replicas", "not enough replicas are reachable; try later, or lower the consistency level")
+        }
         Refusal::Busy => ("busy", "the node is busy; try later"),
         Refusal::DeadlinePassed => {
             ("deadline_passed", "the request timed out before any work was done; retry with a longer timeout")
@@ -254,18 +253,16 @@ fn words_of(refusal: Refusal) -> (&'static str, &'static str) {
         Refusal::UnknownKeyspace => ("unknown_keyspace", "there is no keyspace of that name"),
         Refusal::BadKey => ("bad_key", "a key must have 1 to 4096 bytes"),
         Refusal::ValueTooLarge => ("value_too_large", "a value must have at most 1048576 bytes"),
-        Refusal::BadContext => (
-            "bad_context",
-            "the context does not come from a get or put of this key, or the register was changed since; get \
-             the key again",
-        ),
+        Refusal::BadContext => {
+            ("bad_context", "the context is stale or was not returned by a get or put of this key; get the key again")
+        }
         Refusal::ContextFromFuture => {
             ("context_from_future", "the context has a timestamp in the future; compare the clocks of the nodes")
         }
         Refusal::BadQuorum => (
             "bad_quorum",
-            "R and W must be from 1 to the key's number of replicas (less than N if there are fewer nodes); \
-             registers accept neither",
+            "R and W must be between 1 and the key's replica count (N, or the node count if that is lower), and cannot \
+             be set for registers",
         ),
         Refusal::TooManySiblings => (
             "too_many_siblings",

@@ -178,7 +178,7 @@ impl Lease {
         options.check().map_err(Error::BadInput)?;
         let unsuitable = |reason| Err(Error::unsuitable_keyspace(&options.keyspace, reason));
         if !(LEASE_MIN..=LEASE_MAX).contains(&duration) || name == FENCE_KEY.as_bytes() {
-            return unsuitable("a lock needs a lease of 2 s to one day, and another name than rondo:fence");
+            return unsuitable("a lock needs a lease of 2 s to one day, and a name other than rondo:fence");
         }
         let keyspace = client.keyspace(options).await?;
         if keyspace.policy != ConflictPolicy::Register {

@@ -44,13 +44,13 @@ const CLIENT_NAME: &str = concat!("rondo-client/", env!("CARGO_PKG_VERSION"));
 #[non_exhaustive]
 pub enum CaFileError {
     /// The file has no block that begins with `-----BEGIN CERTIFICATE-----`.
-    #[error("it has no certificate, but {found}: use what `rondo cluster ca` prints")]
+    #[error("expected a PEM certificate, found {found}: use what `rondo cluster ca` prints")]
     NoCertificate {
         /// A description of the file's content, such as `other text`.
         found: String,
     },
     /// A PEM block is damaged or is not a certificate.
-    #[error("certificate {number} in it cannot be read ({reason}): save again what `rondo cluster ca` prints")]
+    #[error("cannot read certificate {number} of the CA file ({reason}): recreate the file with `rondo cluster ca`")]
     BadCertificate {
         /// The position of the block in the file, counted from 1.
         number: usize,
@@ -189,8 +189,8 @@ mod tests {
     fn a_file_without_a_certificate_is_described() {
         let key = "-----BEGIN PRIVATE KEY-----\nAAAA\n-----END PRIVATE KEY-----\n";
         for (file, found) in [
-            ("", "but nothing"),
-            ("\u{feff}\r\n", "but nothing"),
+            ("", "found nothing"),
+            ("\u{feff}\r\n", "found nothing"),
             ("<html>", "other text"),
             (key, "a block \"PRIVATE KEY\""),
         ] {
@@ -202,7 +202,7 @@ mod tests {
         for damaged in
             [&authority[..authority.len() / 2], &authority.replace("MII", "MIJ"), &authority.replace('M', "*")]
         {
-            assert!(error_of(damaged).contains("certificate 1 in it cannot be read"), "{damaged}");
+            assert!(error_of(damaged).contains("cannot read certificate 1 of"), "{damaged}");
         }
     }
 

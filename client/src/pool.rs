@@ -167,7 +167,7 @@ impl Pool {
         let opening = tokio::time::timeout_at(deadline, self.connection(target));
         let connection = match opening.await {
             Ok(connection) => connection?,
-            Err(_) => return Err(unreachable(&target.address, "no connection within the timeout")),
+            Err(_) => return Err(unreachable(&target.address, "timed out while connecting")),
         };
         let answer = connection.ask(ask, deadline).await;
         if !connection.is_open() {
@@ -201,7 +201,7 @@ impl Pool {
         // Fail fast if another caller failed to connect while this one waited for the slot. If every waiting caller
         // tried in turn, the last one would wait for all of their timeouts.
         if !was_shunned && self.is_shunned(&target.address) {
-            return Err(unreachable(&target.address, "it could not be reached a moment ago"));
+            return Err(unreachable(&target.address, "a recent attempt to connect to it failed"));
         }
         match Connection::open(target, &self.login, &self.metrics).await {
             Ok((connection, routing)) => {

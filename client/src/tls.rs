@@ -95,7 +95,7 @@ pub fn explain(error: &io::Error) -> Option<String> {
         }
         rustls::Error::AlertReceived(alert) => {
             return Some(format!(
-                "it refuses TLS with clients ({alert:?}): is it the port for clients, 7600 by default?"
+                "it rejected the TLS handshake ({alert:?}): is this the client port (7600 by default)?"
             ));
         }
         _ => return None,
@@ -196,7 +196,7 @@ mod tests {
     fn a_port_for_nodes_is_said_to_be_the_wrong_one() {
         let refused = rustls::Error::AlertReceived(rustls::AlertDescription::HandshakeFailure);
         let said = explain(&io::Error::new(ErrorKind::InvalidData, refused)).expect("it will not pass");
-        assert!(said.contains("is it the port for clients"), "{said}");
+        assert!(said.contains("is this the client port"), "{said}");
         assert_eq!(explain(&ErrorKind::ConnectionReset.into()), None);
     }
 

@@ -85,8 +85,8 @@ impl Client {
         let deadline = Instant::now() + options.timeout;
         let policy = self.keyspace(options).await?.policy;
         if policy == ConflictPolicy::Lww {
-            let reason = "the last write wins here, so an update could lose a concurrent write; use a keyspace of \
-                          siblings or of registers";
+            let reason = "an update could lose a concurrent write, because the last write wins in this keyspace; use a \
+                keyspace of siblings or of registers";
             return Err(Error::unsuitable_keyspace(&options.keyspace, reason));
         }
         let mut update = Update {

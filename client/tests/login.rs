@@ -61,7 +61,7 @@ async fn a_refused_login_is_told_at_once() {
     assert!(refused(anonymous, &server.address()).await.contains("log in"));
     assert_eq!(server.wanted_shards().len(), 2, "each was tried once");
     let file = Login::new("shop", "line\n".repeat(20_000));
-    assert!(refused(file, &server.address()).await.contains("so long a name or password"));
+    assert!(refused(file, &server.address()).await.contains("name or password is too long"));
     let error = Client::connect(&[server.address()]).await.expect_err("nobody without a login");
     assert!(error.to_string().contains("log in"), "{error}");
 }

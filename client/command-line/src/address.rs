@@ -42,7 +42,7 @@ pub fn host_and_port(typed: &str, default_port: u16) -> Result<String, String> {
         Some((scheme, rest)) if scheme.eq_ignore_ascii_case("http") => {
             rest.split(['/', '?', '#']).next().unwrap_or_default()
         }
-        Some(_) => return Err("write HOST:PORT, or a URL that begins with http://".to_owned()),
+        Some(_) => return Err("use HOST:PORT, or a URL that starts with http://".to_owned()),
     };
     let colons = address.matches(':').count();
     let (host, port) = match address.rsplit_once(':') {
@@ -56,10 +56,10 @@ pub fn host_and_port(typed: &str, default_port: u16) -> Result<String, String> {
         None => default_port,
         Some(port) => port
             .parse()
-            .map_err(|_| format!("{port:?} is not a valid port: write HOST:PORT, the port from 1 to 65535"))?,
+            .map_err(|_| format!("{port:?} is not a valid port: use HOST:PORT, with a port from 1 to 65535"))?,
     };
     if host.is_empty() || host.contains(|c: char| c.is_whitespace() || "/@[]".contains(c)) {
-        return Err(format!("{host:?} is not a valid host: write HOST:PORT, such as localhost:{default_port}"));
+        return Err(format!("{host:?} is not a valid host: use HOST:PORT, such as localhost:{default_port}"));
     }
     Ok(if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") })
 }
@@ -100,7 +100,7 @@ mod tests {
         for typed in ["", ":7600", "n1:", "n1:port", "n1:70000", "https://n1", "a b", "n1:7600/x", "http://me@n1:7602"]
         {
             let reason = host_and_port(typed, 7600).expect_err(typed);
-            assert!(reason.contains("write HOST:PORT"), "{typed:?}: {reason}");
+            assert!(reason.contains("use HOST:PORT"), "{typed:?}: {reason}");
         }
     }
 }

@@ -16,7 +16,7 @@ const UNITS: [(&str, Duration); 7] = [
 /// Parses a decimal number with a unit. The result is at most `u64::MAX` milliseconds; longer durations saturate.
 pub fn parse_duration(text: &str) -> Result<Duration, String> {
     let invalid =
-        || format!("{text:?} is not a duration: write a number and a unit (ns, us, ms, s, m, h, d), as in 500ms");
+        || format!("{text:?} is not a duration: use a number and a unit (ns, us, ms, s, m, h, d), as in 500ms");
     let (number, name) = text.split_at(text.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(text.len()));
     let (_, unit) = UNITS.iter().find(|(known, _)| *known == name).ok_or_else(invalid)?;
     let nanos = match number.parse::<u64>() {

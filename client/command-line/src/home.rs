@@ -17,9 +17,9 @@ fn expand(path: &Path, home: Option<PathBuf>) -> Result<PathBuf, String> {
     match first {
         Some(b"~") => match home.filter(|home| home.is_absolute()) {
             Some(home) => Ok(home.join(parts.as_path())),
-            None => Err(format!("~ stands for the home directory, and this user has none: {remedy}")),
+            None => Err(format!("cannot expand ~ because this user has no home directory: {remedy}")),
         },
-        Some([b'~', ..]) => Err(format!("{} stands for another user's home directory: {remedy}", path.display())),
+        Some([b'~', ..]) => Err(format!("cannot expand {} (another user's home directory): {remedy}", path.display())),
         Some(_) | None => Ok(path.to_owned()),
     }
 }

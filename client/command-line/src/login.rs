@@ -41,7 +41,7 @@ fn login_of(variable: impl Fn(&str) -> Result<Option<String>, String>) -> Result
         (None, None) if ca_file.is_none() => return Ok(None),
         (None, None) => Login::anonymous(),
         (Some(user), None) => return Err(format!("{PASSWORD} is missing: set it to the password of {user}")),
-        (None, Some(_)) => return Err(format!("{USER} is missing: set it to the user whose password {PASSWORD} is")),
+        (None, Some(_)) => return Err(format!("{USER} is missing: set it to the user name that goes with {PASSWORD}")),
     };
     let Some(path) = ca_file else { return Ok(Some(login)) };
     let unfit = |error: String| format!("{CA_FILE}={path}: {error}");

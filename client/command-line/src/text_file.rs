@@ -13,7 +13,7 @@ pub enum TextFileError {
     #[error("{0}")]
     Io(#[from] io::Error),
     /// The file exceeds the size limit.
-    #[error("it has more than {bytes_max} bytes: is it the right file?")]
+    #[error("the file is larger than {bytes_max} bytes: is it the right file?")]
     TooLong {
         /// The limit, in bytes.
         bytes_max: usize,

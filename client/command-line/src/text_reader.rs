@@ -76,9 +76,9 @@ impl<R: Read> TextReader<R> {
             left = self.rest[2 * units.len()..].to_vec();
         }
         if read == 0 && !left.is_empty() {
-            return Err(invalid("it ends in the middle of a character"));
+            return Err(invalid("the last character is truncated"));
         }
-        let text = String::from_utf16(&units).map_err(|_| invalid("it has half a character"))?;
+        let text = String::from_utf16(&units).map_err(|_| invalid("it contains an unpaired surrogate"))?;
         (self.ready, self.handed_on, self.rest) = (text.into_bytes(), 0, left);
         Ok(read > 0)
     }
@@ -124,7 +124,7 @@ fn read_some(source: &mut impl Read, buffer: &mut [u8]) -> io::Result<usize> {
 }
 
 fn invalid(what: &str) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, format!("this is UTF-16, and {what}: save it again, as UTF-8"))
+    io::Error::new(io::ErrorKind::InvalidData, format!("invalid UTF-16 text ({what}): save it again, as UTF-8"))
 }
 
 #[cfg(test)]

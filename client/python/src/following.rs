@@ -36,7 +36,8 @@ impl Events {
 #[pymethods]
 impl Events {
     fn next(&self) -> PyResult<Call> {
-        let foreign = || PyRuntimeError::new_err("the watch belongs to another process: begin one after the fork");
+        let foreign =
+            || PyRuntimeError::new_err("the watch belongs to another process: start a new one after the fork");
         let (source, engine) = self.0.get().ok_or_else(foreign)?.clone();
         Ok(Call::new(engine, async move {
             let mut source = source.lock().await;

@@ -81,7 +81,7 @@ async fn ask(pool: &Pool, target: &Target, query: FollowerQuery, timeout: Durati
     };
     let deadline = Instant::now() + timeout;
     let connection = timeout_at(deadline, pool.connection_in(&place, target)).await;
-    let connection = connection.map_err(|_| unreachable(&target.address, "no connection within the timeout"))??;
+    let connection = connection.map_err(|_| unreachable(&target.address, "timed out while connecting"))??;
     let outcome = connection.ask_watch(query, deadline + wait).await;
     // Stop using a connection whose long poll got no answer. Further requests would keep postponing its liveness check,
     // so a dead connection would never be detected.
