@@ -21,7 +21,7 @@ impl Keys {
     pub(crate) fn new(keyspace: &str, prefix: &str) -> Result<Keys, &'static str> {
         let longest = name(prefix, u64::MAX);
         if ObjectKey::new(keyspace.as_bytes(), longest.as_bytes()).is_none() {
-            return Err("a keyspace name must have 1 to 64 bytes, and a prefix plus the key number at most 4096");
+            return Err("a keyspace name must have 1 to 64 bytes, and a key (prefix plus number) at most 4096 bytes");
         }
         let length = (keyspace.len() as u16).to_le_bytes();
         Ok(Keys { start: [&length, keyspace.as_bytes(), prefix.as_bytes()].concat() })

@@ -103,7 +103,7 @@ impl TimedArguments {
         plan.common.depth = plan.common.depth.or(Some(limits::PROBE_DEPTH));
         let measured = measure(plan)?;
         let rate = measured.result.per_second(measured.result.measured.done_total());
-        eprintln!("{rate:>10.0}/s are answered in a closed loop");
+        eprintln!("{rate:>10.0}/s closed-loop throughput");
         Ok(rate)
     }
 }
@@ -131,7 +131,7 @@ fn find_peak(timed: &TimedArguments) -> io::Result<bool> {
     document["peak_per_second"] = json!(rate);
     document["trials"] = json!(trials);
     document["is_interrupted"] = json!(is_interrupted);
-    let word = if is_interrupted { "interrupted; the highest rate held so far" } else { "peak" };
+    let word = if is_interrupted { "interrupted; highest rate sustained so far" } else { "peak" };
     publish(&timed.common, &format!("{}{word}: {rate:.0}/s\n", report::as_text(&measured)), document)?;
     Ok(true)
 }
@@ -171,7 +171,7 @@ fn step(timed: &TimedArguments, factors: &[f64]) -> io::Result<bool> {
     let text = match peak {
         _ if is_interrupted && steps.is_empty() => "interrupted before the first step\n".to_owned(),
         Some(_) => step::as_text(&steps),
-        None => "there is no peak: no rate is answered in time\n".to_owned(),
+        None => "no peak found: requests timed out at every rate\n".to_owned(),
     };
     let document =
         json!({ "peak_per_second": peak, "trials": trials, "steps": steps, "is_interrupted": is_interrupted });

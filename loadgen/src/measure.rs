@@ -103,10 +103,10 @@ fn check(plan: &Plan) -> io::Result<()> {
     }
     let usable: Vec<usize> = core_affinity::get_core_ids().unwrap_or_default().iter().map(|core| core.id).collect();
     if let Some(cpu) = common.cpus.iter().find(|cpu| !usable.contains(cpu)) {
-        return Err(io::Error::other(format!("--cpus {cpu}: this process may use {usable:?} only")));
+        return Err(io::Error::other(format!("--cpus {cpu}: this process may only use CPUs {usable:?}")));
     }
     if plan.is_recording() && plan.workload.value_size.least() < STAMP_BYTES {
-        let needed = format!("--record needs values of {STAMP_BYTES} bytes at least, for their stamp");
+        let needed = format!("--record needs values of at least {STAMP_BYTES} bytes, so that they can be verified");
         return Err(io::Error::other(needed));
     }
     server_cpu::time_of(&common.server_pid).map(|_| ())

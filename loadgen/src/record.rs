@@ -111,9 +111,7 @@ impl Record {
             line.clear();
             reader.read_line(&mut line)?;
             let Some(whole) = line.strip_suffix('\n') else { break };
-            record
-                .take_line(whole)
-                .ok_or_else(|| broken(number, "not of the form `A KEY SEQUENCE` or `U KEY SEQUENCE`"))?;
+            record.take_line(whole).ok_or_else(|| broken(number, "expected `A KEY SEQUENCE` or `U KEY SEQUENCE`"))?;
         }
         Ok(record)
     }

@@ -126,7 +126,7 @@ impl<T> RedisSession<T> {
             self.take_welcome(reply)?;
             return Ok(None);
         }
-        let asked = self.unanswered.pop_front().ok_or_else(|| wrong("it sent a reply without a request"))?;
+        let asked = self.unanswered.pop_front().ok_or_else(|| wrong("it sent a reply with no request pending"))?;
         self.late_answers += u64::from(asked.is_none());
         Ok(asked)
     }
@@ -135,7 +135,7 @@ impl<T> RedisSession<T> {
         match reply {
             Reply::Line(b"PONG") => self.is_welcome = true,
             Reply::Error(line) => return Err(wrong(&format!("it replied {:?}", String::from_utf8_lossy(line)))),
-            Reply::Line(_) | Reply::Value(_) => return Err(wrong("it does not answer PING with PONG")),
+            Reply::Line(_) | Reply::Value(_) => return Err(wrong("the server does not answer PING with PONG")),
         }
         Ok(())
     }
@@ -208,14 +208,14 @@ fn first_reply(bytes: &[u8]) -> io::Result<Option<(Reply<'_>, usize)>> {
     let length = match length {
         Some(-1) => return Ok(Some((Reply::Value(None), start))),
         Some(length) if (0..=VALUE_BYTES_MAX as i64).contains(&length) => length as usize,
-        _ => return Err(wrong("a value has no length, or is longer than any that was written")),
+        _ => return Err(wrong("the length of a value in the reply is invalid or too large")),
     };
     let whole = start + length + 2;
     Ok((whole <= bytes.len()).then(|| (Reply::Value(Some(&bytes[start..start + length])), whole)))
 }
 
 fn wrong(what: &str) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, format!("{what}; is there a Redis without a password at this address?"))
+    io::Error::new(io::ErrorKind::InvalidData, format!("{what}; check that it is a Redis server with no password"))
 }
 
 #[cfg(test)]

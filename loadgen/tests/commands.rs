@@ -327,7 +327,7 @@ fn a_target_that_speaks_something_else_is_named_with_what_to_do() {
         complaint
     };
     let rondo = FakeServer::start();
-    assert!(run(&format!("--target=redis://{}", rondo.address()), &rondo.address()).contains("is there a Redis"));
+    assert!(run(&format!("--target=redis://{}", rondo.address()), &rondo.address()).contains("is a Redis server"));
     let other = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
     let address = other.local_addr().expect("an address").to_string();
     std::thread::spawn(move || {

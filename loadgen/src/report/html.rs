@@ -23,7 +23,7 @@ fn read(path: &Path) -> io::Result<Value> {
     let text = read_text_file(path, RESULT_BYTES_MAX).map_err(|error| wrong(error.to_string()))?;
     let mut run: Value = serde_json::from_str(&text).map_err(|error| wrong(error.to_string()))?;
     if run["get"].is_null() && run["steps"].is_null() {
-        return Err(wrong("this is not the result of a run".to_owned()));
+        return Err(wrong("the file does not contain benchmark results".to_owned()));
     }
     let name = path.file_stem().unwrap_or(path.as_os_str()).to_string_lossy();
     run["name"] = Value::from(name);

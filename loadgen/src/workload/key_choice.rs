@@ -71,7 +71,10 @@ fn parse_hot_set(text: &str) -> Result<KeyChoice, String> {
     let share = |text: &str| text.parse::<f64>().ok().filter(|share| *share > 0.0 && *share < 1.0);
     let shares = text.split_once(':').and_then(|(keys, requests)| Some((share(keys)?, share(requests)?)));
     let (keys, requests) = shares.ok_or_else(|| {
-        format!("a hot set is two shares between 0 and 1, as in hot-set:0.01:0.9 (1 % of the keys take 90 % of the requests), not {text:?}")
+        format!(
+            "invalid hot set {text:?}: expected two fractions between 0 and 1, as in hot-set:0.01:0.9 (1 % of the \
+            keys get 90 % of the requests)"
+        )
     })?;
     Ok(KeyChoice::HotSet { keys, requests })
 }

@@ -51,16 +51,16 @@ impl core::str::FromStr for ValueSizes {
             Ok(bytes) if bytes <= VALUE_BYTES_MAX => Ok(bytes),
             Ok(_) => Err(format!("a value must have at most {VALUE_BYTES_MAX} bytes, not {text}")),
             Err(_) => Err(format!(
-                "{text:?} is not a valid size: use bytes (1024), a range (100-4000), or the median and the 99th \
-                 percentile of sizes with a tail (1000:50000)"
+                "{text:?} is not a valid size: use bytes (1024), a range (100-4000), or a median and a 99th percentile \
+                 (1000:50000)"
             )),
         };
         if let Some((median, p99)) = text.split_once(':') {
             let (median, p99) = (size(median)?, size(p99)?);
             if median < STAMP_BYTES || p99 <= median {
                 return Err(format!(
-                    "sizes with a tail must have a median of {STAMP_BYTES} bytes at least and a larger 99th \
-                     percentile, not {text}"
+                    "invalid sizes {text}: the median must be at least {STAMP_BYTES} bytes, and the 99th percentile \
+                     must be larger"
                 ));
             }
             let spread = (p99 as f64 / median as f64).ln() / NORMAL_P99;
@@ -71,7 +71,7 @@ impl core::str::FromStr for ValueSizes {
             None => size(text).map(ValueSizes::Fixed),
             Some((least, most)) => match (size(least)?, size(most)?) {
                 (least, most) if least <= most => Ok(ValueSizes::Between(least, most)),
-                _ => Err(format!("the range {text} starts above its end")),
+                _ => Err(format!("invalid range {text}: its start is greater than its end")),
             },
         }
     }
