@@ -137,11 +137,11 @@ impl PeerCredentials {
 /// Why a client's login is rejected.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum LoginError {
-    #[error("log in: this node lets nobody in without a user and password")]
+    #[error("authentication required: log in with a user name and password")]
     Needed,
     #[error("invalid user name or password")]
     Wrong,
-    #[error("passwords are taken over TLS only: connect with the CA file that `rondo cluster ca` prints")]
+    #[error("passwords are accepted over TLS only: connect with the CA file that `rondo cluster ca` prints")]
     Exposed,
 }
 
@@ -154,9 +154,9 @@ pub enum AccessError {
     Anonymous,
     #[error("duplicate user {name}")]
     TwoOfAName { name: String },
-    #[error("a cluster has at most {USERS_MAX} users, each with rights for at most {USER_KEYSPACES_MAX} keyspaces")]
+    #[error("too many users or rights: the limits are {USERS_MAX} users, and {USER_KEYSPACES_MAX} keyspaces per user")]
     TooMany,
-    #[error("the users and their rights take more than {ACCESS_BYTES_MAX} bytes: give fewer rights, or rights for *")]
+    #[error("users and their rights exceed {ACCESS_BYTES_MAX} bytes: grant fewer rights, or grant them on *")]
     TooLong,
 }
 

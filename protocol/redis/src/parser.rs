@@ -57,7 +57,7 @@ impl ProtocolError {
             ProtocolError::NoBulk(found) => {
                 return Some(format!("ERR Protocol error: expected '$', got '{}'", found.escape_ascii()));
             }
-            ProtocolError::NoLineEnd => "expected a line end behind an argument",
+            ProtocolError::NoLineEnd => "expected CRLF after an argument",
             ProtocolError::Quotes => "unbalanced quotes in request",
             ProtocolError::LineTooLong => "too big inline request",
             ProtocolError::BeforeLogin => "unauthenticated multibulk length",

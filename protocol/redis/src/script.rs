@@ -185,8 +185,8 @@ mod tests {
         assert_eq!(call(&mut key, "TIME"), "*2 $4 1000 $1 0");
         let before = key.state.clone();
         for (line, error) in [
-            ("SET other 1", "-CROSSSLOT a script may use one key in rondo, the one in its KEYS, and not 'other'"),
-            ("MSET k 1 other 1", "-CROSSSLOT a script may use one key in rondo, the one in its KEYS, and not 'other'"),
+            ("SET other 1", "-CROSSSLOT a script may use one key in rondo: 'other' is not declared in KEYS"),
+            ("MSET k 1 other 1", "-CROSSSLOT a script may use one key in rondo: 'other' is not declared in KEYS"),
             ("GET", "-ERR Wrong number of args calling Redis command from script"),
             ("NONSENSE", "-ERR Unknown Redis command called from script"),
             ("LPUSH k 1", "-ERR unknown command 'lpush': rondo has no lists"),

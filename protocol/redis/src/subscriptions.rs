@@ -65,7 +65,9 @@ impl Subscriptions {
         }
         let known = if subscription.has_patterns { &mut self.patterns } else { &mut self.channels };
         if subscription.begins && SUBSCRIPTIONS_MAX < known.len() + subscription.names.len() {
-            return Err(CommandError::new(format!("ERR a connection has at most {SUBSCRIPTIONS_MAX} subscriptions")));
+            return Err(CommandError::new(format!(
+                "ERR too many subscriptions: the limit is {SUBSCRIPTIONS_MAX} per connection"
+            )));
         }
         let all = if subscription.names.is_empty() { known.clone() } else { subscription.names.clone() };
         let mut tell = |name: Option<&Bytes>, subscriptions: &Subscriptions| {

@@ -353,7 +353,11 @@ fn clients_of_a_sentinel_subscribe_and_wait() {
     ]);
     let mut client = Client::new();
     assert!(client.ask("SUBSCRIBE news").starts_with("-ERR unknown command 'subscribe': rondo has no publish"));
-    assert!(client.ask(&format!("SUBSCRIBE{}", " +a".repeat(65))).starts_with("-ERR a connection has at most 64"));
+    assert!(
+        client
+            .ask(&format!("SUBSCRIBE{}", " +a".repeat(65)))
+            .starts_with("-ERR too many subscriptions: the limit is 64")
+    );
     client.check(&[
         ("MULTI", "+OK"),
         ("SUBSCRIBE +switch-master", "-ERR Command not allowed inside a transaction"),

@@ -43,7 +43,8 @@ pub fn judge(
     let (name, caller) = (&hello.name, hello.greeting.from.node);
     let Some(version) = PeerVersion::common(hello.version_min, hello.version_max) else {
         let (lowest, highest) = (PeerVersion::LOWEST as u8, PeerVersion::HIGHEST as u8);
-        let message = format!("{me} speaks versions {lowest} to {highest}: upgrade the older of the two nodes");
+        let message =
+            format!("{me} supports protocol versions {lowest} to {highest}: upgrade the older of the two nodes");
         return Err(PeerReject { reason: RejectReason::Version, message });
     };
     let known_key = view.ring.node(caller).and_then(|known| known.key);
@@ -75,8 +76,8 @@ pub fn judge(
 /// The rejection message for a node that is new and does not know the cluster key.
 pub fn lacks_cluster_key(me: &str, name: &str) -> String {
     format!(
-        "{me} accepts only nodes that know the cluster key, and the data directory of {name} is new: give it \
-         the cluster-key-file of the other nodes"
+        "{me} accepts only nodes that know the cluster key, and {name} has a new data directory: give it the \
+         cluster-key-file of the other nodes"
     )
 }
 

@@ -7,26 +7,26 @@ pub enum DecodeError {
     #[error("not a rondo frame: magic {found:#06x}")]
     BadMagic { found: u16 },
     /// The frame has an unsupported protocol version.
-    #[error("protocol version {found} is not supported (this side speaks 1)")]
+    #[error("protocol version {found} is not supported (expected version 1)")]
     BadVersion { found: u8 },
     /// A length exceeds its limit.
-    #[error("{what}: {found} exceeds the bound of {max}")]
+    #[error("{what}: {found} exceeds the limit of {max}")]
     TooLong { what: &'static str, found: usize, max: usize },
     /// The checksum is wrong.
-    #[error("checksum mismatch: frame says {found:#010x}, bytes give {computed:#010x}")]
+    #[error("checksum mismatch: the frame has {found:#010x}, computed {computed:#010x}")]
     BadChecksum {
         found: u32,
         /// The checksum of the received bytes.
         computed: u32,
     },
     /// The body ends too early.
-    #[error("body ends inside {what} at offset {offset}")]
+    #[error("truncated message: cannot read {what} at offset {offset}")]
     Truncated { what: &'static str, offset: usize },
     /// The body is longer than its fields.
-    #[error("{extra} bytes left over after the body")]
+    #[error("{extra} unexpected bytes after the message body")]
     TrailingBytes { extra: usize },
     /// A field has an invalid value.
-    #[error("{what} has the value {found}, which is not allowed")]
+    #[error("invalid {what}: {found}")]
     BadValue { what: &'static str, found: u64 },
     /// No such opcode.
     #[error("unknown opcode {found:#04x}")]
@@ -48,7 +48,7 @@ impl DecodeError {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("not an object: {what} at byte {at}")]
+#[error("invalid object: {what} at byte {at}")]
 pub struct ObjectDecodeError {
     pub what: &'static str,
     pub at: usize,
@@ -58,6 +58,6 @@ pub struct ObjectDecodeError {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum EncodeError {
     /// A length exceeds the receiver's limit.
-    #[error("{what} of {found} exceeds the bound of {max}")]
+    #[error("{what} of {found} exceeds the limit of {max}")]
     TooLong { what: &'static str, found: usize, max: usize },
 }

@@ -21,45 +21,45 @@ pub(super) fn check(bytes: &[u8]) -> Result<(), ObjectDecodeError> {
     let counts = check_header(bytes)?;
     let siblings_start = HEADER_BYTES + counts.actors * ENTRY_BYTES;
     let Some(entries) = bytes.get(HEADER_BYTES..siblings_start) else {
-        return wrong("a truncated version vector", bytes.len());
+        return wrong("the version vector is truncated", bytes.len());
     };
     let vector = EncodedVector::from_checked(entries);
     if let Err(place) = vector.check() {
-        return wrong("a vector entry out of order or of time 0", HEADER_BYTES + place * ENTRY_BYTES);
+        return wrong("a version vector entry is out of order or has timestamp 0", HEADER_BYTES + place * ENTRY_BYTES);
     }
     let (mut at, mut before) = (siblings_start, None);
     for _ in 0..counts.siblings {
         let (dot, end) = check_sibling(bytes, at)?;
         if before >= Some(dot) {
-            return wrong("a sibling out of order", at);
+            return wrong("siblings are out of order", at);
         }
         if !vector.covers(dot) {
-            return wrong("a sibling that the vector does not cover", at);
+            return wrong("a sibling is not covered by the version vector", at);
         }
         (at, before) = (end, Some(dot));
     }
-    if at < bytes.len() { wrong("bytes left over", at) } else { Ok(()) }
+    if at < bytes.len() { wrong("unexpected trailing bytes", at) } else { Ok(()) }
 }
 
 fn check_header(bytes: &[u8]) -> Result<Counts, ObjectDecodeError> {
     if bytes.len() < HEADER_BYTES {
-        return wrong("a truncated header", bytes.len());
+        return wrong("the header is truncated", bytes.len());
     }
     if OBJECT_BYTES_MAX < bytes.len() {
-        return wrong("more bytes than allowed", OBJECT_BYTES_MAX);
+        return wrong("the size limit is exceeded", OBJECT_BYTES_MAX);
     }
     let counts = Counts::read(bytes);
     match (bytes[0], bytes[1], bytes[6], bytes[7]) {
         (VERSION, 0, 0, 0) => {}
-        (VERSION, 0, _, _) => return wrong("a byte that must be zero", 6),
+        (VERSION, 0, _, _) => return wrong("a reserved byte is not zero", 6),
         (VERSION, _, _, _) => return wrong("unknown flags", 1),
-        (_, _, _, _) => return wrong("an unknown version", 0),
+        (_, _, _, _) => return wrong("unknown format version", 0),
     }
     if !(1..=ACTORS_MAX).contains(&counts.actors) {
-        return wrong("a number of vector entries that is not allowed", 2);
+        return wrong("the number of version vector entries is out of range", 2);
     }
     if SIBLINGS_STORED_MAX < counts.siblings {
-        return wrong("a number of siblings that is not allowed", 4);
+        return wrong("too many siblings", 4);
     }
     Ok(counts)
 }
@@ -67,36 +67,36 @@ fn check_header(bytes: &[u8]) -> Result<Counts, ObjectDecodeError> {
 /// Validates the encoded sibling at offset `at`. Returns its dot (write ID) and its end offset.
 fn check_sibling(bytes: &[u8], at: usize) -> Result<(Dot, usize), ObjectDecodeError> {
     let Some(header) = bytes[at..].first_chunk::<SIBLING_HEADER_BYTES>() else {
-        return wrong("a truncated sibling", bytes.len());
+        return wrong("a sibling is truncated", bytes.len());
     };
     let header = SiblingHeader::read(header);
     if header.dot.hlc.0 == 0 {
-        return wrong("a sibling of time 0", at);
+        return wrong("a sibling has timestamp 0", at);
     }
     let value_bytes_max = match header.kind {
         KIND_VALUE | KIND_EXPIRING => VALUE_BYTES_MAX,
         KIND_TOMBSTONE => 0,
-        _ => return wrong("an unknown kind of sibling", at + 16),
+        _ => return wrong("unknown sibling type", at + 16),
     };
     if header.zeros != [0; 3] {
-        return wrong("a byte that must be zero", at + 17);
+        return wrong("a reserved byte is not zero", at + 17);
     }
     if value_bytes_max < header.value_bytes {
-        return wrong("a value longer than allowed", at + 20);
+        return wrong("a value is too long", at + 20);
     }
     let mut value_at = at + SIBLING_HEADER_BYTES;
     if header.kind == KIND_EXPIRING {
         let Some(millis) = bytes[value_at..].first_chunk::<EXPIRY_BYTES>() else {
-            return wrong("a truncated expiry time", bytes.len());
+            return wrong("an expiry time is truncated", bytes.len());
         };
         if !Hlc::is_expiry(u64::from_le_bytes(*millis)) {
-            return wrong("an expiry time out of range", value_at);
+            return wrong("an expiry time is out of range", value_at);
         }
         value_at += EXPIRY_BYTES;
     }
     let end = value_at + header.value_bytes;
     if bytes.len() < end {
-        return wrong("a truncated value", bytes.len());
+        return wrong("a value is truncated", bytes.len());
     }
     Ok((header.dot, end))
 }

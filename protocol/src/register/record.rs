@@ -276,13 +276,13 @@ impl RegisterRecord {
     pub(crate) fn check(bytes: &Bytes) -> Result<(), ObjectDecodeError> {
         let wrong = |what| ObjectDecodeError { what, at: 0 };
         if OBJECT_BYTES_MAX < bytes.len() {
-            return Err(wrong("more bytes than allowed"));
+            return Err(wrong("the size limit is exceeded"));
         }
-        let record = RegisterRecord::read(bytes.clone()).map_err(|_| wrong("an invalid register"))?;
+        let record = RegisterRecord::read(bytes.clone()).map_err(|_| wrong("the register cannot be decoded"))?;
         let is_small = record.value.as_ref().is_none_or(|value| value.len() <= VALUE_BYTES_MAX);
         let is_ours =
             is_small && record.expires_at.is_none_or(|expiry| expiry.millis() != 0) && record.to_bytes() == *bytes;
-        if is_ours { Ok(()) } else { Err(wrong("a register with a non-canonical encoding")) }
+        if is_ours { Ok(()) } else { Err(wrong("the register has a non-canonical encoding")) }
     }
 
     pub(crate) fn read(bytes: Bytes) -> Result<RegisterRecord, DecodeError> {

@@ -167,7 +167,7 @@ impl Field for ObjectKey {
     fn read(reader: &mut Reader, _: &'static str) -> Result<ObjectKey, DecodeError> {
         let routed = reader.run("routed key")?;
         let found = routed.len() as u64;
-        ObjectKey::from_routed(routed).ok_or(DecodeError::BadValue { what: "routed key of bytes", found })
+        ObjectKey::from_routed(routed).ok_or(DecodeError::BadValue { what: "routed key length", found })
     }
 }
 

@@ -39,7 +39,7 @@ pub enum RingError {
     #[error("a ring needs at least one node")]
     Empty,
     /// There are more nodes than vnodes.
-    #[error("{nodes} nodes cannot share {vnodes} virtual nodes")]
+    #[error("too many nodes ({nodes}) for {vnodes} virtual nodes")]
     TooManyNodes { nodes: usize, vnodes: usize },
     /// The name of a node or rack is empty, too long or has invalid characters.
     #[error("{name:?} is not a valid node or rack name: use 1 to {NODE_NAME_BYTES_MAX} of A-Z a-z 0-9 . _ -")]
@@ -51,7 +51,7 @@ pub enum RingError {
         /// The expected number of owners.
         vnodes: usize,
     },
-    #[error("the node name {name:?} occurs twice")]
+    #[error("duplicate node name {name:?}")]
     DuplicateName { name: String },
     /// Two node names hash to the same ID.
     #[error("the node names {first:?} and {second:?} hash to the same ID; rename one")]

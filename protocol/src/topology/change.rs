@@ -115,19 +115,19 @@ pub enum Voters {
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum ChangeError {
     /// The node is already a member, with the same data directory and address.
-    #[error("{name} is a member already")]
+    #[error("{name} is already a member")]
     MemberExists { name: String },
     /// The member's data directory was declared lost. Its data may be older than what the cluster has since agreed on.
     #[error("the data directory of {name} was declared lost; start it with an empty one and --join")]
     GivenUp { name: String },
     /// The join request is outdated: the member has received yet another data directory in the meantime, which the join
     /// would replace.
-    #[error("the data directory of {name} has changed again in the meantime")]
+    #[error("the data directory of {name} was replaced again while this change was pending")]
     TakenBefore { name: String },
     #[error("these nodes are already declared lost, and the cluster continues without them")]
     GivenUpBefore,
     /// No data directory needs readmission: the topology has all their current IDs.
-    #[error("no member has a copied data directory that the others do not know")]
+    #[error("no member needs to be readmitted: all data directories are already known to the cluster")]
     NobodyToReadmit,
     #[error("there is no member {name}; rondo status lists the members")]
     UnknownMember { name: String },
@@ -138,7 +138,7 @@ pub enum ChangeError {
     #[error("{name} already stores or is about to receive keys: start a new node with --join, and use that one")]
     KeepsKeys { name: String },
     /// The topology has changed since the change was planned.
-    #[error("this was planned in epoch {planned}, and the cluster is in epoch {found} by now; plan it again")]
+    #[error("the topology has changed since this was planned (epoch {planned}, now {found}); plan it again")]
     OldPlan {
         /// The epoch of the plan.
         planned: u64,
@@ -170,7 +170,10 @@ pub enum ChangeError {
     #[error("the policy of a keyspace cannot be changed; create another one")]
     FixedPolicy,
     /// A default consistency level requires more replicas than the keyspace has.
-    #[error("reads and writes of {name} cannot wait for {count} replicas: it has {replicas}, or will have that many")]
+    #[error(
+        "the consistency level of {name} requires {count} replicas, but the keyspace has or will have only \
+        {replicas}"
+    )]
     BadLevel { name: String, count: u8, replicas: u8 },
     #[error("a keyspace must have 1 to {REPLICAS_MAX} replicas, not {replicas}")]
     BadReplicas { replicas: u8 },
@@ -181,11 +184,11 @@ pub enum ChangeError {
     #[error("the users were changed concurrently; check rondo user list and try again")]
     AccessChangedBefore,
     /// A member has no node key for TLS, so passwords and rights would travel in plain text.
-    #[error("the key of {name} is not known yet: try again")]
+    #[error("the TLS key of node {name} is not known yet: try again")]
     NoKey { name: String },
     #[error(transparent)]
     Access(#[from] AccessError),
-    #[error("a cluster has at most {max} {what}")]
+    #[error("limit reached: a cluster can have at most {max} {what}")]
     TooMany {
         what: &'static str,
         /// Maximum number of `what`.

@@ -40,8 +40,8 @@ pub(super) fn append_options(options: &RequestOptions, out: &mut Vec<u8>) {
 pub(super) fn read_options(reader: &mut Reader) -> Result<Result<RequestOptions, Refusal>, DecodeError> {
     let level = Level::from_code(reader.read("level")?);
     let quorum = QuorumKind::from_number(reader.read("quorum")?);
-    let has_ttl: bool = reader.read("flags of the options")?;
-    reader.zeros(1, "a reserved byte of the options")?;
+    let has_ttl: bool = reader.read("option flags")?;
+    reader.zeros(1, "reserved byte in the options")?;
     let deadline = Deadline(reader.read("deadline")?);
     let ttl: Option<Duration> = if has_ttl { reader.read("time to live")? } else { None };
     if has_ttl && ttl.is_none() {

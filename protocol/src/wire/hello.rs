@@ -199,7 +199,7 @@ impl ClientHello {
             MECHANISM_NONE if login_bytes == 0 => None,
             MECHANISM_PASSWORD => {
                 let login = reader.text(login_bytes.into(), LOGIN_BYTES_MAX, "login")?;
-                Some(Login::parse(&login).ok_or(DecodeError::BadValue { what: "login without a colon", found: 0 })?)
+                Some(Login::parse(&login).ok_or(DecodeError::BadValue { what: "login (missing colon)", found: 0 })?)
             }
             found => return Err(DecodeError::BadValue { what: "authentication mechanism", found: found.into() }),
         };

@@ -203,10 +203,8 @@ impl Field for DataRequest {
         let kind = reader.read(what)?;
         // The sender has already validated the forwarded request, so an invalid one is a protocol error and not a
         // refusal.
-        let refused = |refusal: Refusal| DecodeError::BadValue {
-            what: "forwarded request, which would be refused with code",
-            found: refusal as u64,
-        };
+        let refused =
+            |refusal: Refusal| DecodeError::BadValue { what: "forwarded request, error code", found: refusal as u64 };
         let options: RequestOptions = data_body::read_options(reader)?.map_err(refused)?;
         data_body::read_item(reader, kind, options)?.map_err(refused)
     }

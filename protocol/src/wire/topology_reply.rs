@@ -143,7 +143,7 @@ impl Field for TopologyReply {
         let owners: Vec<u16> =
             reader.list(vnode_bits.count(), vnode_bits.count(), "owners", |reader| reader.read("owner"))?;
         match owners.iter().find(|owner| nodes.len() <= usize::from(**owner)) {
-            Some(owner) => Err(DecodeError::BadValue { what: "owner of a vnode", found: (*owner).into() }),
+            Some(owner) => Err(DecodeError::BadValue { what: "vnode owner", found: (*owner).into() }),
             None => Ok(TopologyReply { epoch, sync, vnode_bits, nodes, owners, keyspaces }),
         }
     }

@@ -302,7 +302,7 @@ impl Shard {
         }
         let is_expected = |node| control.gossip.said_by(node).is_none() && now.instant - control.adopted < HEARD_WITHIN;
         if known.is_some_and(|known| is_other(known) && is_expected(known.id())) {
-            return reject(RejectReason::NotYet, format!("{} has become a member a moment ago", member.name));
+            return reject(RejectReason::NotYet, format!("{} has only just joined the cluster", member.name));
         }
         if known.is_some() || join.former != 0 {
             // Admit a known member immediately: it announces its new data directory after it starts, and need not wait

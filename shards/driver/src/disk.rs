@@ -52,7 +52,7 @@ impl Shard {
             DiskCondition::Writable => tracing::info!(shard, "the disk accepts writes again"),
             DiskCondition::Full => tracing::error!(shard, reason, "the disk is full: only deletes are accepted"),
             DiskCondition::Failing => tracing::error!(shard, reason, "the disk is failing: writes are refused"),
-            DiskCondition::Stalled => tracing::error!(shard, reason, "the disk does not answer: writes are refused"),
+            DiskCondition::Stalled => tracing::error!(shard, reason, "the disk is not responding: writes are refused"),
         }
     }
 

@@ -62,7 +62,7 @@ impl Writer<'_, '_> {
         }
         if REPLY_BYTES_MAX < self.reply.size() || REPLY_ITEMS_MAX < self.items {
             return Err(format!(
-                "ERR the reply of a script has at most {REPLY_BYTES_MAX} bytes and {REPLY_ITEMS_MAX} items"
+                "ERR script reply exceeds the limit of {REPLY_BYTES_MAX} bytes or {REPLY_ITEMS_MAX} items"
             ));
         }
         match value {

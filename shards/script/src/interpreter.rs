@@ -54,7 +54,7 @@ impl Interpreter {
                 if let Err(limit) = self.run_all(queued, key, protocol, &mut out) {
                     (key.state, key.is_written) = before;
                     out.clear();
-                    let error = format!("EXECABORT the transaction has changed nothing: it exceeds {limit}; split it");
+                    let error = format!("EXECABORT the transaction was rolled back: it exceeds {limit}; split it");
                     Reply::new(&mut out, protocol).error(&error);
                 }
             }

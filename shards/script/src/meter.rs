@@ -46,7 +46,7 @@ impl Meter {
             return Ok(());
         };
         self.is_over.set(true);
-        Err(mlua::Error::RuntimeError(format!("ERR the script runs for more than {limit}")))
+        Err(mlua::Error::RuntimeError(format!("ERR the script exceeded its limit of {limit}")))
     }
 
     /// True if the script has reached a limit and must be aborted, even if it catches the error.

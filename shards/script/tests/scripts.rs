@@ -67,21 +67,21 @@ fn scripts_end_at_their_limits_whatever_they_catch() {
     let mut world = World::default();
     world.set("kept");
     for (text, error) in [
-        ("while true do end", "-ERR the script runs for more than 100000 instructions"),
-        ("while true do pcall(function() while true do end end) end", "-ERR the script runs for more than"),
-        ("while true do pcall(pcall, function() while true do end end) end", "-ERR the script runs for more than"),
+        ("while true do end", "-ERR the script exceeded its limit of 100000 instructions"),
+        ("while true do pcall(function() while true do end end) end", "-ERR the script exceeded its limit"),
+        ("while true do pcall(pcall, function() while true do end end) end", "-ERR the script exceeded its limit"),
         ("while true do xpcall(function() while true do end end, function() while true do end end) end", "-ERR"),
-        ("local function f() return f() end return f()", "-ERR the script runs for more than"),
+        ("local function f() return f() end return f()", "-ERR the script exceeded its limit"),
         ("local function f() return 1 + f() end return f()", "-ERR"),
         ("local t = {} while true do t[#t + 1] = {} end", "-ERR the script needs more than 1048576 bytes of memory"),
         ("local s = 'x' while true do s = s .. s end", "-ERR the script needs more than 1048576 bytes of memory"),
         ("return string.rep('x', 1e9)", "the result of string.rep is too long"),
-        ("local s = string.rep('x', 3e4) while true do local t = s .. 'y' end", "-ERR the script runs for more than"),
-        ("while true do redis.pcall('set', KEYS[1], 'x') end", "-ERR the script runs for more than"),
+        ("local s = string.rep('x', 3e4) while true do local t = s .. 'y' end", "-ERR the script exceeded its limit"),
+        ("while true do redis.pcall('set', KEYS[1], 'x') end", "-ERR the script exceeded its limit"),
         ("table.insert({}, -2147483648, 1)", "bad argument #2 to 'insert'"),
         ("return unpack({}, 1, 1e8)", "-ERR"),
         ("local t = {} t[1] = t return t", "-ERR reached lua stack limit"),
-        ("local t = {'x'} for i = 1, 40 do t = {t, t} end return t", "-ERR the reply of a script has at most"),
+        ("local t = {'x'} for i = 1, 40 do t = {t, t} end return t", "-ERR script reply exceeds the limit"),
         ("return string.match(string.rep('a', 99), string.rep('a*', 99) .. 'b')", "scripts of"),
         ("return ('a'):find('a*b')", "-ERR"),
         ("return (('a'):rep(10)):gsub('a', 'b')", "-ERR"),
@@ -207,7 +207,7 @@ fn wrapped_library_functions_return_what_lua_returns() {
 /// Without the limits each of these takes seconds or gigabytes, in far fewer instructions than a script may have.
 #[test]
 fn single_calls_and_instructions_obey_the_limits() {
-    const TIME: &str = "the script runs for more than 100 ms";
+    const TIME: &str = "the script exceeded its limit of 100 ms";
     const MEMORY: &str = "the script needs more than";
     const HOLES: &str = "a list with holes is too long";
     let copies = "local s, t = string.rep('\\0', 200000), {} for i = 1, 3000 do t[i] = s end";

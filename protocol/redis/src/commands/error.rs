@@ -26,7 +26,7 @@ impl CommandError {
     pub const NO_FLOAT: CommandError = fixed("ERR value is not a valid float");
     pub const NO_HASH_INTEGER: CommandError = fixed("ERR hash value is not an integer");
     pub const NO_HASH_FLOAT: CommandError = fixed("ERR hash value is not a float");
-    pub const HASH_TOO_LONG: CommandError = fixed("ERR a hash has at most 1048576 bytes with the names of its fields");
+    pub const HASH_TOO_LONG: CommandError = fixed("ERR hash exceeds 1048576 bytes, including field names");
     pub const INFINITE: CommandError = fixed("ERR increment would produce NaN or Infinity");
     pub const INFINITE_VALUE: CommandError = fixed("ERR value is NaN or Infinity");
     pub const OVERFLOW: CommandError = fixed("ERR increment or decrement would overflow");
@@ -49,7 +49,7 @@ impl CommandError {
     pub const ABORTED: CommandError = fixed("EXECABORT Transaction discarded because of previous errors.");
     pub(crate) const NOT_IN_SCRIPT: CommandError = fixed("ERR This Redis command is not allowed from script");
     pub const READ_ONLY_SCRIPT: CommandError = fixed("ERR Write commands are not allowed from read-only scripts.");
-    pub const TRANSACTION_TOO_LONG: CommandError = fixed("ERR a transaction has at most 8388608 bytes");
+    pub const TRANSACTION_TOO_LONG: CommandError = fixed("ERR transaction exceeds the limit of 8388608 bytes");
 
     pub fn new(text: String) -> CommandError {
         CommandError { text: text.into(), aborts_transaction: false }
@@ -73,8 +73,8 @@ impl CommandError {
     /// Returns the error for a user who lacks the permission `need` in the selected keyspace.
     pub fn no_right(need: KeyAccess) -> CommandError {
         CommandError::aborting(match need {
-            KeyAccess::Read => "NOPERM this user has no right to read this keyspace".to_owned(),
-            KeyAccess::Write => "NOPERM this user has no right to write to this keyspace".to_owned(),
+            KeyAccess::Read => "NOPERM this user has no permission to read this keyspace".to_owned(),
+            KeyAccess::Write => "NOPERM this user has no permission to write to this keyspace".to_owned(),
         })
     }
 
@@ -98,7 +98,7 @@ impl CommandError {
     /// Returns the error for a script that uses a key which is not in its `KEYS`.
     pub(crate) fn other_key(key: &[u8]) -> CommandError {
         let key = key[..key.len().min(128)].escape_ascii();
-        CommandError::new(format!("CROSSSLOT a script may use one key in rondo, the one in its KEYS, and not '{key}'"))
+        CommandError::new(format!("CROSSSLOT a script may use one key in rondo: '{key}' is not declared in KEYS"))
     }
 
     pub(crate) fn subcommand(command: &str, name: &[u8]) -> CommandError {

@@ -15,7 +15,7 @@ type Parsed = Result<Request, CommandError>;
 /// Returns the argument at `index` as a key, or an error if it is empty or too long.
 pub(super) fn key_of(arguments: &Arguments, index: usize) -> Result<Bytes, CommandError> {
     match arguments[index].len() {
-        0 => Err(CommandError::aborting("ERR keys of rondo have at least one byte".to_owned())),
+        0 => Err(CommandError::aborting("ERR empty keys are not supported by rondo".to_owned())),
         length if KEY_BYTES_MAX < length => {
             Err(CommandError::aborting(format!("ERR key is longer than {KEY_BYTES_MAX} bytes")))
         }

@@ -76,7 +76,7 @@ impl Flushed {
 
     /// The error if flushing is disabled on this node.
     pub(crate) fn refusal(self) -> CommandError {
-        CommandError::aborting(format!("ERR {} is off here; set redis-flush = true", self.command()))
+        CommandError::aborting(format!("ERR {} is disabled; set redis-flush = true", self.command()))
     }
 }
 

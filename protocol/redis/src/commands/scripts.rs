@@ -42,7 +42,7 @@ pub(super) fn eval(arguments: &Arguments, _: &Moment) -> Parsed {
         Ok(0) => None,
         Ok(1) => Some(key_of(arguments, 3)?),
         Ok(keys) => {
-            let error = format!("CROSSSLOT a script may name one key in rondo, this one names {keys}");
+            let error = format!("CROSSSLOT a script may use only one key in rondo, but this one declares {keys}");
             return Err(CommandError::aborting(error));
         }
     };
@@ -53,7 +53,7 @@ pub(super) fn eval(arguments: &Arguments, _: &Moment) -> Parsed {
     };
     let rest = 3 + usize::from(key.is_some())..arguments.len();
     if SCRIPT_ARGUMENT_BYTES_MAX < rest.clone().map(|index| arguments[index].len()).sum() {
-        let error = format!("ERR the arguments of a script have at most {SCRIPT_ARGUMENT_BYTES_MAX} bytes");
+        let error = format!("ERR script arguments exceed the limit of {SCRIPT_ARGUMENT_BYTES_MAX} bytes");
         return Err(CommandError::aborting(error));
     }
     let arguments = rest.map(|index| arguments.shared(index)).collect();
@@ -76,7 +76,7 @@ pub(super) fn script(arguments: &Arguments, _: &Moment) -> Parsed {
 
 fn text_of(arguments: &Arguments, index: usize) -> Result<Bytes, CommandError> {
     if SCRIPT_BYTES_MAX < arguments[index].len() {
-        return Err(CommandError::aborting(format!("ERR a script has at most {SCRIPT_BYTES_MAX} bytes")));
+        return Err(CommandError::aborting(format!("ERR script exceeds the size limit of {SCRIPT_BYTES_MAX} bytes")));
     }
     Ok(arguments.shared(index))
 }

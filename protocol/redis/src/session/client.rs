@@ -85,7 +85,9 @@ impl Protocol {
 
 pub(super) fn check_name(name: &[u8]) -> Result<(), CommandError> {
     if CLIENT_NAME_BYTES_MAX < name.len() {
-        return Err(CommandError::new(format!("ERR Client names have at most {CLIENT_NAME_BYTES_MAX} bytes.")));
+        return Err(CommandError::new(format!(
+            "ERR Client names cannot be longer than {CLIENT_NAME_BYTES_MAX} bytes."
+        )));
     }
     let text = "ERR Client names cannot contain spaces, newlines or special characters.";
     if name.iter().all(u8::is_ascii_graphic) { Ok(()) } else { Err(CommandError::new(text.to_owned())) }

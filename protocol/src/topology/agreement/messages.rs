@@ -78,7 +78,7 @@ impl DurableState {
     /// # Errors
     /// The bytes are not a valid encoding of the state.
     pub fn decode(bytes: &[u8]) -> Result<DurableState, DecodeError> {
-        read_body(Bytes::copy_from_slice(bytes), "state of the agreement")
+        read_body(Bytes::copy_from_slice(bytes), "topology consensus state")
     }
 }
 

@@ -51,7 +51,7 @@ fn decode_watch_get_reply(body: Bytes) -> Result<ClientReply, DecodeError> {
     let (identity, answer) = (reader.read("identity")?, read_answer(&mut reader)?);
     reader.finish()?;
     if !matches!(answer, DataAnswer::Found { .. } | DataAnswer::NotFound { .. }) {
-        return Err(DecodeError::BadValue { what: "status of a watch get", found: 0 });
+        return Err(DecodeError::BadValue { what: "status in a watch reply", found: 0 });
     }
     Ok(ClientReply::Watched(Box::new(WatchedAnswer { identity, answer })))
 }

@@ -48,7 +48,8 @@ pub fn greet(
             None => {
                 let ClientHello { version_min, version_max, .. } = hello;
                 let message = format!(
-                    "this node speaks versions {PROTOCOL_VERSION_MIN} to {PROTOCOL_VERSION}, the client {version_min} to {version_max}"
+                    "this node supports protocol versions {PROTOCOL_VERSION_MIN} to {PROTOCOL_VERSION}, the client \
+                     {version_min} to {version_max}"
                 );
                 refuse(ErrorCode::Version, message)
             }

@@ -12,8 +12,8 @@ use crate::clients::limits::{JOINED_REPLY_BYTES_MAX, JOINED_WORK_BYTES_MAX, TRAN
 /// The answer that a [`ReplaceEdit`] returns if it was applied. If it was not applied, the answer is empty.
 pub(super) const MADE: &[u8] = b"made";
 
-const TRANSACTION_TOO_LARGE: &str = "EXECABORT Transaction discarded because of: on one key its reply has at most 8 MiB, and its commands \
-                                     go through at most 1 GiB of values";
+const TRANSACTION_TOO_LARGE: &str = "EXECABORT Transaction discarded because of: it exceeds the limits for one key (8 \
+    MiB of replies, 1 GiB of values processed)";
 
 /// A command on a register.
 #[derive(Debug)]

@@ -115,7 +115,7 @@ impl Flush {
         if self.until <= now {
             let (command, deleted) = (self.flushed.command(), self.deleted);
             return TaskProgress::Failed(format!(
-                "ERR {deleted} keys are deleted, and there may be more: send {command} again"
+                "ERR timed out after deleting {deleted} keys, and more may remain: send {command} again"
             ));
         }
         self.ask(&query, layout)

@@ -21,8 +21,8 @@ use crate::clients::limits::{
     PIPELINE_REFUSED_AFTER, READ_AHEAD_AFTER, READ_AHEAD_BYTES_MAX, READ_AHEAD_PIECE_BYTES, TURN_REQUESTS_MAX,
 };
 
-const PIPELINE_TOO_LONG: &str = "ERR not carried out: the pipeline is too long; read replies while sending, or send fewer \
-                                 commands at a time. This connection will be closed";
+const PIPELINE_TOO_LONG: &str = "ERR not executed: the pipeline is too long; read replies while sending, or send fewer \
+    commands at a time. This connection will be closed";
 
 #[derive(Debug)]
 pub(super) struct Input {

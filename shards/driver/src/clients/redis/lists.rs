@@ -146,7 +146,7 @@ impl Listing {
             }
             ListReply::All if is_over => self.append_found(reply),
             ListReply::All | ListReply::First(_) if is_full => {
-                reply.error("ERR the list would take more than 100000 keys or 5 s; use SCAN");
+                reply.error("ERR listing the keys exceeds the limit of 100000 keys or 5 s; use SCAN");
             }
             ListReply::Count if is_over => reply.integer(self.count as i64),
             // Keys are spread evenly over the ring, so the total can be extrapolated from the listed part.
@@ -157,7 +157,7 @@ impl Listing {
             ListReply::Any if !self.found.is_empty() => reply.bulk(&self.found[0]),
             ListReply::Any if is_over && self.has_turned => reply.null(),
             ListReply::Any if is_full => {
-                reply.error("ERR RANDOMKEY has found none among many keys of other keyspaces; use SCAN")
+                reply.error("ERR RANDOMKEY gave up: it found only keys of other keyspaces; use SCAN")
             }
             ListReply::Any => {
                 self.has_turned |= is_over;

@@ -39,10 +39,10 @@ use crate::clients::calls::RequestKind;
 use crate::clients::{ClientWork, Connections};
 
 /// The error for a script that runs out of time because other clients changed its key during every attempt.
-const CONTENDED: &str = "TRYAGAIN other clients have changed the key each time while the script ran";
+const CONTENDED: &str = "TRYAGAIN other clients modified the key during every attempt to run the script";
 
 /// The error for a script that has waited too long for its turn on the key.
-const LATE: &str = "TRYAGAIN the script has not begun: others on its key took too long";
+const LATE: &str = "TRYAGAIN the script did not start: timed out waiting for other scripts on its key";
 
 /// A request to run a script in the interpreter, which passes it back to
 /// [`Clients::answer_script`](crate::clients::Clients::answer_script) when done.

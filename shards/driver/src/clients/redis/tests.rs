@@ -365,7 +365,7 @@ fn what_reads_before_it_writes_needs_a_register() {
     assert_eq!(world.ask("SELECT 1"), "+OK");
     for line in ["INCR a", "SET a 1 NX", "EXPIRE a 1", "WATCH a", "GETDEL a"] {
         let reply = world.ask(line);
-        assert!(reply.starts_with("-ERR '") && reply.contains("db1 keeps the last write"), "{line}: {reply}");
+        assert!(reply.starts_with("-ERR '") && reply.contains("last-write-wins keyspace db1"), "{line}: {reply}");
     }
     assert_eq!(world.ask("SET a 1 EX 10"), "+OK");
 }
@@ -399,7 +399,7 @@ fn a_database_is_created_by_its_first_command() {
 #[test]
 fn a_flush_deletes_all_keys_before_later_commands_begin() {
     let mut world = World::new();
-    assert_eq!(world.ask("FLUSHDB"), "-ERR FLUSHDB is off here; set redis-flush = true");
+    assert_eq!(world.ask("FLUSHDB"), "-ERR FLUSHDB is disabled; set redis-flush = true");
     *world.clients.node_facts() =
         NodeFacts { rules: RedisRules { may_flush: true, ..RedisRules::default() }, ..NodeFacts::default() };
     for database in [0, 1] {
@@ -451,7 +451,10 @@ fn a_flush_that_takes_too_long_says_so() {
     assert_eq!(world.ask(&format!("MSET{keys}")), "+OK");
     world.send("FLUSHALL\nPING\n");
     world.now.instant = world.now.instant + REDIS_FLUSH_WITHIN;
-    assert_eq!(world.finish(), "-ERR 1024 keys are deleted, and there may be more: send FLUSHALL again +PONG");
+    assert_eq!(
+        world.finish(),
+        "-ERR timed out after deleting 1024 keys, and more may remain: send FLUSHALL again +PONG"
+    );
     assert_eq!(world.ask("DBSIZE\nFLUSHALL\nDBSIZE"), ":1976 +OK :0");
 }
 
@@ -476,7 +479,7 @@ fn give_empty_page(world: &mut World, next: u64) {
 
 #[test]
 fn a_list_of_short_pages_is_whole_unless_its_time_is_over() {
-    for (command, whole, late) in [("KEYS *", "*1 $1 a", "-ERR the list would take"), ("DBSIZE", ":1", ":0")] {
+    for (command, whole, late) in [("KEYS *", "*1 $1 a", "-ERR listing the keys"), ("DBSIZE", ":1", ":0")] {
         let mut world = World::new();
         assert_eq!(world.ask("SET a 1"), "+OK");
         world.send(&format!("{command}\n"));
@@ -495,7 +498,7 @@ fn transactions_on_several_keys_can_be_refused() {
     let rules = RedisRules { has_atomic_multi: true, ..RedisRules::default() };
     *world.clients.node_facts() = NodeFacts { rules, ..NodeFacts::default() };
     let reply = world.ask("MULTI\nSET a 1\nSET b 1\nEXEC\nMULTI\nSET a 1\nINCR a\nEXEC");
-    let refused = "-CROSSSLOT a transaction may name one key with redis-multi = \"one-key\", this one names several";
+    let refused = "-CROSSSLOT a transaction may use only one key with redis-multi = \"one-key\"";
     assert_eq!(reply, format!("+OK +QUEUED +QUEUED {refused} +OK +QUEUED +QUEUED *2 +OK :2"));
 }
 

@@ -8,15 +8,14 @@ pub(super) const NO_PASSWORD: &str = "ERR AUTH <password> called without any pas
 
 /// The error for the remaining commands of a multi-key transaction or `MSET` after one of them has failed or has an
 /// unknown outcome.
-pub(super) const SEQUENCE_FAILED: &str =
-    "TRYAGAIN not carried out, because an earlier command of the transaction has failed";
+pub(super) const SEQUENCE_FAILED: &str = "TRYAGAIN not executed, because an earlier command of the transaction failed";
 
 /// The error for a read that was combined with a write whose outcome is unknown. Retrying the read could expose the
 /// writes of later commands.
 pub(super) const READ_IN_DOUBT: &str = "TRYAGAIN too few replicas have answered in time";
 
 pub(super) const NO_RIGHT_FOR_SCRIPTS: &str =
-    "NOPERM this user has no right to run scripts here: they need the right to read the keyspace";
+    "NOPERM this user has no permission to run scripts: they require read access to the keyspace";
 
 pub(super) const REPLY_TOO_LONG: &str = "ERR the reply would be larger than 8388608 bytes; ask for fewer keys";
 
@@ -28,7 +27,8 @@ pub(super) fn append_error(text: &str, out: &mut Vec<u8>) {
 /// The error for a read-modify-write command in a last-write-wins keyspace.
 pub(super) fn needs_register(command: &str, keyspace: &str) -> String {
     format!(
-        "ERR '{command}' reads before it writes, and keyspace {keyspace} keeps the last write; use a database of a register keyspace"
+        "ERR '{command}' reads before it writes, which last-write-wins keyspace {keyspace} does not support; use a \
+         database with the register policy"
     )
 }
 
@@ -61,17 +61,17 @@ pub(super) fn error_of(reply: &DataReply, is_read: bool) -> Option<String> {
         Refusal::NotEnoughReplicas | Refusal::HintsFull => "NOREPLICAS Not enough good replicas to write.",
         // The keyspace is known to exist, or the request would not have started. So this refusal means a missing
         // permission.
-        Refusal::UnknownKeyspace if is_read => "NOPERM this user has no right to read this keyspace",
-        Refusal::UnknownKeyspace => "NOPERM this user has no right to write to this keyspace",
-        Refusal::ClockSkew => "READONLY the clock of this node differs too much from the others",
-        Refusal::DiskFailed => "READONLY the disk of this node fails",
-        Refusal::Unreadable => "READONLY this node cannot read what it has stored",
-        Refusal::Stopping => "READONLY this node is stopping; ask another one",
-        Refusal::DiskFull => "OOM this node's disk is full: it takes only deletes",
+        Refusal::UnknownKeyspace if is_read => "NOPERM this user has no permission to read this keyspace",
+        Refusal::UnknownKeyspace => "NOPERM this user has no permission to write to this keyspace",
+        Refusal::ClockSkew => "READONLY this node's clock differs too much from the other nodes",
+        Refusal::DiskFailed => "READONLY this node's disk is failing",
+        Refusal::Unreadable => "READONLY this node cannot read its stored data",
+        Refusal::Stopping => "READONLY this node is stopping; try another node",
+        Refusal::DiskFull => "OOM this node's disk is full: it accepts only deletes",
         Refusal::ValueTooLarge => return Some(CommandError::TOO_LONG.to_string()),
         Refusal::ReplyFull => REPLY_TOO_LONG,
-        Refusal::NotRemembered => "UNKNOWN the command may have been carried out; read the key",
-        Refusal::OtherPolicy => "ERR the keyspace has another policy",
+        Refusal::NotRemembered => "UNKNOWN the command may have been executed; read the key to check",
+        Refusal::OtherPolicy => "ERR the keyspace's conflict policy does not support this command",
         Refusal::BadTtl => "ERR invalid expire time",
         Refusal::BadKey
         | Refusal::BadContext

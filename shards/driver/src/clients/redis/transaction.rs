@@ -36,12 +36,12 @@ impl RedisClient<'_> {
         match (transaction.scope(), transaction.watch(), register) {
             (_, Watch::Failed, _) => self.reply(|reply| reply.null_array()),
             (TransactionScope::SeveralKeys, Watch::Key { .. } | Watch::Several, _) => {
-                self.fail("CROSSSLOT a transaction with WATCH may name one key in rondo, this one names several");
+                self.fail(
+                    "CROSSSLOT a transaction with WATCH may use only one key in rondo, but this one uses several",
+                );
             }
             (TransactionScope::SeveralKeys, ..) if self.shared.node.rules.has_atomic_multi => {
-                self.fail(
-                    "CROSSSLOT a transaction may name one key with redis-multi = \"one-key\", this one names several",
-                );
+                self.fail("CROSSSLOT a transaction may use only one key with redis-multi = \"one-key\"");
             }
             (_, Watch::Key { version, .. }, _) if register.is_none() || may_be_swept && is_of_absent_key(*version) => {
                 self.reply(|reply| reply.null_array());
@@ -130,12 +130,13 @@ impl RedisClient<'_> {
         }
         if SCRIPTS_TOGETHER_MAX < scripts {
             return Err(format!(
-                "ERR a transaction on one key has at most {SCRIPTS_TOGETHER_MAX} scripts, this one has {scripts}"
+                "ERR a transaction on one key may have at most {SCRIPTS_TOGETHER_MAX} scripts, but this one has \
+                 {scripts}"
             ));
         }
         if scripts != 0 && SCRIPT_TRANSACTION_COMMANDS_MAX < all.len() {
             return Err(format!(
-                "ERR a transaction on one key with scripts has at most {SCRIPT_TRANSACTION_COMMANDS_MAX} commands"
+                "ERR a single-key transaction with scripts may have at most {SCRIPT_TRANSACTION_COMMANDS_MAX} commands"
             ));
         }
         Ok(all)

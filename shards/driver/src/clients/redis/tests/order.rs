@@ -58,7 +58,7 @@ fn reads_that_joined_a_refused_write_are_made_alone() {
     assert_eq!(world.ask("SET a 1"), "+OK");
     world.send("SET a 2\nGET a\nSET a 3\n");
     world.refuse(0, Refusal::DiskFull);
-    let full = "-OOM this node's disk is full: it takes only deletes";
+    let full = "-OOM this node's disk is full: it accepts only deletes";
     assert_eq!(world.finish(), format!("{full} $1 1 {full}"));
 }
 

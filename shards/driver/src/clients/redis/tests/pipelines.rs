@@ -43,12 +43,12 @@ fn the_rest_of_a_pipeline_that_is_too_long_is_answered_with_errors() {
     let mut world = World::new();
     let pairs = READ_AHEAD_BYTES_MAX / PAGE_BYTES + 100;
     let replies = pipeline(&mut world, pairs);
-    let [echoes, counts, errors] = ["$", ":", "-ERR not carried out"].map(|start| replies.matches(start).count());
+    let [echoes, counts, errors] = ["$", ":", "-ERR not executed"].map(|start| replies.matches(start).count());
     // Each error has a colon, too.
     let counted = counts - errors;
     assert!(echoes + counted + errors == 2 * pairs && 0 < counted && 0 < errors, "{echoes}, {counted}, {errors}");
     world.clients.take_stalled(world.now.instant);
-    assert!(world.ask("INCR n").starts_with("-ERR not carried out"), "it was still on its way");
+    assert!(world.ask("INCR n").starts_with("-ERR not executed"), "it was still on its way");
     world.now.instant = world.now.instant + PIPELINE_REFUSED_AFTER;
     world.clients.take_stalled(world.now.instant);
     assert_eq!(world.clients.next(world.client), Next::Farewell);

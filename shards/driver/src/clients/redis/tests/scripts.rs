@@ -35,7 +35,7 @@ fn a_script_whose_key_always_changes_ends_with_its_time() {
         world.answer(0);
     }
     let said = world.read();
-    assert!(said.starts_with("-TRYAGAIN other clients have changed the key") && said.ends_with("+PONG"), "{said}");
+    assert!(said.starts_with("-TRYAGAIN other clients modified the key") && said.ends_with("+PONG"), "{said}");
     assert_eq!((world.begun.len(), world.scripts.len(), world.clients.connections.request_bytes), (0, 0, 0));
 }
 
@@ -58,7 +58,7 @@ fn commands_wait_for_scripts_with_their_key_and_scripts_for_each_other() {
 fn scripts_that_cannot_run_are_refused_by_what_is_wrong() {
     let mut world = World::new();
     for (line, reply) in [
-        ("EVAL 'return 1' 2 a b", "-CROSSSLOT a script may name one key in rondo, this one names 2"),
+        ("EVAL 'return 1' 2 a b", "-CROSSSLOT a script may use only one key in rondo, but this one declares 2"),
         ("EVAL 'return 1' x", "-ERR value is not an integer or out of range"),
         ("EVAL 'return 1' 2 a", "-ERR Number of keys can't be greater than number of args"),
         (
@@ -72,7 +72,7 @@ fn scripts_that_cannot_run_are_refused_by_what_is_wrong() {
     }
     assert_eq!(world.ask("SELECT 1\nSET a 1\nEVAL \"return redis.call('GET', KEYS[1])\" 1 a"), "+OK +OK $1 1");
     let said = world.ask(&format!("{ADD} 1 a 1"));
-    assert!(said.starts_with("-ERR 'eval' reads before it writes, and keyspace db1"), "{said}");
+    assert!(said.starts_with("-ERR 'eval' reads before it writes, which last-write-wins keyspace db1"), "{said}");
     world.send("EVAL 'return 1' 0\nPING\n");
     let call = world.scripts.pop().expect("it was begun");
     world.clients.answer_script(call, None, world.now.instant);
@@ -94,7 +94,7 @@ fn a_transaction_on_one_key_is_one_change_with_its_scripts() {
     assert!(replies.starts_with("+OK :5 :6 -CROSSSLOT") && replies.ends_with("+PONG"), "{replies}");
     assert_eq!(world.ask("GET a"), "$1 6", "the error of a script undoes nothing else");
     let many = format!("{ADD} 1 a 1\n").repeat(SCRIPTS_TOGETHER_MAX + 1);
-    assert!(world.ask(&format!("MULTI\n{many}EXEC")).ends_with("has at most 100 scripts, this one has 101"));
+    assert!(world.ask(&format!("MULTI\n{many}EXEC")).ends_with("at most 100 scripts, but this one has 101"));
 }
 
 #[test]

@@ -22,7 +22,7 @@ fn the_rest_of_a_transaction_is_refused_when_the_cluster_fails_on_a_command() {
     world.refuse(0, Refusal::NotEnoughReplicas);
     assert_eq!(world.begun_keys(), "d");
     let said = world.finish();
-    assert!(said.matches("-TRYAGAIN not carried out").count() == 3 && said.ends_with("+OK +OK"), "{said}");
+    assert!(said.matches("-TRYAGAIN not executed").count() == 3 && said.ends_with("+OK +OK"), "{said}");
 }
 
 #[test]
@@ -33,7 +33,7 @@ fn a_transaction_is_bounded_by_its_bytes() {
     assert!(world.ask(&format!("MULTI\n{}EXEC", "INCR n\n".repeat(3000))).ends_with(":3000"));
     assert_eq!(world.ask("MULTI"), "+OK");
     let set = format!("SET n {}", "x".repeat(60_000));
-    assert_eq!((0..150).filter(|_| world.ask(&set).starts_with("-ERR a transaction has at most")).count(), 1);
+    assert_eq!((0..150).filter(|_| world.ask(&set).starts_with("-ERR transaction exceeds")).count(), 1);
     assert!(world.clients.connections.buffered < 1 << 20, "an aborted transaction keeps nothing");
     assert_eq!(world.ask("EXEC\nGET n"), "-EXECABORT Transaction discarded because of previous errors. $4 3000");
 }

@@ -148,7 +148,7 @@ fn a_script_waits_for_its_turn_as_long_as_for_an_answer() {
     let clients = crowd(&mut world, ADD, 2);
     world.now.instant = world.now.instant + Duration::from_secs(5);
     world.clients.take_stalled(world.now.instant);
-    assert!(read_of(&mut world, clients[1]).starts_with("-TRYAGAIN the script has not begun"));
+    assert!(read_of(&mut world, clients[1]).starts_with("-TRYAGAIN the script did not start"));
     world.finish();
     assert_idle(&world);
 }
