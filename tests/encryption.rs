@@ -175,7 +175,7 @@ fn a_node_without_the_key_refuses_its_directory_and_changes_nothing() {
     cluster.node(0).kill();
     let data = data_of(&cluster);
     use_keys(&mut cluster, "b");
-    refused(cluster.node(0), &data, "encrypted under a key that");
+    refused(cluster.node(0), &data, "encrypted with a key that");
     cluster.node(0).set("--cluster-key-file", "");
     refused(cluster.node(0), &data, "--cluster-key-file");
     use_keys(&mut cluster, "a");

@@ -75,7 +75,7 @@ impl BulkChange {
             BulkChange::Ingest(table) => store.ingest(&table),
             BulkChange::Import { chunks, accept } => store.import(chunks, accept),
             BulkChange::Drop { upto, .. } if upto < durable => Box::new(|| {
-                Err(SortedStoreError::Failed("a checkpoint has overtaken the removal of a range".to_owned()))
+                Err(SortedStoreError::Failed("cannot delete a key range: a newer checkpoint exists".to_owned()))
             }),
             BulkChange::Drop { ranges, .. } => store.drop_ranges(&ranges),
         }

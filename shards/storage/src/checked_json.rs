@@ -58,11 +58,15 @@ impl CheckedJson {
         let (body, last) = text.split_at(text.rfind("crc32c ").unwrap_or(text.len()));
         let expected = last_line(body);
         if last != expected {
-            return Err(Fault::Bad(format!("checksum {:?}, expected {:?}", last.trim_end(), expected.trim_end())));
+            return Err(Fault::Bad(format!(
+                "checksum mismatch: found {:?}, expected {:?}",
+                last.trim_end(),
+                expected.trim_end()
+            )));
         }
         let (first, json) = body.split_once('\n').unwrap_or_default();
         match first.strip_prefix("RONDO ").and_then(|first| first.strip_prefix(self.name)?.strip_prefix(' ')) {
-            None => Err(Fault::Bad(format!("it begins with {first:?} and is not a valid {}", self.name))),
+            None => Err(Fault::Bad(format!("it starts with {first:?} and is not a valid {}", self.name))),
             Some(found) if !self.knows(found) => {
                 Err(Fault::Version { found: found.to_owned(), known: self.encrypted.unwrap_or(self.version) })
             }

@@ -85,7 +85,7 @@ pub enum KeyFileError {
     #[error("line {line} of {path} is not a valid cluster key: {what}; a key has 64 hexadecimal digits, as openssl \
         rand -hex 32 prints them", path = path.display())]
     Line { path: PathBuf, line: usize, what: String },
-    #[error("{path} has more than {CLUSTER_KEYS_MAX} lines; a file of cluster keys has one key a line", path = path.display())]
+    #[error("{path} has more than {CLUSTER_KEYS_MAX} lines; a cluster key file has one key per line", path = path.display())]
     TooLong { path: PathBuf },
 }
 

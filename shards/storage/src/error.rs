@@ -63,7 +63,7 @@ pub enum StorageError {
         source: io::Error,
     },
     /// An earlier write did not complete, so the content of the file is uncertain. Only a restart with recovery helps.
-    #[error("the log is closed since an earlier failure ({first}); restart the node")]
+    #[error("the write-ahead log is closed after an earlier failure ({first}); restart the node")]
     Poisoned { first: String },
     /// A file is corrupt. Nothing was changed or dropped.
     #[error("{path} is damaged at byte {offset}: {what}. {remedy}")]
@@ -159,7 +159,8 @@ fn describe_missing_key(path: &Path, missing: &MissingKey) -> String {
         }
         MissingKey::OtherKey(file) => {
             format!(
-                "the files in {path} are encrypted under a key that {file} does not have: add that key as a line; nothing was changed"
+                "the files in {path} are encrypted with a key that is not in {file}: add that key as a line; nothing \
+                 was changed"
             )
         }
     }
@@ -169,7 +170,7 @@ fn remedy_for(error: &io::Error) -> &'static str {
     match error.kind() {
         io::ErrorKind::PermissionDenied => "Grant this user the required permission, or choose another directory",
         io::ErrorKind::StorageFull => "Free some space on that disk, or choose a directory on another disk",
-        io::ErrorKind::QuotaExceeded => "Free some of the quota there, or have it raised",
+        io::ErrorKind::QuotaExceeded => "Free up quota on that disk, or have the quota raised",
         io::ErrorKind::ReadOnlyFilesystem => "Mount it writable, or choose another directory",
         io::ErrorKind::NotADirectory | io::ErrorKind::AlreadyExists => "Specify a directory",
         _ => "Check the disk",

@@ -71,7 +71,7 @@ pub enum RelayoutError {
         error: StorageError,
     },
     /// The caller has cancelled the relayout.
-    #[error("interrupted; the old layout stays in use, and the next call begins again")]
+    #[error("interrupted; the old layout stays in use, and the next attempt starts over")]
     Interrupted,
     /// An error of the data directory as a whole.
     #[error(transparent)]

@@ -125,11 +125,11 @@ impl Turns {
                     self.is_alone = true;
                     worker.ask(StoreRequest::Stop);
                 }
-                Moment::Lost => return Err("the store's auxiliary thread has ended"),
+                Moment::Lost => return Err("the store's auxiliary thread has exited"),
             }
             worker.step(start.elapsed());
             if let Some(task) = worker.take_task() {
-                self.tasks.send(task).map_err(|_| "the store's auxiliary thread has ended")?;
+                self.tasks.send(task).map_err(|_| "the store's auxiliary thread has exited")?;
             }
             while let Some(answer) = worker.take_answer() {
                 let is_last = matches!(answer, StoreAnswer::Stopped);

@@ -106,7 +106,7 @@ impl Wound {
     /// Creates the wound (record of missing data) for a new or restored data directory. Any key that is absent here may
     /// exist on the other replicas.
     pub fn of_new_directory(found_at_unix: u64) -> Wound {
-        let what = "the directory was made without what the replicas have";
+        let what = "the data directory is new and does not have the data of the other replicas yet";
         let lost = Wound::of_store((0, u128::MAX), Lsn(0), None, what, found_at_unix);
         Wound { cause: WoundCause::NewDirectory, ..lost }
     }
@@ -203,7 +203,7 @@ impl Wounds {
     pub(crate) fn healed(&self, has_single_copies: bool, votes: bool) -> Wounds {
         let mut left = if has_single_copies { self.losses() } else { Wounds::default() };
         if !votes {
-            let what = "given back by the replicas; it votes on registers after another comparison";
+            let what = "repaired from the other replicas; it votes on registers again after the next comparison";
             left.extend(self.iter().map(|wound| Wound {
                 upto: Lsn(0),
                 keys: None,

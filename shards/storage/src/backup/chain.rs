@@ -43,7 +43,7 @@ impl Chain {
         }
         let first = links.front().expect("the loop ran at least once");
         if first.shards.iter().any(|part| part.after > 0) {
-            return Err(unusable(&first.id, "it is an increment, but names no parent"));
+            return Err(unusable(&first.id, "it is an incremental backup, but has no parent"));
         }
         Ok(Chain { repository: repository.clone(), links: links.into(), keys })
     }

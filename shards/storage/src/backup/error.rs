@@ -15,13 +15,13 @@ pub enum BackupError {
     #[error("{path} is damaged: {what}; use another backup, or a copy of the file", path = path.display())]
     Damaged { path: PathBuf, what: String },
     /// The backup was interrupted, because the job was cancelled or the node is stopping.
-    #[error("it did not complete: it was cancelled, the node stopped, or a store failed and was reopened")]
+    #[error("the backup did not complete: it was cancelled, the node stopped, or a store failed and was reopened")]
     Cut,
     /// The shard's sorted store could not be read.
     #[error("the store of shard {shard} cannot be copied: {what}")]
     Store { shard: u16, what: String },
     /// The parent of an incremental backup is damaged. A full backup is still possible, because it needs no parent.
-    #[error("its parent cannot be read: {0}")]
+    #[error("cannot read the parent backup: {0}")]
     Parent(String),
 }
 

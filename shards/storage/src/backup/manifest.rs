@@ -216,7 +216,7 @@ impl BackupManifest {
     /// be in range.
     fn check(&self) -> Result<(), String> {
         if self.cluster_id().is_none() || !(1..=16).contains(&self.vnode_bits) {
-            return Err("its cluster or vnode bits are invalid".to_owned());
+            return Err("its cluster ID or vnode-bits value is invalid".to_owned());
         }
         if !self.shards.iter().map(|part| part.shard).eq(0..self.shards.len() as u16) || self.shards.is_empty() {
             return Err("its shards are not numbered consecutively".to_owned());
@@ -228,7 +228,7 @@ impl BackupManifest {
         for part in &self.shards {
             let mut names = part.runs.iter().enumerate();
             if let Some((_, file)) = names.find(|(place, file)| file.name != RunFile::name(part.shard, *place)) {
-                return Err(format!("shard {} has a file called {:?}", part.shard, file.name));
+                return Err(format!("shard {} has an unexpected file name {:?}", part.shard, file.name));
             }
             if !part.runs.is_sorted_by(|file, next| file.from < next.from) {
                 return Err(format!("the files of shard {} are not in ring order", part.shard));

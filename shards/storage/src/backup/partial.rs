@@ -116,7 +116,7 @@ impl Partial {
         if let Medium::Directory(_) = self.repository.medium()
             && let Err(error) = self.repository.medium().remove_all(&self.directory)
         {
-            tracing::warn!(%error, "an unfinished backup could not be removed; the next one tries again");
+            tracing::warn!(%error, "cannot remove an unfinished backup; retrying at the next backup");
         }
     }
 }

@@ -208,7 +208,7 @@ impl Repository {
             Fault::Version { .. } => BackupError::unfit(format!("{}: {fault}", path.display())),
         })?;
         if manifest.id != id {
-            return Err(BackupError::damaged(&path, format!("it is the manifest of {}", manifest.id)));
+            return Err(BackupError::damaged(&path, format!("it belongs to a different backup, {}", manifest.id)));
         }
         Ok((manifest, wrapped))
     }

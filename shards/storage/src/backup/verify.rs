@@ -85,7 +85,7 @@ impl Verified {
     /// Reports which parts of a corrupt file are unreadable.
     fn damage(&mut self, directory: &Path, disk: &BackupDisk, file: &RunFile, found: (u64, u32)) {
         let (path, RunFile { bytes, crc32c, .. }) = (directory.join(&file.name), file);
-        let what = format!("{} bytes with checksum {:08x}, expected {bytes} with {crc32c:08x}", found.0, found.1);
+        let what = format!("found {} bytes with checksum {:08x}, expected {bytes} with {crc32c:08x}", found.0, found.1);
         self.problems.push(BackupError::damaged(&path, what).to_string());
         let mut scrubbed = Scrubbed::default();
         let run = Run::open(disk, &file.name, RunName::at(1));

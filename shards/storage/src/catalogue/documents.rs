@@ -51,11 +51,11 @@ impl CatalogueHeader {
     pub(super) fn decode(bytes: &[u8]) -> io::Result<CatalogueHeader> {
         let header: CatalogueHeader = serde_json::from_slice(bytes)?;
         if header.version != VERSION {
-            return Err(damaged(format!("its header has version {}, not {VERSION}", header.version)));
+            return Err(damaged(format!("unsupported header version {}, expected {VERSION}", header.version)));
         }
         let is_level = |(_, level, counted_level): &(_, u8, u8)| level <= counted_level && *counted_level <= LEVEL_MAX;
         let is_valid = header.stale.is_in_order() && header.sampled.iter().all(is_level);
-        if is_valid { Ok(header) } else { Err(damaged("its header has impossible ranges or levels")) }
+        if is_valid { Ok(header) } else { Err(damaged("its header has invalid ranges or levels")) }
     }
 }
 

@@ -166,7 +166,7 @@ impl CataloguedStore {
     /// The seal cannot be removed. The caller must then not make the change.
     fn before_change(&self, ranges: &[(u128, u128)]) -> Result<(), SortedStoreError> {
         let unsealed = self.catalogue.write(|writer| writer.make_stale(ranges));
-        unsealed.map_err(|error| SortedStoreError::Failed(format!("the catalogue's seal cannot be removed: {error}")))
+        unsealed.map_err(|error| SortedStoreError::Failed(format!("cannot mark the catalogue as out of date: {error}")))
     }
 }
 

@@ -102,7 +102,7 @@ impl CatalogueWriter {
 
     /// Discards the failed engine and frees its space.
     pub(super) fn lose(&mut self, error: &io::Error) {
-        tracing::warn!(%error, "the catalogue has failed and is rebuilt; until then listings read all keyspaces");
+        tracing::warn!(%error, "the key catalogue failed and is being rebuilt; until then, listing keys scans all keyspaces");
         self.failures += 1;
         self.rest_steps = (1 << self.failures.min(16)).min(CATALOGUE_REST_STEPS_MAX);
         self.recent.clear();
@@ -223,7 +223,7 @@ impl CatalogueWriter {
         self.values.remove(name);
         let bytes: usize = self.values.values().map(Bytes::len).sum();
         if CATALOGUE_VALUE_BYTES_MAX < bytes + value.len() || CATALOGUE_VALUES_MAX <= self.values.len() {
-            tracing::warn!(name, bytes = value.len(), "the catalogue has no space for a value");
+            tracing::warn!(name, bytes = value.len(), "the catalogue is full; a metadata value was not saved");
         } else if !value.is_empty() {
             self.values.insert(name.to_owned(), value);
         }

@@ -23,7 +23,7 @@ const PAGE: u64 = PAGE_BYTES as u64;
 pub enum MissingKey {
     #[error("it is encrypted, and no cluster key was given")]
     NoKeys,
-    #[error("it is encrypted under a key that {0} does not have")]
+    #[error("it is encrypted with a key that is not in {0}")]
     OtherKey(String),
 }
 

@@ -109,26 +109,26 @@ impl RunFilter {
     /// Returns a description of the damage if the bytes are invalid.
     pub(crate) fn decode(mut bytes: Bytes) -> Result<RunFilter, String> {
         if bytes.len() < HEAD_BYTES || bytes[..8] != MAGIC {
-            return Err("it does not begin with RONDOFIL".to_owned());
+            return Err("bad magic number: expected RONDOFIL".to_owned());
         }
         if u16_at(&bytes, 8) != VERSION {
-            return Err(format!("format version {}, this program supports {VERSION}", u16_at(&bytes, 8)));
+            return Err(format!("unsupported format version {}, expected {VERSION}", u16_at(&bytes, 8)));
         }
         let end = usize::try_from(u64_at(&bytes, 16)).ok().and_then(|length| length.checked_add(HEAD_BYTES));
         let Some(end) = end.filter(|end| *end <= bytes.len()) else {
-            return Err(format!("it has {} bytes, and should have {}", bytes.len(), u64_at(&bytes, 16)));
+            return Err(format!("wrong file size: {} bytes, expected {}", bytes.len(), u64_at(&bytes, 16)));
         };
         bytes.resize(end, 0);
         bytes.shrink_to_fit();
         let (found, expected) = (sum(&bytes), u64_at(&bytes, 24));
         if found != expected {
-            return Err(format!("checksum {found:016x}, expected {expected:016x}"));
+            return Err(format!("checksum mismatch: found {found:016x}, expected {expected:016x}"));
         }
         let checked = Checked::try_new(bytes, |bytes| rkyv::access::<ArchivedContent, Error>(&bytes[HEAD_BYTES..]));
         let checked = checked.map_err(|error| error.to_string())?;
         let slices = checked.borrow_dependent().slices.len();
         if slices != SLICES {
-            return Err(format!("{slices} slices, expected {SLICES}"));
+            return Err(format!("wrong slice count: {slices}, expected {SLICES}"));
         }
         Ok(RunFilter::Known(Arc::new(checked)))
     }

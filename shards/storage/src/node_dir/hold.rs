@@ -69,7 +69,7 @@ impl Hold {
         }
         match lock_file(&self.path) {
             Ok(file) => {
-                tracing::warn!(data = %self.path.display(), "the file LOCK was removed and has been recreated");
+                tracing::warn!(data = %self.path.display(), "the LOCK file was removed and has been recreated");
                 *lock = Some(file);
                 HoldState::Kept
             }
@@ -83,7 +83,7 @@ impl Hold {
     pub(super) fn release(&self) {
         drop(self.lock.lock().unwrap_or_else(PoisonError::into_inner).take());
         if let Err(error) = self.directory.unlock() {
-            tracing::debug!(%error, "a directory is free when this process ends");
+            tracing::debug!(%error, "cannot unlock the directory; it stays locked until this process exits");
         }
     }
 }

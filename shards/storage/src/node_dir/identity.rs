@@ -88,7 +88,8 @@ impl Identity {
             }
             let what = files.bad.iter().map(|(name, what)| format!("{name}: {what}")).collect::<Vec<_>>().join("; ");
             return Err(DirectoryError::Unfit(format!(
-                "the identity of the data directory is damaged ({what}); restore the files identity and identity.copy from a backup, or start with an empty directory and let the replicas fill it"
+                "the identity of the data directory is damaged ({what}); restore the files identity and identity.copy \
+                 from a backup, or start with an empty directory and let the node refill from the other replicas"
             )));
         };
         let mark_of = |name| File::open(directory.join(name)).and_then(|file| Birthmark::of(&file));

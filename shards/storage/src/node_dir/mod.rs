@@ -74,7 +74,7 @@ impl NodeDir {
         let bytes = options.node_name.len();
         if bytes == 0 || bytes > identity::NAME_BYTES_MAX {
             let max = identity::NAME_BYTES_MAX;
-            let what = format!("a node name has 1 to {max} bytes, not {bytes}; choose another with --name");
+            let what = format!("a node name must have 1 to {max} bytes, not {bytes}; choose another with --name");
             return Err(DirectoryError::Unfit(what));
         }
         let path = place::resolve(path)?.map_or_else(|| place::create(path), Ok)?;

@@ -21,23 +21,23 @@ pub(super) fn resolve(path: &Path) -> Result<Option<PathBuf>, DirectoryError> {
         Err(error) if error.kind() == io::ErrorKind::NotADirectory => {
             return Err(not_a_directory(path));
         }
-        Err(error) => return Err(DirectoryError::io("look at", path)(error)),
+        Err(error) => return Err(DirectoryError::io("access", path)(error)),
         Ok(_) => {}
     }
     match fs::metadata(path) {
         Ok(metadata) if metadata.is_dir() => {
-            fs::canonicalize(path).map(Some).map_err(DirectoryError::io("look at", path))
+            fs::canonicalize(path).map(Some).map_err(DirectoryError::io("access", path))
         }
         Ok(_) => Err(not_a_directory(path)),
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            let target = fs::read_link(path).map_err(DirectoryError::io("look at", path))?;
+            let target = fs::read_link(path).map_err(DirectoryError::io("access", path))?;
             let (path, target) = (path.display(), target.display());
             Err(DirectoryError::Unavailable(format!(
                 "{path} is a link to {target}, which does not exist: mount or create the target, or correct the \
                  link"
             )))
         }
-        Err(error) => Err(DirectoryError::io("look at", path)(error)),
+        Err(error) => Err(DirectoryError::io("access", path)(error)),
     }
 }
 
@@ -68,18 +68,17 @@ pub(super) fn create(path: &Path) -> Result<PathBuf, DirectoryError> {
         let parent = place.parent().filter(|parent| !parent.as_os_str().is_empty());
         sync_directory(parent.unwrap_or(Path::new(".")))?;
     }
-    fs::canonicalize(path).map_err(DirectoryError::io("look at", path))
+    fs::canonicalize(path).map_err(DirectoryError::io("access", path))
 }
 
 /// Refuses a world-writable directory. Returns a warning if other users have any access to it.
 pub(super) fn check_permissions(path: &Path) -> Result<Option<String>, DirectoryError> {
-    let mode = fs::metadata(path).map_err(DirectoryError::io("look at", path))?.permissions().mode() & 0o7777;
+    let mode = fs::metadata(path).map_err(DirectoryError::io("access", path))?.permissions().mode() & 0o7777;
     if mode & OTHERS_WRITE != 0 {
         let path = path.display();
         return Err(DirectoryError::Unfit(format!(
-            "all users of this machine can write to {path} (mode {mode:04o}), and so change or destroy what is \
-             stored: chmod 700 {path}, or specify a directory inside it with --data, which is then created for \
-             this user alone"
+            "all users of this machine can write to {path} (mode {mode:04o}) and could destroy the data: run chmod 700 \
+             {path}, or pass a new subdirectory of it to --data"
         )));
     }
     let path = path.display();

@@ -70,7 +70,7 @@ pub(super) async fn open<D: Disk>(
     }
     if is_rebuilt {
         let upto = directory.manifest.upto;
-        report.repaired.push(format!("no good manifest was left; the sorted store says that it goes up to {upto}"));
+        report.repaired.push(format!("no intact manifest was found; the sorted store reports data up to {upto}"));
     }
     read_wounds(disk, &mut directory, options, report).await?;
     take_losses(disk, sorted, &mut directory, options, report).await?;
@@ -88,7 +88,7 @@ async fn take_losses<D: Disk>(
 ) -> Result<(), StorageError> {
     let (mut lost, durable, upto) = (sorted.losses(), sorted.durable_upto()?, directory.manifest.upto);
     if durable < upto {
-        let what = format!("the sorted store goes up to {durable}, but was durable up to {upto}");
+        let what = format!("the sorted store ends at {durable}, but was durable up to {upto}");
         lost.push(Wound { cause: WoundCause::StoreLost, ..everything(upto, &what, options.unix_seconds) });
     }
     if lost.is_empty() {

@@ -43,7 +43,7 @@ impl Losses {
     /// Records the loss of an unknown number of log records, with LSNs between `from` and `upto`.
     pub(super) fn lose_unknown(&mut self, from: Lsn, upto: Lsn, cause: WoundCause, what: &str) {
         self.records += 1;
-        let what = format!("records from lsn {} on are missing, nobody knows how many: {what}", from.0);
+        let what = format!("an unknown number of records from lsn {} on are missing: {what}", from.0);
         self.push_range(upto, cause, what);
     }
 

@@ -76,7 +76,7 @@ impl<'a> Replay<'a> {
         }
         self.is_damaged = true;
         if on_disk.live.is_empty() {
-            self.lose_unknown(WoundCause::LogGap, &format!("the segment that begins with {first} is missing"));
+            self.lose_unknown(WoundCause::LogGap, &format!("the log segment that starts at {first} is missing"));
         }
     }
 
@@ -119,8 +119,8 @@ impl<'a> Replay<'a> {
     fn salvage(&mut self, live: &mut Live, reader: &SegmentReader<'_>, end: SegmentEnd, limit: Lsn, is_short: bool) {
         let what = match &end {
             _ if live.has_holes => live.fault.as_ref().map(|fault| fault.what.clone()).unwrap_or_default(),
-            SegmentEnd::Clean if is_short => format!("{} is shorter than it was made", live.path),
-            SegmentEnd::Clean => format!("{} holds nothing from byte {} on", live.path, reader.offset()),
+            SegmentEnd::Clean if is_short => format!("{} is truncated", live.path),
+            SegmentEnd::Clean => format!("{} has no data from byte {} on", live.path, reader.offset()),
             SegmentEnd::Torn { offset, what } | SegmentEnd::Damaged { offset, what } => {
                 format!("{} from byte {offset}: {what}", live.path)
             }
@@ -172,7 +172,7 @@ impl<'a> Replay<'a> {
 
     pub(super) fn close(&mut self, on_disk: &FoundSegments) {
         let end = self.end;
-        self.lose_to(end, WoundCause::LogEnd, "the log had been longer");
+        self.lose_to(end, WoundCause::LogEnd, "the end of the log is missing");
         let beyond = on_disk.unusable.iter().find(|(id, _)| self.next <= id.first);
         let is_exact = self.is_sealed && self.next == end.next();
         if let Some((_, fault)) = beyond.filter(|_| !is_exact) {

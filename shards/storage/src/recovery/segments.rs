@@ -76,7 +76,7 @@ pub(super) async fn find<D: Disk>(
                 return Err(StorageError::Foreign { path, what: version.to_string() });
             }
             Ok((header, _)) if header.shard == options.shard && header.first_lsn != id.first => {
-                let what = format!("its header says that it begins with {}", header.first_lsn);
+                let what = format!("the file name does not match its header, which starts at {}", header.first_lsn);
                 let fault = Some(fault("misnamed", what));
                 on_disk.live.push(Live { id, path, header, fault, awaits_encryption, has_holes: hole.is_some() });
             }

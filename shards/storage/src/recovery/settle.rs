@@ -30,7 +30,7 @@ pub(super) async fn settle<D: Disk>(
     options: &RecoverOptions,
 ) -> Result<Recovered, StorageError> {
     if directory.is_rebuilt && on_disk.live.is_empty() && on_disk.unusable.is_empty() {
-        let what = "neither a manifest nor a log was left";
+        let what = "both the manifest and the log are missing";
         replay.lose_unknown(WoundCause::ManifestLost, what);
     }
     let is_damaged = replay.is_damaged || directory.is_rebuilt || directory.wounds_are_lost;
@@ -47,7 +47,7 @@ pub(super) async fn settle<D: Disk>(
     report.records_lost = losses.records();
     let mut found = losses.into_wounds(options.unix_seconds);
     if directory.wounds_are_lost {
-        let what = "the list of what was missing is damaged itself";
+        let what = "the list of lost data is itself damaged";
         found.push(everything(store.last_lsn(), what, options.unix_seconds));
     }
     remember_wounds(disk, &mut directory, &found).await?;
@@ -132,7 +132,7 @@ async fn reserve<D: Disk>(disk: &D, wanted: u64) -> Result<u64, StorageError> {
         return Ok(wanted);
     }
     if 0 < wanted {
-        tracing::warn!("not enough disk space for the log's reserve");
+        tracing::warn!("cannot reserve disk space for the log: not enough free space");
     }
     Ok(0)
 }

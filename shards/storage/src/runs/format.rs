@@ -61,14 +61,14 @@ impl Footer {
     /// version.
     pub(super) fn decode(bytes: &[u8], file_bytes: u64) -> io::Result<Footer> {
         if bytes.len() != FOOTER_BYTES || bytes[0..8] != MAGIC {
-            return Err(damaged("it does not begin with RONDORUN".to_owned()));
+            return Err(damaged("bad magic number: expected RONDORUN".to_owned()));
         }
         let (found, expected) = (rondo_checksum::crc32c(&bytes[..FOOTER_BYTES - 4]), u32_at(bytes, FOOTER_BYTES - 4));
         if found != expected {
-            return Err(damaged(format!("checksum {found:08x}, expected {expected:08x}")));
+            return Err(damaged(format!("checksum mismatch: found {found:08x}, expected {expected:08x}")));
         }
         if u16_at(bytes, 8) != VERSION {
-            let what = format!("format version {}, this program supports {VERSION}", u16_at(bytes, 8));
+            let what = format!("unsupported format version {}, expected {VERSION}", u16_at(bytes, 8));
             return Err(io::Error::new(io::ErrorKind::Unsupported, what));
         }
         let footer = Footer {
@@ -82,7 +82,11 @@ impl Footer {
         };
         let end = footer.directory_at.checked_add(footer.directory_bytes() as u64);
         let is_inside = footer.summary_at <= footer.directory_at && end.is_some_and(|end| end <= file_bytes);
-        if is_inside { Ok(footer) } else { Err(damaged(format!("{footer:?} in a file of {file_bytes} bytes"))) }
+        if is_inside {
+            Ok(footer)
+        } else {
+            Err(damaged(format!("invalid offsets in {footer:?}: the file has {file_bytes} bytes")))
+        }
     }
 
     pub(super) fn directory_bytes(&self) -> usize {

@@ -59,10 +59,10 @@ fn read<D: RunDisk, T>(
 ) -> Option<T> {
     let damage = match read_side_file(disk, name).transpose()?.map_err(|error| error.to_string()).and_then(decode) {
         Ok(content) if is_its(&content) => return Some(content),
-        Ok(_) => "it belongs to another run".to_owned(),
+        Ok(_) => "it belongs to a different data file (run)".to_owned(),
         Err(damage) => damage,
     };
-    tracing::warn!(file = name, damage, "an index file cannot be used; it is rebuilt");
+    tracing::warn!(file = name, damage, "cannot use an index file; rebuilding it");
     None
 }
 
@@ -80,6 +80,6 @@ fn write<D: RunDisk>(disk: &D, prefix: &str, run: &Run<D>, bytes: &[u8]) {
     if !run.stretches().is_empty()
         && let Err(error) = write_side_file(disk, &name, bytes)
     {
-        tracing::debug!(file = name, %error, "an index file was not written; the next start rebuilds it");
+        tracing::debug!(file = name, %error, "cannot write an index file; the next start rebuilds it");
     }
 }

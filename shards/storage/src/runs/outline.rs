@@ -53,16 +53,16 @@ impl Outline {
     /// The text describes the damage.
     pub(super) fn decode(bytes: &[u8]) -> Result<Outline, String> {
         let length = Outline::checksum_at(bytes).filter(|_| bytes[..8] == MAGIC);
-        let length = length.ok_or("it does not begin with RONDOOUT")?;
+        let length = length.ok_or("bad magic number: expected RONDOOUT")?;
         if u16_at(bytes, 8) != VERSION {
-            return Err(format!("format version {}, this program supports {VERSION}", u16_at(bytes, 8)));
+            return Err(format!("unsupported format version {}, expected {VERSION}", u16_at(bytes, 8)));
         }
         if bytes.len() < length + 4 {
-            return Err(format!("it has {} bytes, and should have {}", bytes.len(), length + 4));
+            return Err(format!("wrong file size: {} bytes, expected {}", bytes.len(), length + 4));
         }
         let (found, expected) = (rondo_checksum::crc32c(&bytes[..length]), u32_at(bytes, length));
         if found != expected {
-            return Err(format!("checksum {found:08x}, expected {expected:08x}"));
+            return Err(format!("checksum mismatch: found {found:08x}, expected {expected:08x}"));
         }
         let (buckets, fences) = bytes[HEAD_BYTES..length].split_at(usize::from(u16_at(bytes, 10)) * BUCKET_BYTES);
         let bucket = |bytes| Bucket { at: u64_at(bytes, 0), objects: u64_at(bytes, 8), bytes: u64_at(bytes, 16) };
@@ -73,7 +73,7 @@ impl Outline {
         let is_ordered = fences.fences.is_sorted_by(|one, next| one.key < next.key && one.offset < next.offset)
             && fences.fences.last().is_none_or(|last| u64::from(last.offset) < end);
         if !is_ordered || tokens.to < tokens.from || BUCKETS_MAX < expiry.0.len() {
-            return Err("its fences or buckets are out of order".to_owned());
+            return Err("its index entries (fences or buckets) are out of order".to_owned());
         }
         Ok(Outline { run: u64_at(bytes, 16), fences, expiry })
     }

@@ -77,7 +77,7 @@ impl Entry {
         match self.spot.kind {
             Kind::Object => Ok(Some(self.digest)),
             Kind::Removed => Ok(None),
-            Kind::Lost => Err(damaged("it was damaged before it came there".to_owned())),
+            Kind::Lost => Err(damaged("the record was already damaged when it was copied to this file".to_owned())),
         }
     }
 
@@ -178,13 +178,13 @@ pub(super) fn damaged(what: String) -> io::Error {
 /// Returns the length of the record at the start of `bytes`, according to its header.
 pub(crate) fn length_of(bytes: &[u8]) -> io::Result<usize> {
     let Some(head) = bytes.get(..HEAD_BYTES) else {
-        return Err(damaged(format!("{} bytes are too few for a record", bytes.len())));
+        return Err(damaged(format!("truncated record: only {} bytes", bytes.len())));
     };
     let (object_bytes, key_bytes) = (u32_at(head, 4) as usize, usize::from(u16_at(head, 18)));
     if (TOKEN_BYTES..=KEY_BYTES_MAX).contains(&key_bytes) && object_bytes <= OBJECT_BYTES_MAX {
         return Ok(HEAD_BYTES + key_bytes + object_bytes);
     }
-    Err(damaged(format!("a record with a key of {key_bytes} bytes and an object of {object_bytes}")))
+    Err(damaged(format!("invalid record sizes: key {key_bytes} bytes, object {object_bytes} bytes")))
 }
 
 /// The stored key of a record, without verifying the checksum. `record` must have the length that [`length_of`]
@@ -200,13 +200,13 @@ pub(crate) fn key_of(record: &[u8]) -> &[u8] {
 pub(crate) fn parse_record(bytes: &[u8]) -> io::Result<(Kind, Lsn, &[u8])> {
     let end = length_of(bytes)?;
     let Some(record) = bytes.get(..end) else {
-        return Err(damaged(format!("{} bytes of a record of {end}", bytes.len())));
+        return Err(damaged(format!("truncated record: {} of {end} bytes", bytes.len())));
     };
     let (found, expected) = (rondo_checksum::crc32c(&record[4..]), u32_at(record, 0));
     if found != expected && !is_planted(Planted::StoredIsTrusted) {
-        return Err(damaged(format!("checksum {found:08x}, expected {expected:08x}")));
+        return Err(damaged(format!("checksum mismatch: found {found:08x}, expected {expected:08x}")));
     }
-    let Some(kind) = Kind::of(record[16]) else { return Err(damaged(format!("a record of kind {}", record[16]))) };
+    let Some(kind) = Kind::of(record[16]) else { return Err(damaged(format!("unknown record type {}", record[16]))) };
     Ok((kind, Lsn(u64_at(record, 8)), &record[HEAD_BYTES + key_of(record).len()..]))
 }
 

@@ -29,7 +29,7 @@ pub(super) type Replaced = BTreeMap<String, u64>;
 pub(super) fn read_replaced<D: RunDisk>(disk: &D) -> Replaced {
     let Ok(Some(bytes)) = read_side_file(disk, REPLACED) else { return Replaced::new() };
     FORMAT.decode(&bytes).unwrap_or_else(|_| {
-        tracing::warn!(file = REPLACED, "the counts of replaced records are damaged; they are rebuilt");
+        tracing::warn!(file = REPLACED, "the compaction statistics are damaged; rebuilding them");
         Replaced::new()
     })
 }
@@ -91,7 +91,7 @@ impl<D: RunDisk> StoreState<D> {
         }
         match write_side_file(&self.disk, REPLACED, &FORMAT.encode(&replaced)) {
             Ok(()) => *written = replaced,
-            Err(error) => tracing::debug!(%error, "the counts of replaced records were not written"),
+            Err(error) => tracing::debug!(%error, "cannot write the compaction statistics"),
         }
     }
 }

@@ -90,7 +90,7 @@ impl<D: RunDisk> Run<D> {
         let directory_at = |offset: u64| -> io::Result<(Vec<Stretch>, u64)> {
             let rows = run_ready(file.read_at(offset, footer.directory_bytes()))?;
             let stretches = decode_directory(&footer, &rows);
-            let stretches = stretches.ok_or_else(|| damaged(format!("{label}: its directory is damaged")))?;
+            let stretches = stretches.ok_or_else(|| damaged(format!("{label}: the file's block index is damaged")))?;
             Ok((stretches, identity_of(&footer, &rows)))
         };
         let second = (footer.directory_at + footer.directory_bytes() as u64).next_multiple_of(PAGE_BYTES as u64);
@@ -152,7 +152,7 @@ impl<D: RunDisk> Run<D> {
         match spot.kind {
             Kind::Object => self.read(key, spot, buffer).map(Some).map_err(as_damage),
             Kind::Removed => Ok(None),
-            Kind::Lost => Err(damaged(format!("{}: it was damaged before it came there", self.label))),
+            Kind::Lost => Err(damaged(format!("{}: the record was damaged before it was copied here", self.label))),
         }
     }
 
@@ -164,7 +164,7 @@ impl<D: RunDisk> Run<D> {
         let Spot { kind, bytes, offset } = spot;
         let record = read_record(buffer.read(&self.file, offset, bytes as usize, self.footer.summary_at)?)?;
         let is_it = (record.key(), record.kind(), record.bytes().len()) == (key, kind, bytes as usize);
-        if is_it { Ok(record) } else { Err(damaged(format!("{}: another record is at {offset}", self.label))) }
+        if is_it { Ok(record) } else { Err(damaged(format!("{}: unexpected record at offset {offset}", self.label))) }
     }
 
     /// The entry of a key in this run.
@@ -205,7 +205,7 @@ impl<D: RunDisk> Run<D> {
     /// Like `summary`, but includes the entries of other shards.
     pub(super) fn whole_summary(&self, at: usize, buffer: &mut ReadAhead) -> io::Result<Bytes> {
         self.written_summary(at, buffer).or_else(|error| {
-            tracing::warn!(run = %self.label, stretch = at, %error, "a summary cannot be read; it is rebuilt from its records");
+            tracing::warn!(run = %self.label, stretch = at, %error, "cannot read an index block; rebuilding it");
             self.summary_of_records(&self.stretches[at]).map_err(as_damage)
         })
     }
@@ -281,5 +281,5 @@ fn as_damage(error: io::Error) -> io::Error {
 
 fn checked_summary(summary: Bytes, stretch: &Stretch) -> io::Result<Bytes> {
     let is_whole = rondo_checksum::crc32c(&summary) == stretch.summary_crc;
-    is_whole.then_some(summary).ok_or_else(|| damaged("the checksum of a summary is wrong".to_owned()))
+    is_whole.then_some(summary).ok_or_else(|| damaged("checksum mismatch in an index block".to_owned()))
 }

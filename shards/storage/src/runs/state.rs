@@ -244,7 +244,7 @@ impl<D: RunDisk> StoreState<D> {
         drop(unused);
         for part in &oldest.parts {
             if let Err(error) = part.run.punch(&part.live) {
-                tracing::trace!(run = %part.run.name, %error, "cannot free the disk space of the replaced part of a run");
+                tracing::trace!(run = %part.run.name, %error, "cannot free disk space after compaction");
             }
         }
         is_done

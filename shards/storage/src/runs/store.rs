@@ -162,7 +162,7 @@ impl<D: RunDisk> RunStore<D> {
             }
             // Fail early if the run cannot fit, because a partial run would only use up space that the log needs.
             if !state.has_room(table.bytes()) {
-                return Err(io::Error::new(io::ErrorKind::StorageFull, "there is no room for another run"));
+                return Err(io::Error::new(io::ErrorKind::StorageFull, "not enough disk space for a new data file"));
             }
             let delay = state.signal.delay_checkpoint(table.bytes());
             delayed_micros.fetch_add(delay.as_micros() as u64, Ordering::Relaxed);
@@ -274,7 +274,7 @@ impl<D: RunDisk> SortedStore for RunStore<D> {
     /// Reports missing runs and unreadable ranges as wounds (records of lost data). The keys of a missing run are
     /// unknown, so its wound covers the run's whole token range.
     fn losses(&self) -> Vec<Wound> {
-        let what = "a file of the sorted store is gone, or its ends are damaged";
+        let what = "a file of the sorted store is missing, or its header and footer are damaged";
         let wound = |tokens: Tokens, upto| Wound::of_store((tokens.from, tokens.to), upto, None, what, unix_seconds());
         let lost = self.state.run_set().gaps().into_iter().map(|(area, upto)| wound(area.tokens, upto));
         let unreadable = lock(&self.state.unreadable);

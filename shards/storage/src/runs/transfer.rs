@@ -65,7 +65,7 @@ impl<D: RunDisk> StoreState<D> {
         let tokens = Tokens { from: token_at(first.key()), to: token_at(last.key()) };
         let bytes = records.iter().map(|record| record.bytes().len() as u64).sum::<u64>();
         if !self.has_room(2 * bytes) {
-            return Err(io::Error::new(io::ErrorKind::StorageFull, "there is no room for another run"));
+            return Err(io::Error::new(io::ErrorKind::StorageFull, "not enough disk space for a new data file"));
         }
         // Rewriting the token range pays off only if the import is large, and at least as large as the data already
         // stored there.
@@ -125,7 +125,7 @@ impl<D: RunDisk> StoreState<D> {
         for _ in 0..ATTEMPTS_MAX {
             let run_set = self.run_set();
             if !run_set.gaps().is_empty() {
-                return Err(io::Error::other("a lost run is not recorded yet"));
+                return Err(io::Error::other("a data file is missing, and the loss is not recorded yet"));
             }
             let area = Area { first: 1, last: run_set.last_position(), tokens };
             let merged = Merged::new(run_set.within(area).map(|part| part.source(kept)), MERGE_AHEAD_BYTES);
@@ -140,7 +140,7 @@ impl<D: RunDisk> StoreState<D> {
                 return Ok(());
             }
         }
-        Err(io::Error::other("compaction kept replacing the runs of the range"))
+        Err(io::Error::other("too many retries: compaction kept replacing the files of the key range"))
     }
 }
 

@@ -90,9 +90,10 @@ fn check_closed(
     let reaches = next.first.0 <= id.first.0 + records;
     match end {
         SegmentEnd::Clean | SegmentEnd::Torn { .. } if reaches => None,
-        SegmentEnd::Clean => {
-            Some((path.display().to_string(), format!("{records} good records, and the next begins later")))
-        }
+        SegmentEnd::Clean => Some((
+            path.display().to_string(),
+            format!("records are missing between this segment ({records} intact records) and the next"),
+        )),
         SegmentEnd::Torn { offset, what } | SegmentEnd::Damaged { offset, what } => {
             Some((format!("{} at byte {offset}", path.display()), what))
         }
@@ -102,7 +103,7 @@ fn check_closed(
 fn read_bounded(path: &Path, keyring: &Keyring) -> io::Result<Vec<u8>> {
     let bytes = fs::metadata(path)?.len();
     if SCRUB_SEGMENT_BYTES_MAX < bytes {
-        return Err(io::Error::other(format!("{bytes} bytes are more than a segment has")));
+        return Err(io::Error::other(format!("the log segment is too large: {bytes} bytes")));
     }
     read_file(path, keyring, bytes)
 }

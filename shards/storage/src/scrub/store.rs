@@ -64,7 +64,7 @@ pub fn check_shard_store(
     let outcome = check();
     found.cut_short = outcome.err().map(|error| format!("{}: {error}", path.display()));
     found.wounds.retain(|wound| known.covers(wound.from).is_none_or(|known| known.to < wound.to));
-    tracing::debug!(store = %path.display(), objects = found.objects, damaged = found.damaged, "a store was read");
+    tracing::debug!(store = %path.display(), objects = found.objects, damaged = found.damaged, "scrubbed a store");
     found
 }
 
@@ -118,7 +118,7 @@ impl<'a, D: RunDisk> StretchCheck<'a, D> {
             found.bytes += u64::from(entry.spot.bytes);
             let what = match run.read(key, entry.spot, &mut self.records) {
                 Ok(record) if record.kind() != Kind::Lost => continue,
-                Ok(_) => "it was damaged before it came there".to_owned(),
+                Ok(_) => "the record was already damaged when it was copied here".to_owned(),
                 Err(error) if error.kind() == io::ErrorKind::InvalidData => error.to_string(),
                 Err(error) => return Err(error),
             };

@@ -151,16 +151,16 @@ impl BatchHeader {
     /// segment. The error describes what is wrong.
     pub(crate) fn decode(bytes: &[u8]) -> Result<BatchHeader, String> {
         let Some(header) = bytes.get(..BATCH_HEADER_BYTES) else {
-            return Err(format!("{} bytes are too few for a batch header", bytes.len()));
+            return Err(format!("truncated batch header: only {} bytes", bytes.len()));
         };
         let magic = u32_at(header, 0);
         if magic != BATCH_MAGIC {
-            return Err(format!("no batch begins with {magic:08x}"));
+            return Err(format!("bad magic number {magic:08x} in a batch header"));
         }
         let (body_bytes, records) = (u32_at(header, 8) as usize, u32_at(header, 12) as usize);
         let payload_bytes = records.saturating_mul(RECORD_HEAD_BYTES).saturating_add(body_bytes);
         if records == 0 || payload_bytes > BATCH_BYTES_MAX || payload_bytes > bytes.len() - BATCH_HEADER_BYTES {
-            return Err(format!("a batch of {records} records and {payload_bytes} bytes does not fit here"));
+            return Err(format!("invalid batch size: {records} records, {payload_bytes} bytes"));
         }
         Ok(BatchHeader { crc: u32_at(header, 4), body_bytes, records, first_lsn: Lsn(u64_at(header, 16)) })
     }
@@ -185,7 +185,7 @@ impl BatchHeader {
         if found == expected {
             return Ok(());
         }
-        Err(format!("batch checksum {found:08x}, expected {expected:08x}"))
+        Err(format!("batch checksum mismatch: found {found:08x}, expected {expected:08x}"))
     }
 
     /// Decodes the records of the batch at the start of `bytes`. Yields each record's LSN, its header, and its content
@@ -206,7 +206,7 @@ impl BatchHeader {
                     rest = after;
                     record_head.check(salt, this, place, body, is_checked).and_then(|()| record_head.open(body))
                 }
-                None => Err("it goes past the end of its batch".to_owned()),
+                None => Err("the record extends past the end of its batch".to_owned()),
             };
             (this, record_head, record)
         })
@@ -233,7 +233,10 @@ impl RecordHead {
     /// Verifies the checksums of key and object.
     fn check(&self, salt: u64, lsn: Lsn, place: &[u8], body: &[u8], is_checked: bool) -> Result<(), String> {
         if self.routed_bytes > ROUTED_BYTES_MAX || self.object_bytes > OBJECT_BYTES_MAX {
-            return Err(format!("a key of {} and an object of {} bytes", self.routed_bytes, self.object_bytes));
+            return Err(format!(
+                "invalid record sizes: key {} bytes, object {} bytes",
+                self.routed_bytes, self.object_bytes
+            ));
         }
         let (routed, object) = body.split_at(self.routed_bytes);
         let found = (rondo_checksum::crc32c(routed), record_crc(salt, lsn, place, object));
@@ -255,7 +258,7 @@ impl RecordHead {
                 Ok(LogRecord::Removed { token: self.token, routed: body })
             }
             (KIND_HLC_BOUND, 8) => Ok(LogRecord::HlcBound(u64_at(body, 0))),
-            (kind, length) => Err(format!("a record of kind {kind} with {length} bytes")),
+            (kind, length) => Err(format!("invalid record: type {kind}, {length} bytes")),
         }
     }
 }

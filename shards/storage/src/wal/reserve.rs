@@ -17,7 +17,7 @@ pub(crate) async fn make_reserve<D: Disk>(disk: &D, bytes: u64) -> Result<bool, 
 async fn make<D: Disk>(disk: &D, bytes: u64) -> Result<(), StorageError> {
     let file = create_anew(disk, RESERVE_PATH).await?;
     let outcome = async {
-        file.preallocate(bytes).await.map_err(StorageError::io("set room aside for", RESERVE_PATH))?;
+        file.preallocate(bytes).await.map_err(StorageError::io("allocate space for", RESERVE_PATH))?;
         file.sync_data().await.map_err(StorageError::io("sync", RESERVE_PATH))
     };
     let outcome = outcome.await;

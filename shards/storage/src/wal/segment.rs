@@ -82,7 +82,7 @@ impl<'a> SegmentReader<'a> {
             header.check(self.salt, rest)?;
         }
         if header.first_lsn != self.next_lsn {
-            return Err(format!("a batch from {}, expected {}", header.first_lsn, self.next_lsn));
+            return Err(format!("the batch starts at {}, expected {}", header.first_lsn, self.next_lsn));
         }
         let records = header.records(self.salt, rest, is_checked).map(|(lsn, _, record)| match record {
             Ok(record) => Ok((lsn, record)),
@@ -119,7 +119,7 @@ impl<'a> SegmentReader<'a> {
         let is_later = |&(at, header): &(usize, BatchHeader)| at != self.offset || header.first_lsn != self.next_lsn;
         match self.later_batches().into_iter().find(is_later) {
             Some((later, _)) => {
-                SegmentEnd::Damaged { offset, what: format!("{what}, but a good batch follows at byte {later}") }
+                SegmentEnd::Damaged { offset, what: format!("{what}, but an intact batch follows at byte {later}") }
             }
             None => SegmentEnd::Torn { offset, what },
         }
@@ -158,7 +158,7 @@ pub fn check_segment(bytes: &[u8]) -> (u64, SegmentEnd) {
     let is_short = (bytes.len() as u64) < header.bytes;
     match reader.end() {
         SegmentEnd::Clean if is_short => {
-            let what = format!("{} bytes, expected {}", bytes.len(), header.bytes);
+            let what = format!("truncated segment: {} bytes, expected {}", bytes.len(), header.bytes);
             (records, SegmentEnd::Damaged { offset: bytes.len() as u64, what })
         }
         end => (records, end),

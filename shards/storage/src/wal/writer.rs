@@ -125,7 +125,7 @@ impl<D: Disk> WalWriter<D> {
     async fn write_with(&mut self, batch: Batch, may_use_reserve: bool) -> Result<Lsn, WriteFailure> {
         assert_eq!(batch.first_lsn(), self.position.next_lsn, "batches are written in order");
         if core::mem::replace(&mut self.is_writing, true) {
-            let error = StorageError::Poisoned { first: "a write was given up half way".to_owned() };
+            let error = StorageError::Poisoned { first: "an earlier write was interrupted".to_owned() };
             return Err(WriteFailure { batch, error });
         }
         let outcome = self.write_synced(&batch, may_use_reserve).await;
@@ -205,7 +205,7 @@ impl<D: Disk> WalWriter<D> {
             Ok(()) => self.name_segment(file, NEW_PATH, bytes, false).await,
             Err(error) => {
                 let _ = file.close().await;
-                Err(StorageError::io("set room aside for", NEW_PATH)(error))
+                Err(StorageError::io("allocate space for", NEW_PATH)(error))
             }
         };
         if outcome.is_err() {

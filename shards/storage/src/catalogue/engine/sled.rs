@@ -91,7 +91,7 @@ impl Drop for SledEngine {
         if thread::Builder::new().name("sled-close".to_owned()).spawn(move || drop((db, closing))).is_ok()
             && closed.recv_timeout(CLOSED_WITHIN) == Err(flume::RecvTimeoutError::Timeout)
         {
-            tracing::debug!("sled has not closed in time");
+            tracing::debug!("timed out waiting for sled to close");
         }
     }
 }
