@@ -109,7 +109,7 @@ fn an_expired_certificate_is_a_trouble_until_it_is_renewed() {
     assert!(eventually(|| status(&cluster).0) && warnings_of(node).is_empty());
     write(2000);
     node.signal(Signal::HUP);
-    assert!(eventually(|| node.log().contains("the current one has not")));
+    assert!(eventually(|| node.log().contains("the one in use is still valid")));
     assert_eq!(expiry(), 32_503_680_000.0);
 }
 

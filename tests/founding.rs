@@ -39,7 +39,7 @@ fn ends(node: &mut TestNode, why: &str) {
 fn nodes_that_wait_for_each_other_become_one_cluster_when_all_are_there_and_somebody_says_so() {
     let mut cluster = TestCluster::lay_out(3, 1);
     cluster.node(0).launch();
-    refused(cluster.node(0), "does not answer, and may know of a cluster");
+    refused(cluster.node(0), "does not answer, and may already belong to a cluster");
     cluster.node(1).set("--cluster", "shop");
     cluster.node(1).launch();
     cluster.node(2).launch();
@@ -126,7 +126,7 @@ fn strangers_are_not_let_in_and_hear_why() {
     let log = cluster.node(1).log();
     assert!(log.contains("has replaced this node"), "{log}");
     cluster.node(1).launch();
-    ends(cluster.node(1), "has had another data directory since");
+    ends(cluster.node(1), "has since used a newer one");
 }
 
 fn copy(from: &Path, to: &Path) {
@@ -158,7 +158,7 @@ fn what_has_a_successor_or_was_removed_does_not_come_back_not_even_as_a_copy() {
     cluster.node(1).wait();
     for _ in 0..2 {
         cluster.node(1).launch();
-        ends(cluster.node(1), "has had another data directory since");
+        ends(cluster.node(1), "has since used a newer one");
         replace_by_copy(&data);
     }
 

@@ -179,5 +179,5 @@ fn a_node_works_where_io_uring_is_forbidden_and_logs_that_once() {
 #[test]
 fn a_node_works_with_too_little_locked_memory_for_glommio() {
     let Some(log) = log_of_a_working_node(&["prlimit", "--memlock=262144"]) else { return };
-    assert_eq!(log.matches("tasks run on a plain queue").count(), 1, "{log}");
+    assert_eq!(log.matches("using the fallback task scheduler").count(), 1, "{log}");
 }

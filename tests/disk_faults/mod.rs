@@ -356,7 +356,7 @@ fn a_node_that_is_to_stop_while_its_disk_hangs_says_so_within_its_limit_and_lose
     let frozen = Instant::now();
     let waits = patient.put("waits", 100).expect_err("it waits for the disk");
     patient.node().signal(Signal::TERM);
-    let said = "the disk does not answer; stopping without the shards that are blocked on it";
+    let said = "the disk is not responding; stopping without the blocked shards";
     let is_said = eventually(|| patient.node().log().contains(said));
     println!("hung and stopping: {waits}; {:.1} s after the freeze it is given up", frozen.elapsed().as_secs_f64());
     assert!(is_said, "{}", patient.node().log());

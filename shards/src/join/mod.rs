@@ -157,13 +157,16 @@ fn wait(
                 }
                 JoinAnswer::Rejected(PeerReject { message, .. }) => {
                     let name = &config.name;
-                    return Err(contradiction(format!("{address} does not let {name} join: {message}")));
+                    return Err(contradiction(format!("{address} refused to let {name} join: {message}")));
                 }
                 JoinAnswer::Failed(error) => troubles.push(format!("{address} does not answer: {error}")),
             }
         }
         if !is_founded {
-            troubles.push("none of them is a member of a cluster; to create one, run once: rondo cluster init".into());
+            troubles.push(
+                "none of the nodes in `join` is a member of a cluster; to create one, run once: rondo cluster init"
+                    .into(),
+            );
         }
         let trouble = troubles.join("; ");
         if !trouble.is_empty() && trouble != last {
@@ -191,8 +194,10 @@ fn found_with(
                 return Err(format!("there is a cluster already: {address} is a member, and this node will join it"));
             }
             JoinAnswer::Failed(error) => {
-                let remedy = "start it, or take it out of `join` here if it is to join later";
-                return Err(format!("{address} does not answer, and may know of a cluster: {remedy} ({error})"));
+                let remedy = "start it, or remove it from `join` and let it join later";
+                return Err(format!(
+                    "{address} does not answer, and may already belong to a cluster: {remedy} ({error})"
+                ));
             }
         };
         if *cluster != newcomer.request.cluster {

@@ -56,7 +56,7 @@ pub(crate) fn rejoin_with_new_disk(
                     known = if known.epoch < topology.epoch { topology } else { known };
                 }
                 JoinAnswer::Rejected(PeerReject { reason: RejectReason::NameTaken, message }) => {
-                    at_work = Some(format!("{address} does not let {} join: {message}", own.name));
+                    at_work = Some(format!("{address} refused to let {} join: {message}", own.name));
                 }
                 JoinAnswer::Rejected(PeerReject { reason: RejectReason::NotYet, .. }) => is_to_wait = true,
                 JoinAnswer::Rejected(_) | JoinAnswer::Waits(_) | JoinAnswer::Failed(_) => {}
@@ -79,7 +79,8 @@ pub(crate) fn rejoin_with_new_disk(
             None if !decides_alone && 0 < told => return Ok(known),
             None if OTHERS_HEARD_WITHIN <= began.elapsed() => {
                 tracing::warn!(
-                    "not all members answer; until they agree on the new disk, this node has no vote on changes"
+                    "some members are unreachable; this node cannot vote on cluster changes until they accept its new \
+                     disk"
                 );
                 return Ok(known);
             }

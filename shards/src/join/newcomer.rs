@@ -49,7 +49,7 @@ impl Newcomer<'_> {
         thread::scope(|scope| {
             let ask = |address| scope.spawn(move || self.ask(address).unwrap_or_else(JoinAnswer::Failed));
             let asked: Vec<_> = addresses.iter().map(|address| (address.clone(), ask(address))).collect();
-            let failed = |_| JoinAnswer::Failed(io::Error::other("the request to it failed"));
+            let failed = |_| JoinAnswer::Failed(io::Error::other("the join request failed"));
             asked.into_iter().map(|(address, answer)| (address, answer.join().unwrap_or_else(failed))).collect()
         })
     }
@@ -228,5 +228,5 @@ fn next_message(stream: &mut impl Read, received: &mut BytesMut) -> io::Result<P
 }
 
 fn malformed(what: impl Display) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, format!("{what}; is that its peer address?"))
+    io::Error::new(io::ErrorKind::InvalidData, format!("{what}; check that this is the node's peer address"))
 }

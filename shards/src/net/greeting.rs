@@ -42,7 +42,7 @@ enum DialError {
     Removed,
     #[error("the answer is malformed: {0}")]
     Malformed(#[from] DecodeError),
-    #[error("another node answers, or one whose data directory is new, and it does not know the cluster key")]
+    #[error("the peer does not know the cluster key: it is a different node, or its data directory is new")]
     Unproved,
     #[error("unexpected response to PEER_HELLO")]
     Unexpected,
@@ -211,7 +211,7 @@ impl Reactor {
             tracing::info!(message = reject.message, "a peer expected a different member at this address");
         } else {
             self.counters.connections_malformed += 1;
-            tracing::warn!(reason = ?reject.reason, message = reject.message, "a peer's link was refused");
+            tracing::warn!(reason = ?reject.reason, message = reject.message, "refused a connection from a peer");
         }
         Err(encoded(|out| reject.encode(out)))
     }

@@ -59,7 +59,7 @@ impl RefusedLogins {
         let second = now.millis() / 1000;
         if second != self.second {
             if let Some(count @ 1..) = self.count.checked_sub(AUDIT_REFUSALS_PER_SECOND) {
-                tracing::info!(target: "audit", count, "more logins refused");
+                tracing::info!(target: "audit", count, "more logins were refused than logged");
             }
             *self = RefusedLogins { second, count: 0 };
         }
@@ -305,7 +305,7 @@ impl Reactor {
             }
             Err(error) => {
                 self.counters.accept_failures += 1;
-                tracing::warn!(%error, "a connection could not be handed over");
+                tracing::warn!(%error, "cannot hand a connection over to another shard");
             }
         }
         Next::End
@@ -341,7 +341,7 @@ impl Reactor {
             Ok(stream) => Some(self.accept(Socket::new(stream, channel, traffic), first, &rest)),
             Err(error) => {
                 self.counters.accept_failures += 1;
-                tracing::warn!(%error, "a connection that was handed over could not be accepted");
+                tracing::warn!(%error, "cannot accept a connection from another shard");
                 None
             }
         }

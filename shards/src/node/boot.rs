@@ -123,7 +123,7 @@ pub(crate) fn listen_on_each(
     for address in beside {
         match listen_on(*address) {
             Ok((listener, _)) => listeners.push(listener),
-            Err(error) => tracing::warn!(%error, "the node continues without it"),
+            Err(error) => tracing::warn!(%error, "cannot listen on an additional address; continuing without it"),
         }
     }
     Ok((listeners, bound))

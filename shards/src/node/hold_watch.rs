@@ -35,7 +35,7 @@ impl HoldWatch {
             while ended.recv_timeout(LOCK_LOOK_INTERVAL) == Err(RecvTimeoutError::Timeout) {
                 if hold.look() == HoldState::Taken {
                     spaces.iter().for_each(|space| space.take_away());
-                    let reason = "the file LOCK was removed, and another process has taken the data directory since";
+                    let reason = "the LOCK file was removed, and another process now uses the data directory";
                     // Ignore a failed send: if the receiver is gone, the node is already shutting down.
                     let _ = failed.send(ShardFailure { shard: ShardIndex(0), reason: reason.to_owned() });
                     return;

@@ -71,7 +71,7 @@ pub(crate) fn check(config: &NodeConfig) -> Result<(), StartError> {
     let mut names: Vec<&str> = config.keyspaces.iter().map(|keyspace| keyspace.name.as_str()).collect();
     names.sort_unstable();
     let twice = names.windows(2).find(|pair| pair[0] == pair[1]);
-    twice.map_or(Ok(()), |twice| Err(contradiction(format!("the keyspace {:?} occurs twice", twice[0]))))
+    twice.map_or(Ok(()), |twice| Err(contradiction(format!("the keyspace {:?} is declared twice", twice[0]))))
 }
 
 impl LocalNode {

@@ -340,8 +340,8 @@ impl Node {
             0 => {}
             _ if self.only_stalled_shards_are_left() => tracing::error!(
                 shards,
-                "the disk does not answer; stopping without the shards that are blocked on it. Acknowledged \
-                 writes are on disk, and the process exits when the kernel releases its threads"
+                "the disk is not responding; stopping without the blocked shards. Acknowledged writes are on disk. The \
+                 process exits when the kernel releases its threads"
             ),
             _ => tracing::error!(shards, "some shards did not stop; exiting without them"),
         }
@@ -405,7 +405,7 @@ impl Node {
             if !life.is_stopping.load(Ordering::Acquire) {
                 life.has_failed.store(true, Ordering::Release);
                 let reason = ended.as_ref().err().cloned().unwrap_or_else(|| "it returned".to_owned());
-                tracing::error!(shard = shard.0, reason, "an executor has ended");
+                tracing::error!(shard = shard.0, reason, "a shard's executor exited unexpectedly");
                 // Ignore a failed send: if the receiver is gone, the node is already shutting down.
                 let _ = failed.send(ShardFailure { shard, reason });
             }
@@ -455,7 +455,7 @@ fn mark_clean(directory: NodeDir) -> bool {
     match directory.close_clean() {
         Ok(()) => true,
         Err(error) => {
-            tracing::error!(%error, "the directory could not be marked as clean; the next start begins a new incarnation");
+            tracing::error!(%error, "cannot record a clean shutdown in the data directory; the next start uses a new incarnation");
             false
         }
     }

@@ -21,7 +21,8 @@ const DATA_DEPTH_MAX: usize = 5;
 #[derive(Debug, thiserror::Error)]
 pub enum PreflightError {
     #[error(
-        "only {found} files may be open, {needed} are needed: ulimit -n {needed}, or LimitNOFILE={needed} in the systemd unit"
+        "the open file limit is {found}, but {needed} are needed: run ulimit -n {needed}, or set LimitNOFILE={needed} \
+         in the systemd unit"
     )]
     Descriptors { found: u64, needed: u64 },
     /// A port is taken, or an address does not belong to this machine.

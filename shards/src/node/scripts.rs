@@ -20,7 +20,7 @@ use crate::limits::{SCRIPTS_STUCK_AFTER, SCRIPTS_WAITING_MAX};
 use crate::shard::mesh::{Mesh, WaitForRoom};
 use crate::shard::reactor::Reactor;
 
-const STUCK: &[u8] = b"-BUSY the script thread of this node is stuck; ask another node\r\n";
+const STUCK: &[u8] = b"-BUSY the script thread of this node is stuck; try another node\r\n";
 
 /// A handle for sending scripts to the interpreter thread, which ends when the last handle is dropped.
 #[derive(Clone, Debug)]
@@ -79,7 +79,7 @@ fn run(calls: &Receiver<Box<ScriptCall>>, counts: &CallCounts, mesh: &Mesh) {
             // Replace the interpreter, because its state is unknown after a panic, which is already logged. Clients
             // then resend their script texts.
             interpreter = Interpreter::default();
-            b"-ERR the interpreter has failed on this script\r\n".to_vec()
+            b"-ERR the Lua interpreter failed on this script\r\n".to_vec()
         });
         counts.finished.fetch_add(1, Ordering::Relaxed);
         mesh.run(call.home, WaitForRoom::Always, move |reactor| reactor.finish_script(*call, Some(reply)));

@@ -79,7 +79,7 @@ pub(crate) fn find(
     orders: &Receiver<FoundingOrder>,
 ) -> Result<StartTopology, StartError> {
     let kept = read_topology(&config.data, &config.keyring())?.map(|bytes| DurableState::decode(&bytes)).transpose();
-    let senseless = |error| format!("the file topology in the data directory is invalid: {error}");
+    let senseless = |error| format!("the topology file in the data directory is invalid: {error}");
     let kept = kept.map_err(|error| contradiction(senseless(error)))?;
     let is_kept = kept.is_some();
     let (durable_state, order) = match kept {
@@ -118,7 +118,7 @@ pub(crate) fn find(
     if is_kept && topology.members.len() == 1 && config.join.iter().any(|other| *other != topology.members[0].peer_addr)
     {
         tracing::warn!(
-            "this node is a cluster of its own, and `join` lists other nodes: to join them it needs an empty \
+            "this node is a single-node cluster, but `join` lists other nodes: to join them, start it with an empty \
              data directory"
         );
     }
@@ -142,7 +142,7 @@ pub(crate) fn own_entry<'a>(durable_state: &'a DurableState, name: &str) -> Resu
 
 fn superseded(name: &str) -> StartError {
     let remedy = "start the node with the newer directory or, if that is lost, with an empty one and --join";
-    contradiction(format!("{name} has had another data directory since, and this one is out of date: {remedy}"))
+    contradiction(format!("this data directory is out of date, because {name} has since used a newer one: {remedy}"))
 }
 
 fn no_member(name: &str) -> StartError {

@@ -13,8 +13,9 @@ pub(super) fn is_io_uring_available() -> bool {
         let Err(error) = probe() else { return true };
         tracing::warn!(
             %error,
-            "io_uring is not available, so threads read the disk, at about twice the CPU for each read. A seccomp profile must allow \
-             io_uring_setup, io_uring_enter and io_uring_register, and kernel.io_uring_disabled must be 0"
+            "io_uring is not available; disk reads use threads, at about twice the CPU per read. To enable it, allow \
+             io_uring_setup, io_uring_enter and io_uring_register in the seccomp profile, and set \
+             kernel.io_uring_disabled to 0"
         );
         false
     });

@@ -42,7 +42,7 @@ impl Scheduler {
             Ok(executor) => Ok(Scheduler::Glommio(Box::new(executor))),
             // The usual cause is a locked-memory limit below the 512 KiB that glommio requires.
             Err(error) => Scheduler::plain(core).inspect(|_| {
-                LOGGED.call_once(|| tracing::info!(%error, "glommio cannot start, so tasks run on a plain queue"));
+                LOGGED.call_once(|| tracing::info!(%error, "cannot start glommio; using the fallback task scheduler"));
             }),
         }
     }
@@ -53,7 +53,7 @@ impl Scheduler {
         let refused =
             |reason: &dyn ToString| io::Error::other(format!("cannot run on core {core}: {}", reason.to_string()));
         if CpuSet::MAX_CPU <= core {
-            return Err(refused(&"the number is too high"));
+            return Err(refused(&"the core number is out of range"));
         }
         let mut cores = CpuSet::new();
         cores.set(core);

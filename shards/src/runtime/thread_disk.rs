@@ -169,7 +169,7 @@ impl DiskFile for ThreadFile {
             file.file().sync_data()?;
             // Fail if the file was unlinked while open, because its content is lost once it is closed.
             if file.file().metadata()?.nlink() == 0 {
-                return Err(io::Error::new(io::ErrorKind::NotFound, "the file was removed while it was written"));
+                return Err(io::Error::new(io::ErrorKind::NotFound, "the file was removed while it was being written"));
             }
             Ok(())
         };

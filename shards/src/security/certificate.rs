@@ -71,13 +71,13 @@ pub struct CertificateFiles {
 /// Why the operator's certificate files cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum CertificateError {
-    #[error("{path} has no {wanted} in PEM: {source}", path = path.display())]
+    #[error("{path} contains no {wanted} in PEM format: {source}", path = path.display())]
     Unreadable { path: PathBuf, wanted: &'static str, source: pem::Error },
-    #[error("{path} has no certificate in PEM", path = path.display())]
+    #[error("{path} contains no certificate in PEM format", path = path.display())]
     NoCertificate { path: PathBuf },
     #[error("the key in {path} has a passphrase, which a node cannot ask for: remove it with `openssl pkey -in {path}`", path = path.display())]
     Passphrase { path: PathBuf },
-    #[error("the certificate in {path} has expired, and the current one has not", path = path.display())]
+    #[error("the new certificate in {path} has expired, while the one in use is still valid", path = path.display())]
     Expired { path: PathBuf },
     #[error("the key in {key} cannot be used with the certificate in {certificate}: {source}", key = files.key.display(), certificate = files.certificate.display())]
     Unfit { files: CertificateFiles, source: rustls::Error },

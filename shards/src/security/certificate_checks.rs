@@ -57,7 +57,7 @@ fn fault_of_chain(leaf: &CertificateDer<'_>, issuers: &[CertificateDer<'_>], now
             "is not valid yet: compare its dates with the clock"
         }
         Err(Error::InvalidCertificate(CertificateError::InvalidPurposeContext { .. })) => {
-            "is not for servers: have it issued with the extended key usage serverAuth"
+            "is not valid for server authentication: reissue it with the extended key usage serverAuth"
         }
         // Match on the debug text, because the verifier has no error variant for a CA certificate used as a leaf.
         Err(error) if format!("{error:?}").contains("CaUsedAsEndEntity") => {
@@ -65,7 +65,7 @@ fn fault_of_chain(leaf: &CertificateDer<'_>, issuers: &[CertificateDer<'_>], now
         }
         // The file does not contain the issuer's certificate, which is normal.
         Err(_) if issuers.is_empty() => return None,
-        Err(_) => "is not signed by any certificate that follows it: put its own chain into the file",
+        Err(_) => "is not signed by any certificate that follows it: add its issuer chain to the file",
     };
     Some(fault.to_owned())
 }
@@ -124,7 +124,7 @@ mod tests {
             (vec![signed(valid(0, 2000), &old_issuer), old_ca], "db.example", Some("has expired")),
             (vec![signed(valid(0, 1005), &issuer)], "db.example", Some("expires within 6 days")),
             (vec![signed(valid(1001, 2000), &issuer)], "db.example", Some("is not valid yet")),
-            (vec![signed(of_client, &issuer)], "db.example", Some("is not for servers")),
+            (vec![signed(of_client, &issuer)], "db.example", Some("is not valid for server")),
             (vec![valid(0, 2000).self_signed(&key).expect("signed").der().clone()], "db.example", Some("self-signed")),
             (vec![ca], "db.example", Some("is a CA certificate")),
         ] {

@@ -55,7 +55,7 @@ impl NodeTls {
     fn new(pkcs8: Vec<u8>) -> Result<NodeTls, Error> {
         let private = PrivateKeyDer::Pkcs8(PrivatePkcs8KeyDer::from(pkcs8));
         let signing = library::sign::any_ecdsa_type(&private)?;
-        let public = signing.public_key().ok_or(Error::General("the key has no public part".to_owned()))?;
+        let public = signing.public_key().ok_or(Error::General("cannot derive the public key".to_owned()))?;
         let public = CertificateDer::from(public.as_ref().to_vec());
         let key = key_of(&public);
         let identity = Arc::new(CertifiedKey::new(vec![public], signing));
@@ -134,7 +134,8 @@ impl KeyVerifier {
             return Ok(());
         }
         Err(Error::General(
-            "another node answers, or one whose data directory is new; without `join` it is a cluster of its own"
+            "unexpected peer key: it is a different node, or has a new data directory (without `join` it is a cluster \
+             of its own)"
                 .to_owned(),
         ))
     }

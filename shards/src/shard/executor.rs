@@ -79,8 +79,7 @@ pub(crate) async fn run_shard(parts: ExecutorParts) -> bool {
     spawn_detached(dial_loop(reactor.clone()));
     spawn_detached(turn_loop(reactor.clone()));
     for (port, listener) in listeners {
-        let listener =
-            Listener::new(listener).unwrap_or_else(|error| panic!("no connections can be accepted: {error}"));
+        let listener = Listener::new(listener).unwrap_or_else(|error| panic!("cannot accept connections: {error}"));
         spawn_detached(accept_loop(reactor.clone(), port, listener));
     }
     reactor.turn(Reactor::report);
