@@ -247,7 +247,7 @@ fn stop_with_parent(parent: u32) -> Result<(), Failure> {
     if getppid().map(Pid::as_raw_nonzero).map(|pid| pid.get() as u32) == Some(parent) {
         return Ok(());
     }
-    Err(Failure::new(Exit::Failed, "the process that started this node has ended"))
+    Err(Failure::new(Exit::Failed, "the parent process of this node has exited"))
 }
 
 fn failed<E: Display>(what: &str) -> impl FnOnce(E) -> Failure {

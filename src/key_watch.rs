@@ -130,8 +130,10 @@ fn warnings_of(members: &[Named<'_>]) -> Vec<String> {
     }
     if 1 < by_first_key.len() {
         let groups: Vec<String> = by_first_key.values().map(|names| names.join(", ")).collect();
-        warnings
-            .push(format!("the first cluster key differs ({}): do not remove any key yet", groups.join(" against ")));
+        warnings.push(format!(
+            "the first cluster key differs between nodes ({}): do not remove any key yet",
+            groups.join(" against ")
+        ));
     }
     for (name, report) in members.iter().filter(|(_, report)| 0 < report.plain_bytes) {
         warnings.push(format!(
@@ -160,7 +162,10 @@ mod tests {
             (["", "", ""], ""),
             (["a", "", ""], "no cluster key is set on n2, n3, so files there are not encrypted"),
             (["a", "a", "a"], ""),
-            (["ba", "a", "a"], "the first cluster key differs (n2, n3 against n1): do not remove any key yet"),
+            (
+                ["ba", "a", "a"],
+                "the first cluster key differs between nodes (n2, n3 against n1): do not remove any key yet",
+            ),
             (["ba", "ba", "ba"], ""),
             (["b", "ba", "ba"], ""),
         ] {

@@ -28,8 +28,8 @@ pub(crate) fn can_lose(availability: &Availability) -> String {
 pub(crate) fn refused_default(RefusedDefault { keyspace, is_write }: &RefusedDefault) -> String {
     let (requests, flag) = if *is_write { ("writes", "--write") } else { ("reads", "--read") };
     format!(
-        "{requests} of {keyspace} wait for more replicas than there would be, and are refused: `rondo keyspace alter {keyspace} {flag} quorum` \
-         changes that"
+        "{requests} of {keyspace} would be refused for lack of replicas: lower the level with `rondo keyspace alter \
+         {keyspace} {flag} quorum`"
     )
 }
 

@@ -203,8 +203,8 @@ fn describe(trouble: Trouble, names: &Names<'_>, facts: &Facts<'_>) -> (String, 
         Trouble::NoQuorum => no_quorum(&format!("Some keys have no quorum at {list}"), false, absent, None),
         Trouble::DiskSlow => (
             format!("The disk of {list} is slow: its writes take {DISK_SLOW_LAG:?} or longer."),
-            "Requests that need that replica are as slow. Check the disk and its other users, and do not \
-             restart any other node meanwhile."
+            "Requests that need that replica are slow too. Check the disk and what else uses it, and do not restart \
+             any other node meanwhile."
                 .into(),
         ),
         Trouble::ScriptsStuck => (

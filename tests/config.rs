@@ -67,7 +67,7 @@ fn a_bad_file_is_refused_with_its_line_and_a_remedy() {
         ("data = \"d\"\n[[keyspace]]\nname = \"A\"\n", 3, "lower-case"),
         ("data = \"d\"\n[[keyspace]]\nname = \"a\"\npolicy = \"newest\"\n", 4, "siblings"),
         ("data = \"d\"\n[[keyspace]]\nname = \"a\"\nreplicas = 17\n", 4, "16"),
-        ("data = \"d\"\n[[keyspace]]\nname = \"a\"\nread = 4\n", 4, "read waits for 4"),
+        ("data = \"d\"\n[[keyspace]]\nname = \"a\"\nread = 4\n", 4, "read requires 4"),
         ("data = \"d\"\n[[keyspace]]\nname = \"a\"\nwrite = 0\n", 4, "not a valid consistency level"),
         ("data = \"d\"\n[[keyspace]]\nname = \"a\"\nquorum = \"loose\"\n", 4, "sloppy"),
         ("data = \"d\"\n[[keyspace]]\nname = \"a\"\nttl = \"soon\"\n", 4, "12h"),

@@ -127,7 +127,7 @@ fn a_cluster_is_secured_and_its_members_are_changed() {
     }
     shell.wait_for("rondo status --admin-port ADDR", 0, "All is well");
     shell.wait_for("rondo status --admin ADDR", 0, "All is well");
-    shell.expect("rondo user remove anonymous", 3, "closed already");
+    shell.expect("rondo user remove anonymous", 3, "already disabled");
     cluster.node(1).stop();
     cluster.node(1).launch();
     shell.run("until rondo status --addr ADDR,ADDR > /dev/null; do sleep 1; done");

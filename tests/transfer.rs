@@ -77,9 +77,9 @@ fn each_row_is_stored_or_set_aside_and_the_last_duplicate_wins() {
     assert_eq!(shell.run("rondo get p:k7; rondo get p:k8; rondo get p:k9"), "lastla\"st009");
     let rejects = records_of(&shell.run("cat rows.csv.rejected.jsonl; test ! -e rows.csv.progress"));
     assert_eq!((&rejects[0]["row"], &rejects[1]["line"], rejects.len()), (&json!("short"), &json!(5006), 2));
-    shell.expect("rondo import rows.csv --rejects ./rows.csv", 2, "names the input");
+    shell.expect("rondo import rows.csv --rejects ./rows.csv", 2, "same file as the input");
     for input in ["'[{\"op\":\"get\"}]'", "key,value"] {
-        shell.expect(&format!("echo {input} | rondo batch -"), 2, "one object a line");
+        shell.expect(&format!("echo {input} | rondo batch -"), 2, "one object per line");
     }
 }
 

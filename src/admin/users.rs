@@ -145,7 +145,7 @@ fn changed(topology: &Topology, order: UserOrder) -> Result<(Access, Value), Ref
         }
         UserOrder::Remove { name, .. } if access.remove(&name) => json!({ "name": name }),
         UserOrder::Remove { name, .. } if name == ANONYMOUS => {
-            return Err(refusal(StatusCode::NOT_FOUND, "the cluster is closed already: each client needs a login"));
+            return Err(refusal(StatusCode::NOT_FOUND, "anonymous access is already disabled"));
         }
         UserOrder::Remove { name, .. } => return Err(unknown(&name)),
         order @ (UserOrder::RenewCa | UserOrder::AddCa | UserOrder::RetireCa) => {

@@ -227,7 +227,7 @@ impl Rest {
             }
             "/v1/openapi.json" => other_method(&head.method, "GET, HEAD"),
             _ => {
-                let detail = "keys are at /v1/kv/KEYSPACE/KEY; /v1/openapi.json describes all";
+                let detail = "keys are at /v1/kv/KEYSPACE/KEY; /v1/openapi.json describes the API";
                 Err(Problem::bad(StatusCode::NOT_FOUND, "no_such_path", detail))
             }
         }

@@ -79,7 +79,7 @@ impl Followed {
         };
         let key_bytes: usize = keys.iter().map(Bytes::len).sum();
         if WATCH_KEYS_MAX < keys.len() || WATCH_KEYS_BYTES_MAX < key_bytes {
-            return Err(Problem::bad_request("a watch has at most 1024 keys, with 256 KiB in total: use a prefix"));
+            return Err(Problem::bad_request("a watch is limited to 1024 keys and 256 KiB in total: use a prefix"));
         }
         // Count the key bytes several times, because the request to each replica holds its own copy of the keys.
         Ok(API_WATCH_BYTES + API_WATCH_KEY_BYTES * keys.len() + 8 * key_bytes)
@@ -95,7 +95,7 @@ impl Subscription {
     ) -> Result<Subscription, Problem> {
         let (client, memory) = (rest.client(head).await?, &rest.followers);
         let bytes = followed.bytes(&client)?.min(API_FOLLOWERS_BYTES_MAX) as u32;
-        let full = |_| Problem::busy("the node has its maximum of watches over REST and gRPC; try another node");
+        let full = |_| Problem::busy("the node has reached its limit of REST and gRPC watches; try another node");
         let permit = Arc::clone(&memory.states).try_acquire_many_owned(bytes).map_err(full)?;
         let (options, values) = (Options::new().keyspace(keyspace), Arc::clone(&memory.values));
         let source = match followed {

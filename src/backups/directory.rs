@@ -18,7 +18,7 @@ pub(super) fn resolve(to: &Path, data: &Path) -> Result<PathBuf, String> {
     let (existing, part) = to
         .ancestors()
         .find_map(|part| Some((part.canonicalize().ok()?, part)))
-        .ok_or_else(|| format!("no part of {} exists", to.display()))?;
+        .ok_or_else(|| format!("neither {} nor any of its parent directories exists", to.display()))?;
     // Compare device and inode numbers: a directory that is mounted twice has several paths.
     let number = |path: &Path| fs::metadata(path).map(|found| (found.dev(), found.ino()));
     let own = number(data).map_err(failed)?;
@@ -33,7 +33,7 @@ pub(super) fn resolve(to: &Path, data: &Path) -> Result<PathBuf, String> {
     if is_private(&existing, &mounts, std::env::var_os("NOTIFY_SOCKET").is_some()) {
         let remedy = "choose another directory, and allow it with ReadWritePaths= in the unit";
         return Err(format!(
-            "{} is private to the service (PrivateTmp), and vanishes when it stops; {remedy}",
+            "{} is private to the service (PrivateTmp), and is deleted when it stops; {remedy}",
             to.display()
         ));
     }

@@ -67,7 +67,7 @@ impl S3Address {
             !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte))
         };
         let prefix = ObjectPath::parse(prefix).ok().filter(|_| is_name(bucket));
-        let prefix = prefix.ok_or("write s3://BUCKET/PREFIX, without an empty part, . or .. in the prefix")?;
+        let prefix = prefix.ok_or("expected s3://BUCKET/PREFIX, with no empty, . or .. segment in the prefix")?;
         let mut address = S3Address { bucket: bucket.to_owned(), prefix, endpoint: None, region: None };
         for option in query.split('&').filter(|option| !option.is_empty()) {
             match option.split_once('=') {
@@ -75,7 +75,7 @@ impl S3Address {
                 Some(("region", name)) if is_name(name) => address.region = Some(name.to_owned()),
                 _ => {
                     return Err(format!(
-                        "an s3:// URL takes only endpoint=http(s)://HOST and region=NAME; keys go into {KEYS}"
+                        "an s3:// URL takes only endpoint=http(s)://HOST and region=NAME; set credentials in {KEYS}"
                     ));
                 }
             }
@@ -168,8 +168,8 @@ impl S3Bucket {
             (_, "NoSuchBucket") => "create the bucket, or correct its name".to_owned(),
             (Some(404), _) => return (io::ErrorKind::NotFound.into(), false),
             (Some(416), _) => return (io::ErrorKind::UnexpectedEof.into(), false),
-            (_, "RequestTimeTooSkewed") => "set this machine's clock".to_owned(),
-            (Some(401 | 403), _) => format!("check {KEYS}, and the rights of that key"),
+            (_, "RequestTimeTooSkewed") => "correct this machine's clock".to_owned(),
+            (Some(401 | 403), _) => format!("check {KEYS}, and the permissions of that key"),
             (Some(300..=400), _) => "check the endpoint and the region in the URL".to_owned(),
             (Some(_), _) => "check the server's log and its free space".to_owned(),
             (None, _) => "check the endpoint, and that the server runs".to_owned(),
@@ -264,7 +264,7 @@ impl Drop for S3Upload {
         let S3Upload { bucket, path, id, is_complete, .. } = self;
         if !*is_complete && let Err(error) = bucket.runtime.block_on(bucket.store.abort_multipart(path, id)) {
             let (error, _) = bucket.explain(&error);
-            tracing::warn!(url = bucket.url, %error, "an upload was not aborted; a lifecycle rule of the bucket removes its parts");
+            tracing::warn!(url = bucket.url, %error, "cannot abort a multipart upload; use a bucket lifecycle rule to remove its parts");
         }
     }
 }

@@ -99,7 +99,7 @@ fn parse(line: &[u8]) -> Result<Step, String> {
         let found = if start.starts_with('[') { "an array" } else { "other text" };
         let odd = name_odd_character(text).map_or_else(String::new, |odd| format!("; {odd}"));
         return Err(format!(
-            "expected one object a line, found {found}{odd}; `rondo import` reads CSV and JSON arrays"
+            "expected one object per line, found {found}{odd}; `rondo import` reads CSV and JSON arrays"
         ));
     }
     let written: WrittenOperation = serde_json::from_str(text).map_err(|error| match name_odd_character(text) {

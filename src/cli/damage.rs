@@ -171,7 +171,7 @@ fn confirm(told: impl FnOnce(&mut dyn Write) -> std::io::Result<()>) -> Result<(
     out.flush()?;
     let mut answer = String::new();
     std::io::stdin().lock().read_line(&mut answer)?;
-    if answer.trim() == "yes" { Ok(()) } else { Err(Failure::new(Exit::Refused, "nothing was accepted")) }
+    if answer.trim() == "yes" { Ok(()) } else { Err(Failure::new(Exit::Refused, "cancelled: no loss was accepted")) }
 }
 
 /// Reads each shard's wounds (ranges with lost data) as JSON, or the error that prevents reading them. Changes nothing

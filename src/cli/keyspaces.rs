@@ -102,8 +102,8 @@ fn refused_to_redis_clients(order: &KeyspaceOrder) -> Option<String> {
         _ => return None,
     };
     Some(format!(
-        "It is database {database} of Redis clients. With the policy {policy} it refuses {refused}. If they need these, drop it: their \
-         first command creates it with the policy register."
+        "This is Redis database {database}. With the policy {policy} it refuses {refused}. If Redis clients need \
+         these, drop the keyspace: their first command recreates it with the policy register."
     ))
 }
 

@@ -86,7 +86,7 @@ pub(crate) fn lock(arguments: &LockArguments) -> Outcome {
             running.end().map_err(failed)?;
             return Err(Failure::new(
                 Exit::CutShort,
-                format!("the lock {:?} was lost: the command was ended", arguments.name),
+                format!("the lock {:?} was lost: the command was terminated", arguments.name),
             ));
         }
         // Forward signals to the command, except Ctrl-C on a terminal, which already reaches the whole foreground
@@ -102,7 +102,7 @@ pub(crate) fn lock(arguments: &LockArguments) -> Outcome {
         Ok(false) => {
             return Err(Failure::new(
                 Exit::CutShort,
-                format!("the lock {:?} was lost as the command ended", arguments.name),
+                format!("the lock {:?} was lost just as the command finished", arguments.name),
             ));
         }
         Err(error) => eprint_line(format!("rondo: cannot release the lock, so it expires with its lease: {error}")),
@@ -154,7 +154,7 @@ impl Running {
 pub(crate) fn exec(ExecArguments { parent, command }: &ExecArguments) -> Outcome {
     let is_bound = set_parent_process_death_signal(Some(Signal::KILL)).is_ok() && getppid() == Pid::from_raw(*parent);
     if !is_bound {
-        return Err(Failure::new(Exit::Failed, "the process that holds the lock has ended"));
+        return Err(Failure::new(Exit::Failed, "the process that holds the lock has exited"));
     }
     let error = Command::new(&command[0]).args(&command[1..]).exec();
     eprint_line(format!("rondo: cannot run {}: {error}", command[0].display()));

@@ -22,7 +22,7 @@ impl RedisServer {
     /// Connects and logs in. If the URL has no password, `REDISCLI_AUTH` is used, as by `redis-cli`.
     pub(super) fn connect(url: &str) -> Result<RedisServer, Failure> {
         // The URL may contain a password, so no message repeats it.
-        let form = "write redis://[USER:PASSWORD@]HOST[:PORT][/DATABASE], or rediss://… for TLS";
+        let form = "expected redis://[USER:PASSWORD@]HOST[:PORT][/DATABASE], or rediss://… for TLS";
         let mut info = url.into_connection_info().map_err(|_| bad_input(format!("the URL is not valid: {form}")))?;
         let settings = info.redis_settings().clone();
         let database = settings.db();

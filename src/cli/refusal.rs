@@ -26,10 +26,10 @@ fn describe(
         }
         // The keyspace exists, so the user lacks permission: nodes return the same refusal in both cases.
         (Refusal::UnknownKeyspace, Some(_)) => Some(format!(
-            "this user has no right to do that in keyspace {asked:?}: an admin grants it with `rondo user set`"
+            "this user has no permission to do that in keyspace {asked:?}: an admin grants it with `rondo user set`"
         )),
         (Refusal::BadQuorum, Some(Keyspace { policy: ConflictPolicy::Register, .. })) => Some(format!(
-            "{asked} is a keyspace of registers, where a majority always decides: omit the number of replicas"
+            "{asked} is a register keyspace, which always uses a majority quorum: omit the number of replicas"
         )),
         (Refusal::BadQuorum, Some(Keyspace { replicas, .. })) => {
             let Some(Level::Count(count)) = level else { return None };
@@ -41,8 +41,8 @@ fn describe(
             };
             let most = if copies > 1 { format!("1 to {copies}") } else { "1".to_owned() };
             Some(format!(
-                "{count} replicas cannot answer: {asked} keeps each key on {replicas} nodes (N = \
-                 {replicas}){few}; use {most}, one, quorum or all"
+                "{count} replicas are too many: {asked} keeps each key on {replicas} nodes (N = {replicas}){few}; use \
+                 {most}, one, quorum or all"
             ))
         }
         _ => None,
@@ -65,11 +65,11 @@ mod tests {
         let unknown = told(Refusal::UnknownKeyspace, 3, "cart", 1);
         assert!(unknown.contains("no keyspace \"cart\"; there are: default, registers"), "{unknown}");
         let forbidden = told(Refusal::UnknownKeyspace, 3, "default", 1);
-        assert!(forbidden.contains("no right") && forbidden.contains("rondo user set"), "{forbidden}");
+        assert!(forbidden.contains("no permission") && forbidden.contains("rondo user set"), "{forbidden}");
         let many = told(Refusal::BadQuorum, 5, "default", 5);
         assert!(many.starts_with("5 replicas") && many.contains("N = 3); use 1 to 3"), "{many}");
         let few = told(Refusal::BadQuorum, 2, "default", 3);
         assert!(few.contains("there are 2 nodes; use 1 to 2"), "{few}");
-        assert!(told(Refusal::BadQuorum, 3, "registers", 2).contains("a majority always decides"));
+        assert!(told(Refusal::BadQuorum, 3, "registers", 2).contains("uses a majority quorum"));
     }
 }

@@ -84,7 +84,7 @@ impl Target {
                 Error::Rejected { .. } => return Failure { exit, message },
                 // An HTTP port's response does not parse as a welcome frame.
                 Error::Unreachable { reason, .. } if reason.contains("welcome") => {
-                    "is it the port for clients (7600 by default), and not that for HTTP?"
+                    "check that this is the client port (7600 by default), not an HTTP port"
                 }
                 _ => {
                     "is the node running? Set its address with --addr; `rondo dev` starts a cluster to try \

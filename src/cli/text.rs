@@ -89,7 +89,7 @@ pub(crate) fn parse_context(text: &str) -> Result<Context, String> {
     URL_SAFE_NO_PAD
         .decode(text.trim())
         .map(Context::from_bytes)
-        .map_err(|error| format!("not a context that rondo printed: {error}"))
+        .map_err(|error| format!("not a context printed by rondo: {error}"))
 }
 
 /// Adds `bytes` to a JSON object: as text in the field `NAME` if they are UTF-8, and otherwise as base64 in the field
@@ -179,7 +179,7 @@ pub(crate) fn parse_part(typed: &str) -> Result<(u16, u16), String> {
     let part =
         typed.split_once('/').and_then(|(index, count)| Some((index.trim().parse().ok()?, count.trim().parse().ok()?)));
     part.filter(|(index, count)| index < count)
-        .ok_or_else(|| "write INDEX/COUNT, counted from 0: 0/4 to 3/4".to_owned())
+        .ok_or_else(|| "expected INDEX/COUNT with a zero-based index, such as 0/4 to 3/4".to_owned())
 }
 
 #[cfg(test)]

@@ -81,7 +81,7 @@ impl Record {
             return Ok(Record { key, values: vec![line.into_value()?] });
         }
         if line.value.is_some() || line.value_base64.is_some() || line.expires_at.is_some() {
-            return Err("with \"siblings\", each value and expiry time belongs to a sibling".to_owned());
+            return Err("with \"siblings\", values and expiry times must be set inside each sibling".to_owned());
         }
         Ok(Record { key, values: siblings.into_iter().map(Line::into_value).collect::<Result<_, _>>()? })
     }
@@ -95,7 +95,7 @@ impl Line<'_> {
 
     fn into_value(self) -> Result<ExpiringValue, String> {
         if self.key.is_some() || self.key_base64.is_some() || !self.siblings.is_empty() {
-            return Err("a sibling has only a value and an expiry time".to_owned());
+            return Err("a sibling may only have a value and an expiry time".to_owned());
         }
         Ok(ExpiringValue { bytes: bytes_of("value", self.value, self.value_base64)?, expires_at: self.expires_at })
     }

@@ -194,7 +194,7 @@ pub(super) fn known(admin: &AdminAddress, answer: HttpAnswer) -> Result<HttpAnsw
     // A node that supports this path answers in JSON or names what it did not find. A generic 404 page means an older
     // version.
     if answer.status == 404 && answer.body.starts_with("rondo\n") {
-        let what = format!("{admin} runs a version that has no users: upgrade all nodes first");
+        let what = format!("{admin} runs a version that does not support users: upgrade all nodes first");
         return Err(Failure::new(Exit::Refused, what));
     }
     Ok(answer)

@@ -108,7 +108,7 @@ fn resolve_level(what: &str, said: &Value, replicas: u8) -> Result<Level, Compla
     };
     match level {
         Some(Level::Count(count)) if count > replicas => Err((
-            format!("{what} waits for {count} replicas, and the keyspace has {replicas}"),
+            format!("{what} requires {count} replicas, but the keyspace has {replicas}"),
             format!("choose 1 to {replicas}, or raise replicas"),
         )),
         Some(level) => Ok(level),

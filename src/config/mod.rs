@@ -50,10 +50,11 @@ impl Settings {
         let text = text.map_err(|error| {
             let remedy = match error {
                 TextFileError::Io(_) => {
-                    "check the path and that this user may read it; `rondo serve --data DIR --print-config` prints one to start from"
+                    "check the path and its permissions; `rondo serve --data DIR --print-config` prints a sample \
+                     configuration"
                 }
                 TextFileError::TooLong { .. } | TextFileError::NotText { .. } => {
-                    "`rondo serve --data DIR --print-config` prints such a file"
+                    "`rondo serve --data DIR --print-config` prints a sample configuration"
                 }
             };
             let file = file.display();

@@ -23,7 +23,7 @@ fn is_of_name(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || b"._-".contains(&byte)
 }
 
-pub(super) const ADDRESS_FORM: &str = "write ADDRESS:PORT, for example 127.0.0.1:7600 or [::1]:7600";
+pub(super) const ADDRESS_FORM: &str = "use ADDRESS:PORT, for example 127.0.0.1:7600 or [::1]:7600";
 
 /// Checks for `IP:PORT`, `[IPv6]:PORT` or `NAME:PORT`, short enough for the wire protocol. Does not resolve the name.
 pub(super) fn check_address(address: &str) -> Result<(), Complaint> {

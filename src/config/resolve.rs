@@ -167,7 +167,7 @@ fn resolve_redis_rules(keys: &Keys, problems: &mut Problems) -> RedisRules {
     let said = keys.redis_multi.as_str();
     if !["in-order", "one-key"].contains(&said) {
         let remedy = "choose in-order, or one-key to refuse transactions that are not atomic";
-        problems.add("redis-multi", format!("redis-multi is {said:?}"), remedy);
+        problems.add("redis-multi", format!("invalid redis-multi value {said:?}"), remedy);
     }
     RedisRules { may_flush: keys.redis_flush, has_atomic_multi: said == "one-key", is_cluster: keys.redis_cluster }
 }
@@ -276,7 +276,7 @@ fn resolve_shards(keys: &Keys, machine: &Machine, problems: &mut Problems) -> (N
     let most = cores.len();
     let wanted = keys.shards.unwrap_or(default as i64);
     if !(1..=most as i64).contains(&wanted) {
-        let what = format!("{wanted} shards, and this process may use {most} cores");
+        let what = format!("cannot run {wanted} shards: this process may use {most} cores");
         problems.add("shards", what, format!("choose 1 to {most}, or give the process more cores"));
     }
     let count = wanted.clamp(1, most.min(usize::from(u16::MAX)) as i64) as u16;
@@ -300,7 +300,7 @@ fn check_listeners(keys: &Keys, places: &[(&str, &ListenAt)], problems: &mut Pro
         }
         if address.port() != 0 && places[..index].iter().any(|(_, place)| place.first == *address) {
             let what = format!("{address} is used for two purposes");
-            problems.add(key, what, "give clients, peers, admin, HTTP and Redis clients a port each");
+            problems.add(key, what, "use a separate port for clients, peers, admin, HTTP and Redis");
         }
     }
 }
@@ -339,7 +339,7 @@ fn check_advertised(keys: &Keys, listen: SocketAddr, peer_listen: SocketAddr, pr
 
 fn check_http_hosts(keys: &Keys, problems: &mut Problems) {
     for name in keys.http_hosts.iter().filter(|name| !is_host_name(name)) {
-        let remedy = "write names without a port; IP addresses and localhost are always accepted";
+        let remedy = "use host names without a port; IP addresses and localhost are always accepted";
         problems.add("http-hosts", format!("{name:?} is not a valid host name"), remedy);
     }
 }
@@ -359,13 +359,13 @@ fn resolve_memory(node: &mut NodeConfig, keys: &Keys, machine: &Machine) {
 fn check_memory(node: &NodeConfig, memory: Option<u64>, keys: &Keys, problems: &mut Problems) {
     let bound = MemoryBound::of(node);
     if let Some(allowed) = keys.memory_mib.filter(|mib| (*mib as u64) << 20 < bound.total()) {
-        let what = format!("memory-mib is {allowed}, and the node may use {bound} (for {} shards)", node.shards);
+        let what = format!("memory-mib is {allowed}, but the node may use {bound} (for {} shards)", node.shards);
         problems.add("memory-mib", what, "raise it, or lower shards or the other settings that end in -mib");
     }
     let Some(memory) = memory.filter(|memory| *memory < MemoryBound::required(node)) else { return };
     let (has, shards) = (memory >> 20, node.shards);
     let what =
-        format!("the node may use {bound} (for {shards} shards), and this machine or control group has {has} MiB");
+        format!("the node may use {bound} (for {shards} shards), but this machine or control group has {has} MiB");
     // Attribute the problem to the largest setting.
     let shares = [
         (keys.memtable_mib, "memtable-mib"),
@@ -378,7 +378,8 @@ fn check_memory(node: &NodeConfig, memory: Option<u64>, keys: &Keys, problems: &
     problems.add(
         largest,
         what,
-        "lower cache-mib, store-cache-mib, memtable-mib or filter-mib (each is per shard), or memory-mib or shards, or give it more memory",
+        "lower cache-mib, store-cache-mib, memtable-mib, filter-mib (each is per shard), memory-mib or shards, or add \
+         memory",
     );
 }
 

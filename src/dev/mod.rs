@@ -132,7 +132,7 @@ fn wait_until_well(
         for child in children.iter_mut() {
             if let Some(how) = child.end() {
                 let (name, log) = (&child.node.name, child.node.log_tail());
-                return failed(format!("{name} ended before it was ready ({how}); its log ends with:\n{log}"));
+                return failed(format!("{name} exited before it was ready ({how}); its log ends with:\n{log}"));
             }
             unready = unready.or(unready_reason(child, reasons)?.map(|reason| (&child.node, reason)));
         }

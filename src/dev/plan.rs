@@ -151,7 +151,8 @@ impl Plan {
             Some(stopped) => stopped.clone(),
             None => {
                 let free = (1..=DEV_NODES_MAX).find(|number| !kept.contains(number));
-                let free = free.ok_or_else(|| bad(format!("there are {} nodes already", kept.len())))?;
+                let free = free
+                    .ok_or_else(|| bad(format!("cannot add a node: the limit of {} nodes is reached", kept.len())))?;
                 Plan::lay_out(&arguments, &[free], usable)?.nodes.remove(0)
             }
         };

@@ -78,7 +78,7 @@ pub(super) fn plan(lifecycle: &Lifecycle, order: BackupOrder, common: Option<Str
     let seen = |node: &Node| (node.status(), node.lineages().to_vec(), node.data().to_owned(), node.keyring().clone());
     let (status, lineages, data, keyring) = lifecycle.with_node(seen).ok_or(NotBegun::NotServing)?;
     if order.full && order.parent.is_some() {
-        return Err(NotBegun::bad("a full backup has no parent; specify only one of the two"));
+        return Err(NotBegun::bad("a full backup cannot have a parent; specify only one of the two"));
     }
     if let Some(keyspace) = &order.keyspace
         && !status.view.keyspaces.iter().any(|known| known.name == *keyspace)
@@ -198,7 +198,7 @@ fn describe(manifest: &BackupManifest, base: &Base, path: &Path) -> Ended {
     });
     let (state, message) = match losses.first() {
         None => (JobState::Done, String::new()),
-        Some(first) => (JobState::Damaged, format!("not everything could be read ({} places): {first}", losses.len())),
+        Some(first) => (JobState::Damaged, format!("some data could not be read ({} places): {first}", losses.len())),
     };
     Ended { state, message, result }
 }

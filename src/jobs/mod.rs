@@ -43,7 +43,7 @@ pub(crate) use totals::Totals;
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub(crate) enum NotBegun {
     /// A job of the same kind is already running.
-    #[error("a {} is running already (job {id}); wait for it to finish, or cancel it", kind.word())]
+    #[error("a {} is already running (job {id}); wait for it to finish, or cancel it", kind.word())]
     Running { id: u64, kind: JobKind },
     /// The request is invalid; nothing was changed.
     #[error("{0}")]
@@ -159,7 +159,7 @@ impl Jobs {
         let body = move || {
             let ended = catch_unwind(AssertUnwindSafe(|| work(&lifecycle, &at_work))).unwrap_or_else(|_| {
                 at_work.stop.store(true, Ordering::Release);
-                Ended::failed("it panicked; see the node's log")
+                Ended::failed("the job panicked; see the node's log")
             });
             totals.count(kind, &ended);
             at_work.end(ended);

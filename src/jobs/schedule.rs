@@ -49,7 +49,7 @@ fn begin(jobs: &Jobs, schedule: ScrubSchedule) {
         Ok(id) => tracing::info!(job = id, share_percent = schedule.share_percent, "the scheduled scrub has begun"),
         // A scrub is already running, or the node is not serving; try again at the next check.
         Err(NotBegun::Running { kind: JobKind::Scrub, .. } | NotBegun::NotServing) => {}
-        Err(error) => tracing::warn!(?error, "the scheduled scrub could not begin"),
+        Err(error) => tracing::warn!(?error, "the scheduled scrub could not start"),
     }
 }
 

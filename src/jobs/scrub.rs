@@ -90,7 +90,7 @@ fn conclude(plan: &Plan, job: &Job, found: Scrubbed, ended: usize) -> Ended {
     let (state, message) = match (job.is_cancelled(), found.cut_short, first) {
         (true, _, _) => (JobState::Cancelled, "it was cancelled; damage found so far is counted".to_owned()),
         (false, Some(why), _) => (JobState::Failed, why),
-        (false, None, _) if ended < plan.shards => (JobState::Failed, "a shard ended before its scrub did".to_owned()),
+        (false, None, _) if ended < plan.shards => (JobState::Failed, "a shard stopped during its scrub".to_owned()),
         (false, None, Some(first)) => (JobState::Damaged, format!("{} damaged places: {first}", found.damaged)),
         (false, None, None) => (JobState::Done, String::new()),
     };

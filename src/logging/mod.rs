@@ -71,7 +71,7 @@ pub(crate) fn parse(levels: &str) -> Result<Targets, String> {
     // A misspelt level parses as an area, so this check catches it too.
     let is_area = |name: &str| name.split("::").next().is_some_and(|first| AREAS.contains(&first));
     match targets.iter().find(|(area, _)| !is_area(area)) {
-        Some((name, _)) => Err(format!("{name:?} is neither a log level nor an area")),
+        Some((name, _)) => Err(format!("{name:?} is neither a log level nor a log area")),
         None => Ok(targets),
     }
 }

@@ -23,9 +23,8 @@ static STDOUT: OnceLock<LineWriter> = OnceLock::new();
 /// Starts the writer threads, so that output never blocks on a slow reader. Notices of dropped lines and panic messages
 /// use `format`.
 pub(crate) fn begin(format: LogFormat) -> io::Result<()> {
-    let missing = move |lines| {
-        line(format, "WARN", &format!("{lines} lines of the log are missing here: the log output was too slow"))
-    };
+    let missing =
+        move |lines| line(format, "WARN", &format!("{lines} log lines were dropped: the log output was too slow"));
     // Write to duplicates of the descriptors, bypassing the standard library's stream locks, whose holder may be
     // blocked.
     let open = |output: BorrowedFd<'_>| output.try_clone_to_owned().map(File::from);

@@ -39,7 +39,7 @@ impl Query {
                 }
                 _ => {
                     return Err(bad(&format!(
-                        "expected keyspace, {}, with %XX for bytes that are not text",
+                        "unknown query parameter: expected keyspace, {} (use %XX for binary bytes)",
                         names.join(", ")
                     )));
                 }

@@ -69,7 +69,7 @@ pub(super) fn advise(topology: &Topology, status: &NodeStatus) -> Result<Value, 
     };
     let joined = racks.into_iter().map(join).collect::<Result<Vec<_>, Refusal>>()?;
     let best = joined.into_iter().min_by_key(fullest);
-    let (rack, joined, goal) = best.ok_or_else(|| conflict("there is no member"))?;
+    let (rack, joined, goal) = best.ok_or_else(|| conflict("the cluster has no members"))?;
     let moves = moves_json(&joined, &goal, status)?;
     let own = moves["members"].as_array().into_iter().flatten().find(|member| member["name"] == status.name.as_str());
     let kept = |field: &str| own.and_then(|own| own[field].as_f64()).unwrap_or(0.0);

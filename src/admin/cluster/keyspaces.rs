@@ -68,7 +68,7 @@ pub(super) fn keyspaces_json(topology: &Topology) -> Vec<Value> {
 /// `known`, or else from the defaults.
 pub(super) fn keyspace_of(order: &KeyspaceOrder, known: Option<&Keyspace>) -> Result<Keyspace, Refusal> {
     if !is_keyspace_name(&order.name) {
-        let why = format!("the name is {:?}: use 1 to 64 of a-z 0-9 _ -", order.name);
+        let why = format!("invalid keyspace name {:?}: use 1 to 64 of the characters a-z 0-9 _ -", order.name);
         return Err(refusal(StatusCode::BAD_REQUEST, why));
     }
     let policy = |said: &str| {
@@ -81,7 +81,7 @@ pub(super) fn keyspace_of(order: &KeyspaceOrder, known: Option<&Keyspace>) -> Re
     set(&mut keyspace.write, "write", &order.write, str::parse)?;
     set(&mut keyspace.quorum, "the quorum", &order.quorum, |said| parse_quorum(said).ok_or("choose strict or sloppy"))?;
     set(&mut keyspace.ttl, "the time to live", &order.ttl, parse_lifetime)?;
-    set(&mut keyspace.ttl_max, "the longest time to live", &order.ttl_max, parse_lifetime)?;
+    set(&mut keyspace.ttl_max, "the maximum time to live", &order.ttl_max, parse_lifetime)?;
     let says_otherwise = order.read.as_deref().is_some_and(|said| !["quorum", "one"].contains(&said))
         || order.write.as_deref().is_some_and(|said| said != "quorum")
         || order.quorum.as_deref() == Some("sloppy");

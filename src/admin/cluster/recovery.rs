@@ -54,8 +54,8 @@ pub(super) fn plan(
         () if keepers.len() / 2 < keepers_left && order.write_off => Voters::Keepers,
         () if keepers.len() / 2 < keepers_left => {
             return Err(conflict(format!(
-                "{keepers_left} of {} keepers are left, which is enough: use `rondo cluster replace` or `leave` \
-                 for members that are dead. If keys have lost most of their copies, pass --write-off",
+                "{keepers_left} of {} keepers are left, which is still a majority: use `rondo cluster replace` or \
+                 `leave` for dead members. If keys have lost most of their copies, pass --write-off",
                 keepers.len()
             )));
         }
@@ -63,8 +63,8 @@ pub(super) fn plan(
         () if order.force => Voters::WhoeverIsLeft,
         () => {
             return Err(conflict(format!(
-                "only {left} of {members} members would be left, and the others could continue without them. If \
-                 each of {} is permanently shut down, pass --force",
+                "only {left} of {members} members would be left, so the cluster could split in two. If each of {} is \
+                 permanently shut down, pass --force",
                 order.lost.join(", ")
             )));
         }

@@ -117,7 +117,7 @@ impl Services {
             }
             path => match path.strip_prefix(KEYS) {
                 Some(method) => keys::serve(rest, method, head, body).await,
-                None => Err(Problem::unimplemented("there is no such service or method here")),
+                None => Err(Problem::unimplemented("unknown gRPC service or method")),
             },
         }
     }

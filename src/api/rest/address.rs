@@ -37,7 +37,7 @@ pub(super) fn parse_path(path: &str) -> Result<(Vec<u8>, Option<Vec<u8>>), Probl
     // a different key.
     let is_step = |part: &str| matches!(&*part.to_ascii_lowercase().replace("%2e", "."), "." | "..");
     if key.split('/').any(is_step) {
-        return Err(Problem::bad_request("a key with a . or .. segment is not safe in a path"));
+        return Err(Problem::bad_request("a key in a URL path cannot contain a . or .. segment"));
     }
     Ok((decode(keyspace)?, Some(decode(key)?)))
 }

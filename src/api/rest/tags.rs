@@ -51,11 +51,16 @@ impl Tags {
     pub(super) fn read(headers: &HeaderMap, name: &HeaderName) -> Result<Option<Tags>, Problem> {
         let mut tags = Vec::new();
         for line in headers.get_all(name) {
-            let line = line.to_str().map_err(|_| Problem::bad_request(format!("{name}: write \"TAG\", or *")))?;
+            let line = line
+                .to_str()
+                .map_err(|_| Problem::bad_request(format!("invalid {name} header: expected \"TAG\" or *")))?;
             if line.trim() == "*" {
                 return Ok(Some(Tags::Any));
             }
-            tags.extend(parse(line).ok_or_else(|| Problem::bad_request(format!("{name}: a quote is missing")))?);
+            tags.extend(
+                parse(line)
+                    .ok_or_else(|| Problem::bad_request(format!("invalid {name} header: a quote is missing")))?,
+            );
         }
         Ok(if headers.contains_key(name) { Some(Tags::These(tags)) } else { None })
     }

@@ -25,7 +25,9 @@ const EVENT_STREAM: &str = "text/event-stream";
 
 pub(in crate::api) async fn serve(rest: &Arc<Rest>, path: &str, head: &Parts) -> Result<Response, Problem> {
     let (keyspace, None) = parse_path(path)? else {
-        return Err(Problem::bad_request("name keys in the query: /v1/watch/KEYSPACE?key=KEY or ?prefix=PREFIX"));
+        return Err(Problem::bad_request(
+            "specify the keys in the query: /v1/watch/KEYSPACE?key=KEY or ?prefix=PREFIX",
+        ));
     };
     if head.method != Method::GET {
         return other_method(&head.method, "GET");
@@ -90,7 +92,7 @@ fn parse(query: &str, headers: &HeaderMap) -> Result<Followed, Problem> {
             "prefix" => wanted.prefix(&value),
             "cursor" => wanted.cursor(parse_cursor(&text())?),
             "from" if value == b"now" => wanted.from_now(true),
-            "from" => return Err(wrong("its only value is now")),
+            "from" => return Err(wrong("the only valid value is `now`")),
             "part" => parse_part(&text()).map(|(index, count)| wanted.part(index, count)).map_err(|why| wrong(&why))?,
             _ => return Err(wrong("unknown parameter")),
         };

@@ -147,9 +147,7 @@ fn row_of(manifest: &BackupManifest, problem: Option<&str>) -> [String; 7] {
     let kind = manifest.parent.as_ref().map_or_else(|| "full".to_owned(), |parent| format!("after {parent}"));
     let complete = match problem {
         Some(problem) => format!("no: {problem}"),
-        None if manifest.is_unfinished() => {
-            "no: being made, or interrupted; the next backup goes on from it".to_owned()
-        }
+        None if manifest.is_unfinished() => "no: in progress or interrupted; the next backup resumes it".to_owned(),
         None if manifest.losses().is_empty() => "yes".to_owned(),
         None => "no: objects were unreadable".to_owned(),
     };

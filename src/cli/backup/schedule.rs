@@ -119,7 +119,8 @@ pub(super) fn prune(arguments: &PruneArguments) -> Outcome {
     pruned.unjudged.iter().for_each(|backup| eprint_line(format!("rondo: keeping an unreadable backup: {backup}")));
     if !pruned.has_good_backup && !pruned.removed.is_empty() {
         eprint_line(
-            "rondo: this place alone cannot show which backup is good; --keep must exceed the age in `rondo status`",
+            "rondo: cannot tell from this location alone which backup is good; --keep must exceed the age in `rondo \
+             status`",
         );
     }
     let verb = if arguments.dry_run { "would be removed" } else { "removed" };

@@ -84,7 +84,9 @@ impl Destination {
                 OpenOptions::new().write(true).create(true).truncate(bytes == 0).mode(0o600).open(&written)?;
             if 0 < bytes {
                 if file.metadata()?.len() < bytes {
-                    return Err(io::Error::other("it is shorter than it was; omit --resume to start again"));
+                    return Err(io::Error::other(
+                        "the file was truncated since the interrupted export; omit --resume to start again",
+                    ));
                 }
                 file.set_len(bytes)?;
                 file.seek(SeekFrom::End(0))?;

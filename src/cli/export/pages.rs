@@ -115,7 +115,7 @@ impl Pages {
         let mut values: Vec<_> = values.into_iter().map(|bytes| ExpiringValue { bytes, expires_at }).collect();
         if expires_at.is_some() && 1 < values.len() {
             self.set_expiry_times(&key, &mut values).map_err(|Failure { exit, message }| {
-                let problem = "has siblings that expire, and only the admin port reports the time of each";
+                let problem = "has siblings with expiry times, which can only be read through the admin port";
                 Failure::new(exit, format!("key {} {problem}: {message}", key_text(&key)))
             })?;
         }

@@ -158,7 +158,7 @@ fn peek(mut bytes: Text, count: usize) -> io::Result<(Vec<u8>, Text)> {
 pub(super) fn text_of(row: &[u8]) -> Result<&str, String> {
     str::from_utf8(row).map_err(|error| {
         let byte = row[error.valid_up_to()];
-        format!("it is not UTF-8 (byte 0x{byte:02x}); name the encoding, such as --encoding windows-1252")
+        format!("it is not UTF-8 (byte 0x{byte:02x}); specify the encoding, such as --encoding windows-1252")
     })
 }
 
@@ -174,7 +174,8 @@ impl Read for SingleByte {
         if self.ready.position() == self.ready.get_ref().len() as u64 {
             let count = self.bytes.read(buffer)?;
             let text = self.encoding.decode_without_bom_handling_and_without_replacement(&buffer[..count]);
-            let undefined = || io::Error::other(format!("it has a byte that {} does not define", self.encoding.name()));
+            let undefined =
+                || io::Error::other(format!("the input contains a byte that is not valid in {}", self.encoding.name()));
             self.ready = Cursor::new(text.ok_or_else(undefined)?.into_owned().into_bytes());
         }
         self.ready.read(buffer)

@@ -50,13 +50,13 @@ pub(super) fn read_array(text: Text, flags: &FileFlags, sink: &mut Sink) -> Resu
 fn check_first(row: &[u8], flags: &FileFlags) -> Result<(), String> {
     match serde_json::from_slice::<BTreeMap<String, &RawValue>>(row) {
         Err(error) if error.is_eof() && [b"{", b",", b"["].iter().any(|end| row.ends_with(*end)) => {
-            Err("expected one object a line, or an array of objects; `jq -c` converts other JSON".to_owned())
+            Err("expected one object per line, or an array of objects; `jq -c` converts other JSON".to_owned())
         }
         Err(_) if row.contains(&b'\r') => {
             Err("its lines end with CR alone; convert them with tr '\\r' '\\n'".to_owned())
         }
         Ok(fields) if flags.key.is_none() && !fields.contains_key("key") && !fields.contains_key("key_base64") => {
-            Err(format!("name the field with the key with --key; the fields are {}", names_of(&fields)))
+            Err(format!("specify the key field with --key; the fields are {}", names_of(&fields)))
         }
         Ok(_) | Err(_) => Ok(()),
     }
@@ -165,7 +165,7 @@ impl<'de> Visitor<'de> for Elements<'_> {
 
 fn explain_encoding<E: serde::de::Error>(error: E) -> E {
     match error.to_string().contains("invalid unicode") {
-        true => E::custom("it is not UTF-8; name the encoding, such as --encoding windows-1252"),
+        true => E::custom("it is not UTF-8; specify the encoding, such as --encoding windows-1252"),
         false => error,
     }
 }
@@ -202,7 +202,7 @@ mod tests {
     #[test]
     fn json_of_another_shape_stops_the_import() {
         for (json, flags, words) in [
-            ("{\n \"id\": 1\n}", "--key id", "one object a line"),
+            ("{\n \"id\": 1\n}", "--key id", "one object per line"),
             ("{\"id\":1}\r{\"id\":2}", "--key id", "CR alone"),
             ("// users\n{\"id\":1,\"v\":2}", "--key id", "looks like JSON"),
             ("{\"id\":1}", "", "with --key; the fields are [\"id\"]"),

@@ -156,7 +156,7 @@ fn encode(
         let (ttls,): (Vec<i64>,) =
             server.query(pipe().cmd("HPTTL").arg(key).arg("FIELDS").arg(names.len()).arg(names))?;
         if ttls.iter().any(|ttl| 0 <= *ttl) {
-            return Ok(Err("some of its fields expire; in rondo only whole keys do".to_owned()));
+            return Ok(Err("it has fields with a TTL; rondo supports TTLs only on whole keys".to_owned()));
         }
     }
     Ok(value_of_hash(&fields).ok_or_else(too_large))

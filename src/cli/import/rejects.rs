@@ -28,7 +28,7 @@ impl Rejects {
             path.canonicalize().is_ok_and(|path| Path::new(input).canonicalize().is_ok_and(|input| input == path))
         };
         if path.as_deref().is_some_and(is_input) {
-            return Err(bad_input("--rejects names the input; choose another file"));
+            return Err(bad_input("--rejects is the same file as the input; choose another file"));
         }
         Ok(Rejects { path, file: None, bytes, count: 0 })
     }

@@ -99,7 +99,9 @@ impl Layout {
         };
         for (_, name) in layout.names.iter().enumerate().filter(is_used) {
             if name.contains(char::REPLACEMENT_CHARACTER) {
-                return Err(bad_input("the header is not UTF-8; name the encoding, such as --encoding windows-1252"));
+                return Err(bad_input(
+                    "the header is not UTF-8; specify the encoding, such as --encoding windows-1252",
+                ));
             }
             if 1 < layout.names.iter().filter(|other| *other == name).count() {
                 return Err(bad_input(format!("the header has several columns named {name:?}; rename them")));
@@ -177,9 +179,9 @@ fn no_header(likely: Option<&ByteRecord>, flags: &FileFlags) -> Failure {
     let names = likely.map(|cells| names_of(cells, flags)).unwrap_or_default();
     let names: String = format!("{names:?}").chars().take(400).collect();
     let problem = match (&flags.key, &flags.value) {
-        (None, _) => "name the key column with --key, and a value column, if any, with --value".to_owned(),
-        (Some(key), None) => format!("no header has the column {key:?}"),
-        (Some(key), Some(value)) => format!("no header has the columns {key:?} and {value:?}"),
+        (None, _) => "specify the key column with --key, and a value column, if any, with --value".to_owned(),
+        (Some(key), None) => format!("no header row with the column {key:?} was found"),
+        (Some(key), Some(value)) => format!("no header row with the columns {key:?} and {value:?} was found"),
     };
     bad_input(format!("{problem}\n  the columns seem to be {names}; see also --no-header and --delimiter"))
 }

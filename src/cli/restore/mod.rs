@@ -112,7 +112,7 @@ pub(crate) fn restore(arguments: &RestoreArguments) -> Outcome {
     let mut chains = chains(&arguments.dir, &keyring, &arguments.id)?;
     for source in &arguments.with {
         let Some((dir, id)) = source.rsplit_once(':') else {
-            return Err(Failure::new(Exit::BadInput, "--with takes DIR:ID"));
+            return Err(Failure::new(Exit::BadInput, "--with expects DIR:ID"));
         };
         chains.extend(self::chains(&PathBuf::from(dir), &keyring, id)?);
     }
@@ -189,7 +189,7 @@ fn chains(place: &Path, keyring: &Keyring, id: &str) -> Result<Vec<Chain>, Failu
     if chains.is_empty() {
         return Err(errors.swap_remove(0).into());
     }
-    errors.iter().for_each(|error| eprint_line(format!("rondo: left out: {error}")));
+    errors.iter().for_each(|error| eprint_line(format!("rondo: skipped a backup: {error}")));
     Ok(chains)
 }
 

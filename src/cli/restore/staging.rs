@@ -31,7 +31,7 @@ impl Staging {
         let moved = fs::read_to_string(staging.path().join(MOVED)).unwrap_or_default();
         let is_leftover =
             |name: &OsString| name == STAGING || moved.lines().any(|moved| name == moved && !is_identity(name));
-        let mut names = names_in(data).map_err(BackupError::io("look at", data))?;
+        let mut names = names_in(data).map_err(BackupError::io("access", data))?;
         names.retain(|name| name != LOST_AND_FOUND);
         if let Some(found) = names.iter().find(|name| !is_leftover(name)) {
             let remedy = "the target data directory must be empty";
