@@ -275,6 +275,23 @@ fn a_scan_of_new_records_reads_no_older_run() {
 }
 
 #[test]
+fn an_export_reads_its_range_in_few_reads_and_little_beyond_it() {
+    let mut world = World::new();
+    world.put(0..KEYS);
+    let (first, last) = tokens(&(100..130));
+    world.disk.take_reads();
+    let (records, next) = world.store.export(first, last, usize::MAX, &|_, _| true).expect("readable");
+    let (reads, bytes) = world.disk.take_reads();
+    assert_eq!(next, None);
+    // The summary is a tenth of the records, and an encrypted file is read in whole pages.
+    assert!(
+        reads <= 4 && bytes <= records.len() * 9 / 8 + reads * 4096,
+        "{reads} reads, {bytes} for {} bytes",
+        records.len()
+    );
+}
+
+#[test]
 fn expired_values_free_their_space_between_long_lived_ones() {
     let mut world = World::new();
     let object =

@@ -24,6 +24,8 @@ struct State {
     faults: BTreeMap<usize, io::ErrorKind>,
     power_off_at: Option<usize>,
     steps: usize,
+    /// The number of reads, and their total size in bytes.
+    reads: (usize, usize),
     /// Pages of files that cannot be read, until they are written again.
     unreadable: BTreeSet<(usize, usize)>,
     /// Files of which a write or a sync has failed, and whether they were touched afterwards.
@@ -172,6 +174,11 @@ impl TracedDisk {
         self.state().steps
     }
 
+    /// The number of reads since the last call, and their total size in bytes.
+    pub fn take_reads(&self) -> (usize, usize) {
+        core::mem::take(&mut self.state().reads)
+    }
+
     pub fn trace_len(&self) -> usize {
         self.state().trace.len()
     }
@@ -287,7 +294,8 @@ impl Disk for TracedDisk {
 
 impl RawFile for StoredFile {
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
-        let state = self.disk.state();
+        let mut state = self.disk.state();
+        state.reads = (state.reads.0 + 1, state.reads.1 + buffer.len());
         let content = &state.contents[self.id];
         let from = content.len().min(offset as usize);
         let to = content.len().min(from + buffer.len());
