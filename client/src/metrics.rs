@@ -137,9 +137,9 @@ impl Drop for OpenConnection {
 }
 
 fn describe() {
-    metrics::describe_counter!(REQUESTS, Unit::Count, "Operations that calls have ended with, by outcome");
+    metrics::describe_counter!(REQUESTS, Unit::Count, "Completed operations, by outcome");
     metrics::describe_counter!(ERRORS, Unit::Count, "Operations that have failed, by reason");
-    metrics::describe_counter!(RETRIES, Unit::Count, "Operations that were sent again");
+    metrics::describe_counter!(RETRIES, Unit::Count, "Operations that were retried");
     metrics::describe_histogram!(LATENCY, Unit::Seconds, "Time from a call to its result, all attempts included");
     metrics::describe_gauge!(CONNECTIONS, Unit::Count, "Open connections");
     metrics::describe_counter!(CONNECTIONS_OPENED, Unit::Count, "Connections that were opened");

@@ -95,20 +95,20 @@ fn describe() {
     metrics::describe_histogram!(
         "rondo_load_latency_seconds",
         Unit::Seconds,
-        "Time from the moment for which an operation was planned to its answer"
+        "Latency from an operation's scheduled start to its response"
     );
     metrics::describe_histogram!(
         "rondo_load_lag_seconds",
         Unit::Seconds,
-        "Open loops: how late requests left, where the load generator alone was the reason"
+        "Open loop: delay in sending requests that the load generator itself caused"
     );
     metrics::describe_counter!("rondo_load_not_found_total", Unit::Count, "Gets that found nothing");
-    metrics::describe_counter!("rondo_load_retries_total", Unit::Count, "Attempts beyond the first");
+    metrics::describe_counter!("rondo_load_retries_total", Unit::Count, "Retries of operations");
     metrics::describe_gauge!("rondo_load_connections", Unit::Count, "Open connections");
-    metrics::describe_gauge!("rondo_load_backlog", Unit::Count, "Open loops: requests that are due and not sent");
+    metrics::describe_gauge!("rondo_load_backlog", Unit::Count, "Open loop: requests that are due but not yet sent");
     metrics::describe_gauge!(
         "rondo_load_busy_ratio",
         Unit::Count,
-        "Share of the last second in which the busiest thread had work; near 1 the load generator is the limit"
+        "Utilisation of the busiest thread in the last second; near 1 the load generator is the bottleneck"
     );
 }

@@ -31,13 +31,13 @@ const fn histogram(name: &'static str, help: &'static str, read: Read) -> Family
 
 /// All metric families, grouped by area, in the order of the documentation.
 pub(super) const AREAS: &[(&str, &[Family])] = &[
-    ("Requests of clients", REQUESTS),
+    ("Client requests", REQUESTS),
     ("Connections", CONNECTIONS),
-    ("Shards at work", SHARDS),
+    ("Shards", SHARDS),
     ("Peers", PEERS),
     ("Replicas and repair", REPAIR),
-    ("Log", LOG),
-    ("Memory before the store", MEMORY),
+    ("Write-ahead log", LOG),
+    ("Memtables, cache and filters", MEMORY),
     ("Sorted store", STORE),
     ("Keyspaces and their catalogue", KEYSPACES),
     ("Disk", DISK),
@@ -48,7 +48,7 @@ pub(super) const AREAS: &[(&str, &[Family])] = &[
 const REQUESTS: &[Family] = &[
     counter(
         "rondo_requests_total",
-        "Single-key requests answered, including those in batches; refused: the cluster could not serve it, invalid: bad request",
+        "Single-key requests completed, including those in batches; refused: the cluster could not serve the request, invalid: bad request",
         Each(&["shard", "keyspace", "operation", "outcome"], requests),
     ),
     counter(
@@ -58,7 +58,7 @@ const REQUESTS: &[Family] = &[
     ),
     counter(
         "rondo_quorum_failures_total",
-        "Requests that did not get the replicas they needed: refused, or unknown",
+        "Requests that failed to reach the required number of replicas; their outcome is refused or unknown",
         Each(&["shard", "keyspace"], |scrape, samples| {
             each_keyspace(scrape, |shard, keyspace| samples.add(&[&shard, &keyspace.name], keyspace.quorum_failures))
         }),
@@ -73,10 +73,10 @@ const REQUESTS: &[Family] = &[
         "Request latency by keyspace, over all shards",
         Each(&["keyspace", "operation"], latency_by_keyspace),
     ),
-    gauge("rondo_requests_in_flight", "Requests that are not answered yet", Shard(|s| s.stats.in_flight)),
+    gauge("rondo_requests_in_flight", "Requests in progress", Shard(|s| s.stats.in_flight)),
     gauge(
         "rondo_hot_key_share_ratio",
-        "Share of the shard's requests in the last minute that went to its hottest key, 0 to 1; rondo hotkeys names it",
+        "Fraction of the shard's requests in the last minute that went to its hottest key, 0 to 1; rondo hotkeys shows the key",
         Each(&["shard"], |scrape, samples| {
             for shard in &scrape.status.shards {
                 samples.add(&[&shard.shard.0], shard.report.hottest_share);
@@ -85,7 +85,7 @@ const REQUESTS: &[Family] = &[
     ),
     counter(
         "rondo_read_hedges_total",
-        "Reads that asked further replicas because the first were slow",
+        "Hedged reads: reads sent to additional replicas because the first ones were slow",
         Shard(|s| s.stats.read_hedges),
     ),
     counter(
@@ -101,7 +101,7 @@ const REQUESTS: &[Family] = &[
     counter("rondo_read_mismatches_total", "Reads whose replicas disagreed", Shard(|s| s.stats.read_mismatches)),
     counter(
         "rondo_writes_contended_total",
-        "Writes that waited for another one of their key",
+        "Writes that waited for another write to the same key",
         Shard(|s| s.stats.writers_queued),
     ),
     counter(
@@ -117,7 +117,7 @@ const REQUESTS: &[Family] = &[
 ];
 
 const CONNECTIONS: &[Family] = &[
-    gauge("rondo_connections_open", "Connections of clients", Shard(|s| s.connections as u64)),
+    gauge("rondo_connections_open", "Open client connections", Shard(|s| s.connections as u64)),
     counter("rondo_connections_opened_total", "Client connections accepted", Shard(|s| s.report.clients.opened)),
     counter(
         "rondo_connections_refused_total",
@@ -131,7 +131,7 @@ const CONNECTIONS: &[Family] = &[
     ),
     counter(
         "rondo_connections_closed_total",
-        "Connections that the node closed, by reason: malformed input, a partial frame or unread replies for too long, no HELLO in time",
+        "Connections closed by the node; malformed: invalid input, slow: timeout on a partial frame or unread replies, silent: no HELLO in time",
         Words(
             "reason",
             &[
@@ -164,19 +164,19 @@ const CONNECTIONS: &[Family] = &[
     ),
     counter(
         "rondo_rest_answers_total",
-        "Answers of the REST port, by class of their status: 2xx, 3xx, 4xx, 5xx",
+        "Responses on the REST port, by status class: 2xx, 3xx, 4xx, 5xx",
         Each(&["status"], |scrape, samples| {
             scrape.rest.answers().into_iter().for_each(|(class, count)| samples.add(&[&class], count))
         }),
     ),
     counter(
         "rondo_accept_failures_total",
-        "Connections that could not be accepted, as when descriptors run out",
+        "Failures to accept a connection, for example for lack of file descriptors",
         Shard(|s| s.report.counters.accept_failures),
     ),
     counter(
         "rondo_network_received_bytes_total",
-        "Bytes read, by port",
+        "Bytes received, by port",
         Words(
             "port",
             &[("client", |s| s.report.counters.client_bytes_in), ("peer", |s| s.report.counters.peer_bytes_in)],
@@ -195,7 +195,7 @@ const CONNECTIONS: &[Family] = &[
 const SHARDS: &[Family] = &[
     counter(
         "rondo_shard_cpu_seconds_total",
-        "CPU time of a shard's threads; at a rate of 1 the executor's core is full",
+        "CPU time of a shard's threads; at a rate of 1 the executor's core is saturated",
         Each(&["shard", "thread"], |scrape, samples| {
             for thread in &scrape.process.shard_threads {
                 samples.add(&[&thread.shard, &thread.work], thread.cpu_time.as_secs_f64());
@@ -204,7 +204,7 @@ const SHARDS: &[Family] = &[
     ),
     gauge(
         "rondo_shard_silence_seconds",
-        "Time since the shard's executor last ran; from 1 on the node is not ready, at 10 it ends",
+        "Time since the shard's executor last ran; at 1 s the node becomes not ready, at 10 s it exits",
         Each(&["shard"], |scrape, samples| {
             for shard in &scrape.status.shards {
                 samples.add(&[&shard.shard.0], shard.tick_age.as_secs_f64());
@@ -218,13 +218,17 @@ const SHARDS: &[Family] = &[
     ),
     counter(
         "rondo_shard_long_turns_total",
-        "Turns of the executor that took over 1 ms, preemption included",
+        "Event loop iterations that took over 1 ms, including preemption",
         Shard(|s| s.report.counters.long_turns),
     ),
-    counter("rondo_shard_panics_total", "Panics around a connection, caught", Shard(|s| s.report.counters.panics)),
+    counter(
+        "rondo_shard_panics_total",
+        "Panics caught while serving a connection",
+        Shard(|s| s.report.counters.panics),
+    ),
     counter(
         "rondo_mesh_forwards_total",
-        "Requests passed on to the shard that owns their key",
+        "Requests forwarded to the shard that owns their key",
         Shard(|s| s.report.counters.mesh_forwards),
     ),
     counter(
@@ -237,14 +241,14 @@ const SHARDS: &[Family] = &[
 const PEERS: &[Family] = &[
     gauge(
         "rondo_peer_link_up",
-        "1 if all links of the shard to the peer are up, else 0",
+        "1 if all links from the shard to the peer are up, else 0",
         Each(&["shard", "peer"], |scrape, samples| {
             each_peer(scrape, |shard, peer, report| samples.add(&[&shard, &peer], u8::from(report.is_up)))
         }),
     ),
     gauge(
         "rondo_peer_phi",
-        "Phi of the failure detector for a peer's links to the shard; from 8 on a shard of it is suspected",
+        "Suspicion level (phi) of the failure detector for the shard's links to a peer; at 8 or more a shard of the peer is suspected",
         Each(&["shard", "peer"], |scrape, samples| {
             each_peer(scrape, |shard, peer, report| samples.add(&[&shard, &peer], report.phi))
         }),
@@ -261,12 +265,12 @@ const PEERS: &[Family] = &[
     ),
     gauge(
         "rondo_peer_outbox_bytes",
-        "Bytes that wait to be sent to peers",
+        "Bytes queued for sending to peers",
         Shard(|s| s.links.iter().map(|link| link.outbox_bytes as u64).sum()),
     ),
     counter(
         "rondo_peer_messages_dropped_total",
-        "Messages to peers dropped: outbox full or no link",
+        "Messages to peers dropped because the send queue was full or the link was down",
         Shard(|s| s.report.counters.outbox_drops),
     ),
     counter(
@@ -276,17 +280,17 @@ const PEERS: &[Family] = &[
     ),
     gauge(
         "rondo_gossip_age_seconds",
-        "Age of the oldest news of a member that lives: the time until it speaks again, and until that has come round",
+        "Age of the oldest gossip state held for a live member: the time between its updates plus their propagation time",
         Node(gossip_age),
     ),
     gauge(
         "rondo_members",
-        "Members of the cluster but for this one, by what the others think of them: partly: some of its shards are not heard; unheard: not yet",
+        "Other cluster members, by gossip state; partly: some of its shards are not responding, unheard: nothing received from it yet",
         Each(&["standing"], members),
     ),
     gauge(
         "rondo_clock_ahead_seconds",
-        "How far the node's clock is ahead of most others', negative if behind; beyond 0.5 either way it refuses writes",
+        "Offset of the node's clock from most other nodes' clocks, negative if behind; beyond 0.5 s either way the node refuses writes",
         Node(|scrape| f64::from(scrape.status.clock_ahead_millis) / 1000.0),
     ),
 ];
@@ -294,17 +298,17 @@ const PEERS: &[Family] = &[
 const REPAIR: &[Family] = &[
     gauge(
         "rondo_in_sync",
-        "1 if nothing is missing here and everything was compared with the reachable replicas, else 0",
+        "1 if the node is missing no data and has compared all its data with the reachable replicas, else 0",
         Node(|scrape| scrape.status.sync.is_in_sync().into()),
     ),
     gauge(
         "rondo_vnodes_below_quorum",
-        "Virtual nodes of which, as this node sees it, less than a majority of the replicas answers",
+        "Virtual nodes for which fewer than a majority of the replicas respond, as seen by this node",
         Node(|scrape| MissingReplicas::of(&scrape.status).vnodes_below_quorum as f64),
     ),
     gauge(
         "rondo_vnodes_wounded",
-        "Virtual nodes that are missing data and do not serve until repaired from every other replica",
+        "Virtual nodes that are missing data and serve no requests until repaired from every other replica",
         Shard(|s| s.stats.vnodes_wounded),
     ),
     counter(
@@ -314,7 +318,7 @@ const REPAIR: &[Family] = &[
     ),
     counter(
         "rondo_vnodes_healed_uncertain_total",
-        "Repaired virtual nodes of which another replica also lost data: writes held only by those two are lost",
+        "Repaired virtual nodes for which another replica also lost data; writes held only by those two replicas are lost",
         Shard(|s| s.stats.heals_uncertain),
     ),
     gauge(
@@ -322,10 +326,14 @@ const REPAIR: &[Family] = &[
         "Key ranges in which acknowledged writes are missing; see rondo damage list",
         Shard(|s| s.losses as u64),
     ),
-    counter("rondo_replica_merges_total", "Objects merged in on behalf of peers", Shard(|s| s.stats.replicated_in)),
+    counter(
+        "rondo_replica_merges_total",
+        "Objects received from peers and merged into this replica",
+        Shard(|s| s.stats.replicated_in),
+    ),
     counter(
         "rondo_replica_refusals_total",
-        "Versions and messages of peers that were refused: no room, too far ahead of the clock here, of an older epoch",
+        "Writes and messages from peers that were refused; busy: a queue was full, clock_skew: too far ahead of the local clock, epoch_too_old: from an older epoch",
         Words(
             "reason",
             &[
@@ -337,26 +345,26 @@ const REPAIR: &[Family] = &[
     ),
     counter(
         "rondo_replica_writes_missed_total",
-        "Copies of writes that their replicas did not take in time",
+        "Replica writes that were not acknowledged in time",
         Shard(|s| s.stats.copies_missed),
     ),
     counter(
         "rondo_replica_late_answers_total",
-        "Answers of replicas for requests already settled",
+        "Replica responses that arrived after their request had completed",
         Shard(|s| s.stats.late_answers),
     ),
     counter(
         "rondo_read_repairs_total",
-        "Keys that a read found behind here: fetched, or dropped for lack of capacity or of an answer",
+        "Read repairs of stale keys on this node; fetched: repaired, dropped: the limit was reached or the other replica did not respond",
         Words("outcome", &[("fetched", |s| s.stats.read_repairs), ("dropped", |s| s.stats.read_repairs_dropped)]),
     ),
-    gauge("rondo_hint_bytes", "Bytes of writes kept for replicas that are away", Shard(|s| s.stats.hint_bytes)),
+    gauge("rondo_hint_bytes", "Bytes of hints: writes stored for unreachable replicas", Shard(|s| s.stats.hint_bytes)),
     gauge(
         "rondo_hint_bound_bytes",
-        "Size limit of hints: hint-mib, and a sixteenth of it for one virtual node",
+        "Size limit of hints (hint-mib); one virtual node may use a sixteenth of it",
         Shard(|s| s.stats.hint_bytes_max),
     ),
-    counter("rondo_hints_taken_total", "Writes kept for a replica that was away", Shard(|s| s.stats.hints_taken)),
+    counter("rondo_hints_taken_total", "Hints stored for unreachable replicas", Shard(|s| s.stats.hints_taken)),
     counter(
         "rondo_hints_handed_over_total",
         "Hints deleted because every replica has the write",
@@ -364,27 +372,27 @@ const REPAIR: &[Family] = &[
     ),
     counter(
         "rondo_hints_refused_total",
-        "Writes for an absent replica that did not fit in the hint storage",
+        "Writes for an unreachable replica that did not fit in the hint storage",
         Shard(|s| s.stats.hints_refused),
     ),
     gauge(
         "rondo_repair_pairs",
-        "Virtual nodes kept here, counted once for each other replica",
+        "Repair pairs: the virtual nodes stored on this shard, counted once for each other replica",
         Shard(|s| s.stats.pairs),
     ),
     gauge(
         "rondo_repair_pairs_with_cursor",
-        "Pairs for which only the changes since the last pull are fetched",
+        "Repair pairs that are repaired incrementally: only changes since the last pull are fetched",
         Shard(|s| s.stats.pairs_with_cursor),
     ),
     gauge(
         "rondo_repair_pairs_behind",
-        "Pairs that were not compared since the start, or since either replica was away",
+        "Repair pairs not yet compared since startup, or since either replica was unreachable",
         Shard(|s| s.stats.pairs_behind),
     ),
     gauge(
         "rondo_repair_pairs_unreachable",
-        "Pairs not yet compared whose other replica is unreachable",
+        "Repair pairs not yet compared whose other replica is unreachable",
         Shard(|s| s.stats.pairs_put_off),
     ),
     counter(
@@ -408,7 +416,7 @@ const REPAIR: &[Family] = &[
     ),
     counter(
         "rondo_repair_cursor_pulls_total",
-        "Completed pulls that fetched the changes since a cursor",
+        "Completed incremental repairs, which fetch only the changes since a cursor",
         Shard(|s| s.stats.pulls_by_cursor),
     ),
     counter(
@@ -418,12 +426,12 @@ const REPAIR: &[Family] = &[
     ),
     counter(
         "rondo_repair_scanned_keys_total",
-        "Keys that repair has listed or read in the own store",
+        "Keys that repair listed or read in the local store",
         Shard(|s| s.stats.repair_scanned_keys),
     ),
     counter(
         "rondo_vnodes_dropped_total",
-        "Virtual nodes that had moved to other nodes and were dropped as a whole",
+        "Virtual nodes whose local data was deleted after they moved to other nodes",
         Shard(|s| s.stats.vnodes_dropped),
     ),
     counter(
@@ -443,53 +451,57 @@ const REPAIR: &[Family] = &[
     ),
     gauge(
         "rondo_watch_requests",
-        "Requests of watchers that wait at the shard, by kind; a watcher has one at each replica",
+        "Watch requests waiting at the shard, by kind; a watcher has one at each replica",
         Words("kind", &[("keys", |s| s.stats.watches), ("feed", |s| s.stats.feeds)]),
     ),
-    gauge("rondo_watch_bytes", "Memory of the waiting watches of keys", Shard(|s| s.stats.watch_bytes)),
-    counter("rondo_watch_notifications_total", "Keys named to watchers", Shard(|s| s.stats.watch_notifications)),
-    counter("rondo_watch_gets_total", "Reads of watchers", Shard(|s| s.stats.watch_gets)),
+    gauge("rondo_watch_bytes", "Memory used by waiting key watches", Shard(|s| s.stats.watch_bytes)),
+    counter(
+        "rondo_watch_notifications_total",
+        "Key change notifications sent to watchers",
+        Shard(|s| s.stats.watch_notifications),
+    ),
+    counter("rondo_watch_gets_total", "Reads made by watchers", Shard(|s| s.stats.watch_gets)),
     counter(
         "rondo_watch_write_backs_total",
-        "Reads of watchers that wrote their result to the replicas",
+        "Reads by watchers that wrote their result back to the replicas",
         Shard(|s| s.stats.watch_write_backs),
     ),
     counter(
         "rondo_watch_listings_total",
-        "Requests of watches without a valid position, for which all their keys were loaded",
+        "Watch requests that had no valid resume position, so that all their keys were loaded",
         Shard(|s| s.stats.watch_listings),
     ),
     counter(
         "rondo_watch_refused_total",
-        "Requests of watchers refused because the shard had its maximum",
+        "Watch requests refused because the shard's limit was reached",
         Shard(|s| s.stats.watches_refused),
     ),
     gauge(
         "rondo_feed_lag_seconds",
-        "How far the slowest feed was behind in the last 20 s; 0 if all kept up",
+        "Lag of the slowest feed in the last 20 s; 0 if all feeds kept up",
         Node(|scrape| {
             scrape.status.shards.iter().map(|shard| shard.stats.feed_lag_millis).max().unwrap_or(0) as f64 / 1e3
         }),
     ),
-    counter("rondo_feed_resets_total", "Requests of feeds whose cursor had expired", Shard(|s| s.stats.feed_resets)),
+    counter("rondo_feed_resets_total", "Feed requests whose cursor had expired", Shard(|s| s.stats.feed_resets)),
     counter(
         "rondo_feed_scanned_keys_total",
-        "Keys read from the store for feeds that list, resume or are behind",
+        "Keys read from the store for feeds that are listing, resuming or lagging",
         Shard(|s| s.stats.feed_scanned_keys),
     ),
     gauge(
         "rondo_dead_objects",
-        "Objects that are deleted, or have a time to live, and that a later sweep removes, about",
+        "Estimated number of tombstones and objects with a TTL, which a later sweep purges",
         Shard(|s| s.report.dead_objects),
     ),
     counter(
         "rondo_swept_total",
-        "Sweeps that the node has heard of since its start: with the third one after it a delete is gone",
+        "Tombstone sweeps that the node has seen since startup; a tombstone is purged by the third sweep after the delete",
         Node(|scrape| scrape.status.shards.first().map_or(0.0, |shard| shard.stats.sweeps as f64)),
     ),
     gauge(
         "rondo_sweep_blocked_seconds",
-        "How long the removal of deleted objects has been waiting for a member: it is away, or has not compared everything",
+        "Time for which a member has blocked tombstone purging, because it is unreachable or has not finished repair",
         Each(&["node"], |scrape, samples| {
             for (name, time) in &scrape.status.sweep_blockers {
                 samples.add(&[name], time.as_secs());
@@ -498,7 +510,7 @@ const REPAIR: &[Family] = &[
     ),
     gauge(
         "rondo_fingerprint_bytes",
-        "Memory of the fingerprints that replicas compare",
+        "Memory used by the fingerprints that replicas compare during repair",
         Shard(|s| s.stats.fingerprint_bytes),
     ),
 ];
@@ -506,14 +518,14 @@ const REPAIR: &[Family] = &[
 const LOG: &[Family] = &[
     histogram(
         "rondo_wal_commit_latency_seconds",
-        "Time from taking a batch of records to its being durable",
+        "Time from the start of a commit until its batch of records is durable",
         Each(&["shard"], |scrape, samples| {
             for shard in &scrape.status.shards {
                 samples.add_histogram(&[&shard.shard.0], &shard.report.counters.commit_latency);
             }
         }),
     ),
-    counter("rondo_wal_syncs_total", "Times the log was made durable", Shard(|s| s.report.storage.wal_syncs)),
+    counter("rondo_wal_syncs_total", "Syncs of the write-ahead log to disk", Shard(|s| s.report.storage.wal_syncs)),
     counter(
         "rondo_wal_written_bytes_total",
         "Bytes written to the log, padding included",
@@ -522,18 +534,14 @@ const LOG: &[Family] = &[
     counter("rondo_wal_records_total", "Records appended to the log", Shard(|s| s.report.store.appended_total)),
     counter(
         "rondo_wal_record_bytes_total",
-        "Bytes of records appended to the log: what was put",
+        "Bytes of records appended to the log: the logical write volume",
         Shard(|s| s.report.store.appended_bytes_total),
     ),
-    gauge("rondo_wal_pending_bytes", "Bytes that wait for the next commit", Shard(|s| s.report.store.pending_bytes)),
-    gauge(
-        "rondo_wal_disk_bytes",
-        "Bytes of the log's files on the disk",
-        Shard(|s| s.report.files.sizes.log_disk_bytes),
-    ),
+    gauge("rondo_wal_pending_bytes", "Bytes waiting for the next commit", Shard(|s| s.report.store.pending_bytes)),
+    gauge("rondo_wal_disk_bytes", "Size of the log files on disk", Shard(|s| s.report.files.sizes.log_disk_bytes)),
     counter(
         "rondo_wal_write_failures_total",
-        "Batches that the disk refused; each is kept and tried again",
+        "Failed writes of a batch to the log; the batch is kept and retried",
         Shard(|s| s.report.storage.wal_refusals),
     ),
 ];
@@ -541,7 +549,7 @@ const LOG: &[Family] = &[
 const MEMORY: &[Family] = &[
     counter(
         "rondo_lookups_total",
-        "Look-ups of keys, by what could answer them; only the store asks a disk",
+        "Key lookups, by the layer that answered them; only the store reads from disk",
         Words(
             "answered_by",
             &[
@@ -554,10 +562,14 @@ const MEMORY: &[Family] = &[
     ),
     counter(
         "rondo_lookup_failures_total",
-        "Look-ups that the sorted store could not answer",
+        "Lookups that failed in the sorted store",
         Shard(|s| s.report.storage.lookup_failures),
     ),
-    gauge("rondo_memtable_bytes", "Bytes not yet in the sorted store", Shard(|s| s.store.memtable_bytes)),
+    gauge(
+        "rondo_memtable_bytes",
+        "Bytes in memtables, not yet flushed to the sorted store",
+        Shard(|s| s.store.memtable_bytes),
+    ),
     gauge("rondo_cache_bytes", "Bytes in the object cache", Shard(|s| s.store.cache_bytes)),
     counter(
         "rondo_cache_evictions_total",
@@ -566,18 +578,18 @@ const MEMORY: &[Family] = &[
     ),
     gauge(
         "rondo_filter_bytes",
-        "Memory of the filters, fences and directories of the sorted store's files",
+        "Memory used by the filters, fence pointers and directories of the sorted store's files",
         Shard(|s| s.store.filter_bytes),
     ),
-    gauge("rondo_filter_keys", "Keys that the filter knows", Shard(|s| s.report.store.filter_keys)),
+    gauge("rondo_filter_keys", "Keys in the filters", Shard(|s| s.report.store.filter_keys)),
     gauge(
         "rondo_filter_vnodes_bypassed",
-        "Virtual nodes in which a file has no filter in memory: memory is short, or the filter is being rebuilt",
+        "Virtual nodes with a file whose filter is not in memory, for lack of memory or because it is being rebuilt",
         Shard(|s| s.report.store.filter_vnodes_open),
     ),
     counter(
         "rondo_filter_false_positives_total",
-        "Look-ups of absent keys that the filter let through",
+        "Lookups of absent keys that the filter did not rule out",
         Shard(|s| s.report.store.filter_false_positives_total),
     ),
 ];
@@ -590,38 +602,34 @@ const STORE: &[Family] = &[
     ),
     counter(
         "rondo_store_failures_total",
-        "Times the sorted store failed and was to be opened again",
+        "Times the sorted store failed and had to be reopened",
         Shard(|s| s.report.storage.store_failures),
     ),
-    gauge(
-        "rondo_store_disk_bytes",
-        "Bytes of the sorted store's files on the disk",
-        Shard(|s| s.store.store_disk_bytes),
-    ),
+    gauge("rondo_store_disk_bytes", "Size of the sorted store's files on disk", Shard(|s| s.store.store_disk_bytes)),
     gauge(
         "rondo_store_live_bytes",
-        "Bytes of keys and newest objects in the sorted store",
+        "Bytes of live data in the sorted store: keys and their newest objects",
         Shard(|s| s.store.live_bytes),
     ),
     counter(
         "rondo_store_written_bytes_total",
-        "Bytes that the sorted store wrote, merges included",
+        "Bytes written by the sorted store, including compaction",
         Shard(|s| s.report.files.store_written_total),
     ),
-    gauge("rondo_store_runs", "Files that hold the objects of the sorted store", Shard(|s| s.store.runs)),
+    gauge("rondo_store_runs", "Data files (runs) in the sorted store", Shard(|s| s.store.runs)),
     gauge(
         "rondo_store_runs_per_key",
-        "The most files that may hold one key; above 39 writes are slowed down, above 48 compaction has a backlog",
+        "Largest number of files that may hold one key; above 39 writes are throttled, above 48 compaction has a backlog",
         Shard(|s| s.report.files.sizes.store.runs_per_key),
     ),
     gauge(
         "rondo_store_compacting",
-        "1 if compaction had work when the files were last measured",
+        "1 if compaction had pending work when the files were last measured, else 0",
         Shard(|s| u64::from(s.report.files.sizes.store.is_compacting)),
     ),
     counter(
         "rondo_checkpoint_delay_seconds_total",
-        "Time for which checkpoints, and with them writes, have waited for compaction",
+        "Time that checkpoints, and therefore writes, were stalled waiting for compaction",
         Each(&["shard"], |scrape, samples| {
             for shard in &scrape.status.shards {
                 samples.add(&[&shard.shard.0], shard.report.files.sizes.store.checkpoints_delayed_micros as f64 / 1e6);
@@ -630,17 +638,17 @@ const STORE: &[Family] = &[
     ),
     counter(
         "rondo_store_device_reads_total",
-        "Reads of the device for look-ups that memory could not answer",
+        "Disk reads for lookups that could not be served from memory",
         Shard(|s| s.report.store.device_reads_total),
     ),
     counter(
         "rondo_store_slow_lookups_total",
-        "Look-ups that the store thread repeated: after damage, across a checkpoint, or in a file without fences",
+        "Lookups retried on the store thread: after corruption, across a checkpoint, or in a file without fence pointers",
         Shard(|s| s.report.store.slow_gets_total),
     ),
     gauge(
         "rondo_store_indexed",
-        "1 while all files of the sorted store have their fences; 0 while these are rebuilt, when reads take longer",
+        "1 if all files of the sorted store have fence pointers; 0 while these are being rebuilt, which slows reads",
         Shard(|s| u64::from(s.store.is_indexed)),
     ),
     counter("rondo_checkpoints_total", "Checkpoints finished", Shard(|s| s.store.checkpoints)),
@@ -655,7 +663,7 @@ const STORE: &[Family] = &[
 const KEYSPACES: &[Family] = &[
     gauge(
         "rondo_keyspace_keys",
-        "Keys with a value that this node stores; an estimate for large keyspaces",
+        "Live keys stored on this node; an estimate for large keyspaces",
         Each(&["keyspace"], |scrape, samples| keyspace_counts(scrape, samples, |count| count.keys)),
     ),
     gauge(
@@ -665,11 +673,15 @@ const KEYSPACES: &[Family] = &[
     ),
     gauge(
         "rondo_catalogue_complete",
-        "1 while the catalogue is up to date; 0 while parts of it are rebuilt, when listings are slower and counts are off",
+        "1 if the key catalogue is up to date; 0 while parts of it are being rebuilt, which makes listings slower and counts inexact",
         Shard(|s| u64::from(s.report.catalogue.is_complete)),
     ),
     gauge("rondo_catalogue_names", "Key names in the catalogue", Shard(|s| s.report.catalogue.names)),
-    gauge("rondo_catalogue_disk_bytes", "Bytes of the catalogue's files", Shard(|s| s.report.catalogue.disk_bytes)),
+    gauge(
+        "rondo_catalogue_disk_bytes",
+        "Size of the catalogue's files on disk",
+        Shard(|s| s.report.catalogue.disk_bytes),
+    ),
     counter(
         "rondo_catalogue_failures_total",
         "Times the catalogue's engine failed or was found damaged, and was replaced",
@@ -680,7 +692,7 @@ const KEYSPACES: &[Family] = &[
 const DISK: &[Family] = &[
     gauge(
         "rondo_disk_condition",
-        "1 for what the shard's disk is: writable, full (only deletes are taken), failing or stalled (no writes are); else 0",
+        "1 for the current state of the shard's disk, else 0; full: only deletes are accepted, failing or stalled: no writes are accepted",
         Words(
             "condition",
             &[
@@ -699,54 +711,50 @@ const DISK: &[Family] = &[
     gauge("rondo_disk_free_bytes", "Free space on the file system of the shard", Shard(|s| s.report.disk.free_bytes)),
     gauge(
         "rondo_disk_set_aside_bytes",
-        "Bytes of damaged files that were set aside",
+        "Size of the damaged files that were set aside (quarantined)",
         Shard(|s| s.store.set_aside_bytes),
     ),
     counter(
         "rondo_disk_written_bytes_total",
-        "Bytes that the process had the kernel write; over rondo_wal_record_bytes_total, the write amplification",
+        "Bytes that the process wrote to disk; divide by rondo_wal_record_bytes_total for the write amplification",
         Node(|scrape| scrape.process.disk_written_bytes as f64),
     ),
 ];
 
 const JOBS: &[Family] = &[
-    counter("rondo_backup_runs_total", "Backups made", Node(|scrape| get(&scrape.jobs.backups))),
+    counter("rondo_backup_runs_total", "Backups completed", Node(|scrape| get(&scrape.jobs.backups))),
     counter(
         "rondo_backup_failures_total",
         "Backups that failed or were cancelled",
         Node(|scrape| get(&scrape.jobs.backup_failures)),
     ),
-    counter("rondo_backup_bytes_total", "Bytes of the backups made", Node(|scrape| get(&scrape.jobs.backup_bytes))),
+    counter("rondo_backup_bytes_total", "Bytes of completed backups", Node(|scrape| get(&scrape.jobs.backup_bytes))),
     gauge(
         "rondo_backup_last_completed_timestamp_seconds",
-        "When the last backup of this process was finished; 0 if there was none",
+        "Unix time at which the node last completed a backup; 0 if none since startup",
         Node(|scrape| get(&scrape.jobs.backup_ended_at)),
     ),
     gauge(
         "rondo_backup_last_good_timestamp_seconds",
-        "When the last backup that holds every key of the cluster was begun; 0 if there was none",
+        "Unix time at which the last backup that holds every key of the cluster started; 0 if there is none",
         Node(|scrape| scrape.status.backup_age.good_at as f64),
     ),
     gauge(
         "rondo_backup_overdue_timestamp_seconds",
-        "When the schedule is overdue unless a good backup ends before; 0 without a schedule",
+        "Unix time at which scheduled backups become overdue unless a good backup completes first; 0 without a schedule",
         Node(|scrape| scrape.status.backup_age.overdue_at as f64),
     ),
-    counter("rondo_scrub_runs_total", "Scrubs that looked at everything", Node(|scrape| get(&scrape.jobs.scrubs))),
-    counter(
-        "rondo_scrub_objects_total",
-        "Objects that scrubs have read",
-        Node(|scrape| get(&scrape.jobs.scrub_objects)),
-    ),
-    counter("rondo_scrub_bytes_total", "Bytes that scrubs have read", Node(|scrape| get(&scrape.jobs.scrub_bytes))),
+    counter("rondo_scrub_runs_total", "Full scrubs completed", Node(|scrape| get(&scrape.jobs.scrubs))),
+    counter("rondo_scrub_objects_total", "Objects read by scrubs", Node(|scrape| get(&scrape.jobs.scrub_objects))),
+    counter("rondo_scrub_bytes_total", "Bytes read by scrubs", Node(|scrape| get(&scrape.jobs.scrub_bytes))),
     counter(
         "rondo_scrub_damages_total",
-        "Damaged places that scrubs have found",
+        "Damaged locations found by scrubs",
         Node(|scrape| get(&scrape.jobs.scrub_damaged)),
     ),
     gauge(
         "rondo_scrub_last_completed_timestamp_seconds",
-        "When the last whole scrub of this process ended; 0 if there was none",
+        "Unix time at which the node last completed a full scrub; 0 if none since startup",
         Node(|scrape| get(&scrape.jobs.scrub_ended_at)),
     ),
 ];
@@ -754,17 +762,17 @@ const JOBS: &[Family] = &[
 const PROCESS: &[Family] = &[
     gauge(
         "rondo_ready",
-        "1 if the node should get requests, else 0; /health/ready says why not",
+        "1 if the node is ready for requests, else 0; /health/ready gives the reason",
         Node(|scrape| reason_of(&scrape.status).is_none().into()),
     ),
     gauge(
         "rondo_certificate_expiry_timestamp_seconds",
-        "When the certificate in tls-cert expires, since 1970; 0 without that setting",
+        "Unix time at which the certificate in tls-cert expires; 0 if tls-cert is not set",
         Node(|scrape| scrape.status.certificate_expires_at.unwrap_or(0) as f64),
     ),
     gauge(
         "rondo_trouble",
-        "1 for each trouble that the node has, else 0; rondo status says what to do about it",
+        "1 for each problem that the node reports, else 0; rondo status shows what to do about it",
         Each(&["trouble"], |scrape, samples| {
             for trouble in Trouble::ALL {
                 samples.add(&[&trouble.word()], u8::from(scrape.status.troubles.contains(trouble)));
@@ -801,20 +809,20 @@ const PROCESS: &[Family] = &[
     ),
     gauge(
         "process_resident_memory_bytes",
-        "Memory that the process has",
+        "Resident memory size of the process",
         Node(|scrape| scrape.process.resident_bytes as f64),
     ),
     gauge(
         "process_virtual_memory_bytes",
-        "Addresses that the process has taken",
+        "Virtual memory size of the process",
         Node(|scrape| scrape.process.virtual_bytes as f64),
     ),
-    gauge("process_open_fds", "Files and sockets that are open", Node(|scrape| scrape.process.open_files as f64)),
-    gauge("process_max_fds", "Files and sockets that may be", Node(|scrape| scrape.process.open_files_max as f64)),
-    gauge("process_threads", "Threads of the process", Node(|scrape| scrape.process.threads as f64)),
+    gauge("process_open_fds", "Open file descriptors", Node(|scrape| scrape.process.open_files as f64)),
     gauge(
-        "process_start_time_seconds",
-        "When the process started, in seconds since 1970",
-        Node(|scrape| scrape.started_at),
+        "process_max_fds",
+        "Maximum number of open file descriptors",
+        Node(|scrape| scrape.process.open_files_max as f64),
     ),
+    gauge("process_threads", "Threads of the process", Node(|scrape| scrape.process.threads as f64)),
+    gauge("process_start_time_seconds", "Unix time at which the process started", Node(|scrape| scrape.started_at)),
 ];
