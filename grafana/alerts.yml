@@ -43,8 +43,8 @@ groups:
           or (rondo:budget_burn:6h > 6 and rondo:budget_burn:30m > 6)
         labels: { severity: page }
         annotations:
-          summary: "{{ $labels.job }}: too many requests miss their goal ({{ $labels.slo }})"
-          description: "The budget for {{ $labels.slo }} is spent {{ $value | humanize }} times faster than it may be."
+          summary: "{{ $labels.job }}: the error budget is burning fast ({{ $labels.slo }})"
+          description: "The budget for {{ $labels.slo }} is burning at {{ $value | humanize }} times the sustainable rate."
           runbook: docs/operations.md#the-budget-burns
 
       - alert: RondoBudgetBurnsSlowly
@@ -52,8 +52,8 @@ groups:
         for: 15m
         labels: { severity: ticket }
         annotations:
-          summary: "{{ $labels.job }}: the budget for {{ $labels.slo }} will not last"
-          description: "In the last three days it was spent {{ $value | humanize }} times faster than it may be."
+          summary: "{{ $labels.job }}: the error budget will run out early ({{ $labels.slo }})"
+          description: "Over the last three days the budget burned at {{ $value | humanize }} times the sustainable rate."
           runbook: docs/operations.md#the-budget-burns
 
       - alert: RondoNoQuorum
@@ -62,7 +62,7 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "{{ $labels.job }}: some keys have no quorum"
-          description: "Less than a majority of their replicas answers, so they cannot be used. rondo status names the cause."
+          description: "Fewer than a majority of their replicas respond, so these keys are unavailable. rondo status shows the cause."
           runbook: docs/operations.md#no-quorum
 
       - alert: RondoQuorumFailures
@@ -70,8 +70,8 @@ groups:
         for: 5m
         labels: { severity: ticket }
         annotations:
-          summary: "{{ $labels.instance }}: requests do not get the replicas that they ask for"
-          description: "{{ $value | humanize }} in the last five minutes."
+          summary: "{{ $labels.instance }}: requests fail to reach the required number of replicas"
+          description: "{{ $value | humanize }} requests failed in the last five minutes."
           runbook: docs/operations.md#no-quorum
 
       # A target is a node if the job says so, or if it was one within the last day. A node that is no target any more, as a pod without a
@@ -87,16 +87,16 @@ groups:
         for: 2m
         labels: { severity: ticket }
         annotations:
-          summary: "{{ or $labels.instance $labels.peer }} is down, or takes no requests"
-          description: "For two minutes its admin port has not answered, or has said that the node is not ready, or no other node has reached it. The others go on without it."
+          summary: "{{ or $labels.instance $labels.peer }} is down or not ready"
+          description: "For two minutes the node's admin port has not responded, the node has not been ready, or no other node has reached it. The other nodes continue without it."
           runbook: docs/operations.md#a-node-is-down
 
       - alert: RondoCoreStalled
         expr: max_over_time(rondo_shard_silence_seconds[5m]) > 1
         labels: { severity: ticket }
         annotations:
-          summary: "{{ $labels.instance }}: core {{ $labels.shard }} stands still, or did"
-          description: "It did not run for {{ $value | humanizeDuration }}; its keys had to be asked for elsewhere."
+          summary: "{{ $labels.instance }}: core {{ $labels.shard }} is stalled or stalled recently"
+          description: "The core did not run for {{ $value | humanizeDuration }}; other replicas had to serve its keys."
           runbook: docs/operations.md#a-core-stands-still
 
       - alert: RondoNotWhole
@@ -104,8 +104,8 @@ groups:
         for: 30m
         labels: { severity: ticket }
         annotations:
-          summary: "{{ $labels.instance }} has lacked something for half an hour"
-          description: "It is not in sync with the other replicas, or has lost keys and does not get them back."
+          summary: "{{ $labels.instance }} has been out of sync for 30 minutes"
+          description: "The node is not in sync with the other replicas, or has lost data that repair has not restored."
           runbook: docs/operations.md#a-node-does-not-become-whole
 
       - alert: RondoHintsGrow
@@ -115,8 +115,8 @@ groups:
         for: 30m
         labels: { severity: ticket }
         annotations:
-          summary: "{{ $labels.instance }} has no room left for the writes of a node that is away, or will have none soon"
-          description: "What it keeps will pass hint-mib within a day, or writes are refused already."
+          summary: "{{ $labels.instance }}: hint storage is full or will be full soon"
+          description: "Hints for an unreachable node will exceed hint-mib within a day, or are already being refused."
           runbook: docs/operations.md#hints-grow
 
       - alert: RondoSweepBlocked
@@ -124,8 +124,8 @@ groups:
         for: 30m
         labels: { severity: ticket }
         annotations:
-          summary: "{{ $labels.job }}: deleted keys have been waiting for {{ $labels.node }} for a day"
-          description: "It is away, or does not become equal to the others. Until then the room of deleted keys is not freed."
+          summary: "{{ $labels.job }}: {{ $labels.node }} has blocked tombstone purging for a day"
+          description: "The node is unreachable or has not finished repair. Until it is in sync, the disk space of deleted keys is not reclaimed."
           runbook: docs/operations.md#deleted-keys-stay
 
       - alert: RondoDiskFills
@@ -134,7 +134,7 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.instance }}: the disk of core {{ $labels.shard }} will be full soon"
-          description: "Less than 2 GiB are left, or what is left will be gone within a day."
+          description: "Less than 2 GiB is free, or the free space will run out within a day."
           runbook: docs/operations.md#a-disk-fills
 
       - alert: RondoCompactionBacklog
@@ -143,7 +143,7 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.instance }}: compaction is far behind"
-          description: "More than 48 files may hold one key, and writes are slowed down."
+          description: "More than 48 files may hold one key, and writes are throttled."
           runbook: docs/operations.md#compaction-is-behind
 
       - alert: RondoDiskRefusesWrites
@@ -151,8 +151,8 @@ groups:
         for: 1m
         labels: { severity: page }
         annotations:
-          summary: "{{ $labels.instance }}: the disk of core {{ $labels.shard }} takes no writes"
-          description: "It is {{ $labels.condition }}."
+          summary: "{{ $labels.instance }}: the disk of core {{ $labels.shard }} refuses writes"
+          description: "The disk is {{ $labels.condition }}."
           runbook: docs/operations.md#a-disk-fills
 
       - alert: RondoClockSkew
@@ -160,8 +160,8 @@ groups:
         for: 5m
         labels: { severity: ticket }
         annotations:
-          summary: "{{ $labels.instance }}: the clock is off"
-          description: "It differs from the other nodes' by {{ $value | humanizeDuration }}; from half a second on the node refuses writes."
+          summary: "{{ $labels.instance }}: clock skew detected"
+          description: "The clock differs from the other nodes' clocks by {{ $value | humanizeDuration }}; beyond half a second the node refuses writes."
           runbook: docs/operations.md#a-clock-is-off
 
       - alert: RondoCertificateExpires
@@ -169,8 +169,8 @@ groups:
         for: 10m
         labels: { severity: ticket }
         annotations:
-          summary: "{{ $labels.instance }}: the certificate in tls-cert expires"
-          description: "It has {{ $value | humanizeDuration }} left; then no client can connect over TLS."
+          summary: "{{ $labels.instance }}: the certificate in tls-cert expires soon"
+          description: "The certificate expires in {{ $value | humanizeDuration }}; after that no client can connect over TLS."
           runbook: docs/operations.md#a-certificate-expires
 
       - alert: RondoBackupOverdue
@@ -179,7 +179,7 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.job }}: backups are overdue"
-          description: "Two scheduled backups in a row were not good. rondo backup schedule says why."
+          description: "Two scheduled backups in a row failed or were incomplete. rondo backup schedule shows why."
           runbook: docs/operations.md#backups-are-overdue
 
       # What has no alert of its own. Troubles of later versions are among them.
@@ -189,5 +189,5 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.instance }}: {{ $labels.trouble }}"
-          description: "rondo status says what that means, and what to do."
+          description: "rondo status explains the problem and what to do."
           runbook: docs/operations.md#another-trouble
