@@ -15,7 +15,7 @@ pub(crate) fn can_lose(availability: &Availability) -> String {
         _ if 0 < *vnodes_below_quorum => {
             return format!("{vnodes_below_quorum} virtual nodes have no quorum: requests for their keys are refused.");
         }
-        0 => return format!("No node can be lost: with the next one that fails, keys of {keyspace} have no quorum."),
+        0 => return format!("No node can be lost: if one more fails, keys of {keyspace} have no quorum."),
         1 => "Any one node".to_owned(),
         nodes => format!("Any {nodes} nodes"),
     };

@@ -142,7 +142,7 @@ fn describe(trouble: Trouble, names: &Names<'_>, facts: &Facts<'_>) -> (String, 
     let list = names.list();
     let (text, remedy) = match trouble {
         Trouble::ShardSilent => (
-            format!("A shard of {list} does not answer."),
+            format!("A shard of {list} is not responding."),
             "Check the load and the disk of that machine; if the shard stays unresponsive, the node exits and \
              must be restarted."
                 .into(),
@@ -160,7 +160,7 @@ fn describe(trouble: Trouble, names: &Names<'_>, facts: &Facts<'_>) -> (String, 
             "Check the kernel log there, and repair, replace or remount it; no restart is needed.".into(),
         ),
         Trouble::DiskStalled => (
-            format!("The disk of {list} does not answer, and writes are refused there."),
+            format!("The disk of {list} is not responding, and writes are refused there."),
             "Find out what is blocking it (check the kernel log and the underlying storage); no restart is \
              needed.".into(),
         ),
@@ -294,11 +294,11 @@ mod tests {
     #[test]
     fn each_trouble_has_a_sentence_and_a_remedy() {
         use Trouble::*;
-        check_one(ShardSilent, "A shard of n2 does not answer.", "Check the load");
+        check_one(ShardSilent, "A shard of n2 is not responding.", "Check the load");
         check_one(DiskFailing, "The disk of n2 is failing, and writes are refused there.", "Check the kernel log");
         check_one(
             DiskStalled,
-            "The disk of n2 does not answer, and writes are refused there.",
+            "The disk of n2 is not responding, and writes are refused there.",
             "Find out what is blocking it",
         );
         check_one(DiskFull, "The disk of n2 is full and accepts only deletes.", "Delete data");

@@ -25,7 +25,7 @@ fn a_schedule_outlives_its_first_member_and_prunes_what_has_expired() {
     shell.wait_for(&format!("ls -d {parts} 2> /dev/null | grep -c ."), 1, "0");
     shell.run("rondo backup schedule --off");
     shell.wait_for("rondo backup verify backups", 0, "every key is in it");
-    shell.expect("rondo backup restore backups latest", 0, "2 were there already");
+    shell.expect("rondo backup restore backups latest", 0, "2 already existed");
     let good_at = metric(cluster.nodes()[2].admin, GOOD_AT);
     cluster.node(0).restart();
     assert!(0.0 < good_at && eventually(|| good_at <= metric(cluster.nodes()[0].admin, GOOD_AT)));
@@ -87,7 +87,7 @@ fn a_broken_chain_is_named_and_the_next_backup_is_full() {
         assert!(!shell.expect(&format!("rondo backup verify {place}"), 5, "DAMAGED").contains("every key is in it"));
         shell.expect(&create, 0, "it could not be based on");
         shell.run(&format!("rm {place}/repository* && rondo backup verify {place} latest && sleep 1"));
-        shell.expect(&format!("rondo backup prune {place} --keep 1s && rondo backup verify {place}"), 0, "; 1 stay");
+        shell.expect(&format!("rondo backup prune {place} --keep 1s && rondo backup verify {place}"), 0, "; 1 kept");
     }
 }
 
@@ -159,7 +159,7 @@ fn backups_in_a_bucket_survive_outages_and_a_crash_and_show_no_secret() {
     s3.fail_after(i64::MAX);
     cluster.node(0).launch_under(&launcher);
     cluster.init();
-    shell.expect("rondo backup create --cluster --to PLACE", 0, "an increment");
+    shell.expect("rondo backup create --cluster --to PLACE", 0, ", incremental");
     shell.expect("sleep 1; rondo backup prune PLACE --keep 1s && rondo backup verify PLACE", 0, "every key is in it");
     shell.expect("rondo backup restore PLACE latest --keyspace default --as copy", 0, "13 keys restored");
     shell.run("rondo get 13 --keyspace copy | head -c 1000000 | cmp - 13");

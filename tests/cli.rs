@@ -208,7 +208,7 @@ fn status_ring_and_ping_show_the_cluster() {
         ring["nodes"].as_array().into_iter().flatten().filter_map(|node| node["owned_vnodes"].as_u64()).sum();
     assert_eq!(Some(owned), ring["vnodes"].as_u64(), "every vnode has one owner");
     assert!(String::from_utf8_lossy(&check(&cluster, &["ring"], DONE)).contains("n2"));
-    assert!(String::from_utf8_lossy(&check(&cluster, &["ping"], DONE)).contains("answers in"));
+    assert!(String::from_utf8_lossy(&check(&cluster, &["ping"], DONE)).contains("responded in"));
     let node = json(&cluster.node(1).order(&["status", "--json"]).stdout);
     assert_eq!(node["name"], "n1");
     cluster.node(2).kill();

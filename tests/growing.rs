@@ -135,7 +135,7 @@ fn a_new_node_takes_the_place_of_a_dead_one_and_nothing_else_moves() {
     let kept = Account::open("kept", 500, 500);
     kept.write_all(&connect(&cluster), &patient());
     let advice = order(&cluster, &["advise"]);
-    assert!(advice.contains("With one node more, in a rack of its own") && advice.contains("another-node"), "{advice}");
+    assert!(advice.contains("With one more node, in a new rack") && advice.contains("another-node"), "{advice}");
     cluster.node(3).restart();
     let refused = |words: &[&str]| ask(&cluster, words).expect_err("it makes no sense");
     assert!(refused(&["cluster", "replace", "n2", "n3", "--yes"]).contains("n2 is still running"));

@@ -123,7 +123,7 @@ fn a_lost_disk_waits_for_a_node_that_is_gone_until_an_operator_accepts_that() {
     assert_eq!(said.0, 503);
     assert!(said.1.starts_with(&format!("not in sync: {VNODES} virtual nodes are missing data")), "{said:?}");
     let told = text(&rondo(&["damage", "list", "--admin", &address]).stdout);
-    assert!(told.contains("waits for n2 (unreachable)") && told.contains("rondo damage accept"), "{told}");
+    assert!(told.contains("waiting for n2 (unreachable)") && told.contains("rondo damage accept"), "{told}");
 
     let accept = ["damage", "accept", "--admin", &address];
     assert_eq!(rondo(&accept).status.code(), Some(BAD_INPUT), "nobody has said yes");

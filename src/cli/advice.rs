@@ -31,8 +31,8 @@ pub(super) fn print(out: &mut dyn Write, said: &Value) -> io::Result<()> {
         "The busiest core of {name} is busy {core} of the time, and its files use {disk} of its disk space."
     )?;
     let [core, disk] = shares(newcomer);
-    let rack = newcomer["rack"].as_str().unwrap_or("a rack of its own");
+    let rack = newcomer["rack"].as_str().unwrap_or("a new rack");
     let bytes = HumanBytes(newcomer.number("bytes"));
-    writeln!(out, "With one node more, in {rack}, that would be {core} and {disk}; about {bytes} would move:")?;
+    writeln!(out, "With one more node, in {rack}, that would be {core} and {disk}; about {bytes} would move:")?;
     writeln!(out, "{}", table("name kept_vnodes kept_vnodes_then", newcomer.list("members")))
 }

@@ -202,8 +202,8 @@ pub(crate) fn ping(target: &Target) -> Outcome {
             Err(error) => json!({ "address": address, "reason": error.to_string() }),
         };
         show(target.json, &object, |out| match &answer {
-            Ok(time) => writeln!(out, "{address} answers in {time:.1?}"),
-            Err(error) => writeln!(out, "{address} does not answer: {error}"),
+            Ok(time) => writeln!(out, "{address} responded in {time:.1?}"),
+            Err(error) => writeln!(out, "{address} did not respond: {error}"),
         })?;
         exit = exit.max(answer.map_or_else(|error| Failure::of_read(&error).exit, |_| Exit::Done));
     }

@@ -68,7 +68,7 @@ pub(crate) fn hot_keys(arguments: &HotKeysArguments) -> Outcome {
         let nodes = answers.len();
         writeln!(
             out,
-            "{all:.1} requests a second in the last minute, at {nodes} node{}",
+            "{all:.1} requests per second in the last minute, on {nodes} node{}",
             if nodes == 1 { "" } else { "s" }
         )?;
         if keys.is_empty() {

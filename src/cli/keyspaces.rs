@@ -57,7 +57,7 @@ pub(crate) fn keyspace(command: KeyspaceCommand) -> Outcome {
                 writeln!(out, "keyspace {name} created (epoch {})", answer["epoch"])?;
                 print_policy(out, answer.text("policy"))?;
                 refused.iter().try_for_each(|refused| writeln!(out, "{refused}"))?;
-                print_users(out, "These users have a right for it already", answer)?;
+                print_users(out, "These users already have permissions for it", answer)?;
                 print_can_lose(out, answer)
             })
         }
@@ -74,7 +74,7 @@ pub(crate) fn keyspace(command: KeyspaceCommand) -> Outcome {
         KeyspaceCommand::Drop { name, arguments: MoveArguments { yes: true, target } } => {
             target.order(&ClusterOrder::DropKeyspace { name: name.clone() }, |out, answer| {
                 writeln!(out, "{name} is dropped (epoch {})", answer["epoch"])?;
-                print_users(out, "These users have lost their right for it", answer)?;
+                print_users(out, "These users have lost their permissions for it", answer)?;
                 print_can_lose(out, answer)
             })
         }
@@ -128,7 +128,7 @@ fn list(target: &AdminTarget) -> Outcome {
         let away = cluster.list("members").iter().filter(|member| member["standing"] == "suspected");
         match away.map(|member| member.text("name")).collect::<Vec<_>>().as_slice() {
             [] => Ok(()),
-            away => writeln!(out, "All members must delete them, and these do not answer: {}.", away.join(", ")),
+            away => writeln!(out, "All members must delete them, and these are not responding: {}.", away.join(", ")),
         }
     })
 }

@@ -143,7 +143,7 @@ pub(crate) fn cluster(command: ClusterCommand) -> Outcome {
         }
         ClusterCommand::Advise(target) => target.order(&ClusterOrder::Advise, advice::print),
         ClusterCommand::Ca(arguments) => authorities::ca(&arguments),
-        ClusterCommand::Abort(target) => simple(&target, &ClusterOrder::Abort, "the ring stays as it is"),
+        ClusterCommand::Abort(target) => simple(&target, &ClusterOrder::Abort, "the ring is unchanged"),
         ClusterCommand::Remove { name, target } => {
             let done = format!("{name} is no longer a member");
             simple(&target, &ClusterOrder::Remove { name }, &done)
@@ -234,7 +234,7 @@ fn print(out: &mut dyn Write, plan: &Value) -> io::Result<()> {
     };
     let copies = match (plan.number("copies"), plan.number("copies_then")) {
         (now, then) if then < now => format!("Each key has up to {now} copies now, and {then} afterwards."),
-        _ => "All keys keep all their copies meanwhile.".to_owned(),
+        _ => "All keys stay fully replicated during the move.".to_owned(),
     };
     writeln!(out, "{bytes} in {steps}, which takes about {time} at the usual rate. {copies}")?;
     print_can_lose(out, plan)?;

@@ -236,7 +236,7 @@ fn rights_of(user: &Value) -> String {
         names if names.contains(&ALL_KEYSPACES) => Some(format!("{verb} all keyspaces")),
         names => Some(format!("{verb} {}", names.join(", "))),
     };
-    let monitors = (user["monitor"] == true).then(|| "see how the cluster is".to_owned());
+    let monitors = (user["monitor"] == true).then(|| "monitor the cluster".to_owned());
     let rights = [keyspaces("write", user.words("write")), keyspaces("read", user.words("read")), monitors];
     match rights.into_iter().flatten().collect::<Vec<_>>().as_slice() {
         [] => "do nothing".to_owned(),
@@ -276,7 +276,7 @@ mod tests {
         assert_eq!(told(json!({ "admin": true, "read": ["a"] })), "do everything");
         assert_eq!(
             told(json!({ "read": ["a", "b"], "write": ["*"], "monitor": true })),
-            "write all keyspaces; read a, b; see how the cluster is"
+            "write all keyspaces; read a, b; monitor the cluster"
         );
         assert_eq!(told(json!({ "name": "x", "read": [], "write": [] })), "do nothing");
     }

@@ -229,16 +229,16 @@ Ready. In another terminal:
   export RONDO_ADDR={addresses}
   rondo put greeting hello  # store and read
   rondo get greeting
-  rondo put basket 'milk' --keyspace carts  # two writers who do not see each other
+  rondo put basket 'milk' --keyspace carts  # two concurrent writes
   rondo put basket 'bread' --keyspace carts
-  rondo get basket --keyspace carts  # both, and the context to merge them with
+  rondo get basket --keyspace carts  # both siblings, and the context for merging them
   rondo put basket 'milk, bread' --keyspace carts --context CONTEXT
-  rondo add visits 1 --keyspace registers  # count, and compare before you write
+  rondo add visits 1 --keyspace registers  # counters and conditional writes
   rondo put leader n1 --keyspace registers --if-absent
-  rondo status  # who is there, who owns what
+  rondo status  # members and key ownership
   rondo ring
-  rondo dev add --data {data}  # one more node, which gets its part of the keys
-Try `kill -9` on the pid of a node, and see the rest go on. Logs: {logs}/*.log
+  rondo dev add --data {data}  # one more node, which gets its share of the keys
+Try `kill -9` on the pid of a node, and the others keep serving. Logs: {logs}/*.log
 Ctrl-C stops all nodes; their data stays.
 "
     )

@@ -40,7 +40,7 @@ impl RefusedLogins {
     pub(super) fn log_suppressed(&self) {
         let untold = std::mem::take(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner).untold);
         if 0 < untold {
-            tracing::info!(target: "audit", count = untold, "more logins were refused than logged");
+            tracing::info!(target: "audit", count = untold, "further refused logins were not logged individually");
         }
     }
 }

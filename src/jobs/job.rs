@@ -96,7 +96,7 @@ impl Job {
             kind = self.kind.word(),
             state = ?ended.state,
             ended.message,
-            "a job has ended"
+            "job ended"
         );
         *self.end.lock().unwrap_or_else(PoisonError::into_inner) = Some((unix_millis() / 1000, ended));
     }

@@ -166,7 +166,7 @@ impl Jobs {
         };
         let thread = std::thread::Builder::new().name(format!("job-{}", job.id)).spawn(body);
         thread.map_err(|error| NotBegun::NotNow(format!("no thread could be started: {error}")))?;
-        tracing::info!(job = job.id, kind = kind.word(), "a job has begun");
+        tracing::info!(job = job.id, kind = kind.word(), "job started");
         let id = job.id;
         kept.jobs.push_back(job);
         if kept.jobs.len() > JOBS_REMEMBERED

@@ -46,7 +46,7 @@ pub(crate) fn start(jobs: Arc<Jobs>, data: PathBuf, schedule: ScrubSchedule) -> 
 
 fn begin(jobs: &Jobs, schedule: ScrubSchedule) {
     match jobs.scrub(ScrubOrder { share_percent: Some(schedule.share_percent) }) {
-        Ok(id) => tracing::info!(job = id, share_percent = schedule.share_percent, "the scheduled scrub has begun"),
+        Ok(id) => tracing::info!(job = id, share_percent = schedule.share_percent, "scheduled scrub started"),
         // A scrub is already running, or the node is not serving; try again at the next check.
         Err(NotBegun::Running { kind: JobKind::Scrub, .. } | NotBegun::NotServing) => {}
         Err(error) => tracing::warn!(?error, "the scheduled scrub could not start"),

@@ -208,7 +208,7 @@ fn host(lua: &Lua, run: &Rc<Run>) -> mlua::Result<Table> {
                 let space = LOG_BYTES_MAX - line.len();
                 line.extend(text.as_bytes().iter().chain(b" ").take(space));
             }
-            tracing::debug!(text = String::from_utf8_lossy(&line).trim_end(), "a script of a Redis client");
+            tracing::debug!(text = String::from_utf8_lossy(&line).trim_end(), "log message from a Redis script");
             Ok(())
         })?,
     )?;

@@ -65,7 +65,7 @@ pub(crate) fn enter(
         let peer_addr = config.peer_addr.clone().unwrap_or_else(|| config.peer_listen.to_string());
         let topology = found(config, cluster_id, vec![member(peer_addr)]).map_err(contradiction)?;
         let cluster = name_cluster(&topology.cluster, topology.cluster_id);
-        tracing::info!(cluster, "the data directory is new and `join` is empty: this node is a cluster of its own");
+        tracing::info!(cluster, "the data directory is new and `join` is empty: this node starts a new cluster");
         return Ok(Entered { disk, topology, order: None });
     }
     let (listener, bound) = listen_on(config.peer_listen)?;
@@ -143,7 +143,9 @@ fn wait(
                 JoinAnswer::Admitted(topology) => {
                     let place = topology.members.iter().position(|member| member.name == config.name);
                     if place.is_some_and(|place| !topology.owners.contains(&(place as u16))) {
-                        tracing::info!("this node is a member now; `rondo cluster add` gives it its share of the keys");
+                        tracing::info!(
+                            "this node has joined the cluster; `rondo cluster add` gives it its share of the keys"
+                        );
                     }
                     return Ok((topology, None));
                 }

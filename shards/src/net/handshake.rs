@@ -59,7 +59,7 @@ impl RefusedLogins {
         let second = now.millis() / 1000;
         if second != self.second {
             if let Some(count @ 1..) = self.count.checked_sub(AUDIT_REFUSALS_PER_SECOND) {
-                tracing::info!(target: "audit", count, "more logins were refused than logged");
+                tracing::info!(target: "audit", count, "further refused logins were not logged individually");
             }
             *self = RefusedLogins { second, count: 0 };
         }

@@ -39,10 +39,7 @@ impl Reactor {
 
     /// Asks the cluster to create a keyspace. If that succeeds, the keyspace appears in a later cluster view.
     pub(super) fn create_keyspace(&self, keyspace: Keyspace) {
-        tracing::info!(
-            keyspace = keyspace.name,
-            "a Redis client uses a database for the first time: its keyspace is created"
-        );
+        tracing::info!(keyspace = keyspace.name, "creating the keyspace of a Redis database on its first use");
         self.mesh.run(FIRST_SHARD, WaitForRoom::No, move |reactor| {
             reactor.drive(|driver, now, out| driver.request(now, NOBODY, Change::CreateKeyspace(keyspace), out));
         });

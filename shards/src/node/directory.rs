@@ -48,7 +48,7 @@ pub(crate) fn open(config: &NodeConfig, cluster_id: u64, on_step: OnStep<'_>) ->
 /// is complete.
 fn move_vnodes(config: &NodeConfig, directory: &mut NodeDir, on_step: OnStep<'_>) -> Result<(), StartError> {
     let (found, shards) = (directory.identity().shards, config.shards.get());
-    tracing::info!(from = found, to = shards, "moving vnodes to another number of shards");
+    tracing::info!(from = found, to = shards, "the shard count has changed; redistributing vnodes");
     let on_progress = |permille| on_step(StartStep::Moving { shards, permille });
     let means = RelayoutOptions {
         shards,
@@ -75,7 +75,7 @@ fn move_vnodes(config: &NodeConfig, directory: &mut NodeDir, on_step: OnStep<'_>
 /// again.
 pub(crate) fn renew_incarnation(directory: &mut NodeDir) -> Result<(), StartError> {
     let incarnation = directory.renew_incarnation(unix_time().as_secs())?;
-    tracing::info!(incarnation, "the data directory is new or incomplete: the node takes a new incarnation");
+    tracing::info!(incarnation, "the data directory is new or incomplete: the node starts with a new incarnation");
     Ok(())
 }
 

@@ -79,7 +79,7 @@ pub(super) fn verify(repository: &Repository, id: Option<&str>, is_json: bool) -
             .iter()
             .try_for_each(|id| writeln!(out, "{id}: not verified; it is encrypted under another cluster key"))?;
         for one in &verified {
-            let state = if one.is_sound() { "as it was written" } else { "DAMAGED" };
+            let state = if one.is_sound() { "intact" } else { "DAMAGED" };
             writeln!(out, "{}: {state}; {} records, {}", one.id, one.records, HumanBytes(one.bytes))?;
             one.problems.iter().try_for_each(|problem| writeln!(out, "  {problem}"))?;
             one.losses.iter().try_for_each(|loss| writeln!(out, "  missing since the backup was made: {loss}"))?;

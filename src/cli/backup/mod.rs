@@ -122,8 +122,8 @@ fn create(arguments: &CreateArguments) -> Outcome {
         let (name, bytes) = (result.text("backup"), HumanBytes(result.number("bytes")));
         let kind = match result.text("parent") {
             "" => "full".to_owned(),
-            parent if result["resumes"] == true => format!("the rest of the interrupted {parent}"),
-            parent => format!("an increment of {parent}"),
+            parent if result["resumes"] == true => format!("resumes the interrupted {parent}"),
+            parent => format!("incremental, based on {parent}"),
         };
         writeln!(out, "{name}: {} records, {bytes}, {kind}", result["records"])?;
         if let Some(why) = result["full_because"].as_str() {
@@ -137,7 +137,7 @@ fn print_cluster_backup(out: &mut dyn Write, result: &Value) -> io::Result<()> {
     let (name, bytes) = (result.text("backup"), HumanBytes(result.number("bytes")));
     writeln!(out, "{name}: the whole cluster, {} records, {bytes}", result["records"])?;
     for (member, part) in result["members"].as_object().into_iter().flatten() {
-        let kind = if part["parent"].is_null() { "full" } else { "an increment" };
+        let kind = if part["parent"].is_null() { "full" } else { "incremental" };
         writeln!(out, "  {member}: {} records, {}, {kind}", part["records"], HumanBytes(part.number("bytes")))?;
         if let Some(why) = part["full_because"].as_str() {
             writeln!(out, "    it could not be based on {why}")?;

@@ -126,7 +126,7 @@ pub(super) fn prune(arguments: &PruneArguments) -> Outcome {
     let verb = if arguments.dry_run { "would be removed" } else { "removed" };
     show(arguments.json, &json!(pruned), |out| {
         pruned.removed.iter().try_for_each(|name| writeln!(out, "{name}: {verb}"))?;
-        writeln!(out, "{} backups {verb}, {}; {} stay", pruned.removed.len(), HumanBytes(pruned.bytes), pruned.kept)
+        writeln!(out, "{} backups {verb}, {}; {} kept", pruned.removed.len(), HumanBytes(pruned.bytes), pruned.kept)
     })
 }
 

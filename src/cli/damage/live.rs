@@ -50,7 +50,7 @@ fn describe(out: &mut dyn Write, admin: &AdminAddress, damage: &Value) -> io::Re
         waiting.entry(sources).or_default().extend(wounded["vnode"].as_u64());
     }
     for (sources, vnodes) in &waiting {
-        writeln!(out, "being repaired, not serving until then: {}; waits for {sources}", named(vnodes))?;
+        writeln!(out, "being repaired, not serving until then: {}; waiting for {sources}", named(vnodes))?;
     }
     if waiting.keys().any(|sources| sources.contains("(unreachable)")) {
         writeln!(

@@ -144,10 +144,7 @@ impl Destination {
             eprint_line("rondo: version 0.1.0 made this backup, without users and CA; `rondo user create` makes them");
         } else if !users.is_empty() {
             let authority = if has_old_ca { ", and the former CA is valid again" } else { "" };
-            eprint_line(format!(
-                "rondo: {added} users restored, {} were there already{authority}",
-                users.len() - added
-            ));
+            eprint_line(format!("rondo: {added} users restored, {} already existed{authority}", users.len() - added));
         }
         if let Some(schedule) = settings.saved.schedule.as_ref().filter(|_| self.is_new) {
             let [every, keep] =

@@ -61,8 +61,8 @@ pub(super) fn report(tally: &Tally, coverage: &Coverage, is_json: bool) -> Outco
     show(is_json, &object, |out| {
         writeln!(
             out,
-            "{restored} keys restored; {already} were there already, {left_alone} have a different value and \
-             were left alone"
+            "{restored} keys restored; {already} already existed, {left_alone} have a different value and \
+             were left unchanged"
         )?;
         writeln!(
             out,
