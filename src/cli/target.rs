@@ -132,7 +132,7 @@ impl Request {
         }
         let names = routing.keyspaces().iter().filter(|known| is_of_registers(known)).map(|known| known.name.as_str());
         let remedy = match names.collect::<Vec<_>>().as_slice() {
-            [] => "add one to the configuration of all nodes, with policy = \"register\"".to_owned(),
+            [] => "create one with `rondo keyspace create NAME --policy register`".to_owned(),
             names => format!("use --keyspace {}", names.join(" or ")),
         };
         let what = "has no registers, so it does not support conditional writes or add";
