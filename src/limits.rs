@@ -77,8 +77,8 @@ pub(crate) const TOP_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) const REST_IDLE_MAX: Duration = Duration::from_secs(75);
 /// Maximum number of users for which the REST port keeps a client connected to the node.
 pub(crate) const REST_CLIENTS_MAX: usize = 64;
-/// Connection limits of the REST port. The maximum includes idle connections; each has one request at a time. The
-/// accept rate per second is the same as on the other ports.
+/// Connection limits of the REST port. The maximum includes idle connections; each carries one request at a time with
+/// HTTP/1.1, and up to [`HTTP2_STREAMS_MAX`] with HTTP/2. The accept rate per second is the same as on the other ports.
 pub(crate) const REST_PENDING: PendingLimits = PendingLimits { room: 1024, stay: REST_IDLE_MAX, rate: 2000 };
 /// Maximum size of a REST request's line and headers, in bytes. It fits the longest key fully percent-encoded, a causal
 /// context, and the headers that browsers send.
