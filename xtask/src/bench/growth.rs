@@ -25,7 +25,7 @@ const OBJECTIVE: &str = "--slo p99=10ms --slo errors=0.01%";
 const TRIAL_SECONDS: u64 = 5;
 /// The duration of each phase without changes.
 const CALM: Duration = Duration::from_secs(20);
-const PICTURE: &str = "docs/growth.svg";
+const PICTURE: &str = "target/growth.svg";
 /// The names of the phases, in order.
 const PHASES: [&str; 5] = ["three nodes", "two join, keys move", "five nodes", "two leave, keys move", "three nodes"];
 
