@@ -149,8 +149,8 @@ pub struct ScannedObject {
     /// The hash of the encoded object; see [`EncodedObject::digest`].
     pub digest: u64,
     /// The time from which the deleted or expired object can be purged, or 0 if it has a value that never expires. See
-    /// [`EncodedObject::gone`].
-    pub gone: Hlc,
+    /// [`EncodedObject::purge_at`].
+    pub purge_at: Hlc,
     /// The log record that wrote the object; 0 if it came from a bulk fill.
     pub lsn: Lsn,
     /// The full object, if requested.

@@ -523,7 +523,7 @@ fn handle_repair(peer: PeerShard, epoch: u64, message: PeerMessage, operations: 
 
 fn loaded(ticket: Ticket, mut found: LoadResult, operations: &mut InFlight, cx: &mut Context<'_>) {
     if let LoadResult::Object { object, .. } = &found
-        && object.gone().is_some_and(|gone| cx.state.view.is_gone(gone))
+        && object.purge_at().is_some_and(|purge_at| cx.state.view.is_gone(purge_at))
     {
         found = LoadResult::Nothing;
     }

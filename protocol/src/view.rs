@@ -253,13 +253,13 @@ impl ClusterView {
         ring != next && placement.place(self.me).is_some_and(|me| next.has(me))
     }
 
-    /// True if a deleted or expired object is older than the tombstone purge horizon, and so counts as absent. `gone`
+    /// True if a deleted or expired object is older than the tombstone purge horizon, and so counts as absent. `purge_at`
     /// is the time from which the object may be purged, or 0 if it must be kept.
     #[inline]
-    pub fn is_gone(&self, gone: Hlc) -> bool {
+    pub fn is_gone(&self, purge_at: Hlc) -> bool {
         let Sweeps { latest, horizon, .. } = self.sweeps;
         let until = if is_planted(Planted::GoneAtFirstSweep) { latest.time } else { horizon.time };
-        gone <= until && gone != Hlc::default()
+        purge_at <= until && purge_at != Hlc::default()
     }
 
     pub fn keyspace(&self, name: &[u8]) -> Option<&Keyspace> {

@@ -6,7 +6,7 @@ use std::io::{self, Write};
 use rondo_storage::backup::{BackupError, BackupManifest, Listed, Repository};
 use serde_json::{Value, json};
 
-use crate::jobs::cover::{Coverage, judge};
+use crate::jobs::coverage::{Coverage, judge};
 
 /// The name that selects the newest backup that covers all keyspaces and holds every key.
 const LATEST: &str = "latest";

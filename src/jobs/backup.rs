@@ -13,14 +13,14 @@ use rondo_protocol::view::Keyspace;
 use rondo_shards::{JobStart, Node};
 use rondo_storage::Keyring;
 use rondo_storage::backup::{
-    BackupError, BackupManifest, Chain, Cover, KeyspaceRule, Partial, Repository, ShardPart, ShardSnapshot, backup_id,
-    copy_shard,
+    BackupCoverage, BackupError, BackupManifest, Chain, KeyspaceRule, Partial, Repository, ShardPart, ShardSnapshot,
+    backup_id, copy_shard,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::backup_parent::{Base, NextBackup};
-use super::cover::{cover_of, judge};
+use super::coverage::{cover_of, judge};
 use super::{Ended, Job, JobState, NotBegun, after_checkpoint, on_each_shard, unix_millis};
 use crate::backups::Location;
 use crate::config::keyspaces::policy_word;
@@ -228,7 +228,7 @@ fn look(
             let rules = after.keyspaces.iter().map(rule);
             manifest.keyspaces = rules.map(|(name, policy)| KeyspaceRule { name, policy }).collect();
             let settings = Some(STANDARD.encode(settings_of(topology, &plan.order).encode()));
-            manifest.cover = Some(Cover { settings, ..cover_of(&after, plan.common.clone()) });
+            manifest.cover = Some(BackupCoverage { settings, ..cover_of(&after, plan.common.clone()) });
             return Ok(stores);
         }
     }

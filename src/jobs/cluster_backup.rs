@@ -17,7 +17,7 @@ use rondo_storage::backup::{BackupManifest, common_name};
 use serde_json::{Value, json};
 
 use super::calls::{CallError, CallKind, ask};
-use super::cover::{cover_of, judge};
+use super::coverage::{cover_of, judge};
 use super::{BackupOrder, Ended, Job, JobState, NotBegun, backup, unix_millis};
 use crate::limits::{BACKUP_ROUNDS_MAX, BACKUP_STALL_MAX, JOB_LOOK_INTERVAL, JOB_SILENCE_MAX};
 use crate::supervisor::Lifecycle;

@@ -7,7 +7,7 @@ mod backup;
 mod backup_parent;
 pub(crate) mod calls;
 mod cluster_backup;
-pub(crate) mod cover;
+pub(crate) mod coverage;
 mod job;
 mod prune;
 mod repair;

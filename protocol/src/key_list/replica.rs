@@ -166,8 +166,8 @@ impl KeyScan {
             let is_wanted = key.keyspace() == &self.ask.keyspace[..]
                 && key.key().starts_with(&self.ask.prefix)
                 && self.ask.vnodes.binary_search(&bits.vnode(key.token())).is_ok();
-            let lasts = found.gone == Hlc::default();
-            if !is_wanted || !lasts && found.gone <= wall {
+            let lasts = found.purge_at == Hlc::default();
+            if !is_wanted || !lasts && found.purge_at <= wall {
                 continue;
             }
             if self.ends_before(key.token()) {
@@ -175,7 +175,7 @@ impl KeyScan {
             }
             // Allow for clock skew: a deletion is timestamped by the hybrid clock, which may be ahead of the wall
             // clock.
-            let is_sure = lasts || wall.plus(CLOCK_SKEW_MAX) < found.gone;
+            let is_sure = lasts || wall.plus(CLOCK_SKEW_MAX) < found.purge_at;
             self.bytes += key.routed().len();
             self.held.keys.push(HeldKey { key, is_sure });
         }

@@ -18,7 +18,7 @@ use crate::register::record::{self, RegisterRecord};
 /// Returns the time from which a deleted or expired object can be purged, given its canonical bytes. Returns `None` if
 /// it has a value that never expires. The object is purged once sweeps (rounds of tombstone expiry) have ensured that
 /// no node holds anything older than that time.
-pub fn gone(object: &[u8]) -> Option<Hlc> {
+pub fn purge_at(object: &[u8]) -> Option<Hlc> {
     let is_whole = HEADER_BYTES <= object.len() && vector_place(object).end <= object.len();
     let is_for_ever = |sibling: Sibling<'_>| sibling.kind.value().is_some() && sibling.kind.expires_at().is_none();
     if !is_whole || siblings_of(object).any(is_for_ever) {
@@ -145,9 +145,9 @@ impl EncodedObject {
         self.sibling_count() != 0 && self.siblings().all(is_lasting)
     }
 
-    /// The time from which the deleted or expired object can be purged; see [`gone`].
-    pub fn gone(&self) -> Option<Hlc> {
-        gone(&self.0)
+    /// The time from which the deleted or expired object can be purged; see [`purge_at`].
+    pub fn purge_at(&self) -> Option<Hlc> {
+        purge_at(&self.0)
     }
 
     /// The dot of the last version in dot order, which is the winner of last-write-wins.

@@ -11,7 +11,7 @@ pub mod sibling;
 
 pub use crate::encoding::ObjectDecodeError;
 pub use conflict_policy::ConflictPolicy;
-pub use encoded::{EncodedObject, ObjectTooLarge, gone};
+pub use encoded::{EncodedObject, ObjectTooLarge, purge_at};
 pub use keyed_object::KeyedObject;
 pub use put::PutOutcome;
 pub use sibling::{Sibling, SiblingKind};

@@ -375,7 +375,7 @@ mod tests {
         let mut record = RegisterRecord { promised: ballot(9), accepted: ballot(8), ..RegisterRecord::default() };
         let empty = EncodedObject::decode(record.encode().bytes().clone()).expect("one of ours");
         assert!(RegisterRecord::of(&empty) == Some(record.clone()) && empty.is_deleted());
-        assert_eq!(empty.gone(), Some(ballot(9).dot.hlc), "what was promised last");
+        assert_eq!(empty.purge_at(), Some(ballot(9).dot.hlc), "what was promised last");
         assert!(make(&mut record, 8, &change(1, 1, Condition::Always, Action::Put("plum".into()))).is_ok());
         let object = EncodedObject::decode(record.encode().bytes().clone()).expect("one of ours");
         let values: Vec<_> = object.siblings().filter_map(|sibling| sibling.kind.value()).collect();

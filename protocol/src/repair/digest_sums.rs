@@ -73,7 +73,7 @@ impl DigestSums {
                 let tokens = |place| TreeNode::at(PART_LEVEL_MAX, place).tokens(vnode, bits);
                 let tokens = TokenRange { first: tokens(from).first, last: tokens(self.covered - 1).last };
                 if is_summand {
-                    let leaf = Leaf { fingerprint: 0, objects: 0, writes: leaf.writes, gone: Hlc::default() };
+                    let leaf = Leaf { fingerprint: 0, objects: 0, writes: leaf.writes, purge_at: Hlc::default() };
                     self.readings.push_back(Reading { generation: tree.generation, place: place as u32, tokens, leaf });
                 }
                 match unread.last_mut() {
@@ -108,9 +108,9 @@ impl DigestSums {
         is_split
     }
 
-    /// Adds the hash `mark` of a scanned object to the digest and the leaf that contain its token. `gone` is the time
-    /// from which the object can be purged; see [`crate::event::ScannedObject::gone`].
-    pub(super) fn add(&mut self, token: Token, mark: u64, gone: Hlc, bits: VNodeBits) {
+    /// Adds the hash `mark` of a scanned object to the digest and the leaf that contain its token. `purge_at` is the time
+    /// from which the object can be purged; see [`crate::event::ScannedObject::purge_at`].
+    pub(super) fn add(&mut self, token: Token, mark: u64, purge_at: Hlc, bits: VNodeBits) {
         // Skip objects beyond the current step, because the next step reads them again. They occur in the page that
         // caused the leaves to be resized.
         if self.covered <= place_of(token, bits, PART_LEVEL_MAX) {
@@ -126,7 +126,11 @@ impl DigestSums {
         if let Some(Reading { leaf, .. }) = self.readings.get_mut(place).filter(|found| found.tokens.contains(token)) {
             leaf.fingerprint ^= mark;
             leaf.objects += 1;
-            leaf.gone = [leaf.gone, gone].into_iter().filter(|gone| *gone != Hlc::default()).min().unwrap_or_default();
+            leaf.purge_at = [leaf.purge_at, purge_at]
+                .into_iter()
+                .filter(|purge_at| *purge_at != Hlc::default())
+                .min()
+                .unwrap_or_default();
         }
     }
 

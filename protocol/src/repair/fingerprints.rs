@@ -34,7 +34,7 @@ pub(super) struct Leaf {
     pub(super) writes: u32,
     /// The earliest time from which one of the leaf's objects can be purged as deleted or expired. 0 means that there
     /// is no such object.
-    pub(super) gone: Hlc,
+    pub(super) purge_at: Hlc,
 }
 
 /// The cached Merkle tree of one replica group: 8^level leaves, or none if no comparison needs them.
@@ -170,7 +170,7 @@ impl Fingerprints {
     fn split(&mut self, group: ReplicaGroup, level: u32) {
         let tree = self.tree_or_new(group);
         let freed = tree.clear();
-        let leaf = Leaf { fingerprint: 0, objects: UNKNOWN, writes: 0, gone: Hlc::default() };
+        let leaf = Leaf { fingerprint: 0, objects: UNKNOWN, writes: 0, purge_at: Hlc::default() };
         (tree.level, tree.leaves) = (level, vec![leaf; CHILDREN.pow(level)]);
         self.bytes = self.bytes - freed + bytes_at(level);
     }
@@ -212,7 +212,7 @@ impl Leaf {
     /// True if the cached fingerprint is valid: the leaf has not been written to since, and none of its tombstones has
     /// become purgeable. Digests omit purgeable objects.
     pub(super) fn is_known(&self, view: &ClusterView) -> bool {
-        self.objects != UNKNOWN && !view.is_gone(self.gone)
+        self.objects != UNKNOWN && !view.is_gone(self.purge_at)
     }
 }
 

@@ -317,7 +317,7 @@ pub(super) fn count_once(operations: &mut InFlight, cx: &mut Context<'_>) {
 /// Accounts for an object found by the startup scan, if it is a hint.
 pub(super) fn counted(found: &ScannedObject, cx: &mut Context<'_>) {
     let Some(group) = cx.state.group(&found.key) else { return };
-    if !cx.state.view.is_replica(group) && !cx.state.view.is_gone(found.gone) {
+    if !cx.state.view.is_replica(group) && !cx.state.view.is_gone(found.purge_at) {
         let bytes = found.object.as_ref().map_or(0, |object| object.bytes().len());
         cx.state.repair.hints.take(group, bytes as u64);
     }

@@ -43,7 +43,7 @@ impl RecordCheck {
         let (tokens, copies) = self.requested.get(self.requested.partition_point(|(tokens, _)| tokens.last < token))?;
         let is_requested = tokens.contains(token) && self.view.place(key.keyspace())?.1 == *copies;
         let object = EncodedObject::decode(object.clone()).ok().filter(|object| object.check_limits().is_ok())?;
-        let is_gone = object.gone().is_some_and(|gone| self.view.is_gone(gone));
+        let is_gone = object.purge_at().is_some_and(|purge_at| self.view.is_gone(purge_at));
         Some(object.latest()).filter(|latest| is_requested && !is_gone && *latest <= self.time_max)
     }
 }

@@ -406,13 +406,13 @@ impl StoreScan {
     fn note(&mut self, found: ScannedObject, bits: VNodeBits, cx: &mut Context<'_>) -> bool {
         let gives_nothing =
             matches!(self.requester, ScanRequester::Peer(_)) && is_planted(Planted::WoundedGivesNothing);
-        if gives_nothing && !self.source_state.is_whole || cx.state.view.is_gone(found.gone) {
+        if gives_nothing && !self.source_state.is_whole || cx.state.view.is_gone(found.purge_at) {
             return true;
         }
         let mark = mark_of(&found.key, found.digest);
         let token = found.key.token();
         match &mut self.task {
-            Task::Compare(sums) => sums.add(token, mark, found.gone, bits),
+            Task::Compare(sums) => sums.add(token, mark, found.purge_at, bits),
             Task::Changes(scan) => {
                 let surveys = &mut cx.state.repair.surveys;
                 return scan.add(found, mark, |bytes| take_room(surveys, self.requester, self.group, bytes));

@@ -489,9 +489,9 @@ impl TestNode {
                     continue;
                 }
                 page.bytes += object.bytes().len() as u64;
-                let (key, gone) = (key.clone(), object.gone().unwrap_or_default());
+                let (key, purge_at) = (key.clone(), object.purge_at().unwrap_or_default());
                 let object = whole.then(|| object.clone());
-                page.objects.push(ScannedObject { key, digest: *digest, gone, lsn, object });
+                page.objects.push(ScannedObject { key, digest: *digest, purge_at, lsn, object });
                 if page.objects.len() == PAGE_ENTRIES || PAGE_BYTES as u64 <= page.bytes {
                     page.upto = Some(*token);
                     return page;

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use rondo_protocol::now::{Instant, Now};
-use rondo_storage::{DiskCondition, FrozenTable, Lsn, StoreJob, StoreRequest};
+use rondo_storage::{DiskCondition, FrozenMemtable, Lsn, StoreJob, StoreRequest};
 
 use crate::limits::{FILL_FREE, RELIEF_INTERVAL, WRITES_WAIT_MAX};
 use crate::output::{Output, Outputs};
@@ -24,9 +24,9 @@ use crate::shard::{Phase, Shard};
 #[derive(Debug, Default)]
 pub(crate) struct Checkpoint {
     /// The frozen memtable that the store thread has not taken yet.
-    pub(crate) wanted: Option<Arc<FrozenTable>>,
+    pub(crate) wanted: Option<Arc<FrozenMemtable>>,
     /// The frozen memtable that is durable in the sorted store but not yet recorded in the manifest.
-    pub(crate) applied: Option<Arc<FrozenTable>>,
+    pub(crate) applied: Option<Arc<FrozenMemtable>>,
     /// The time at which the last checkpoint finished, or the shard's start time if there has been none.
     pub(crate) finished_at: Instant,
     /// The time at which the last checkpoint started.
@@ -114,7 +114,7 @@ impl Shard {
         self.disk.may_checkpoint(stats.memtable_active_bytes + stats.memtable_frozen_bytes)
     }
 
-    pub(crate) fn take_checkpointed(&mut self, now: Now, table: &FrozenTable) {
+    pub(crate) fn take_checkpointed(&mut self, now: Now, table: &FrozenMemtable) {
         let bytes = self.store.stats().memtable_frozen_bytes.max(1) as f64;
         self.checkpoint.seconds_a_byte = (now.instant - self.checkpoint.begun_at).as_secs_f64() / bytes;
         self.store.checkpointed(table.last_lsn());

@@ -10,7 +10,7 @@ use rondo_protocol::object::EncodedObject;
 use rondo_protocol::ring::ObjectKey;
 use rondo_protocol::ticket::{Lsn, Ticket};
 use rondo_storage::limits::COLD_READS_MAX;
-use rondo_storage::{ColdFound, ColdRead, Delivery, Scan, StoreAnswer, StoreRequest, Wound, WoundCause};
+use rondo_storage::{ColdFound, ColdRead, ReadResult, Scan, StoreAnswer, StoreRequest, Wound, WoundCause};
 
 use crate::output::{Output, Outputs};
 use crate::shard::{Phase, Shard};
@@ -140,23 +140,23 @@ impl Shard {
 
     pub(crate) fn take_cold(&mut self, now: Now, read: ColdRead, found: ColdFound, out: &mut Outputs) {
         let found = match self.store.loaded(read.token, &read.routed, found) {
-            Delivery::Object { is_doubtful: true, .. } | Delivery::Absent { is_doubtful: true }
+            ReadResult::Object { is_doubtful: true, .. } | ReadResult::Absent { is_doubtful: true }
                 if self.log.has_unrecorded_loss
                     || ObjectKey::from_routed(read.routed.clone()).is_none_or(|key| self.is_only_copy(&key)) =>
             {
                 self.unreadable()
             }
-            Delivery::Object { object, lsn, .. } => {
+            ReadResult::Object { object, lsn, .. } => {
                 LoadResult::Object { object: EncodedObject::from_checked(object), lsn: Lsn(lsn.0) }
             }
-            Delivery::Absent { .. } => LoadResult::Nothing,
-            Delivery::Lost => {
+            ReadResult::Absent { .. } => LoadResult::Nothing,
+            ReadResult::Lost => {
                 let key = ObjectKey::from_routed(read.routed.clone());
                 self.meet_damage(now, vec![self.lost_object(read.token)], key.into_iter().collect(), out);
                 self.counters.lookup_failures += 1;
                 if self.log.has_unrecorded_loss { LoadResult::Unreadable } else { LoadResult::Lost }
             }
-            Delivery::Unreadable => self.unreadable(),
+            ReadResult::Unreadable => self.unreadable(),
         };
         self.handle(now, Event::Loaded { ticket: Ticket::from_u64(read.tag), found }, out);
     }

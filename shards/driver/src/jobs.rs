@@ -13,7 +13,7 @@ use rondo_protocol::Event;
 use rondo_protocol::node::ShardIndex;
 use rondo_protocol::now::Now;
 use rondo_protocol::ring::{ObjectKey, Token, TokenRange};
-use rondo_storage::{FrozenTable, Lsn, Manifest, StoreJob, StoreRequest, Wound, Wounds};
+use rondo_storage::{FrozenMemtable, Lsn, Manifest, StoreJob, StoreRequest, Wound, Wounds};
 
 use crate::limits::JOBS_MAX;
 use crate::output::{Output, Outputs};
@@ -86,7 +86,7 @@ impl Jobs {
     }
 
     /// Records that the checkpoint of `table` is in the sorted store and in the manifest.
-    pub(crate) fn checkpointed(&mut self, table: &FrozenTable) {
+    pub(crate) fn checkpointed(&mut self, table: &FrozenMemtable) {
         self.start.upto = table.last_lsn();
         self.start.hlc_bound = self.start.hlc_bound.max(table.hlc_bound());
     }

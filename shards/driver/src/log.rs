@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use rondo_storage::{
-    Attempt, Batch, Disk, FrozenTable, Lsn, Manifest, Recovered, StorageError, WalLimits, WalWriter, Wounds,
+    Attempt, Batch, Disk, FrozenMemtable, Lsn, Manifest, Recovered, StorageError, WalLimits, WalWriter, Wounds,
     WriteFailure, finish_checkpoint, seal_log,
 };
 
@@ -20,7 +20,7 @@ pub enum LogTask {
     },
     /// Record in the manifest that the sorted store durably holds `table`, and remove the log segments that are not needed any more.
     FinishCheckpoint {
-        table: Arc<FrozenTable>,
+        table: Arc<FrozenMemtable>,
         /// Whether one old segment may be kept for reuse.
         keeps_spare: bool,
     },
@@ -49,9 +49,9 @@ pub enum LogDone {
     /// The disk refused the batch. The failure holds the batch for a retry.
     Refused(WriteFailure, Attempt),
     /// The checkpoint is recorded in the manifest.
-    CheckpointFinished(Arc<FrozenTable>),
+    CheckpointFinished(Arc<FrozenMemtable>),
     /// The manifest could not be written, so the checkpoint is not finished.
-    CheckpointRefused { table: Arc<FrozenTable>, error: StorageError },
+    CheckpointRefused { table: Arc<FrozenMemtable>, error: StorageError },
     /// The result of recording data losses: the recorded wounds and the new [`Manifest::wounds_noted`], or the error.
     WoundsNoted(Result<(Wounds, u64), StorageError>),
     /// The result of freeing log space: true if some of the reserved space was released.

@@ -15,7 +15,7 @@ use rondo_protocol::wire::peer::{FetchAnswer, Stamp};
 use rondo_protocol::wire::reply::DataReply;
 use rondo_protocol::wire::request::{DataRequest, RequestOptions};
 use rondo_protocol::{ClientRequest, ShardCore};
-use rondo_storage::{Delivery, FETCHED_TOGETHER_MAX, Kept, Present, Purpose, ShardStore};
+use rondo_storage::{CachedChecksums, FETCHED_TOGETHER_MAX, MemoryHit, Purpose, ReadResult, ShardStore};
 
 use crate::clients::{LocalReads, OwnAnswer};
 use crate::shard::Shard;
@@ -48,7 +48,7 @@ impl LocalReads for Shard {
     fn prefetch(&self, tokens: &[Token]) {
         let mut places = [0; FETCHED_TOGETHER_MAX];
         places.iter_mut().zip(tokens).for_each(|(place, token)| *place = token.0);
-        self.store.fetch_ahead(&places[..tokens.len().min(FETCHED_TOGETHER_MAX)], Purpose::Read);
+        self.store.prefetch(&places[..tokens.len().min(FETCHED_TOGETHER_MAX)], Purpose::Read);
     }
 
     #[inline]
@@ -90,7 +90,7 @@ impl Shard {
     /// they gain nothing.
     pub(crate) fn expect_all(&self, all: &[Expected]) {
         for Expected { purpose, places, count } in all.iter().filter(|expected| 1 < expected.count) {
-            self.store.fetch_ahead(&places[..*count], *purpose);
+            self.store.prefetch(&places[..*count], *purpose);
             if *purpose == Purpose::Write {
                 self.core.prefetch(places[..*count].iter().map(|place| Token(*place)));
             }
@@ -131,7 +131,7 @@ impl Shard {
 }
 
 /// Returns the digest of an object. The digest is cached for as long as the object stays in memory.
-fn digest_of(object: &EncodedObject, kept: Option<Kept<'_>>) -> u64 {
+fn digest_of(object: &EncodedObject, kept: Option<CachedChecksums<'_>>) -> u64 {
     let known = kept.map_or(0, |kept| kept.digest.load(Ordering::Relaxed));
     if known != 0 {
         return known;
@@ -148,14 +148,14 @@ fn present_copy<'a>(
     store: &'a mut ShardStore,
     core: &ShardCore,
     key: KeyRef<'_>,
-) -> Option<(Option<EncodedObject>, Option<Kept<'a>>)> {
-    let Present { found, kept } = store.present(key.token().0, key.routed())?;
+) -> Option<(Option<EncodedObject>, Option<CachedChecksums<'a>>)> {
+    let MemoryHit { found, kept } = store.present(key.token().0, key.routed())?;
     match found {
-        Delivery::Object { object, lsn, is_doubtful: false } => {
+        ReadResult::Object { object, lsn, is_doubtful: false } => {
             let object = EncodedObject::from_checked(object);
             core.is_served_as_stored(&object, Lsn(lsn.0)).then_some((Some(object), kept))
         }
-        Delivery::Absent { is_doubtful: false } => Some((None, None)),
-        Delivery::Object { .. } | Delivery::Absent { .. } | Delivery::Lost | Delivery::Unreadable => None,
+        ReadResult::Absent { is_doubtful: false } => Some((None, None)),
+        ReadResult::Object { .. } | ReadResult::Absent { .. } | ReadResult::Lost | ReadResult::Unreadable => None,
     }
 }

@@ -57,5 +57,11 @@ fn page_of(scanned: Scanned) -> Event {
 fn object_of(entry: ScanEntry) -> Option<ScannedObject> {
     let key = ObjectKey::from_routed(entry.routed)?;
     let object = entry.object.map(EncodedObject::decode).transpose().ok()?;
-    Some(ScannedObject { key, digest: entry.digest?, gone: Hlc(entry.gone), lsn: ticket::Lsn(entry.lsn.0), object })
+    Some(ScannedObject {
+        key,
+        digest: entry.digest?,
+        purge_at: Hlc(entry.purge_at),
+        lsn: ticket::Lsn(entry.lsn.0),
+        object,
+    })
 }

@@ -50,7 +50,7 @@ use rondo_protocol::view::ClusterView;
 use rondo_protocol::wire::SyncState;
 use rondo_protocol::wire::peer::{PeerMessage, Stamp};
 use rondo_protocol::{ClientRequest, Effect, Effects, Event, ShardCore};
-use rondo_storage::{Delivery, DiskHealth, LogRecord, Recovered, Room, ShardStore, WoundCause};
+use rondo_storage::{DiskHealth, LogRecord, ReadResult, Recovered, Room, ShardStore, WoundCause};
 
 use crate::bulk::BulkRequests;
 use crate::calls::Calls;
@@ -346,12 +346,12 @@ impl Shard {
     /// object from the sorted store if it is not in memory.
     pub fn look_up(&mut self, key: &ObjectKey, sorted: impl Fn(u128, &[u8]) -> Option<Bytes>) -> Option<EncodedObject> {
         let found = match self.store.lookup(key.token().0, key.routed()) {
-            Some(Delivery::Object { object, .. }) => Some(object),
-            Some(Delivery::Absent { .. } | Delivery::Lost | Delivery::Unreadable) => None,
+            Some(ReadResult::Object { object, .. }) => Some(object),
+            Some(ReadResult::Absent { .. } | ReadResult::Lost | ReadResult::Unreadable) => None,
             None => sorted(key.token().0, key.routed()),
         };
         let object = EncodedObject::decode(found?).ok()?;
-        Some(object).filter(|object| !object.gone().is_some_and(|gone| self.view().is_gone(gone)))
+        Some(object).filter(|object| !object.purge_at().is_some_and(|purge_at| self.view().is_gone(purge_at)))
     }
 
     /// Makes the core refuse writes while the log or a checkpoint cannot keep up.
@@ -437,18 +437,18 @@ impl Shard {
 
     /// Converts the result of an in-memory lookup into a load result for the core. Returns `None` if the key must be
     /// read from the sorted store.
-    pub(crate) fn load_result_of(&mut self, key: &ObjectKey, found: Option<Delivery>) -> Option<LoadResult> {
+    pub(crate) fn load_result_of(&mut self, key: &ObjectKey, found: Option<ReadResult>) -> Option<LoadResult> {
         Some(match found {
-            Some(Delivery::Object { is_doubtful: true, .. } | Delivery::Absent { is_doubtful: true })
+            Some(ReadResult::Object { is_doubtful: true, .. } | ReadResult::Absent { is_doubtful: true })
                 if self.log.has_unrecorded_loss || self.is_only_copy(key) =>
             {
                 self.unreadable()
             }
-            Some(Delivery::Object { object, lsn, .. }) => {
+            Some(ReadResult::Object { object, lsn, .. }) => {
                 LoadResult::Object { object: EncodedObject::from_checked(object), lsn: Lsn(lsn.0) }
             }
-            Some(Delivery::Absent { .. }) => LoadResult::Nothing,
-            Some(Delivery::Lost | Delivery::Unreadable) => self.unreadable(),
+            Some(ReadResult::Absent { .. }) => LoadResult::Nothing,
+            Some(ReadResult::Lost | ReadResult::Unreadable) => self.unreadable(),
             None if self.cold_reads.has_ended => self.unreadable(),
             None => return None,
         })

@@ -15,7 +15,7 @@ use crate::shard::Shard;
 /// Registers the rule that decides which objects may be purged with the storage crate, which treats objects as opaque
 /// bytes. Must be called before the first shard is opened.
 pub fn teach_storage() {
-    set_purge_rule(|object| object::gone(object).unwrap_or_default().0);
+    set_purge_rule(|object| object::purge_at(object).unwrap_or_default().0);
 }
 
 impl Shard {

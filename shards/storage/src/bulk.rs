@@ -7,11 +7,11 @@
 //! ```
 //! The records pass through the executors without being decoded.
 
+use crate::memtable::FrozenMemtable;
 use crate::planted::{Planted, is_planted};
 use crate::record::Lsn;
 use crate::runs::Accept;
 use crate::sorted_store::{FlushTask, SortedStore, SortedStoreError};
-use crate::table::FrozenTable;
 use bytes::Bytes;
 use core::fmt;
 use std::sync::Arc;
@@ -44,7 +44,7 @@ pub struct ExportedPage {
 /// A change of the sorted store that bypasses the log.
 pub enum BulkChange {
     /// Adds the objects of a frozen memtable. Existing objects are not overwritten.
-    Ingest(Arc<FrozenTable>),
+    Ingest(Arc<FrozenMemtable>),
     /// Adds the objects in pages of exported records, which must be ascending and disjoint. As with `Ingest`, existing
     /// objects are not overwritten.
     Import { chunks: Vec<Bytes>, accept: Accept },

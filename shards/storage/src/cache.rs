@@ -7,7 +7,7 @@
 //! blocks the executor for long.
 
 use crate::limits::{CACHE_SEGMENT_BYTES, CACHE_SEGMENTS_MAX, CACHE_TRIM_BYTES, TABLE_BYTES_EACH};
-use crate::table::HashedKey;
+use crate::memtable::HashedKey;
 use ahash::RandomState;
 use bytes::Bytes;
 use core::hash::{Hash, Hasher};
@@ -79,7 +79,7 @@ impl Equivalent<Key> for AnyKeyOf {
 pub(crate) struct Known {
     /// The cached object; `None` if the key is known to be absent.
     pub(crate) object: Option<Bytes>,
-    /// The cached checksum of the object: see [`crate::Kept`].
+    /// The cached checksum of the object: see [`crate::CachedChecksums`].
     pub(crate) sum: AtomicU32,
     pub(crate) digest: AtomicU64,
 }
@@ -266,7 +266,7 @@ mod tests {
     use super::*;
 
     fn key(token: &u128) -> HashedKey<'static> {
-        HashedKey { hash: crate::table::TokenHash(*token as u32), token: *token, routed: b"k" }
+        HashedKey { hash: crate::memtable::TokenHash(*token as u32), token: *token, routed: b"k" }
     }
 
     fn insert(cache: &mut ObjectCache, token: u128, bytes: usize) {

@@ -9,15 +9,15 @@
 use crate::disk::Disk;
 use crate::error::StorageError;
 use crate::manifest::Manifest;
+use crate::memtable::FrozenMemtable;
 use crate::planted::{Planted, is_planted};
 use crate::record::Lsn;
 use crate::sorted_store::{SortedStore, SortedStoreError};
-use crate::table::FrozenTable;
 use crate::wal::WalWriter;
 use std::sync::Arc;
 
 /// First half of a checkpoint: writes the frozen memtable `table` to `store`, and blocks until it is durable.
-pub fn write_checkpoint(store: &mut dyn SortedStore, table: &Arc<FrozenTable>) -> Result<(), SortedStoreError> {
+pub fn write_checkpoint(store: &mut dyn SortedStore, table: &Arc<FrozenMemtable>) -> Result<(), SortedStoreError> {
     let task = store.checkpoint(table);
     if is_planted(Planted::DropLogEarly) { Ok(()) } else { task() }
 }
@@ -28,7 +28,7 @@ pub fn write_checkpoint(store: &mut dyn SortedStore, table: &Arc<FrozenTable>) -
 pub async fn finish_checkpoint<D: Disk>(
     writer: &mut WalWriter<D>,
     manifest: &mut Manifest,
-    table: &FrozenTable,
+    table: &FrozenMemtable,
 ) -> Result<(), StorageError> {
     let first_needed = table.last_lsn().next();
     let next = Manifest {

@@ -28,14 +28,15 @@ mod disk;
 mod disk_health;
 mod error;
 mod filter;
-mod gone;
 mod job_progress;
 pub mod limits;
 mod manifest;
+mod memtable;
 mod mirrored_file;
 pub mod node_dir;
 mod open_shard;
 pub mod planted;
+mod purge;
 mod record;
 mod recovery;
 mod relayout;
@@ -50,7 +51,6 @@ mod stats;
 mod store_job;
 mod store_thread;
 mod store_worker;
-mod table;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 pub mod wal;
@@ -63,22 +63,23 @@ pub use disk::{DataFile, Disk, DiskFile, DiskSpace, MissingKey, StdDisk, run_rea
 pub use disk_health::{Attempt, DiskCondition, DiskHealth, DiskReport, Room, Takes};
 pub use error::{DirectoryError, DiskTrouble, StorageError, may_pass};
 pub use filter::KeyFilter;
-pub use gone::set_purge_rule;
 pub use job_progress::JobProgress;
 pub use limits::{RunLimits, StoreLimits, WalLimits};
 pub use manifest::Manifest;
+pub use memtable::FrozenMemtable;
 pub use node_dir::{
     Hold, HoldState, Identity, NodeDir, NodeDirOptions, cluster_key_is_beside, disk_number, node_key, read_topology,
     unencrypted_bytes, write_topology,
 };
 pub use open_shard::{OpenShard, open_shard};
+pub use purge::set_purge_rule;
 pub use record::{LogRecord, Lsn};
 pub use recovery::{RecoverOptions, Recovered, RecoveryReport, recover};
 pub use relayout::{RelayoutError, RelayoutOptions, RelayoutReport, relayout};
 pub use runs::{Accept, Compacted, RunDisk, RunStore, token_span};
 pub use scan::{Scan, Scanned};
 pub use set_aside::{SetAside, is_set_aside, set_aside};
-pub use shard_store::{Delivery, FETCHED_TOGETHER_MAX, Kept, Present, Purpose, ShardStore};
+pub use shard_store::{CachedChecksums, FETCHED_TOGETHER_MAX, MemoryHit, Purpose, ReadResult, ShardStore};
 pub use sizes::{ShardSizes, disk_bytes};
 pub use sorted_store::{
     Engine, PageLimits, STORE_DIR, ScanEntry, SortedEntry, SortedStore, SortedStoreError, StoreConfig, Stored,
@@ -88,7 +89,6 @@ pub use stats::StoreStats;
 pub use store_job::StoreJob;
 pub use store_thread::StoreThread;
 pub use store_worker::{ColdFound, ColdRead, StoreAnswer, StoreRequest, StoreWorker};
-pub use table::FrozenTable;
 #[cfg(any(test, feature = "testing"))]
 pub use testing::MemorySortedStore;
 pub use wal::{Batch, SegmentId, WalWriter, WriteFailure};

@@ -14,10 +14,10 @@ use crate::disk::{StdDisk, run_ready};
 use crate::error::StorageError;
 use crate::limits::CatalogueLimits;
 use crate::manifest::Manifest;
+use crate::memtable::FrozenMemtable;
 use crate::recovery::{RecoverOptions, Recovered, recover};
 use crate::runs::RunStore;
 use crate::sorted_store::{STORE_DIR, SortedStore, StoreConfig, open_store};
-use crate::table::FrozenTable;
 use crate::wounds::Wounds;
 use std::path::Path;
 
@@ -62,7 +62,7 @@ pub(crate) fn found_shard(
     wounds: &Wounds,
 ) -> Result<(), StorageError> {
     // Checkpoint an empty table, so that the store's last LSN is recorded even if no existing run file records it.
-    write_checkpoint(&mut open_runs(path, keyring)?, &FrozenTable::of_nothing(manifest.upto))?;
+    write_checkpoint(&mut open_runs(path, keyring)?, &FrozenMemtable::of_nothing(manifest.upto))?;
     let (disk, is_wounded) = (open_disk(path, keyring)?, !wounds.is_empty());
     if is_wounded {
         run_ready(wounds.write(&disk))?;

@@ -7,11 +7,11 @@
 //! The caller decides how to handle differences and wounds (ranges with lost data).
 
 use crate::catalogue::keyspace_of;
-use crate::gone::gone;
 use crate::limits::{SCAN_BYTES_MAX, SCAN_ENTRIES_MAX, SCAN_OLD_ENTRIES_COST, SCAN_RANGE_ENTRIES};
+use crate::memtable::Entry;
+use crate::purge::purge_at;
 use crate::record::Lsn;
 use crate::sorted_store::{PageLimits, ScanEntry, SortedStore, SortedStoreError, split_stored_key};
-use crate::table::Entry;
 use crate::wounds::Wound;
 use bytes::Bytes;
 use xxhash_rust::xxh3::xxh3_64;
@@ -128,7 +128,7 @@ impl Scanned {
             stored.next_if(|stored| (stored.token, &stored.routed[..]) == key);
             if let Some(object) = entry.object.clone().filter(|_| self.scan.wants(entry.lsn)) {
                 let routed = Bytes::copy_from_slice(&entry.routed);
-                let (digest, gone) = (Some(xxh3_64(&object)), gone(&object));
+                let (digest, purge_at) = (Some(xxh3_64(&object)), purge_at(&object));
                 let (object_bytes, object) = (object.len() as u32, self.scan.whole.then_some(object));
                 merged.push(ScanEntry {
                     token: entry.token,
@@ -137,7 +137,7 @@ impl Scanned {
                     object,
                     object_bytes,
                     lsn: entry.lsn,
-                    gone,
+                    purge_at,
                 });
             }
         }

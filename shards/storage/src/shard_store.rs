@@ -11,7 +11,7 @@
 mod bulk;
 mod checkpoint;
 mod deletes;
-mod fetch_ahead;
+mod prefetch;
 mod reads;
 
 use crate::cache::ObjectCache;
@@ -20,16 +20,16 @@ use crate::filter::{FilterBuilder, KeyFilter};
 use crate::limits::{
     BATCH_BYTES_WANTED, OBJECT_BYTES_MAX, ROUTED_BYTES_MAX, StoreLimits, TABLE_BYTES_EACH, TABLE_KEYS_AHEAD_MAX,
 };
+use crate::memtable::{FrozenMemtable, HashedKey, Memtable};
 use crate::record::{LogRecord, Lsn};
 use crate::stats::StoreStats;
-use crate::table::{FrozenTable, HashedKey, Table};
 use crate::wal::{Batch, PendingRecord};
 use crate::wounds::{Wound, Wounds};
 use ahash::RandomState;
 use bytes::Bytes;
 use checkpoint::Frozen;
-pub use fetch_ahead::{FETCHED_TOGETHER_MAX, Purpose};
-pub use reads::{Delivery, Kept, Present};
+pub use prefetch::{FETCHED_TOGETHER_MAX, Purpose};
+pub use reads::{CachedChecksums, MemoryHit, ReadResult};
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -38,10 +38,10 @@ use std::sync::Arc;
 pub struct ShardStore {
     limits: StoreLimits,
     seeds: RandomState,
-    active: Table,
+    active: Memtable,
     frozen: Frozen,
     /// An emptied table whose allocations are reused for the next memtable.
-    room: Option<Table>,
+    room: Option<Memtable>,
     cache: ObjectCache,
     /// The filter of the keys that the sorted store may have. It does not cover keys that are only in the memtables.
     filter: KeyFilter,
@@ -55,7 +55,7 @@ pub struct ShardStore {
     hlc_bound: u64,
     sorted_is_empty: bool,
     /// Objects being ingested into the sorted store, bypassing the log, and a filter of their keys.
-    given: Option<(Arc<FrozenTable>, KeyFilter)>,
+    ingest_table: Option<(Arc<FrozenMemtable>, KeyFilter)>,
     /// The ranges whose records are being imported. Only the store thread can tell which of their keys exist.
     importing: Vec<(u128, u128)>,
     wounds: Wounds,
@@ -81,7 +81,7 @@ impl ShardStore {
         ShardStore {
             limits,
             seeds: RandomState::new(),
-            active: Table::with_room_for((limits.memtable_bytes_max / TABLE_BYTES_EACH).min(TABLE_KEYS_AHEAD_MAX)),
+            active: Memtable::with_room_for((limits.memtable_bytes_max / TABLE_BYTES_EACH).min(TABLE_KEYS_AHEAD_MAX)),
             frozen: Frozen::None,
             room: None,
             cache: ObjectCache::new(limits.cache_bytes_max),
@@ -94,7 +94,7 @@ impl ShardStore {
             frozen_upto: last_lsn,
             hlc_bound,
             sorted_is_empty,
-            given: None,
+            ingest_table: None,
             importing: Vec::new(),
             wounds: Wounds::default(),
             check: |_| true,
@@ -217,25 +217,26 @@ impl ShardStore {
 
     /// Prepares objects from other replicas for ingestion into the sorted store, bypassing the log. Each item of
     /// `objects` is a token, a routed key and the object's canonical encoding.
-    pub fn ingest<'a>(&mut self, objects: impl Iterator<Item = (u128, &'a [u8], Bytes)>) -> Arc<FrozenTable> {
+    pub fn ingest<'a>(&mut self, objects: impl Iterator<Item = (u128, &'a [u8], Bytes)>) -> Arc<FrozenMemtable> {
         self.sorted_is_empty = false;
-        let mut table = Table::default();
+        let mut table = Memtable::default();
         for (token, routed, object) in objects {
             table.put(&HashedKey::new(&self.seeds, token, routed), Some(&object), Lsn(0));
         }
-        let table = Arc::new(FrozenTable::new(table, Lsn(0), 0, None));
+        let table = Arc::new(FrozenMemtable::new(table, Lsn(0), 0, None));
         // From here on the sorted store may have these keys, so lookups must ask it.
         let mut filter = FilterBuilder::default();
         table.table.entries_in(&[(0, u128::MAX)]).for_each(|entry| filter.add(entry.token));
-        self.given = Some((Arc::clone(&table), KeyFilter::of_filters(vec![filter.finish(0)])));
+        self.ingest_table = Some((Arc::clone(&table), KeyFilter::of_filters(vec![filter.finish(0)])));
         table
     }
 
     /// Ends an ingestion, which may have written only some objects. Invalidates the cache entries of the ingested keys,
     /// which may be cached as absent.
     pub fn ingested(&mut self) {
-        let given = self.given.take();
-        let entries = given.iter().flat_map(|(given, _)| given.table.entries_in(&[(0, u128::MAX)]));
+        let ingest_table = self.ingest_table.take();
+        let entries =
+            ingest_table.iter().flat_map(|(ingest_table, _)| ingest_table.table.entries_in(&[(0, u128::MAX)]));
         entries.for_each(|entry| self.cache.remove(&entry.key()));
     }
 
@@ -291,7 +292,7 @@ impl ShardStore {
         let frozen = self.frozen.table();
         StoreStats {
             memtable_active_bytes: self.active.bytes() as u64,
-            memtable_frozen_bytes: frozen.map_or(0, Table::bytes) as u64,
+            memtable_frozen_bytes: frozen.map_or(0, Memtable::bytes) as u64,
             cache_bytes: self.cache.bytes() as u64,
             pending_bytes: self.pending_bytes as u64,
             log_bytes: self.log_bytes,

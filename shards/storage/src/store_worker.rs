@@ -15,12 +15,12 @@
 use crate::bulk::{BulkChange, ExportedPage, RangeExport};
 use crate::filter::KeyFilter;
 use crate::limits::{CHECKPOINT_AGAIN_MAX, CHECKPOINT_AGAIN_MIN, COLD_BYTES_WANTED};
+use crate::memtable::FrozenMemtable;
 use crate::planted::{Planted, is_planted};
 use crate::record::Lsn;
 use crate::scan::{Scan, Scanned, read_page};
 use crate::sorted_store::{FlushTask, SortedStore, SortedStoreError, Stored, panic_text};
 use crate::store_job::StoreJob;
-use crate::table::FrozenTable;
 use crate::wounds::Wound;
 use bytes::Bytes;
 use core::time::Duration;
@@ -50,7 +50,7 @@ pub enum StoreRequest {
     /// Scan one page of these token ranges.
     Scan(Scan),
     /// Writes this frozen memtable durably to the sorted store. Only one checkpoint may be in progress.
-    Checkpoint(Arc<FrozenTable>),
+    Checkpoint(Arc<FrozenMemtable>),
     /// Read one page of records for another replica.
     Export(RangeExport),
     /// Applies this bulk change, bypassing the log. Only one may be in progress.
@@ -75,7 +75,7 @@ pub enum StoreAnswer {
     Exported(ExportedPage),
     /// The checkpointed memtable is durable in the sorted store. The shard must write the manifest, then call
     /// [`crate::ShardStore::checkpointed`].
-    Applied(Arc<FrozenTable>),
+    Applied(Arc<FrozenMemtable>),
     /// The [`BulkChange`] has finished. If `is_whole` is true, all of it is durable. Otherwise it may have been applied
     /// only in part.
     Ingested {
@@ -96,7 +96,7 @@ pub enum StoreAnswer {
 
 /// The checkpoint in progress.
 struct Checkpoint {
-    table: Arc<FrozenTable>,
+    table: Arc<FrozenMemtable>,
     /// When the next attempt is due; `None` while a task is writing the checkpoint.
     write_at: Option<Duration>,
     /// The current retry delay; zero if the checkpoint has not failed.
@@ -221,7 +221,7 @@ impl StoreWorker {
 
     /// Sends the store's key filter to the shard if it has changed. Compaction can replace runs, and with them the
     /// filter, at any time.
-    fn tell_filter(&mut self) {
+    fn send_filter(&mut self) {
         let filter = self.store.filter();
         if !filter.is_same(&self.filter) && !is_planted(Planted::OutdatedFilterKept) {
             self.filter = filter.clone();
@@ -234,7 +234,7 @@ impl StoreWorker {
         if self.next_step(now) != Some(Duration::ZERO) {
             return;
         }
-        self.tell_filter();
+        self.send_filter();
         match self.requests.pop_front() {
             Some(StoreRequest::Get(reads)) => self.serve(reads),
             Some(StoreRequest::Filter) => self.answers.push_back(StoreAnswer::Filter(self.filter.clone())),
@@ -319,7 +319,7 @@ impl StoreWorker {
     /// Handles the result of the last task. A failed checkpoint is retried as a whole after a delay.
     pub fn task_done(&mut self, outcome: Result<(), SortedStoreError>, now: Duration) {
         // The shard must have the new filter before it drops the written keys from memory.
-        self.tell_filter();
+        self.send_filter();
         if core::mem::take(&mut self.is_ingesting) {
             if let Err(error) = &outcome {
                 tracing::warn!(%error, "a bulk change of the sorted store failed; repair will restore the data");

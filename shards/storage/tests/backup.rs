@@ -5,8 +5,8 @@ use bytes::Bytes;
 use core::ops::ControlFlow;
 use proptest::prelude::*;
 use rondo_storage::backup::{
-    BackupError, BackupManifest, Chain, Cover, CoverKeyspace, CoverMember, Losses, Medium, Repository, ShardPart,
-    ShardSnapshot, backup_id, common_name, copy_shard, place, verify_backup,
+    BackupCoverage, BackupError, BackupManifest, Chain, CoverKeyspace, CoverMember, Losses, Medium, Repository,
+    ShardPart, ShardSnapshot, backup_id, common_name, copy_shard, place, verify_backup,
 };
 use rondo_storage::testing::{MemoryBucket, table_of};
 use rondo_storage::{
@@ -33,12 +33,12 @@ fn key(n: u64) -> (u128, Vec<u8>) {
     (u128::from(n % 4) << 126 | u128::from(n) << 64, format!("\x01\0k{n}").into_bytes())
 }
 
-fn cover() -> Cover {
+fn cover() -> BackupCoverage {
     let member = CoverMember { name: "n1".to_owned(), rack: "r".to_owned(), is_written_off: false };
     let (ttl_millis, ttl_max_millis) = (Some(5000), None);
     let keyspace = CoverKeyspace { name: "k".to_owned(), replicas: 3, write: 2, ttl_millis, ttl_max_millis };
     let owners = vec![0; 1 << BITS];
-    Cover {
+    BackupCoverage {
         has_filled_keys: true,
         is_unfinished: false,
         settings: None,

@@ -292,7 +292,7 @@ fn scan(store: &dyn SortedStore) -> Vec<(u64, u64)> {
     let all = PageLimits { entries_max: usize::MAX, bytes_max: usize::MAX };
     let page = store.scan(0, u128::MAX, all, false).expect("readable");
     let held = page.entries.iter().filter(|entry| entry.digest.is_some());
-    held.map(|entry| ((entry.token >> 120) as u64, entry.gone)).collect()
+    held.map(|entry| ((entry.token >> 120) as u64, entry.purge_at)).collect()
 }
 
 #[test]

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use proptest::prelude::*;
 use rondo_storage::testing::table_of;
 use rondo_storage::{
-    ColdRead, Delivery, LogRecord, Lsn, MemorySortedStore, Scan, Scanned, ShardStore, SortedEntry, StoreAnswer,
+    ColdRead, LogRecord, Lsn, MemorySortedStore, ReadResult, Scan, Scanned, ShardStore, SortedEntry, StoreAnswer,
     StoreLimits, StoreRequest, StoreWorker, WoundCause, write_checkpoint,
 };
 use std::collections::{BTreeMap, VecDeque};
@@ -158,12 +158,12 @@ impl Shard {
         }
     }
 
-    fn check_read(&self, key: u8, delivery: &Delivery) {
+    fn check_read(&self, key: u8, delivery: &ReadResult) {
         let expected = self.model.get(&(token(key), key));
         match delivery {
-            Delivery::Object { object, .. } => assert_eq!(Some(object), expected),
-            Delivery::Absent { .. } => assert_eq!(None, expected),
-            Delivery::Lost | Delivery::Unreadable => panic!("nothing is damaged"),
+            ReadResult::Object { object, .. } => assert_eq!(Some(object), expected),
+            ReadResult::Absent { .. } => assert_eq!(None, expected),
+            ReadResult::Lost | ReadResult::Unreadable => panic!("nothing is damaged"),
         }
     }
 

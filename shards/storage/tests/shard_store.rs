@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use rondo_storage::limits::WOUNDS_MAX;
 use rondo_storage::{
-    Delivery, LogRecord, Lsn, MemorySortedStore, ShardStore, SortedStore, SortedStoreError, StoreAnswer, StoreLimits,
+    LogRecord, Lsn, MemorySortedStore, ReadResult, ShardStore, SortedStore, SortedStoreError, StoreAnswer, StoreLimits,
     StoreRequest, StoreWorker, Stored, Wound, WoundCause,
 };
 use std::ops::Range;
@@ -39,8 +39,8 @@ fn commit(store: &mut ShardStore) {
 fn absent_is_said_only_when_it_is_known() {
     let mut store = ShardStore::new(LIMITS, 8, Lsn(9), 0, false);
     assert_eq!(store.lookup(1, b"k"), None);
-    assert_eq!(store.loaded(1, b"k", Ok(None)), Delivery::Absent { is_doubtful: false });
-    assert_eq!(store.lookup(1, b"k"), Some(Delivery::Absent { is_doubtful: false }));
+    assert_eq!(store.loaded(1, b"k", Ok(None)), ReadResult::Absent { is_doubtful: false });
+    assert_eq!(store.lookup(1, b"k"), Some(ReadResult::Absent { is_doubtful: false }));
     assert_eq!(store.lookup(1, b"other"), None, "another key of the same token");
 }
 
@@ -51,7 +51,7 @@ fn an_answer_from_the_disk_does_not_hide_what_was_written_meanwhile() {
     let lsn = append(&mut store, 1, Bytes::from_static(b"new"));
     let unreadable = Err(SortedStoreError::Unreadable { what: "rotted".to_owned() });
     let delivered = store.loaded(0, &[1], Ok(Some(Stored { object: Bytes::from_static(b"old"), lsn: Lsn(1) })));
-    assert_eq!(delivered, Delivery::Object { object: Bytes::from_static(b"new"), lsn, is_doubtful: false });
+    assert_eq!(delivered, ReadResult::Object { object: Bytes::from_static(b"new"), lsn, is_doubtful: false });
     assert_eq!(store.loaded(0, &[1], unreadable), delivered, "a write heals a damaged object");
 }
 
@@ -63,17 +63,17 @@ fn no_read_returns_an_object_that_was_not_checked() {
     let lsn = append(&mut store, 1, good.clone());
     append(&mut store, 2, bad.clone());
     for _ in 0..2 {
-        assert!(matches!(store.in_memory(token(1), &[1]), Some(Delivery::Object { lsn: found, .. }) if found == lsn));
-        assert_eq!(store.lookup(token(2), &[2]), Some(Delivery::Unreadable));
+        assert!(matches!(store.in_memory(token(1), &[1]), Some(ReadResult::Object { lsn: found, .. }) if found == lsn));
+        assert_eq!(store.lookup(token(2), &[2]), Some(ReadResult::Unreadable));
     }
     let found = |object: &Bytes| Ok(Some(Stored { object: object.clone(), lsn: Lsn(1) }));
-    assert_eq!(store.loaded(7, b"k", found(&bad)), Delivery::Unreadable);
+    assert_eq!(store.loaded(7, b"k", found(&bad)), ReadResult::Unreadable);
     assert_eq!(store.lookup(7, b"k"), None, "it is not in the cache");
-    assert!(matches!(store.loaded(7, b"k", found(&good)), Delivery::Object { .. }));
-    assert!(matches!(store.in_memory(7, b"k"), Some(Delivery::Object { lsn: Lsn(0), .. })));
+    assert!(matches!(store.loaded(7, b"k", found(&good)), ReadResult::Object { .. }));
+    assert!(matches!(store.in_memory(7, b"k"), Some(ReadResult::Object { lsn: Lsn(0), .. })));
     // An object that replaces a checked one is checked itself.
     append(&mut store, 1, bad);
-    assert_eq!(store.in_memory(token(1), &[1]), Some(Delivery::Unreadable));
+    assert_eq!(store.in_memory(token(1), &[1]), Some(ReadResult::Unreadable));
 }
 
 #[test]
@@ -115,7 +115,7 @@ fn memory_does_not_hide_that_the_sorted_store_has_lost_something() {
     commit(&mut store);
     let frozen = store.freeze().expect("durable");
     store.checkpointed(frozen.last_lsn());
-    assert!(matches!(store.lookup(token(1), &[1]), Some(Delivery::Object { .. })), "it is still in memory");
+    assert!(matches!(store.lookup(token(1), &[1]), Some(ReadResult::Object { .. })), "it is still in memory");
     let (cause, what) = (WoundCause::StoreRot, "rotted".to_owned());
     store.add_wounds([Wound { from: token(1), to: token(1), upto, keys: Some(1), cause, what, found_at_unix: 0 }]);
     assert_eq!(store.lookup(token(1), &[1]), None, "the sorted store is asked");
@@ -147,7 +147,7 @@ fn what_was_read_since_it_was_written_settles_into_the_cache_with_the_next_appen
     append(&mut store, 99, Bytes::from_static(b"x"));
     append(&mut store, 99, Bytes::from_static(b"y"));
     assert_eq!(store.stats().memtable_frozen_bytes, 0);
-    let expected = Some(Delivery::Object { object: Bytes::from(vec![3; 600]), lsn: Lsn(0), is_doubtful: false });
+    let expected = Some(ReadResult::Object { object: Bytes::from(vec![3; 600]), lsn: Lsn(0), is_doubtful: false });
     assert_eq!(store.lookup(token(3), &[3]), expected);
     assert_eq!(store.lookup(token(4), &[4]), None, "nobody has asked for it: the sorted store has it");
 }
@@ -166,20 +166,20 @@ fn a_lost_key_is_not_answered_from_the_cache_however_many_are_lost() {
     let mut store = ShardStore::new(LIMITS, 8, Lsn(1), 0, false);
     store.add_wounds((0..WOUNDS_MAX as u128).map(|place| lost(1000 + 10 * place)));
     let found = || Ok(Some(Stored { object: Bytes::from_static(b"old"), lsn: Lsn(1) }));
-    assert!(matches!(store.loaded(7, b"k", found()), Delivery::Object { .. }));
-    assert!(matches!(store.lookup(7, b"k"), Some(Delivery::Object { .. })), "it is in the cache");
+    assert!(matches!(store.loaded(7, b"k", found()), ReadResult::Object { .. }));
+    assert!(matches!(store.lookup(7, b"k"), Some(ReadResult::Object { .. })), "it is in the cache");
     store.add_wounds([lost(7)]);
     assert_eq!(store.lookup(7, b"k"), None);
-    let doubtful = Delivery::Object { object: Bytes::from_static(b"old"), lsn: Lsn(0), is_doubtful: true };
+    let doubtful = ReadResult::Object { object: Bytes::from_static(b"old"), lsn: Lsn(0), is_doubtful: true };
     assert_eq!(store.loaded(7, b"k", found()), doubtful);
     assert_eq!(store.lookup(7, b"k"), None, "what is doubtful is not cached");
-    assert_eq!(store.loaded(1000, b"k", Ok(None)), Delivery::Absent { is_doubtful: true });
+    assert_eq!(store.loaded(1000, b"k", Ok(None)), ReadResult::Absent { is_doubtful: true });
     let lsn = append(&mut store, 14, Bytes::from_static(b"new"));
     assert!(
-        matches!(store.lookup(7, &[14]), Some(Delivery::Object { is_doubtful: false, lsn: found, .. }) if found == lsn)
+        matches!(store.lookup(7, &[14]), Some(ReadResult::Object { is_doubtful: false, lsn: found, .. }) if found == lsn)
     );
     store.clear_wounds(false, true);
-    assert!(matches!(store.loaded(7, b"k", found()), Delivery::Object { is_doubtful: false, .. }));
+    assert!(matches!(store.loaded(7, b"k", found()), ReadResult::Object { is_doubtful: false, .. }));
 }
 
 /// Runs the worker until it answers the request, and installs each new filter in the store.
@@ -242,7 +242,7 @@ fn only_the_sorted_store_can_tell_of_keys_on_their_way_past_the_log() {
     let nothing = MemorySortedStore::new().filter();
     store.take_filter(nothing.clone());
     let find = |store: &mut ShardStore| store.lookup(spread(7), b"given");
-    assert_eq!(find(&mut store), Some(Delivery::Absent { is_doubtful: false }));
+    assert_eq!(find(&mut store), Some(ReadResult::Absent { is_doubtful: false }));
     let given = (spread(7), &b"given"[..], Bytes::from_static(b"object"));
     drop(store.ingest([given].into_iter()));
     assert_eq!(find(&mut store), None);

@@ -8,7 +8,7 @@ use rondo_storage::limits::{CHECKPOINT_AGAIN_MAX, COLD_BYTES_WANTED};
 use rondo_storage::sorted_store::{FlushTask, ScanPage, StoreSizes};
 use rondo_storage::testing::table_of;
 use rondo_storage::{
-    ColdFound, ColdRead, FrozenTable, LogRecord, Lsn, MemorySortedStore, PageLimits, Scan, ShardStore, SortedEntry,
+    ColdFound, ColdRead, FrozenMemtable, LogRecord, Lsn, MemorySortedStore, PageLimits, Scan, ShardStore, SortedEntry,
     SortedStore, SortedStoreError, StoreAnswer, StoreJob, StoreLimits, StoreRequest, StoreWorker, Stored,
 };
 use std::sync::Arc;
@@ -21,7 +21,7 @@ fn read(token: u128) -> ColdRead {
     ColdRead { tag: token as u64, token, routed: Bytes::from_static(b"k") }
 }
 
-fn frozen(keys: u64) -> Arc<FrozenTable> {
+fn frozen(keys: u64) -> Arc<FrozenMemtable> {
     let mut store = ShardStore::new(StoreLimits::default(), 8, Lsn(0), 0, true);
     for key in 1..=keys {
         let object = Bytes::from(vec![key as u8; 100]);
@@ -44,13 +44,13 @@ impl SortedStore for Moody {
     fn scan(&self, from: u128, to: u128, limits: PageLimits, whole: bool) -> Result<ScanPage, SortedStoreError> {
         self.inner.scan(from, to, limits, whole)
     }
-    fn checkpoint(&mut self, table: &Arc<FrozenTable>) -> FlushTask {
+    fn checkpoint(&mut self, table: &Arc<FrozenMemtable>) -> FlushTask {
         if self.fails.load(Ordering::SeqCst) {
             return Box::new(|| Err(SortedStoreError::Failed("it was told to".to_owned())));
         }
         self.inner.checkpoint(table)
     }
-    fn ingest(&mut self, table: &Arc<FrozenTable>) -> FlushTask {
+    fn ingest(&mut self, table: &Arc<FrozenMemtable>) -> FlushTask {
         self.inner.ingest(table)
     }
     fn scan_since(
@@ -78,7 +78,7 @@ impl SortedStore for Moody {
     fn drop_ranges(&mut self, ranges: &[(u128, u128)]) -> FlushTask {
         self.inner.drop_ranges(ranges)
     }
-    fn write_deletes(&mut self, deletes: &Arc<FrozenTable>) -> Result<(), SortedStoreError> {
+    fn write_deletes(&mut self, deletes: &Arc<FrozenMemtable>) -> Result<(), SortedStoreError> {
         self.inner.write_deletes(deletes)
     }
     fn durable_upto(&self) -> Result<Lsn, SortedStoreError> {

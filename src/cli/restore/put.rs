@@ -25,7 +25,7 @@ use super::merged::{Merged, Restored, Selection, now};
 use super::tally::{Tally, report};
 use super::{Existing, RestoreArguments};
 use crate::cli::{Exit, Failure, Outcome, bar_of, eprint_line};
-use crate::jobs::cover::judge;
+use crate::jobs::coverage::judge;
 use crate::limits::{RESTORE_END_TOLERANCE, RESTORE_GROUPS_AT_ONCE, RESTORE_PAUSE, RESTORE_ROUNDS_MAX};
 
 /// Restores the backups by writing their keys to a running cluster, and prints the result.

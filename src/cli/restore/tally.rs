@@ -5,7 +5,7 @@ use serde_json::json;
 
 use super::lost::{lost_json, print_losses};
 use crate::cli::{Exit, Outcome, eprint_line, show};
-use crate::jobs::cover::Coverage;
+use crate::jobs::coverage::Coverage;
 use crate::limits::RESTORE_TROUBLES_NAMED;
 
 /// The number of keys for each outcome.

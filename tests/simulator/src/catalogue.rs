@@ -36,7 +36,7 @@ pub fn find_unlisted(store: &dyn SortedStore, horizon: u64) -> Option<String> {
     let (catalogue, upto) = (store.catalogue()?, store.durable_upto().ok()?);
     let stored = store.scan(0, u128::MAX, ALL, false).ok()?.entries;
     let is_owed =
-        |entry: &&ScanEntry| entry.digest.is_some() && entry.lsn <= upto && !(1..=horizon).contains(&entry.gone);
+        |entry: &&ScanEntry| entry.digest.is_some() && entry.lsn <= upto && !(1..=horizon).contains(&entry.purge_at);
     let mut pages = BTreeMap::new();
     stored.iter().filter(is_owed).find_map(|entry| {
         let keyspace = KeyRef::from_routed(&entry.routed)?.keyspace();
@@ -45,7 +45,7 @@ pub fn find_unlisted(store: &dyn SortedStore, horizon: u64) -> Option<String> {
             pages.insert(keyspace, catalogue.list(keyspace, entry.token, u128::MAX, ALL)?);
         }
         let is_listed =
-            pages[keyspace].entries.iter().any(|name| name.routed == entry.routed && name.gone == entry.gone);
+            pages[keyspace].entries.iter().any(|name| name.routed == entry.routed && name.purge_at == entry.purge_at);
         (!is_listed).then(|| format!("the catalogue does not list {:?} of record {}", entry.routed, entry.lsn))
     })
 }

@@ -357,7 +357,7 @@ fn register_copies(world: &mut World, key: usize) -> Vec<RegisterCopy> {
     for node in world.cluster.replicas_of(&key) {
         let (is_in_sync, object) = held(world, node, &key);
         let RegisterRecord { accepted, written, .. } = object.as_ref().and_then(RegisterRecord::of).unwrap_or_default();
-        let may_be_removed = object.is_some_and(|object| object.gone().is_some());
+        let may_be_removed = object.is_some_and(|object| object.purge_at().is_some());
         copies.push(RegisterCopy { node, is_in_sync, accepted, written, may_be_removed });
     }
     copies

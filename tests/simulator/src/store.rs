@@ -8,7 +8,7 @@ use bytes::Bytes;
 use rondo_storage::sorted_store::{FlushTask, ScanPage, StoreSizes};
 use rondo_storage::testing::{BackupChain, locate};
 use rondo_storage::{
-    Accept, Compacted, FrozenTable, KeyFilter, Lsn, PageLimits, RunLimits, RunStore, SortedStore, SortedStoreError,
+    Accept, Compacted, FrozenMemtable, KeyFilter, Lsn, PageLimits, RunLimits, RunStore, SortedStore, SortedStoreError,
     Stored, Wound,
 };
 
@@ -184,10 +184,10 @@ impl SortedStore for SharedStore {
     ) -> Result<(Bytes, Option<u128>), SortedStoreError> {
         self.state().runs.export(first, last, bytes_max, keep)
     }
-    fn checkpoint(&mut self, table: &Arc<FrozenTable>) -> FlushTask {
+    fn checkpoint(&mut self, table: &Arc<FrozenMemtable>) -> FlushTask {
         self.task(1, |runs| runs.checkpoint(table))
     }
-    fn ingest(&mut self, table: &Arc<FrozenTable>) -> FlushTask {
+    fn ingest(&mut self, table: &Arc<FrozenMemtable>) -> FlushTask {
         self.task(BACKUP_EVERY, |runs| runs.ingest(table))
     }
     fn import(&mut self, chunks: Vec<Bytes>, accept: Accept) -> FlushTask {
@@ -196,7 +196,7 @@ impl SortedStore for SharedStore {
     fn drop_ranges(&mut self, ranges: &[(u128, u128)]) -> FlushTask {
         self.task(BACKUP_EVERY, |runs| runs.drop_ranges(ranges))
     }
-    fn write_deletes(&mut self, deletes: &Arc<FrozenTable>) -> Result<(), SortedStoreError> {
+    fn write_deletes(&mut self, deletes: &Arc<FrozenMemtable>) -> Result<(), SortedStoreError> {
         let mut state = self.state();
         state.is_compaction_due = true;
         state.runs.write_deletes(deletes)

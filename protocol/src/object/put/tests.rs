@@ -245,13 +245,13 @@ fn every_object_made_here_is_one_that_decode_accepts() {
 fn only_what_is_deleted_may_go_and_not_before_its_last_delete() {
     let mut copy = Copy::new(1, Siblings);
     copy.put(1, &blind(), "tea");
-    let gone = |copy: &Copy| copy.object.as_ref().and_then(EncodedObject::gone);
-    assert_eq!(gone(&copy), None);
+    let purge_at = |copy: &Copy| copy.object.as_ref().and_then(EncodedObject::purge_at);
+    assert_eq!(purge_at(&copy), None);
     copy.try_put(2, &copy.seen(), SiblingKind::Tombstone).expect("within limits");
     copy.try_put(3, &blind(), SiblingKind::Tombstone).expect("within limits");
-    assert_eq!(gone(&copy), Some(Hlc(3)));
+    assert_eq!(purge_at(&copy), Some(Hlc(3)));
     copy.try_put(4, &blind(), SiblingKind::Expiring(b"ice", Hlc::from_millis(9_000))).expect("within limits");
-    assert_eq!(gone(&copy), Some(Hlc::from_millis(9_500)), "no clock calls it alive then");
+    assert_eq!(purge_at(&copy), Some(Hlc::from_millis(9_500)), "no clock calls it alive then");
     copy.put(5, &blind(), "milk");
-    assert_eq!(gone(&copy), None, "one of four versions is a value for ever");
+    assert_eq!(purge_at(&copy), None, "one of four versions is a value for ever");
 }

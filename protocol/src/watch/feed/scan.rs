@@ -141,7 +141,7 @@ pub(crate) fn scanned(ticket: Ticket, found: ScannedPage, operations: &mut InFli
 
 fn digest_to_notify(found: &ScannedObject, method: Method, cx: &Context<'_>) -> Option<u64> {
     match (method, &found.object) {
-        (Method::Names, _) => (found.gone == Hlc(0) || cx.now.wall < found.gone).then_some(0),
+        (Method::Names, _) => (found.purge_at == Hlc(0) || cx.now.wall < found.purge_at).then_some(0),
         (Method::Recent, Some(object)) => {
             (cx.state.view.sweeps.horizon.time < object.touched()).then(|| state::digest(object))
         }

@@ -34,12 +34,12 @@ pub struct BackupManifest {
     pub shards: Vec<ShardPart>,
     /// The topology at the time of the backup. Backups of older versions lack it.
     #[serde(skip)]
-    pub cover: Option<Cover>,
+    pub cover: Option<BackupCoverage>,
 }
 
 /// The topology at the time of a backup. It determines which keys the node should hold.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Cover {
+pub struct BackupCoverage {
     /// The name of the cluster-wide backup that this backup belongs to, if any. The name is the time at which that
     /// backup was requested.
     pub common: Option<String>,
@@ -88,7 +88,7 @@ pub struct CoverKeyspace {
     pub ttl_max_millis: Option<u64>,
 }
 
-/// The name of the pseudo-keyspace whose policy field holds the [`Cover`] (the topology at backup time) as JSON. No
+/// The name of the pseudo-keyspace whose policy field holds the [`Coverage`] (the topology at backup time) as JSON. No
 /// real keyspace has this name. This workaround is needed because the earliest readers of manifest version 3 reject
 /// unknown fields.
 const COVER: &str = "";
@@ -205,7 +205,7 @@ impl BackupManifest {
     pub(crate) fn decode(bytes: &[u8]) -> Result<BackupManifest, Fault> {
         let mut manifest: BackupManifest = FORMAT.decode(bytes)?;
         let cover = manifest.keyspaces.extract_if(.., |rule| rule.name == COVER).last();
-        // The checksum is valid, so a topology (`Cover`) that fails to parse was written by a newer version. Treat it
+        // The checksum is valid, so a topology (`BackupCoverage`) that fails to parse was written by a newer version. Treat it
         // as absent.
         manifest.cover = cover.and_then(|cover| serde_json::from_str(&cover.policy).ok());
         manifest.check().map_err(Fault::Bad)?;

@@ -29,7 +29,7 @@ pub use chain::Chain;
 pub(crate) use copy::{CopyTarget, copy_records};
 pub use copy::{ShardSnapshot, copy_shard};
 pub use error::BackupError;
-pub use manifest::{BackupManifest, Cover, CoverKeyspace, CoverMember, KeyspaceRule, RunFile, ShardPart};
+pub use manifest::{BackupCoverage, BackupManifest, CoverKeyspace, CoverMember, KeyspaceRule, RunFile, ShardPart};
 pub use medium::Medium;
 pub use name::{backup_id, common_name, node_of};
 pub use partial::Partial;

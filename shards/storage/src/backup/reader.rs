@@ -142,9 +142,9 @@ impl ChainReader {
                 Ok(None) => {}
                 Ok(Some(record)) => {
                     let (routed, digest) = (Bytes::copy_from_slice(routed), Some(newest.entry.digest));
-                    let (object, gone) = (Some(Bytes::copy_from_slice(&record.object())), newest.entry.gone);
+                    let (object, purge_at) = (Some(Bytes::copy_from_slice(&record.object())), newest.entry.purge_at);
                     let object_bytes = object.as_ref().map_or(0, |object| object.len() as u32);
-                    return Ok(Some(ScanEntry { token, routed, digest, object, object_bytes, lsn, gone }));
+                    return Ok(Some(ScanEntry { token, routed, digest, object, object_bytes, lsn, purge_at }));
                 }
                 Err(error) if error.kind() == io::ErrorKind::InvalidData => {
                     let what = format!("{} at byte {}: {error}", file.display(), newest.entry.spot.offset);

@@ -3,11 +3,11 @@
 use super::CataloguedStore;
 use super::ranges::{WHOLE_RING, ranges_of};
 use crate::filter::KeyFilter;
+use crate::memtable::FrozenMemtable;
 use crate::planted::{Planted, is_planted};
 use crate::record::Lsn;
 use crate::runs::{Accept, token_span};
 use crate::sorted_store::{FlushTask, PageLimits, ScanPage, SortedStore, SortedStoreError, StoreSizes, Stored};
-use crate::table::FrozenTable;
 use crate::wounds::Wound;
 use bytes::Bytes;
 use std::sync::Arc;
@@ -48,13 +48,13 @@ impl SortedStore for CataloguedStore {
         Ok(page)
     }
 
-    fn checkpoint(&mut self, table: &Arc<FrozenTable>) -> FlushTask {
+    fn checkpoint(&mut self, table: &Arc<FrozenMemtable>) -> FlushTask {
         let catalogue = Arc::clone(&self.catalogue);
         let (task, table) = (self.store.checkpoint(table), Arc::clone(table));
         Box::new(move || task().inspect(|()| catalogue.write(|writer| writer.enter(&table))))
     }
 
-    fn ingest(&mut self, table: &Arc<FrozenTable>) -> FlushTask {
+    fn ingest(&mut self, table: &Arc<FrozenMemtable>) -> FlushTask {
         self.change(&ranges_of(table), |store| store.ingest(table))
     }
 
@@ -88,7 +88,7 @@ impl SortedStore for CataloguedStore {
         self.change(ranges, |store| store.drop_ranges(ranges))
     }
 
-    fn write_deletes(&mut self, deletes: &Arc<FrozenTable>) -> Result<(), SortedStoreError> {
+    fn write_deletes(&mut self, deletes: &Arc<FrozenMemtable>) -> Result<(), SortedStoreError> {
         self.before_change(&ranges_of(deletes))?;
         self.store.write_deletes(deletes)
     }

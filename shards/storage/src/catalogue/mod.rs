@@ -129,7 +129,7 @@ impl CataloguedStore {
     }
 
     /// Performs a few milliseconds of the catalogue's pending background work, then reports the counts of the keys that
-    /// exist at `now`. `now` uses the same time scale as [`crate::ScanEntry::gone`].
+    /// exist at `now`. `now` uses the same time scale as [`crate::ScanEntry::purge_at`].
     pub fn step(&self, now: u64, recent: Option<RecentKeys>) -> CatalogueReport {
         let is_changing = 1 < Arc::strong_count(&self.catalogue);
         self.catalogue.write(|writer| {

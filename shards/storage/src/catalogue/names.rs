@@ -30,8 +30,8 @@ pub(crate) fn keyspace_of(routed: &[u8]) -> Option<&[u8]> {
 pub(super) struct KeyName {
     pub(super) token: u128,
     pub(super) routed: Arc<[u8]>,
-    /// The time at which the key's object can be purged; 0 means never. See [`ScanEntry::gone`].
-    pub(super) gone: u64,
+    /// The time at which the key's object can be purged; 0 means never. See [`ScanEntry::purge_at`].
+    pub(super) purge_at: u64,
     pub(super) object_bytes: u32,
 }
 
@@ -41,7 +41,7 @@ impl KeyName {
     }
 
     pub(super) fn may_be_purged(&self, horizon: u64) -> bool {
-        (1..=horizon).contains(&self.gone)
+        (1..=horizon).contains(&self.purge_at)
     }
 
     /// The contribution of this name to the checksum of all names.
@@ -50,24 +50,24 @@ impl KeyName {
     }
 
     pub(super) fn encode(&self) -> Vec<u8> {
-        [&self.token.to_be_bytes()[..], &self.gone.to_le_bytes(), &self.object_bytes.to_le_bytes(), &self.routed]
+        [&self.token.to_be_bytes()[..], &self.purge_at.to_le_bytes(), &self.object_bytes.to_le_bytes(), &self.routed]
             .concat()
     }
 
     pub(super) fn decode(bytes: &[u8]) -> Option<KeyName> {
         let (token, bytes) = bytes.split_first_chunk()?;
-        let (gone, bytes) = bytes.split_first_chunk()?;
+        let (purge_at, bytes) = bytes.split_first_chunk()?;
         let (object_bytes, routed) = bytes.split_first_chunk()?;
         keyspace_of(routed)?;
-        let (gone, object_bytes) = (u64::from_le_bytes(*gone), u32::from_le_bytes(*object_bytes));
-        Some(KeyName { token: u128::from_be_bytes(*token), routed: routed.into(), gone, object_bytes })
+        let (purge_at, object_bytes) = (u64::from_le_bytes(*purge_at), u32::from_le_bytes(*object_bytes));
+        Some(KeyName { token: u128::from_be_bytes(*token), routed: routed.into(), purge_at, object_bytes })
     }
 }
 
 impl From<KeyName> for ScanEntry {
-    fn from(KeyName { token, routed, gone, object_bytes }: KeyName) -> ScanEntry {
+    fn from(KeyName { token, routed, purge_at, object_bytes }: KeyName) -> ScanEntry {
         let routed = Bytes::copy_from_slice(&routed);
-        ScanEntry { token, routed, digest: Some(0), object: None, object_bytes, lsn: Lsn(0), gone }
+        ScanEntry { token, routed, digest: Some(0), object: None, object_bytes, lsn: Lsn(0), purge_at }
     }
 }
 

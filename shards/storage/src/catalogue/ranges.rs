@@ -1,7 +1,7 @@
 //! Sets of token ranges. Both bounds of a range are inclusive.
 
 use crate::limits::{CATALOGUE_CHANGE_RANGES_MAX, CATALOGUE_STALE_RANGES_MAX};
-use crate::table::FrozenTable;
+use crate::memtable::FrozenMemtable;
 use core::cmp::Reverse;
 use serde::{Deserialize, Serialize};
 
@@ -58,7 +58,7 @@ impl TokenRanges {
 }
 
 /// Returns a small number of token ranges that together cover all keys of a frozen memtable.
-pub(super) fn ranges_of(table: &FrozenTable) -> Vec<(u128, u128)> {
+pub(super) fn ranges_of(table: &FrozenMemtable) -> Vec<(u128, u128)> {
     let mut points: Vec<_> = table.table.entries().iter().map(|entry| (entry.token, entry.token)).collect();
     points.sort_unstable();
     points.dedup();

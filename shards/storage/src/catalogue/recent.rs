@@ -6,10 +6,10 @@
 use super::names::{KeyName, NameTable, keyspace_of};
 use super::sampling::{LEVEL_MAX, Samples, rank_of};
 use super::tally::Tally;
-use crate::gone::gone;
 use crate::limits::{RECENT_KEYS_MAX, RECENT_KEYS_STEP, RECENT_KEYSPACE_KEYS_MAX};
+use crate::memtable::{Entry, Memtable};
+use crate::purge::purge_at;
 use crate::record::Lsn;
-use crate::table::{Entry, Table};
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
@@ -39,7 +39,7 @@ impl KeyName {
     /// The name of a memtable's entry; `None` if the key was removed.
     pub(super) fn of(entry: &Entry) -> Option<KeyName> {
         let (object, routed) = (entry.object.as_ref()?, Arc::clone(&entry.routed));
-        Some(KeyName { token: entry.token, routed, gone: gone(object), object_bytes: object.len() as u32 })
+        Some(KeyName { token: entry.token, routed, purge_at: purge_at(object), object_bytes: object.len() as u32 })
     }
 }
 
@@ -54,7 +54,7 @@ impl RecentKeys {
 
     /// Adds the next batch of memtable entries to the sample, and returns true once all have been visited. `after` is
     /// the LSN preceding the memtable; if it has changed, sampling starts over.
-    pub(crate) fn visit(&mut self, table: &Table, after: Lsn) -> bool {
+    pub(crate) fn visit(&mut self, table: &Memtable, after: Lsn) -> bool {
         if self.after != after {
             *self = RecentKeys { after, ..RecentKeys::default() };
         }
@@ -74,7 +74,8 @@ impl RecentKeys {
         if rank_of(entry.token) < sample.level {
             return;
         }
-        let removed = || KeyName { token: entry.token, routed: Arc::clone(&entry.routed), gone: 0, object_bytes: 0 };
+        let removed =
+            || KeyName { token: entry.token, routed: Arc::clone(&entry.routed), purge_at: 0, object_bytes: 0 };
         sample.names.push(KeyName::of(entry).map_or_else(|| (removed(), false), |name| (name, true)));
         self.len += 1;
         if RECENT_KEYSPACE_KEYS_MAX < sample.names.len() {

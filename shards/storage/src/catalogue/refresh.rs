@@ -6,9 +6,9 @@ use super::names::{KeyName, NameTable, keyspace_of};
 use super::ranges::{TokenRanges, WHOLE_RING, ranges_of};
 use super::sampling::{KeyspaceSample, Samples, rank_of};
 use crate::limits::{CATALOGUE_REST_STEPS_MAX, CatalogueLimits, SCAN_BYTES_MAX, SCAN_ENTRIES_MAX};
+use crate::memtable::FrozenMemtable;
 use crate::record::Lsn;
 use crate::sorted_store::{PageLimits, ScanEntry, SortedStore};
-use crate::table::FrozenTable;
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
@@ -95,12 +95,12 @@ impl OpenCatalogue {
     }
 
     /// Marks the ranges of a checkpoint stale instead of inserting its keys. Later steps refresh them.
-    pub(super) fn skip(&mut self, table: &FrozenTable) {
+    pub(super) fn skip(&mut self, table: &FrozenMemtable) {
         ranges_of(table).into_iter().for_each(|range| self.make_stale(range));
     }
 
     /// Inserts the sampled keys of a checkpoint.
-    pub(super) fn enter(&mut self, table: &FrozenTable, horizon: u64) -> io::Result<()> {
+    pub(super) fn enter(&mut self, table: &FrozenMemtable, horizon: u64) -> io::Result<()> {
         let entries = || table.table.entries().iter().filter_map(|entry| Some((keyspace_of(&entry.routed)?, entry)));
         self.samples
             .thin(&keys_by_keyspace(entries().filter(|(_, entry)| entry.object.is_some()).map(|(name, _)| name)));
@@ -230,8 +230,8 @@ impl OpenCatalogue {
                 keyspace_of(&entry.routed).is_some_and(|keyspace| self.samples.level(keyspace) <= rank_of(entry.token))
             };
             let found = page.entries.iter().filter(|entry| entry.digest.is_some()).filter(is_sampled).map(|entry| {
-                let ScanEntry { token, gone, object_bytes, .. } = *entry;
-                KeyName { token, routed: Arc::from(&entry.routed[..]), gone, object_bytes }
+                let ScanEntry { token, purge_at, object_bytes, .. } = *entry;
+                KeyName { token, routed: Arc::from(&entry.routed[..]), purge_at, object_bytes }
             });
             names.extend(found.filter(|name| !name.may_be_purged(horizon)));
             let is_whole = page.gaps.is_empty();

@@ -7,7 +7,7 @@ use super::ranges::TokenRanges;
 use crate::record::Lsn;
 
 pub(crate) fn name() -> Vec<u8> {
-    protect(&KeyName { token: 5 << 100, routed: b"\x05\0cartsada"[..].into(), gone: 7, object_bytes: 90 }.encode())
+    protect(&KeyName { token: 5 << 100, routed: b"\x05\0cartsada"[..].into(), purge_at: 7, object_bytes: 90 }.encode())
 }
 
 pub(crate) fn read_name(bytes: &[u8]) -> Option<Vec<u8>> {

@@ -48,22 +48,22 @@ impl Tally {
     /// Adds a key to the totals if `times` is 1, or subtracts it if `times` is -1.
     pub(super) fn count(&mut self, name: &KeyName, times: i64) {
         let (rank, length) = (rank_of(name.token), name.routed.len() as i64);
-        let is_expiring = self.now < name.gone;
+        let is_expiring = self.now < name.purge_at;
         let sums = NameSums {
             names: 1,
             space: CATALOGUE_NAME_BYTES as i64 + length,
             bytes: length + i64::from(name.object_bytes),
-            lasting: (name.gone == 0).into(),
+            lasting: (name.purge_at == 0).into(),
             expiring: is_expiring.into(),
         };
         let index = usize::from(rank);
         self.ranks.resize(self.ranks.len().max(index + 1), NameSums::default());
         self.ranks[index] = self.ranks[index].plus(sums, times);
         if is_expiring {
-            let keys = self.expiries.entry((name.gone, rank)).or_default();
+            let keys = self.expiries.entry((name.purge_at, rank)).or_default();
             *keys += times;
             if *keys == 0 {
-                self.expiries.remove(&(name.gone, rank));
+                self.expiries.remove(&(name.purge_at, rank));
             }
         }
     }

@@ -1,8 +1,8 @@
 use super::*;
-use crate::gone::gone;
+use crate::memtable::FrozenMemtable;
+use crate::purge::purge_at;
 use crate::record::Lsn;
 use crate::sorted_store::{Engine, FlushTask, SortedEntry, StoreSizes, Stored};
-use crate::table::FrozenTable;
 use crate::testing::table_of;
 use crate::{LogRecord, MemorySortedStore, ShardStore, StoreLimits};
 use core::ops::Range;
@@ -49,10 +49,10 @@ impl SortedStore for Watched {
         self.scanned.fetch_add(page.entries.len(), Ordering::Relaxed);
         Ok(page)
     }
-    fn checkpoint(&mut self, table: &Arc<FrozenTable>) -> FlushTask {
+    fn checkpoint(&mut self, table: &Arc<FrozenMemtable>) -> FlushTask {
         self.store().checkpoint(table)
     }
-    fn ingest(&mut self, table: &Arc<FrozenTable>) -> FlushTask {
+    fn ingest(&mut self, table: &Arc<FrozenMemtable>) -> FlushTask {
         self.store().ingest(table)
     }
     fn scan_since(
@@ -80,7 +80,7 @@ impl SortedStore for Watched {
     fn drop_ranges(&mut self, ranges: &[(u128, u128)]) -> FlushTask {
         self.store().drop_ranges(ranges)
     }
-    fn write_deletes(&mut self, deletes: &Arc<FrozenTable>) -> Result<(), SortedStoreError> {
+    fn write_deletes(&mut self, deletes: &Arc<FrozenMemtable>) -> Result<(), SortedStoreError> {
         self.store().write_deletes(deletes)
     }
     fn durable_upto(&self) -> Result<Lsn, SortedStoreError> {
@@ -96,7 +96,7 @@ fn routed(keyspace: &str, number: u32) -> Vec<u8> {
 }
 
 /// A table with these keys; an empty value removes them.
-fn table(keyspace: &str, numbers: Range<u32>, value: &'static str, upto: Lsn) -> Arc<FrozenTable> {
+fn table(keyspace: &str, numbers: Range<u32>, value: &'static str, upto: Lsn) -> Arc<FrozenMemtable> {
     let (keys, value): (Vec<_>, _) = (numbers.map(|number| routed(keyspace, number)).collect(), Bytes::from(value));
     let object = Some(&value).filter(|value| !value.is_empty());
     table_of(keys.iter().map(|routed| SortedEntry { token: xxh3_128(routed), routed, object, lsn: upto }), upto)
@@ -213,7 +213,7 @@ fn keys_of_the_memtable_count_before_their_checkpoint() {
 #[test]
 fn keys_leave_the_counts_when_they_expire_and_the_catalogue_when_they_are_purged() {
     crate::set_purge_rule(|object| object.strip_prefix(b"until ").map_or(0, |time| (time[0] - b'0').into()));
-    assert_eq!(gone(b"until 5"), 5, "no other test of this program sets a rule");
+    assert_eq!(purge_at(b"until 5"), 5, "no other test of this program sets a rule");
     let mut store = open(&Watched::default(), MemoryHome::default());
     write(&mut store, "a", 0..10, "value");
     write(&mut store, "a", 6..14, "until 5");

@@ -14,9 +14,9 @@ use crate::limits::{
     CATALOGUE_REST_STEPS_MAX, CATALOGUE_UNSEALED_STEPS_MAX, CATALOGUE_VALUE_BYTES_MAX, CATALOGUE_VALUES_MAX,
     CatalogueLimits,
 };
+use crate::memtable::FrozenMemtable;
 use crate::planted::{Planted, is_planted};
 use crate::sorted_store::SortedStore;
-use crate::table::FrozenTable;
 use bytes::Bytes;
 use std::collections::BTreeSet;
 use std::io;
@@ -157,7 +157,7 @@ impl CatalogueWriter {
     }
 
     /// Inserts the keys of a checkpoint that the store has written.
-    pub(super) fn enter(&mut self, table: &FrozenTable) {
+    pub(super) fn enter(&mut self, table: &FrozenMemtable) {
         self.recent.clear();
         let (is_full, horizon) = (self.is_full, self.horizon);
         self.attempt(|open| {

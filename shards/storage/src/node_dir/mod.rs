@@ -6,13 +6,13 @@
 //! also gets a new incarnation, because the original may still be running with the old one.
 
 pub(crate) mod birthmark;
+mod encrypted_text;
 mod encryption;
 mod hold;
 pub(crate) mod identity;
 mod layouts;
 mod node_key;
 mod place;
-mod sealed_text;
 mod topology;
 
 pub use encryption::{cluster_key_is_beside, unencrypted_bytes};

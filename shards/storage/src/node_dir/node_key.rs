@@ -4,8 +4,8 @@ use std::fs::{Permissions, set_permissions};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
+use super::encrypted_text::{from_text, to_text};
 use super::identity::disk;
-use super::sealed_text::{from_text, to_text};
 use crate::checked_json::CheckedJson;
 use crate::cluster_keys::Keyring;
 use crate::disk::run_ready;

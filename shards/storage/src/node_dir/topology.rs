@@ -4,10 +4,10 @@
 //! Even in an encrypted directory the file is text, and only its payload is encrypted. Programs without encryption
 //! support can therefore read its format version and refuse it.
 
+use super::encrypted_text::{from_text, is_plain, to_text};
 use super::encryption::{check_keys, has_encrypted_files};
 use super::identity::disk;
 use super::place;
-use super::sealed_text::{from_text, is_plain, to_text};
 use crate::checked_json::CheckedJson;
 use crate::cluster_keys::Keyring;
 use crate::disk::run_ready;

@@ -5,9 +5,9 @@ use crate::checkpoint::write_checkpoint;
 use crate::disk::Disk;
 use crate::error::StorageError;
 use crate::manifest::Manifest;
+use crate::memtable::FrozenMemtable;
 use crate::record::Lsn;
 use crate::sorted_store::SortedStore;
-use crate::table::FrozenTable;
 use crate::wal::{SegmentId, WAL_DIR};
 use crate::wounds::{Wound, WoundCause, Wounds};
 
@@ -101,7 +101,7 @@ async fn take_losses<D: Disk>(
     directory.manifest.write(disk).await?;
     report.wounds.extend(lost);
     sorted.forget_losses()?;
-    if durable < upto { Ok(write_checkpoint(sorted, &FrozenTable::of_nothing(upto))?) } else { Ok(()) }
+    if durable < upto { Ok(write_checkpoint(sorted, &FrozenMemtable::of_nothing(upto))?) } else { Ok(()) }
 }
 
 async fn read_wounds<D: Disk>(

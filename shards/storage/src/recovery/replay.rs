@@ -10,10 +10,10 @@ use crate::checkpoint::write_checkpoint;
 use crate::error::StorageError;
 use crate::limits::{LSN_GAP, PAGE_BYTES};
 use crate::manifest::Manifest;
+use crate::memtable::FrozenMemtable;
 use crate::record::{LogRecord, Lsn};
 use crate::shard_store::ShardStore;
 use crate::sorted_store::SortedStore;
-use crate::table::FrozenTable;
 use crate::wal::{SegmentEnd, SegmentReader};
 use crate::wounds::WoundCause;
 use std::sync::Arc;
@@ -220,7 +220,7 @@ impl<'a> Replay<'a> {
 
     /// Writes a frozen memtable to the sorted store. If that fails, the replay keeps counting records, and recovery
     /// returns the error at the end.
-    pub(super) fn spill(&mut self, full: FrozenTable) {
+    pub(super) fn spill(&mut self, full: FrozenMemtable) {
         self.spilled = Some((full.last_lsn(), full.hlc_bound()));
         if self.failure.is_none() {
             self.failure = write_checkpoint(self.sorted, &Arc::new(full)).err().map(StorageError::from);

@@ -9,7 +9,7 @@
 
 use super::record::{Entry, damaged};
 use crate::bytes_at::{u16_at, u32_at, u64_at, u128_at};
-use crate::gone::Purgeable;
+use crate::purge::Purgeable;
 use crate::record::Lsn;
 use std::io;
 use xxhash_rust::xxh3::Xxh3;

@@ -68,7 +68,7 @@ impl<D: RunDisk> StoreState<D> {
                 if drops_replaced && matches!(lookup.find(&newest.key, |other| area.last < other.first), Ok(Some(_))) {
                     continue;
                 }
-                if newest.entry.spot.kind != Kind::Removed && !(1..=horizon).contains(&newest.entry.gone) {
+                if newest.entry.spot.kind != Kind::Removed && !(1..=horizon).contains(&newest.entry.purge_at) {
                     copy_record(&mut merged, &newest, &mut writer)?;
                 } else if !matches!(lookup.find(&newest.key, |other| other.last < area.first), Ok(None))
                     && !is_planted(Planted::PurgeUncoversOlder)

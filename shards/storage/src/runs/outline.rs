@@ -93,7 +93,7 @@ impl OutlineBuilder {
 
     pub(super) fn add(&mut self, token: u128, entry: &Entry) {
         self.fences.add(token, entry.spot);
-        self.purgeable.extend((entry.gone != 0).then_some((entry.gone, entry.spot.bytes)));
+        self.purgeable.extend((entry.purge_at != 0).then_some((entry.purge_at, entry.spot.bytes)));
     }
 
     /// Tells the fence builder that records are being skipped because their index entries are unknown.

@@ -94,8 +94,15 @@ impl<D: RunDisk> StoreState<D> {
                         let routed = Bytes::copy_from_slice(&newest.key[size_of::<u128>()..]);
                         let object = record.map(|record| Bytes::copy_from_slice(&record.object()));
                         let object_bytes = entry.spot.object_bytes(&newest.key);
-                        let entry =
-                            ScanEntry { token, routed, digest, object, object_bytes, lsn: entry.lsn, gone: entry.gone };
+                        let entry = ScanEntry {
+                            token,
+                            routed,
+                            digest,
+                            object,
+                            object_bytes,
+                            lsn: entry.lsn,
+                            purge_at: entry.purge_at,
+                        };
                         bytes += entry.bytes();
                         page.entries.push(entry);
                     }

@@ -4,9 +4,9 @@
 //! gives the position and kind of a record, without the object.
 
 use crate::bytes_at::{u16_at, u32_at, u64_at};
-use crate::gone::gone;
 use crate::limits::{OBJECT_BYTES_MAX, ROUTED_BYTES_MAX};
 use crate::planted::{Planted, is_planted};
+use crate::purge::purge_at;
 use crate::record::Lsn;
 use bytes::Bytes;
 use std::io;
@@ -61,12 +61,12 @@ pub(crate) struct Entry {
     /// XXH3-64 of the object.
     pub(crate) digest: u64,
     /// The time at which the object can be purged. 0 means never.
-    pub(crate) gone: u64,
+    pub(crate) purge_at: u64,
 }
 
 impl Entry {
     pub(super) fn of(spot: Spot, lsn: Lsn, object: &[u8]) -> Entry {
-        Entry { spot, lsn, digest: xxhash_rust::xxh3::xxh3_64(object), gone: gone(object) }
+        Entry { spot, lsn, digest: xxhash_rust::xxh3::xxh3_64(object), purge_at: purge_at(object) }
     }
 
     /// The hash of the object; `None` if the key was removed.
@@ -82,11 +82,11 @@ impl Entry {
     }
 
     pub(super) fn append_to(&self, out: &mut Vec<u8>) {
-        let is_mortal = self.gone != 0;
+        let is_mortal = self.purge_at != 0;
         let spot = self.spot.encode();
         out.push(spot[0] | if is_mortal { MORTAL } else { 0 });
         out.extend_from_slice(&spot[1..]);
-        let numbers = [self.lsn.0, self.digest, self.gone];
+        let numbers = [self.lsn.0, self.digest, self.purge_at];
         numbers[..2 + usize::from(is_mortal)].iter().for_each(|number| out.extend_from_slice(&number.to_le_bytes()));
     }
 
@@ -97,8 +97,8 @@ impl Entry {
         let length = if is_mortal { MORTAL_ENTRY_BYTES } else { ENTRY_BYTES };
         let bytes = bytes.get(..length)?;
         let spot = Spot::decode(bytes[0] & !MORTAL, bytes)?;
-        let gone = if is_mortal { u64_at(bytes, 29) } else { 0 };
-        Some((Entry { spot, lsn: Lsn(u64_at(bytes, 13)), digest: u64_at(bytes, 21), gone }, length))
+        let purge_at = if is_mortal { u64_at(bytes, 29) } else { 0 };
+        Some((Entry { spot, lsn: Lsn(u64_at(bytes, 13)), digest: u64_at(bytes, 21), purge_at }, length))
     }
 }
 

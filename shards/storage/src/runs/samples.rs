@@ -5,7 +5,7 @@ use super::name::Tokens;
 use super::outline::{Outline, OutlineBuilder};
 use super::record::{self, Entry, Kind, Spot, write_record};
 use crate::filter::{FILTER_HEAD_BYTES, FilterBuilder, KeyFilter, RunFilter, seal};
-use crate::gone::Purgeable;
+use crate::purge::Purgeable;
 use crate::record::Lsn;
 use bytes::Bytes;
 use rkyv::util::AlignedVec;
@@ -71,7 +71,7 @@ pub(crate) fn outline() -> Vec<u8> {
     let mut outline = OutlineBuilder::new(Tokens { from: 1 << 100, to: 9 << 100 });
     for key in 1..=9 {
         let spot = Spot { kind: Kind::Object, bytes: 3000, offset: 1096 + 3000 * key };
-        outline.add(u128::from(key) << 100, &Entry { spot, lsn: Lsn(key), digest: 0, gone: key % 3 });
+        outline.add(u128::from(key) << 100, &Entry { spot, lsn: Lsn(key), digest: 0, purge_at: key % 3 });
     }
     outline.finish(7, 1 << 20).encode()
 }

@@ -12,13 +12,13 @@ use super::transfer::{Accept, imported_records};
 use crate::disk::StdDisk;
 use crate::filter::KeyFilter;
 use crate::limits::{PAGE_BYTES, RunLimits};
+use crate::memtable::FrozenMemtable;
 use crate::record::Lsn;
 use crate::set_aside::unix_seconds;
 use crate::sorted_store::{
     FlushTask, PageLimits, STORE_DIR, ScanPage, SortedEntry, SortedStore, SortedStoreError, StoreConfig, StoreSizes,
     Stored, is_damage, panic_text, stored_key,
 };
-use crate::table::FrozenTable;
 use crate::wounds::Wound;
 use bytes::Bytes;
 use core::sync::atomic::{AtomicU64, Ordering};
@@ -154,7 +154,7 @@ impl<D: RunDisk> RunStore<D> {
 
     /// Returns a task that writes a memtable as a new run. If `is_ingest` is true, the objects have bypassed the log,
     /// and the task skips keys that already have an object.
-    fn write(&self, table: &Arc<FrozenTable>, is_ingest: bool) -> FlushTask {
+    fn write(&self, table: &Arc<FrozenMemtable>, is_ingest: bool) -> FlushTask {
         let (table, delayed_micros) = (table.clone(), self.delayed_micros.clone());
         self.task(move |state| {
             if table.is_empty() && table.last_lsn() <= state.run_set().upto() {
@@ -227,11 +227,11 @@ impl<D: RunDisk> SortedStore for RunStore<D> {
         self.state.export(&self.buffers, tokens, bytes_max, keep).map_err(|error| self.failed(&error))
     }
 
-    fn checkpoint(&mut self, table: &Arc<FrozenTable>) -> FlushTask {
+    fn checkpoint(&mut self, table: &Arc<FrozenMemtable>) -> FlushTask {
         self.write(table, false)
     }
 
-    fn ingest(&mut self, table: &Arc<FrozenTable>) -> FlushTask {
+    fn ingest(&mut self, table: &Arc<FrozenMemtable>) -> FlushTask {
         self.write(table, true)
     }
 
@@ -248,7 +248,7 @@ impl<D: RunDisk> SortedStore for RunStore<D> {
         self.task(move |state| state.drop_ranges(ranges))
     }
 
-    fn write_deletes(&mut self, deletes: &Arc<FrozenTable>) -> Result<(), SortedStoreError> {
+    fn write_deletes(&mut self, deletes: &Arc<FrozenMemtable>) -> Result<(), SortedStoreError> {
         self.write(deletes, false)()
     }
 

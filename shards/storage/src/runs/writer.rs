@@ -12,9 +12,9 @@ use super::run::RunContent;
 use super::side_file::remove_file;
 use crate::disk::{DiskFile, run_ready};
 use crate::filter::{FilterBuilder, RunFilter};
-use crate::gone::Purgeable;
 use crate::limits::{PAGE_BYTES, RUN_SUMMARY_BYTES_MAX, RunLimits};
 use crate::planted::{Planted, is_planted};
+use crate::purge::Purgeable;
 use crate::record::Lsn;
 use crate::sorted_store::token_at;
 use std::io;
@@ -119,7 +119,7 @@ impl<D: RunDisk> RunWriter<D> {
         }
         write_entry(&mut self.summary, key, entry);
         self.filter.add(token);
-        self.purgeable.add(entry.gone, entry.spot.bytes);
+        self.purgeable.add(entry.purge_at, entry.spot.bytes);
         self.last_key.clear();
         self.last_key.extend_from_slice(key);
         if self.pending.len() < WRITE_BYTES { Ok(()) } else { self.write_pages() }

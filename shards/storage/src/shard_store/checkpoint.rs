@@ -3,8 +3,8 @@
 
 use super::ShardStore;
 use crate::limits::SETTLE_ENTRIES;
+use crate::memtable::{FrozenMemtable, Memtable};
 use crate::record::Lsn;
-use crate::table::{FrozenTable, Table};
 use std::sync::Arc;
 
 /// The state of the frozen memtable during a checkpoint.
@@ -12,15 +12,15 @@ use std::sync::Arc;
 pub(super) enum Frozen {
     None,
     /// The memtable waits until all its records are durable in the log.
-    Waiting(Arc<FrozenTable>),
+    Waiting(Arc<FrozenMemtable>),
     /// The store thread is writing the memtable to the sorted store.
-    Writing(Arc<FrozenTable>),
+    Writing(Arc<FrozenMemtable>),
     /// The memtable is durable in the sorted store, and its entries are moving into the cache.
-    Settling(Arc<FrozenTable>),
+    Settling(Arc<FrozenMemtable>),
 }
 
 impl Frozen {
-    pub(super) fn table(&self) -> Option<&Table> {
+    pub(super) fn table(&self) -> Option<&Memtable> {
         match self {
             Frozen::None => None,
             Frozen::Waiting(frozen) | Frozen::Writing(frozen) | Frozen::Settling(frozen) => Some(&frozen.table),
@@ -51,7 +51,7 @@ impl ShardStore {
     ///
     /// Returns `None` if an earlier checkpoint is unfinished, if there is nothing to write, or if some records are not
     /// yet durable in the log. In the last case, call it again after [`committed`](ShardStore::committed).
-    pub fn freeze(&mut self) -> Option<Arc<FrozenTable>> {
+    pub fn freeze(&mut self) -> Option<Arc<FrozenMemtable>> {
         if !self.frozen.is_owed() {
             self.rotate();
         }
@@ -70,7 +70,7 @@ impl ShardStore {
         if self.last_lsn == self.frozen_upto {
             return;
         }
-        let room = self.room.take().unwrap_or_else(|| Table::with_room_for(self.active.len()));
+        let room = self.room.take().unwrap_or_else(|| Memtable::with_room_for(self.active.len()));
         let table = core::mem::replace(&mut self.active, room);
         // Entries that have not moved into the cache yet are dropped; the sorted store has them.
         let leftover = match core::mem::replace(&mut self.frozen, Frozen::None) {
@@ -80,7 +80,7 @@ impl ShardStore {
                 panic!("a memtable was frozen before the previous one was flushed")
             }
         };
-        let frozen = FrozenTable::new(table, self.last_lsn, self.hlc_bound, leftover);
+        let frozen = FrozenMemtable::new(table, self.last_lsn, self.hlc_bound, leftover);
         self.frozen = Frozen::Waiting(Arc::new(frozen));
         self.frozen_upto = self.last_lsn;
         self.log_bytes = 0;
@@ -137,7 +137,7 @@ impl ShardStore {
     /// True if the active and frozen memtables together have reached their combined size limit. After a recovery, the
     /// frozen one may be larger than usual.
     fn tables_are_full(&self) -> bool {
-        let frozen = self.frozen.table().map_or(0, Table::bytes);
+        let frozen = self.frozen.table().map_or(0, Memtable::bytes);
         self.active.bytes() + frozen >= 2 * self.limits.memtable_bytes_max
     }
 
@@ -151,17 +151,17 @@ impl ShardStore {
     /// Here, full means twice the normal memtable size, so that everything that was in memory before the restart fits.
     /// The first checkpoint then writes that data while the shard serves requests, which is faster than writing it
     /// during startup.
-    pub(crate) fn spill_if_full(&mut self) -> Option<FrozenTable> {
+    pub(crate) fn spill_if_full(&mut self) -> Option<FrozenMemtable> {
         (2 * self.limits.memtable_bytes_max <= self.active.bytes()).then(|| self.spill())
     }
 
     /// Takes the active memtable during log replay, regardless of its size. See [`ShardStore::spill_if_full`].
-    pub(crate) fn spill(&mut self) -> FrozenTable {
+    pub(crate) fn spill(&mut self) -> FrozenMemtable {
         let table = core::mem::take(&mut self.active);
         self.frozen_upto = self.last_lsn;
         self.log_bytes = 0;
         self.sorted_is_empty = false;
-        FrozenTable::new(table, self.last_lsn, self.hlc_bound, None)
+        FrozenMemtable::new(table, self.last_lsn, self.hlc_bound, None)
     }
 
     /// Counts `bytes` of existing log files towards the next checkpoint. Each startup leaves a log file behind, full or

@@ -6,8 +6,8 @@
 
 use super::ShardStore;
 use crate::limits::SEGMENT_BYTES;
+use crate::memtable::{FrozenMemtable, Memtable};
 use crate::record::Lsn;
-use crate::table::{FrozenTable, Table};
 use std::sync::Arc;
 
 impl ShardStore {
@@ -22,19 +22,19 @@ impl ShardStore {
     /// durable LSN. Returns `None` if there are no such deletes.
     ///
     /// [`SortedStore::write_deletes`]: crate::SortedStore::write_deletes
-    pub fn deletes_since(&self, since: Lsn) -> Option<(Arc<FrozenTable>, Lsn)> {
-        let mut deletes = Table::default();
+    pub fn deletes_since(&self, since: Lsn) -> Option<(Arc<FrozenMemtable>, Lsn)> {
+        let mut deletes = Memtable::default();
         for table in self.tables() {
             for entry in table.deletes(since, self.committed) {
                 deletes.put(&entry.key(), entry.object.as_deref(), entry.lsn);
             }
         }
-        let deletes = Arc::new(FrozenTable::new(deletes, Lsn(0), 0, None));
+        let deletes = Arc::new(FrozenMemtable::new(deletes, Lsn(0), 0, None));
         (!deletes.is_empty()).then_some((deletes, self.committed))
     }
 
     /// The memtables that are not yet in the sorted store, the older one first.
-    pub(super) fn tables(&self) -> impl Iterator<Item = &Table> {
+    pub(super) fn tables(&self) -> impl Iterator<Item = &Memtable> {
         self.frozen.table().filter(|_| self.frozen.is_owed()).into_iter().chain([&self.active])
     }
 }

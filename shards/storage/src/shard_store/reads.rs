@@ -5,12 +5,12 @@ use super::checkpoint::Frozen;
 use super::{ShardStore, bulk};
 use crate::cold_get::{ColdGet, ColdStep};
 use crate::filter::KeyFilter;
+use crate::memtable::{Entry, HashedKey, Memtable};
 use crate::planted::{Planted, is_planted};
 use crate::record::Lsn;
 use crate::scan::{Scan, Scanned};
 use crate::sorted_store::{SortedStoreError, Stored};
 use crate::store_worker::{ColdFound, ColdRead};
-use crate::table::{Entry, HashedKey, Table};
 use crate::wounds::Wounds;
 use bytes::Bytes;
 use core::sync::atomic::{AtomicU32, AtomicU64};
@@ -19,7 +19,7 @@ use std::sync::Arc;
 
 /// The result of a read.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Delivery {
+pub enum ReadResult {
     /// The newest object. It may have been written after the read began.
     Object {
         /// The encoded object.
@@ -43,40 +43,40 @@ pub enum Delivery {
 
 /// The result of a lookup that was answered from memory.
 #[derive(Debug)]
-pub struct Present<'a> {
-    pub found: Delivery,
+pub struct MemoryHit<'a> {
+    pub found: ReadResult,
     /// The cached checksum and digest; `None` if there is no entry to hold them.
-    pub kept: Option<Kept<'a>>,
+    pub kept: Option<CachedChecksums<'a>>,
 }
 
 /// A checksum and a digest that readers can cache alongside an object. Both start at 0, and are reset to 0 whenever the
 /// object changes.
 #[derive(Clone, Copy, Debug)]
-pub struct Kept<'a> {
+pub struct CachedChecksums<'a> {
     pub sum: &'a AtomicU32,
     pub digest: &'a AtomicU64,
 }
 
-impl Delivery {
-    fn of(object: Option<Bytes>, lsn: Lsn, is_doubtful: bool) -> Delivery {
+impl ReadResult {
+    fn of(object: Option<Bytes>, lsn: Lsn, is_doubtful: bool) -> ReadResult {
         match object {
-            Some(object) => Delivery::Object { object, lsn, is_doubtful },
-            None => Delivery::Absent { is_doubtful },
+            Some(object) => ReadResult::Object { object, lsn, is_doubtful },
+            None => ReadResult::Absent { is_doubtful },
         }
     }
 }
 
 /// The entry of a key in the newest table that has one.
-fn newest<'a>(active: &'a Table, frozen: &'a Frozen, key: &HashedKey<'_>) -> Option<&'a Entry> {
+fn newest<'a>(active: &'a Memtable, frozen: &'a Frozen, key: &HashedKey<'_>) -> Option<&'a Entry> {
     active.find(key).or_else(|| frozen.table()?.find(key))
 }
 
-fn deliver(entry: &Entry, check: fn(&Bytes) -> bool, wounds: &Wounds) -> Delivery {
+fn deliver(entry: &Entry, check: fn(&Bytes) -> bool, wounds: &Wounds) -> ReadResult {
     if !entry.is_valid(check) {
-        return Delivery::Unreadable;
+        return ReadResult::Unreadable;
     }
     entry.mark_read();
-    Delivery::of(entry.object.clone(), entry.lsn, wounds.doubt(entry.token, entry.lsn))
+    ReadResult::of(entry.object.clone(), entry.lsn, wounds.doubt(entry.token, entry.lsn))
 }
 
 /// True if an ingestion or import in progress may add an object with this token.
@@ -87,7 +87,7 @@ fn is_ingesting<T>(ingest: &Option<(T, KeyFilter)>, importing: &[(u128, u128)], 
 impl ShardStore {
     /// Looks up the newest object of a key in memory, without blocking. `None` means that the sorted store must be
     /// read, which [`ShardStore::begin_get`] starts.
-    pub fn lookup(&mut self, token: u128, routed: &[u8]) -> Option<Delivery> {
+    pub fn lookup(&mut self, token: u128, routed: &[u8]) -> Option<ReadResult> {
         let found = self.in_memory(token, routed);
         self.stats.cold_total += u64::from(found.is_none());
         found
@@ -96,30 +96,33 @@ impl ShardStore {
     /// Looks up a key in memory like `lookup`, but does not count a miss in the statistics. For callers that do not
     /// fall back on the sorted store.
     #[inline]
-    pub fn in_memory(&mut self, token: u128, routed: &[u8]) -> Option<Delivery> {
+    pub fn in_memory(&mut self, token: u128, routed: &[u8]) -> Option<ReadResult> {
         self.present(token, routed).map(|present| present.found)
     }
 
     /// Like `in_memory`, but also returns the object's cached checksum and digest.
     #[inline]
-    pub fn present(&mut self, token: u128, routed: &[u8]) -> Option<Present<'_>> {
+    pub fn present(&mut self, token: u128, routed: &[u8]) -> Option<MemoryHit<'_>> {
         let key = HashedKey::new(&self.seeds, token, routed);
         if let Some(entry) = newest(&self.active, &self.frozen, &key) {
             self.stats.memtable_hits_total += 1;
-            return Some(Present { found: deliver(entry, self.check, &self.wounds), kept: Some(entry.kept()) });
+            return Some(MemoryHit { found: deliver(entry, self.check, &self.wounds), kept: Some(entry.kept()) });
         }
         if let Some(known) = self.cache.get(&key) {
             self.stats.cache_hits_total += 1;
             // A cache hit is never doubtful, because objects that may have lost a newer version are not cached.
-            return Some(Present {
-                found: Delivery::of(known.object.clone(), Lsn(0), false),
-                kept: Some(Kept { sum: &known.sum, digest: &known.digest }),
+            return Some(MemoryHit {
+                found: ReadResult::of(known.object.clone(), Lsn(0), false),
+                kept: Some(CachedChecksums { sum: &known.sum, digest: &known.digest }),
             });
         }
-        let is_denied = !self.filter.contains(token) && !is_ingesting(&self.given, &self.importing, token);
+        let is_denied = !self.filter.contains(token) && !is_ingesting(&self.ingest_table, &self.importing, token);
         if self.sorted_is_empty || is_denied {
             self.stats.filter_denied_total += u64::from(is_denied && !self.sorted_is_empty);
-            return Some(Present { found: Delivery::of(None, Lsn(0), self.wounds.doubt(token, Lsn(0))), kept: None });
+            return Some(MemoryHit {
+                found: ReadResult::of(None, Lsn(0), self.wounds.doubt(token, Lsn(0))),
+                kept: None,
+            });
         }
         None
     }
@@ -150,8 +153,11 @@ impl ShardStore {
     /// being ingested. Updates the counters.
     fn checked(&mut self, get: &ColdGet, step: ColdStep) -> ColdStep {
         let is_stale = get.view.generation() != self.filter.generation() && !is_planted(Planted::StaleReadCached);
-        let step =
-            if is_stale || is_ingesting(&self.given, &self.importing, get.read.token) { ColdStep::Slow } else { step };
+        let step = if is_stale || is_ingesting(&self.ingest_table, &self.importing, get.read.token) {
+            ColdStep::Slow
+        } else {
+            step
+        };
         match step {
             ColdStep::Read(_) => self.stats.device_reads_total += 1,
             ColdStep::Slow => self.stats.slow_gets_total += 1,
@@ -164,7 +170,7 @@ impl ShardStore {
     ///
     /// Read results and checkpoint completions must be handled in the order in which the store thread sent them. That
     /// ensures that any later write is still in a memtable, so an outdated object cannot enter the cache.
-    pub fn loaded(&mut self, token: u128, routed: &[u8], found: ColdFound) -> Delivery {
+    pub fn loaded(&mut self, token: u128, routed: &[u8], found: ColdFound) -> ReadResult {
         let key = HashedKey::new(&self.seeds, token, routed);
         if let Some(newer) = newest(&self.active, &self.frozen, &key) {
             return deliver(newer, self.check, &self.wounds);
@@ -172,7 +178,7 @@ impl ShardStore {
         let (object, lsn) = match found {
             Ok(Some(Stored { object, .. })) if !(self.check)(&object) => {
                 self.stats.unreadable_total += 1;
-                return Delivery::Unreadable;
+                return ReadResult::Unreadable;
             }
             Ok(Some(Stored { object, lsn })) => (Some(object), lsn),
             Ok(None) => {
@@ -182,14 +188,14 @@ impl ShardStore {
             Err(error) => {
                 self.stats.unreadable_total += 1;
                 let is_lost = matches!(error, SortedStoreError::Unreadable { .. });
-                return if is_lost { Delivery::Lost } else { Delivery::Unreadable };
+                return if is_lost { ReadResult::Lost } else { ReadResult::Unreadable };
             }
         };
         let is_doubtful = self.wounds.doubt(token, lsn);
         if !is_doubtful {
             self.cache.insert(&key, Arc::from(routed), object.clone());
         }
-        Delivery::of(object, Lsn(0), is_doubtful)
+        ReadResult::of(object, Lsn(0), is_doubtful)
     }
 
     /// Merges the objects in memory into a page from the sorted store: newer objects replace older ones, and keys that

@@ -4,9 +4,9 @@
 
 use crate::catalogue::CataloguedStore;
 use crate::filter::KeyFilter;
+use crate::memtable::FrozenMemtable;
 use crate::record::Lsn;
 use crate::runs::Accept;
-use crate::table::FrozenTable;
 use crate::wounds::Wound;
 use bytes::Bytes;
 use std::sync::Arc;
@@ -60,21 +60,21 @@ pub trait SortedStore: Send {
     /// object. The returned task does the slow part and may run on another thread while this store is read; nothing
     /// else may be written until the task has ended. The entries are then durable, and the store's durable LSN has
     /// advanced to the table's last record. After an error the whole table must be written again.
-    fn checkpoint(&mut self, table: &Arc<FrozenTable>) -> FlushTask;
+    fn checkpoint(&mut self, table: &Arc<FrozenMemtable>) -> FlushTask;
     /// Like [`SortedStore::checkpoint`], but for objects that bypass the log. An existing object is never overwritten,
     /// even if it is damaged, because it may be newer and may still be held in memory.
-    fn ingest(&mut self, table: &Arc<FrozenTable>) -> FlushTask;
+    fn ingest(&mut self, table: &Arc<FrozenMemtable>) -> FlushTask;
     /// Writes deletes ahead of their checkpoint, without advancing the store's durable LSN, so that the space of the
     /// deleted objects can be freed. The deletes stay in memory and in the log, and their checkpoint writes them again.
     /// This call must not run concurrently with a flush.
-    fn write_deletes(&mut self, deletes: &Arc<FrozenTable>) -> Result<(), SortedStoreError>;
+    fn write_deletes(&mut self, deletes: &Arc<FrozenMemtable>) -> Result<(), SortedStoreError>;
     /// The current key filter, which tells which keys the store certainly lacks.
     fn filter(&self) -> KeyFilter {
         KeyFilter::unknown()
     }
     /// The last LSN of the last successful checkpoint; `Lsn(0)` if there was none.
     fn durable_upto(&self) -> Result<Lsn, SortedStoreError>;
-    /// Allows the store to purge objects whose purge time ([`ScanEntry::gone`]) is at or before the given horizon.
+    /// Allows the store to purge objects whose purge time ([`ScanEntry::purge_at`]) is at or before the given horizon.
     fn set_horizon(&mut self, _horizon: u64) {}
     /// Tells the store whether the disk is full. On a full disk, the store reclaims as much space as it can, working
     /// within the little that is still free.

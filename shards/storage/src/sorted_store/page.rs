@@ -38,7 +38,7 @@ pub struct ScanEntry {
     /// The LSN of the log record that wrote the entry.
     pub lsn: Lsn,
     /// The time at which the object can be purged ([`crate::set_purge_rule`]). 0 means never.
-    pub gone: u64,
+    pub purge_at: u64,
 }
 
 impl ScanEntry {

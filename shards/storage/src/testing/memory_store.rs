@@ -3,14 +3,14 @@
 //! It has two maps: the data that readers see, and the data that would survive a power cut.
 
 use crate::filter::KeyFilter;
-use crate::gone::gone;
+use crate::memtable::FrozenMemtable;
+use crate::purge::purge_at;
 use crate::record::Lsn;
 use crate::runs::{Accept, Kind, imported_records, write_record};
 use crate::sorted_store::{
     FlushTask, PageLimits, ScanEntry, ScanPage, SortedEntry, SortedStore, SortedStoreError, StoreSizes, Stored,
     split_stored_key, stored_key, token_at,
 };
-use crate::table::FrozenTable;
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -25,8 +25,8 @@ struct Kept {
 }
 
 impl Kept {
-    fn gone(&self) -> u64 {
-        self.object.as_deref().map_or(0, gone)
+    fn purge_at(&self) -> u64 {
+        self.object.as_deref().map_or(0, purge_at)
     }
 }
 
@@ -151,9 +151,9 @@ impl SortedStore for MemorySortedStore {
                 page.unreadable.push(key.clone());
             } else {
                 let (routed, digest) = (Bytes::copy_from_slice(routed), kept.object.as_deref().map(xxh3_64));
-                let (object, gone) = (kept.object.clone().filter(|_| whole), kept.gone());
+                let (object, purge_at) = (kept.object.clone().filter(|_| whole), kept.purge_at());
                 let object_bytes = kept.object.as_ref().map_or(0, |object| object.len() as u32);
-                page.entries.push(ScanEntry { token, routed, digest, object, object_bytes, lsn: kept.lsn, gone });
+                page.entries.push(ScanEntry { token, routed, digest, object, object_bytes, lsn: kept.lsn, purge_at });
                 bytes += page.entries.last().map_or(0, ScanEntry::bytes);
             }
         }
@@ -213,12 +213,12 @@ impl SortedStore for MemorySortedStore {
         Box::new(|| Ok(()))
     }
 
-    fn checkpoint(&mut self, table: &Arc<FrozenTable>) -> FlushTask {
+    fn checkpoint(&mut self, table: &Arc<FrozenMemtable>) -> FlushTask {
         table.in_ring_order().for_each(|entry| self.apply(&entry));
         self.flush_task(table.last_lsn())
     }
 
-    fn ingest(&mut self, table: &Arc<FrozenTable>) -> FlushTask {
+    fn ingest(&mut self, table: &Arc<FrozenMemtable>) -> FlushTask {
         let is_absent =
             |store: &MemorySortedStore, entry: &SortedEntry<'_>| store.get(entry.token, entry.routed) == Ok(None);
         for entry in table.in_ring_order() {
@@ -230,7 +230,7 @@ impl SortedStore for MemorySortedStore {
         self.flush_task(upto)
     }
 
-    fn write_deletes(&mut self, deletes: &Arc<FrozenTable>) -> Result<(), SortedStoreError> {
+    fn write_deletes(&mut self, deletes: &Arc<FrozenMemtable>) -> Result<(), SortedStoreError> {
         deletes.in_ring_order().for_each(|entry| self.apply(&entry));
         let upto = self.platter().upto;
         self.flush_task(upto)()
@@ -248,7 +248,7 @@ impl SortedStore for MemorySortedStore {
 
     /// Purges immediately the objects that compaction would drop.
     fn set_horizon(&mut self, horizon: u64) {
-        let stays = |_: &Vec<u8>, kept: &mut Kept| !(1..=horizon).contains(&kept.gone());
+        let stays = |_: &Vec<u8>, kept: &mut Kept| !(1..=horizon).contains(&kept.purge_at());
         self.horizon = horizon;
         self.seen.retain(stays);
         let mut platter = lock(&self.platter);
@@ -257,7 +257,7 @@ impl SortedStore for MemorySortedStore {
     }
 
     fn sizes(&self) -> StoreSizes {
-        let dead_objects = self.seen.values().filter(|kept| self.horizon < kept.gone()).count() as u64;
+        let dead_objects = self.seen.values().filter(|kept| self.horizon < kept.purge_at()).count() as u64;
         let bytes =
             self.seen.iter().map(|(key, kept)| (key.len() + kept.object.as_ref().map_or(0, Bytes::len)) as u64).sum();
         StoreSizes { live_bytes: bytes, dead_objects, is_indexed: true, ..StoreSizes::default() }

@@ -12,17 +12,17 @@ pub use formats::{Format, segment_around};
 pub use memory_store::MemorySortedStore;
 
 pub use crate::disk::RawFile;
+use crate::memtable::{FrozenMemtable, HashedKey, Memtable};
 use crate::record::Lsn;
 use crate::sorted_store::SortedEntry;
-use crate::table::{FrozenTable, HashedKey, Table};
 use std::sync::Arc;
 
 /// Builds a frozen memtable from `entries`, for a checkpoint up to the LSN `upto`. If a key occurs twice, the later
 /// entry wins.
-pub fn table_of<'a>(entries: impl IntoIterator<Item = SortedEntry<'a>>, upto: Lsn) -> Arc<FrozenTable> {
-    let (mut table, seeds) = (Table::default(), ahash::RandomState::new());
+pub fn table_of<'a>(entries: impl IntoIterator<Item = SortedEntry<'a>>, upto: Lsn) -> Arc<FrozenMemtable> {
+    let (mut table, seeds) = (Memtable::default(), ahash::RandomState::new());
     for SortedEntry { token, routed, object, lsn } in entries {
         table.put(&HashedKey::new(&seeds, token, routed), object.map(|object| &object[..]), lsn);
     }
-    Arc::new(FrozenTable::new(table, upto, 0, None))
+    Arc::new(FrozenMemtable::new(table, upto, 0, None))
 }

@@ -4,8 +4,8 @@ use bytes::Bytes;
 use rondo_storage::sorted_store::ScanEntry;
 use rondo_storage::testing::table_of;
 use rondo_storage::{
-    ColdFound, ColdRead, ColdStep, Engine, FrozenTable, Lsn, PageLimits, RunStore, STORE_DIR, ShardStore, SortedEntry,
-    SortedStore, StoreConfig, StoreLimits, open_store, write_checkpoint,
+    ColdFound, ColdRead, ColdStep, Engine, FrozenMemtable, Lsn, PageLimits, RunStore, STORE_DIR, ShardStore,
+    SortedEntry, SortedStore, StoreConfig, StoreLimits, open_store, write_checkpoint,
 };
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -83,7 +83,7 @@ pub fn put(store: &mut dyn SortedStore, lsn: u64, token: u128, routed: &str, obj
 }
 
 /// A table with one object for each of the first `keys` tokens, numbered from `upto + 1`.
-pub fn checkpoint(upto: u64, keys: u64, object: impl Fn(u64) -> Vec<u8>) -> Arc<FrozenTable> {
+pub fn checkpoint(upto: u64, keys: u64, object: impl Fn(u64) -> Vec<u8>) -> Arc<FrozenMemtable> {
     let objects: Vec<Bytes> = (0..keys).map(|key| object(key).into()).collect();
     let entries = objects.iter().zip(1..).map(|(object, n)| SortedEntry {
         token: u128::from(n - 1),

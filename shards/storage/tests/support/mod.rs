@@ -6,7 +6,7 @@ pub mod traced;
 
 use crate::keyring;
 use rondo_storage::{
-    Delivery, Disk, Engine, LogRecord, Lsn, OpenShard, RecoverOptions, Recovered, SortedStore, StdDisk, StorageError,
+    Disk, Engine, LogRecord, Lsn, OpenShard, ReadResult, RecoverOptions, Recovered, SortedStore, StdDisk, StorageError,
     StoreConfig, StoreLimits, WalLimits, WalWriter, open_shard, recover, run_ready, seal_log,
 };
 use std::path::Path;
@@ -136,9 +136,9 @@ impl<D: Disk> Shard<D> {
         let delivery =
             store.lookup(token, routed).unwrap_or_else(|| store.loaded(token, routed, sorted.get(token, routed)));
         match delivery {
-            Delivery::Object { object, is_doubtful: false, .. } => Seen::Object(object.to_vec()),
-            Delivery::Absent { is_doubtful: false } => Seen::Absent,
-            Delivery::Object { .. } | Delivery::Absent { .. } | Delivery::Lost | Delivery::Unreadable => {
+            ReadResult::Object { object, is_doubtful: false, .. } => Seen::Object(object.to_vec()),
+            ReadResult::Absent { is_doubtful: false } => Seen::Absent,
+            ReadResult::Object { .. } | ReadResult::Absent { .. } | ReadResult::Lost | ReadResult::Unreadable => {
                 Seen::Unreadable
             }
         }

@@ -19,8 +19,10 @@ impl Evidence<'_> {
 
     fn burials(&self, key: Key, version: Dot, at: Instant) -> impl Iterator<Item = OpId> {
         let horizon = self.horizons.iter().rev().find(|(since, _)| *since <= at).map(|(_, horizon)| *horizon);
-        let deletes =
-            self.dots.of_key(key).filter(move |(_, birth)| birth.gone.is_some_and(|gone| Some(gone) <= horizon));
+        let deletes = self
+            .dots
+            .of_key(key)
+            .filter(move |(_, birth)| birth.purge_at.is_some_and(|purge_at| Some(purge_at) <= horizon));
         let covering = deletes.filter(move |(dot, birth)| match key.lww {
             true => version <= *dot,
             false => version == *dot || in_view(self, *dot, birth).covers(version),
@@ -54,7 +56,8 @@ pub fn check(evidence: &Evidence<'_>) -> Result<(), Violation> {
             }
         }
     }
-    let left = evidence.copies.iter().find(|copy| copy.object.as_ref().is_some_and(|object| object.gone().is_some()));
+    let left =
+        evidence.copies.iter().find(|copy| copy.object.as_ref().is_some_and(|object| object.purge_at().is_some()));
     match left.filter(|_| evidence.is_swept) {
         Some(copy) => {
             Err(broken(format!("{} still has {:?} of {}, which is deleted", copy.node, copy.object, copy.key)))

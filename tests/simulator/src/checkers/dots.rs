@@ -23,7 +23,7 @@ pub struct Birth {
     pub made: Instant,
     pub tombstone: bool,
     /// The time from which the version may be purged, if it is a tombstone or has a TTL.
-    pub gone: Option<Hlc>,
+    pub purge_at: Option<Hlc>,
     /// The object's version vector, including the new dot.
     pub seen: VersionVector,
 }
@@ -122,8 +122,8 @@ impl Dots {
         let sibling = object.siblings().find(|sibling| sibling.dot == dot);
         let expiry = sibling.and_then(|sibling| sibling.kind.expires_at());
         let expired = expiry.and_then(|expiry| expiry.expiry_after(CLOCK_SKEW_MAX)).map(|expired| expired.max(dot.hlc));
-        let gone = if tombstone { Some(dot.hlc) } else { expired };
-        self.births.insert((key, dot), Birth { gone, writer, made, tombstone, seen: object.seen() });
+        let purge_at = if tombstone { Some(dot.hlc) } else { expired };
+        self.births.insert((key, dot), Birth { purge_at, writer, made, tombstone, seen: object.seen() });
         Ok(())
     }
 

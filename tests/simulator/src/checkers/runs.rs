@@ -15,7 +15,7 @@ pub type Content = BTreeMap<(u128, Bytes), Bytes>;
 pub fn content(store: &dyn SortedStore, horizon: u64) -> Content {
     let page = store.scan(0, u128::MAX, PageLimits { entries_max: usize::MAX, bytes_max: usize::MAX }, true);
     let entries = page.expect("reads of the simulated disk do not fail").entries.into_iter();
-    let entries = entries.filter(|entry| !(1..=horizon).contains(&entry.gone));
+    let entries = entries.filter(|entry| !(1..=horizon).contains(&entry.purge_at));
     entries.filter_map(|ScanEntry { token, routed, object, .. }| Some(((token, routed), object?))).collect()
 }
 
@@ -40,7 +40,7 @@ pub fn check_backup<D: RunDisk>(store: &dyn SortedStore, backups: &BackupChain<D
     }
     // A merge turns a purgeable object into a removal with the same sequence number, which incremental backups skip.
     let is_surplus = |(token, routed): &(u128, Vec<u8>), object: &Bytes| {
-        store.get(*token, routed) == Ok(None) && rondo_protocol::object::gone(object).is_none()
+        store.get(*token, routed) == Ok(None) && rondo_protocol::object::purge_at(object).is_none()
     };
     match restored.iter().find(|(key, stored)| is_surplus(key, &stored.object)) {
         Some(((_, routed), _)) => Err(format!("a backup has {}, which its store lacks", routed.escape_ascii())),

@@ -7,11 +7,11 @@
 //! node with its replicas therefore visits a few dozen entries instead of all.
 
 use crate::catalogue::keyspace_of;
-use crate::gone::{Purgeable, gone};
 use crate::limits::TOMBSTONE_BYTES_MAX;
 use crate::planted::{Planted, is_planted};
+use crate::purge::{Purgeable, purge_at};
 use crate::record::Lsn;
-use crate::shard_store::Kept;
+use crate::shard_store::CachedChecksums;
 use crate::sorted_store::SortedEntry;
 use ahash::RandomState;
 use bytes::Bytes;
@@ -107,8 +107,8 @@ impl Entry {
         }
     }
 
-    pub(crate) fn kept(&self) -> Kept<'_> {
-        Kept { sum: &self.sum, digest: &self.digest }
+    pub(crate) fn kept(&self) -> CachedChecksums<'_> {
+        CachedChecksums { sum: &self.sum, digest: &self.digest }
     }
 
     pub(crate) fn was_read(&self) -> bool {
@@ -153,7 +153,7 @@ struct Slot {
 }
 
 #[derive(Debug)]
-pub(crate) struct Table {
+pub(crate) struct Memtable {
     entries: Vec<Entry>,
     index: HashTable<Slot>,
     /// For each stripe (token range), the head of its linked list: the index of its most recently inserted entry.
@@ -168,17 +168,17 @@ pub(crate) struct Table {
     pub(crate) last_delete: Lsn,
 }
 
-impl Default for Table {
-    fn default() -> Table {
-        Table::with_room_for(0)
+impl Default for Memtable {
+    fn default() -> Memtable {
+        Memtable::with_room_for(0)
     }
 }
 
-impl Table {
+impl Memtable {
     /// Creates an empty table with capacity for `keys` keys. Growing it later delays one put by a millisecond or two.
-    pub(crate) fn with_room_for(keys: usize) -> Table {
+    pub(crate) fn with_room_for(keys: usize) -> Memtable {
         let stripes = vec![NONE; 1 << STRIPE_BITS].into_boxed_slice();
-        Table {
+        Memtable {
             entries: Vec::with_capacity(keys),
             index: HashTable::with_capacity(keys),
             stripes,
@@ -190,7 +190,7 @@ impl Table {
     }
 
     /// Resets an emptied memtable so that its allocations can be reused. Freeing them would take about a millisecond.
-    pub(crate) fn into_room(mut self) -> Table {
+    pub(crate) fn into_room(mut self) -> Memtable {
         assert_eq!(self.len(), 0, "a table that holds something is not reused");
         // Removing the entries one by one has left deletion markers in the index, which would count towards its load.
         self.index.clear();
@@ -221,9 +221,9 @@ impl Table {
     /// Stores a copy of a key's object, or a removal. Returns a shared handle on the routed key, and true if the key is
     /// new in this table.
     pub(crate) fn put(&mut self, key: &HashedKey<'_>, object: Option<&[u8]>, lsn: Lsn) -> (Arc<[u8]>, bool) {
-        let gone = object.map_or(0, gone);
-        self.purgeable.add(gone, 0);
-        if object.is_none() || gone != 0 {
+        let purge_at = object.map_or(0, purge_at);
+        self.purgeable.add(purge_at, 0);
+        if object.is_none() || purge_at != 0 {
             self.last_delete = lsn;
         }
         if let Some(place) = self.place_of(key) {
@@ -306,7 +306,7 @@ impl Table {
     /// The deletes written after `since` and up to `upto`: removed keys, and small objects with a purge time, such as
     /// tombstones.
     pub(crate) fn deletes(&self, since: Lsn, upto: Lsn) -> impl Iterator<Item = &Entry> {
-        let is_delete = |object: &Bytes| object.len() <= TOMBSTONE_BYTES_MAX && gone(object) != 0;
+        let is_delete = |object: &Bytes| object.len() <= TOMBSTONE_BYTES_MAX && purge_at(object) != 0;
         let is_new = move |entry: &&Entry| since < entry.lsn && entry.lsn <= upto;
         self.entries.iter().filter(is_new).filter(move |entry| entry.object.as_ref().is_none_or(is_delete))
     }
@@ -332,23 +332,28 @@ impl Table {
 
 /// An immutable memtable, to be written by a checkpoint. Shared with the store thread, which sorts it.
 #[derive(Debug)]
-pub struct FrozenTable {
-    pub(crate) table: Table,
+pub struct FrozenMemtable {
+    pub(crate) table: Memtable,
     pub(crate) last_lsn: Lsn,
     pub(crate) hlc_bound: u64,
     /// The previous frozen memtable, if some of its entries had not moved into the cache. It may hold tens of thousands
     /// of objects, so it is dropped off the shard's thread.
-    leftover: Mutex<Option<Arc<FrozenTable>>>,
+    leftover: Mutex<Option<Arc<FrozenMemtable>>>,
 }
 
-impl FrozenTable {
-    pub(crate) fn new(table: Table, last_lsn: Lsn, hlc_bound: u64, leftover: Option<Arc<FrozenTable>>) -> FrozenTable {
-        FrozenTable { table, last_lsn, hlc_bound, leftover: Mutex::new(leftover) }
+impl FrozenMemtable {
+    pub(crate) fn new(
+        table: Memtable,
+        last_lsn: Lsn,
+        hlc_bound: u64,
+        leftover: Option<Arc<FrozenMemtable>>,
+    ) -> FrozenMemtable {
+        FrozenMemtable { table, last_lsn, hlc_bound, leftover: Mutex::new(leftover) }
     }
 
     /// Creates an empty memtable. Checkpointing it only advances the sorted store's durable LSN to `upto`.
-    pub(crate) fn of_nothing(upto: Lsn) -> Arc<FrozenTable> {
-        Arc::new(FrozenTable::new(Table::default(), upto, 0, None))
+    pub(crate) fn of_nothing(upto: Lsn) -> Arc<FrozenMemtable> {
+        Arc::new(FrozenMemtable::new(Memtable::default(), upto, 0, None))
     }
 
     /// Returns the entries in ring order, for writing to the sorted store. Also frees what is left of the previous
@@ -390,20 +395,20 @@ impl FrozenTable {
 mod tests {
     use super::*;
 
-    fn put(table: &mut Table, token: u128, routed: &str, object: &'static str, lsn: u64) -> bool {
+    fn put(table: &mut Memtable, token: u128, routed: &str, object: &'static str, lsn: u64) -> bool {
         // All keys get the same hash, so every lookup has to compare the keys.
         let key = HashedKey { hash: TokenHash(7), token, routed: routed.as_bytes() };
         table.put(&key, Some(object.as_bytes()), Lsn(lsn)).1
     }
 
-    fn get(table: &Table, token: u128, routed: &str) -> Option<Bytes> {
+    fn get(table: &Memtable, token: u128, routed: &str) -> Option<Bytes> {
         let key = HashedKey { hash: TokenHash(7), token, routed: routed.as_bytes() };
         table.find(&key)?.object.clone()
     }
 
     #[test]
     fn the_memory_of_an_object_is_reused_unless_a_reader_has_it() {
-        let mut table = Table::default();
+        let mut table = Memtable::default();
         put(&mut table, 1, "key", "one", 1);
         let address = get(&table, 1, "key").expect("it was put").as_ptr();
         put(&mut table, 1, "key", "two", 2);
@@ -417,7 +422,7 @@ mod tests {
 
     #[test]
     fn taken_apart_a_table_weighs_nothing() {
-        let mut table = Table::default();
+        let mut table = Memtable::default();
         for n in 0..100u128 {
             put(&mut table, n % 10, &format!("{n}"), "object", n as u64);
         }
@@ -430,7 +435,7 @@ mod tests {
 
     #[test]
     fn what_is_kept_beside_an_object_goes_with_it() {
-        let mut table = Table::default();
+        let mut table = Memtable::default();
         for object in ["first", "second"] {
             put(&mut table, 1, "key", object, 1);
             let kept = table.entries[0].kept();
@@ -444,7 +449,7 @@ mod tests {
 
     #[test]
     fn the_room_of_a_table_taken_apart_is_filled_again() {
-        let mut table = Table::with_room_for(50);
+        let mut table = Memtable::with_room_for(50);
         let room = (table.entries.capacity(), table.index.capacity());
         (0..50u128).for_each(|n| assert!(put(&mut table, n, "a", "old", 1)));
         while table.pop().is_some() {}
@@ -456,7 +461,7 @@ mod tests {
 
     #[test]
     fn a_stretch_of_the_ring_has_its_own_entries_only() {
-        let mut table = Table::default();
+        let mut table = Memtable::default();
         let tokens: Vec<u128> =
             (0..1000u128).map(|n| n.wrapping_mul(0x9E37_79B9_7F4A_7C15_F39C_C060_5CED_C835)).collect();
         tokens.iter().for_each(|&token| assert!(put(&mut table, token, "a", "", 1)));

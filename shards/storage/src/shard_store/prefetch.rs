@@ -4,13 +4,13 @@
 //! so that their cache misses overlap. No result is kept: the actual lookups start from scratch.
 
 use super::ShardStore;
-use crate::table::TokenHash;
+use crate::memtable::TokenHash;
 
-/// The most keys per call of [`ShardStore::fetch_ahead`]. The CPU can have about that many memory accesses in flight,
+/// The most keys per call of [`ShardStore::prefetch`]. The CPU can have about that many memory accesses in flight,
 /// and the objects fit into its cache.
 pub const FETCHED_TOGETHER_MAX: usize = 32;
 
-/// How the objects will be used after [`ShardStore::fetch_ahead`].
+/// How the objects will be used after [`ShardStore::prefetch`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Purpose {
     /// The objects are read.
@@ -21,7 +21,7 @@ pub enum Purpose {
 
 impl ShardStore {
     /// Prefetches the objects of up to [`FETCHED_TOGETHER_MAX`] keys into the CPU cache.
-    pub fn fetch_ahead(&self, tokens: &[u128], purpose: Purpose) {
+    pub fn prefetch(&self, tokens: &[u128], purpose: Purpose) {
         let mut entries = [None; FETCHED_TOGETHER_MAX];
         for (entry, token) in entries.iter_mut().zip(tokens) {
             let hash = TokenHash::of(&self.seeds, *token);

@@ -10,12 +10,12 @@ static KNOWN: OnceLock<fn(&[u8]) -> u64> = OnceLock::new();
 
 /// Installs the function that returns an object's purge time, where 0 means never. Only the first call in a process has
 /// an effect, and nothing is purged before it.
-pub fn set_purge_rule(gone: fn(&[u8]) -> u64) {
-    KNOWN.get_or_init(|| gone);
+pub fn set_purge_rule(purge_at: fn(&[u8]) -> u64) {
+    KNOWN.get_or_init(|| purge_at);
 }
 
-pub(crate) fn gone(object: &[u8]) -> u64 {
-    KNOWN.get().map_or(0, |gone| gone(object))
+pub(crate) fn purge_at(object: &[u8]) -> u64 {
+    KNOWN.get().map_or(0, |purge_at| purge_at(object))
 }
 
 /// Totals over the objects that have a purge time.
@@ -29,10 +29,10 @@ pub(crate) struct Purgeable {
 
 impl Purgeable {
     /// Counts an object if it has a purge time.
-    pub(crate) fn add(&mut self, gone: u64, bytes: u32) {
-        if gone != 0 {
+    pub(crate) fn add(&mut self, purge_at: u64, bytes: u32) {
+        if purge_at != 0 {
             (self.count, self.bytes) = (self.count.saturating_add(1), self.bytes + u64::from(bytes));
-            self.latest = self.latest.max(gone);
+            self.latest = self.latest.max(purge_at);
         }
     }
 

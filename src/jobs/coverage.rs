@@ -12,7 +12,7 @@ use rondo_protocol::node::NodeId;
 use rondo_protocol::ring::{Ring, RingNode, VNode, VNodeBits};
 use rondo_protocol::view::{ClusterView, ConflictPolicy, Keyspace};
 use rondo_protocol::wire::request::Level;
-use rondo_storage::backup::{BackupManifest, Cover, CoverKeyspace, CoverMember};
+use rondo_storage::backup::{BackupCoverage, BackupManifest, CoverKeyspace, CoverMember};
 use serde::Serialize;
 
 /// The gaps in a set of backups, according to their manifests.
@@ -36,7 +36,7 @@ pub(crate) struct Gap {
 }
 
 /// Describes the current topology for the manifest of a backup.
-pub(super) fn cover_of(view: &ClusterView, common: Option<String>) -> Cover {
+pub(super) fn cover_of(view: &ClusterView, common: Option<String>) -> BackupCoverage {
     let member = |node: &RingNode| CoverMember {
         name: node.name.clone(),
         rack: node.rack.clone(),
@@ -50,7 +50,7 @@ pub(super) fn cover_of(view: &ClusterView, common: Option<String>) -> Cover {
         ttl_millis: keyspace.ttl.map(millis),
         ttl_max_millis: keyspace.ttl_max.map(millis),
     };
-    Cover {
+    BackupCoverage {
         has_filled_keys: true,
         is_unfinished: false,
         settings: None,
@@ -76,7 +76,7 @@ fn write_of(keyspace: &Keyspace, copies: u8) -> u8 {
 /// One backup, and the ring that it was made in.
 struct Source<'a> {
     manifest: &'a BackupManifest,
-    cover: &'a Cover,
+    cover: &'a BackupCoverage,
     /// The ring at the time of the backup. Backups with the same ring share one copy, because a large cluster's ring
     /// takes much memory.
     ring: Rc<Ring>,
